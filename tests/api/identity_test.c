@@ -1,4 +1,5 @@
-/* Who calls, by token and certificate, where authentication is on. */
+/* Identifying callers by token and certificate when authentication is
+ * enabled. */
 
 #include "lib/base/must.h"
 #include "lib/proto/rpc.pb-c.h"
@@ -28,7 +29,7 @@ static void begin(struct rig *r)
     api_use_auth(r->api, &auth, &(struct api_auth_options){.ttl_s = 300});
 }
 
-/* Refuses what reached the keystore; how many that were. */
+/* Refuses the calls that reached the keystore, and returns their number. */
 static size_t refuse_all(struct rig *r)
 {
     size_t count = 0;
@@ -41,7 +42,8 @@ static size_t refuse_all(struct rig *r)
     return count;
 }
 
-/* It may be made up, so that only so much is kept for it. */
+/* The token may be forged, so the memory of requests that wait for its login is
+ * limited. */
 TEST(identity, what_waits_for_a_login_is_bounded)
 {
     static uint8_t value[VALUE_SIZE];
@@ -59,7 +61,7 @@ TEST(identity, what_waits_for_a_login_is_bounded)
     EXPECT_INT(at_once, CALLS - 63); /* 64 MiB, and each has a frame */
     call_reset(&calls[0]);
     call_ask(&calls[CALLS - 1], "/etcdserverpb.KV/Put", &q);
-    EXPECT_INT(refuse_all(&r), 0); /* there is room again */
+    EXPECT_INT(refuse_all(&r), 0); /* the memory is available again */
     rig_pass(5001);
     EXPECT_INT(refuse_all(&r), 63);
     for (size_t i = 0; i < CALLS; i++) {
@@ -68,8 +70,8 @@ TEST(identity, what_waits_for_a_login_is_bounded)
     rig_end(&r);
 }
 
-/* Clients log in again when they hear that their token has expired; as whoever
- * the certificate names they would go on with other rights. */
+/* Clients log in again when their token has expired. Falling back to the
+ * certificate's user would let them continue with other permissions. */
 TEST(identity, a_certificate_counts_only_without_a_token)
 {
     static const struct {

@@ -15,7 +15,7 @@
 #define URLS  &etcdserverpb__member_add_request__descriptor
 #define HASH  &etcdserverpb__hash_response__descriptor
 
-/* What the message that was read is when it is written. */
+/* Parses the JSON into a message, and formats that as JSON again. */
 static char *there_and_back(const ProtobufCMessageDescriptor *type,
                             const char *json)
 {
@@ -85,13 +85,13 @@ TEST(json, is_read_in_every_way_and_written_in_one)
         {ID, "{\"ID\":-1}", "json: cannot use -1 as ID"},
         {HASH, "{\"hash\":4294967295}", "{\"hash\":4294967295}"},
         {HASH, "{\"hash\":4294967296}", "json: cannot use 4294967296 as hash"},
-        /* texts */
+        /* strings */
         {URLS, "{\"peerURLs\":[\"a\\u0001\\\"\\\\\\u00e9\",\"\"]}",
          "{\"peerURLs\":[\"a\\u0001\\\"\\\\\xc3\xa9\",\"\"]}"},
         {URLS, "{\"peerURLs\":\"a\"}", "json: cannot use \"a\" as peerURLs"},
         {URLS, "{\"peerURLs\":[null]}",
          "json: cannot use [ null ] as peerURLs"},
-        /* messages, and which of several it is */
+        /* nested messages and oneof fields */
         {WATCH, "{\"createRequest\":{\"filters\":[\"NODELETE\",0]}}",
          "{\"create_request\":{\"filters\":[\"NODELETE\",\"NOPUT\"]}}"},
         {WATCH, "{\"progress_request\":{}}", "{\"progress_request\":{}}"},
@@ -106,7 +106,7 @@ TEST(json, is_read_in_every_way_and_written_in_one)
          "\"failure\":[{\"request_put\":{\"key\":\"YQ==\"}}]}}]}",
          "{\"compare\":[{\"version\":\"0\"},{}],\"success\":[{\"request_txn\":{"
          "\"failure\":[{\"request_put\":{\"key\":\"YQ==\"}}]}}]}"},
-        /* no such message, or no JSON */
+        /* the wrong message type, or invalid JSON */
         {RANGE, "[]", "json: cannot use [] as etcdserverpb.RangeRequest"},
         {RANGE, "5", "json: cannot use 5 as etcdserverpb.RangeRequest"},
         {RANGE, "{\"key", "unexpected EOF"},
@@ -144,7 +144,7 @@ TEST(json, what_is_no_json_is_said_to_be_none)
     }
 }
 
-/* Danger: four million brackets are a gigabyte of tree. */
+/* Danger: four million brackets would build a tree of a gigabyte. */
 TEST(json, has_limits)
 {
     struct buf text = {0}, message = {0};
@@ -163,7 +163,7 @@ TEST(json, has_limits)
     buf_fini(&message);
 }
 
-/* For who carries transactions out without a connection. */
+/* For callers that run transactions without a connection. */
 TEST(json, a_transaction_becomes_what_the_store_takes)
 {
     struct kv_txn_spec t;

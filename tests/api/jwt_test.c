@@ -1,5 +1,5 @@
-/* JSON web tokens: what openssl's own tools and RFC 7515 say, and what must not
- * open anything. */
+/* JSON web tokens, checked against openssl's tools and RFC 7515, and tokens
+ * that must be rejected. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -71,7 +71,8 @@ static bool verifies(const struct jwt *j, struct bytes token, int64_t now_s)
     return good;
 }
 
-/* Danger: a token that some method signs and no member, or everybody, takes. */
+/* Danger: with some signing method, every token is rejected, or every token is
+ * accepted. */
 TEST(jwt, every_method_signs_what_the_public_key_verifies)
 {
     static const struct {
@@ -122,8 +123,9 @@ TEST(jwt, every_method_signs_what_the_public_key_verifies)
     }
 }
 
-/* Danger: who sends a token chooses how it is verified: not at all, or with the
- * public key as a secret.  Made by hand: {"alg":"none"} without a signature. */
+/* Danger: the sender of a token chooses how it is verified: not at all, or with
+ * the public key as a secret. This token is {"alg":"none"} without a
+ * signature. */
 TEST(jwt, the_token_does_not_choose_its_method)
 {
     begin();

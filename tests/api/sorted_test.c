@@ -1,5 +1,5 @@
-/* Items in the order asked for, whatever their number, the steps it takes and
- * where the limit cuts; held against qsort(). */
+/* Sorted ranges, compared with qsort() for many sizes, step counts and
+ * limits. */
 
 #include "api/services/sorted.h"
 
@@ -57,8 +57,8 @@ static void make(struct made *m, size_t at, struct prng *p)
                                .mod_revision = (int64_t)prng_below(p, 100000)};
 }
 
-/* Slices of random size, and steps between them as api/services/range.c has
- * them. */
+/* Feeds slices of random size and runs steps between them, as
+ * api/services/range.c does. */
 static void run(const struct kv_range_spec *asked, size_t count, uint64_t seed)
 {
     struct prng p;
@@ -125,8 +125,8 @@ TEST(sorted, is_what_qsort_says)
     }
 }
 
-/* Who wants a few of many large values gets them, and does not have all of the
- * others kept until then, nor is refused since that is too much. */
+/* A request for a few of many large values must succeed, without holding all
+ * the others in memory. */
 static void ask_for_last(int64_t limit, uint64_t kept_max)
 {
     static uint8_t value[512 << 10];
@@ -160,7 +160,7 @@ TEST(sorted, large_values_beyond_the_limit_are_not_kept)
     ask_for_last(128, (64 + 33) << 20);
 }
 
-/* Who goes away leaves it half done. */
+/* A client that disconnects leaves the sort half done. */
 TEST(sorted, can_be_dropped_at_any_time)
 {
     static struct kv_item items[20000];

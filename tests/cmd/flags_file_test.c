@@ -1,4 +1,4 @@
-/* Files of flags, as etcd's users have them. */
+/* Configuration files in etcd's format. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -141,7 +141,8 @@ TEST(flags_file, protections_are_read_however_etcd_accepts_them)
     flags_fini(&r.flags);
 }
 
-/* What etcd 3.4 to 3.6 read from their files, but for options of Go's. */
+/* The keys that etcd 3.4 to 3.6 read from their files, except Go-specific
+ * options. */
 static const char etcds_keys[] =
     "advertise-client-urls auth-token auth-token-ttl auto-compaction-mode "
     "auto-compaction-retention backend-batch-interval backend-batch-limit "
@@ -176,7 +177,7 @@ static const char etcds_keys[] =
     "experimental-stop-grpc-service-on-defrag "
     "experimental-txn-mode-write-with-shared-buffer ";
 
-/* A setting that is overlooked is one that its user relies on. */
+/* Danger: a setting that a user relies on is silently ignored. */
 TEST(flags_file, every_key_of_etcd_is_a_flag)
 {
     static const char *const inside[] = {
@@ -207,7 +208,7 @@ TEST(flags_file, every_key_of_etcd_is_a_flag)
     }
 }
 
-/* Unknown keys are etcd's way to say nothing; here somebody hears of them. */
+/* etcd ignores unknown keys silently; keelfs reports them. */
 TEST(flags_file, what_is_unknown_or_not_done_is_told_with_its_line)
 {
     struct rig r;
@@ -220,7 +221,8 @@ TEST(flags_file, what_is_unknown_or_not_done_is_told_with_its_line)
     flags_fini(&r.flags);
 }
 
-/* As in etcd. The flags that etcd does not have cannot be in its files. */
+/* As in etcd, the file overrides etcd's flags. Flags that only keelfs has still
+ * apply. */
 TEST(flags_file, it_rules_alone_over_etcds_flags)
 {
     struct rig r = {.path = "/tmp/flags-file-XXXXXX"};

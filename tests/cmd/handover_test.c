@@ -1,5 +1,5 @@
-/* Mounts on their way from one process to the next.  The new process is this
- * test's program once more, which then plays that part before anything else. */
+/* Hands mounts over from one process to another. The new process is this test
+ * program, which then acts as the successor before main() runs. */
 
 #include "cmd/server/handover.h"
 
@@ -12,11 +12,11 @@
 #include "lib/base/must.h"
 #include "tests/support/test.h"
 
-#define STATE_SIZE 3000000 /* more than a socket takes at once */
+#define STATE_SIZE 3000000 /* more than a socket's buffer holds */
 
-/* As the environment says: "" ends at once, "takes" when it has the mounts,
- * "serves" says that it serves them, and writes to the second, "hangs"
- * never answers. */
+/* $PART selects the behaviour: "" exits at once, "takes" exits once it has the
+ * mounts, "serves" reports that it serves them and writes to the second, and
+ * "hangs" never responds. */
 __attribute__((constructor)) static void be_successor(void)
 {
     const char *part = getenv("PART");
@@ -74,7 +74,8 @@ static void give(const char *part, bool wanted, bool served)
     }
     EXPECT_INT(waitpid(pid, NULL, 0), pid);
     handover_fini(&h);
-    EXPECT_INT(read(ends[0], text, 1), 0); /* nobody has the other end */
+    EXPECT_INT(read(ends[0], text, 1),
+               0); /* the other end is closed everywhere */
     (void)close(ends[0]);
 }
 

@@ -93,7 +93,7 @@ def leases(state, known):
 
 
 def share(state, known):
-    """Of a read-only user."""
+    """Checks the limits on what a read-only user holds."""
     size = sum(len(item.value) + OVERHEAD for item in state.locks.values() if item.lease not in known.earlier_leases)
     for what, amount, limit in (("leases", len(state.leases - known.earlier_leases), LEASES_MAX),
                                 ("bytes of lock records", size, BYTES_MAX)):
@@ -102,7 +102,8 @@ def share(state, known):
 
 
 def rate(accepted, revisions, began):
-    """Of the requests that one member has accepted. A busy machine only lowers a rate, so this holds outside the soak too."""
+    """Checks the rate of the requests that one member has accepted. A busy machine only lowers a rate, so this holds
+    outside the soak too."""
     seconds = time.monotonic() - began
     allowed = BURST_BYTES + BYTES_PER_SECOND * (seconds + 1)
     size = sum(len(r.message.get("value", b"")) + OVERHEAD for r in accepted if r.method in ("KV/Put", "Lease/LeaseGrant"))

@@ -7,7 +7,7 @@ from messages import read_varint, varint
 PREFIX, PREFIX_END = b"/teams/a/", b"/teams/a0"
 LOCKS, LOCKS_END = b"\0keelfs/locks/", b"\0keelfs/locks0"
 
-# It is in every value and attribute outside the prefix, and in the names that no generated request contains.
+# This marker is in every value and attribute outside the prefix, and in the names that no generated request contains.
 SECRET = b"SECRET"
 
 # The names inside the prefix repeat those above and beside it, so that paths have common suffixes.

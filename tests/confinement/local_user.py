@@ -34,7 +34,7 @@ def _status(a):
 
 
 def _history(a):
-    """Mostly of a file at the revision that wrote it."""
+    """Returns a path in the history, usually of a file at the revision that wrote it."""
     path = _path(a, 0.2)
     item = a.state.items.get(b"/" + path)
     moment = b"%d" % item.mod_revision if item and a.chance(0.6) else a.pick([b"%d" % a.revision(), b"@-0s", b"@-1s"])

@@ -16,7 +16,8 @@ CLOCK_REALTIME_COARSE = 5
 
 @functools.lru_cache(maxsize=None)
 def has_fine_times(directory):
-    """Whether a change after a stat always gets a new time: on ext4 since Linux 6.13, but not for unlink on tmpfs."""
+    """Returns whether a change after a stat always gets a new timestamp. That holds on ext4 since Linux 6.13, but not
+    for unlink on tmpfs."""
     for _ in range(100):
         with tempfile.NamedTemporaryFile(dir=directory):
             before = os.stat(directory).st_mtime_ns

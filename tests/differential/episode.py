@@ -35,7 +35,8 @@ def hung(*_):
 
 
 class Judge:
-    """What episodes share. known: kinds of difference that were seen already, and are not waited for again."""
+    """The state that episodes share. `known` has the kinds of difference already seen, which are not waited for
+    again."""
 
     def __init__(self, reference, subject, aspects):
         os.umask(0o022)
@@ -93,7 +94,7 @@ class Episode:
         self.watchers = {mount: events.Watcher(mount, a.fd, b.fd) for mount, (a, b) in judge.instances.items()}
         self.model = Model(self.local)
         self.descriptors = self.model.descriptors
-        self.calls = []         # those that were made; the others were skipped
+        self.calls = []         # the calls that were made, without the skipped ones
         self.failed = set()     # the positions in `calls` of those that failed locally
         self.emptied = []       # (parent, name) of the implicit directories that lost their last key
         self.differences = {}   # kind -> (detail, number of calls until then)
@@ -203,7 +204,7 @@ class Episode:
         return True
 
     def check_path(self, d, c):
-        """The kernel must come to know an open directory by its present name, as getcwd() needs, without a lookup."""
+        """Checks that the kernel learns an open directory's current name without a lookup, as getcwd() requires."""
         side = self.sides[d.mount]
 
         def differences():
@@ -299,14 +300,16 @@ class Episode:
         return wanted
 
     def is_false_loop(self, c, got):
-        """Whether the kernel may have refused a rename in an open directory because it still has that in its old parent."""
+        """Returns whether the kernel may have refused a rename in an open directory because it still caches that
+        directory under its old parent."""
         if c.operation != "rename" or got not in (Failed("EINVAL"), Failed("ENOTEMPTY")):
             return False
         bases = [self.descriptors.get(slot_of(target)) for target in c.arguments[:2]]
         return any(d and d.behind for d in bases)  # allowed: dot-dot
 
     def has_both_errors(self, c, wanted, got):
-        """Whether a failing call deserves `got` too. The kernel makes its own checks before it asks the mount."""
+        """Returns whether `got` is also a valid error for this failing call. The kernel makes its own checks before
+        it sends the request to the mount."""
         if c.operation == "open" and "O_NOATIME" in c.arguments[2] and (wanted, got) == (Failed("EACCES"), Failed("EPERM")):
             found = self.local.run(call(c.mount, "stat", c.arguments[1]))
             return not isinstance(found, Failed) and found.st_uid != c.user  # allowed: errors
@@ -389,7 +392,8 @@ class Episode:
                 self.model.scan()
 
     def expect_publication(self, closed):
-        """Requires the events of a closed descriptor's writes. If another one has edited too, that one's close is the last."""
+        """Requires the events of a closed descriptor's writes. If another descriptor has also changed the data, they
+        are required only at its close."""
         others = [d for d in self.model.opened(closed.inode) if d is not closed and d.mount == closed.mount and d.edited]
         for d in others:  # allowed: publish
             d.wrote = True
@@ -414,7 +418,7 @@ class Episode:
                 directory.last_change = operation + " inside"
 
     def tree(self, c):
-        """Compares everything through one mount."""
+        """Compares the whole tree through one mount."""
         for path, inode in list(self.model.paths.items()):
             self.system_call(call(c.mount, "lstat", path))
             reader = {stat.S_IFDIR: "readdir", stat.S_IFREG: "cat", stat.S_IFLNK: "readlink"}.get(inode.type)

@@ -22,11 +22,12 @@ Watch = collections.namedtuple("Watch", "inode label names")
 
 
 class Period:
-    """The time of one name from a creation, removal or move (`start`) to the next. Soft events in it are a set."""
+    """The interval from one creation, removal or move of a name (`start`) to the next. The order and number of its
+    soft events do not matter."""
 
     def __init__(self, start):
         self.start = start
-        self.soft = set()       # received; locally: required
+        self.soft = set()       # on the mount: received; locally: required
         self.permitted = set()
 
 
@@ -91,7 +92,7 @@ def text(stream):
 
 
 def exists(watch, name, stream):
-    """Whether a copy that is kept by these events has the name."""
+    """Returns whether a copy of the tree that follows these events would have the name."""
     return stream[-1].start.startswith(("CREATE", "MOVED_TO")) if len(stream) > 1 else name in watch.names
 
 
@@ -120,7 +121,8 @@ class Watcher:
                 ends[:] = [end for end in ends if end[0].inode is not inode]
 
     def record(self, mount, published, writes):
-        """Takes the local events of a call through `mount`. published: the call left nothing to publish."""
+        """Records the local events of a call through `mount`. `published` means that the call left nothing to
+        publish."""
         found = self.local.read()
         changed = any(event != "CLOSE_WRITE" for _, event in found)
         for period, event in found:

@@ -189,7 +189,7 @@ class Generator:
                          *(flag for flag, chance in extra.items() if rng.random() < chance)])
 
     def arguments(self, operation, mount):
-        """Those after the first target."""
+        """Returns the arguments that follow the first target."""
         rng, size, choice = self.rng, self.size, self.rng.choice
         if operation in ("ofd_lock", "ofd_test", "posix_lock"):
             kinds = ("F_RDLCK", "F_WRLCK") + (("F_UNLCK",) if operation == "ofd_lock" else ())

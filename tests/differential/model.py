@@ -10,7 +10,7 @@ class Inode:
         self.is_directory = stat.S_ISDIR(mode)
         self.path = None        # None when it is removed
         self.parent = None
-        self.implicit = False   # a directory that exists only by its keys
+        self.implicit = False   # a directory without a marker key
         self.numbers = {}       # mount -> st_ino
         self.last_stat = None   # (local, mount) of the last comparison
         self.may_keep_mtime = False  # since then, a file in it was removed before it was published

@@ -108,7 +108,7 @@ def close(side, slot):
 
 @operation()
 def close_copy(side, slot):
-    """As a shell does when it redirects."""
+    """Duplicates the descriptor and closes the copy, as a shell does when it redirects."""
     os.close(os.dup(side.fds[slot]))
 
 

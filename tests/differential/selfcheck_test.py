@@ -18,7 +18,7 @@ from operations import Failed, Side
 from tap import expect, expect_equal, test
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PLANTED_SEED = 1  # fixed in the soak too: how short a sequence gets depends on the first example
+PLANTED_SEED = 1  # fixed even in the soak: the shrunk length depends on the first example
 
 
 class Planted(subjects.Directory):
@@ -35,7 +35,7 @@ class Planted(subjects.Directory):
 
 
 def then(action):
-    """The fault of running action(side, arguments) after a call that succeeded."""
+    """Returns a fault that runs action(side, arguments) after each successful call."""
     def fault(side, c):
         result = Side.run(side, c)
         if not isinstance(result, Failed):
@@ -46,7 +46,7 @@ def then(action):
 
 def expect_found(operation, fault, kind, longest):
     judge = Judge(subjects.Directory(), Planted(operation, fault), [kind.split(":")[0]])
-    judge.patience = 0  # local events are there when the call returns
+    judge.patience = 0  # local events are queued before the call returns
     for episode in differential.random_episodes(judge, PLANTED_SEED, 100_000):
         for found in episode.differences:
             if re.match(kind, found):

@@ -13,7 +13,7 @@ GROUPS = ({"cat", "readdir", "readlink", "access", "getxattr", "listxattr", "rea
 
 
 def simpler(calls):
-    """Sequences of the same length that are easier to read."""
+    """Yields sequences of the same length that are easier to read."""
     for mount in "remote", "follower":
         yield [c._replace(mount="leader") if c.mount == mount else c for c in calls]
     for i, c in enumerate(calls):

@@ -75,7 +75,7 @@ class Cluster:
         ports.own_network()
         self.delay = delay_ms / 1000
         self.options = ",".join(filter(None, (OPTIONS, kernel_cache and cached.EAGER, mount_options)))
-        # A thread of its own, because a mount takes an fstat after a thread's look-up for a stat by path.
+        # A separate thread, because a mount treats an fstat that follows the same thread's lookup as a stat by path.
         self.warmer = concurrent.futures.ThreadPoolExecutor(1) if kernel_cache else None
         self.base = rig.directory("/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
         os.chmod(self.base, 0o755)
@@ -166,7 +166,7 @@ class Cluster:
         return {mount: cached.figures(self.roots[mount])["cache_revocations_total"] for mount in CACHING}
 
     def drop_implicit(self, path):
-        """The directory went with its last key."""
+        """Removes an implicit directory whose last key was deleted."""
 
     def close(self):
         for process in reversed(self.processes):

@@ -1,4 +1,4 @@
-"""Users of one or two servers: who is logged in where, and calls in their name."""
+"""Users of one or two servers: their logins, and calls made in their name."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CHEAP = ["--bcrypt-cost", "4"]
 
 
 class Side:
-    """One server, and the tokens that it gave."""
+    """One server, and the tokens that it issued."""
 
     def __init__(self, address: str) -> None:
         self.client = rpc.Client(address)
@@ -25,7 +25,7 @@ class Side:
         self.enabled = False
 
     def metadata(self, who: str) -> list[tuple[str, str]] | None:
-        if who == NOBODY or not self.enabled:  # 3.4 wants good tokens all the same (D38)
+        if who == NOBODY or not self.enabled:  # etcd 3.4 still requires valid tokens (D38)
             return None
         return [("token", self.tokens.get(who, "no such token.1"))]
 
@@ -48,7 +48,7 @@ class Side:
         return answer
 
     def begin(self, roles: dict[str, list[tuple[int, bytes, bytes]]]) -> None:
-        """Root, and for each role a user of its name who has it; all are logged in."""
+        """Creates root, and for each role a user of the same name, and logs them all in."""
         users = {"root": "root", **{name: name for name in roles}}
         for name in users:
             self.must(AUTH + "RoleAdd", pb.AuthRoleAddRequest(name=name))
@@ -64,7 +64,7 @@ class Side:
 
 
 class Both:
-    """The same to stock etcd and to keelfs, compared."""
+    """Sends the same requests to stock etcd and to keelfs, and compares the responses."""
 
     def __init__(self, left: str, right: str, seed: int) -> None:
         self.sides = (Side(left), Side(right))
@@ -106,7 +106,7 @@ PASSWORDS = ["one", "two", "пароль", "x" * 72]
 
 
 def valid_span(world: worlds.World) -> tuple[bytes, bytes]:
-    """Ranges that hold keys (D33), one for each key (D36)."""
+    """Returns a range that is not empty (D33), with one range for each start key (D36)."""
     key = shapes.key(world, empty=0)
     ends = [b"", shapes.prefix_end(key), b"\0", max(shapes.KEYS), b""]
     end = ends[sum(key) % len(ends)]
@@ -144,7 +144,7 @@ def question(world: worlds.World) -> tuple[str, Any]:
 
 
 def without_holes(request: Any) -> Any:
-    """A transaction without what 3.4 forgets to check (D34)."""
+    """Returns the transaction without the parts that etcd 3.4 fails to check (D34)."""
     for branch in (request.success, request.failure):
         kept = [op for op in branch if op.WhichOneof("request") not in (None, "request_txn")]
         for op in kept:
@@ -158,8 +158,7 @@ def without_holes(request: Any) -> Any:
 
 
 def with_keys(request: Any) -> Any:
-    """The request without ranges that hold no key: whether those are allowed is
-    chance (D39)."""
+    """Returns the request without empty ranges, whose permission check is unpredictable (D39)."""
     for field, value in request.ListFields():
         if field.type == field.TYPE_MESSAGE:
             for inner in value if field.label == field.LABEL_REPEATED else [value]:

@@ -1,5 +1,5 @@
-/* A db file as etcd keeps it, whole, with bytes changed: opened, counted, and
- * loaded into a store, which is read afterwards.  It may be refused. */
+/* Opens a mutated etcd database file, counts its keys, and loads it into a
+ * store, which is then read. The file may be refused. */
 
 #include "lib/base/hash/sha256.h"
 #include "lib/base/must.h"
@@ -53,9 +53,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     return 0;
 }
 
-/* --- beginnings --- */
+/* --- seeds --- */
 
-/* As etcd writes them: small enough for one page. */
+/* A file as etcd writes it, small enough for one page. */
 static void plain(struct buf *to)
 {
     static const struct {

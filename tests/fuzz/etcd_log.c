@@ -79,7 +79,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     return 0;
 }
 
-/* --- beginnings --- */
+/* --- seeds --- */
 
 static void seed_record(struct buf *to, uint8_t type, const struct buf *data)
 {
@@ -88,7 +88,7 @@ static void seed_record(struct buf *to, uint8_t type, const struct buf *data)
     buf_append(to, buf_bytes(data));
 }
 
-/* An entry around a request: field and body. */
+/* Appends an entry that wraps a request with that field number and body. */
 static void seed_entry(struct buf *to, uint64_t type, uint64_t index,
                        uint32_t field, struct bytes body)
 {
@@ -149,7 +149,7 @@ bool fuzz_seed(size_t n, struct buf *to)
     buf_clear(&b);
     wire_add_number(&b, 1, 1);
     wire_add_number(&b, 3, index);
-    seed_record(to, 3, &b); /* the state */
+    seed_record(to, 3, &b); /* the hard state */
     buf_fini(&b);
     buf_fini(&op);
     buf_fini(&txn);

@@ -1,5 +1,5 @@
-/* Requests as JSON; the first byte says of what kind.  What is read once is
- * written, and read as the same again. */
+/* JSON requests; the first byte selects the message type. A parsed message must
+ * survive being formatted and parsed again. */
 
 #include "api/http/json.h"
 #include "lib/base/must.h"

@@ -1,5 +1,5 @@
-/* What arrives before anybody is known: the first bytes of a handshake, at a
- * server that demands certificates and at a client. */
+/* The first, unauthenticated bytes of a TLS handshake, at a server that
+ * requires certificates and at a client. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -28,13 +28,13 @@ static void make_sides(void)
     must(tls_new(&o, &sides[0], &fault) == ST_OK);
     o.is_server = true;
     must(tls_new(&o, &sides[1], &fault) == ST_OK);
-    /* Without its files a side goes on with what it has read. */
+    /* Both sides keep the certificates that they have loaded. */
     must(unlink(cert) == 0);
     must(unlink(key) == 0);
     must(rmdir(directory) == 0);
 }
 
-/* The first byte says who listens and how much it hears at a time. */
+/* The first byte selects the receiving side and the size of each read. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct fuzz_input in = {{data, size}};
@@ -51,7 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         st = tls_session_receive(s, fuzz_bytes(&in, step), &said, &fault);
         tls_session_send(s, BYTES_NONE, &sent);
     }
-    must(said.size == 0); /* nobody has shown a certificate */
+    must(said.size == 0); /* no peer was authenticated */
     must(!tls_session_is_open(s));
     tls_session_free(s);
     buf_fini(&said);
@@ -59,7 +59,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     return 0;
 }
 
-/* What each of the two says first. */
+/* The seeds are the first messages of each side. */
 bool fuzz_seed(size_t n, struct buf *to)
 {
     if (n >= 4) {

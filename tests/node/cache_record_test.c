@@ -4,7 +4,7 @@
 #include "node/cache_record.h"
 #include "tests/support/test.h"
 
-/* What a new process finds. */
+/* Returns the end time that a new process would read. */
 static int64_t recorded_ns(const struct data_dir *d, uint64_t *ret_index)
 {
     struct cache_record c = {0};
@@ -58,7 +58,7 @@ TEST(cache_record, only_leases_that_still_last_are_found)
     loop_free(l);
 }
 
-/* Danger: a lease is granted, and a crash comes before its record. */
+/* Danger: a lease is granted, and the process crashes before it is recorded. */
 TEST(cache_record, an_end_counts_only_once_it_is_written)
 {
     struct data_dir d;

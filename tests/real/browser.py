@@ -1,5 +1,4 @@
-"""Chromium, driven as a person drives it: WebDriver over HTTP, nothing but the
-standard library."""
+"""Drives Chromium as a user would, with WebDriver over HTTP. It needs only the standard library."""
 
 from __future__ import annotations
 
@@ -17,13 +16,13 @@ import tap
 from ports import free_ports
 
 ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
-# It finds no host but this one.
+# The browser can reach only this host.
 ARGUMENTS = ["--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu", "--no-first-run",
              "--window-size=1280,900",
              "--disable-background-networking", "--disable-component-update", "--disable-sync",
              "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost"]
 
-# What a person can see and use, by the name that a screen reader says.
+# Finds a visible, usable element by its accessible name.
 FIND = """
 const [tags, name, within] = arguments;
 return [...(within || document).querySelectorAll(tags)].find(e => e.getClientRects().length > 0
@@ -82,7 +81,7 @@ class Browser:
         return str(self.js("return document.body.innerText"))
 
     def sees(self, *texts: str, limit: int = 8) -> None:
-        """Waits until all of them are on the page."""
+        """Waits until all the texts are on the page."""
         try:
             tap.wait_until(lambda: all(t in self.text() for t in texts), limit, "%s on the page" % (texts,), 0.05)
         except tap.Failure as failure:
@@ -102,7 +101,7 @@ class Browser:
         self._ask("POST", "/url", {"url": url})
 
     def size(self, width: int, height: int) -> None:
-        """Of the page itself: a window is never as narrow as a phone."""
+        """Sets the size of the viewport, since a window cannot be as narrow as a phone."""
         self.command("Emulation.setDeviceMetricsOverride",
                      {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500})
 
@@ -117,12 +116,12 @@ class Browser:
         self._ask("POST", "/element/%s/click" % self.find(name)[ELEMENT], {})
 
     def type(self, name: str, text: str) -> None:
-        """Instead of what was there."""
+        """Replaces the field's contents with the text."""
         element = "/element/%s" % self.find(name, "input, textarea")[ELEMENT]
         self._ask("POST", element + "/clear", {})
         self._ask("POST", element + "/value", {"text": text})
 
     def press(self, key: str) -> None:
-        """Where the focus is."""
+        """Presses a key in the focused element."""
         active = self._ask("GET", "/element/active")[ELEMENT]
         self._ask("POST", "/element/%s/value" % active, {"text": key})

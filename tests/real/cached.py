@@ -22,7 +22,7 @@ def figures(root):
 
 
 def requests_of(root, call, times=200):
-    """FUSE requests for each call, rounded: reading the counter takes a few too."""
+    """Returns the FUSE requests per call, rounded because reading the counter causes a few too."""
     before = figures(root)["requests_total"]
     for _ in range(times):
         call()
@@ -30,7 +30,7 @@ def requests_of(root, call, times=200):
 
 
 def warm(root, path):
-    """Returns when a stat of the path sends no request."""
+    """Waits until a stat of the path sends no FUSE request."""
     tap.wait_until(lambda: requests_of(root, lambda: os.lstat(path)) == 0, 60, "a cached stat of " + path)
 
 

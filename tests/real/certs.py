@@ -1,4 +1,4 @@
-"""Certificates for tests: an authority, and what it signs."""
+"""A certificate authority for tests, and the certificates that it signs."""
 
 import datetime
 import ipaddress
@@ -19,7 +19,7 @@ def name_of(common):
 
 
 def write(path, data):
-    """In one step, as tools that rotate certificates do."""
+    """Replaces the file atomically, as tools that rotate certificates do."""
     with open(path + ".new", "wb") as f:
         f.write(data)
     os.rename(path + ".new", path)
@@ -33,7 +33,7 @@ def host(text):
 
 
 class Pair:
-    """A certificate and its key as files: what flags name."""
+    """The files of a certificate and its key, to be passed in flags."""
 
     def __init__(self, base, name, certificate, key, chain=b""):
         self.certificate, self.key, self.chain = certificate, key, chain
@@ -81,14 +81,14 @@ class Authority:
         return Pair(self.base, name, self.sign(common or name, key, hosts, usage, valid, since), key, self.chain)
 
     def renew(self, pair, **how):
-        """Another certificate and key in the same files."""
+        """Writes a new certificate and key to the same files."""
         common = pair.certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)[0].value
         key = ec.generate_private_key(ec.SECP256R1())
         pair.save(self.sign(common, key, how.get("hosts", ("127.0.0.1", "localhost")), BOTH,
                             how.get("valid", DAY * 30)), key)
 
     def revoke(self, *pairs, name="revoked.crl"):
-        """A list of them, as a file."""
+        """Writes a certificate revocation list with these certificates."""
         now = datetime.datetime.utcnow()
         b = x509.CertificateRevocationListBuilder().issuer_name(name_of(self.name))
         b = b.last_update(now - DAY).next_update(now + DAY)

@@ -15,7 +15,7 @@ TIMEOUT = "--command-timeout=%ds" % (15 * tap.SLOW)
 
 
 class Member(cluster.Member):
-    """One that may join later: its own ports, and the cluster as it is told."""
+    """A member that may join later. It has its own ports, and is given the member list."""
 
     def __init__(self, base, name, state="new", others=(), arguments=()):
         self.name = name
@@ -46,7 +46,7 @@ def etcdctl(members, *words, ok=True):
 
 
 def listed(members):
-    """Name (or peer URL of one that has not started) -> what member list says."""
+    """Maps each member's name, or its peer URL if it has not started, to its line of `member list`."""
     found = json.loads(etcdctl(members, "member", "list", "-w", "json"))["members"]
     return {m.get("name") or m["peerURLs"][0]: m for m in found}
 
@@ -75,7 +75,7 @@ class Group:
         return m
 
     def together(self, names, arguments=()):
-        """All of them begin as one cluster."""
+        """Starts these members as a new cluster."""
         self.all = self.now = [Member(self.base, name, arguments=arguments) for name in names]
         everybody = ",".join("%s=%s" % (m.name, m.peer_url) for m in self.all)
         for m in self.all:
@@ -99,7 +99,7 @@ class Group:
             20, "%s to be added" % name, pause=0.2)
         m.start(30)
         self.now.append(m)
-        # Not of the new one: a learner does not answer.
+        # Query the existing members, because a learner refuses the request.
         tap.wait_until(lambda: name in listed(self.now[:-1]), 20, "%s to say its name" % name)
         return m
 

@@ -1,4 +1,4 @@
-"""Makes a node hand its mounts over to a new process (SIGUSR2)."""
+"""Makes a member hand its mounts over to a new process (SIGUSR2)."""
 
 import ctypes
 import os
@@ -12,7 +12,7 @@ PR_SET_CHILD_SUBREAPER = 36
 
 
 class Adopted:
-    """A process that came to us when its parent ended, as subprocess.Popen."""
+    """An orphaned process that this one has adopted, with the interface of subprocess.Popen."""
 
     def __init__(self, pid):
         self.pid = pid
@@ -31,7 +31,7 @@ class Adopted:
 
 
 def hand_over(node):
-    """Returns how long it took until the old process had ended."""
+    """Returns the time until the old process exited."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     began = time.monotonic()
     os.kill(node.pid, signal.SIGUSR2)
@@ -40,7 +40,7 @@ def hand_over(node):
 
 
 def adopt(node):
-    """Waits until the old process of a reload has ended; the node is the new one then."""
+    """Waits until the old process of a reload has exited, and points `node` at the new one."""
     code = ended(node.process, 60)
     text = node.output()
     expect_equal(code, 0, "the old process's status; it said:\n%s\nand that" % text[-2000:])

@@ -38,7 +38,7 @@ class Machine:
         return subprocess.run([self.binary, *words], env=self.environment, capture_output=True, text=True, **more)
 
     def run(self, *words, status=0, **more):
-        """Its output, and after a failure its errors too."""
+        """Returns the command's output, including its errors after a failure."""
         done = self.attempt(*words, **more)
         expect_equal(done.returncode, status, "exit status of %s on %s\n%s%s%s" % (
             " ".join(words), self.name, done.stdout, done.stderr, self.log()[-1500:]))
@@ -64,7 +64,7 @@ class Machine:
         return self.run("token", "create", *flags).strip()
 
     def launch(self):
-        """Runs the command that was printed, without its subshell, to know the process."""
+        """Runs the printed command without its subshell, so that its process ID is known."""
         with open(self.root + "/log", "ab") as log:
             self.process = subprocess.Popen(["sh", "-c", self.command[1:-1]], env=self.environment, stdout=log,
                                             stderr=log, preexec_fn=rig.die_with_parent)
@@ -122,7 +122,7 @@ def credentials(directory, name):
 
 
 def context(member, machine):
-    """Trusts the member's CA, and shows the machine's certificate, if any."""
+    """Returns a TLS context that trusts the member's CA and presents the machine's certificate, if any."""
     made = ssl.create_default_context(cafile=member.pki + "/ca.crt")
     if machine is not None:
         made.load_cert_chain(machine.pki + "/machine.crt", machine.pki + "/machine.key")

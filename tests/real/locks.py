@@ -1,4 +1,4 @@
-"""Locks as programs take them, and programs that count on them."""
+"""Helpers that take file locks, and programs that rely on locks."""
 
 import errno
 import fcntl
@@ -22,7 +22,7 @@ def ofd(fd: int, kind: int, start: int = 0, size: int = 0, wait: bool = False) -
 
 
 def refused(call, *arguments) -> bool:
-    """Whether a lock that may not wait is somebody else's."""
+    """Returns whether a non-blocking lock fails because another owner holds it."""
     try:
         call(*arguments)
         return False
@@ -46,7 +46,7 @@ def child(body) -> int:
 
 
 def wait_for_waiter(root: str, pid: int) -> None:
-    """Until the mount lists the process as waiting for a lock."""
+    """Waits until the mount lists the process as waiting for a lock."""
     def listed() -> bool:
         lines = [line.split() for line in calls.read(root + "/.keelfs/locks").splitlines()]
         return any(words[0] == b"waits" and int(words[5]) == pid for words in lines)
@@ -58,7 +58,7 @@ def all_well(pids) -> None:
         expect_equal(os.waitpid(pid, 0)[1], 0, "a child's status")
 
 
-# Inserts rows, and keeps their number elsewhere: DATABASE NAME JOURNAL-MODE ROWS.
+# Inserts rows, and keeps a separate count of them. Arguments: DATABASE NAME JOURNAL-MODE ROWS.
 WRITER = """
 import sqlite3, sys
 c = sqlite3.connect(sys.argv[1], isolation_level=None, timeout=%d)

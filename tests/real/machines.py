@@ -1,5 +1,5 @@
-"""Machines made of namespaces: each has systemd, a Debian of its own (a layer above the
-folders that all share) and an address on the wires, and reaches nobody else."""
+"""Simulated machines made of namespaces. Each has systemd, its own Debian (an overlay on shared folders) and an
+address on the test network, and can reach nothing else."""
 
 import os
 import signal
@@ -8,7 +8,7 @@ import time
 
 import tap
 
-# What is the host's stays as it is: /proc/sys and /sys are read only, and root may not do all.
+# The host is protected: /proc/sys and /sys are read-only, and root has limited capabilities.
 BOOT = r"""
 at=$1/root
 mount -t overlay overlay -o "lowerdir=$2,upperdir=$1/upper,workdir=$1/work" "$at"
@@ -41,7 +41,7 @@ HOSTS = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
 
 
 def cgroups():
-    """Where the kernel's groups of processes are: their second version."""
+    """Returns the mount point of cgroup v2."""
     with open("/proc/mounts") as f:
         for line in f:
             _, place, kind, *_ = line.split()
@@ -51,7 +51,7 @@ def cgroups():
 
 
 class Machine:
-    """lower: folders with a Debian, separated by ':'.  wrap: puts a command on the wires."""
+    """`lower` lists folders with a Debian, separated by ':'. `wrap` makes a command run in the test network."""
 
     def __init__(self, base, lower, name, wrap):
         self.name, self.lower, self.wrap = name, lower, wrap
@@ -86,7 +86,7 @@ class Machine:
         self.close()
 
     def _first(self):
-        """Its process 1, seen from here, once it is systemd."""
+        """Returns the host's PID of the machine's process 1, once that is systemd."""
         tap.expect(self.process.poll() is None, "%s did not start: %s" % (self.name, self.console()))
         with open("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid)) as f:
             children = f.read().split()
@@ -100,7 +100,7 @@ class Machine:
             return f.read()[-2000:]
 
     def run(self, script, any_status=False, say=False):
-        """What a shell on the machine prints."""
+        """Runs a shell script on the machine, and returns its output."""
         done = subprocess.run(
             ["nsenter", "--target", self.first, "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root",
              "--wd", "env", "-i", "HOME=/root", "LC_ALL=C.UTF-8", "DEBIAN_FRONTEND=noninteractive",
@@ -113,7 +113,7 @@ class Machine:
         return done.stdout
 
     def put(self, path, text):
-        """A file of the machine."""
+        """Writes a file on the machine."""
         inside = "/proc/%s/root%s" % (self.first, path)
         os.makedirs(os.path.dirname(inside), exist_ok=True)
         with open(inside, "wb") as f:
@@ -128,5 +128,5 @@ class Machine:
                 try:
                     os.rmdir(folder)
                     break
-                except OSError:  # its last processes are still on their way out
+                except OSError:  # its last processes are still exiting
                     time.sleep(0.05)

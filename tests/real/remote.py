@@ -1,5 +1,4 @@
-"""Mounts of a cluster on "other machines": `keelfs mount` beside a server that
-mounts nothing, keelfs or stock etcd."""
+"""Remote mounts: `keelfs mount` against a keelfs or stock etcd server that has no mount of its own."""
 
 import os
 import shutil
@@ -14,7 +13,7 @@ STORES = ("own", "keelfs", "etcd")
 
 
 class Server(rig.Node):
-    """A member that serves clients and mounts nothing; also etcd's."""
+    """A keelfs or etcd member that serves clients and has no mount."""
 
     def __init__(self, base=None, kind="keelfs", arguments=(), scheme="http"):
         super().__init__(base=base, mounts=())
@@ -99,11 +98,11 @@ def add_option(parser):
 
 
 def end(process):
-    """What umount and a service manager do."""
+    """Ends the mount as umount or a service manager would."""
     os.kill(process.pid, signal.SIGTERM)
     return process.reap()
 
 
 def run(*words, **more):
-    """A command of the binary."""
+    """Runs a keelfs command."""
     return subprocess.run([rig.keelfs(), *words], capture_output=True, text=True, **more)

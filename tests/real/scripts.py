@@ -5,7 +5,7 @@ import subprocess
 
 import calls
 
-# Each is run by bash in an empty directory, there and on a local disk.
+# bash runs each script in an empty directory, on the mount and on a local disk.
 SCRIPTS = {
     "redirections": """
         echo one > f; echo two >> f; { echo a; /bin/echo b; (echo c); } > g
@@ -117,7 +117,7 @@ cat f; bash -c 'cat > g' <<< hi; cat g""",
 
 
 def run(script, where, wrap=()):
-    """Its output, status and files.  wrap: a command before bash."""
+    """Returns the script's output, status and files. `wrap` is a command prefix for bash."""
     os.makedirs(where)
     done = subprocess.run([*wrap, "bash", "-c", script], cwd=where, stdout=subprocess.PIPE,
                           stderr=subprocess.STDOUT)

@@ -1,5 +1,4 @@
-"""Members that are asked with etcdctl and `keelfs`; what etcdctl prints is the
-interface."""
+"""Members that tests query with etcdctl and `keelfs`. etcdctl's output is the reference."""
 
 import json
 import os
@@ -12,7 +11,7 @@ from tap import expect
 
 
 def ctl(member, *words, check=True, timeout=60 * tap.SLOW):
-    """What etcdctl prints."""
+    """Runs etcdctl and returns its output."""
     rig.need_program("etcdctl")
     done = subprocess.run(["etcdctl", "--endpoints", member.url, "--command-timeout", "%ds" % timeout, *words],
                           env=dict(os.environ, ETCDCTL_API="3"), capture_output=True, text=True,
@@ -52,7 +51,7 @@ def members_of(base, size, arguments=()):
 
 
 class Running:
-    """Members that are stopped in the end."""
+    """A set of members that are stopped when the test ends."""
 
     def __init__(self, members):
         self.members = members

@@ -47,7 +47,7 @@ def beside(step, count, seconds, until=lambda: True):
 
 
 def _descriptors(pid, read):
-    """read(number) of each descriptor of the process that stays open meanwhile."""
+    """Applies read(number) to each descriptor of the process, skipping those that close meanwhile."""
     for fd in os.listdir("/proc/%d/fd" % pid):
         with contextlib.suppress(FileNotFoundError):
             yield read(fd)
@@ -59,24 +59,24 @@ def _proc(pid, name):
 
 
 def for_open(pid, path):
-    """Until the process has the file open."""
+    """Waits until the process has the file open."""
     tap.wait_until(lambda: path in _descriptors(pid, lambda fd: os.readlink("/proc/%d/fd/%s" % (pid, fd))), 10,
                    "the open of " + path)
 
 
 def for_inotify(pid):
-    """Until the process has an inotify watch."""
+    """Waits until the process has an inotify watch."""
     tap.wait_until(lambda: "inotify wd" in "".join(_descriptors(pid, lambda fd: _proc(pid, "fdinfo/" + fd))), 10,
                    "an inotify watch")
 
 
 def for_sleep(pid, where="nanosleep|poll|select"):
-    """Until the process is blocked in a kernel function whose name matches."""
+    """Waits until the process is blocked in a kernel function whose name matches."""
     tap.wait_until(lambda: re.search(where, _proc(pid, "wchan")), 10, "process %d blocking in %s" % (pid, where))
 
 
 def for_watcher(url):
-    """Until the member whose metrics are at the URL serves a watch."""
+    """Waits until the member whose metrics are at the URL serves a watch."""
     def serves():
         with urllib.request.urlopen(url + "/metrics") as answer:
             return re.search(rb"^etcd_debugging_mvcc_watcher_total [1-9]", answer.read(), re.M)

@@ -1,4 +1,4 @@
-"""Runs test programs side by side, those of real processes in namespaces of their own."""
+"""Runs test programs in parallel. Tests that start real processes get their own namespaces."""
 
 import collections
 import concurrent.futures
@@ -33,7 +33,8 @@ class Job:
 
 @functools.lru_cache(maxsize=None)
 def isolation():
-    """What to put before a command. Without the right to it, tests share the machine's ports and /proc."""
+    """Returns the command prefix that isolates a test. Without permission for that, tests share the machine's ports
+    and /proc."""
     try:
         return ISOLATION if subprocess.run([*ISOLATION, "true"], stderr=subprocess.DEVNULL).returncode == 0 else []
     except FileNotFoundError:
@@ -111,7 +112,7 @@ def run(jobs, finished, may_start=lambda: True):
                         waiting.remove(job)
                         running[pool.submit(execute, job, stop)] = job
                     elif job.alone:
-                        break  # or it would wait for the end of all the others
+                        break  # otherwise it would wait until all the others end
                 if not running:
                     return waiting
                 for future in concurrent.futures.wait(running, return_when=concurrent.futures.FIRST_COMPLETED).done:

@@ -11,7 +11,7 @@ LINE = re.compile(r"(not )?ok\b *(\d+)? *(?:- *)?(.*?)(?: *# *(skip|todo)\b[: ]*
 PLAN = re.compile(r"1\.\.(\d+)(?: *# *skip\S*[: ]*(.*))?$", re.I)
 REASON = re.compile(r"# *skip: *(.*)$", re.I)
 
-# So much of what a failed test says comes again at the end.
+# This much of a failed test's output is repeated at the end.
 WHY_LINES, WHY_CHARACTERS = 6, 200
 
 # test: the name on its TAP line, or None if the program failed as a whole.
@@ -27,12 +27,12 @@ class Count:
 
 
 def read_tap(name, text):
-    """The lines of one TAP stream: a Count, and the plan (None: there is none)."""
+    """Parses one TAP stream. Returns a Count and the plan, or None for a missing plan."""
     count = Count()
     plan = None
     reason = ""
     failed_numbers = set()  # cmocka repeats the line of a test that aborts
-    blamed = None           # what the comments that come now are about
+    blamed = None           # the failure that the following comments belong to
     for line in text.splitlines():
         found = REASON.match(line)
         if found:
@@ -77,7 +77,7 @@ def ran(count):
 
 
 def read_entry(entry):
-    """One run of one program."""
+    """Counts the results of one run of one program."""
     name, text = entry["name"], entry["stdout"]
     count, plan = read_tap(name, text)
     problem = None

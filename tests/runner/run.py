@@ -20,7 +20,7 @@ import jobs
 import report
 
 FIXED_SEED = 1
-HANG_FACTOR = 10  # times a test's declared timeout
+HANG_FACTOR = 10  # a test is killed after this multiple of its declared timeout
 BUILD_SECONDS = 3600
 COMMON_ENV = {"PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1",
               "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}
@@ -48,7 +48,7 @@ def targets_of(tests):
 
 
 def untested_targets(build):
-    """Benchmarks, man pages and the like: they must at least build."""
+    """Returns targets such as benchmarks and man pages, which must at least build."""
     return {target["id"] for target in introspect(build, "targets")} - targets_of(introspect(build, "tests"))
 
 
@@ -108,7 +108,7 @@ class Log:
     def build_ended(self, _job, entry):
         self.show(entry, "ok" if entry["result"] == "OK" else "FAILED")
         if entry["result"] != "OK":
-            sys.exit(report.summarize([entry]))  # what is in the directory may be an older build
+            sys.exit(report.summarize([entry]))  # the directory may still hold an older build
 
 
 def run_again(log, job, entry):

@@ -1,9 +1,9 @@
-/* consistency=available, on the second mounts of every fourth seed.
+/* Checks consistency=available, on the second mounts of every fourth seed.
  *
- * Programs read the clients' keys there.  While the member reaches a quorum, a
+ * Programs read the clients' keys there. While the member reaches a quorum, a
  * read must show every revision that any member had applied when it began.
- * Otherwise it must show every revision that this member had applied, in any of
- * its lives, and neither it nor a refused write may wait. */
+ * Otherwise it must show every revision that this member had applied, even
+ * before a restart, and neither the read nor a refused write may wait. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -26,7 +26,7 @@ struct reader_of_keys {
 struct available {
     struct sim *sim;
     struct programs *programs;
-    struct prng prng; /* its own */
+    struct prng prng; /* separate from the simulator's */
     struct reader_of_keys readers[READERS];
 };
 
@@ -36,7 +36,7 @@ bool available_is_on(const struct sim *s)
            !s->options.squalls;
 }
 
-/* Weak links go on breaking after the other faults have ended. */
+/* Weak links keep breaking after the other faults have ended. */
 static int64_t calm_since_ns(const struct sim *s)
 {
     int64_t since =
@@ -88,7 +88,7 @@ static int64_t newest_shown(const struct sim *s)
     return newest;
 }
 
-/* Whether the key had that value (0: none) at `since`, or later. */
+/* Returns true if the key had that value (0: absent) at or after `since`. */
 static bool had_value(const struct changes *all, uint32_t key, uint64_t value,
                       int64_t since)
 {
@@ -121,7 +121,8 @@ static void read_key(struct available *all, struct program *p)
         sim_fail(s, "stale member %u opened %s for %s: %d", member_number(m),
                  path, writes ? "writing" : "reading", fd);
     }
-    /* A paused member takes no turns, and may outlast the timeout. */
+    /* A paused member's loop does not run, so its calls may outlast the
+     * timeout. */
     if (stale && fd == -ETIMEDOUT && m->ticks - ticks > 2 * ELECTION_TICKS) {
         sim_fail(s, "stale member %u kept a call waiting", member_number(m));
     }

@@ -1,8 +1,8 @@
-/* A model of the kernel's cache on each member (struct kv_cache): it takes
- * leases, is slow to give them up, and outlives the member's process.
+/* A model of the kernel's cache on each member (struct kv_cache). It takes
+ * leases, is slow to release them, and outlives the member's process.
  *
- * The check needs no reader.  An entry is stale as soon as any member has
- * applied a change to it that the entry does not show. */
+ * The check needs no reader: a cached entry is stale as soon as any member has
+ * applied a change that the entry does not show. */
 
 #include <stdlib.h>
 
@@ -10,25 +10,26 @@
 #include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
-/* After the keys: that the directory has lost none of them. */
+/* The cache has one fact per key, and one more: that no key was removed from
+ * the directory. */
 #define DIRECTORY KEYS
 #define FACTS     (KEYS + 1)
-/* A drifting clock of the simulator moves in steps, some of them backwards. */
+/* A drifting clock in the simulator moves in steps, some of them backwards. */
 #define MARGIN_NS (MS / 10)
 
 struct entry {
     int64_t until_ns; /* on the member's clock; 0: none */
-    bool is_revoked;  /* it goes when the revocation ends */
+    bool is_revoked;  /* it is dropped when the revocation ends */
 };
 
 struct cache {
     struct member *member;
     struct kv_cache kv;
     struct entry entries[FACTS];
-    int64_t orphans_ns[FACTS]; /* what earlier processes left */
+    int64_t orphans_ns[FACTS]; /* the lease ends that earlier processes left */
     struct event revoked;
     bool is_revoking;
-    int64_t recorded_ns; /* node/cache_record.h */
+    int64_t recorded_ns; /* models node/cache_record.h */
     uint64_t recorded_index;
     bool is_writing;
     int64_t writing_ns;
@@ -36,7 +37,7 @@ struct cache {
 };
 
 struct caches {
-    struct prng prng; /* its own */
+    struct prng prng; /* separate from the simulator's */
     struct event next;
     bool are_slow;
     int64_t changed[FACTS]; /* the newest revision that any member applied */
@@ -186,9 +187,10 @@ static void act(struct sim *s, struct event *e)
            act);
 }
 
-/* --- a member's life --- */
+/* --- a member's start and stop --- */
 
-/* As the host's, it takes its time: here, until the next call. */
+/* Like the host's write, this one is asynchronous: it completes at the next
+ * call. */
 static int64_t record(void *member, int64_t until_ns, uint64_t index)
 {
     const struct member *m = member;

@@ -1,10 +1,10 @@
-/* Catching up under continuous writes.
+/* Checks that members catch up under continuous writes.
  *
  * Clients that wait at a lagging member write nothing, which would let it catch
- * up.  So with slow snapshots one more writer keeps the leader's log growing,
- * with deletions of a key that never exists: they leave the history alone.
- *
- * Once faults have stopped, every member must converge while that goes on. */
+ * up. So with slow snapshots an extra writer keeps the leader's log growing. It
+ * deletes a key that never exists, which leaves the history unchanged. Once
+ * faults have stopped, every member must converge while that writer
+ * continues. */
 
 #include "tests/sim/internal.h"
 
@@ -56,7 +56,7 @@ int64_t catch_up_transfer_ns(struct sim *s)
 
 /* --- convergence --- */
 
-/* It has applied that much, and calls itself healthy. */
+/* Returns true if the member has applied `index` and reports itself healthy. */
 static bool has_converged(const struct member *m, uint64_t index)
 {
     struct kv_status status;
@@ -67,7 +67,8 @@ static bool has_converged(const struct member *m, uint64_t index)
     return !status.behind && !status.no_state;
 }
 
-/* Not those that the operator has added or removed since the faults ended. */
+/* Members that the operator added or removed after the faults ended are
+ * exempt. */
 static bool must_converge(struct sim *s, const struct member *m)
 {
     if (!m->up || m->up_since_ns > s->healed_ns) {

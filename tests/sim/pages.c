@@ -1,5 +1,5 @@
-/* Stores larger than memory: some pages are on the disk alone, and the reads
- * that need them wait, while everything else goes on. */
+/* Simulates stores larger than memory. Some pages are not resident, and reads
+ * that need them wait while everything else continues. */
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"

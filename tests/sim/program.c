@@ -12,11 +12,11 @@
 #define DESCRIPTORS_MAX 8
 #define PID_FIRST       8000000
 #define ASKER_FIRST     32
-#define LIST_SIZE       160 /* small replies: a pass is of one moment */
+#define LIST_SIZE       160 /* small, so that a listing spans several replies */
 
 #define BYTES_OF(x) ((struct bytes){(const uint8_t *)&(x), sizeof(x)})
 
-/* What open(2) makes; copies of a descriptor share it. */
+/* An open file description, which duplicated descriptors share. */
 struct description {
     struct mount *mount;
     uint64_t node, handle, offset;
@@ -30,7 +30,7 @@ struct program {
     struct programs *all;
     struct task task;
     struct event next;
-    struct member *member; /* NULL: it is no more, or its mount is not */
+    struct member *member; /* NULL once the program or its mount has ended */
     struct mount *mount;
     bool lives;
     uint32_t pid, parent;
@@ -38,7 +38,7 @@ struct program {
     bool killed;
     struct description *files[DESCRIPTORS_MAX];
 
-    struct fiber *caller; /* waits for an answer; NULL: none does */
+    struct fiber *caller; /* the fiber that waits for a response, or NULL */
     int64_t called_ns;
     bool answered;
     int error;
@@ -48,15 +48,16 @@ struct program {
 
 struct programs {
     struct sim *sim;
-    struct prng prng; /* its own */
+    struct prng prng; /* separate from the simulator's */
     uint32_t pids;
     struct program list[PROGRAMS_MAX];
 };
 
-/* Whom the mounts ask about: their questions carry nothing but numbers. */
+/* A global, because the mounts' queries about processes carry no context
+ * pointer. */
 static struct programs *asked;
 
-/* --- answers --- */
+/* --- responses --- */
 
 static void answer(struct program *p, int error)
 {
@@ -166,8 +167,8 @@ void program_sleep(struct program *p, int64_t ns)
     (void)wait_for(p);
 }
 
-/* Some time passes between two calls, and each begins outside of any turn of a
- * member. */
+/* Begins a system call after a random delay, so that it starts outside any
+ * member's loop iteration. */
 static void enter(struct program *p)
 {
     program_sleep(p, (int64_t)prng_below(&p->all->prng, 4 * MS));
@@ -193,7 +194,8 @@ static int leave(struct program *p, const char *call, int result)
     return leave_with(p, call, "", result);
 }
 
-/* What stands before the last component. */
+/* Resolves all but the last component of the path, and copies that to
+ * `name`. */
 static int walk(struct program *p, const char *path, uint64_t *ret, char *name)
 {
     *ret = FUSE_ROOT_ID;
@@ -218,8 +220,8 @@ static struct bytes text_of(const char *text)
     return (struct bytes){(const uint8_t *)text, strlen(text) + 1};
 }
 
-/* A call by path; `carry_out` gets the directory and the name.  As in Linux
- * the path is walked again, once, when the mount says that it is stale. */
+/* Makes a call by path; `carry_out` gets the directory and the name. As in
+ * Linux, the path is resolved once more after ESTALE. */
 static int by_path(struct program *p, const char *call, const char *path,
                    int (*carry_out)(struct program *p, uint64_t directory,
                                     const char *name, const void *arg),
@@ -243,7 +245,7 @@ static int by_path(struct program *p, const char *call, const char *path,
 
 /* --- descriptors --- */
 
-/* What by_path() makes a descriptor of. */
+/* Encodes a descriptor as a negative result, which by_path() passes through. */
 static int as_descriptor(int fd)
 {
     return -fd - 1;
@@ -322,7 +324,7 @@ int program_open(struct program *p, const char *path, int flags)
     return by_path(p, "opens ", path, open_at, &flags);
 }
 
-/* Nobody has it any more. */
+/* Releases a description after its last descriptor was closed. */
 static void release(struct program *p, struct description *d)
 {
     const struct fuse_release_in in = {
@@ -338,7 +340,7 @@ static void release(struct program *p, struct description *d)
     free(d);
 }
 
-/* It is in no table any more. */
+/* Flushes a description after one of its descriptors was closed. */
 static int flush(struct program *p, struct description *d)
 {
     const struct fuse_flush_in in = {.fh = d->handle, .lock_owner = p->pid};
@@ -589,7 +591,7 @@ static int rename_at(struct program *p, uint64_t directory, const char *name,
     if (error != 0) {
         return error;
     }
-    if (other != directory) { /* whoever is above the other comes first */
+    if (other != directory) { /* lock the shallower directory first */
         const bool first = depth_of(m->from) <= depth_of(m->to);
         error = lock(p, RENAME_LOCK);
         error = error != 0 ? error : lock(p, first ? directory : other);
@@ -634,7 +636,7 @@ int program_rename(struct program *p, const char *from, const char *to)
     return by_path(p, "renames ", from, rename_at, &m);
 }
 
-/* Adds the names of one reply; how many. */
+/* Appends the names in one READDIR reply, and returns their number. */
 static int take_names(struct bytes body, uint64_t *offset, char *ret,
                       size_t size)
 {
@@ -678,7 +680,7 @@ int program_list(struct program *p, int fd, char *ret, size_t size)
     return error != 0 ? -error : count;
 }
 
-/* --- lives --- */
+/* --- starting and ending programs --- */
 
 static struct program *find(uint32_t pid)
 {
@@ -826,7 +828,7 @@ void programs_free(struct programs *all)
     free(all);
 }
 
-/* --- what the mounts ask --- */
+/* --- the mounts' queries about processes --- */
 
 static uint32_t parent_of(uint32_t group)
 {

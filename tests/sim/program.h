@@ -1,7 +1,8 @@
-/* Programs: processes with descriptors, on one mount, that make one system call
- * after the other (stories.c says which), and fork.  The calls are made from a
- * fiber, which waits for their answers; they return what Linux would, errors as
- * negative errno.  The mount asks here, as it asks /proc, who has what. */
+/* Simulated processes. Each uses one mount, has descriptors, can fork, and
+ * makes one system call at a time (stories.c chooses them). The calls run in a
+ * fiber that waits for their responses. They return what Linux would, with
+ * errors as negative errno values. For the mount, this module takes the place
+ * of /proc. */
 #ifndef TESTS_SIM_PROGRAM_H
 #define TESTS_SIM_PROGRAM_H
 
@@ -16,32 +17,34 @@ struct program;
 struct programs;
 
 enum lock_kind {
-    LOCK_FLOCK, /* the description's */
-    LOCK_FCNTL, /* the process's */
-    LOCK_OFD    /* the description's, of fcntl(2) */
+    LOCK_FLOCK, /* flock(2); owned by the description */
+    LOCK_FCNTL, /* fcntl(2); owned by the process */
+    LOCK_OFD    /* fcntl(2); owned by the description */
 };
 
 struct programs *programs_new(struct sim *s);
 void programs_free(struct programs *all);
-/* Its mounts are gone: calls end with ENOTCONN, and so do all later ones. */
+/* Call this when a member's mounts are gone. Pending and later calls on them
+ * fail with ENOTCONN. */
 void programs_forget(struct programs *all, const struct member *m);
-/* Those whose call has no answer for so long. */
+/* Fails the run if a call has been waiting for over 12 s. */
 void programs_check_end(struct programs *all);
 
-/* The part of struct fs_system that is about processes. */
+/* Fills in the callbacks of struct fs_system that concern processes. */
 void programs_answer(struct fs_system *system);
 
-/* Waits until its member is there.  NULL: the run is over. */
+/* Starts a program, waiting until its member is up. Returns NULL if the run is
+ * over. */
 struct program *program_begin(struct programs *all, bool linearizable);
 bool program_is_linearizable(const struct program *p);
-/* NULL: its mount is gone. */
+/* Returns NULL if the program's mount is gone. */
 const struct member *program_member(const struct program *p);
-/* Its mount lives. */
+/* Returns true if the program's mount is still running. */
 bool program_is_there(const struct program *p);
-/* It lives on where the parent does, with the same descriptions. */
+/* The child uses the parent's mount and shares its open file descriptions. */
 struct program *program_fork(struct program *parent);
-/* All its descriptors are closed; what the first close that failed said.
- * killed: by a signal. */
+/* Closes all descriptors, and returns the first error. `killed` simulates death
+ * by a signal. */
 int program_exit(struct program *p, bool killed);
 void program_sleep(struct program *p, int64_t ns);
 
@@ -52,7 +55,8 @@ int program_write(struct program *p, int fd, struct bytes b);
 int program_sync(struct program *p, int fd);
 int program_truncate(struct program *p, int fd, uint64_t size);
 void program_seek(struct program *p, int fd, uint64_t offset);
-/* waits_ns: after that time a signal ends the waiting; 0: it does not wait. */
+/* A signal interrupts the wait after waits_ns. With 0 the call does not
+ * block. */
 int program_lock(struct program *p, int fd, enum lock_kind kind, bool alone,
                  int64_t waits_ns);
 int program_unlock(struct program *p, int fd, enum lock_kind kind);
@@ -61,10 +65,10 @@ int program_mkdir(struct program *p, const char *path);
 int program_rmdir(struct program *p, const char *path);
 int program_unlink(struct program *p, const char *path);
 int program_rename(struct program *p, const char *from, const char *to);
-/* Whether the name is there: 0 or an error. */
+/* Returns 0 if the name exists, or an error. */
 int program_stat(struct program *p, const char *path);
-/* All names of an open directory from its beginning, each followed by a slash;
- * their number. */
+/* Lists an open directory from its beginning into `ret`, with a slash after
+ * each name. Returns the number of names. */
 int program_list(struct program *p, int fd, char *ret, size_t size);
 
 #endif

@@ -1,9 +1,10 @@
-/* Random walks of consensus with read leases, and nothing else: members whose
- * clocks are as different as is allowed, under everything that may happen to
- * them.  Whatever a member reads by a lease must be all that anybody had
- * applied at that moment, for its writer may have been answered.
+/* Random walks of Raft with read leases, without the rest of the replica. The
+ * members' clocks differ as much as is allowed, and all kinds of faults occur.
+ * A read under a lease must include every entry that any member had applied at
+ * that moment, because its writer may have been notified.
  *
- * A walk takes milliseconds.  WALKS=n for so many, WALK=seed for one. */
+ * A walk takes milliseconds. WALKS=n runs n walks, and WALK=seed repeats
+ * one. */
 
 #include <signal.h>
 #include <stdlib.h>
@@ -15,22 +16,22 @@
 #include "tests/raft/cluster.h"
 #include "tests/support/test.h"
 
-#define STEPS    3000
-#define MOMENT   10 /* of time, in a step, on average */
-#define WORDS    64 /* under way */
-#define RATE_MAX 99 /* thousandths that a clock may run faster than another */
+#define STEPS        3000
+#define MOMENT       10 /* average time per step */
+#define MESSAGES_MAX 64 /* lease messages in flight */
+#define RATE_MAX     99 /* how much faster a clock may run, in thousandths */
 
 struct host {
     struct read_leases leases;
     struct walk *walk;
-    uint64_t id, life;
-    uint64_t term; /* of who knows nothing of leases: its last leadership */
-    bool knows;
+    uint64_t id, incarnation;
+    uint64_t term; /* without lease support: the last term that it led */
+    bool has_leases;
     int64_t rate, offset; /* of its clock */
     int64_t paused_until, down_since;
 };
 
-struct word {
+struct message {
     struct read_lease_message m;
     uint64_t to;
 };
@@ -40,14 +41,14 @@ struct walk {
     struct prng p;
     int64_t now, lease;
     struct host hosts[CLUSTER_MEMBERS_MAX];
-    struct word words[WORDS];
-    size_t words_count;
+    struct message messages[MESSAGES_MAX];
+    size_t messages_count;
     uint32_t lose_percent;
     uint32_t cuts, crashes, pauses, changes; /* in 10,000 steps */
-    bool old_members; /* there may be some that know nothing of leases */
+    bool old_members; /* some members may lack lease support */
 };
 
-static struct walk *walking; /* cluster.h's callback has no argument of ours */
+static struct walk *walking; /* cluster.h's callback has no user argument */
 static uint64_t walks_count, reads, late;
 static char walk_name[80];
 
@@ -66,51 +67,54 @@ static bool runs(const struct host *h)
     return is_up(h) && h->walk->now >= h->paused_until;
 }
 
-/* --- words --- */
+/* --- lease messages --- */
 
-static void say(void *arg, const struct read_lease_message *m)
+static void send_message(void *arg, const struct read_lease_message *m)
 {
     const struct host *h = arg;
     struct walk *w = h->walk;
-    if (w->words_count < WORDS && !prng_chance(&w->p, w->lose_percent, 100)) {
-        struct word *word = &w->words[w->words_count++];
-        *word = (struct word){.m = *m, .to = m->member};
-        word->m.member = h->id;
+    if (w->messages_count < MESSAGES_MAX &&
+        !prng_chance(&w->p, w->lose_percent, 100)) {
+        struct message *message = &w->messages[w->messages_count++];
+        *message = (struct message){.m = *m, .to = m->member};
+        message->m.member = h->id;
     }
 }
 
-static void deliver_word(struct walk *w)
+static void deliver_lease_message(struct walk *w)
 {
-    if (w->words_count == 0) {
+    if (w->messages_count == 0) {
         return;
     }
     const size_t at = prng_chance(&w->p, 1, 4)
-                          ? (size_t)prng_below(&w->p, w->words_count)
+                          ? (size_t)prng_below(&w->p, w->messages_count)
                           : 0;
-    const struct word word = w->words[at];
-    struct host *to = &w->hosts[word.to - 1];
+    const struct message message = w->messages[at];
+    struct host *to = &w->hosts[message.to - 1];
     if (is_up(to) && !runs(to)) {
         return; /* it waits in the socket */
     }
-    if (!prng_chance(&w->p, 1, 20)) { /* else it will come again */
-        w->words_count--;
-        memmove(&w->words[at], &w->words[at + 1],
-                (w->words_count - at) * sizeof word);
+    if (!prng_chance(&w->p, 1, 20)) { /* otherwise it is delivered twice */
+        w->messages_count--;
+        memmove(&w->messages[at], &w->messages[at + 1],
+                (w->messages_count - at) * sizeof message);
     }
-    if (is_up(to) && to->knows && !w->c->cut[word.m.member][to->id]) {
-        read_leases_receive(&to->leases, cluster_raft(w->c, to->id), &word.m,
+    if (is_up(to) && to->has_leases && !w->c->cut[message.m.member][to->id]) {
+        read_leases_receive(&to->leases, cluster_raft(w->c, to->id), &message.m,
                             clock_of(to));
     }
 }
 
 /* --- members --- */
 
-static void begin_life(struct host *h)
+static void start_host(struct host *h)
 {
     h->term = 0;
-    read_leases_init(&h->leases, h->walk->lease, h->id << 32 | ++h->life);
-    h->leases.grantor.penalty_ns = h->walk->lease / 8; /* all are slow here */
-    h->leases.send = say;
+    read_leases_init(&h->leases, h->walk->lease,
+                     h->id << 32 | ++h->incarnation);
+    h->leases.grantor.penalty_ns =
+        h->walk->lease / 8; /* every member is slow here */
+    h->leases.send = send_message;
     h->leases.arg = h;
 }
 
@@ -121,13 +125,13 @@ static bool on_read_state(struct cluster *c, uint64_t id,
     return read_leases_on_read_state(&walking->hosts[id - 1].leases, s);
 }
 
-/* Who knows nothing of leases commits as soon as it leads. */
+/* A member without lease support commits as soon as it leads. */
 static void turn(struct host *h)
 {
     struct cluster *c = h->walk->c;
     struct raft *r = cluster_raft(c, h->id);
     cluster_pump(c, h->id);
-    if (h->knows) {
+    if (h->has_leases) {
         read_leases_turn(&h->leases, r, c->members[h->id - 1]->applied,
                          clock_of(h));
     } else if (raft_role(r) == RAFT_LEADER && raft_term(r) != h->term) {
@@ -140,7 +144,7 @@ static void read_here(struct host *h)
 {
     const struct cluster *c = h->walk->c;
     const uint64_t applied = c->members[h->id - 1]->applied;
-    if (h->knows &&
+    if (h->has_leases &&
         read_leases_may_read(&h->leases, c->members[h->id - 1]->raft, applied,
                              clock_of(h))) {
         EXPECT(applied >= c->records_count);
@@ -150,13 +154,13 @@ static void read_here(struct host *h)
     }
 }
 
-/* Nobody comes back within the time of a lease with another opinion of them:
- * node/replica/lease/README.md demands it. */
+/* A member changes its lease support only after it has been down for longer
+ * than a lease, as node/replica/lease/README.md requires. */
 static void crash_or_start(struct host *h)
 {
     struct walk *w = h->walk;
     if (is_up(h)) {
-        if (h->knows && runs(h) && prng_chance(&w->p, 1, 3)) {
+        if (h->has_leases && runs(h) && prng_chance(&w->p, 1, 3)) {
             read_leases_end(&h->leases, cluster_raft(w->c, h->id));
         }
         const size_t work = w->c->members[h->id - 1]->append_work.count;
@@ -165,10 +169,10 @@ static void crash_or_start(struct host *h)
         return;
     }
     if (w->old_members && w->now - h->down_since > 3 * w->lease) {
-        h->knows = prng_chance(&w->p, 3, 4);
+        h->has_leases = prng_chance(&w->p, 3, 4);
     }
     cluster_restart(w->c, h->id);
-    begin_life(h);
+    start_host(h);
 }
 
 static void deliver(struct walk *w)
@@ -226,7 +230,7 @@ static void step(struct walk *w)
         deliver(w);
     }
     for (uint64_t n = prng_below(&w->p, 3); n > 0; n--) {
-        deliver_word(w);
+        deliver_lease_message(w);
     }
     if (!runs(h)) {
         return;
@@ -234,7 +238,7 @@ static void step(struct walk *w)
     struct raft *r = cluster_raft(w->c, h->id);
     if (prng_chance(&w->p, 3, 4)) {
         cluster_tick(w->c, h->id);
-        if (h->knows && prng_chance(&w->p, 1, 6)) {
+        if (h->has_leases && prng_chance(&w->p, 1, 6)) {
             read_leases_tick(&h->leases, r, clock_of(h));
         }
     }
@@ -265,7 +269,7 @@ static void step(struct walk *w)
     read_here(h);
 }
 
-/* Nothing happens any more: writes come through. */
+/* Once the faults end, writes must commit. */
 static void expect_recovery(struct walk *w)
 {
     w->lose_percent = w->cuts = w->crashes = w->pauses = 0;
@@ -282,7 +286,8 @@ static void expect_recovery(struct walk *w)
     EXPECT(w->c->records_count >= before + 10);
 }
 
-/* Also out of a signal handler: a broken invariant aborts. */
+/* Prints the walk's seed. A signal handler calls it too, because a broken
+ * invariant aborts. */
 static void name_walk(void)
 {
     if (walking != NULL) {
@@ -298,13 +303,14 @@ static void on_abort(int number)
 
 static void walk(uint64_t seed)
 {
-    static const int64_t leases[] = {30, 80, 200}; /* in ticks, about */
+    static const int64_t leases[] = {30, 80, 200}; /* roughly in ticks */
     struct walk *w = xcalloc(1, sizeof *w);
     prng_init(&w->p, seed);
     struct raft_config config = cluster_config();
     config.host_requires = config.asker_confirms = true;
     config.proposals_bear_term = config.answer_old_candidates = true;
-    config.check_quorum = prng_chance(&w->p, 1, 2); /* else leaders change */
+    config.check_quorum =
+        prng_chance(&w->p, 1, 2); /* without it, leaders change more */
     config.asks_when_durable = true;
     config.step_down_on_removal = config.voters_tell_commit = true;
     const size_t voters = 2 + (size_t)prng_below(&w->p, 4);
@@ -324,19 +330,19 @@ static void walk(uint64_t seed)
                    "walk number %llu failed: replay it with WALK=%llu\n",
                    (unsigned long long)++walks_count, (unsigned long long)seed);
     for (size_t i = 0; i < w->c->count; i++) {
-        w->hosts[i] =
-            (struct host){.walk = w,
-                          .id = i + 1,
-                          .knows = !w->old_members || prng_chance(&w->p, 3, 4),
-                          .rate = (int64_t)prng_below(&w->p, RATE_MAX + 1),
-                          .offset = (int64_t)prng_below(&w->p, 1000000)};
-        begin_life(&w->hosts[i]);
+        w->hosts[i] = (struct host){
+            .walk = w,
+            .id = i + 1,
+            .has_leases = !w->old_members || prng_chance(&w->p, 3, 4),
+            .rate = (int64_t)prng_below(&w->p, RATE_MAX + 1),
+            .offset = (int64_t)prng_below(&w->p, 1000000)};
+        start_host(&w->hosts[i]);
     }
     for (int i = 0; i < STEPS; i++) {
         step(w);
     }
     cluster_check(w->c);
-    if (w->changes == 0) { /* else they may be stranded (raft/) */
+    if (w->changes == 0) { /* changes may leave no electable member */
         expect_recovery(w);
     }
     walking = NULL;
@@ -356,7 +362,7 @@ TEST(read_lease_walks, no_read_misses_what_anybody_has_seen)
     const uint64_t count = walks != NULL ? strtoull(walks, NULL, 0) : 60;
     const uint64_t first = test_seed() * 1000003;
     for (uint64_t i = 0; i < count; i++) {
-        walk(i % 2 == 0 ? i : first + i); /* half of them always the same */
+        walk(i % 2 == 0 ? i : first + i); /* half of the seeds are fixed */
     }
     print_message("# %llu walks, %llu reads by leases, %llu without\n",
                   (unsigned long long)count, (unsigned long long)reads,

@@ -1,14 +1,13 @@
-/* Short runs of nothing but what read leases are about
- * (node/replica/lease/read_lease.h): clients that write and read at every
- * member, and somewhere a lease that is not over yet.  Leadership changes hands
- * while a holder is cut off, and its clients are not; processes sleep through
- * the end of what they have, or end, and come back at once; clocks are as
- * different as is allowed.  Every member has a cache (cache.c).  In two runs
- * of seven the members change, and some of those begin with a single one.
+/* "Squalls" are short runs that stress read leases
+ * (node/replica/lease/read_lease.h). Clients write and read at every member
+ * while leases are outstanding. Leadership moves while a holder is cut off from
+ * its peers but not from its clients. Processes pause past the end of their
+ * leases, or stop and restart at once. Clocks differ as much as is allowed.
+ * Every member has a cache (cache.c). Two runs in seven change the membership,
+ * and some of those begin with a single member.
  *
- * Nothing happens to disks, there are no mounts, nobody compacts, and stores
- * are flushed only for changes of members: thousands of such runs take a
- * minute. */
+ * There are no disk faults, mounts or compactions, and stores are flushed only
+ * for membership changes, so thousands of runs take a minute. */
 
 #include <stdlib.h>
 
@@ -16,14 +15,14 @@
 #include "lib/base/must.h"
 #include "tests/sim/internal.h"
 
-#define DRIFT_MAX 10000 /* ppm, as member_init() draws it */
+#define DRIFT_MAX 10000 /* in ppm, the maximum that member_init() draws */
 
 struct squalls {
     struct sim *sim;
-    struct prng prng; /* its own */
+    struct prng prng; /* separate from the simulator's */
     struct event next, cut, elect;
-    struct member *restarted; /* is to lead at `elect` */
-    struct member *old;       /* the leader that is cut off then */
+    struct member *restarted; /* becomes the leader at `elect` */
+    struct member *old;       /* the leader that is isolated at `cut` */
     struct admin_move_leader move;
     bool moves;
     int64_t lease_ns;
@@ -32,7 +31,7 @@ struct squalls {
 struct sim_options sim_squall(uint64_t seed)
 {
     static const uint32_t members[] = {3, 3, 3, 5, 2};
-    const bool is_alone = seed % 14 == 3; /* at first */
+    const bool is_alone = seed % 14 == 3; /* starts as a single member */
     const bool changes = seed % 6 == 0 || seed % 7 == 3;
     return (struct sim_options){
         .seed = seed,
@@ -65,7 +64,7 @@ void squalls_draw_profile(struct sim *s)
     };
 }
 
-/* --- what strikes --- */
+/* --- faults --- */
 
 static struct member *follower(struct squalls *q, const struct member *leader)
 {
@@ -109,7 +108,7 @@ static void cut_old(struct sim *s, struct event *e)
     }
 }
 
-/* As node_stop(); it may be back at once. */
+/* Shuts a member down cleanly, like node_stop(). It may restart at once. */
 static void stop_in_order(struct squalls *q, struct member *m)
 {
     struct sim *s = q->sim;
@@ -123,7 +122,7 @@ static void stop_in_order(struct squalls *q, struct member *m)
     }
 }
 
-/* About as long as a lease, or an election. */
+/* Returns a random duration on the scale of a lease or an election. */
 static int64_t some_time(struct squalls *q)
 {
     const uint64_t lease = 2 * (uint64_t)q->lease_ns;
@@ -139,11 +138,11 @@ static void strike(struct squalls *q, struct member *leader)
     switch (prng_below(&q->prng, 12)) {
     case 0:
     case 1:
-    case 2: /* who has a lease does not hear that another leads */
+    case 2: /* a lease holder misses a change of leader */
         network_isolate(s, m);
         hand_over(q, leader);
         break;
-    case 3: /* who led does not hear of it, perhaps, and has a lease, too */
+    case 3: /* the old leader, with its own lease, may miss the change */
         hand_over(q, leader);
         q->old = leader;
         sim_at(s, &q->cut, s->now_ns + (int64_t)prng_below(&q->prng, 5 * MS),
@@ -152,7 +151,7 @@ static void strike(struct squalls *q, struct member *leader)
     case 4:
         network_isolate(s, m);
         break;
-    case 5: /* an earlier leader, which grants on */
+    case 5: /* a deposed leader keeps granting leases */
         network_isolate(s, leader);
         break;
     case 6:
@@ -164,7 +163,7 @@ static void strike(struct squalls *q, struct member *leader)
     case 8:
         sim_pause(leader, some_time(q));
         break;
-    case 9: /* while somebody does not hear of it */
+    case 9: /* the leader crashes while a follower is isolated */
         network_isolate(s, m);
         sim_crash(leader, some_time(q));
         break;
@@ -203,7 +202,8 @@ static void act(struct sim *s, struct event *e)
     if (s->healed) {
         return;
     }
-    int64_t calm_ns = 0; /* leases are granted then */
+    int64_t calm_ns =
+        0; /* a time without faults, in which leases are granted */
     if (!network_is_whole(s)) {
         network_heal(s);
         calm_ns = 50 * MS + (int64_t)prng_below(&q->prng, 350 * MS);
@@ -230,7 +230,8 @@ void squalls_begin(struct sim *s)
     q->lease_ns = sim_read_lease_ns(s);
     prng_init(&q->prng, hash_u64(s->options.seed ^ 0x73717561));
     for (uint32_t i = 0; i < s->members_count; i++) {
-        if (prng_chance(&q->prng, 1, 2)) { /* the slowest, or the fastest */
+        if (prng_chance(&q->prng, 1,
+                        2)) { /* the slowest or the fastest clock */
             s->members[i].clock_drift_ppm =
                 prng_chance(&q->prng, 1, 2) ? DRIFT_MAX : -DRIFT_MAX;
         }

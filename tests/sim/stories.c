@@ -1,9 +1,9 @@
-/* Stories: a few programs on any mounts, whose calls come one after the other,
- * so that each has one right answer, whatever members and network do meanwhile.
- * They are about what takes more than one call: locks, directories, descriptors
- * that are kept, children.  What is expected is what
- * docs/reference/GUARANTEES.md promises.  The names are a story's own, but for
- * the counters, which all count on. */
+/* A story is a scenario in which a few programs on random mounts make their
+ * calls one after another, so that each call has one right result whatever
+ * faults occur. Stories test behaviour that spans several calls: locks,
+ * directories, open descriptors and child processes. They expect what
+ * docs/reference/GUARANTEES.md promises. Each story has its own file names,
+ * except for the shared counters and one shared directory. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -20,9 +20,9 @@
 #define FILES_MAX    4
 #define COUNTERS     2 /* one for flock(2), one for fcntl(2) */
 #define KEPT_MAX     4096
-#define CATCH_UP_MAX 200 /* looks at a mount that is behind */
+#define CATCH_UP_MAX 200 /* polls of a mount that is behind */
 #define PATH_SIZE    64
-#define NUMBER_FIRST (UINT64_C(1) << 40) /* clients' values are below */
+#define NUMBER_FIRST (UINT64_C(1) << 40) /* clients use smaller values */
 
 struct story {
     struct stories *all;
@@ -30,7 +30,7 @@ struct story {
     struct fiber *fiber;
     uint32_t number;
     const char *title;
-    char place[16]; /* the names' beginning */
+    char place[16]; /* the story's directory */
     bool troubled;
     struct program *cast[CAST_MAX];
     size_t cast_count;
@@ -38,14 +38,14 @@ struct story {
 
 struct stories {
     struct sim *sim;
-    struct prng prng; /* its own */
+    struct prng prng; /* separate from the simulator's */
     struct programs *programs;
     struct available *available;
     uint64_t told, numbers;
-    uint64_t counted[COUNTERS]; /* steps that were acknowledged */
-    uint64_t kept[KEPT_MAX];    /* what they wrote */
+    uint64_t counted[COUNTERS]; /* acknowledged increments */
+    uint64_t kept[KEPT_MAX];    /* the values that those increments wrote */
     size_t kept_count;
-    uint64_t left[KEPT_MAX]; /* in files that nobody unlinks */
+    uint64_t left[KEPT_MAX]; /* the values of files that are never unlinked */
     size_t left_count;
     struct story list[STORIES_MAX];
 };
@@ -55,7 +55,8 @@ static uint64_t below(struct story *t, uint64_t end)
     return prng_below(&t->all->prng, end);
 }
 
-/* No line: parts of those that are none never replace a value. */
+/* Returns a new value that is not a line of text, so that a partial write of it
+ * is never published. */
 static uint64_t new_number(struct story *t)
 {
     return NUMBER_FIRST + (++t->all->numbers << 4) + 1;
@@ -67,7 +68,7 @@ static void path_of(char *ret, const char *directory, char kind, size_t number)
          PATH_SIZE);
 }
 
-/* --- what must be so --- */
+/* --- checks --- */
 
 static void fail(struct story *t, const char *what, const char *answer)
 {
@@ -75,15 +76,15 @@ static void fail(struct story *t, const char *what, const char *answer)
              answer);
 }
 
-/* A cluster in trouble may say that it is; nobody knows then what was done, and
- * the story ends. */
+/* A cluster with faults may return these errors. The call's outcome is then
+ * unknown, and the story ends. */
 static bool is_trouble(int error)
 {
     return error == ETIMEDOUT || error == EROFS || error == ENOTCONN ||
            error == EAGAIN || error == ENOSPC;
 }
 
-static bool went(struct story *t, const char *what, int result)
+static bool succeeded(struct story *t, const char *what, int result)
 {
     if (result < 0 && !is_trouble(-result)) {
         fail(t, what, strerror(-result));
@@ -118,8 +119,8 @@ static int exits(struct story *t, struct program *p, bool killed)
     return program_exit(p, killed);
 }
 
-/* Whether the name is there, or gone, as it must be.  A mount that answers from
- * its member's own state may be behind, and is waited for. */
+/* Checks that the name exists or not, as `there` says. A serializable mount may
+ * be behind, so it is polled. */
 static bool sees(struct story *t, struct program *p, const char *path,
                  bool there)
 {
@@ -131,7 +132,7 @@ static bool sees(struct story *t, struct program *p, const char *path,
             return true;
         }
         if (error != 0 && error != ENOENT) {
-            return went(t, "looks a name up", -error);
+            return succeeded(t, "looks a name up", -error);
         }
         if (program_is_linearizable(p)) {
             fail(t, path, there ? "not there" : "still there");
@@ -150,12 +151,13 @@ static bool writes(struct story *t, struct program *p, const char *path,
 {
     uint8_t value[VALUE_SIZE_MAX];
     const int fd = program_open(p, path, O_WRONLY | flags);
-    return went(t, "opens to write", fd) &&
-           went(t, "writes", program_write(p, fd, value_of(number, value))) &&
-           went(t, "closes what it wrote", program_close(p, fd));
+    return succeeded(t, "opens to write", fd) &&
+           succeeded(t, "writes",
+                     program_write(p, fd, value_of(number, value))) &&
+           succeeded(t, "closes what it wrote", program_close(p, fd));
 }
 
-/* From the beginning to the end, in pieces. */
+/* Reads the file from its beginning to its end, in chunks of random size. */
 static bool reads_on(struct story *t, struct program *p, int fd, uint64_t *ret)
 {
     uint8_t value[4 * VALUE_SIZE_MAX];
@@ -165,7 +167,7 @@ static bool reads_on(struct story *t, struct program *p, int fd, uint64_t *ret)
     do {
         must(size + VALUE_SIZE_MAX <= sizeof value);
         got = program_read(p, fd, value + size, 1 + below(t, VALUE_SIZE_MAX));
-        if (!went(t, "reads", got)) {
+        if (!succeeded(t, "reads", got)) {
             return false;
         }
         size += (size_t)got;
@@ -174,19 +176,19 @@ static bool reads_on(struct story *t, struct program *p, int fd, uint64_t *ret)
     return true;
 }
 
-/* 0: it is not there. */
+/* Sets *ret to 0 if the file does not exist. */
 static bool reads(struct story *t, struct program *p, const char *path,
                   uint64_t *ret)
 {
     const int fd = program_open(p, path, O_RDONLY);
     *ret = 0;
     return fd == -ENOENT ||
-           (went(t, "opens to read", fd) && reads_on(t, p, fd, ret) &&
-            went(t, "closes what it read", program_close(p, fd)));
+           (succeeded(t, "opens to read", fd) && reads_on(t, p, fd, ret) &&
+            succeeded(t, "closes what it read", program_close(p, fd)));
 }
 
-/* `was`: what a mount that is behind may show, and who must not see the new
- * value yet. */
+/* Checks that the file has the value `number`. A serializable mount may still
+ * show `was`. */
 static bool is_there(struct story *t, struct program *p, const char *path,
                      uint64_t number, uint64_t was)
 {
@@ -207,8 +209,8 @@ static bool is_there(struct story *t, struct program *p, const char *path,
 
 /* --- the stories --- */
 
-/* A directory that is renamed has the same files, wherever it is looked at, and
- * who has one of them open goes on writing to it. */
+/* A renamed directory has the same files on every mount, and a program that has
+ * one of them open can keep writing to it. */
 static void moves_a_directory(struct story *t)
 {
     char from[PATH_SIZE], to[PATH_SIZE], path[PATH_SIZE], names[256];
@@ -219,7 +221,7 @@ static void moves_a_directory(struct story *t)
     const size_t count = 1 + below(t, FILES_MAX);
     path_of(from, t->place, 'a', 0);
     path_of(to, t->place, 'b', 0);
-    if (!went(t, "makes a directory", program_mkdir(maker, from))) {
+    if (!succeeded(t, "makes a directory", program_mkdir(maker, from))) {
         return;
     }
     for (size_t i = 0; i < count; i++) {
@@ -232,21 +234,21 @@ static void moves_a_directory(struct story *t)
     path_of(path, from, 'f', 0);
     const int file = program_open(maker, path, O_WRONLY);
     const int directory = program_open(maker, from, O_RDONLY | O_DIRECTORY);
-    if (!went(t, "opens a file", file) ||
-        !went(t, "opens a directory", directory) ||
+    if (!succeeded(t, "opens a file", file) ||
+        !succeeded(t, "opens a directory", directory) ||
         !sees(t, mover, path, true) ||
-        !went(t, "renames a directory", program_rename(mover, from, to))) {
+        !succeeded(t, "renames a directory", program_rename(mover, from, to))) {
         return;
     }
     const uint64_t before = numbers[0];
     numbers[0] = new_number(t);
     struct program *reader = enters(t, false);
-    if (!went(t, "empties a file whose directory was renamed",
-              program_truncate(maker, file, 0)) ||
-        !went(t, "writes to a file whose directory was renamed",
-              program_write(maker, file, value_of(numbers[0], value))) ||
-        !went(t, "closes a file whose directory was renamed",
-              program_close(maker, file)) ||
+    if (!succeeded(t, "empties a file whose directory was renamed",
+                   program_truncate(maker, file, 0)) ||
+        !succeeded(t, "writes to a file whose directory was renamed",
+                   program_write(maker, file, value_of(numbers[0], value))) ||
+        !succeeded(t, "closes a file whose directory was renamed",
+                   program_close(maker, file)) ||
         !sees(t, reader, to, true) || !sees(t, reader, from, false)) {
         return;
     }
@@ -257,7 +259,7 @@ static void moves_a_directory(struct story *t)
         }
     }
     int listed = program_list(maker, directory, names, sizeof names);
-    if (!went(t, "lists a directory that was renamed", listed)) {
+    if (!succeeded(t, "lists a directory that was renamed", listed)) {
         return;
     }
     if ((size_t)listed != count) {
@@ -267,22 +269,23 @@ static void moves_a_directory(struct story *t)
     for (size_t i = 0; i < count; i++) {
         path_of(path, to, 'f', i);
         if (!sees(t, mover, path, true) ||
-            !went(t, "unlinks a file", program_unlink(mover, path))) {
+            !succeeded(t, "unlinks a file", program_unlink(mover, path))) {
             return;
         }
     }
-    if (!went(t, "removes a directory", program_rmdir(mover, to)) ||
+    if (!succeeded(t, "removes a directory", program_rmdir(mover, to)) ||
         !sees(t, maker, to, false)) {
         return;
     }
     listed = program_list(maker, directory, names, sizeof names);
-    if (went(t, "lists a directory that was removed", listed) && listed != 0) {
+    if (succeeded(t, "lists a directory that was removed", listed) &&
+        listed != 0) {
         fail(t, "a directory that was removed lists", names);
     }
 }
 
-/* A child inherits the descriptor: what both write is one value, which nobody
- * else sees before the last of them has closed it. */
+/* A child inherits a descriptor. The writes of both processes form one value,
+ * which others see only after the last close. */
 static void leaves_it_to_a_child(struct story *t)
 {
     char path[PATH_SIZE];
@@ -299,44 +302,44 @@ static void leaves_it_to_a_child(struct story *t)
         }
     }
     const int fd = program_open(parent, path, O_WRONLY | O_CREAT | O_TRUNC);
-    if (!went(t, "opens to write", fd)) {
+    if (!succeeded(t, "opens to write", fd)) {
         return;
     }
     const struct bytes whole = value_of(number, value);
     const struct bytes first = {whole.data, below(t, whole.size)};
     if (first.size > 0 &&
-        !went(t, "writes a part", program_write(parent, fd, first))) {
+        !succeeded(t, "writes a part", program_write(parent, fd, first))) {
         return;
     }
     struct program *child = forks(t, parent);
     struct program *last = below(t, 3) > 0 ? child : parent;
     struct program *gone = last == child ? parent : child;
-    if (!went(t, "closes a copy",
-              below(t, 2) == 0 ? program_close(gone, fd)
-                               : exits(t, gone, below(t, 2) == 0))) {
+    if (!succeeded(t, "closes a copy",
+                   below(t, 2) == 0 ? program_close(gone, fd)
+                                    : exits(t, gone, below(t, 2) == 0))) {
         return;
     }
     uint64_t got;
     if (!reads(t, other, path, &got)) {
         return;
     }
-    /* Where it is being made it is there at once, empty. */
+    /* A file that is being created may already be visible, but empty. */
     if (got != before && !(before == 0 && got == VALUE_EMPTY)) {
         fail(t, path, "a part is there before the last close");
         return;
     }
-    if (went(t, "writes the rest",
-             program_write(last, fd, bytes_after(whole, first.size))) &&
-        went(t, "closes the last copy",
-             below(t, 2) == 0 ? program_close(last, fd)
-                              : exits(t, last, false))) {
+    if (succeeded(t, "writes the rest",
+                  program_write(last, fd, bytes_after(whole, first.size))) &&
+        succeeded(t, "closes the last copy",
+                  below(t, 2) == 0 ? program_close(last, fd)
+                                   : exits(t, last, false))) {
         struct program *reader = enters(t, false);
         (void)(sees(t, reader, path, true) &&
                is_there(t, reader, path, number, before));
     }
 }
 
-/* Who is killed while it writes a value anew leaves the old one. */
+/* A writer that is killed while it rewrites a file leaves the old value. */
 static void is_killed(struct story *t)
 {
     char path[PATH_SIZE];
@@ -348,18 +351,18 @@ static void is_killed(struct story *t)
         return;
     }
     const int fd = program_open(writer, path, O_WRONLY | O_TRUNC);
-    if (went(t, "opens to write", fd) &&
-        went(t, "writes a part",
-             program_write(
-                 writer, fd,
-                 (struct bytes){value_of(new_number(t), value).data, 7}))) {
+    if (succeeded(t, "opens to write", fd) &&
+        succeeded(t, "writes a part",
+                  program_write(writer, fd,
+                                (struct bytes){
+                                    value_of(new_number(t), value).data, 7}))) {
         (void)exits(t, writer, true);
         (void)is_there(t, enters(t, true), path, before, before);
     }
 }
 
-/* A descriptor that is kept shows one value at a time, and the newest when it
- * is read anew; what is renamed over the file is another one. */
+/* An open descriptor shows one value per pass, and the newest after a rewind.
+ * It does not show a file that was renamed over its own. */
 static void keeps_reading(struct story *t)
 {
     char path[PATH_SIZE], other[PATH_SIZE];
@@ -372,7 +375,7 @@ static void keeps_reading(struct story *t)
         return;
     }
     const int fd = program_open(reader, path, O_RDONLY);
-    if (!went(t, "opens to read", fd)) {
+    if (!succeeded(t, "opens to read", fd)) {
         return;
     }
     for (uint64_t left = 1 + below(t, 4); left > 0; left--) {
@@ -390,8 +393,8 @@ static void keeps_reading(struct story *t)
             }
             newest = next;
         } else if (!writes(t, writer, other, O_CREAT, next) ||
-                   !went(t, "renames over a file",
-                         program_rename(writer, other, path)) ||
+                   !succeeded(t, "renames over a file",
+                              program_rename(writer, other, path)) ||
                    !is_there(t, reader, path, next, next)) {
             return;
         } else {
@@ -409,13 +412,14 @@ static void keeps_reading(struct story *t)
 static const char *const counters[COUNTERS] = {"tree/by-flock",
                                                "tree/by-fcntl"};
 
-/* Steps are in the upper half of what is written, with who made them. */
+/* A counter's value is in the upper 32 bits; the lower ones identify the
+ * write. */
 static uint64_t step_of(uint64_t number)
 {
     return number == VALUE_EMPTY ? 0 : number >> 32;
 }
 
-/* The step itself, by the holder or a child of it. */
+/* Increments the counter, in the lock holder or in a child of it. */
 static bool counts_one(struct story *t, struct program *p, int fd,
                        uint64_t least, uint64_t *ret)
 {
@@ -431,13 +435,13 @@ static bool counts_one(struct story *t, struct program *p, int fd,
     *ret = ((step_of(number) + 1) << 32) + (++t->all->numbers << 4) + 1;
     struct program *by = below(t, 3) == 0 ? forks(t, p) : p;
     program_seek(by, fd, 0);
-    return went(t, "empties a counter", program_truncate(by, fd, 0)) &&
-           went(t, "writes a counter",
-                program_write(by, fd, value_of(*ret, value))) &&
-           (by == p || went(t, "leaves a counter", exits(t, by, false)));
+    return succeeded(t, "empties a counter", program_truncate(by, fd, 0)) &&
+           succeeded(t, "writes a counter",
+                     program_write(by, fd, value_of(*ret, value))) &&
+           (by == p || succeeded(t, "leaves a counter", exits(t, by, false)));
 }
 
-/* A counter under a lock loses no step, whichever mount it is locked on. */
+/* A locked counter loses no increment, whichever mounts lock it. */
 static void counts(struct story *t)
 {
     const size_t which = below(t, COUNTERS);
@@ -449,24 +453,24 @@ static void counts(struct story *t)
         return;
     }
     const int fd = program_open(p, counters[which], O_RDWR | O_CREAT);
-    if (!went(t, "opens a counter", fd)) {
+    if (!succeeded(t, "opens a counter", fd)) {
         return;
     }
     for (uint64_t left = 1 + below(t, 4); left > 0; left--) {
         const uint64_t least = t->all->counted[which];
-        static const int64_t patience[] = {0, 5 * MS, 200 * MS, 3600000 * MS};
-        const int64_t waits_ns = patience[below(t, count_of(patience))];
+        static const int64_t timeouts[] = {0, 5 * MS, 200 * MS, 3600000 * MS};
+        const int64_t waits_ns = timeouts[below(t, count_of(timeouts))];
         uint64_t number;
         const int error = -program_lock(p, fd, kind, true, waits_ns);
         if (error == (waits_ns > 0 ? EINTR : EAGAIN)) {
             continue;
         }
-        if (!went(t, "locks", -error) ||
+        if (!succeeded(t, "locks", -error) ||
             !counts_one(t, p, fd, least, &number) ||
-            !went(t, "unlocks",
-                  left == 1 && below(t, 2) == 0 /* as its end does */
-                      ? exits(t, p, false)
-                      : program_unlock(p, fd, kind))) {
+            !succeeded(t, "unlocks",
+                       left == 1 && below(t, 2) == 0 /* exiting unlocks too */
+                           ? exits(t, p, false)
+                           : program_unlock(p, fd, kind))) {
             return;
         }
         if (step_of(number) > t->all->counted[which]) {
@@ -477,8 +481,8 @@ static void counts(struct story *t)
     }
 }
 
-/* Many make one directory, put files into it, rename it and remove it.  Each
- * file that was closed stays, wherever its directory has gone. */
+/* Several stories create, fill, rename and remove the same directory. Every
+ * file that was closed must survive, wherever its directory has moved. */
 static void meets_others(struct story *t)
 {
     static const char place[] = "tree/meeting";
@@ -500,7 +504,8 @@ static void meets_others(struct story *t)
     if (result == -ENOENT || result == -ENOTEMPTY || result == -EEXIST) {
         result = 0;
     }
-    if (!went(t, "makes, renames or removes a directory of many", result) ||
+    if (!succeeded(t, "makes, renames or removes a directory of many",
+                   result) ||
         what < 2) {
         return;
     }
@@ -508,13 +513,13 @@ static void meets_others(struct story *t)
     const uint64_t number = new_number(t);
     path_of(path, place, 'p', t->all->numbers);
     const int fd = program_open(p, path, O_WRONLY | O_CREAT);
-    if (fd == -ENOENT || !went(t, "opens a file among many", fd) ||
-        !went(t, "writes to a file among many",
-              program_write(p, fd, value_of(number, value)))) {
+    if (fd == -ENOENT || !succeeded(t, "opens a file among many", fd) ||
+        !succeeded(t, "writes to a file among many",
+                   program_write(p, fd, value_of(number, value)))) {
         return;
     }
     result = program_close(p, fd);
-    if (result != -ENOENT && went(t, "closes a file among many", result)) {
+    if (result != -ENOENT && succeeded(t, "closes a file among many", result)) {
         must(t->all->left_count < KEPT_MAX);
         t->all->left[t->all->left_count++] = number;
     }
@@ -542,8 +547,8 @@ static void tell(struct story *t)
     t->title = all[which].title;
     t->troubled = false;
     const int made = program_mkdir(first, "tree");
-    if ((made == -EEXIST || went(t, "makes a directory", made)) &&
-        went(t, "makes a directory", program_mkdir(first, t->place))) {
+    if ((made == -EEXIST || succeeded(t, "makes a directory", made)) &&
+        succeeded(t, "makes a directory", program_mkdir(first, t->place))) {
         all[which].tell(t);
     }
     t->all->sim->report->stories += !t->troubled;
@@ -557,7 +562,7 @@ static void live(void *arg)
     struct story *t = arg;
     for (;;) {
         if (t->all->sim->healed_for_good || sim_failed(t->all->sim)) {
-            fiber_wait(); /* for ever */
+            fiber_wait(); /* forever */
         }
         tell(t);
     }
@@ -617,7 +622,7 @@ bool stories_draw_serializable(struct sim *s)
     return s->stories != NULL && prng_chance(&s->stories->prng, 1, 2);
 }
 
-/* Each change of a counter is one step more than the one before. */
+/* Every change of a counter must increment it by one. */
 static void check_counter(struct sim *s, const char *path)
 {
     char key[PATH_SIZE];
@@ -649,7 +654,7 @@ static int by_number(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* What was left is there in the end. */
+/* Checks that the files in `left` still exist at the end. */
 static void check_left(struct sim *s)
 {
     const struct stories *all = s->stories;

@@ -19,7 +19,8 @@ int64_t timing_read_lease_ns(const struct member *m)
     return lease_ns_of(m->sim, m->tick_ns);
 }
 
-/* Half of the clusters begin alike, since only those grant leases. */
+/* Half of the clusters start with equal intervals, because only those grant
+ * leases. */
 static int64_t first_tick_ns(const struct member *m)
 {
     struct sim *s = m->sim;
@@ -31,7 +32,8 @@ static int64_t first_tick_ns(const struct member *m)
                                                         : draw_tick_ns(s);
 }
 
-/* As node/open.c, it first waits for the leases of its earlier run. */
+/* Like node/open.c, the member first waits for the leases of its previous
+ * run. */
 static void plan_change(struct member *m)
 {
     struct sim *s = m->sim;
@@ -64,7 +66,7 @@ bool timing_may_start(struct member *m)
         prng_chance(&s->extra_prng, 1, 2)) {
         plan_change(m);
     }
-    if (m->next_tick_ns != 0 && !s->healed) { /* else it keeps its flags */
+    if (m->next_tick_ns != 0 && !s->healed) { /* otherwise it keeps its flags */
         if (s->now_ns < m->next_tick_at_ns) {
             sim_at(s, &m->restart, m->next_tick_at_ns, sim_restart);
             return false;

@@ -1,8 +1,8 @@
-/* Users: in some runs authentication is switched on and off all the time.
+/* In some runs, authentication is enabled and disabled repeatedly.
  *
- * What members and their mounts do themselves must not notice.  Some of the
- * clients' calls are root's: those may be refused when users have just changed,
- * and nothing else. */
+ * The members' and mounts' own requests must be unaffected. Some client calls
+ * are made as root; those may be refused only with ST_AUTH_OLD_REVISION, when
+ * the users have just changed. */
 
 #include "lib/base/hmap.h"
 #include "lib/base/must.h"
@@ -19,7 +19,7 @@ static bool has_users(const struct sim *s)
            (s->options.seed % 7 == 1 || s->options.seed % 7 == 6);
 }
 
-/* What is there already will do. */
+/* ST_USER_EXISTS counts as success. */
 static void done(struct kv_call *call)
 {
     struct officer *o = container_of(call, struct officer, call.call);

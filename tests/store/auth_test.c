@@ -1,4 +1,4 @@
-/* Users, roles and permissions in the state: etcd's rules, and who may do what
+/* Users, roles and permissions in the store: etcd's rules, and the checks made
  * when a command is applied. */
 
 #include "rig.h"
@@ -58,7 +58,8 @@ static enum status op(struct rig *r, enum auth_op what, const char *user,
                                      .secret = bytes_of("$2b$hash")});
 }
 
-/* "+" as end: all that begin with the key; ">": from it on. */
+/* The end "+" selects all keys with that prefix, and ">" all keys from that key
+ * on. */
 static struct kv_keys keys_of(const char *key, const char *end)
 {
     static char last[64];
@@ -94,7 +95,7 @@ static enum status may(struct rig *r, const char *user, enum auth_access access,
     return store_allows(r->store, &caller, access, &keys);
 }
 
-/* root, and alice with the role app; authentication is on. */
+/* Creates root, and alice with the role app, and enables authentication. */
 static void begin(struct rig *r)
 {
     rig_begin(r);
@@ -114,7 +115,8 @@ static uint64_t revision(const struct rig *r)
     return caller_of(r, "").auth_revision;
 }
 
-/* Danger: a tool that reads etcd's answers takes another way than it would. */
+/* Danger: a tool gets a different error than from etcd, and reacts
+ * differently. */
 TEST(auth, changes_are_refused_as_etcd_refuses_them)
 {
     struct rig r;
@@ -137,18 +139,18 @@ TEST(auth, changes_are_refused_as_etcd_refuses_them)
     EXPECT_INT(grant(&r, "x", AUTH_READ, "k", ""), ST_ROLE_NOT_FOUND);
     EXPECT_INT(grant(&r, "app", AUTH_READ, "k", "a"), ST_AUTH_MANAGEMENT);
     EXPECT_INT(op(&r, AUTH_ROLE_REVOKE, "", "app"), ST_PERMISSION_NOT_GRANTED);
-    /* What changes nothing counts as no change. */
+    /* A request without effect does not advance the auth revision. */
     EXPECT_INT(op(&r, AUTH_ENABLE, "", ""), ST_OK);
     EXPECT_INT(op(&r, AUTH_USER_GRANT, "alice", "app"), ST_OK);
     EXPECT_INT(revision(&r), before);
     EXPECT_INT(op(&r, AUTH_DISABLE, "", ""), ST_OK);
     EXPECT_INT(revision(&r), before + 1);
     EXPECT_INT(op(&r, AUTH_USER_DELETE, "root", ""), ST_OK);
-    EXPECT_INT(store_revision(r.store), 1); /* of keys: none has changed */
+    EXPECT_INT(store_revision(r.store), 1); /* no key has changed */
     rig_end(&r);
 }
 
-/* Danger: a script that adds its users again and again fills the memory of all
+/* Danger: a script that keeps adding the same users fills the memory of all
  * members. */
 TEST(auth, what_is_refused_or_changes_nothing_takes_no_memory)
 {
@@ -180,11 +182,11 @@ TEST(auth, ranges_that_touch_are_one)
     EXPECT_INT(may(&r, "alice", AUTH_WRITE, "c1", ""), ST_DENIED);
     EXPECT_INT(may(&r, "alice", AUTH_READWRITE, "d", "f"), ST_OK);
     EXPECT_INT(may(&r, "alice", AUTH_READWRITE, "c", "f"), ST_DENIED);
-    /* The same range again replaces what it gave. */
+    /* Granting the same range again replaces its permission. */
     EXPECT_INT(grant(&r, "app", AUTH_WRITE, "b", "d"), ST_OK);
     EXPECT_INT(may(&r, "alice", AUTH_READ, "b", ""), ST_DENIED);
     EXPECT_INT(may(&r, "alice", AUTH_WRITE, "b", "f"), ST_OK);
-    /* A second role adds, also beyond every end. */
+    /* A second role adds its permissions, including an open-ended range. */
     EXPECT_INT(op(&r, AUTH_ROLE_ADD, "", "rest"), ST_OK);
     EXPECT_INT(grant(&r, "rest", AUTH_READ, "f", ">"), ST_OK);
     EXPECT_INT(op(&r, AUTH_USER_GRANT, "alice", "rest"), ST_OK);
@@ -207,8 +209,8 @@ static enum status txn(struct rig *r, const struct kv_caller *caller,
     return st;
 }
 
-/* Danger: a transaction that was proposed before a role was taken away, or
- * authentication began, is applied after it. */
+/* Danger: a transaction proposed before a role was revoked, or before
+ * authentication was enabled, takes effect afterwards. */
 TEST(auth, what_was_allowed_is_checked_again_when_it_is_applied)
 {
     struct rig r;
@@ -220,7 +222,7 @@ TEST(auth, what_was_allowed_is_checked_again_when_it_is_applied)
     EXPECT_INT(txn(&r, &alice, &spec), ST_DENIED);
     EXPECT_INT(txn(&r, &nobody, &spec), ST_USER_EMPTY);
     EXPECT_INT(txn(&r, &nobody, &(struct kv_txn_spec){.success = NULL}), ST_OK);
-    EXPECT_INT(rig_op(&r, &put), ST_AUTH_OLD_REVISION); /* in nobody's name */
+    EXPECT_INT(rig_op(&r, &put), ST_AUTH_OLD_REVISION); /* without a caller */
     EXPECT_INT(grant(&r, "app", AUTH_WRITE, "k", ""), ST_OK);
     EXPECT_INT(txn(&r, &alice, &spec), ST_AUTH_OLD_REVISION);
     EXPECT_INT(store_revision(r.store), 1);
@@ -231,7 +233,8 @@ TEST(auth, what_was_allowed_is_checked_again_when_it_is_applied)
     rig_end(&r);
 }
 
-/* Danger: whoever may write one key gets rid of others' by their lease. */
+/* Danger: a user who may write one key deletes other users' keys by revoking
+ * their lease. */
 TEST(auth, a_lease_is_given_and_revoked_by_who_may_write_all_its_keys)
 {
     struct rig r;
@@ -261,8 +264,8 @@ TEST(auth, a_lease_is_given_and_revoked_by_who_may_write_all_its_keys)
     rig_end(&r);
 }
 
-/* Danger: users and roles that a restart, a flush or another member's state
- * loses; or a state that two members take for the same and is not. */
+/* Danger: a restart, a flush or a snapshot loses users or roles, or members
+ * with different users have the same hash. */
 TEST(auth, users_are_kept_and_hashed)
 {
     struct rig r;
@@ -297,7 +300,8 @@ static enum status login(struct rig *r, const char *user, uint64_t checked)
     return st;
 }
 
-/* Danger: a password that was changed, or whose user went, still opens. */
+/* Danger: a login stays valid after its password was changed or its user
+ * deleted. */
 TEST(auth, a_login_counts_as_long_as_its_password)
 {
     struct rig r;
@@ -329,7 +333,7 @@ TEST(auth, a_login_counts_as_long_as_its_password)
     rig_end(&r);
 }
 
-/* Everybody may look at himself and at his roles, and at nothing else. */
+/* Users may read their own record and their own roles, and nothing else. */
 TEST(auth, who_is_told_of_users_and_roles)
 {
     struct rig r;
@@ -354,12 +358,13 @@ TEST(auth, who_is_told_of_users_and_roles)
                                   .role = bytes_of("root")};
     EXPECT_INT(store_auth_ask(r.store, &ask, &alice, r.results, &result),
                ST_DENIED);
-    EXPECT_INT(store_auth_ask(r.store, &ask, &root, r.results, &result),
-               ST_ROLE_NOT_FOUND); /* it can be had without being there */
+    EXPECT_INT(
+        store_auth_ask(r.store, &ask, &root, r.results, &result),
+        ST_ROLE_NOT_FOUND); /* a user may have a role that does not exist */
     rig_end(&r);
 }
 
-/* Danger: damage in the record, or a hostile state, that is read half. */
+/* Danger: a corrupt or malicious record is read in part. */
 TEST(auth, a_record_is_read_whole_or_not_at_all)
 {
     struct rig r;

@@ -1,8 +1,8 @@
-/* A store larger than memory: reads that must not wait for the disk.
+/* In a store larger than memory, reads must not block on the disk.
  *
- * Here the disk is page protection.  All pages of the map are taken away before
- * each read; one that the store asked for comes back when the read has given
- * up, and one that it touches without having asked is caught and counted. */
+ * Page protection simulates the disk. All mapped pages are protected before
+ * each read. A page that the store checks is restored once the read has been
+ * suspended. A page that it touches without a check is caught and counted. */
 
 #include <signal.h>
 #include <sys/mman.h>
@@ -12,10 +12,10 @@
 #include "rig.h"
 #include "store/internal.h"
 
-#define META_PAGES 2 /* everybody reads them all the time */
+#define META_PAGES 2 /* always resident, since every read uses them */
 
 struct pages {
-    struct store_memory memory; /* first */
+    struct store_memory memory; /* must be the first field */
     uint8_t *base;
     size_t count, size;
     bool there[1 << 14], wanted[1 << 14];
@@ -35,7 +35,7 @@ static void touched(int signal_, siginfo_t *info, void *context)
     (void)context;
     const uintptr_t at = (uintptr_t)info->si_addr - (uintptr_t)pages.base;
     if (pages.base == NULL || at >= pages.count * pages.size) {
-        (void)signal(signal_, SIG_DFL); /* a true one */
+        (void)signal(signal_, SIG_DFL); /* a real segmentation fault */
         return;
     }
     pages.surprises++;
@@ -88,8 +88,9 @@ static void end(struct rig *r)
     rig_end(r);
 }
 
-/* A view reads the list of databases once for each, which is in memory for whom
- * it has been made a moment ago. */
+/* A read transaction reads the list of databases when it first opens each one.
+ * That list is resident in practice, because the transaction was just
+ * created. */
 static void open_trees(struct rig *r)
 {
     for (int id = 0; id < TREES_COUNT; id++) {
@@ -101,7 +102,8 @@ static void open_trees(struct rig *r)
     }
 }
 
-/* Reads until it is not told to come again; how often that was. */
+/* Retries the read until it is no longer suspended. Returns the number of
+ * retries. */
 static unsigned read_cold(struct rig *r, const struct kv_txn_spec *txn,
                           struct kv_txn_result *ret)
 {
@@ -151,8 +153,8 @@ static void tell(const struct kv_txn_result *got, struct buf *to)
     }
 }
 
-/* A read from nowhere gives what it gives otherwise, and touches nothing that
- * it did not ask for. */
+/* A read with no resident pages gives the normal result, and touches no page
+ * that it has not checked. */
 static unsigned expect_same(struct rig *r, const struct kv_txn_spec *txn)
 {
     struct kv_txn_result got;
@@ -171,7 +173,7 @@ static unsigned expect_same(struct rig *r, const struct kv_txn_spec *txn)
     return rounds;
 }
 
-/* Values in the row, in one page beside it, in several, and in pieces. */
+/* Values stored inline, in one overflow page, in several, and in chunks. */
 static const size_t sizes[] = {0, 10, 900, 2100, 9000, 70000};
 
 static void put_some(struct rig *r, struct prng *prng, unsigned keys)
@@ -246,11 +248,11 @@ TEST(memory, a_read_touches_no_page_that_it_did_not_ask_for)
     end(&r);
 }
 
-/* Danger: a value that is not there compares as another one, and the branch
- * that is taken for it has an error of its own. */
+/* Danger: a value that is not resident compares wrongly, and the wrong branch's
+ * error is returned. */
 TEST(memory, an_error_of_the_wrong_branch_is_no_answer)
 {
-    static uint8_t value[300000]; /* its end is asked for by itself */
+    static uint8_t value[300000]; /* its last page is checked separately */
     struct rig r;
     const struct kv_op put = {
         .type = KV_OP_PUT,

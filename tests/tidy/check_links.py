@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""check_links.py ROOT TABLE: what a page leads to is there, the heading too."""
+"""check_links.py ROOT TABLE: every link in a page leads to a file and a heading that exist."""
 
 import os
 import re
@@ -11,7 +11,7 @@ LINK = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]*))?\)|`(docs/[\w/-]+\.md)`
 
 
 def anchors(text: str) -> set[str]:
-    """The headings, as links have them."""
+    """Returns the page's headings as link anchors."""
     names = re.findall(r"^#+ (.*)", text, re.M)
     return {re.sub(r"[^\w -]", "", name.lower()).replace(" ", "-") for name in names}
 

@@ -12,7 +12,7 @@ struct world {
     struct fake_kv fake;
     struct mirror *mirror;
     struct loop_hook pump;
-    struct loop_timer *ticks; /* the store's answers come by themselves */
+    struct loop_timer *ticks; /* delivers the store's responses */
     struct kv_watch watch;
     bool loaded;
     char told[4096]; /* see on_events() */
@@ -131,7 +131,7 @@ static void txn_done(struct kv_call *call)
     a->done = true;
 }
 
-/* Moved keys; -1: refused. */
+/* Returns the number of moved keys, or -1 if the move was refused. */
 static int64_t move(struct world *w, const char *from, const char *to)
 {
     const bool prefix = from[strlen(from) - 1] == '/';
@@ -145,8 +145,8 @@ static int64_t move(struct world *w, const char *from, const char *to)
     return a.moved;
 }
 
-/* `ls` behind somebody's acknowledged write that misses it shows a file that is
- * gone, or none where there is one. */
+/* Danger: `ls` misses another client's acknowledged write, and shows a deleted
+ * file or omits a new one. */
 TEST(mirror, a_read_sees_what_was_done_before_it_by_anybody)
 {
     struct world *w = begin();
@@ -158,8 +158,8 @@ TEST(mirror, a_read_sees_what_was_done_before_it_by_anybody)
     end(w);
 }
 
-/* An answer that comes before the events of its revision shows programs a state
- * that the mount's table does not know. */
+/* Danger: a response arrives before the events of its revision, and shows
+ * programs a state that the mount's table lacks. */
 TEST(mirror, a_move_is_told_as_one_and_as_ours_before_it_is_answered)
 {
     struct world *w = begin();
@@ -173,7 +173,8 @@ TEST(mirror, a_move_is_told_as_one_and_as_ours_before_it_is_answered)
     end(w);
 }
 
-/* Its last file leaving a directory looks the same to etcd. */
+/* In etcd, moving a directory's last file looks the same as moving the
+ * directory. */
 TEST(mirror, an_own_move_says_whether_a_directory_moved)
 {
     struct world *w = begin();
@@ -232,8 +233,8 @@ static void somebody_is_faster(struct fake_kv *f)
     (void)fake_put(f, "/d/sub/z", "new");
 }
 
-/* A move made from an old copy would bring back an old value, or leave behind
- * what has come since. */
+/* Danger: a move built from a stale copy restores an old value, or leaves newer
+ * keys behind. */
 TEST(mirror, a_move_takes_what_is_there_when_it_happens)
 {
     struct world *w = begin();
@@ -245,7 +246,8 @@ TEST(mirror, a_move_takes_what_is_there_when_it_happens)
     end(w);
 }
 
-/* A watcher that was away would never hear of what came and went meanwhile. */
+/* Danger: a disconnected watcher never learns of the changes that were
+ * compacted meanwhile. */
 TEST(mirror, what_was_compacted_is_told_as_the_difference)
 {
     struct world *w = begin();
@@ -257,8 +259,8 @@ TEST(mirror, what_was_compacted_is_told_as_the_difference)
     end(w);
 }
 
-/* As a cluster that went back to a backup, and is at the same revisions again:
- * two keys have each other's value. */
+/* Simulates a cluster that was restored from a backup and has reached the same
+ * revisions again, with the values of two keys swapped. */
 static void another_history(struct world *w)
 {
     (void)fake_put(&w->fake, "/long", "other");
@@ -271,7 +273,8 @@ static void another_history(struct world *w)
     fake_restore(&w->fake, &backup);
 }
 
-/* What the copy says of a key must not be said of another value. */
+/* Danger: the copy's metadata for a key is combined with another history's
+ * value. */
 TEST(mirror, another_history_is_read_anew)
 {
     struct world *w = begin();
@@ -284,7 +287,7 @@ TEST(mirror, another_history_is_read_anew)
     end(w);
 }
 
-/* The watch has just ended: the copy is the old cluster's. */
+/* The watch has just ended, so the copy is still the old cluster's. */
 TEST(mirror, another_cluster_is_not_answered_for_from_the_copy)
 {
     struct world *w = begin();
@@ -296,8 +299,8 @@ TEST(mirror, another_cluster_is_not_answered_for_from_the_copy)
     end(w);
 }
 
-/* A directory that a member moves in one step must not be copied by mounts of
- * other machines, nor lose what files were given. */
+/* If the store can move a directory in one step, a remote mount must not copy
+ * it, which would also lose the files' attributes. */
 TEST(mirror, a_store_that_knows_moves_is_left_to_do_them)
 {
     struct world *w = begin_on(false);

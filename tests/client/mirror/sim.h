@@ -21,7 +21,7 @@
 #define MS INT64_C(1000000) /* in nanoseconds */
 
 #define SIM_KEYS 24 /* more than the first page of a load */
-/* Mirrored by seeds that do not mirror all keys. */
+/* The number of keys mirrored by seeds that do not mirror all of them. */
 #define SIM_KEYS_OF_PART  20
 #define SIM_ENDPOINTS_MAX 3
 #define SIM_STATES_MAX    16384
@@ -32,7 +32,7 @@ struct sim_version {
     int64_t create_revision, mod_revision; /* 0: the key does not exist */
     int64_t version, mtime_ns;
     uint64_t ino;
-    uint32_t value; /* the number of a write; 0 and 1: another client's */
+    uint32_t value; /* the number of a write; 0 and 1 are another client's */
 };
 
 struct sim_state {
@@ -45,7 +45,7 @@ struct sim_state {
 struct sim_endpoint {
     int64_t hangs_ns;      /* no byte moves */
     int64_t stalls_ns;     /* it answers pings, but no request */
-    int64_t refuses_ns;    /* new connections */
+    int64_t refuses_ns;    /* it refuses new connections */
     int64_t leaderless_ns; /* it answers "no leader" */
 };
 
@@ -61,7 +61,7 @@ struct grpc_conn {
     struct loop_timer *timer, *server_timer, *client_timer;
     bool is_down; /* on the client's side */
     bool is_dead; /* on the server's side */
-    bool has_eof; /* after to_client */
+    bool has_eof; /* EOF follows the bytes in to_client */
     bool was_heard, was_pinged;
 };
 
@@ -77,7 +77,7 @@ enum sim_method {
 };
 
 struct sim_stream {
-    struct list link; /* in its connection, until both sides are done */
+    struct list link; /* in its connection's list, until both sides are done */
     struct list all_link;
     struct grpc_conn *conn;
     int32_t id;
@@ -85,11 +85,11 @@ struct sim_stream {
     uint32_t token;
     struct loop_timer *timer;
     struct buf in, delayed, out;
-    int code; /* gRPC's; -1: the call has not ended */
+    int code; /* the gRPC status; -1 while the call is open */
     const char *text;
     bool is_late, has_headers, has_end, is_closed;
     struct {
-        int64_t id, next; /* next 0: an unused slot */
+        int64_t id, next; /* `next` is 0 in an unused slot */
         bool is_part, is_feed, no_values;
     } watchers[SIM_WATCHERS_MAX];
     int64_t watcher_ids;
@@ -101,17 +101,17 @@ struct sim {
     struct prng random;
     int64_t now_ns;
 
-    /* What this seed has. */
+    /* The features that this seed selected. */
     bool is_etcd, has_user, has_restores, has_compactions, has_garbage;
-    bool denies_all;     /* a watch of all keys */
-    size_t native_count; /* the first so many endpoints run 0.3.0 */
-    bool has_faults;     /* at the moment */
+    bool denies_all;     /* a watch of all keys is denied */
+    size_t native_count; /* this many endpoints, from the first, run 0.3.0 */
+    bool has_faults;     /* faults are being injected now */
     size_t endpoints_count;
 
     struct sim_endpoint endpoints[SIM_ENDPOINTS_MAX];
     struct list conns, streams;
-    struct grpc_conn *newest; /* the last that was opened */
-    uint32_t token;           /* the valid one */
+    struct grpc_conn *newest; /* the most recently opened connection */
+    uint32_t token;           /* the currently valid token */
 
     uint64_t cluster_id;
     int64_t revision, compact_revision;
@@ -120,7 +120,7 @@ struct sim {
     /* The states that the cluster had, in the order of time. */
     struct sim_state *timeline[SIM_STATES_MAX];
     size_t timeline_count;
-    unsigned applied[SIM_WRITES_MAX]; /* how often, by value */
+    unsigned applied[SIM_WRITES_MAX]; /* how often each value was applied */
     struct arena memory;              /* freed at the end of the run */
 };
 
@@ -150,7 +150,7 @@ void sim_wake(struct loop_timer *t, int64_t delay_ns);
 
 /* --- sim_store.c --- */
 struct bytes sim_key(size_t index);
-/* SIM_KEYS: no key of the model. */
+/* Returns SIM_KEYS if the key is not in the model. */
 size_t sim_key_index(struct bytes key);
 /* Both borrow from their argument. */
 struct bytes sim_value(const uint32_t *value);
@@ -159,36 +159,38 @@ void sim_store_begin(void);
 enum status sim_store_range(const struct kv_range_spec *spec,
                             struct kv_item items[SIM_KEYS],
                             struct kv_range_result *ret);
-/* is_checked: the client had the chance to notice every restore. */
+/* is_checked means that the client had the chance to notice every restore. */
 void sim_store_txn(const struct kv_txn_spec *spec, bool is_checked,
                    struct kv_txn_result *ret);
 size_t sim_store_events(int64_t revision, struct kv_event events[SIM_KEYS]);
 /* A put or a deletion by another client. */
 void sim_store_change(void);
-/* bump: as --bump-revision with --mark-compacted; 0: without. */
+/* `bump` acts like --bump-revision with --mark-compacted, unless it is 0. */
 void sim_store_restore(int64_t revision, int64_t bump);
 
 /* --- sim_network.c --- */
 int64_t sim_latency(void);
-/* Sends what the server's session has. */
+/* Sends the pending output of the server's session. */
 void sim_conn_send(struct grpc_conn *c);
-/* The server's side ends. is_silent: its machine is gone, and sends no EOF. */
+/* Closes the server's side. With is_silent it sends no EOF, as if its machine
+ * had died. */
 void sim_conn_kill(struct grpc_conn *c, bool is_silent);
 void sim_network_end(void);
 
 /* --- sim_server.c --- */
 void sim_server_accept(struct grpc_conn *c);
-/* Lets the watch streams look for news. */
+/* Makes the watch streams check for new events. */
 void sim_server_notify(void);
-/* As a proxy that has lost its backend. False, and nothing is done, when there
- * is no watch stream by which the client could tell. */
+/* Fails the streams, like a proxy that has lost its backend. Does nothing and
+ * returns false if the client has no watch stream by which to notice that. */
 bool sim_server_fail_streams(struct grpc_conn *c);
 void sim_server_end(void);
 
 /* --- sim_faults.c --- */
-/* Any fault, at this connection or its endpoint. */
+/* Injects a random fault into this connection or its endpoint. */
 void sim_fault(struct grpc_conn *c);
-/* Now and then, between any two steps of a connection. */
+/* Called between any two steps of a connection; occasionally injects a
+ * fault. */
 void sim_maybe_fault(struct grpc_conn *c);
 void sim_maybe_garble(struct buf *b, int64_t one_in);
 /* Ends all faults, except that one of several endpoints may stay broken. */

@@ -1,8 +1,9 @@
-/* What goes wrong with endpoints, connections and the cluster. */
+/* Injects faults into endpoints, connections and the cluster. */
 
 #include "sim.h"
 
-/* Shorter than a retry's pause, or longer than any timeout. */
+/* Returns a fault's end time, which may come before the next retry or after
+ * every timeout. */
 static int64_t some_time_on(void)
 {
     static const int64_t limits_ms[] = {50, 600, 4000, 20000};
@@ -126,7 +127,8 @@ void sim_heal(void)
 {
     sim.has_faults = false;
     memset(sim.endpoints, 0, sizeof sim.endpoints);
-    if (sim.has_garbage) { /* replace whatever the mirror was led to believe */
+    if (sim.has_garbage) { /* replace any garbage that the mirror has accepted
+                            */
         close_all(NULL, false);
         sim_store_restore(sim.revision, 1000);
     }

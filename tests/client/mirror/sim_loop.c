@@ -3,7 +3,7 @@
 #include "lib/base/heap.h"
 #include "sim.h"
 
-/* Without a millisecond passing: more is a busy loop. */
+/* More iterations than this within a millisecond count as a busy loop. */
 #define ROUNDS_MAX 10000
 
 struct loop {
@@ -124,7 +124,7 @@ void sim_run_for(int64_t ns)
     struct heap_node *first;
     run_hooks();
     while ((first = heap_first(&loop.timers)) != NULL && first->at <= end_ns) {
-        /* One iteration takes what is due within a short time. */
+        /* One iteration runs all timers that are due within a short time. */
         const int64_t until_ns = first->at + sim_below(MS / 2);
         unsigned count = 0;
         do {

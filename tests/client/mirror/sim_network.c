@@ -1,5 +1,5 @@
-/* lib/net/grpc/grpc_dial.h without sockets: two delayed byte streams a
- * connection. */
+/* Implements lib/net/grpc/grpc_dial.h without sockets. A connection is two
+ * delayed byte streams. */
 
 #include "sim.h"
 
@@ -23,7 +23,8 @@ static void down(struct grpc_conn *c, const char *why)
     }
 }
 
-/* Moves the bytes that arrive now to *ret. False: the endpoint hangs. */
+/* Moves the bytes that arrive now to *ret. Returns false if the endpoint
+ * hangs. */
 static bool take_bytes(struct grpc_conn *c, struct buf *from,
                        struct loop_timer *timer, struct buf *ret)
 {

@@ -20,7 +20,7 @@ static const char *const paths[] = {
     [SIM_AUTHENTICATE] = "/etcdserverpb.Auth/Authenticate",
     [SIM_MOUNT_RANGE] = "/keelfspb.Mount/Range"};
 
-/* With a message that is well formed. */
+/* Returns true if the server should send a well-formed but wrong response. */
 static bool lies(void)
 {
     return sim.has_garbage && sim.has_faults && sim_one_in(40);
@@ -118,7 +118,7 @@ static void release(struct sim_stream *s)
 
 /* --- services --- */
 
-/* An empty field when the message has none of that number. */
+/* Returns the field with that number, or an empty field. */
 static struct wire_field field_of(struct bytes message, uint32_t number)
 {
     struct wire_reader r = wire_reader_of(message);

@@ -163,7 +163,8 @@ enum status sim_store_range(const struct kv_range_spec *spec,
     return ST_OK;
 }
 
-/* The mirror's guards: the only compares of this workload. */
+/* Evaluates a compare. The only compares of this workload are the mirror's
+ * guards. */
 static bool holds(const struct sim_state *s, const struct kv_compare *c)
 {
     const struct sim_version *v = &s->keys[sim_key_index(c->keys.key)];

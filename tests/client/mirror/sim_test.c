@@ -16,7 +16,7 @@
 #define SEEDS       100
 #define CALLERS     4
 #define FAULTS_MS   30000
-#define RECOVERY_MS 60000 /* for a ping, a greeting and a back-off to end */
+#define RECOVERY_MS 60000 /* enough for a ping, a handshake and a back-off */
 #define LATE_MS     250   /* the mirror looks at deadlines every 200 ms */
 #define FIRST_WRITE 2
 
@@ -38,8 +38,8 @@ struct caller {
     enum operation operation;
     bool is_busy, is_submitting;
     int64_t began_ns;
-    size_t first_state; /* in sim.timeline: the current one when it began */
-    unsigned restores;  /* that the client could know of by then */
+    size_t first_state; /* the index in sim.timeline when the call began */
+    unsigned restores;  /* the restores that the client could know of by then */
     uint32_t value;
     struct kv_op op;
     enum status status;
@@ -108,8 +108,8 @@ static bool is_same(const struct kv_item *a, const struct kv_item *b)
 static bool is_result_of(const struct kv_range *r, const struct sim_state *s)
 {
     size_t count = 0;
-    /* Without progress notifications the header has the last event's revision.
-     */
+    /* Without progress notifications, the header has the last event's
+     * revision. */
     if (sim.denies_all ? s->revision < r->call.header.revision
                        : s->revision != r->call.header.revision) {
         return false;
@@ -140,7 +140,8 @@ static void check_linearizable(const struct caller *c)
     sim_check(found, "a read returned no state that the cluster had meanwhile");
 }
 
-/* It may be old, but not of a history that the mount could know to be lost. */
+/* A serializable read may be stale, but must not come from a history that the
+ * mount could know to be lost. */
 static void check_serializable(const struct caller *c)
 {
     struct kv_status status;
@@ -173,7 +174,8 @@ static void check_shown(const struct kv_range *r)
 
 /* --- checks of watches --- */
 
-/* These are exactly the next events of the first keys_count keys. */
+/* Checks that these are exactly the next events of the first keys_count
+ * keys. */
 static void check_events(const char *whose, int64_t *next, size_t keys_count,
                          const struct kv_event *events, size_t count)
 {
@@ -506,7 +508,7 @@ static void check_recovery(void)
     }
 }
 
-/* The copy has every value after a read of all of them. */
+/* Reading all keys leaves every value in the mirror. */
 static void check_without_leader(void)
 {
     struct caller *c = &w.callers[0];

@@ -1,4 +1,4 @@
-"""A member that says what a test wants: any method, any bytes."""
+"""A mock member that responds to any method with the bytes that a test chooses."""
 
 import socket
 import threading
@@ -16,7 +16,7 @@ def number(value):
 
 
 def message(*fields):
-    """Of protobuf: (number, value) each, a text, a number or a message."""
+    """Encodes a protobuf message from (number, value) pairs. A value is a string, a number or a message."""
     out = b""
     for at, value in fields:
         if isinstance(value, (int, bool)):
@@ -47,8 +47,8 @@ def carry(one, other):
 
 
 class Mock(grpc.GenericRpcHandler):
-    """answers: {"Range": bytes, or a function of the requests and the context that yields messages}; whatever is not
-    there is answered with nothing in it.  page: what says the text of /metrics, at the same port."""
+    """`answers` maps a method such as "Range" to bytes, or to a function of the requests and the context that yields
+    messages. Other methods get an empty response. `page` provides the text of /metrics, on the same port."""
 
     def __init__(self, answers=None, page=None):
         self.answers = answers or {}
@@ -63,7 +63,7 @@ class Mock(grpc.GenericRpcHandler):
             threading.Thread(target=self.let_in, args=(port, page), daemon=True).start()
 
     def let_in(self, port, page):
-        """Pages are answered here, calls by the server behind."""
+        """Serves HTTP pages here, and passes gRPC calls on to the server."""
         while True:
             client, _ = self.door.accept()
             if client.recv(4, socket.MSG_PEEK | socket.MSG_WAITALL) == b"GET ":

@@ -1,4 +1,4 @@
-/* Pages, from a server on the same loop. */
+/* Fetching HTTP pages from a server on the same loop. */
 
 #include "cmd/ctl/top/http_get.h"
 
@@ -18,7 +18,7 @@ struct world {
     int listener;
     struct loop_poll *poll, *conn;
     const char *answer;
-    char text[256]; /* what came, or why nothing did */
+    char text[256]; /* the page, or the error */
 };
 
 static void asked(void *arg, int fd)
@@ -76,8 +76,8 @@ static unsigned begin(struct world *w)
     return ntohs(at.sin_port);
 }
 
-/* In the place of libc's: every name has two addresses, and at the first one
- * nobody listens. */
+/* Replaces libc's function. Every name has two addresses, and nothing listens
+ * at the first. */
 int getaddrinfo(const char *name, const char *port,
                 const struct addrinfo *hints, struct addrinfo **ret)
 {
@@ -109,7 +109,8 @@ static void end(struct world *w)
     loop_free(w->loop);
 }
 
-/* A name has an address for each protocol, and a server may listen at one. */
+/* A name may have an IPv4 and an IPv6 address, and the server may listen at
+ * only one. */
 TEST(page, all_addresses_of_a_name_are_tried)
 {
     struct world w = {.answer = "HTTP/1.1 200 OK\r\nA: b\r\n\r\na 1\n"};
@@ -127,7 +128,7 @@ TEST(page, what_is_no_page_says_why)
     char address[64];
     const unsigned port = begin(&w);
     (void)snprintf(address, sizeof address, "127.0.0.1:%u", port);
-    ask(&w, address, 50); /* nobody accepts it */
+    ask(&w, address, 50); /* the connection is never accepted */
     EXPECT_TEXT(w.text, "timed out");
     (void)close(accept(w.listener, NULL, NULL));
     w.poll = loop_poll_start(w.loop, w.listener, connected, &w);

@@ -4,7 +4,8 @@
 #include "tests/support/test.h"
 
 struct task {
-    struct fiber *fiber, *other; /* `other` is let go on from within; or NULL */
+    struct fiber *fiber,
+        *other; /* `fiber` resumes `other`, unless that is NULL */
     int steps;
 };
 
@@ -35,6 +36,6 @@ TEST(fiber, goes_on_where_it_waited_and_back_to_whoever_let_it)
         EXPECT_INT(outer.steps, i);
         EXPECT_INT(inner.steps, 1 + i);
     }
-    fiber_free(outer.fiber); /* in their middle */
+    fiber_free(outer.fiber); /* both are suspended midway */
     fiber_free(inner.fiber);
 }

@@ -1,5 +1,5 @@
-/* Text in JSON: what is text, and how it is written.  Expected values are from
- * RFC 3629, RFC 4648 (section 10) and RFC 8259. */
+/* JSON strings: which bytes are valid text, and how they are escaped. Expected
+ * values are from RFC 3629, RFC 4648 (section 10) and RFC 8259. */
 
 #include "lib/base/json.h"
 #include "lib/base/must.h"
@@ -15,8 +15,8 @@ static const char *text_of(struct buf *b)
     return text;
 }
 
-/* Danger: a reader of lines gets one that is no JSON, and loses those behind.
- */
+/* Danger: a program that reads JSON lines gets an invalid one, and loses those
+ * after it. */
 TEST(json, only_well_formed_utf8_is_text)
 {
     static const char *const good[] = {"",

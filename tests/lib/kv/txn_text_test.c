@@ -1,4 +1,4 @@
-/* Transactions as texts: what `etcdctl txn` reads, and so does the mount. */
+/* The text format of transactions, which `etcdctl txn` and the mount read. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -59,7 +59,7 @@ static void say_op(const struct kv_op *op)
     }
 }
 
-/* All of it, or why not and where. */
+/* Returns the parsed transaction as text, or the error and its position. */
 static const char *read_all(const char *text)
 {
     struct txn_text t = {.part = TXN_COMPARES};
@@ -99,8 +99,8 @@ static const char *read_all(const char *text)
     return (const char *)said.data;
 }
 
-/* Danger: a transaction that is taken for another one changes what nobody
- * meant. */
+/* Danger: a misparsed transaction makes changes that the user did not
+ * intend. */
 TEST(txn_text, etcdctls_own_examples_are_read)
 {
     EXPECT_TEXT(read_all("mod(\"key1\") > \"0\"\n\n"
@@ -139,7 +139,7 @@ TEST(txn_text, every_flag_of_get_put_and_del_counts)
         "| del a prev; del a..b; del \\ff..\\00; ");
 }
 
-/* Danger: what stands behind many words is left out, and nobody says so. */
+/* Danger: the end of a line with many words is silently dropped. */
 TEST(txn_text, a_line_may_have_any_number_of_words)
 {
     struct buf line = {0};

@@ -67,8 +67,8 @@ static void world_begin(struct world *w)
     w->timer = loop_timer_new(w->loop, time_is_up, w);
 }
 
-/* Pings after 10 ms, waits 50 ms for the answer, and is looked at for 400 ms.
- */
+/* The connection pings after 10 ms and waits 50 ms for the response. The test
+ * observes it for 400 ms. */
 static void stay_silent(struct world *w, const char *address)
 {
     struct fault fault;
@@ -106,7 +106,8 @@ static const struct grpc_handler *begin(void *arg, struct grpc_call *c)
     return &silent;
 }
 
-/* Else who waits for rare events (a watch, a lock) loses its connection. */
+/* Otherwise a client that waits for rare events (a watch, a lock) would lose
+ * its connection. */
 TEST(grpc_dial, who_answers_pings_may_say_nothing_else)
 {
     struct world w;

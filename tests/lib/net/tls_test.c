@@ -1,5 +1,5 @@
-/* Two sessions, and the bytes between them: no socket, no clock but that of the
- * certificates. */
+/* Two TLS sessions that exchange bytes in memory. Only the certificates depend
+ * on the clock. */
 
 #include <openssl/err.h>
 #include <openssl/pem.h>
@@ -19,7 +19,7 @@ struct pair {
     char cert[PATH_SIZE], key[PATH_SIZE];
 };
 
-/* A certificate of its own making; days: < 0 has expired. */
+/* Creates a self-signed certificate. It has expired if `days` is negative. */
 static struct pair own(const char *name, const char *hosts, int64_t days)
 {
     struct pair p;
@@ -46,7 +46,7 @@ struct side {
     struct tls_session *session;
     enum status status;
     struct fault fault;
-    struct buf said; /* by the other */
+    struct buf said; /* plaintext received from the other side */
 };
 
 struct talk {
@@ -75,7 +75,7 @@ static void end(struct talk *t)
     }
 }
 
-/* What one has to send reaches the other; true: there was something. */
+/* Delivers one side's output to the other. Returns true if there was any. */
 static bool carry(const struct talk *t, struct side *from, struct side *to,
                   const char *plain)
 {
@@ -174,7 +174,7 @@ TEST(tls, much_at_once_arrives_whole)
     end(&t);
 }
 
-/* OpenSSL has one list of errors for a thread, whoever made them. */
+/* OpenSSL has one error queue per thread, shared by all of its users. */
 TEST(tls, errors_of_others_end_no_session)
 {
     const struct pair p = own("server", "localhost", 1);
@@ -193,7 +193,7 @@ TEST(tls, errors_of_others_end_no_session)
     end(&t);
 }
 
-/* Messages of the handshake come behind it, too. */
+/* Handshake messages can also arrive after the handshake. */
 TEST(tls, half_a_message_ends_the_session_and_nothing_else)
 {
     const struct pair p = own("server", "localhost", 1);
@@ -239,7 +239,8 @@ TEST(tls, nothing_is_read_of_who_has_no_certificate)
     t.step = SIZE_MAX;
     EXPECT(carry(&t, &t.client, &t.server, ""));
     EXPECT(carry(&t, &t.server, &t.client, ""));
-    /* In TLS 1.3 a client may talk before it knows. */
+    /* In TLS 1.3 a client may send data before it learns that it was
+     * refused. */
     EXPECT(tls_session_is_open(t.client.session));
     EXPECT(carry(&t, &t.client, &t.server, "let me in"));
     expect_words(&t.server, ST_DENIED,
@@ -251,7 +252,8 @@ TEST(tls, nothing_is_read_of_who_has_no_certificate)
     end(&t);
 }
 
-/* Each row: what the client shows, and what both sides say of it. */
+/* Each row has the client's certificate and the errors that both sides
+ * report. */
 TEST(tls, each_refusal_says_which_and_why_on_both_sides)
 {
     const struct pair p = own("server", "localhost", 1);
@@ -387,7 +389,7 @@ static void replace(const struct pair *with, const struct pair *old,
     }
 }
 
-/* A name is a user: "root" is only who is called so and nothing more. */
+/* The name selects a user, so only the exact name "root" may count as root. */
 TEST(tls, a_name_that_is_no_text_is_none)
 {
     static const struct {
@@ -416,7 +418,8 @@ TEST(tls, a_name_that_is_no_text_is_none)
     }
 }
 
-/* What was verified is not verified again, until it may have changed. */
+/* A resumed session skips verification, so resumption must end when the files
+ * change. */
 TEST(tls, sessions_are_taken_up_again_while_the_files_stay)
 {
     const struct pair p = own("server", "localhost", 1);
@@ -434,7 +437,7 @@ TEST(tls, sessions_are_taken_up_again_while_the_files_stay)
     static const bool wanted[] = {true, true, false};
     for (size_t i = 0; i < count_of(wanted); i++) {
         if (!wanted[i]) {
-            /* The client's authority is believed no more. */
+            /* The client's CA is no longer trusted. */
             replace(&now, &first, false);
         }
         tls_session_free(t.server.session);
@@ -471,7 +474,7 @@ TEST(tls, changed_files_count_for_new_sessions)
     begin(&t, &server, &client, "localhost");
     shake(&t);
 
-    replace(&second, &now, false); /* and its key is still the first's */
+    replace(&second, &now, false); /* the key file is still the first one's */
     tls_session_free(tls_session_new(t.tls[0], ""));
     EXPECT_TEXT(notes, "-");
     replace(&second, &now, true);
@@ -485,7 +488,7 @@ TEST(tls, changed_files_count_for_new_sessions)
     EXPECT(tls_session_is_open(u.client.session));
     u.tls[1] = newer;
 
-    /* What was there goes on. */
+    /* Established sessions continue. */
     EXPECT(carry(&t, &t.client, &t.server, "still here"));
     EXPECT_BYTES(buf_bytes(&t.server.said), bytes_of("still here"));
     end(&u);
@@ -614,7 +617,7 @@ TEST(tls, versions_and_ciphers_are_those_asked_for)
     end(&t);
 }
 
-/* However often they are named. */
+/* A cipher may be named any number of times. */
 TEST(tls, a_long_list_of_ciphers_is_one)
 {
     const struct pair p = own("server", "localhost", 1);

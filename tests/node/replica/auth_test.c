@@ -1,5 +1,5 @@
-/* Callers in a replica: what was on its way when authentication began, and who
- * is refused where. */
+/* Permission checks in a replica, including writes that are in flight when
+ * authentication is enabled. */
 
 #include "tests/node/rig.h"
 
@@ -39,7 +39,8 @@ static void change(struct rig *r, enum auth_op op, const char *user,
     EXPECT_TEXT(rig_trace(r), "auth OK\n");
 }
 
-/* Authentication can begin; alice may do nothing. */
+/* Sets up users so that authentication can be enabled. alice has no
+ * permissions. */
 static void begin(struct rig *r)
 {
     rig_start(r);
@@ -76,8 +77,7 @@ TEST(auth, what_was_on_its_way_is_made_again_in_its_own_name)
     rig_end(&r);
 }
 
-/* Danger: it is made again behind what came later, and takes the place of that.
- */
+/* Danger: the write is proposed again after a later one, and overwrites it. */
 TEST(auth, what_was_on_its_way_keeps_its_place)
 {
     struct rig r = {0};
@@ -100,7 +100,7 @@ TEST(auth, what_was_on_its_way_keeps_its_place)
     rig_end(&r);
 }
 
-/* Danger: the same of a client without a name lets it in. */
+/* Danger: an anonymous client's write that is in flight bypasses the check. */
 TEST(auth, a_client_that_was_on_its_way_is_checked_then)
 {
     struct rig r = {0};
@@ -112,7 +112,7 @@ TEST(auth, a_client_that_was_on_its_way_is_checked_then)
     const struct kv_caller alice = {bytes_of("alice"), revision(&r)};
     ask(&r, &enable, AUTH_ENABLE, "", "");
     rig_put(&r, &put, "a", "1");
-    put.txn.call.caller = &nobody; /* looked at in the turn */
+    put.txn.call.caller = &nobody; /* it is read in the next loop iteration */
     rig_settle(&r);
     EXPECT_TEXT(rig_trace(&r), "auth OK\nput a USER_EMPTY @0\n");
     rig_get(&r, &get, "a", false);
@@ -127,7 +127,7 @@ TEST(auth, a_client_that_was_on_its_way_is_checked_then)
     rig_end(&r);
 }
 
-/* An entry of the leader that changes users, by itself. */
+/* Adds an entry in which the leader itself changes the users. */
 static void add_change(struct raft_entries *to, const struct auth_spec *spec,
                        bool named)
 {
@@ -146,8 +146,8 @@ static void add_change(struct raft_entries *to, const struct auth_spec *spec,
     buf_fini(&command);
 }
 
-/* Danger: who was allowed on the leader a moment ago is refused here, when what
- * he writes is large. */
+/* Danger: a user that the leader has just authorized is refused by this member
+ * if the value is large. */
 TEST(auth, the_log_decides_about_large_values_too)
 {
     struct rig r = {.of_three = true, .large_bytes_min = 1000};
@@ -178,7 +178,7 @@ TEST(auth, the_log_decides_about_large_values_too)
     rig_turn(&r);
     EXPECT_TEXT(rig_trace(&r), "");
     EXPECT_TEXT(rig_sent(&r), "to 8: MsgProp index 0 commit 0 +1\n");
-    /* She was made root before; then comes what was asked. */
+    /* The log first makes her root, and then has her request. */
     const struct pending *p = put.txn.call.state;
     EXPECT(p->command->size < 1000);
     struct raft_message more = {.type = RAFT_MSG_APPEND,

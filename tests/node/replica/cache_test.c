@@ -6,7 +6,7 @@
 struct cache {
     struct kv_cache kv;
     struct rig *rig;
-    bool holds; /* what it is asked to revoke */
+    bool holds; /* it delays the revocations that it is asked for */
 };
 
 static bool revoke(struct kv_cache *kv, const struct kv_change *change)

@@ -1,4 +1,4 @@
-/* Which tickets a leader has seen. */
+/* Deduplication of request IDs at the leader. */
 
 #include "node/replica/dedup.h"
 
@@ -21,8 +21,8 @@ TEST(taken, a_ticket_is_new_once)
     taken_clear(&t);
 }
 
-/* Danger: what is behind the window is taken again.  At its edge, and where
- * numbers begin anew. */
+/* Danger: an ID older than the window is accepted again. This tests the
+ * window's edge and the wraparound of IDs. */
 TEST(taken, what_is_too_old_was_taken)
 {
     static const uint64_t firsts[] = {5, DEDUP_WINDOW_SIZE - 1, UINT64_MAX - 2};
@@ -44,7 +44,7 @@ TEST(taken, what_is_too_old_was_taken)
     }
 }
 
-/* A restart begins anywhere, behind the old numbers, too. */
+/* After a restart the IDs begin at any value, even below the old ones. */
 TEST(taken, lives_of_a_member_are_apart)
 {
     const uint64_t far = (uint64_t)1 << 40;
@@ -55,7 +55,7 @@ TEST(taken, lives_of_a_member_are_apart)
     EXPECT(!taken_add(&t, 8, 3 * far));
     EXPECT(!taken_add(&t, 8, far));
     EXPECT(taken_add(&t, 8, far + 1));
-    /* Only so many are kept; those that speak stay. */
+    /* The number of windows is limited, and the active ones are retained. */
     for (uint64_t i = 0; i < 3 * DEDUP_WINDOWS_MAX; i++) {
         EXPECT(taken_add(&t, 9, i * far));
         EXPECT(!taken_add(&t, 8, far));
@@ -64,7 +64,7 @@ TEST(taken, lives_of_a_member_are_apart)
     taken_clear(&t);
 }
 
-/* Beside a plain list of what was added. */
+/* Compares with a plain array of the added IDs. */
 TEST(taken, is_a_set_of_what_is_near)
 {
     static bool has[4 * DEDUP_WINDOW_SIZE];

@@ -1,5 +1,5 @@
-/* A write's way from a follower to the leader: lost on it, refused at its end,
- * doubled; it becomes one entry.  The test plays the others. */
+/* A forwarded write becomes exactly one entry, even if it is lost, refused or
+ * duplicated. The test simulates the other members. */
 
 #include "node/replica/replica_internal.h"
 #include "tests/node/rig.h"
@@ -23,7 +23,7 @@ static void follow(struct rig *r)
     (void)rig_sent(r);
 }
 
-/* That many ticks pass, and the leader is heard. */
+/* Runs that many ticks, with heartbeats from the leader. */
 static void pass(struct rig *r, int ticks)
 {
     for (int i = 0; i < ticks; i++) {
@@ -37,8 +37,8 @@ static void pass(struct rig *r, int ticks)
 #define HEARD "to 8: MsgHeartbeatResp index 0 commit 0\n"
 #define SENT  "to 8: MsgProp index 0 commit 0 +1\n"
 
-/* Danger: what is written while the connection to the leader is made is lost,
- * and given up after seconds. */
+/* Danger: a write made while the leader is being connected is lost, and times
+ * out after seconds. */
 TEST(forward, a_write_waits_for_the_way_to_the_leader)
 {
     struct rig r;
@@ -54,7 +54,7 @@ TEST(forward, a_write_waits_for_the_way_to_the_leader)
     rig_end(&r);
 }
 
-/* A connection that ended took it along: it goes out on the next one. */
+/* A write lost with a connection is resent on the next one. */
 TEST(forward, a_write_that_a_connection_took_along_is_sent_on_the_next)
 {
     struct rig r;
@@ -74,7 +74,7 @@ TEST(forward, a_write_that_a_connection_took_along_is_sent_on_the_next)
     rig_end(&r);
 }
 
-/* A leader that hands on refuses, and says nothing. */
+/* A leader that is transferring leadership drops proposals silently. */
 TEST(forward, a_write_that_nobody_took_is_sent_again)
 {
     struct rig r;
@@ -109,8 +109,8 @@ static struct payload *command_of(struct rig *r, uint64_t member,
     return p;
 }
 
-/* What the leader has in its log and cannot commit is not lost: sending it
- * again would only add to its load. */
+/* An entry that the leader has logged but cannot commit is not lost. Resending
+ * it would only add load. */
 TEST(forward, a_write_that_is_in_the_log_is_not_sent_again)
 {
     struct rig r;
@@ -156,8 +156,8 @@ static uint64_t last_index(const struct rig *r)
     return s.last_index;
 }
 
-/* Danger: a network that doubles a forwarded proposal, or a follower that sends
- * it again, has it applied twice. */
+/* Danger: a proposal that the network duplicates or a follower resends is
+ * applied twice. */
 TEST(forward, a_leader_takes_a_proposal_once)
 {
     struct rig r;
@@ -167,15 +167,15 @@ TEST(forward, a_leader_takes_a_proposal_once)
     EXPECT_INT(last_index(&r), 3);
     rig_hear(&r, proposal(&r, 5, 2));
     EXPECT_INT(last_index(&r), 3);
-    rig_hear(&r, proposal(&r, 4, 4)); /* of which two are new */
+    rig_hear(&r, proposal(&r, 4, 4)); /* two of them are new */
     EXPECT_INT(last_index(&r), 5);
     rig_settle(&r);
-    rig_hear(&r, proposal(&r, 7, 1)); /* also when it is long done */
+    rig_hear(&r, proposal(&r, 7, 1)); /* even long after it was applied */
     EXPECT_INT(last_index(&r), 5);
     rig_end(&r);
 }
 
-/* What was refused was not taken: the next copy is. */
+/* A refused proposal does not count as seen, so its next copy is accepted. */
 TEST(forward, a_leader_that_kept_its_place_takes_what_it_refused)
 {
     struct rig r;
@@ -187,7 +187,7 @@ TEST(forward, a_leader_that_kept_its_place_takes_what_it_refused)
     struct raft_message copy = m;
     copy.to = 7;
     EXPECT_INT(replica_take_proposals(r.replica, &copy), ST_NO_LEADER);
-    rig_put(&r, &own, "/own", "1"); /* nor its own: it waits */
+    rig_put(&r, &own, "/own", "1"); /* the leader's own write waits too */
     rig_turn(&r);
     EXPECT_INT(last_index(&r), 1);
     while (raft_heir(r.replica->raft) != RAFT_NONE) {
@@ -203,7 +203,7 @@ TEST(forward, a_leader_that_kept_its_place_takes_what_it_refused)
     rig_end(&r);
 }
 
-/* The format that the store has after a write, beside such members. */
+/* Makes a write, and returns the store's format afterwards. */
 static unsigned format_after_write(struct rig *r, const char *key)
 {
     struct rig_put p;
@@ -225,7 +225,7 @@ TEST(forward, a_format_starts_once_every_member_supports_it)
     begin(&r);
     rig_elect(&r);
     r.versions_behind = STORE_FORMAT_MAX;        /* not connected */
-    EXPECT_INT(format_after_write(&r, "/a"), 3); /* that of 0.3.0 */
+    EXPECT_INT(format_after_write(&r, "/a"), 3); /* the format of 0.3.0 */
     for (unsigned version = 3; version <= STORE_FORMAT_MAX; version++) {
         r.versions_behind = STORE_FORMAT_MAX - version;
         EXPECT_INT(format_after_write(&r, "/a"), version);

@@ -1,13 +1,13 @@
-/* Which changes of the members may cost the quorum, as etcd's strict
- * reconfiguration check has it. */
+/* Membership changes that could cost the quorum are refused, as by etcd's
+ * strict reconfiguration check. */
 
 #include <stdlib.h>
 
 #include "node/replica/replica_internal.h"
 #include "tests/support/test.h"
 
-/* Members 1 to `members` vote, and 1 leads: so many of them are started, so
- * many connected. */
+/* Members 1 to `members` vote, and 1 leads. The other fields count those that
+ * are started and connected. */
 struct group {
     size_t members, started, connected;
 };
@@ -44,10 +44,11 @@ static enum status judge(struct group *g, const struct membership_change *c)
     return st;
 }
 
-/* Danger: with one of four down nobody could be added, though the three are a
- * quorum of five; with one of three down somebody could, and the quorum was
- * gone when the new one did not come.  (etcd: started members are a quorum of
- * the new size with a voter that is not, connected ones with anybody.) */
+/* Danger: adding a member is refused with one of four down, although three are
+ * a quorum of five; or it is allowed with one of three down, and the quorum is
+ * lost if the new member never starts. In etcd, the started members must be a
+ * quorum of the new size when a voter is added, and the connected members when
+ * any member is added. */
 TEST(judge, adding_needs_a_quorum_of_the_new_size)
 {
     static const struct {

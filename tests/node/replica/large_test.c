@@ -1,4 +1,4 @@
-/* Large values on their way into the log (node/replica/large_values.c). */
+/* Proposing large values (node/replica/large_values.c). */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,9 +7,9 @@
 #include "lib/base/must.h"
 #include "tests/node/rig.h"
 
-#define SIZE 60000u /* more than four pieces of the rig's */
+#define SIZE 60000u /* more than four of the rig's chunks */
 
-/* A text of that size, to be freed. */
+/* Returns a string of that size, which the caller frees. */
 static char *text_of(size_t size, char first)
 {
     char *text = xmalloc(size + 1);
@@ -52,7 +52,7 @@ static size_t largest_entry(const struct rig *r)
     return largest;
 }
 
-/* Danger: one entry of 64 MiB holds up all others, heartbeats too. */
+/* Danger: one entry of 64 MiB delays all other entries, and heartbeats. */
 TEST(large, a_value_comes_in_pieces_and_at_one_revision)
 {
     struct rig r;
@@ -62,7 +62,7 @@ TEST(large, a_value_comes_in_pieces_and_at_one_revision)
     rig_put(&r, &large, "/large", value);
     rig_put(&r, &small, "/small", "1");
     rig_turn(&r);
-    /* The sync is for the piece and the small one; nobody waits for it. */
+    /* One sync covers the chunk and the small write. */
     EXPECT_INT(replica_calls(r.replica), 3);
     EXPECT_INT(replica_stagings(r.replica), 1);
     rig_settle(&r);
@@ -77,8 +77,8 @@ TEST(large, a_value_comes_in_pieces_and_at_one_revision)
     rig_end(&r);
 }
 
-/* A large value whose first piece takes so long, while somebody else is there.
- */
+/* Puts a large value whose first chunk takes took_ns, while another client is
+ * active. */
 static void put_beside_another(struct rig *r, struct rig_put *large,
                                const char *value, int64_t took_ns)
 {
@@ -92,8 +92,8 @@ static void put_beside_another(struct rig *r, struct rig_put *large,
     EXPECT_TEXT(rig_trace(r), "put /small OK @2\n");
 }
 
-/* Danger: what others do takes several steps, and each of them waits for a
- * piece: writing a small file took thirty times as long beside a large one. */
+/* Danger: each step of another client's operation waits for a chunk. That made
+ * writing a small file thirty times slower during a large write. */
 TEST(large, others_have_their_turn_between_two_pieces)
 {
     static const int64_t took_ns = 2000000;
@@ -107,7 +107,8 @@ TEST(large, others_have_their_turn_between_two_pieces)
     rig_settle(&r);
     EXPECT_TEXT(rig_trace(&r), "put /large OK @3\n");
 
-    rig_put(&r, &large, "/large", value + 1); /* alone, long after that */
+    rig_put(&r, &large, "/large",
+            value + 1); /* much later, without other clients */
     r.clock.now_ns += 1000000000;
     rig_turn(&r);
     r.clock.now_ns += took_ns;
@@ -117,8 +118,8 @@ TEST(large, others_have_their_turn_between_two_pieces)
     rig_end(&r);
 }
 
-/* Danger: on a quick disk another's write waits for a piece's sync, and then
- * for its own. */
+/* Danger: on a fast disk, another client's write waits for a chunk's sync and
+ * then for its own. */
 TEST(large, a_piece_goes_along_with_another_write)
 {
     static const int64_t took_ns = 500000;
@@ -132,7 +133,7 @@ TEST(large, a_piece_goes_along_with_another_write)
     EXPECT_INT(r.disk.count, entries);
     rig_put(&r, &small, "/small", "2");
     rig_turn(&r);
-    EXPECT_INT(replica_calls(r.replica), 3); /* the piece is one */
+    EXPECT_INT(replica_calls(r.replica), 3); /* one of them is the chunk */
     rig_settle(&r);
     EXPECT_TEXT(rig_trace(&r), "put /small OK @3\nput /large OK @4\n");
     expect_stored(&r, "/large", value);
@@ -140,8 +141,8 @@ TEST(large, a_piece_goes_along_with_another_write)
     rig_end(&r);
 }
 
-/* Danger: each of two large ones takes the other's pieces for calls of somebody
- * who waits, and both rest. */
+/* Danger: two large writes mistake each other's chunks for other clients'
+ * calls, and both pause. */
 TEST(large, two_do_not_wait_for_each_other)
 {
     struct rig r;
@@ -158,8 +159,8 @@ TEST(large, two_do_not_wait_for_each_other)
     rig_end(&r);
 }
 
-/* Danger: the disk hung for seconds while a piece was written; as long a rest
- * helps nobody, and the call is given up before the next piece is there. */
+/* Danger: after the disk stalled for seconds during a chunk, the pause is
+ * equally long, and the call times out before the next chunk. */
 TEST(large, a_rest_is_short)
 {
     struct rig r;
@@ -173,8 +174,8 @@ TEST(large, a_rest_is_short)
     rig_end(&r);
 }
 
-/* Danger: both were made of the value before, and the second one gets its end
- * from the first. */
+/* Danger: both splices are based on the old value, and the second one gets its
+ * tail from the first. */
 TEST(large, two_that_change_one_value_at_once)
 {
     struct rig r;
@@ -196,8 +197,8 @@ TEST(large, two_that_change_one_value_at_once)
     rig_end(&r);
 }
 
-/* Danger: a large file is written for a minute and then "timed out", since the
- * pieces wait for a flush that the full disk refuses. */
+/* Danger: writing a large file times out after a minute, because its chunks
+ * wait for a flush that the full disk refuses. */
 TEST(large, a_full_disk_is_said_to_who_waits_for_the_next_piece)
 {
     struct rig r;
@@ -230,7 +231,7 @@ TEST(large, a_full_disk_is_said_to_who_waits_for_the_next_piece)
     rig_end(&r);
 }
 
-/* Who gives up leaves pieces behind, which are nobody's. */
+/* A canceled call leaves staged chunks that have no owner. */
 TEST(large, what_was_given_up_goes)
 {
     struct rig r;
@@ -254,7 +255,7 @@ TEST(large, what_was_given_up_goes)
     rig_end(&r);
 }
 
-/* Danger: they go one by one, and fill the store long before. */
+/* Danger: abandoned values are dropped too slowly, and fill the store. */
 TEST(large, all_that_was_given_up_goes)
 {
     struct rig r;
@@ -278,7 +279,7 @@ TEST(large, all_that_was_given_up_goes)
     rig_end(&r);
 }
 
-/* A put of what comes behind the value that has that revision. */
+/* Appends to the value that has that revision. */
 static void append(struct rig *r, struct rig_put *p, const char *more,
                    int64_t revision, uint64_t size)
 {
@@ -293,7 +294,8 @@ static void append(struct rig *r, struct rig_put *p, const char *more,
     p->txn.spec.compares_count = 1;
 }
 
-/* Danger: a line behind a log costs what the log does. */
+/* Danger: appending a line to a log file costs as much as writing the whole
+ * file. */
 TEST(large, what_is_appended_is_all_that_is_sent)
 {
     struct rig r;

@@ -1,4 +1,5 @@
-/* Reads that wait for pages of the store's file, and everybody else. */
+/* A read that waits for pages of the store's file must not delay other
+ * calls. */
 
 #include "lib/base/must.h"
 #include "tests/node/rig.h"
@@ -19,7 +20,7 @@ static bool has(struct store_memory *m, const void *at, uint64_t offset,
 
 static struct store_memory memory = {.has = has};
 
-/* /a is in the file. */
+/* Starts a replica with /a flushed to the file. */
 static void begin(struct rig *r)
 {
     struct rig_put a;
@@ -59,11 +60,12 @@ TEST(memory, a_read_that_waits_for_the_disk_holds_nobody)
     EXPECT_TEXT(rig_trace(&r), "get /a OK '1'\nput /b OK @3\n");
     rig_put(&r, &c, "/a", "3");
     rig_settle(&r);
-    rig_flush(&r); /* and the view is another one */
+    rig_flush(&r); /* this replaces the read transaction */
     (void)rig_trace(&r);
     (void)rig_fetched(&r);
     rig_turn(&r);
-    EXPECT_TEXT(rig_trace(&r), "get /a OK '3'\n"); /* as of when it is read */
+    EXPECT_TEXT(rig_trace(&r),
+                "get /a OK '3'\n"); /* the value at the time of the retry */
     EXPECT_INT(cold.range.call.header.revision, 4);
     EXPECT_INT(waiting(&r), 0);
     rig_end(&r);
@@ -98,7 +100,8 @@ TEST(memory, who_gives_up_or_waits_too_long_is_answered_once)
     rig_end(&r);
 }
 
-/* Danger: pages that go as fast as they come keep a read for ever. */
+/* Danger: pages are evicted as fast as they are loaded, and a read never
+ * finishes. */
 TEST(memory, what_memory_cannot_hold_is_read_all_the_same)
 {
     struct rig r;
@@ -118,8 +121,8 @@ TEST(memory, what_memory_cannot_hold_is_read_all_the_same)
     rig_end(&r);
 }
 
-/* Danger: whoever writes to what is on the disk alone holds all others when it
- * is applied, one after the other. */
+/* Danger: applying a write to pages that are not resident delays all other
+ * calls. */
 TEST(memory, what_a_write_will_need_is_fetched_while_the_log_is_written)
 {
     struct rig r;
@@ -139,7 +142,7 @@ TEST(memory, what_a_write_will_need_is_fetched_while_the_log_is_written)
     rig_end(&r);
 }
 
-/* Danger: each get costs system calls where nothing is ever missing. */
+/* Danger: each get costs system calls even when no page is ever missing. */
 TEST(memory, nobody_asks_where_there_is_no_need)
 {
     struct rig r;

@@ -1,4 +1,5 @@
-/* Who may answer reads, and who has to wait for them: the rules alone. */
+/* The state machines of read leases, without Raft: which members may serve
+ * reads, and which commits must wait. */
 
 #include "node/replica/lease/read_lease.h"
 
@@ -21,7 +22,7 @@ static struct read_lease_message granted(const struct read_lease_message *to,
                                        .index = index};
 }
 
-/* Has wanted to read, asked at `at`, and got it. */
+/* Returns a reader that requested a lease at `at` and was granted it. */
 static struct read_lease_reader reader_with_lease(int64_t at)
 {
     struct read_lease_reader r;
@@ -43,8 +44,8 @@ TEST(read_lease, counts_from_the_question)
     EXPECT(!read_lease_may_read(&r, &log, 100 + LEASE));
 }
 
-/* Danger: what this member has acknowledged is committed and its writer
- * answered, and a read here shows the state before it. */
+/* Danger: an entry that this member has acknowledged is committed and its
+ * writer notified, but a local read shows the earlier state. */
 TEST(read_lease, does_not_show_what_may_be_over)
 {
     struct read_lease_reader r = reader_with_lease(0);
@@ -58,7 +59,7 @@ TEST(read_lease, does_not_show_what_may_be_over)
     log.term = 3; /* another leader may commit without it */
     EXPECT(!read_lease_may_read(&r, &log, 1));
     log = good;
-    log.conf_index = 8; /* its leader did not know the members of now */
+    log.conf_index = 8; /* the membership has changed since the grant */
     EXPECT(!read_lease_may_read(&r, &log, 1));
     log = (struct read_lease_log){.term = 2, .applied = 6, .last = 6};
     EXPECT(!read_lease_may_read(&r, &log, 1)); /* committed before the lease */
@@ -74,10 +75,10 @@ TEST(read_lease, is_asked_for_while_there_are_reads)
     EXPECT_INT(read_lease_next_message(&r, 1).type, READ_LEASE_WANTED);
     EXPECT_INT(read_lease_next_message(&r, 2).type, READ_LEASE_WANTED);
     EXPECT_INT(read_lease_next_message(&r, 3).type, READ_LEASE_IDLE);
-    EXPECT(!read_lease_may_read(&r, &log, 4)); /* the leader counts on that */
+    EXPECT(!read_lease_may_read(&r, &log, 4)); /* the leader relies on that */
 }
 
-/* Danger: what was given back is used again, for an answer comes late. */
+/* Danger: a delayed grant revives a lease that was returned. */
 TEST(read_lease, is_not_taken_for_an_old_question)
 {
     const struct read_lease_log log = {.term = 2, .applied = 9, .last = 9};
@@ -88,7 +89,7 @@ TEST(read_lease, is_not_taken_for_an_old_question)
     read_lease_granted(&r, &a);
     EXPECT(!read_lease_may_read(&r, &log, 2));
     a = granted(&q, 2, 7);
-    a.number++; /* the last word was no question */
+    a.number++; /* the last message was not a request */
     read_lease_granted(&r, &a);
     EXPECT(!read_lease_may_read(&r, &log, 2));
     const struct read_lease_message again = read_lease_next_message(&r, 3);
@@ -184,7 +185,7 @@ TEST(read_lease, commits_wait_for_who_asked_before_it_is_granted)
     expect_required(&l, 0, 0);
 }
 
-/* What came during a round waits for the next, which began after it. */
+/* A request that arrives during a round waits for the next round. */
 TEST(read_lease, a_confirmation_is_for_what_was_asked_before_it)
 {
     struct lead l;
@@ -195,7 +196,7 @@ TEST(read_lease, a_confirmation_is_for_what_was_asked_before_it)
     forget(&l);
     hear(&l, 3, READ_LEASE_WANTED, 1, 20);
     EXPECT(!l.g.wants_round);
-    l.v.applied = 8; /* its members may not be the last ones yet */
+    l.v.applied = 8; /* the membership may be out of date */
     read_lease_confirmed(&l.g, first, 9);
     read_lease_lead(&l.g, &l.v, 30);
     EXPECT_INT(l.g.outbox_count, 0);
@@ -210,14 +211,14 @@ TEST(read_lease, a_confirmation_is_for_what_was_asked_before_it)
     EXPECT_INT(l.g.outbox_count, 0);
 }
 
-/* Danger: a member that knows nothing of leases, or was started without them,
- * leads next, and does not wait. */
+/* Danger: a member without read leases becomes the next leader, and does not
+ * wait for them. */
 TEST(read_lease, none_unless_all_voters_take_part)
 {
     struct lead l;
     settle(&l);
     hear(&l, 2, READ_LEASE_WANTED, 1, 10);
-    confirm(&l, 20); /* nothing was heard of 3 */
+    confirm(&l, 20); /* member 3 has sent nothing */
     EXPECT_INT(l.g.outbox_count, 0);
     hear(&l, 3, READ_LEASE_IDLE, 1, 30);
     hear(&l, 2, READ_LEASE_WANTED, 2, 30 + LEASE);
@@ -261,8 +262,8 @@ TEST(read_lease, who_gives_it_back_is_waited_for_no_longer)
     expect_required(&l, 0, 0);
 }
 
-/* Danger: a lease outlives its leader, and the next one commits without its
- * reader. */
+/* Danger: a lease outlives its leader, and the next leader commits without
+ * waiting for its holder. */
 TEST(read_lease, a_new_leader_waits_for_those_of_earlier_ones)
 {
     struct lead l;
@@ -284,8 +285,8 @@ TEST(read_lease, a_new_leader_waits_for_those_of_earlier_ones)
     expect_required(&l, 0, 0);
 }
 
-/* Danger: one that leads no more, and has not heard of it, shows what is over.
- */
+/* Danger: a leader that does not know that it was deposed serves stale
+ * reads. */
 TEST(read_lease, a_leader_reads_by_one_of_its_own)
 {
     struct lead l;
@@ -305,7 +306,7 @@ TEST(read_lease, a_leader_reads_by_one_of_its_own)
     EXPECT(!read_lease_may_read_leading(&l.g, &log, 10 + LEASE));
     log.last = 10; /* committed, and not applied */
     EXPECT(!read_lease_may_read_leading(&l.g, &log, 40));
-    log.applied = log.conf_index = 10; /* a change of the members */
+    log.applied = log.conf_index = 10; /* a membership change */
     EXPECT(!read_lease_may_read_leading(&l.g, &log, 40));
     log.conf_index = 9;
     EXPECT(read_lease_may_read_leading(&l.g, &log, 40));
@@ -328,8 +329,8 @@ TEST(read_lease, a_removed_leader_has_none)
     EXPECT(!read_lease_may_read_leading(&l.g, &log, 40));
 }
 
-/* A member that was added may have a lease, and be none of those that this
- * leader knows. */
+/* A newly added member may hold a lease although this leader does not know it
+ * yet. */
 TEST(read_lease, a_new_leader_that_may_not_know_all_waits_for_time)
 {
     struct lead l;
@@ -345,7 +346,7 @@ TEST(read_lease, a_new_leader_that_may_not_know_all_waits_for_time)
     expect_required(&l, 0, 0);
 }
 
-/* A slow disk of one shall not make all writes slow. */
+/* One member's slow disk must not slow down all writes. */
 TEST(read_lease, who_keeps_commits_waiting_has_to_give_it_back)
 {
     struct lead l;
@@ -355,7 +356,8 @@ TEST(read_lease, who_keeps_commits_waiting_has_to_give_it_back)
     l.v.last = l.v.quorum = 12;
     l.voters[1].match = 12;
     read_lease_lead(&l.g, &l.v, 20);
-    l.v.last = l.v.quorum = 15; /* more comes, and it has some of that */
+    l.v.last = l.v.quorum =
+        15; /* more entries arrive, and it has some of them */
     l.v.committed = l.voters[0].match = 11;
     read_lease_lead(&l.g, &l.v, 20 + LEASE / 12);
     EXPECT_INT(l.g.outbox_count, 0); /* it has had no time */
@@ -387,11 +389,12 @@ TEST(read_lease, a_leader_that_stops_ends_them)
     EXPECT_INT(l.g.outbox[0].type, READ_LEASE_ENDED);
 }
 
-/* In true time a reader ends before its grantor, and before a leader that was
- * elected after its question, stop waiting. */
+/* In real time, a reader's lease ends before its grantor stops waiting, and
+ * before any leader elected after its request does. */
 TEST(read_lease, ends_for_its_reader_first_on_any_clocks_of_the_bound)
 {
-    for (int percent = 100; percent < 110; percent++) { /* as fast as its */
+    for (int percent = 100; percent < 110;
+         percent++) { /* the ratio of the clocks' rates */
         EXPECT(HOLD * 100 / percent > LEASE);
     }
 }

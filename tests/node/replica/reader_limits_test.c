@@ -10,7 +10,7 @@
 
 #define NS_PER_S INT64_C(1000000000)
 
-/* The limits are given the store directly, so that the test owns the time. */
+/* The test calls the limits directly, so that it controls the time. */
 struct site {
     struct rig rig;
     struct reader_limits limits;

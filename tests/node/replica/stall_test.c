@@ -58,7 +58,7 @@ TEST(stall, a_leader_hands_over_within_two_election_timeouts)
     EXPECT(tick >= 10 && tick <= 20);
 }
 
-/* Danger: nobody can be elected, and reads and renewals fail too. */
+/* Danger: no leader can be elected, and reads and renewals fail too. */
 TEST(stall, a_leader_stays_if_the_others_are_no_quorum)
 {
     EXPECT_INT(lead_stalled(1), 0);

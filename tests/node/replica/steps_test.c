@@ -1,4 +1,4 @@
-/* Large entries, which are applied beside everything else. */
+/* Large entries, which are applied in steps while other work continues. */
 
 #include "store/store.h"
 #include "tests/node/rig.h"
@@ -31,7 +31,7 @@ static void submit_deletion(struct rig *r, struct large *l)
                .delete_range = {.keys = {bytes_of("/"), bytes_of("0")}}});
 }
 
-/* On its way into the log. */
+/* Submits a large deletion and starts to replicate it. */
 static void begin_deletion(struct rig *r, struct large *l)
 {
     submit_deletion(r, l);
@@ -65,7 +65,7 @@ TEST(steps, a_large_entry_holds_up_only_what_must_see_it)
     EXPECT(store_is_applying(r.store));
     EXPECT(replica_flush_begin(r.replica, true) == NULL);
 
-    r.clock.now_ns += 3600 * INT64_C(1000000000); /* no time is too long */
+    r.clock.now_ns += 3600 * INT64_C(1000000000); /* it has no timeout now */
     rig_put(&r, &c, "/c", "3");
     rig_get(&r, &before, "/b", true);
     rig_get(&r, &after, "/b", false);
@@ -80,8 +80,8 @@ TEST(steps, a_large_entry_holds_up_only_what_must_see_it)
     rig_end(&r);
 }
 
-/* Danger: the log forgets entries that raft still looks at, since it takes them
- * for not applied: an election ended the process. */
+/* Danger: the log drops entries that Raft still considers unapplied, and the
+ * next election aborts the process. */
 TEST(steps, raft_knows_what_is_applied_before_a_large_entry)
 {
     struct rig r = {.apply_keys_max = 1};
@@ -107,8 +107,8 @@ TEST(steps, raft_knows_what_is_applied_before_a_large_entry)
     rig_end(&r);
 }
 
-/* Danger: what a dying member had begun is half done in the next life, or
- * keeps its memory. */
+/* Danger: an entry interrupted by a crash is half applied after the restart, or
+ * leaks its memory. */
 TEST(steps, a_large_entry_may_be_cut_short_and_begins_anew)
 {
     struct rig r = {.apply_keys_max = 1};
@@ -145,8 +145,8 @@ static void put_many(struct rig *r, int count)
     (void)rig_trace(r);
 }
 
-/* Danger: nobody can renew a lease while the log waits, and then it has ended.
- */
+/* Danger: a lease expires because it cannot be renewed while a large entry is
+ * applied. */
 TEST(steps, leases_live_on_beside_a_large_entry)
 {
     struct rig r = {.apply_keys_max = 1};
@@ -162,7 +162,8 @@ TEST(steps, leases_live_on_beside_a_large_entry)
     EXPECT(turn(&r));
     rig_lease(&r, &keep, KV_LEASE_KEEPALIVE, 7, 0);
     for (int i = 0; i < 5; i++) {
-        r.clock.now_ns += 900 * INT64_C(1000000); /* no pause of the process */
+        r.clock.now_ns +=
+            900 * INT64_C(1000000); /* too short to count as a pause */
         EXPECT(turn(&r));
         EXPECT(store_is_applying(r.store));
     }
@@ -180,8 +181,8 @@ TEST(steps, leases_live_on_beside_a_large_entry)
     rig_end(&r);
 }
 
-/* Danger: a mount gives up a rename after five seconds, and says that it has
- * failed while it is being done. */
+/* Danger: a mount times out a rename after five seconds, and reports a failure
+ * while it is being applied. */
 TEST(steps, who_gives_up_what_is_being_applied_hears_how_it_ended)
 {
     struct rig r = {.apply_keys_max = 1};
@@ -201,8 +202,8 @@ TEST(steps, who_gives_up_what_is_being_applied_hears_how_it_ended)
     rig_end(&r);
 }
 
-/* Danger: a call that had all the time there is while its entry was applied has
- * it still when that did nothing, and waits for ever. */
+/* Danger: a call has no deadline while its entry is applied. If the entry has
+ * no effect and is retried, the call waits forever. */
 TEST(steps, who_begins_again_does_not_wait_for_ever)
 {
     struct rig r = {.apply_keys_max = 1, .large_bytes_min = 1000};
@@ -218,7 +219,7 @@ TEST(steps, who_begins_again_does_not_wait_for_ever)
     rig_settle(&r);
     value[0] = 'y';
     rig_put(&r, &a, "/a", value);
-    rig_put(&r, &b, "/a", value); /* made for the value before */
+    rig_put(&r, &b, "/a", value); /* based on the previous value */
     b.txn.spec.compares = &any;
     b.txn.spec.compares_count = 1;
     (void)rig_trace(&r);
@@ -231,7 +232,8 @@ TEST(steps, who_begins_again_does_not_wait_for_ever)
     rig_end(&r);
 }
 
-/* Danger: a thousand entries that are just not large hold up everybody. */
+/* Danger: a thousand entries just below the threshold for steps block the
+ * loop. */
 TEST(steps, what_is_done_in_a_turn_is_bounded_over_all_entries)
 {
     struct rig r = {.apply_keys_max = 14};
@@ -240,7 +242,8 @@ TEST(steps, what_is_done_in_a_turn_is_bounded_over_all_entries)
     rig_settle(&r);
     put_many(&r, 6);
     for (int i = 0; i < 3; i++) {
-        submit_deletion(&r, &l[i]); /* looks at six keys; the first ends them */
+        submit_deletion(
+            &r, &l[i]); /* scans six keys; the first deletion removes them */
     }
     rig_turn(&r);
     rig_keep_one(&r);
@@ -251,8 +254,8 @@ TEST(steps, what_is_done_in_a_turn_is_bounded_over_all_entries)
     rig_end(&r);
 }
 
-/* Danger: a directory of files that are just not large is renamed, and each is
- * copied. */
+/* Danger: renaming a directory of files just below the large size copies each
+ * one, and blocks the loop. */
 TEST(steps, values_that_are_moved_count_by_their_size)
 {
     struct rig r = {.apply_keys_max = 20};

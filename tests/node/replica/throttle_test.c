@@ -132,7 +132,7 @@ TEST(throttle, writers_are_not_delayed_while_the_flush_keeps_up)
     rig_end(&l.rig);
 }
 
-/* No other event need come that would make the loop propose it. */
+/* There may be no other event that wakes the loop to propose the write. */
 TEST(throttle, a_delayed_write_sets_the_replicas_deadline)
 {
     struct load l;

@@ -1,4 +1,4 @@
-/* The memtable alone: keys in whatever order they come. */
+/* The memtable by itself, with keys inserted in any order. */
 
 #include "lib/base/must.h"
 #include "lib/base/prng.h"
@@ -6,7 +6,7 @@
 #include "tests/support/test.h"
 
 #define RUNS 3
-#define KEYS 3000u /* that there can be */
+#define KEYS 3000u /* the number of possible keys */
 
 static struct bytes key_of(char *to, size_t size, unsigned number)
 {
@@ -14,7 +14,8 @@ static struct bytes key_of(char *to, size_t size, unsigned number)
     return (struct bytes){(const uint8_t *)to, (size_t)written};
 }
 
-/* The next of several runs of ascending keys, as a rename's are two; or any. */
+/* Returns a random key, or the next key of one of several ascending runs. A
+ * rename produces two such runs. */
 static unsigned next_key(struct prng *chance, unsigned *runs)
 {
     unsigned *at = &runs[prng_below(chance, RUNS)];
@@ -25,7 +26,7 @@ static unsigned next_key(struct prng *chance, unsigned *runs)
     return *at;
 }
 
-/* Danger: a key that is there and is not found, or is passed by a range. */
+/* Danger: a lookup misses an existing key, or a range skips it. */
 TEST(memtable, finds_all_keys_in_order_however_they_came)
 {
     int64_t newest[KEYS] = {0};

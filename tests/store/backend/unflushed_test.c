@@ -1,5 +1,5 @@
-/* Scans and hashes of what a full disk has kept out of the file: they must be
- * what they are once all is flushed. */
+/* Scans and hashes of data that a full disk keeps from being flushed must equal
+ * those after the flush. */
 
 #include "tests/store/rig.h"
 
@@ -62,7 +62,7 @@ static void measure(void *arg, const struct store_load_version *v)
         (int64_t)(v->key.size + v->value.size + v->metadata.size);
 }
 
-/* Appends all that a snapshot is made of, and frees the scan. */
+/* Appends all the contents of a snapshot, and frees the scan. */
 static void read_scan(struct rig *r, struct store_scan *scan, struct buf *to)
 {
     struct store_scan_info info;
@@ -137,7 +137,8 @@ TEST(unflushed, scans_and_hashes_have_what_is_in_both_memtables)
         read_hashes(&r, true, &before);
         EXPECT_INT(store_scan_begin(r.store, true, &early, &r.fault), ST_OK);
 
-        /* There is room again, and the memtables go, while the scan is open. */
+        /* Space becomes available and the memtables are flushed while the scan
+         * is open. */
         if (stuck != NULL) {
             EXPECT_INT(store_flush_run(stuck, &r.fault), ST_OK);
             EXPECT_INT(store_flush_end(r.store, stuck, &r.fault), ST_OK);

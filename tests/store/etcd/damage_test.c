@@ -1,4 +1,4 @@
-/* Files that are not as etcd, or we, leave them. */
+/* Corrupt etcd files, which neither etcd nor keelfs would write. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -26,10 +26,10 @@ static void make_directory(const char *in, const char *name)
     EXPECT_INT(mkdir(path, 0700), 0);
 }
 
-/* What it did is not known: it must not be left out. */
+/* The entry's effect is unknown, so it must not be skipped. */
 TEST(log, an_entry_that_cannot_be_read_is_refused)
 {
-    static const uint8_t cut[] = {0x22, 0x09, 0x0a}; /* a put, and no more */
+    static const uint8_t cut[] = {0x22, 0x09, 0x0a}; /* a truncated put */
     const struct etcd_entry e = {
         .index = 1, .term = 1, .data = {cut, sizeof cut}};
     struct store_options options;
@@ -42,7 +42,7 @@ TEST(log, an_entry_that_cannot_be_read_is_refused)
     store_close(s);
 }
 
-/* Leases end some time after it. */
+/* Lease deadlines are computed from that clock, and would overflow. */
 TEST(metadata, a_clock_near_its_end_is_damage)
 {
     struct metadata_header head = {.lease_clock_ms = 5};
@@ -56,7 +56,7 @@ TEST(metadata, a_clock_near_its_end_is_damage)
     buf_fini(&row);
 }
 
-/* Its size is no system call's error. */
+/* The size must not be reported as a system call's error. */
 TEST(log, a_snapshot_that_is_too_large_is_refused)
 {
     const char *member = test_directory();

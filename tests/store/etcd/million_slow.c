@@ -1,4 +1,5 @@
-/* A million keys in and out again: in memory that does not grow with them. */
+/* Imports and exports a million keys, in memory that does not grow with their
+ * number. */
 
 #include <fcntl.h>
 #include <stdlib.h>
@@ -54,7 +55,7 @@ static double seconds(clockid_t clock)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-/* Without what the kernel can drop: pages of files. */
+/* Returns the memory in use, without file pages that the kernel can drop. */
 static long memory_mb(void)
 {
     static char text[8192];
@@ -67,7 +68,7 @@ static long memory_mb(void)
     return strtol(at + strlen("RssAnon:"), NULL, 10) / 1024;
 }
 
-/* What a part took, and how much memory there is now. */
+/* The time that a phase took, and the memory in use after it. */
 struct took {
     double wall, cpu;
     long memory;
@@ -82,7 +83,7 @@ static struct took took(const struct took *since)
                                          now.cpu - since->cpu, now.memory};
 }
 
-/* As etcd has them: random keys, each written once. */
+/* Writes an etcd database with random keys, each written once. */
 static void make(struct file *f)
 {
     struct bolt_plan plan = {.name = "key",

@@ -1,4 +1,4 @@
-/* Large values: in pieces that the versions of a key share. */
+/* Large values, stored in chunks that the versions of a key share. */
 
 #include <fcntl.h>
 #include <stdlib.h>
@@ -26,8 +26,8 @@ static struct kv_put put_of(const char *key, const struct buf *value)
     return (struct kv_put){.key = bytes_of(key), .value = buf_bytes(value)};
 }
 
-/* As the replica does it: what is new goes through the log. Returns how much
- * that was. */
+/* Writes a value as the replica does, logging only the new bytes. Returns their
+ * number. */
 static size_t write_value(struct rig *r, const char *key,
                           const struct buf *value)
 {
@@ -55,7 +55,7 @@ static void expect_whole(struct rig *r, const char *key,
     EXPECT(bytes_equal(got.items[0].value, buf_bytes(value)));
 }
 
-/* Of all databases together, free pages not included. */
+/* Returns the bytes used by all databases, without free pages. */
 static uint64_t used(struct rig *r)
 {
     struct store_stats s;
@@ -64,7 +64,7 @@ static uint64_t used(struct rig *r)
     return s.used_bytes - s.memtable_bytes;
 }
 
-/* Danger: a log file that grows by lines costs itself with each line. */
+/* Danger: each line appended to a log file costs the whole file's size. */
 TEST(pieces, an_append_costs_what_it_appends)
 {
     struct rig r;
@@ -92,8 +92,8 @@ TEST(pieces, an_append_costs_what_it_appends)
     rig_end(&r);
 }
 
-/* A value of many pieces, edited anywhere, is what it should be, now and as it
- * was, from memory, from the file, and after a restart. */
+/* A value of many chunks is edited at random places. Its current and past
+ * versions must be right in memory, in the file and after a restart. */
 TEST(pieces, edits_of_a_large_value)
 {
     struct rig r;
@@ -143,8 +143,8 @@ static void stage(struct rig *r, uint64_t id, struct bytes value)
     }
 }
 
-/* What is on its way belongs to nobody's key, survives flushes and restarts,
- * becomes a value at one revision, or goes without a trace. */
+/* Staged chunks belong to no key and survive flushes and restarts. They become
+ * a value at one revision, or are dropped completely. */
 TEST(pieces, staged_values)
 {
     struct rig r;
@@ -189,7 +189,7 @@ TEST(pieces, staged_values)
     rig_end(&r);
 }
 
-/* Danger: an entry that no member of ours makes ends the process. */
+/* Danger: an entry that no correct member would propose aborts the process. */
 TEST(pieces, what_is_staged_is_there_once)
 {
     struct rig r;
@@ -217,8 +217,7 @@ TEST(pieces, what_is_staged_is_there_once)
     rig_end(&r);
 }
 
-/* A put that was made for another value than the one that is there changes
- * nothing. */
+/* A splice that is based on another version of the value changes nothing. */
 TEST(pieces, a_splice_of_another_version_is_refused)
 {
     struct rig r;
@@ -252,8 +251,8 @@ static uint32_t hash_kv(struct rig *r)
     return got.hash;
 }
 
-/* etcd's hash is of whole values, however they are kept; so are watches and
- * compares. */
+/* etcd's hash, watches and compares all use whole values, however those are
+ * stored. */
 TEST(pieces, others_see_whole_values)
 {
     struct rig r, plain;
@@ -288,8 +287,8 @@ TEST(pieces, others_see_whole_values)
     rig_end(&plain);
 }
 
-/* Danger: a file that grows by lines is read once for each line when its
- * history is compacted, and other flushes wait for that. */
+/* Danger: compacting a file that grew line by line reads it once per line, and
+ * delays other flushes. */
 TEST(pieces, a_compaction_reads_lists)
 {
     struct rig r;
@@ -310,7 +309,7 @@ TEST(pieces, a_compaction_reads_lists)
     rig_end(&r);
 }
 
-/* Turns over a bit of the value where the file has it. */
+/* Flips one bit of the value in the store's file. */
 static void damage(const struct rig *r, const struct buf *value)
 {
     char path[600];
@@ -329,8 +328,8 @@ static void damage(const struct rig *r, const struct buf *value)
     buf_fini(&file);
 }
 
-/* Danger: hashes are made of the checksums of large values, and their bytes are
- * never looked at. */
+/* Danger: hashes use only the stored checksums of large values, and never read
+ * their bytes. */
 TEST(pieces, every_hash_finds_a_damaged_piece)
 {
     static const enum store_hash_kind kinds[] = {
@@ -354,8 +353,8 @@ TEST(pieces, every_hash_finds_a_damaged_piece)
     rig_end(&r);
 }
 
-/* A name costs nothing of the value; what nobody names any more goes, also from
- * a file that is made smaller meanwhile. */
+/* A move copies no chunks. Unreferenced chunks are freed, even during a
+ * defragmentation. */
 TEST(pieces, moves_deletions_and_smaller_files)
 {
     struct rig r;

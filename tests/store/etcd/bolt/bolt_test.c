@@ -1,5 +1,5 @@
-/* What is written is read back, in bounded memory; what is damaged is told.
- * (That bbolt itself reads it: tests/real/ops/etcd_files_test.py.) */
+/* Written files are read back in bounded memory, and corruption is reported.
+ * tests/real/ops/etcd_files_test.py checks that bbolt itself reads them. */
 
 #include <stdlib.h>
 
@@ -38,8 +38,8 @@ static size_t value_size(uint64_t i, size_t large)
     return i % 1000 == 7 ? large : (size_t)(i * 7 % 300);
 }
 
-/* A small bucket, one whose page is its own, and two large ones that grow in
- * turn; planned for a few rows more than come. */
+/* Writes a small bucket, one with its own page, and two large ones that grow
+ * alternately. The plan has a few more rows than are written. */
 static void make(uint64_t rows, size_t large, struct buf *to)
 {
     static uint8_t value[100000];
@@ -72,7 +72,7 @@ static void make(uint64_t rows, size_t large, struct buf *to)
     bolt_writer_free(w);
 }
 
-/* Reads a bucket to its end; how many rows it has. */
+/* Reads a bucket to its end, and counts its rows. */
 static enum status count(const struct bolt_file *f, const char *name,
                          uint64_t *ret, struct fault *reterr)
 {
@@ -205,8 +205,8 @@ static struct walk expect_invariants(const struct buf *file)
     return w;
 }
 
-/* Writes one large bucket, whose plan has `spare` more rows than come.  Returns
- * the depth of its leaves. */
+/* Writes one large bucket, whose plan has `spare` more rows than are written.
+ * Returns the depth of its leaves. */
 static int expect_valid_tree(const size_t *sizes, size_t count, size_t key_size,
                              uint64_t spare)
 {
@@ -318,7 +318,7 @@ TEST(bolt, what_is_written_is_read)
     }
 }
 
-/* More than was planned would lie where the roots are to be. */
+/* Rows beyond the plan would overwrite the pages reserved for the roots. */
 TEST(bolt, more_than_was_planned_is_refused)
 {
     struct buf file = {0};
@@ -334,8 +334,8 @@ TEST(bolt, more_than_was_planned_is_refused)
     buf_fini(&file);
 }
 
-/* Either of the two meta pages leads to everything; without both there is
- * nothing. */
+/* Either meta page is enough to read the file. It is unreadable only if both
+ * are corrupt. */
 TEST(bolt, one_good_meta_page_is_enough)
 {
     struct buf file = {0};
@@ -357,7 +357,7 @@ TEST(bolt, one_good_meta_page_is_enough)
 
 struct counted {
     struct buf file;
-    uint64_t bytes; /* that were read */
+    uint64_t bytes; /* bytes read so far */
 };
 
 static enum status read_and_count(void *arg, uint64_t at, uint8_t *to,
@@ -368,8 +368,8 @@ static enum status read_and_count(void *arg, uint64_t at, uint8_t *to,
     return read_buf(&c->file, at, to, size, reterr);
 }
 
-/* A page that is as large as the file, and has no keys that could be out of
- * order, in a hundred places. */
+/* The file refers a hundred times to one page that is as large as the file and
+ * has no keys that could be out of order. */
 TEST(bolt, no_more_is_read_than_there_is)
 {
     struct counted c = {0};
@@ -396,7 +396,7 @@ TEST(bolt, no_more_is_read_than_there_is)
     buf_fini(&c.file);
 }
 
-/* Whatever a byte becomes: rows, or word that it is damaged. */
+/* After any change of a byte, reading returns rows or reports corruption. */
 TEST(bolt, damage_is_told_and_never_followed)
 {
     struct buf file = {0};
@@ -409,7 +409,7 @@ TEST(bolt, damage_is_told_and_never_followed)
         struct bolt_file f;
         struct fault fault;
         uint64_t rows;
-        /* Heads of pages and elements, mostly. */
+        /* Mostly change the headers of pages and elements. */
         const size_t page = prng_below(&p, file.size / 4096) * 4096;
         uint8_t *byte = file.data + page + prng_below(&p, i % 2 ? 64 : 4096);
         const uint8_t before = *byte;
