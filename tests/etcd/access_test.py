@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""Who may do what: every method, every place inside a transaction, every kind of
-caller; and what others have got wrong before (advisories by their number).
+"""Permission checks of every method, every position in a transaction and every kind of caller, and the faults of
+published advisories.
 
-    KEELFS=build/cmd/keelfs tests/etcd/access_test.py [NAME...]"""
+KEELFS=build/cmd/keelfs tests/etcd/access_test.py [NAME...]"""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ import tap      # noqa: E402
 HERE = os.path.dirname(os.path.abspath(__file__))
 KEY, END = b"s/k", b"s/l"
 READ, WRITE, READWRITE = 0, 1, 2
-# Each has the role of his name: what it gives of the keys below s/.
+# Each user has the role of the same name, with these permissions.
 ROLES = {"other": [(READWRITE, b"o/", b"o0")], "reader": [(READ, b"s/", b"s0")],
          "writer": [(WRITE, b"s/", b"s0")], "owner": [(READWRITE, b"s/", b"s0")]}
 RIGHTS = {"other": "", "reader": "r", "writer": "w", "owner": "rw", "root": "rw"}
@@ -30,7 +30,7 @@ CALLERS = ["(nobody)", "(wrong token)", *RIGHTS]
 
 
 def may(who: str, need: str) -> bool:
-    """need: "all", "user", "root", or the rights that it takes."""
+    """`need` is "all", "user", "root", or the required permissions."""
     if need == "all":
         return True
     if who.startswith("("):
@@ -49,8 +49,7 @@ def is_refused(answer: Any) -> bool:
 # --- methods ---
 
 def rows() -> dict[str, tuple[str, Any]]:
-    """method: what it needs, and a request that harms nothing when it is let
-    through."""
+    """Maps each method to what it requires, and a request that is harmless if it is allowed."""
     from schema import pb
     leader = pb.LeaderKey(name=b"s/e", key=b"s/e/1", rev=1, lease=1)
     kv, lease, cluster, upkeep, auth = ("etcdserverpb.%s/" % s for s in ("KV", "Lease", "Cluster", "Maintenance", "Auth"))
@@ -85,7 +84,7 @@ def rows() -> dict[str, tuple[str, Any]]:
         upkeep + "MoveLeader": ("root", pb.MoveLeaderRequest(targetID=1)),
         upkeep + "Downgrade": ("root", pb.DowngradeRequest(version="3.5")),
         auth + "AuthEnable": ("root", pb.AuthEnableRequest()),
-        auth + "AuthDisable": ("root", None),  # by others only: the matrix ends with it
+        auth + "AuthDisable": ("root", None),  # only for callers that are refused, since it would end the test
         auth + "AuthStatus": ("root", pb.AuthStatusRequest()),
         auth + "Authenticate": ("all", pb.AuthenticateRequest(name="other", password="wrong")),
         auth + "UserAdd": ("root", pb.AuthUserAddRequest(name="other", password="x")),
@@ -114,7 +113,7 @@ def rows() -> dict[str, tuple[str, Any]]:
 
 
 def variants() -> list[tuple[str, str, Any]]:
-    """(method, need, request) where that depends on the request."""
+    """Returns (method, need, request) for methods whose requirement depends on the request."""
     from schema import pb
     auth = "etcdserverpb.Auth/"
     own_name = auth + "UserGet", "other", pb.AuthUserGetRequest(name="other")
@@ -130,13 +129,13 @@ def variants() -> list[tuple[str, str, Any]]:
 
 
 def served() -> set[str]:
-    """Every method of the server: from its own table."""
+    """Returns every method in the server's own table."""
     with open(os.path.join(HERE, os.pardir, os.pardir, "api", "methods.c")) as f:
         return set(re.findall(r'"/([\w.]+/\w+)"', f.read()))
 
 
 def ask(side: Any, method: str, request: Any, who: str) -> Any:
-    """The answer, or the first one, or the Error."""
+    """Returns the response, the first response of a stream, or the Error."""
     import rpc
     import schema
     metadata = side.metadata(who)
@@ -158,7 +157,7 @@ def ask(side: Any, method: str, request: Any, who: str) -> Any:
 
 
 def begin(address: str) -> Any:
-    """Users as above, a key, and the lease 7 that it has."""
+    """Creates the users of ROLES, and a key with the lease 7."""
     import users
     from schema import pb
     side = users.Side(address)
@@ -170,7 +169,7 @@ def begin(address: str) -> Any:
     return side
 
 
-# Danger: one method that was forgotten lets everybody in.
+# Danger: one method lacks its check, and is open to everybody.
 @tap.test(limit=120)
 def every_method_is_open_to_whom_it_should_be(at: list[str]) -> None:
     import schema
@@ -204,7 +203,7 @@ def every_method_is_open_to_whom_it_should_be(at: list[str]) -> None:
 # --- inside transactions ---
 
 def operations() -> dict[str, list[tuple[str, Any]]]:
-    """For each kind of operation: requests, and the rights that they take."""
+    """Maps each kind of operation to requests and the permissions that they require."""
     from schema import pb
     return {
         "request_range": [("r", pb.RangeRequest(key=KEY)), ("r", pb.RangeRequest(key=KEY, range_end=b"\0"))],
@@ -216,8 +215,7 @@ def operations() -> dict[str, list[tuple[str, Any]]]:
 
 
 def places(depth: int) -> Iterator[tuple[str, str, Any]]:
-    """(where, rights, transaction): each operation that the messages know, in
-    each place where they have one."""
+    """Yields (where, rights, transaction) for each operation in each position that a transaction has."""
     from schema import pb
     yield "compare", "r", pb.TxnRequest(compare=[pb.Compare(key=KEY)])
     yield "compare of a range", "r", pb.TxnRequest(compare=[pb.Compare(key=KEY, range_end=END)])
@@ -235,8 +233,8 @@ def places(depth: int) -> Iterator[tuple[str, str, Any]]:
                 yield "%s: %s" % (branch, where), need, txn
 
 
-# Danger (CVE-2026-33343, and put's prev_kv and lease in transactions): what is
-# checked alone is not checked inside.
+# Danger (CVE-2026-33343, and put's prev_kv and lease in transactions): an operation that is checked on its own is not
+# checked inside a transaction.
 @tap.test(limit=120)
 def every_place_in_a_transaction_is_checked(at: list[str]) -> None:
     side, wrong, count = begin(at[0]), [], 0
@@ -307,8 +305,7 @@ def lock_records_exceed_the_quota_only_by_a_reserve(at: list[str]) -> None:
 
 # --- advisories ---
 
-# Danger (GHSA-xg4h-6gfc-h4m8, CVE-2026-73499): "all keys from here on" is taken
-# for the one key here.
+# Danger (GHSA-xg4h-6gfc-h4m8, CVE-2026-73499): an open-ended range is checked as if it were only its first key.
 @tap.test(limit=60)
 def cve_2026_73499_a_watch_from_a_key_on_needs_all_of_them(at: list[str]) -> None:
     from schema import pb
@@ -321,7 +318,7 @@ def cve_2026_73499_a_watch_from_a_key_on_needs_all_of_them(at: list[str]) -> Non
         tap.expect_equal(is_refused(answer), not allowed, "refused with the end %r" % end)
 
 
-# Danger (D37): who lost a permission goes on hearing.
+# Danger (D37): a user who lost a permission keeps receiving events.
 @tap.test(limit=60)
 def a_watch_ends_with_its_permission(at: list[str]) -> None:
     from schema import pb
@@ -340,7 +337,7 @@ def a_watch_ends_with_its_permission(at: list[str]) -> None:
     stream.cancel()
 
 
-# Danger: the same of an election's observer.
+# Danger: an election's observer who lost a permission keeps receiving events.
 @tap.test(limit=60)
 def an_observer_ends_with_its_permission(at: list[str]) -> None:
     from schema import pb
@@ -354,8 +351,8 @@ def an_observer_ends_with_its_permission(at: list[str]) -> None:
     tap.expect_equal(len(stream.received), 1, "leaders that were told")
 
 
-# Danger (TOB-ETCD-012, GHSA-528j-9r78-wffx, CVE-2021-28235): passwords and tokens
-# can be read in the log, the store, or what the server says.
+# Danger (TOB-ETCD-012, GHSA-528j-9r78-wffx, CVE-2021-28235): passwords and tokens appear in the log, the store or the
+# server's responses.
 @tap.test(limit=60)
 def ghsa_528j_no_password_and_no_token_is_kept(at: list[str]) -> None:
     import servers as made
@@ -386,7 +383,7 @@ def cve_2020_15115_an_empty_password_opens_nothing(at: list[str]) -> None:
     tap.expect(isinstance(side.login("eve", ""), rpc.Error), "logged in")
 
 
-# Danger: clients that give up while their password is looked at.
+# Danger: a client cancels its call while its password is being checked.
 @tap.test(limit=60)
 def logins_that_are_given_up_leave_nothing(at: list[str]) -> None:
     from schema import pb
@@ -404,7 +401,7 @@ def logins_that_are_given_up_leave_nothing(at: list[str]) -> None:
     tap.expect_equal(node.node.stop(), 0, "exit status while passwords are looked at")
 
 
-# Danger: whoever has an account on the machine copies the store.
+# Danger: any local user can copy the store.
 @tap.test(limit=60)
 def cve_2020_15113_an_open_data_directory_is_told(at: list[str]) -> None:
     node = servers.Keelfs()
@@ -434,7 +431,7 @@ def ghsa_6vch_a_handshake_ends_by_itself(at: list[str]) -> None:
             tap.note("closed after %.1f s" % (time.monotonic() - began))
 
 
-# Danger: a line of advisories.md that nothing holds any more.
+# Danger: a line of advisories.md no longer has a test.
 @tap.test()
 def each_advisory_has_its_tests(at: list[str]) -> None:
     top = os.path.join(HERE, os.pardir, os.pardir)
@@ -446,8 +443,7 @@ def each_advisory_has_its_tests(at: list[str]) -> None:
             tap.expect(name in f.read(), "%s: %s has no %s" % (number, file, name))
 
 
-# Danger: a token goes on when its password was changed, or its user deleted and
-# made anew.
+# Danger: a token stays valid after its password was changed, or its user was deleted and created again.
 @tap.test(limit=60)
 def tokens_end_with_what_they_prove(at: list[str]) -> None:
     from schema import pb
@@ -473,7 +469,7 @@ def tokens_end_with_what_they_prove(at: list[str]) -> None:
 
 
 class One(servers.Group):
-    """One server, whose passwords cost little; new for each test."""
+    """A new server for each test, with a low bcrypt cost."""
 
     def __init__(self) -> None:
         super().__init__(lambda **more: servers.Keelfs(["--bcrypt-cost", "4"], **more), 1)

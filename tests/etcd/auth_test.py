@@ -21,7 +21,7 @@ SEED = tap.SEED
 REQUESTS = 6000 if tap.SOAK else 1000
 
 
-# Danger: a request is refused that etcd lets through, or the other way round.
+# Danger: keelfs refuses a request that etcd allows, or the reverse.
 @tap.test(limit=300)
 def every_answer_about_users_is_the_one_that_etcd_gives(left: str, right: str) -> None:
     import compare
@@ -147,7 +147,7 @@ get /any
 
 
 def typed(address: str, line: str) -> str:
-    """What a terminal shows, without what differs between two runs."""
+    """Returns the command's output, without the parts that differ between runs."""
     words, _, stdin = line.partition(" < ")
     done = subprocess.run(["etcdctl", "--endpoints", address, *words.split()], text=True,
                           input=stdin.replace("\\n", "\n"), capture_output=True,
@@ -158,7 +158,7 @@ def typed(address: str, line: str) -> str:
     return re.sub(r"\b[0-9a-f]{12,16}\b", "ID", re.sub(r"took = \S+", "took", text))
 
 
-# Danger: an operator's script reads something else than it knows.
+# Danger: an operator's script gets different output than from etcd.
 @tap.test(limit=120, needs=("etcdctl",), soak="takes seconds of CPU")
 def etcdctl_shows_what_it_shows_with_etcd(left: str, right: str) -> None:
     lines = SESSION.strip().splitlines()
@@ -169,7 +169,7 @@ def etcdctl_shows_what_it_shows_with_etcd(left: str, right: str) -> None:
 
 
 class Cheap(servers.Pair):
-    """Passwords that cost little, or the test would only hash."""
+    """Uses a low bcrypt cost, so that hashing does not dominate the test."""
 
     def __init__(self) -> None:
         cheap = ["--bcrypt-cost", "4"]

@@ -1,8 +1,7 @@
 #!/usr/bin/python3
-"""The gate InitialCorruptCheck: what is damaged, or differs from the others, does
-not get to serve anybody.
+"""The feature gate InitialCorruptCheck: a member whose data is corrupt or differs from the others' serves no client.
 
-    KEELFS=build/cmd/keelfs tests/etcd/check_test.py"""
+KEELFS=build/cmd/keelfs tests/etcd/check_test.py"""
 
 import glob
 import os
@@ -25,14 +24,14 @@ MAINTENANCE = "etcdserverpb.Maintenance"
 
 
 def ends(server: servers.Keelfs) -> str:
-    """What it said before it ended by itself, with 1."""
+    """Waits until the server exits with status 1, and returns its log."""
     expect_equal(server.node.process.wait(), 1, "exit status: " + server.output())
     server.node.process = None
     return server.output()
 
 
 def etcdctl(server: servers.Keelfs, *words: str) -> str:
-    """Not by grpc from here: a process that has used it may die when it forks."""
+    """Uses etcdctl, because a process that has used the grpc module may die when it forks."""
     done = subprocess.run(["etcdctl", "--endpoints", server.address, *words], capture_output=True, text=True,
                           env={**os.environ, "ETCDCTL_API": "3"})
     expect_equal(done.returncode, 0, "exit status of etcdctl (%s)" % done.stderr)
@@ -60,7 +59,7 @@ def damage_is_found_before_it_is_served() -> None:
 
 
 def liar(compacted: int, port: int) -> None:
-    """Where another member would be asked for its hash; in a process of its own."""
+    """Stands in for another member's hash service, in a separate process."""
     rig.die_with_parent()
     import grpc
     from schema import pb

@@ -29,9 +29,9 @@ FIELDS = ("content-type", "allow", "location", "x-content-type-options",
 
 
 def ask(port: int, method: str, path: str, **fields: str) -> dict[str, object]:
-    """One request on a connection of its own; what of the answer must be equal."""
+    """Sends one request on a new connection, and returns the parts of the response that must be equal."""
     connection = http.client.HTTPConnection("127.0.0.1", port)
-    # As bytes: the module refuses what others send.
+    # Send raw bytes, because the module refuses some requests that other clients send.
     connection._encode_request = lambda line: line.encode()
     connection._validate_path = lambda url: None
     connection.putrequest(method, path, skip_host="host" in fields, skip_accept_encoding=True)
@@ -41,7 +41,7 @@ def ask(port: int, method: str, path: str, **fields: str) -> dict[str, object]:
     answer = connection.getresponse()
     try:
         body = answer.read()
-    except ConnectionResetError:  # Go closes while a request that it refuses is on its way
+    except ConnectionResetError:  # Go closes the connection while a refused request is still being sent
         body = b"cut"
     connection.close()
     got: dict[str, object] = {name: answer.getheader(name) for name in FIELDS}
@@ -99,7 +99,7 @@ def every_method_at_every_path() -> None:
 
 @tap.test(limit=120)
 def the_port_for_metrics() -> None:
-    """It has no /version in etcd; here it goes on answering."""
+    """etcd has no /version on that port, but keelfs keeps serving it."""
     with Both() as both:
         for method in METHODS:
             for path in PATHS:
@@ -109,7 +109,7 @@ def the_port_for_metrics() -> None:
 
 @tap.test(limit=60)
 def extensive_metrics() -> None:
-    """The histogram that etcd's alert for slow requests wants."""
+    """Checks the histogram that etcd's alert for slow requests needs."""
     name = "grpc_server_handling_seconds"
     want = '%s_bucket{grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary",le="%s"}'
     with Both("--metrics=extensive") as both:
@@ -145,7 +145,7 @@ def origins_and_host_names() -> None:
 
 @tap.test(limit=60)
 def probes_of_3_6() -> None:
-    """What kubelets ask of a static pod, at both ports."""
+    """The probes that kubelets send to a static pod work on both ports."""
     with Both() as both:
         for port in (both.ports()[1], both.metrics[1]):
             for path in ("/livez", "/readyz", "/livez/serializable_read", "/readyz?verbose",

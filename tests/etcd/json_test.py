@@ -21,7 +21,7 @@ import h2  # noqa: E402
 import tap  # noqa: E402
 from tap import expect, expect_equal  # noqa: E402
 
-# What differs between any two servers, and what only 3.6 says of itself.
+# Fields that differ between any two servers, or that only etcd 3.6 reports.
 OWN = {"cluster_id", "member_id", "raft_term", "leader", "dbSize", "raftIndex", "raftTerm",
        "raftAppliedIndex", "dbSizeInUse", "storageVersion", "dbSizeQuota", "downgradeInfo", "peerURLs", "clientURLs",
        "hash", "extensions", "historyBudget", "historySince"}
@@ -56,17 +56,17 @@ def ask(address: str, path: str, body: str, **fields: str) -> tuple[int, str, ob
 
 
 def compare(both: tuple[str, str], path: str, body: object, **fields: str) -> object:
-    """Sends it to both; their answer, once it is the same."""
+    """Sends the request to both servers, checks that the responses match, and returns the response."""
     text = body if isinstance(body, str) else json.dumps(body)
     theirs, ours = (ask(address, path, text, **fields) for address in both)
     if theirs[0] == 412:
-        theirs = (400, *theirs[1:])  # what 3.5 and 3.6 make of it
+        theirs = (400, *theirs[1:])  # as etcd 3.5 and 3.6 respond
     expect_equal(ours, theirs, "%s %s" % (path, text[:200]))
     return ours[2]
 
 
 def lines(address: str, path: str, body: str, count: int) -> list[object]:
-    """The first lines of an answer that has no end."""
+    """Returns the first lines of a streaming response."""
     connection = connect(address)
     connection.request("POST", path, body.encode())
     answer = connection.getresponse()
@@ -131,7 +131,7 @@ def every_kind_of_request(theirs: str, ours: str) -> None:
 
 @tap.test(limit=60)
 def what_is_wrong_is_refused_alike(theirs: str, ours: str) -> None:
-    """The texts of Go's decoder are its own; status, code and shape are not."""
+    """Status, code and shape match etcd's. The error texts of Go's decoder need not."""
     for path, body in (
             ("/v3/kv/range", '{"key": "Zm9'), ("/v3/kv/range", '{"key": "*"}'), ("/v3/kv/range", '{"key": 5}'),
             ("/v3/kv/range", '{"key": "Zm9v", "limit": "x"}'), ("/v3/kv/range", '{"key": "Zm9v", "limit": 1.5}'),
@@ -171,7 +171,7 @@ def watches_are_lines_that_come_as_they_happen(theirs: str, ours: str) -> None:
         expect_equal(json.loads(answer.readline())["result"]["events"][0]["kv"]["value"], value)
     answer.close()
     connection.close()
-    # Who hangs up leaves no watcher behind.
+    # A client that disconnects leaves no watcher behind.
     tap.wait_until(lambda: watchers(ours) == 0, 10, "no watcher is left")
 
 
@@ -231,7 +231,7 @@ def response_of(s: socket.socket) -> http.client.HTTPResponse:
 
 @tap.test(limit=60)
 def requests_of_a_stream_are_read_as_they_arrive(theirs: str, ours: str) -> None:
-    """The responses come while the body is open, and are those of etcd to a whole body."""
+    """Responses arrive while the request body is still open, and match etcd's responses to the whole body."""
     compare((theirs, ours), "/v3/lease/grant", {"ID": 7, "TTL": 600})
     request = b' {"ID": "7", "unknown": "}\\"{"}\n'
     want = ask(theirs, "/v3/lease/keepalive", request.decode())[2][0]
@@ -288,7 +288,7 @@ def a_stream_of_requests_that_goes_wrong_ends(theirs: str, ours: str) -> None:
 
 @tap.test(limit=60)
 def hostile_json_costs_little(theirs: str, ours: str) -> None:
-    """Brackets without end, names without end, and requests that never come whole."""
+    """Sends endless nesting, endless names and incomplete requests."""
     for body in ("[" * 2_000_000, '{"a":' * 500_000, '{"a":[' + "{}," * 700_000 + "{}]}",
                  "{'\"':[" + "[]," * 700_000 + "[]],'\"':1}", '{"%s":1}' % ("a" * 3_000_000)):
         status, _, got = ask(ours, "/v3/kv/range", body)

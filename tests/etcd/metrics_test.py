@@ -1,11 +1,10 @@
 #!/usr/bin/python3
-"""What /metrics says to etcd's alert rules and its dashboard.
+"""/metrics provides what etcd's alert rules and dashboard need.
 
-    KEELFS=build/cmd/keelfs tests/etcd/metrics_test.py [NAME...]
+KEELFS=build/cmd/keelfs tests/etcd/metrics_test.py [NAME...]
 
-alerts.yaml is what to be woken by.  With RULES=FILE the rules of that file are
-evaluated, too: etcd publishes some as contrib/mixin, `jsonnet -e '(import
-"mixin.libsonnet").prometheusAlerts'`."""
+alerts.yaml has the recommended alerts. With RULES=FILE the rules of that file are evaluated too. etcd publishes some
+as contrib/mixin: `jsonnet -e '(import "mixin.libsonnet").prometheusAlerts'`."""
 
 import json
 import os
@@ -25,8 +24,8 @@ from tap import expect, expect_equal  # noqa: E402
 
 GAUGE, COUNTER, TIMES = "gauge", "counter", "histogram"
 
-# What the rules and the dashboard ask for: kind, labels, and what is sane for a
-# cluster of three under some load: the value, its rate, or its 99th percentile.
+# The metrics that the rules and the dashboard use: kind, labels, and the plausible range of the value, its rate or
+# its 99th percentile, for three members under some load.
 NEEDED: dict[str, tuple[str, set[str], float, float]] = {
     "etcd_disk_backend_commit_duration_seconds": (TIMES, set(), 0, 8),
     "etcd_disk_wal_fsync_duration_seconds": (TIMES, set(), 0, 8),
@@ -50,12 +49,12 @@ NEEDED: dict[str, tuple[str, set[str], float, float]] = {
     "grpc_server_started_total": (COUNTER, {"grpc_method", "grpc_service", "grpc_type"}, 0, 1e6),
     "process_resident_memory_bytes": (GAUGE, set(), 1, 1e10),
 }
-# What a busy machine can push beyond its bound, besides the histograms: checked in the soak only.
+# A busy machine can push these and the histograms out of range, so only the soak checks them.
 LOAD_FIGURES = ("etcd_server_leader_changes_seen_total", "etcd_server_proposals_failed_total")
 LOAD_ALERTS = ("LeadersChange|NoLeader|RequestsFail|RequestsSlow|MembersFarApart|ProposalsFail|LogSyncsSlow|"
                "StoreCommitsSlow")
 
-STEP_S = 30  # between scrapes, as Prometheus is told
+STEP_S = 30  # the scrape interval given to Prometheus
 LINE = re.compile(r"^([a-z_]+)(\{.*\})? (\S+)$")
 
 Scrape = dict[str, float]  # name{labels} -> value
@@ -86,8 +85,8 @@ def put(address: str, count: int) -> None:
 
 
 def series(address: str, scrapes: list[Scrape]) -> list[dict[str, str]]:
-    """Scrapes of one member as promtool wants them, with Prometheus' own labels.
-    It takes few: not those of calls that nobody made."""
+    """Converts one member's scrapes into promtool's input, with Prometheus's own labels. It omits the series of calls
+    that were never made, because promtool handles only a few."""
     own = 'job="etcd",instance="%s"' % address
     lines = [{"series": "up{%s}" % own, "values": " ".join("1" for _ in scrapes)}]
     for sample, last in scrapes[-1].items():
@@ -112,7 +111,7 @@ def promtool(inputs: list[dict[str, str]], more: dict[str, object], rules: str |
 
 
 def watched(addresses: list[str], count: int = 12) -> list[dict[str, str]]:
-    """Scrapes of all members while one of them is written to."""
+    """Scrapes all members while writing to one of them."""
     scrapes: dict[str, list[Scrape]] = {address: [] for address in addresses}
     for i in range(count):
         put(addresses[0], 3)
@@ -144,7 +143,7 @@ def every_figure_that_rules_need_is_there_and_sane(addresses: list[str]) -> None
         expect_equal({frozenset(found) for found in labels_of(samples, name)}, {frozenset(labels)}, name)
         if not tap.SOAK and (kind == TIMES or name in LOAD_FIGURES):
             most = 1e9
-        # NaN is the percentile of what did not happen.
+        # A histogram without samples has the percentile NaN.
         value = expression(name)
         tests.append({"expr": "count((%s) >= %r and (%s) <= %r) > bool 0" % (value, least, value, most),
                       "eval_time": times_of(12), "exp_samples": [{"labels": "{}", "value": 1}]})
@@ -155,7 +154,7 @@ def every_figure_that_rules_need_is_there_and_sane(addresses: list[str]) -> None
 
 @tap.test(limit=120)
 def kinds_and_labels_are_those_of_etcd(addresses: list[str]) -> None:
-    """Whatever has a name of etcd's means the same, as far as a scrape shows."""
+    """A metric that has an etcd name has etcd's kind and labels."""
     ours, samples = scrape(addresses[0])
     with_flags = servers.Etcd(["--metrics=extensive"])
     try:
@@ -212,7 +211,7 @@ def growing(step: float, start: float = 0) -> Change:
 
 
 def slow(line: dict[str, str]) -> dict[str, str]:
-    """Whatever happens takes longer than all finite buckets but the last ones."""
+    """Changes a histogram so that its samples fall into the last buckets."""
     bound = float(re.search(r'le="([^"]+)"', line["series"])[1])  # type: ignore[index]
     return growing(0 if bound < 8 else 10)(line)
 
@@ -221,7 +220,7 @@ def failing(line: dict[str, str]) -> dict[str, str]:
     return {**growing(10)(line), "series": re.sub(r'grpc_code="[^"]+"', 'grpc_code="Unavailable"', line["series"])}
 
 
-# What makes each rule of alerts.yaml speak: series whose names begin so are changed.
+# How to trigger each rule of alerts.yaml: the prefix of the series to change, and the change.
 BAD: dict[str, tuple[str, Change]] = {
     "MemberDown": ("up", always(0)),
     "MemberNotReached": ("etcd_network_peer_sent_failures_total", growing(10)),
@@ -243,7 +242,7 @@ BAD: dict[str, tuple[str, Change]] = {
 
 @tap.test(limit=200)
 def alert_rules_are_silent_until_something_is_wrong(addresses: list[str]) -> None:
-    """Those of alerts.yaml; with RULES those of that file have nothing to say, too."""
+    """Checks the rules of alerts.yaml. The rules of the file in RULES must be silent too."""
     rig.need_program("promtool")
     path = os.path.join(os.path.dirname(os.path.abspath(__file__)), "alerts.yaml")
     with open(path) as f:
@@ -286,7 +285,7 @@ def growth_is_no_alert_while_the_history_budget_limits_it(addresses: list[str]) 
 
 @tap.test(limit=120)
 def a_member_that_is_down_is_seen_by_the_others(addresses: list[str]) -> None:
-    """Last: it stops one."""
+    """This test must run last, because it stops a member."""
     def failures() -> float:
         return sum(v for address in addresses[:2] for name, v in scrape(address)[1].items()  # one of them leads
                    if name.startswith("etcd_network_peer_sent_failures_total"))

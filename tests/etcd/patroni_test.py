@@ -22,7 +22,7 @@ TTL_S = 6
 
 
 def patroni(addresses: list[str], name: str) -> "Etcd3":
-    """What one of its processes keeps: a lease, a watch, a view of the others."""
+    """Returns the client of one Patroni process, with its lease, its watch and its view of the cluster."""
     return Etcd3({"hosts": addresses, "name": name, "scope": "demo", "ttl": TTL_S, "loop_wait": 1,
                   "retry_timeout": 10 * tap.SLOW, "patronictl": False})
 
@@ -46,7 +46,7 @@ def one_leads_and_the_other_follows_when_it_goes(addresses: list[str]) -> None:
     expect_equal(b.get_cluster().initialize, "17")
     a.set_config_value('{"ttl": %d}' % TTL_S)
     tap.wait_until(lambda: b.get_cluster().config and b.get_cluster().config.data == {"ttl": TTL_S}, 10, "the configuration")
-    # a says no more: its lease ends, and b is told by its watch.
+    # a falls silent: its lease expires, and b's watch reports that.
     end = tap.clock() + 10 * TTL_S * tap.SLOW
     while b.get_cluster().leader is not None and tap.clock() < end:
         b.touch_member({"role": "replica", "state": "running"})

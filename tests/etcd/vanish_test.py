@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""Clients that vanish without a word: nobody closes their connections, no packet
-of theirs comes any more.  Clients that only stop reading have not vanished.
+"""Clients that vanish: their connections are not closed, but no more packets arrive. A client that only stops reading
+has not vanished.
 
-    KEELFS=build/cmd/keelfs tests/etcd/vanish_test.py"""
+KEELFS=build/cmd/keelfs tests/etcd/vanish_test.py"""
 
 import ctypes
 import http.client
@@ -20,12 +20,12 @@ import tap  # noqa: E402
 from tap import expect, expect_equal  # noqa: E402
 
 NEW_NETWORK = 0x40000000  # CLONE_NEWNET
-KEEPALIVE, WINDOW_PROBE = "02", "04"  # the timer that runs, in /proc/net/tcp
-TICKS = 100.0     # of its time, in a second
+KEEPALIVE, WINDOW_PROBE = "02", "04"  # timer kinds in /proc/net/tcp
+TICKS = 100.0     # timer ticks per second
 
 
 def own_network() -> None:
-    """Where packets may be dropped without harm to anybody."""
+    """Enters a new network namespace, where packets can be dropped safely."""
     servers.rig.need_root("a network of one's own")
     servers.rig.need_program("ip", "nft")
     if ctypes.CDLL(None, use_errno=True).unshare(NEW_NETWORK) != 0:
@@ -34,8 +34,8 @@ def own_network() -> None:
 
 
 def timer_of(server: int, client: int) -> tuple[str, float] | None:
-    """Of the server's side of a connection: which runs, and for how many seconds;
-    None when there is no connection."""
+    """Returns the running timer of a connection's server side and its remaining seconds, or None if there is no
+    connection."""
     with open("/proc/net/tcp") as table:
         for line in list(table)[1:]:
             words = line.split()
@@ -55,7 +55,7 @@ def vanish(port: int) -> None:
 
 
 def watcher(port: int) -> socket.socket:
-    """A stream that watches everything, over HTTP/2 by hand."""
+    """Opens a watch of all keys, using raw HTTP/2 frames."""
     client = socket.create_connection(("127.0.0.1", port))
     fields = [(":method", "POST"), (":scheme", "http"), (":path", "/etcdserverpb.Watch/Watch"),
               (":authority", "x"), ("content-type", "application/grpc"), ("te", "trailers")]
@@ -70,7 +70,7 @@ def watcher(port: int) -> socket.socket:
     client.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(4, 0, 0, b"") + frame(1, 4, 1, head)
                    + frame(0, 0, 1, message))
     answer = b""
-    while len(answer) <= 40:  # settings, and that the watch is there
+    while len(answer) <= 40:  # the settings and the watch's creation response
         piece = client.recv(65536)
         expect(piece, "the watch was not created")
         answer += piece
@@ -80,8 +80,8 @@ def watcher(port: int) -> socket.socket:
 
 @tap.test(limit=120)
 def they_are_asked_and_given_up() -> None:
-    """The kernel asks after half a minute of silence, as for etcd.  What is sent and
-    not taken is given up after --grpc-keepalive-timeout, as by etcd 3.6."""
+    """The kernel sends a keepalive probe after 30 s of silence, as for etcd. Unacknowledged data ends the connection
+    after --grpc-keepalive-timeout, as in etcd 3.6."""
     import rpc
     from schema import pb
     own_network()

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The commands against members that say what no good one says, or seldom."""
+"""The commands against mock members that send invalid or unusual responses."""
 
 import os
 import signal
@@ -84,7 +84,7 @@ def event_of_no_key(requests, _context):
 
 @test(limit=90)
 def an_answer_with_nothing_in_it_is_no_crash(base):
-    """Not of any command, in any form."""
+    """This holds for every command and output format."""
     server = Mock()
     streams = Mock({"Watch": event_of_no_key})
     found = []
@@ -117,7 +117,7 @@ def an_answer_with_nothing_in_it_is_no_crash(base):
 
 @test()
 def a_lock_is_nobodys_whose_revision_is_not_known(base):
-    """Whoever waits before us could not be found."""
+    """Without the lock's revision, the earlier waiters cannot be found."""
     server = Mock({"LeaseGrant": message((2, 9), (3, 60)), "LeaseKeepAlive": message((2, 9), (3, 60))})
     done = run("--endpoints", server.endpoint, "lock", "l", "echo", "mine")
     expect_equal((done.returncode, done.stdout, done.stderr), (1, "", "Error: the server's response has no revision\n"))
@@ -144,7 +144,7 @@ def a_typed_watch_is_read_to_its_end(base):
 
 
 def told_up_to_50(requests, context):
-    """The watch is made at revision 10; nothing happens up to 50, and the connection goes."""
+    """The watch is created at revision 10. No event occurs up to 50, and then the connection closes."""
     for _ in requests:
         yield message((1, header(10)), (3, True))
         yield message((1, header(50)))
@@ -152,14 +152,14 @@ def told_up_to_50(requests, context):
 
 
 def start_of(request):
-    """start_revision of a watch's creation that asks for key "k"."""
+    """Returns the start_revision of a request that creates a watch of the key "k"."""
     data = request[request.index(b"k") + 1:]
     return data[data.index(b"\x18") + 1] if b"\x18" in data else 0
 
 
 @test()
 def who_watches_and_sees_nothing_keeps_up(base):
-    """What is behind the last notice can be compacted meanwhile."""
+    """Revisions before the last progress notification may be compacted meanwhile."""
     server = Mock({"Watch": told_up_to_50})
     for words, end in ((["watch", "k"], ""), (["make-mirror", "--prefix=k", "--rev=11", server.endpoint], "")):
         server.asked.clear()

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Long work shows how far it is: on a terminal, and nowhere else."""
+"""Long-running commands show their progress on a terminal, and nowhere else."""
 
 import os
 import pty
@@ -23,7 +23,7 @@ SHOWN = threading.Event()  # the terminal has shown what said_by() waits for
 
 
 def said_by(*words, until=""):
-    """On standard error, as a terminal and as a pipe; and that it ends the line that it began."""
+    """Captures standard error on a terminal and on a pipe, and checks that the last progress line is terminated."""
     screen, inside = pty.openpty()
     command = [rig.keelfs(), *words]
     SHOWN.clear()
@@ -35,7 +35,7 @@ def said_by(*words, until=""):
             SHOWN.set()
         try:
             text += os.read(screen, 65536)
-        except OSError:  # all is read
+        except OSError:  # end of the output
             break
     os.close(screen)
     expect(b"\r" not in process.communicate()[0], "standard output")
@@ -46,7 +46,7 @@ def said_by(*words, until=""):
 
 
 def after(seconds):
-    """An answer that takes so long, and does not come before the progress was shown."""
+    """Returns a handler that responds after `seconds`, and not before progress was shown."""
     def answer(_requests, _context):
         time.sleep(seconds)
         SHOWN.wait(0 if tap.SOAK else None)
@@ -55,7 +55,7 @@ def after(seconds):
 
 
 def expect_line(lines, at, form, exact):
-    """exact: with the times and rates of an idle machine."""
+    """With `exact`, also checks the times and rates of an idle machine."""
     expect(re.fullmatch(form, lines[at]), repr(lines))
     tap.expect_timely(re.fullmatch(exact, lines[at]), repr(lines))
 

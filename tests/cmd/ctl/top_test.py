@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`keelfs top` beside members that answer, are down, or say nothing."""
+"""`keelfs top` against members that respond, are down, or hang."""
 
 import fcntl
 import functools
@@ -40,7 +40,7 @@ etcd_disk_wal_fsync_duration_seconds_count %(a)d
 
 
 def changes(requests, context):
-    """Ten a second, in two folders."""
+    """Yields ten changes a second, in two folders."""
     next(requests)
     yield message((1, header(10)), (3, True))
     while context.is_active():
@@ -50,7 +50,7 @@ def changes(requests, context):
 
 
 class Cluster:
-    """m1 leads and answers; what becomes of the others is the test's."""
+    """m1 leads and responds; each test decides what the others do."""
 
     def __init__(self, *others, watch=changes):
         began = time.monotonic()
@@ -233,7 +233,7 @@ def a_screen_has_its_size_and_no_more(base):
     terminal.read_until("/a/")
     terminal.resize(5, 30)
 
-    def check():  # screens of the old size may still be on their way
+    def check():  # screens of the old size may still arrive
         drawn = terminal.read_until("\x1b[J") and terminal.read_until("\x1b[J")
         lines = re.sub(r"\x1b\[[\d;?]*[A-Za-z]", "", drawn).split("\r\n")
         expect(len(lines) == 5 and max(map(len, lines)) == 30, repr(lines))

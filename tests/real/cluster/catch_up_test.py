@@ -24,8 +24,8 @@ LIMIT = 60
 
 
 class Relay:
-    """In front of a peer port.  While it is shut, bulk connections get no
-    handshake; those that are waiting fail when it opens."""
+    """A proxy for a peer port. While it is shut, bulk connections get no handshake; those that are waiting fail when
+    it opens."""
 
     def __init__(self, port, target):
         self.target = target
@@ -85,7 +85,7 @@ def cluster(base):
 
 
 def outgrow_log(members):
-    """More entries than are kept, and more bytes than a transfer's window."""
+    """Writes more entries than the log retains, and more bytes than a transfer's window."""
     source = random.Random(tap.SEED)  # equal values would share their chunks
 
     def put(size):

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Connections between members that are slow, late, or lose what is on them: each
-member is reached through a proxy of the test's."""
+"""Connections between members that are slow, late or lose data. Each member is reached through a proxy that the test
+controls."""
 
 import os
 import socket
@@ -19,12 +19,12 @@ ELECTION = cluster.ELECTION
 
 
 class Proxy:
-    """Accepts at once, and delivers when there is somebody: as container runtimes
-    and tunnels do.  What `spoil` says becomes of what goes to the member."""
+    """Accepts connections at once, and delivers their data when the member listens, as container runtimes and tunnels
+    do. `spoil` may alter the data sent to the member."""
 
     def __init__(self, port: int, to: int) -> None:
         self.to = to
-        self.passes = 1 << 30  # so many more connections; others wait for more
+        self.passes = 1 << 30  # connections still allowed through; later ones wait
         self.spoil = None
         self.listener = socket.create_server(("127.0.0.1", port), backlog=64)
         threading.Thread(target=self.accept, daemon=True).start()
@@ -64,7 +64,7 @@ class Proxy:
 
 
 class Member(rig.Node):
-    """One that others find at its proxy."""
+    """A member that the others reach through its proxy."""
 
     def __init__(self, base: str, number: int, ports: "list[int]", proxies: "list[int]") -> None:
         self.name = "n%d" % number
@@ -101,8 +101,8 @@ def took(call, *arguments) -> float:
 
 @test(limit=90)
 def members_that_start_together_do_not_wait_for_each_other(base):
-    """Each asks the others who it was; behind such a proxy none had an answer
-    before it listened itself."""
+    """Each member asks the others whether it has run before. Behind such a proxy, none got a response until it
+    listened itself."""
     with Group(base) as g:
         for what in "first", "later":
             seconds = g.start()
@@ -114,12 +114,12 @@ def members_that_start_together_do_not_wait_for_each_other(base):
 
 @test(limit=90)
 def a_write_waits_for_the_way_to_the_leader(base):
-    """A member that hears the leader, and whose own connections take their time."""
+    """A member receives from the leader, but its own connections are delayed."""
     with Group(base) as g:
         late = g.members[2]
         g.start(g.members[:2])
         for p in g.proxies[:2]:
-            p.passes = 1  # it asks whether it was here before
+            p.passes = 1  # for its query whether it has run before
         late.spawn()
         time.sleep(2.5)
         expect(not late.is_ready(), "it was ready before the others could hear its name")
@@ -132,7 +132,7 @@ def a_write_waits_for_the_way_to_the_leader(base):
 
 @test(limit=120)
 def a_connection_that_lost_bytes_heals_with_what_was_on_it(base):
-    """The rest of a frame never comes; heartbeats do."""
+    """The rest of a frame never arrives, but heartbeats do."""
     with Group(base) as g:
         g.start()
         for to_leader, value in ((True, b"a" * 50000), (False, b"b" * 50000)):

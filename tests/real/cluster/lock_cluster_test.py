@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""Locks of a cluster, while its nodes die,
-sleep and are alone.
+"""Locks in a cluster whose members crash, pause and lose the quorum.
 
---seconds N: how long counters are counted among faults (default 45)."""
+--seconds N: how long counters are incremented under faults (default 45)."""
 
 import errno
 import fcntl
@@ -22,7 +21,7 @@ import rig
 from locks import WRITER, all_well, child, refused, wait_for_waiter
 from tap import expect, expect_equal, test
 
-LEASE = 15  # seconds after which a dead node's locks are others', at the latest
+LEASE = 15  # seconds after which a dead member's locks are released, at the latest
 
 OPTIONS = None
 
@@ -32,8 +31,8 @@ def more(parser):
 
 
 def count(root: str, kind: str, end: float, path: str) -> bool:
-    """Adds one under a lock, again and again.  In the log: "+n" acknowledged,
-    "?n" perhaps."""
+    """Repeatedly increments a counter under a lock. It logs "+n" if that was acknowledged, and "?n" if the outcome is
+    unknown."""
     with open(path, "w", encoding="ascii") as log:
         while tap.clock() < end:
             value = fd = None
@@ -60,7 +59,7 @@ def count(root: str, kind: str, end: float, path: str) -> bool:
 
 
 def faults(c, chance, end: float) -> None:
-    """One at a time, so that there is a quorum most of the time."""
+    """Injects one fault at a time, so that there is a quorum most of the time."""
     while tap.clock() < end - 12:
         victim, kind = chance.choice(c.members), chance.choice(("kill", "sleep", "alone"))
         tap.note("%s: %s" % (victim.name, kind))
@@ -115,7 +114,7 @@ def counters_are_exact_while_nodes_die_sleep_and_are_alone(base):
 
 @test(limit=120, needs=("flock",), soak="measures the lifetime of a lease")
 def a_dead_node_s_lock_is_others_when_its_lease_has_ended(base):
-    """And not before; a lost quorum, a new leader and a short sleep cost none."""
+    """The lock is not released earlier: a lost quorum, a new leader or a short pause loses no lock."""
     with cluster.Cluster(base) as c:
         leader, (holder, other) = c.followers()
         held = subprocess.Popen(["flock", holder.root + "/lock", "sleep", "1000"],
@@ -146,8 +145,7 @@ def a_dead_node_s_lock_is_others_when_its_lease_has_ended(base):
 
 @test(limit=120)
 def who_lost_the_lock_changes_nothing(base):
-    """Its node slept too long; what it then writes would undo the new holder's
-    work."""
+    """The holder's member was paused for too long, so its write would undo the new holder's work."""
     with cluster.Cluster(base, options=cluster.patient()) as c:
         _, (sleeper, other) = c.followers()
         calls.put(other.root + "/data", b"0")
@@ -172,7 +170,7 @@ def who_lost_the_lock_changes_nothing(base):
                 return False
             except OSError as error:
                 expect_equal(error.errno, errno.EIO, "a read of the locked file")
-            fcntl.flock(fd, fcntl.LOCK_UN)  # let go: it may begin anew
+            fcntl.flock(fd, fcntl.LOCK_UN)  # after unlocking it may lock again
             fcntl.flock(fd, fcntl.LOCK_EX)
             data = os.open(sleeper.root + "/data", os.O_RDWR)
             return os.pwrite(data, b"again", 0) == 5 and os.fsync(data) is None
@@ -209,7 +207,7 @@ def waiting_is_in_order_and_circles_are_told_across_nodes(base):
         pids = []
         for i in range(6):
             pids.append(child(lambda i=i: waits(roots[(i + 1) % 3], b"%d" % i)))
-            # Another node lists it once it is committed.
+            # Another member lists it once it is committed.
             wait_for_waiter(roots[1 if (i + 1) % 3 == 0 else 0], pids[-1])
         fcntl.flock(fd, fcntl.LOCK_UN)
         all_well(pids)
@@ -287,7 +285,8 @@ def locking_needs_no_free_space(base):
 
 @test(limit=60, needs=("flock",))
 def holders_are_killed_before_others_can_have_the_lock(base):
-    """One file is locked on this node alone, the other also on the third node, which kills nobody."""
+    """One file is locked only on this member. The other is also locked on the third member, which kills no
+    holders."""
     options = {1: "lost_locks=kill,timeout=60s", 2: "lost_locks=kill,timeout=60s", 3: "timeout=60s"}
     with cluster.Cluster(base, options=options) as c:
         here, third = c.followers()[1][0], c.members[2]

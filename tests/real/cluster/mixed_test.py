@@ -123,7 +123,7 @@ class Mixed(cluster.Cluster):
         tap.wait_until(lambda: len(set(self.state_hashes())) == 1, 30, "one state hash on all members", pause=0.1)
 
     def write(self, members: list, meanwhile=lambda: None) -> None:
-        """Through the mounts of these members, before, during and after an event."""
+        """Writes through the mounts of these members before, during and after an event."""
         writers = [Writer(m.root, "step%d-%s" % (len(self.logs), m.name)) for m in members]
         for event in (meanwhile, lambda: None):
             for writer in writers:
@@ -143,7 +143,7 @@ class Mixed(cluster.Cluster):
 
 
 def touch_everything(root: str, folder: str) -> None:
-    """What a mount of today may ask of the others, whether they know it or not."""
+    """Makes each kind of request that a current mount can send, even those that old members do not know."""
     top = os.path.join(root, folder)
     os.mkdir(top)
     for number, call in enumerate((
@@ -205,7 +205,7 @@ def upgrade(base: str, old: str) -> None:
 
 
 def go_back(base: str, old: str) -> None:
-    """With data that the new binary made and compacted, while one member was never upgraded."""
+    """Downgrades members with data that the new binary wrote and compacted, while one member was never upgraded."""
     with Mixed(base, NEW, NEW, old) as c:
         first, second, never = c.members
         c.led_by(first)

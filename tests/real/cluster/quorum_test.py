@@ -44,7 +44,7 @@ def three(base, options):
 
 
 def manager(base):
-    """A socket that stands for systemd, for members that start from now on."""
+    """A socket that stands in for systemd, for members started from now on."""
     heard = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     heard.bind(base + "/notify")
     os.environ["NOTIFY_SOCKET"] = base + "/notify"

@@ -1,7 +1,6 @@
 #!/usr/bin/env python3
-"""Members that answer linearizable reads themselves, for they have read leases:
-how many, and what happens to writers and readers when
-one of them vanishes, sleeps or stops."""
+"""Members that serve linearizable reads locally under read leases, and the effect on writers and readers when a
+holder vanishes, pauses or stops."""
 
 import contextlib
 import os
@@ -20,7 +19,7 @@ import tap
 from tap import expect, expect_equal, test
 
 READS = 200
-PAUSE = 5.0  # seconds, at most, until writes go on when a member with a lease has vanished
+PAUSE = 5.0  # the most seconds that writes may wait after a lease holder has vanished
 
 
 class Client:
@@ -34,7 +33,7 @@ class Client:
         expect(answer, "a put was refused")
 
     def ask(self):
-        """A get, whose answer may come later."""
+        """Sends a get without waiting for its response."""
         stream, self.link.next = self.link.next, self.link.next + 2
         self.link.send(h2.call(stream, h2.RANGE, h2.bytes_field(1, b"k")))
         return stream
@@ -80,7 +79,7 @@ def warm(clients, member):
 
 
 class Writer(threading.Thread):
-    """Puts one number after the other; remembers the longest time between two."""
+    """Puts consecutive numbers, and records the longest time between two puts."""
 
     def __init__(self, member):
         super().__init__(daemon=True)
@@ -104,7 +103,7 @@ class Writer(threading.Thread):
 
 @test(limit=120)
 def every_member_answers_reads_itself(base):
-    """And each shows at once what was written through any other."""
+    """Each member also shows at once what was written through any other."""
     with cluster(base) as members:
         clients = [Client(m) for m in members]
         clients[0].put(0)
@@ -124,7 +123,7 @@ def every_member_answers_reads_itself(base):
 
 @test(limit=120)
 def nobody_answers_by_a_lease_beside_one_who_counts_otherwise(base):
-    """It has them off, or would read for longer than the leader waits for it."""
+    """One member has leases off, or would read for longer than the leader waits for it."""
     for name, flags in (("off", ["--read-leases=false"]),
                         ("slow", ["--heartbeat-interval=200", "--election-timeout=2000"])):
         os.mkdir(os.path.join(base, name))
@@ -203,12 +202,12 @@ def writes_wait_shortly_for_a_member_that_was_killed(base):
 
 @test(limit=180)
 def who_slept_shows_nothing_old(base):
-    """SIGSTOP, a write that waits until the lease is over, a read on a connection that
-    was open before, SIGCONT."""
+    """The steps: SIGSTOP, a write that waits until the lease expires, a read on a connection opened earlier, and
+    SIGCONT."""
     with cluster(base) as members:
         leader, (sleeper, _) = roles(members)
         writer, reader = Client(leader), Client(sleeper)
-        for number in range(3 if tap.SOAK else 1):  # who kept writes waiting gets no lease for some seconds
+        for number in range(3 if tap.SOAK else 1):  # a member that delayed writes gets no lease for some seconds
             writer.put(2 * number)
             warm([reader], sleeper)
             os.kill(sleeper.pid, signal.SIGSTOP)
@@ -224,8 +223,8 @@ def who_slept_shows_nothing_old(base):
 
 @test(limit=180, soak="measures pauses between writes")
 def writes_do_not_wait_for_a_member_that_stops(base):
-    """It gives its lease back.  A busy machine may hold a write up: one stop of several
-    must cost less than what is left of a lease at least."""
+    """A stopping member returns its lease. A busy machine may delay a write, so only one of several stops must cost
+    less than the shortest remainder of a lease."""
     with cluster(base) as members:
         leader, (goes, _) = roles(members)
         pauses = []

@@ -127,7 +127,7 @@ def shell(script, where, member=None):
 
 
 def local(program, uid=None):
-    """What a mount says about a caller."""
+    """Returns the author that a mount records for a caller."""
     uid = os.getuid() if uid is None else uid
     login = "".join(" login=" + user.pw_name for user in pwd.getpwall() if user.pw_uid == uid)
     return "host=%s uid=%d%s%s" % (os.uname().nodename, uid, login, " program=" + program if program else "")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Values that are on the disk alone: the loop does not wait for them."""
+"""The event loop does not wait for values that are not in the page cache."""
 
 import base64
 import http.client
@@ -33,7 +33,7 @@ def name(number):
 
 
 class Cold:
-    """A node with its keys in a file of which memory has nothing."""
+    """A member whose store file is not in the page cache."""
 
     def __init__(self, base):
         rig.need_fuse()
@@ -70,7 +70,7 @@ class Cold:
             return int(f.read().rsplit(")", 1)[1].split()[9])
 
     def fetched(self):
-        """Bytes that the threads for it have read from the disk."""
+        """Returns the bytes that the prefetch threads have read from the disk."""
         total = 0
         for thread in os.listdir("/proc/%d/task" % self.node.pid):
             where = "/proc/%d/task/%s/" % (self.node.pid, thread)
@@ -85,13 +85,13 @@ class Cold:
         if fetched == 0 and waited == 0:
             raise tap.Skip("this filesystem keeps its files in memory")
         expect(fetched >= pages * 4096, "%s: %d bytes were fetched" % (what, fetched))
-        # Its own program may have to come from the disk, too.
+        # The program's own pages may have to be read from the disk too.
         expect(waited < pages / 4, "%s: the loop waited for the disk %d times" % (what, waited))
 
 
 @test(limit=120)
 def gets_and_ranges_of_what_is_not_in_memory_leave_the_loop_free(base):
-    """With a store larger than memory all clients waited for each other's reads."""
+    """Danger: with a store larger than memory, all clients wait for each other's reads."""
     with Cold(base) as c:
         for n in random.Random(tap.SEED).sample(range(KEYS), 400):
             got = c.ask("kv/range", {"key": text(name(n))})
@@ -113,7 +113,7 @@ def files_that_are_not_in_memory_leave_the_loop_free(base):
 
 
 class Reader(threading.Thread):
-    """Gets of random keys until the node has stopped."""
+    """Gets random keys until the member stops."""
 
     def __init__(self, cold, seed):
         super().__init__()

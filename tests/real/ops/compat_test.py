@@ -74,7 +74,7 @@ def keys(node: Stored, *flags: str) -> list:
 
 
 def expect_keys(found: list, recorded: list, what: str) -> None:
-    """All but the value's text of each, then the values: a short difference."""
+    """Compares the metadata first and then the values, to keep a failure's diff short."""
     def rounded(rows: list) -> list:
         return [[float(field) if isinstance(field, int) else field for field in row] for row in rows]
     found, recorded = rounded(found), rounded(recorded)
@@ -90,7 +90,7 @@ def name_today(name: str) -> str:
 
 
 def recorded_tree(path: str) -> dict:
-    """Path -> what is kept for it: of files the size and the time as well."""
+    """Maps each path to its recorded attributes, which for files include the size and the time."""
     tree = {}
     with open(path) as f:
         for line in f:
@@ -120,7 +120,7 @@ def expect_tree(root: str, recorded: dict) -> None:
 
 
 def expect_state(node: Stored, release: str, state: str) -> None:
-    """All that was recorded of one state."""
+    """Checks everything that was recorded of one state."""
     recorded = lines_of(os.path.join(release, state + ".keys.xz"))
     expect_keys(keys(node), recorded, "keys of " + state)
     expect_keys(keys(node, "--rev=150"), lines_of(os.path.join(release, state + ".at150.xz")),

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The commands beside stock etcdctl: each line is run by both, on two servers with
-the same history, and must say the same and end with the same status.
+"""Compares the commands with stock etcdctl. Both programs run each line, on two servers with the same history, and
+must give the same output and exit status.
 
 docs/reference/COMMANDS.md lists the commands and flags that only one of them has."""
 
@@ -25,7 +25,7 @@ PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", ".."
 ENVIRONMENT = {**{k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}, "ETCDCTL_API": "3"}
 KINDS = ("keelfs", "etcd") if tap.SOAK else ("keelfs",)  # servers on which both programs are compared
 
-# What is behind `<<<` is standard input.
+# The text after `<<<` is standard input.
 KEYS = r"""
 put a 1
 put a 2 --prev-kv
@@ -235,7 +235,7 @@ class Pair:
 
 
 def same(text):
-    """Without what no two servers have alike, and what etcdctl logs."""
+    """Removes the values that differ between any two servers, and etcdctl's log lines."""
     text = "\n".join(line for line in text.split("\n") if not line.startswith('{"level":'))
     text = re.sub(r"127\.0\.0\.1:\d\d+", "HOST", text)
     text = re.sub(r"\b(Member|cluster) (?=[ 0-9a-f]{16}\b) *[0-9a-f]+\b", r"\1 HEX", text)  # padded with spaces
@@ -249,7 +249,7 @@ def same(text):
 
 
 def wrong(text):
-    """Of what is wrong the message, without the flags that follow it."""
+    """Returns the error message, without the list of flags that follows it."""
     found = [line for line in text.split("\n") if line.startswith("Error: ")]
     return found[-1:] or text.strip().split("\n")[:1]
 
@@ -257,7 +257,7 @@ def wrong(text):
 def both(pair, words, stdin=""):
     answers = []
     theirs, ours = pair.commands()
-    if "protobuf" in words:  # reads: the ids are in it, as numbers of any length
+    if "protobuf" in words:  # the output of reads contains IDs of varying length
         ours = [*ours[:-1], theirs[-1]]
     for command in (theirs, ours):
         done = subprocess.run([*command, *words], input=stdin, capture_output=True, encoding="utf-8",
@@ -270,13 +270,13 @@ def compare(pair, what, words, stdin=""):
     (status, out, err), ours = both(pair, words, stdin)
     if status == 2 and "panic" in err[0]:
         return ""  # some of etcdctl's own answers
-    if "health" in words and "-w" not in words:  # older ones say it on standard error
+    if "health" in words and "-w" not in words:  # older versions print it on standard error
         out, err, ours = "", ["".join([out, *err])], (ours[0], "", ["".join([ours[1].strip(), *ours[2]])])
     if "NAME:" in out or "unknown command" in err[0]:
         ours = (ours[0], out, ours[2]) if ours[0] != 0 else ours
-        status, err = ours[0], ours[2]  # usage: ours is another
+        status, err = ours[0], ours[2]  # our usage text differs
     if err and err[0].startswith("Error: context deadline exceeded") and ours[2]:
-        ours = (ours[0], ours[1], [ours[2][0][:len(err[0])]])  # and says why
+        ours = (ours[0], ours[1], [ours[2][0][:len(err[0])]])  # ours also gives the reason
     if (status, out, err) == ours:
         return ""
     return "%s\n  etcdctl: %r\n  keelfs:  %r\n" % (what, (status, out, err), ours)
@@ -327,7 +327,7 @@ def users_are_said_as_etcdctl_says_them(base):
 
 @test(limit=60)
 def a_transaction_is_read_to_its_end(base):
-    """What is left out, or taken for the other branch, is lost silently."""
+    """Danger: a line is silently dropped or assigned to the wrong branch."""
     server = remote.Server(base=base, arguments=("--max-txn-ops", "10000"))
     server.start()
     lines = "\n" + "".join("put k%d v\n" % i for i in range(4200)) + "\n\n"
@@ -418,7 +418,7 @@ def a_watch_goes_on_when_its_server_comes_back(base):
 
 @test(limit=60)
 def a_watch_forgets_what_it_has_told(base):
-    """It runs for months."""
+    """A watch may run for months, so its memory must not grow."""
     server = remote.Server(base=base)
     server.start()
     with subprocess.Popen([rig.keelfs(), "--endpoints", server.endpoint, "watch", "w"], stdout=subprocess.DEVNULL,
@@ -441,7 +441,7 @@ def a_watch_forgets_what_it_has_told(base):
 
 @test(limit=90)
 def a_check_ends_with_its_user_or_its_server(base):
-    """And leaves nothing behind where it can: writes are under way at any moment."""
+    """It also cleans up where it can, although writes are always in flight."""
     server = remote.Server(base=base)
     server.start()
 
@@ -468,7 +468,7 @@ def a_check_ends_with_its_user_or_its_server(base):
 
 @test(limit=90, needs=["etcdctl"])
 def a_lock_is_one_for_both_programs(base):
-    """The same keys: who holds one keeps the others out, whichever he runs."""
+    """Both programs use the same keys, so a holder excludes the users of either."""
     server = remote.Server(base=base)
     server.start()
     commands = (["etcdctl", "--endpoints", server.endpoint], [rig.keelfs(), "--endpoints", server.endpoint])
@@ -499,7 +499,7 @@ def a_lock_outlives_its_connection_and_not_its_time(base):
     key = holder.first_line()
     server.stop()
     server.start()
-    time.sleep(7)  # more than a lease has that nobody renews
+    time.sleep(7)  # longer than a lease lasts without renewal
     expect_equal(remote.run("--endpoints", server.endpoint, "get", "--keys-only", key).stdout, key + "\n\n", "the lock")
     server.stop()
     expect_equal((holder.process.wait(), holder.text()), (1, key + "\n\nError: session expired\n"))
@@ -689,7 +689,7 @@ def flags_in(text):
 
 
 def commands_of(program):
-    """name -> its own flags, from the program's help."""
+    """Maps each command to its own flags, from the program's help."""
     found = {}
     help_of = {"etcdctl": lambda *words: ["etcdctl", *words, "--help"],
                "keelfs": lambda *words: [rig.keelfs(), "help", *words]}[program]

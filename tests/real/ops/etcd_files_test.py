@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
-"""From stock etcd and back: snapshots of either restored in the other, data
-directories taken over, mirrors; and docs/guides/ETCD.md, whose commands are run and whose
-output is compared (GUIDE=write writes it).
+"""Moving data between stock etcd and keelfs: snapshots in both directions, migrated data directories and mirrors. It
+also runs the commands of docs/guides/ETCD.md and compares their output; GUIDE=write updates the page.
 
-The etcd on the path is used, and what else ETCD_BINS names: folders with etcd
-and etcdctl (and etcdutl) of other versions, separated by ':'."""
+The test uses the etcd on the PATH. ETCD_BINS may name more folders, separated by ':', with etcd, etcdctl and etcdutl
+of other versions."""
 
 import hashlib
 import json
@@ -107,7 +106,7 @@ def restore(path, member, *words):
 
 @test(limit=240)
 def a_snapshot_of_etcd_is_restored_and_one_of_ours_in_etcd(base):
-    """There and back again: the same keys at the same revisions in each."""
+    """After a round trip, both stores have the same keys at the same revisions."""
     rig.need_program("etcd", "etcdctl")
     for folder, version in versions():
         place = os.path.join(base, version)
@@ -162,7 +161,7 @@ def a_value_that_grew_in_etcd_is_restored_once_and_etcd_makes_no_compact_snapsho
 
 
 def secured(member):
-    """Who may do what there."""
+    """Checks the users' permissions on that member."""
     root = ("--user", "root:secret")
     refused = ctl(member, "get", "k", check=False)
     expect("user name is empty" in refused or "permission denied" in refused, "without a name: %s" % refused)
@@ -175,7 +174,7 @@ def secured(member):
 
 @test(limit=240)
 def users_and_roles_come_along(base):
-    """What was closed stays closed, by snapshots there and back, and taken over."""
+    """Permissions survive snapshots in both directions, and a migration."""
     rig.need_program("etcd", "etcdctl")
     for folder, version in versions():
         place = os.path.join(base, version)
@@ -217,7 +216,7 @@ def users_and_roles_come_along(base):
 
 
 def sums(folder):
-    """Of all files below it."""
+    """Returns the checksums of all files below the folder."""
     found = {}
     for place, _, names in os.walk(folder):
         for name in names:
@@ -251,7 +250,7 @@ def an_etcd_member_whose_peer_was_removed_is_healthy_with_its_old_flags(base):
 
 @test(limit=240)
 def a_stopped_etcd_member_is_taken_over_with_all_it_acknowledged(base):
-    """Killed while its db was behind its log; etcd's files are only read."""
+    """etcd was killed while its database lagged behind its log. Its files are only read."""
     rig.need_program("etcd", "etcdctl")
     for folder, version in versions():
         one = Etcd(folder, os.path.join(base, version))
@@ -304,7 +303,7 @@ def a_log_on_a_disk_of_its_own_is_taken_over_too(base):
 
 @test(limit=240, soak="six servers, and elections of stock etcd")
 def three_etcd_members_are_taken_over_together(base):
-    """One of them lacks the last write; whoever has it gives it to all."""
+    """One member lacks the last write, and gets it from a member that has it."""
     rig.need_program("etcd", "etcdctl")
     folder, _ = next(versions())
     ports = free_ports(3)
@@ -330,12 +329,13 @@ def three_etcd_members_are_taken_over_together(base):
 
 @test(limit=120)
 def a_cluster_that_grew_is_taken_over_and_serves_when_it_is_ready(base):
-    """etcd's log has the members in the order they were added, and the changes that it refused too."""
+    """etcd's log has the members in the order of their addition, and also the changes that etcd refused."""
     rig.need_program("etcd", "etcdctl")
     folder, _ = next(versions())
     ports = free_ports(2)
     pair = [Etcd(folder, os.path.join(base, "n%d" % (n + 1)), "n%d" % (n + 1), ports, n) for n in range(2)]
-    # A first member's id is the SHA-1 of its URL and the token: both in the upper half.
+    # An initial member's ID is the SHA-1 of its URL and the token. Choose a token that puts both IDs in the upper
+    # half.
     token = next(t for t in map(str, range(1000))
                  if all(hashlib.sha1((m.own + t).encode()).digest()[0] >= 0x80 for m in pair))
     for m in pair:
@@ -396,7 +396,7 @@ def steps_of(text):
 
 
 def masked(lines):
-    """Without ids and hashes, nor the order of ids."""
+    """Masks IDs and hashes, and ignores the order of IDs."""
     return sorted(re.sub(r"\b[0-9a-f]{7,16}\b|(?<=, )\d+$", "#", line) for line in lines)
 
 

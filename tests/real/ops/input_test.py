@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Files as people save them work or are refused with their cause; oversized
-input is refused in bounded memory; limits that refuse clients are logged."""
+"""Files in the forms that editors save either work or are refused with the cause. Oversized input is refused in
+bounded memory. Limits that refuse clients are logged."""
 
 import contextlib
 import os

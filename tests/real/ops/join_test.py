@@ -294,7 +294,7 @@ def members_of_one_name_are_told_apart(_):
     n3.write("etc/keelfs/member.env", re.sub(r"ETCD_NAME=.*", "ETCD_NAME=n2", n3.read("etc/keelfs/member.env")))
     n3.start()
     eventually(lambda: member_names(n1) == ["n1", "n2", "n2"] and " n3," not in n1.run("machine", "list"), "the name")
-    # The member that a match by name would not find.
+    # A match by name would not find this member.
     first = next(line for line in n1.run("member", "list").splitlines() if ", n2," in line)
     removed, kept = (n2, n3) if n2.url in first else (n3, n2)
     n1.run("machine", "remove", removed.id())

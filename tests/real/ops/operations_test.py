@@ -117,7 +117,7 @@ class Machine:
         self.run("ip address add 10.0.0.%d/24 dev eth; ip link set eth up; ip route add default dev eth" % number)
 
     def put(self, command, lines):
-        """A file that is shown and is not there yet: with this machine's name and address."""
+        """Creates a file that the page shows but that does not exist yet, with this machine's name and address."""
         shown = re.fullmatch(r"cat (/etc/\S+)", command)
         if shown:
             own = [line if "INITIAL_CLUSTER=" in line else
@@ -130,7 +130,7 @@ class Machine:
         self.shell.stdin.flush()
 
     def end(self):
-        """Lines that it printed."""
+        """Returns the lines that the command printed."""
         lines = []
         for line in self.shell.stdout:
             if line == END + "\n":
@@ -197,7 +197,7 @@ def masked(line):
 
 
 def is_so(written, printed):
-    """Whether the lines fit, "…" standing for anything; members come in the order of their ids."""
+    """Returns whether the lines match. "…" matches anything, and members are listed in the order of their IDs."""
     printed = [masked(line) for line in printed if line]
     written = [masked(line) for line in written]
     if "…" not in "".join(written):
@@ -209,7 +209,7 @@ def is_so(written, printed):
 
 
 def learn(ids, written, printed):
-    """Ids on the page -> those of now."""
+    """Maps the IDs on the page to the IDs of this run."""
     now = {masked(line): ID.findall(line) for line in printed}
     for line in written:
         ids.update(zip(ID.findall(line), now.get(masked(line), ())))

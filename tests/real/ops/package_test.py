@@ -87,13 +87,13 @@ def one_alone(m):
 
 
 def mounted_for_all(m):
-    """Somebody else on the machine sees the mount; the data is the service's own."""
+    """Another user of the machine can see the mount, but only the service can read the data."""
     expect_equal(m.run("runuser -u nobody cat /cluster/config/timeout"), "30s\n", "the file on %s" % m.name)
     expect_equal(m.run("stat -c '%a %U' /var/lib/keelfs").strip(), "700 root", "who has the data")
 
 
 def only_mounts(m):
-    """With the line of /etc/fstab that docs/guides/REMOTE.md has for it."""
+    """Mounts with the /etc/fstab line from docs/guides/REMOTE.md."""
     with open(os.path.join(TOP, "docs/guides/REMOTE.md")) as f:
         line = re.search(r"^    (.* fuse\.keelfs .*\n)", f.read(), re.M).group(1)
     m.put("/etc/fstab", line.replace("10.0.0.", "10.77.0."))
@@ -109,7 +109,7 @@ def killed(m):
 
 
 def reloaded(m):
-    """Another process has the mounts, and a file that is open stays so; that one is looked after, too."""
+    """After a reload, a new process serves the mounts, open files stay open, and systemd supervises that process."""
     said = m.run("cd /cluster/config && exec 5<timeout && old=$(systemctl show -P MainPID keelfs) && "
                  "systemctl reload keelfs && for i in $(seq %d); do sleep 0.1; "
                  "[[ $(systemctl show -P MainPID keelfs) == $old ]] || break; done; cat <&5; "
@@ -150,7 +150,7 @@ def replaced(there, gone, new):
 
 
 def without_mount(m):
-    """It serves clients, and has no rights."""
+    """A member without a mount serves clients and has no privileges."""
     m.run("install -D /usr/share/doc/keelfs-server/examples/without-mount.conf "
           "/etc/systemd/system/keelfs.service.d/without-mount.conf && systemctl daemon-reload && systemctl restart keelfs",
           say=True)

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""TLS as operators of etcd know it: stock etcdctl, certificates made here, and
-what both sides say when one is refused."""
+"""TLS as etcd's operators use it, with stock etcdctl and generated certificates, including the errors on both sides
+when a certificate is refused."""
 
 import contextlib
 import json
@@ -24,7 +24,7 @@ from tap import expect, expect_equal, test
 try:
     import certs
 except ImportError:
-    certs = None  # said by authority()
+    certs = None  # set by authority()
 
 ENVIRONMENT = dict(os.environ, ETCDCTL_API="3")
 
@@ -36,7 +36,7 @@ def authority(base):
 
 
 def etcdctl(endpoints, ca, pair, *words, status=0, seconds=10 * tap.SLOW):
-    """Its output; of a failure what it says."""
+    """Returns etcdctl's output, or its error message after a failure."""
     shown = ["--cert", pair.cert_file, "--key", pair.key_file] if pair else []
     limits = ["--dial-timeout=%ds" % (2 * tap.SLOW), "--command-timeout=%ds" % seconds]
     done = subprocess.run(["etcdctl", "--endpoints", endpoints, "--cacert", ca.file, *shown, *limits,
@@ -107,7 +107,7 @@ def clients_that_are_refused_are_named_with_the_reason(base):
                 (stranger, r"the certificate is not signed by a CA listed in %s" % re.escape(ca.file)),
                 (ca.pair("c", hosts=("c.example",)), r"only certificates for a\.example,b\.example are allowed"),
                 (ca.pair("serves", usage=certs.SERVER), r"the certificate's extended key usage does not permit use by a client")):
-            time.sleep(1)  # one line of a kind in a second
+            time.sleep(1)  # the log has at most one line of a kind per second
             s.refuses(ca, pair, r"client 127\.0\.0\.1:\d+: refused the client's certificate '%s' \(serial %s\): %s" % (
                 pair.certificate.subject.rfc4514_string(), pair.serial, why))
         time.sleep(1)
@@ -174,7 +174,7 @@ def replaced_certificates_count_at_once_and_cut_nobody_off(base):
                 s.says(r"reloaded the certificates for clients: 'CN=server' \(serial %s\)" % server.serial)
             tap.wait_until(lambda: busy.seen.count("PUT") == 6, 10, "all events")
             expect(before <= connections(s.port), "the watcher's connection stays")
-            # Authorities count, too.
+            # The CA file is reloaded too.
             other = certs.Authority(os.path.join(ca.base, "other"), "other")
             certs.write(ca.file, open(ca.file, "rb").read() + open(other.file, "rb").read())
             expect_equal(etcdctl(s.url, ca, other.pair("bob", hosts=()), "put", "w/7", "v"), "OK\n")
@@ -228,8 +228,8 @@ def a_certificate_is_made_for_auto_tls(base):
 
 @test(limit=60, needs=("etcdctl",))
 def the_static_pod_of_kubeadm_starts_as_it_is(base):
-    """Its manifest for Kubernetes 1.29 to 1.33, and for 1.34: only the host's address, the folder of the
-    certificates and the ports are other ones."""
+    """Uses kubeadm's manifests for Kubernetes 1.29 to 1.33 and for 1.34. Only the host's address, the certificate
+    folder and the ports differ."""
     ca = authority(base)
     server, peer = (ca.pair(name, with_rsa=True) for name in ("server", "peer"))
     health = ca.pair("healthcheck-client", hosts=(), usage=certs.CLIENT, with_rsa=True)
@@ -312,7 +312,7 @@ class Etcd:
 
 @test(limit=200, needs=("curl", "etcd"), soak="takes seconds of CPU")
 def who_is_let_in_is_whom_etcd_lets_in(base):
-    """The same certificates, flags and clients at stock etcd."""
+    """Compares with stock etcd, using the same certificates, flags and clients."""
     ca = authority(base)
     middle = certs.Authority(os.path.join(base, "middle"), "middle", above=ca)
     clients = {"good": ca.pair("good", hosts=()), "for another host": ca.pair("b", hosts=("b.example",)),
@@ -343,7 +343,7 @@ def who_is_let_in_is_whom_etcd_lets_in(base):
 # --- members ---
 
 class Trio(cluster.Cluster):
-    """Three members, each with a certificate of its own for the others."""
+    """Three members, each with its own peer certificate."""
 
     def __init__(self, base, ca, *arguments, secure=True, pairs=None):
         super().__init__(base, options=cluster.patient())
@@ -387,7 +387,7 @@ def members_know_each_other_by_certificate(base):
         calls.put(trio.members[0].root + "/a", b"b")
         trio.agree()
         expect_equal([calls.read(m.root + "/a") for m in trio.members], [b"b"] * 3, "the value on all members")
-        for pair in trio.pairs:  # new ones, while it runs
+        for pair in trio.pairs:  # replace the certificates while the cluster runs
             ca.renew(pair)
         victim = trio.members[2]
         victim.kill()
@@ -400,7 +400,7 @@ def members_know_each_other_by_certificate(base):
 
 @test(limit=90, soak="takes seconds of CPU")
 def members_compare_themselves_behind_tls(base):
-    """As kubeadm's do, all of whose ports have TLS."""
+    """All ports have TLS, as with kubeadm."""
     ca = authority(base)
     with Trio(base, ca, "--feature-gates", "InitialCorruptCheck=true") as trio:
         for m, pair, port in zip(trio.members, trio.pairs, trio.clients):
@@ -420,8 +420,7 @@ def members_compare_themselves_behind_tls(base):
 
 
 def refused_member(base, ca, pair, there, here):
-    """A third member whose certificate the others do not take: the two go on,
-    and each side says why."""
+    """The others refuse the third member's certificate. They stay available, and both sides log the reason."""
     pairs = [ca.pair("m1"), ca.pair("m2"), pair]
     trio = Trio(base, ca, "--peer-crl-file", ca.revoke(*([pair] if "revoked" in there else [])), pairs=pairs)
     third = trio.members[2]
@@ -458,7 +457,7 @@ def a_member_with_a_wrong_certificate_is_refused_on_both_sides(base):
 
 
 class Writer(threading.Thread):
-    """Puts one key after the other, each within seconds, whoever is away."""
+    """Puts keys one after another. Each put must succeed within seconds, whichever member is down."""
 
     def __init__(self, endpoints):
         super().__init__(daemon=True)
@@ -478,8 +477,7 @@ class Writer(threading.Thread):
 
 @test(limit=200, needs=("etcdctl",))
 def a_cluster_goes_to_https_member_by_member(base):
-    """As etcd's operators do: first everybody gets certificates, then one after
-    the other gets an https URL."""
+    """As with etcd, all members first get certificates, and then one after another gets an https URL."""
     ca = authority(base)
     with Trio(base, ca, secure=False) as trio:
         writer = Writer(trio.endpoints())

@@ -67,7 +67,7 @@ class Server(rig.Node):
 
 
 class Rig:
-    """One node and one browser for the tests that want no other."""
+    """One member and one browser, shared by the tests that need no other."""
 
     plain = None
 
@@ -614,7 +614,7 @@ def what_mounts_keep_is_not_in_the_way(b: Browser, s: Server) -> None:
 
 @test(limit=120)
 def markup_stays_text(b: Browser, s: Server) -> None:
-    """Danger: who may write a key acts with the rights of whoever looks at it."""
+    """Danger: a user who may write a key runs a script with the permissions of the user who views it."""
     s.put("/markup/" + MARKUP, "old " + MARKUP)
     revision = s.put("/markup/" + MARKUP, MARKUP)
     b.open("about:blank")
@@ -763,8 +763,8 @@ def files_are_served_as_files(b: Browser, s: Server) -> None:
 
 @test(limit=120)
 def a_form_of_another_site_changes_nothing(b: Browser, s: Server) -> None:
-    """Danger: an administrator opens some page, and it writes in his name: his
-    browser shows his certificate by itself."""
+    """Danger: another site's page writes as the administrator, whose browser presents the client certificate
+    automatically."""
     body = json.dumps({"key": coded("/forged"), "value": ""})
     for kind in ("text/plain", "application/x-www-form-urlencoded", "multipart/form-data; boundary=x", ""):
         fields = {"Content_Type": kind} if kind else {}

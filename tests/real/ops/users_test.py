@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Users and roles of a cluster: known to every member at once, kept, and checked
-without holding anybody up.  All of it by JSON, which needs no library."""
+"""A cluster's users and roles take effect on every member at once, survive restarts, and are checked without delaying
+other requests. The tests use the JSON API, which needs no library."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Trio(cluster.Cluster):
 
 
 def ask(node: Any, path: str, body: dict[str, Any], token: str = "") -> dict[str, Any]:
-    """The answer; of an error its code and message."""
+    """Returns the response, or an error's code and message."""
     port = getattr(node, "client", 0) or re.findall(r"listening at http://127\.0\.0\.1:(\d+)", node.output())[-1]
     request = urllib.request.Request("http://127.0.0.1:%s/v3/%s" % (port, path), json.dumps(body).encode(),
                                      {"Authorization": token} if token else {})
@@ -64,7 +64,7 @@ def login(node: Any, name: str, password: str = "secret") -> str:
 
 
 def enable(node: Any) -> str:
-    """Root, and web, who may do everything below /app/; root's token."""
+    """Creates root, and web with full access below /app/. Returns root's token."""
     for name in ("root", "web"):
         must(node, "auth/role/add", {"name": name})
         must(node, "auth/user/add", {"name": name, "password": "secret"})
@@ -78,8 +78,8 @@ def enable(node: Any) -> str:
 
 @test(limit=90)
 def a_login_and_a_role_count_on_every_node(base: str) -> None:
-    """Danger: a client with several endpoints is refused by those that did not
-    log it in, or let in by those that have not heard of a change."""
+    """Danger: a client with several endpoints is refused by members that did not log it in, or accepted by members
+    that have not applied a change."""
     with Trio(base) as c:
         root = enable(c.members[0])
         for turn in range(20):
@@ -112,7 +112,7 @@ def users_outlive_crashes(base: str) -> None:
 
 @test(limit=90)
 def mounts_go_on_while_authentication_begins_and_ends(base: str) -> None:
-    """Danger: what was on its way when the rules changed is lost, or done twice."""
+    """Danger: a write that is in flight when authentication changes is lost or applied twice."""
     with Trio(base) as c:
         root = enable(c.members[0])
         over, errors, counts = threading.Event(), [], [0, 0, 0]
@@ -147,7 +147,7 @@ def mounts_go_on_while_authentication_begins_and_ends(base: str) -> None:
 
 @test(limit=120, soak="compares latencies")
 def passwords_are_checked_beside_everything_else(base: str) -> None:
-    """Danger: who guesses passwords stops the service."""
+    """Danger: a client that guesses passwords blocks the service."""
     with Trio(base, 1, ("--bcrypt-cost", "13")) as c:
         node = c.members[0]
         enable(node)
@@ -179,8 +179,7 @@ def passwords_are_checked_beside_everything_else(base: str) -> None:
 
 @test(limit=90)
 def signed_tokens_are_good_on_every_node(base: str) -> None:
-    """Danger: a token that its own cluster refuses, or that outlives the rules it
-    was given under."""
+    """Danger: the cluster refuses its own token, or a token outlives the permissions under which it was issued."""
     os.makedirs(base, exist_ok=True)
     key = os.path.join(base, "key")
     subprocess.run(["openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", key], check=True)
@@ -204,8 +203,7 @@ def signed_tokens_are_good_on_every_node(base: str) -> None:
 
 @test(limit=60, needs=("etcdctl",))
 def a_certificate_s_name_is_its_user(base: str) -> None:
-    """Danger: whoever has any certificate is root; or who has the right one must
-    type a password."""
+    """Danger: any certificate grants root, or a user with the right certificate still needs a password."""
     ca = tls_test.authority(base)
     web, eve = (ca.pair(name, hosts=(), usage=tls_test.certs.CLIENT) for name in ("web", "eve"))
     with tls_test.Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,

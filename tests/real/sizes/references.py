@@ -1,7 +1,7 @@
-"""A cluster beside its two references: a local directory, and stock etcd.
+"""A cluster and its two references: a local directory and stock etcd.
 
-Workloads make each call on both sides.  finish() then compares everything that
-they left, wherever the data can travel."""
+Workloads make each call on both sides. finish() then compares the resulting data in every place to which it is
+copied."""
 
 import contextlib
 import hashlib
@@ -24,7 +24,7 @@ del os.environ["ETCDCTL_COMMAND_TIMEOUT"]  # group.py passes the flag, and etcdc
 import rpc  # noqa: E402
 from schema import pb  # noqa: E402
 
-API = b"api/"  # begins the keys that stock etcd gets too
+API = b"api/"  # the prefix of the keys that stock etcd gets too
 OPTIONS = "timeout=%ds" % (60 * tap.SLOW)
 
 
@@ -65,7 +65,7 @@ def expect_same(actual, wanted, what):
 
 
 def contents(path, at=None):
-    """What a file holds, or all that is below a directory."""
+    """Returns a file's contents, or everything below a directory."""
     found = os.lstat(path, dir_fd=at)
     if stat.S_ISLNK(found.st_mode):
         return os.readlink(path, dir_fd=at)
@@ -120,8 +120,8 @@ class Api:
 
 
 class World:
-    """places: the mounts of the leader, of a follower, and of `keelfs mount`.
-    The third member is away until finish()."""
+    """`places` are the mounts of the leader, of a follower and of `keelfs mount`. The third member is down until
+    finish()."""
 
     def __init__(self, base, stack):
         self.base, self.stack = base, stack
@@ -152,7 +152,7 @@ class World:
         return self.started(remote.Remote(self.base, endpoint or self.api.client.address, name, OPTIONS + options))
 
     def do(self, place, what, call):
-        """call(directory) has the same result on the local disk and at the place."""
+        """Checks that call(directory) has the same result on the local disk and at the place."""
         def result(root):
             try:
                 return call(root + "/files")
@@ -165,17 +165,17 @@ class World:
             self.do(place, what + ", read", lambda files: contents(files + path))
 
     def note_version(self, path):
-        """The file's present value is to stay in the history."""
+        """Records the file's current value, which must stay in the history."""
         self.versions.append(("/files" + path, self.api.revision(), digest(calls.read(self.local + "/files" + path))))
 
     def both(self, what, method, **fields):
-        """The request has the same response from stock etcd."""
+        """Checks that the request gets the same response as from stock etcd."""
         expect_same(plain(self.api.call(method, **fields)), plain(self.etcd.call(method, **fields)),
                     "%s, %s" % (what, method))
 
     @contextlib.contextmanager
     def watched(self, what, prefix, **fields):
-        """A watch gets the same events from stock etcd."""
+        """Checks that a watch gets the same events as from stock etcd."""
         with self.api.watch(prefix, **fields) as ours, self.etcd.watch(prefix, **fields) as theirs:
             yield
             self.both(what, "Put", key=prefix + b"~end")

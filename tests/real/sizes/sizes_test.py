@@ -15,7 +15,8 @@ WORKLOADS = ("values requests syncs largest xattrs names keys depth entries vers
 
 
 def run(base, thresholds):
-    """thresholds: of each workload. The imports need gRPC, which listing the tests does not."""
+    """`thresholds` has the values for each workload. The imports are local because they need gRPC, which listing the
+    tests does not."""
     import references
     import workloads
     with references.world(base) as w:
