@@ -2,10 +2,11 @@
  *
  * A lock's holders are the process that took it and the one that opened the
  * file. A process runs under the lock if it is a holder or descends from one,
- * or if it has inherited the descriptor of a flock() lock: an orphan has no
- * other link to its ancestors. Processes outside our pid namespace cannot be
- * distinguished, so they run under the locks of all such processes of their
- * user. */
+ * or if it has inherited a descriptor of the locked file: an orphan has no
+ * other link to its ancestors. That applies to every kind of lock, because FUSE
+ * does not distinguish OFD locks from other fcntl() locks. Processes outside
+ * our pid namespace cannot be distinguished, so they run under the locks of all
+ * such processes of their user. */
 
 #include <stdlib.h>
 
@@ -70,21 +71,27 @@ static const struct fs_handle *handle_of(const struct fs *fs,
 }
 
 /* Whether the process has the file open, although neither it nor an ancestor
- * opened it. */
-static bool has_inherited(struct subject *s, struct fs_lock *lock)
+ * opened it. One check covers all locks of the table, which is not empty. */
+static bool has_inherited(struct subject *s, const struct fs_lock_table *t)
 {
     struct fs *fs = s->fs;
+    struct fs_lock *lock = &t->locks[0];
     const struct fs_handle *h = s->waits == 0 || lock->stranger == s->process
                                     ? NULL
                                     : handle_of(fs, lock);
     if (h == NULL) {
         return false;
     }
+    int64_t opened_ns = h->opened_ns; /* of the oldest handle with a lock */
     list_each (at, &h->node->handles) {
         const struct fs_handle *other =
             container_of(at, struct fs_handle, node_link);
         if (other->users_count > 0 && descends_from(s, other->users[0])) {
             return false;
+        }
+        if (other->opened_ns < opened_ns &&
+            fs_lock_table_has_handle(t, other->number)) {
+            opened_ns = other->opened_ns;
         }
     }
     size_t budget = DESCRIPTORS_BUDGET;
@@ -96,7 +103,7 @@ static bool has_inherited(struct subject *s, struct fs_lock *lock)
                                  .seen = &s->sightings};
     const size_t count =
         s->sightings.size == 0 && fs->system.is_older != NULL &&
-                fs->system.is_older(s->process, fs->now_ns - h->opened_ns)
+                fs->system.is_older(s->process, fs->now_ns - opened_ns)
             ? 0
             : fs->system.descriptors(s->process, &file, &any, 1);
     if (count == FS_UNSEEN) {
@@ -131,12 +138,7 @@ static const struct fs_lock *lock_over(struct subject *s,
             return &t->locks[i];
         }
     }
-    for (size_t i = 0; i < t->count; i++) {
-        if (t->locks[i].kind == FS_LOCK_WHOLE) { /* one check covers the file */
-            return has_inherited(s, &t->locks[i]) ? &t->locks[i] : NULL;
-        }
-    }
-    return NULL;
+    return t->count > 0 && has_inherited(s, t) ? &t->locks[0] : NULL;
 }
 
 static struct subject subject_of(struct fs *fs, const struct fs_asker *who)

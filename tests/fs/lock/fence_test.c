@@ -318,6 +318,34 @@ TEST(fence, an_orphan_with_the_descriptor_is_stopped_but_no_other_opener)
     rig_end(&r);
 }
 
+static bool is_two_seconds_old(uint32_t process, int64_t age_ns)
+{
+    (void)process;
+    return age_ns <= 2000000000LL;
+}
+
+/* The orphan is too old to have inherited the first lock's descriptor. */
+TEST(fence, an_orphan_is_stopped_by_the_second_of_two_shared_locks)
+{
+    uint64_t handle;
+    begin("");
+    rig_processes[1] = (struct rig_process){.group = GRANDCHILD, .holds = 1};
+    r.fs->system.is_older = is_two_seconds_old;
+    r.pid = HOLDER;
+    EXPECT_INT(flock_file(lock_node, lock_handle, F_UNLCK), 0);
+    rig_pass(&r, 2500);
+    r.pid = PID_B;
+    EXPECT_INT(rig_open(&r, lock_node, O_RDONLY, &handle), 0);
+    EXPECT_INT(flock_file(lock_node, handle, F_RDLCK), 0);
+    r.pid = HOLDER;
+    EXPECT_INT(flock_file(lock_node, lock_handle, F_RDLCK), 0);
+    lose_locks();
+    rig_run(&r);
+    r.pid = GRANDCHILD;
+    EXPECT_INT(unlink_file(), EIO);
+    rig_end(&r);
+}
+
 TEST(fence, a_holder_outside_the_pid_namespace_is_stopped_by_its_uid)
 {
     begin("fmode=666,dmode=777");

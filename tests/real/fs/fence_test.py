@@ -4,6 +4,7 @@
 import os
 import re
 import subprocess
+import sys
 
 import harness  # noqa: F401
 import calls
@@ -154,6 +155,21 @@ def a_lost_lock_stops_an_orphan_that_inherited_it(base):
     """The process that took the lock has exited."""
     on_member(base, "", CHANGES, command=("flock", "lock", "bash", "-c", "bash <&0 &"),
               then=lambda shell: shell.process.wait())
+
+
+OFD_ORPHAN = """
+import fcntl, os, struct
+lock = os.open("lock", os.O_RDWR)
+os.set_inheritable(lock, True)
+fcntl.fcntl(lock, fcntl.F_OFD_SETLKW, struct.pack("hhqqi4x", fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
+if os.fork() == 0:
+    os.execvp("bash", ["bash"])
+"""
+
+
+@test(limit=60, needs=NEEDS)
+def a_lost_ofd_lock_stops_an_orphan_that_inherited_it(base):
+    on_member(base, "", CHANGES, command=(sys.executable, "-c", OFD_ORPHAN), then=lambda shell: shell.process.wait())
 
 
 @test(limit=60, needs=NEEDS)
