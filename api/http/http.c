@@ -1,7 +1,8 @@
 /* The endpoints of HTTP/1.1: /health, /livez, /readyz, /version, /metrics;
  * gateway.c has those below /v3/, web_page.c those below /ui/.
  *
- * A probe that has to read waits for kv; one read serves one probe.
+ * A probe that has to read waits for kv; one read serves one probe.  It
+ * stops waiting if the member becomes unready meanwhile.
  */
 
 #include <stdio.h>
@@ -11,14 +12,17 @@
 #include "lib/base/json.h"
 #include "lib/base/text.h"
 
-#define JSON "application/json"
-#define TEXT "text/plain; charset=utf-8"
+#define JSON       "application/json"
+#define TEXT       "text/plain; charset=utf-8"
+#define RECHECK_NS INT64_C(50000000)
 
 struct probe {
     struct api_page page;
     struct api *api;
     struct grpc_http_request *request; /* NULL: it has gone */
     struct kv_range range;
+    struct loop_timer *recheck; /* of the only linearizable read */
+    const char *unready;        /* why the read was canceled, or NULL */
     bool verbose, live;
     uint32_t wanted, failed; /* bits: checks */
     bool alarm_nospace, alarm_corrupt;
@@ -130,7 +134,19 @@ static const char *why_unready(struct api *a, bool serializable)
 
 static void probe_free(struct probe *p)
 {
+    loop_timer_free(p->recheck);
     free(p);
+}
+
+static void recheck(void *arg)
+{
+    struct probe *p = arg;
+    p->unready = why_unready(p->api, false);
+    if (p->unready != NULL) {
+        kv_cancel(p->api->kv, &p->range.call);
+    } else {
+        loop_timer_at(p->recheck, loop_now_ns() + RECHECK_NS);
+    }
 }
 
 /* A line for each warning, or no field. */
@@ -183,7 +199,7 @@ static void health_read(struct kv_call *call)
         (void)snprintf(reason, sizeof reason, "RANGE ERROR:%s",
                        status_text(call->status));
     }
-    answer_health(p, reason);
+    answer_health(p, p->unready != NULL ? p->unready : reason);
 }
 
 static void read_health_key(struct probe *p, bool serializable,
@@ -194,6 +210,10 @@ static void read_health_key(struct probe *p, bool serializable,
                           .spec = {.keys = {bytes_of("health"), BYTES_NONE},
                                    .limit = 1,
                                    .serializable = serializable}};
+    if (!serializable) { /* it may wait for this member's disk */
+        p->recheck = loop_timer_new(p->api->loop, recheck, p);
+        loop_timer_at(p->recheck, loop_now_ns() + RECHECK_NS);
+    }
     p->api->held++;
     kv_range(p->api->kv, &p->range);
 }
@@ -283,7 +303,9 @@ static void check_read(struct kv_call *call)
         probe_free(p);
         return;
     }
-    if (call->status != ST_OK) {
+    if (p->unready != NULL) {
+        fail_check(p, p->reading, p->unready);
+    } else if (call->status != ST_OK) {
         fail_check(p, p->reading, status_text(call->status));
     }
     p->reading++;

@@ -65,11 +65,11 @@ struct health {
     bool is_unknown; /* the TLS flags do not fit a listed member */
 };
 
-static bool has_not_joined(const Etcdserverpb__StatusResponse *r)
+static bool has_error(const Etcdserverpb__StatusResponse *r, const char *text)
 {
     bool found = false;
     for (size_t i = 0; r != NULL && i < r->n_errors; i++) {
-        found |= strcmp(r->errors[i], KV_NOT_JOINED_TEXT) == 0;
+        found |= strcmp(r->errors[i], text) == 0;
     }
     return found;
 }
@@ -108,7 +108,10 @@ static const char *check_health(const char *endpoint)
         return strdup(why);
     }
     print_warnings(endpoint, status);
-    const bool not_joined = has_not_joined(status);
+    if (has_error(status, KV_DISK_STALLED_TEXT)) {
+        return KV_DISK_STALLED_TEXT; /* the read would wait for the disk */
+    }
+    const bool not_joined = has_error(status, KV_NOT_JOINED_TEXT);
     get.key = keys_bytes("health");
     if (session_try("/etcdserverpb.KV/Range", &get.base,
                     &etcdserverpb__range_response__descriptor, &why) == NULL &&

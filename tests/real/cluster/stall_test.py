@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A disk that has stalled: a frozen filesystem on a loop device."""
 
+import concurrent.futures
 import contextlib
 import fcntl
 import glob
@@ -29,9 +30,9 @@ def post(member, path, **request):
         return json.loads(answer.readline())
 
 
-def readiness(member):
+def readiness(member, path="/readyz"):
     try:
-        with urllib.request.urlopen(member.url + "/readyz", timeout=20 * tap.SLOW):
+        with urllib.request.urlopen(member.url + path, timeout=20 * tap.SLOW):
             return 200, ""
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
@@ -91,6 +92,23 @@ def a_stalled_leader_hands_over_and_renewed_leases_live_on(base):
         tap.wait_until(lambda: readiness(stalled)[0] == 200, 20, "the member's recovery", pause=0.05)
         for member, lease in leases.items():
             renew(member, lease)
+
+
+@test(limit=120, needs=("fsfreeze",))
+def a_probe_that_is_waiting_reports_the_stall(base):
+    with three(base) as (disk, members), concurrent.futures.ThreadPoolExecutor() as pool:
+        stalled, healthy, _ = members
+        make_leader(members, healthy)
+        with disk.frozen():
+            for key in ("YQ==", "Yg=="):
+                post(healthy, "kv/put", key=key)
+            began = time.monotonic()
+            for code, text in pool.map(lambda path: readiness(stalled, path), ("/readyz", "/health")):
+                expect(code == 503 and "disk has stalled" in text, "%d %s" % (code, text))
+            tap.expect_timely(time.monotonic() - began < 2, "the probes took longer than two seconds")
+            expect_equal(readiness(stalled, "/livez")[0], 200, "/livez")
+            code, out, err = served.keelfs("endpoint", "health", "--endpoints", stalled.url)
+            expect(code == 1 and "disk has stalled" in out + err, "endpoint health: " + out + err)
 
 
 @test(limit=120, needs=("fsfreeze", "flock"))
