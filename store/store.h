@@ -181,7 +181,7 @@ enum status store_check_txn(const struct store *s,
                             uint64_t bytes_max) MUST_USE;
 
 /* ST_NO_SPACE when a NOSPACE alarm is up, whosever it is, or when the
- * transaction's puts would take the store over its quota.  Deletes and moves
+ * transaction's puts or moves would take the store over its quota.  Deletes
  * always have room. Of this node alone, hence for whoever proposes: never asked
  * by apply. */
 enum status store_check_room(const struct store *s,

@@ -47,11 +47,14 @@ static uint64_t ops_bytes(const struct kv_op *ops, size_t count)
     return size;
 }
 
+/* A move writes a new version of each key that it moves. Finding their sizes
+ * would need a scan, so only its names count: it may cross the quota, but it is
+ * refused from then on. */
 static uint64_t ops_room(const struct kv_op *ops, size_t count)
 {
     uint64_t room = 0;
     for (size_t i = 0; i < count; i++) {
-        if (ops[i].type == KV_OP_PUT) {
+        if (ops[i].type == KV_OP_PUT || ops[i].type == KV_OP_MOVE) {
             room += ROOM_OF_KEY + op_bytes(&ops[i]);
         } else if (ops[i].type == KV_OP_TXN) {
             room += cost_txn_room(ops[i].txn);
@@ -77,7 +80,7 @@ enum status store_check_room(const struct store *s,
 {
     const uint64_t room = cost_txn_room(txn);
     if (room == 0) {
-        return ST_OK; /* deletes and moves get through: they make room */
+        return ST_OK; /* deletes get through: they make room */
     }
     if (store_has_alarm(s, 0, ADMIN_ALARM_NOSPACE)) {
         return ST_NO_SPACE;

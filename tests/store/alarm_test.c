@@ -101,10 +101,14 @@ TEST(alarm, no_space_refuses_puts_before_the_log_and_nothing_after_it)
                                 .range = {.keys = {.key = bytes_of("a")}}};
     const struct kv_txn_spec inner = {.failure = &put, .failure_count = 1};
     const struct kv_op nested = {.type = KV_OP_TXN, .txn = &inner};
+    const struct kv_op move = {
+        .type = KV_OP_MOVE,
+        .move = {.from = bytes_of("a"), .to = bytes_of("b")}};
     const struct {
         const struct kv_op *op;
         enum status expected;
     } rows[] = {{&put, ST_NO_SPACE},
+                {&move, ST_NO_SPACE},
                 {&nested, ST_NO_SPACE},
                 {&delete, ST_OK},
                 {&range, ST_OK}};

@@ -99,6 +99,31 @@ def restore(c, snapshot, *flags):
 
 
 @test(limit=120)
+def renames_keep_to_the_quota(base):
+    """A rename writes a new version of each key that it moves. Only large values are shared."""
+    def rename_often(names):
+        for _ in range(30):
+            os.rename(m.root + names[0], m.root + names[1])
+            names.reverse()
+            used = int(facts(m)["store_used_bytes"])
+            expect(used < 16 * MB, "%d bytes are in use" % used)
+
+    with Served(base, [8 * MB]) as c:
+        m = c.members[0]
+        os.mkdir(m.root + "/a")
+        for n in range(400):
+            calls.put("%s/a/%d" % (m.root, n), value(n, 1500))
+        names = ["/a", "/b"]
+        rename_often(names)  # the budget makes room
+        keelfs(m, "history-budget", "off")
+        expect_equal(calls.errno_of(rename_often, names), "ENOSPC", "renames without the budget")
+        for n in range(400):
+            expect_equal(calls.read("%s%s/%d" % (m.root, names[0], n)), value(n, 1500), "a file")
+            os.unlink("%s%s/%d" % (m.root, names[0], n))
+        os.rmdir(m.root + names[0])
+
+
+@test(limit=120)
 def a_burst_of_large_files_is_never_refused_but_live_data_is(base):
     with Served(base, [8 * MB]) as c:
         m = c.members[0]
