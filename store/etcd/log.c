@@ -417,8 +417,13 @@ static enum status read_file(const char *path, struct buf *to,
 {
     struct stat info;
     const int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0 || fstat(fd, &info) != 0) {
+    if (fd < 0) {
         return fault_sys(reterr, errno, "cannot read '%s'", path);
+    }
+    if (fstat(fd, &info) != 0) {
+        const int error = errno;
+        (void)close(fd);
+        return fault_sys(reterr, error, "cannot read '%s'", path);
     }
     if ((uint64_t)info.st_size > RECORD_MAX) {
         (void)close(fd);

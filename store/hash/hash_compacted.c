@@ -31,8 +31,8 @@ struct compacted compacted_read(const struct state_numbers *n,
 {
     const struct buf *b = state_records_find(records, RECORD);
     struct reader r = reader_of(b == NULL ? BYTES_NONE : buf_bytes(b));
-    struct compacted c = {.from = (int64_t)read_u64(&r),
-                          .to = (int64_t)read_u64(&r)};
+    struct compacted c = {.from = (int64_t)read_u64(&r)};
+    c.to = (int64_t)read_u64(&r);
     const uint8_t flags = read_u8(&r);
     c.is_hashed = (flags & 1) != 0;
     c.is_all = (flags & 2) != 0;
