@@ -381,7 +381,10 @@ void fs_present_guard(fuse_req_t req, const struct fs_vnode *v, int want,
     }
     struct guard *g = xmalloc(sizeof *g);
     *g = (struct guard){.id = v->id, .args = args, .next = next};
-    g->args.name = g->name = args.name != NULL ? strdup(args.name) : NULL;
+    if (args.name != NULL) {
+        const size_t size = strlen(args.name) + 1;
+        g->args.name = g->name = memcpy(xmalloc(size), args.name, size);
+    }
     list_init(&g->waiting);
     fs_reader_of(req, &g->reader);
     g->present = fs_present_new(fs, &g->reader, wake, g);

@@ -393,9 +393,10 @@ static bool ops_inside(const struct fs *fs, const struct kv_op *ops,
             : op->type == KV_OP_DELETE_RANGE
                 ? op->delete_range.keys
                 : (struct kv_keys){op->put.key, BYTES_NONE};
+        /* Neither syntax has a move. */
         if (op->type == KV_OP_TXN
                 ? !is_inside(fs, op->txn)
-                : op->type != KV_OP_MOVE && !keys_inside(fs, &keys)) {
+                : op->type == KV_OP_MOVE || !keys_inside(fs, &keys)) {
             return false;
         }
     }
