@@ -15,6 +15,7 @@
 #define ENDPOINTS_MAX 256
 #define LOGINS_MAX    50 /* login attempts for one request */
 #define RETRY_MS      100
+#define REOPEN_MS     200
 #define SIZE_LIMIT    INT32_MAX
 
 /* The same minimum as in etcdctl's gRPC library: members disconnect a client
@@ -449,10 +450,9 @@ static struct channel_call *request_once(const char *path, struct bytes request)
 }
 
 /* *ret_why is valid until the next request. */
-static void *
-request_with_retries(const char *path, struct bytes request,
-                     const ProtobufCMessageDescriptor *response_type,
-                     const char **ret_why)
+void *session_try_bytes(const char *path, struct bytes request,
+                        const ProtobufCMessageDescriptor *response_type,
+                        const char **ret_why)
 {
     const struct channel_call *q = request_once(path, request);
     /* The users may change again between the login and the request. */
@@ -480,7 +480,7 @@ void *session_try(const char *path, const ProtobufCMessage *request,
     struct buf bytes = {0};
     pack(&bytes, request);
     void *message =
-        request_with_retries(path, buf_bytes(&bytes), response_type, ret_why);
+        session_try_bytes(path, buf_bytes(&bytes), response_type, ret_why);
     buf_fini(&bytes);
     return message;
 }
@@ -489,7 +489,7 @@ void *session_request_bytes(const char *path, struct bytes request,
                             const ProtobufCMessageDescriptor *response_type)
 {
     const char *why;
-    void *message = request_with_retries(path, request, response_type, &why);
+    void *message = session_try_bytes(path, request, response_type, &why);
     if (message == NULL) {
         ctl_fail(CTL_ERROR, "%s", why);
     }
@@ -560,6 +560,14 @@ void stream_open(struct stream *s, const char *path)
         }
         session_wait(NULL, RETRY_MS);
     }
+}
+
+void stream_reopen(struct stream *s, const char *path)
+{
+    do {
+        session_wait(NULL, REOPEN_MS);
+    } while (!session_interrupted && !stream_try(s, path, true) &&
+             stream_is_lost(s));
 }
 
 void stream_send(struct stream *s, const ProtobufCMessage *message)

@@ -73,6 +73,10 @@ void *session_try(const char *path, const ProtobufCMessage *request,
 /* Like session_request(), for a request that is already encoded. */
 void *session_request_bytes(const char *path, struct bytes request,
                             const ProtobufCMessageDescriptor *response_type);
+/* Like session_try(), for a request that is already encoded. */
+void *session_try_bytes(const char *path, struct bytes request,
+                        const ProtobufCMessageDescriptor *response_type,
+                        const char **ret_why);
 
 /* Returns the header's revision, for callers that depend on it. Ends the
  * process if the header has none. */
@@ -109,6 +113,7 @@ void session_log_in(void);
 /* --- streams --- */
 
 #define SESSION_KEEP_ALIVE "/etcdserverpb.Lease/LeaseKeepAlive"
+#define SESSION_WATCH      "/etcdserverpb.Watch/Watch"
 
 struct stream {
     struct grpc_client_call call;
@@ -118,6 +123,10 @@ struct stream {
     char why[800];
 };
 void stream_open(struct stream *s, const char *path);
+/* Opens a stream that was lost, however long the outage lasts. A signal
+ * ends the wait. After an error that a retry cannot cure, the stream stays
+ * closed. */
+void stream_reopen(struct stream *s, const char *path);
 /* Opens the stream. On failure, it returns false and sets s->why. With
  * needs_leader, the stream ends when its member has no leader. */
 bool stream_try(struct stream *s, const char *path, bool needs_leader);

@@ -150,7 +150,7 @@ static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
         struct stream s;
         create.start_revision = from;
         do {
-            stream_open(&s, "/etcdserverpb.Watch/Watch");
+            stream_open(&s, SESSION_WATCH);
             stream_watch(&s, &create);
             h->from = 0;
             h->count = 0;

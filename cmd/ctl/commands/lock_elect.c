@@ -181,12 +181,20 @@ static bool wait_for_deletion(const Mvccpb__KeyValue *kv, int64_t from)
     bool gone = false;
     create.key = kv->key;
     create.start_revision = from;
-    stream_open(&s, "/etcdserverpb.Watch/Watch");
+    stream_open(&s, SESSION_WATCH);
     stream_watch(&s, &create);
     while (!gone && !session_interrupted) {
-        (void)check_lease(); /* the place in the queue depends on the lease */
+        /* The place in the queue depends on the lease. */
+        const bool has_lease = check_lease();
         Etcdserverpb__WatchResponse *r = stream_next(
             &s, &etcdserverpb__watch_response__descriptor, &at_once);
+        if (r == NULL && has_lease && stream_is_lost(&s)) {
+            session_wait(NULL, RETRY_MS);
+            if (stream_try(&s, SESSION_WATCH, true)) {
+                stream_watch(&s, &create);
+            }
+            continue;
+        }
         if (r == NULL && !s.open) {
             break; /* the caller reads the queue again */
         }
@@ -234,39 +242,67 @@ static const Etcdserverpb__RangeResponse *wait_until_first(const char *name)
 
 /* --- running a command under the lock --- */
 
+struct child {
+    pid_t pid;
+    int status;
+    bool has_exited;
+    struct loop_timer *timer; /* polls for the exit if there is no pidfd */
+};
+
+static void reap(void *arg)
+{
+    struct child *c = arg;
+    c->has_exited = c->has_exited || waitpid(c->pid, &c->status, WNOHANG) != 0;
+    loop_timer_at(c->timer, loop_now_ns() + RETRY_MS * INT64_C(1000000));
+}
+
 static void on_child_exit(void *arg, int fd)
 {
     (void)fd;
-    *(bool *)arg = true;
+    reap(arg);
+}
+
+static void report_start_failure(const char *program)
+{
+    (void)fprintf(stderr, "Error: %s: %s\n", program, strerror(errno));
 }
 
 static int run_command(const struct args *a)
 {
     char **words = (char **)xcalloc(a->words_count, sizeof(char *));
     char revision[32];
-    bool over = false, is_lost = false;
-    int status = 0;
+    bool is_lost = false;
     for (size_t i = 1; i < a->words_count; i++) {
         words[i - 1] = (char *)(uintptr_t)a->words[i];
     }
     (void)fflush(stdout);
-    const pid_t child = fork();
-    if (child == 0) {
+    struct child child = {.pid = fork()};
+    if (child.pid < 0) {
+        report_start_failure(words[0]);
+        free((void *)words);
+        return CTL_ERROR;
+    }
+    if (child.pid == 0) {
         (void)snprintf(revision, sizeof revision, "%" PRId64, own.created);
         (void)setenv("ETCD_LOCK_KEY", own.key, 1);
         (void)setenv("ETCD_LOCK_REV", revision, 1);
         (void)execvp(words[0], words);
-        (void)fprintf(stderr, "Error: %s: %s\n", words[0], strerror(errno));
+        report_start_failure(words[0]);
         _exit(127);
     }
-    const int fd = (int)syscall(SYS_pidfd_open, child, 0);
-    struct loop_poll *poll =
-        loop_poll_start(session_loop(), fd, on_child_exit, &over);
-    while (!over) { /* after a signal, keep the lock until the child exits */
+    const int fd = (int)syscall(SYS_pidfd_open, child.pid, 0);
+    struct loop_poll *poll = NULL;
+    child.timer = loop_timer_new(session_loop(), reap, &child);
+    if (fd >= 0) {
+        poll = loop_poll_start(session_loop(), fd, on_child_exit, &child);
+    } else {
+        reap(&child);
+    }
+    while (!child.has_exited) { /* keep the lock even after a signal */
         session_interrupted = false;
         if (is_lost) {
-            session_wait(&over, 0);
-        } else if (!hold(&over)) {
+            session_wait(&child.has_exited, 0);
+        } else if (!hold(&child.has_exited)) {
             is_lost = true;
             (void)fputs("Error: session expired: the lock was lost, and "
                         "another client may now hold it\n",
@@ -274,10 +310,13 @@ static int run_command(const struct args *a)
         }
     }
     loop_poll_stop(poll);
-    (void)close(fd);
-    (void)waitpid(child, &status, 0);
+    loop_timer_free(child.timer);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
     free((void *)words);
-    return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+    return WIFEXITED(child.status) ? WEXITSTATUS(child.status)
+                                   : 128 + WTERMSIG(child.status);
 }
 
 int ctl_lock(const struct args *a)
@@ -324,12 +363,12 @@ static void print_leader(const struct args *a, const Mvccpb__KeyValue *kv)
 /* Prints each new leader, and each value that a leader proclaims. */
 static void observe(const struct args *a, const char *name)
 {
+    static const char path[] = "/v3electionpb.Election/Observe";
     V3electionpb__LeaderRequest request = V3ELECTIONPB__LEADER_REQUEST__INIT;
     struct stream s;
     int64_t printed = 0; /* a reopened stream repeats the current leader */
     request.name = keys_bytes(name);
-    while (!session_interrupted) {
-        stream_open(&s, "/v3electionpb.Election/Observe");
+    for (stream_open(&s, path); !session_interrupted; stream_reopen(&s, path)) {
         stream_send(&s, &request.base);
         stream_half_close(&s);
         V3electionpb__LeaderResponse *r;
@@ -344,7 +383,6 @@ static void observe(const struct args *a, const char *name)
         if (!session_interrupted && !stream_is_lost(&s)) {
             ctl_fail(CTL_BAD_CONNECTION, "elect: observer lost");
         }
-        session_wait(NULL, 200);
     }
 }
 

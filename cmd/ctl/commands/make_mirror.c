@@ -1,6 +1,6 @@
 /* `make-mirror` copies the keys under a prefix to another cluster, and then
  * copies every change to them. Each revision becomes one transaction in the
- * destination. */
+ * destination, unless it exceeds the limits of a transaction there. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -47,7 +47,7 @@ const struct ctl_flag ctl_make_mirror_flags[] = {
 };
 
 #define PAGE 1000
-/* Limit for the values in one transaction. */
+/* The size at which the initial copy begins a new transaction. */
 #define BYTES_MAX ((size_t)1 << 20)
 #define REPORT_S  30
 
@@ -56,7 +56,7 @@ static struct {
     uint64_t total;
     struct loop_timer *timer;
     struct buf txn; /* a TxnRequest with ops_count operations */
-    size_t ops_count, ops_max, bytes;
+    size_t ops_count, ops_max;
 } mirror;
 
 static void report(void *arg)
@@ -70,20 +70,47 @@ static void report(void *arg)
 
 /* --- the destination --- */
 
+static bool is_too_large(const char *why)
+{
+    return strcmp(why, status_text(ST_TOO_LARGE)) == 0 ||
+           strstr(why, "message larger than max") != NULL;
+}
+
+/* Commits a TxnRequest with `count` operations. Only the destination knows its
+ * size limit, so a request that it finds too large is split in halves. */
+static void send_txn(struct bytes txn, size_t count)
+{
+    const char *why;
+    void *response =
+        session_try_bytes("/etcdserverpb.KV/Txn", txn,
+                          &etcdserverpb__txn_response__descriptor, &why);
+    if (response != NULL) {
+        protobuf_c_message_free_unpacked(response, NULL);
+        return;
+    }
+    if (count == 1 || !is_too_large(why)) {
+        ctl_fail(CTL_ERROR, "%s", why);
+    }
+    struct wire_reader rest = wire_reader_of(txn);
+    struct wire_field op;
+    for (size_t i = 0; i < count / 2; i++) {
+        (void)wire_next(&rest, &op);
+    }
+    send_txn((struct bytes){txn.data, txn.size - rest.left.size}, count / 2);
+    send_txn(rest.left, count - count / 2);
+}
+
 static void commit(void)
 {
     if (mirror.ops_count == 0) {
         return;
     }
     session_select_cluster(1);
-    void *response =
-        session_request_bytes("/etcdserverpb.KV/Txn", buf_bytes(&mirror.txn),
-                              &etcdserverpb__txn_response__descriptor);
-    protobuf_c_message_free_unpacked(response, NULL);
+    send_txn(buf_bytes(&mirror.txn), mirror.ops_count);
     session_select_cluster(0);
     buf_clear(&mirror.txn);
     mirror.total += mirror.ops_count;
-    mirror.ops_count = mirror.bytes = 0;
+    mirror.ops_count = 0;
 }
 
 static void add(const Mvccpb__KeyValue *kv, bool put)
@@ -132,8 +159,7 @@ static int64_t copy_all(ProtobufCBinaryData key, ProtobufCBinaryData end)
             request.revision = session_revision(r->header);
         }
         for (size_t i = 0; i < r->n_kvs; i++) {
-            mirror.bytes += r->kvs[i]->value.len;
-            if (mirror.bytes > BYTES_MAX) {
+            if (mirror.txn.size + r->kvs[i]->value.len > BYTES_MAX) {
                 commit();
             }
             add(r->kvs[i], true);
@@ -157,20 +183,18 @@ static int64_t copy_all(ProtobufCBinaryData key, ProtobufCBinaryData end)
 
 /* Copies the changes from revision `from` on, until the stream ends. Returns
  * the revision at which to resume. */
-static int64_t follow(ProtobufCBinaryData key, ProtobufCBinaryData end,
-                      int64_t from)
+static int64_t follow(struct stream *s, ProtobufCBinaryData key,
+                      ProtobufCBinaryData end, int64_t from)
 {
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     Etcdserverpb__WatchResponse *r;
-    struct stream s;
     create.key = key;
     create.range_end = end;
     create.start_revision = from;
     create.progress_notify = true;
-    stream_open(&s, "/etcdserverpb.Watch/Watch");
-    stream_watch(&s, &create);
-    while ((r = stream_next(&s, &etcdserverpb__watch_response__descriptor,
+    stream_watch(s, &create);
+    while ((r = stream_next(s, &etcdserverpb__watch_response__descriptor,
                             NULL)) != NULL) {
         if (r->canceled) {
             ctl_fail(CTL_ERROR, r->compact_revision != 0
@@ -192,8 +216,8 @@ static int64_t follow(ProtobufCBinaryData key, ProtobufCBinaryData end,
         }
         protobuf_c_message_free_unpacked(&r->base, NULL);
     }
-    if (!stream_is_lost(&s) && !session_interrupted) {
-        ctl_fail(CTL_ERROR, "%s", s.why);
+    if (!stream_is_lost(s) && !session_interrupted) {
+        ctl_fail(CTL_ERROR, "%s", s->why);
     }
     return from;
 }
@@ -228,9 +252,10 @@ int ctl_make_mirror(const struct args *a)
     loop_timer_at(mirror.timer, loop_now_ns() + REPORT_S * INT64_C(1000000000));
     int64_t next = args_int(a, "rev");
     next = next > 0 ? next : copy_all(key, end) + 1;
-    while (!session_interrupted) {
-        next = follow(key, end, next);
-        session_wait(NULL, 200);
+    struct stream s;
+    for (stream_open(&s, SESSION_WATCH); !session_interrupted;
+         stream_reopen(&s, SESSION_WATCH)) {
+        next = follow(&s, key, end, next);
     }
     return 0;
 }

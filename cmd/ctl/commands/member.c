@@ -344,6 +344,19 @@ static void write_changes(const struct args *a, struct buf *to,
     }
 }
 
+/* Whether the URL is in the comma-separated list. */
+static bool lists_url(const char *list, const char *url)
+{
+    for (const char *at = list; *at != '\0';) {
+        const size_t size = strcspn(at, ",");
+        if (size == strlen(url) && memcmp(at, url, size) == 0) {
+            return true;
+        }
+        at += size + (at[size] == ',');
+    }
+    return false;
+}
+
 /* Returns the member's name. For a new member, that is the name from the
  * command line. */
 static const char *name_of(const struct args *a, const Etcdserverpb__Member *m)
@@ -353,8 +366,8 @@ static const char *name_of(const struct args *a, const Etcdserverpb__Member *m)
     for (size_t f = 0; f < count_of(flags) && m->name[0] == '\0'; f++) {
         for (size_t i = 0; (word = args_item(a, flags[f], i)) != NULL; i++) {
             const size_t size = strcspn(word, "=");
-            if (m->n_peerurls > 0 && strncmp(word + size + 1, m->peerurls[0],
-                                             strlen(m->peerurls[0])) == 0) {
+            if (m->n_peerurls > 0 &&
+                lists_url(word + size + 1, m->peerurls[0])) {
                 return strndup(word, size);
             }
         }
@@ -382,15 +395,16 @@ int ctl_member_change(const struct args *a)
     for (size_t i = 0; i < r->n_members; i++) {
         const Etcdserverpb__Member *m = r->members[i];
         const char *name = name_of(a, m);
-        const char *url = m->n_peerurls > 0 ? m->peerurls[0] : "";
+        char *urls = joined(m->peerurls, m->n_peerurls);
         (void)printf("%" PRIx64 ", %s, %s, %s, %s\n", m->id,
-                     m->name[0] == '\0' ? "unstarted" : "started", name, url,
+                     m->name[0] == '\0' ? "unstarted" : "started", name, urls,
                      m->islearner ? "learner" : "voter");
-        if (name[0] != '\0') {
+        free(urls);
+        for (size_t u = 0; u < m->n_peerurls && name[0] != '\0'; u++) {
             buf_append(&all, bytes_of(all.size > 0 ? "," : ""));
             buf_append(&all, bytes_of(name));
             buf_append(&all, bytes_of("="));
-            buf_append(&all, bytes_of(url));
+            buf_append(&all, bytes_of(m->peerurls[u]));
         }
     }
     (void)printf("\nETCD_INITIAL_CLUSTER=\"%.*s\"\n"

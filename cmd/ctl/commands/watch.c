@@ -122,6 +122,12 @@ static void set_quoted(const char *name, ProtobufCBinaryData data)
     (void)setenv(name, text, 1);
 }
 
+static void report_start_failure(const struct watcher *w)
+{
+    (void)fprintf(stderr, "command \"%s\" error (%s)\n", w->command[0],
+                  strerror(errno));
+}
+
 static void run_command(const struct watcher *w, int64_t revision,
                         const Mvccpb__Event *e)
 {
@@ -129,6 +135,10 @@ static void run_command(const struct watcher *w, int64_t revision,
     const bool put = e->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
     (void)fflush(stdout);
     const pid_t child = fork();
+    if (child < 0) {
+        report_start_failure(w);
+        return;
+    }
     if (child == 0) {
         (void)snprintf(number, sizeof number, "%" PRId64, revision);
         (void)setenv("ETCD_WATCH_REVISION", number, 1);
@@ -137,8 +147,7 @@ static void run_command(const struct watcher *w, int64_t revision,
         set_quoted("ETCD_WATCH_KEY", e->kv->key);
         set_quoted("ETCD_WATCH_VALUE", e->kv->value);
         (void)execvp(w->command[0], w->command);
-        (void)fprintf(stderr, "command \"%s\" error (%s)\n", w->command[0],
-                      strerror(errno));
+        report_start_failure(w);
         _exit(127);
     }
     int status = 0;
@@ -336,11 +345,10 @@ static void read_line(struct stream *s)
 
 /* --- the stream --- */
 
-/* Opens the stream and creates the watches. After a reconnection, each watch
- * resumes after the last event that was printed. */
-static void open_stream(struct stream *s)
+/* After a reconnection, each watch resumes after the last event that was
+ * printed. */
+static void create_all(struct stream *s)
 {
-    stream_open(s, "/etcdserverpb.Watch/Watch");
     for (size_t i = 0; i < watches_count; i++) {
         if (!watches[i].is_canceled) {
             create(s, &watches[i]);
@@ -357,7 +365,8 @@ int ctl_watch(const struct args *a)
         fail_usage(why);
     }
     session_begin(a);
-    open_stream(&s);
+    stream_open(&s, SESSION_WATCH);
+    create_all(&s);
     has_input = interactive && !loop_can_poll(STDIN_FILENO);
     if (interactive && !has_input) {
         input = loop_poll_start(session_loop(), STDIN_FILENO, readable, NULL);
@@ -373,8 +382,8 @@ int ctl_watch(const struct args *a)
         } else if (!stream_is_lost(&s)) {
             ctl_fail(CTL_ERROR, "%s", s.why);
         } else {
-            session_wait(NULL, 200);
-            open_stream(&s);
+            stream_reopen(&s, SESSION_WATCH);
+            create_all(&s);
         }
     }
     return 0;

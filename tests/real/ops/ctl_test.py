@@ -19,6 +19,7 @@ import calls
 import remote
 import rig
 import tap
+from ports import free_ports
 from tap import expect, expect_equal, test
 
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "docs/reference/COMMANDS.md")
@@ -397,6 +398,113 @@ def watches_tell_what_etcdctls_tell(base):
         wanted, got = same(theirs.end()), same(ours.end())
         tap.expect_timely(got == wanted, "watch %s: %r, not %r" % (" ".join(words), got, wanted))
     pair.close()
+
+
+@test(limit=90)
+def commands_that_wait_outlast_the_dial_timeout(base):
+    server = remote.Server(base=base)
+    server.start()
+    ours = [rig.keelfs(), "--endpoints", server.endpoint]
+    holder = Running(ours, "lock", "--ttl=600", "l")
+    leader = Running(ours, "elect", "e", "one")
+    holder.first_line()
+    leader.first_line()
+    waiter = Running(ours, "lock", "--ttl=600", "l", "echo", "got it")
+    watch = Running(ours, "watch", "--prefix", "w")
+    mirror = Running(ours, "make-mirror", "--prefix=w", "--dest-prefix=copy/w", server.endpoint)
+    wait_for_watchers(server, 3)
+    observer = Running(ours, "elect", "-l", "e")
+    observer.wait_for("one\n")
+    remote.run("--endpoints", server.endpoint, "put", "w1", "before")
+    watch.wait_for("before\n")
+    wait_for_keys(server, "copy/", 1)
+    server.stop()
+    expect_equal(remote.run("--endpoints", server.endpoint, "--dial-timeout=5s", "watch", "w").returncode, 1,
+                 "the status of a watch that has never connected")
+    expect_equal([(c.process.poll(), c.text().count("Error")) for c in (watch, mirror, observer, waiter)], [(None, 0)] * 4)
+    server.start()
+    remote.run("--endpoints", server.endpoint, "put", "w2", "after")
+    watch.wait_for("after\n")
+    expect_equal(watch.end(), "PUT\nw1\nbefore\nPUT\nw2\nafter\n")
+    wait_for_keys(server, "copy/", 2)
+    successor = Running(ours, "elect", "e", "two")
+    leader.end()
+    observer.wait_for("two\n")
+    expect_equal(waiter.text(), "", "the waiter's output while the lock is held")
+    holder.end()
+    expect_equal((waiter.process.wait(), waiter.text()), (0, "got it\n"))
+    successor.end()
+    server.stop()
+    for command in (mirror, observer):
+        expect("Error" not in command.end(), "a signal during an outage: " + command.text())
+    server.close()
+
+
+@test(limit=60, needs=["strace"])
+def a_command_that_cannot_be_started_or_awaited_is_handled(base):
+    def failing(call, error):
+        return ["strace", "-qq", "-o", os.devnull, "-e", "trace=" + call, "-e", "inject=%s:error=%s" % (call, error),
+                "env", "ASAN_OPTIONS=detect_leaks=0", rig.keelfs(), "--endpoints", server.endpoint]
+
+    server = remote.Server(base=base)
+    server.start()
+    lock = Running(failing("pidfd_open", "ENOSYS"), "lock", "l", "--", "sh", "-c", "echo ran; exit 3")
+    expect_equal((lock.process.wait(30 * tap.SLOW), lock.text()), (3, "ran\n"), "without pidfd_open")
+    lock = Running(failing("clone", "EAGAIN"), "lock", "l", "true")
+    expect_equal((lock.process.wait(30 * tap.SLOW), lock.text()), (1, "Error: true: Resource temporarily unavailable\n"))
+    expect_equal(remote.run("--endpoints", server.endpoint, "get", "--prefix", "l").stdout, "", "the lock's keys")
+    remote.run("--endpoints", server.endpoint, "put", "w", "1")
+    watch = Running(failing("clone", "EAGAIN"), "watch", "-i", stdin=subprocess.PIPE)
+    watch.process.stdin.write(b"watch --rev=1 w -- true\n")
+    watch.process.stdin.flush()
+    watch.wait_for('command "true" error (Resource temporarily unavailable)')
+    watch.process.communicate()
+    server.close()
+
+
+@test(limit=60)
+def member_change_prints_every_peer_url_under_its_own_name(base):
+    server = remote.Server(base=base, arguments=["--strict-reconfig-check=false", "--max-learners=2"])
+    server.start()
+    one, two = ("http://127.0.0.1:%d" % port for port in free_ports(2))
+    short = one[:-1]  # a prefix of another member's URL
+    done = remote.run("--endpoints", server.endpoint, "member", "change",
+                      "--add-learner=a=%s,%s" % (one, two), "--add-learner=b=" + short)
+    expect_equal(done.returncode, 0, done.stderr)
+    expect_equal(sorted(done.stdout.split('ETCD_INITIAL_CLUSTER="')[1].split('"')[0].split(",")),
+                 sorted(["s1=http://127.0.0.1:%d" % server.peer_port, "a=" + one, "a=" + two, "b=" + short]))
+    expect(any(", a, %s,%s, learner" % urls in done.stdout for urls in ((one, two), (two, one))), done.stdout)
+    server.close()
+
+
+@test(limit=90)
+def a_mirror_splits_what_the_destination_finds_too_large(base):
+    def put(*keys):
+        for key in keys:
+            subprocess.run([*ours, "put", key], input=b"x" * 900000, check=True, stdout=subprocess.DEVNULL)
+
+    def put_together(prefix, count, size):
+        puts = "".join("put %s%d %s\n" % (prefix, n, "x" * size) for n in range(count))
+        subprocess.run([*ours, "txn"], input="\n%s\n\n" % puts, text=True, check=True, stdout=subprocess.DEVNULL)
+
+    for name in ("here", "there"):
+        os.mkdir(os.path.join(base, name))
+    here = remote.Server(base=base + "/here", arguments=["--max-request-bytes=8000000"])
+    there = remote.Server(base=base + "/there")
+    here.start()
+    there.start()
+    ours = [rig.keelfs(), "--endpoints", here.endpoint, "--command-timeout=%ds" % (20 * tap.SLOW)]
+    put("a1", "a2", "a3")
+    mirror = Running(ours, "make-mirror", there.endpoint)
+    wait_for_keys(there, "a", 3)
+    put_together("b", 9, 400000)
+    put_together("c", 3, 400000)
+    wait_for_keys(there, "", 15)
+    copies = json.loads(remote.run("--endpoints", there.endpoint, "get", "--prefix", "c", "--keys-only", "-w", "json").stdout)
+    expect_equal(len({kv["mod_revision"] for kv in copies["kvs"]}), 1, "the revisions of a transaction that fits")
+    expect_equal(mirror.end(), "")
+    here.close()
+    there.close()
 
 
 @test(limit=60)
