@@ -1,9 +1,12 @@
 /* Reads the move of a directory from the events of its keys. */
 
+#include <stdlib.h>
+
 #include "fs/core/call.h"
 #include "fs/core/target.h"
 #include "fs/notify/revision.h"
 #include "fs/notify/watch.h"
+#include "lib/base/must.h"
 
 /* Each search reads the whole revision.  After this many, the remaining keys
  * count as moved one by one. */
@@ -202,26 +205,49 @@ bool fs_revision_replaces_here(const struct fs_revision *t,
     return false;
 }
 
-const struct kv_event *fs_revision_move_back(const struct fs_revision *t,
+static int compare_moves(const void *left, const void *right)
+{
+    const struct kv_event *a = *(const struct kv_event *const *)left;
+    const struct kv_event *b = *(const struct kv_event *const *)right;
+    const int order = bytes_compare(a->item.key, b->item.key);
+    return order != 0 ? order : bytes_compare(a->moved_from, b->moved_from);
+}
+
+static void index_moves(struct fs_revision *t)
+{
+    t->moves = (const struct kv_event **)xcalloc(t->count, sizeof *t->moves);
+    for (size_t i = 0; i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        if (e->type == KV_EVENT_PUT && e->moved_from.size > 0) {
+            t->moves[t->moves_count++] = e;
+        }
+    }
+    qsort((void *)t->moves, t->moves_count, sizeof *t->moves, compare_moves);
+}
+
+const struct kv_event *fs_revision_move_back(struct fs_revision *t,
                                              const struct kv_event *e)
 {
     struct kv_item item;
-    /* Few keys can be exchanged at once, but any number can move away. */
     if (!kv_peek(t->fs->kv, e->moved_from, &item)) {
         return NULL;
     }
-    for (size_t i = 0; i < t->count; i++) {
-        const struct kv_event *o = &t->events[i];
-        if (o->type == KV_EVENT_PUT &&
-            bytes_equal(o->item.key, e->moved_from) &&
-            bytes_equal(o->moved_from, e->item.key)) {
-            return o;
-        }
+    /* While the mount catches up, the store is ahead of the revision, and may
+     * have the old names of any number of moved keys again. */
+    if (t->moves == NULL) {
+        index_moves(t);
     }
-    return NULL;
+    const struct kv_event back = {.item.key = e->moved_from,
+                                  .moved_from = e->item.key};
+    const struct kv_event *wanted = &back;
+    const struct kv_event *const *found =
+        (const struct kv_event *const *)bsearch(
+            (const void *)&wanted, (const void *)t->moves, t->moves_count,
+            sizeof *t->moves, compare_moves);
+    return found != NULL ? *found : NULL;
 }
 
-const struct kv_event *fs_revision_partner(const struct fs_revision *t)
+const struct kv_event *fs_revision_partner(struct fs_revision *t)
 {
     const struct bytes from = {t->from.data, t->from.size - 1};
     const struct bytes to = {t->to.data, t->to.size - 1};

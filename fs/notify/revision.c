@@ -644,6 +644,7 @@ void fs_revision_take(struct fs_revision *t)
         fs_node_drop(fs, t->moved[i]);
     }
     free((void *)t->moved);
+    free((void *)t->moves);
 }
 
 void fs_feed_recreated(struct fs *fs, const struct kv_item *created)

@@ -15,6 +15,9 @@ struct fs_revision {
     bool swaps;            /* and the one that was there to its old place */
     unsigned searches;     /* for such a directory, so far */
     const struct kv_event *partner; /* or this file did; NULL: none */
+    /* The puts by moves, sorted by key; NULL until a search needs them. */
+    const struct kv_event **moves;
+    size_t moves_count;
     struct fs_node **moved; /* by event: the file that a move brought; held */
     struct bytes in;        /* the directory that was asked about last, ... */
     bool
@@ -52,9 +55,9 @@ bool fs_revision_moves_along(const struct fs_revision *t,
 bool fs_revision_replaces_here(const struct fs_revision *t,
                                const struct kv_event *e);
 /* The other half of an exchange; NULL if the move is none. */
-const struct kv_event *fs_revision_move_back(const struct fs_revision *t,
+const struct kv_event *fs_revision_move_back(struct fs_revision *t,
                                              const struct kv_event *e);
 /* The move of a file that was exchanged with the directory; NULL: none. */
-const struct kv_event *fs_revision_partner(const struct fs_revision *t);
+const struct kv_event *fs_revision_partner(struct fs_revision *t);
 
 #endif

@@ -6,6 +6,7 @@
 #include <sys/resource.h>
 #include <time.h>
 
+#include "fs/notify/watch.h"
 #include "tests/fs/rig.h"
 
 #define NAMES 1000000
@@ -85,4 +86,42 @@ TEST(million, listed_with_bounded_memory)
     (void)rig_call(&r, FUSE_RELEASEDIR, d, &done, sizeof done, NULL, 0);
     EXPECT(heap_bytes() < before + (1 << 20));
     rig_end(&r);
+}
+
+static double cpu_seconds(void)
+{
+    return (double)clock() / CLOCKS_PER_SEC;
+}
+
+/* A member that catches up delivers a rename when the store may have the old
+ * name again.  The mount then takes the keys one by one, which must cost about
+ * as much per key in a large directory as in a small one. */
+static double cpu_per_key_of_late_rename(int keys)
+{
+    static struct rig r;
+    rig_begin(&r, "");
+    for (int i = 0; i < keys; i++) {
+        char key[32];
+        (void)snprintf(key, sizeof key, "/a/%07d", i);
+        (void)fake_put(&r.kv, key, "");
+    }
+    rig_run(&r);
+    const int64_t before = r.fs->seen_revision;
+    fs_feed_end(r.fs);
+    (void)fake_move(&r.kv, "/a/", "/b/", true, false);
+    const int64_t last = fake_move(&r.kv, "/b/", "/a/", true, false);
+    const double start = cpu_seconds();
+    fs_feed_begin(r.fs, before);
+    rig_run(&r);
+    const double took = cpu_seconds() - start;
+    EXPECT_INT(r.fs->seen_revision, last);
+    print_message("# %d keys in %.2f s of CPU\n", keys, took);
+    rig_end(&r);
+    return took / keys;
+}
+
+TEST(million, late_rename_of_a_large_directory_takes_linear_time)
+{
+    const double small = cpu_per_key_of_late_rename(2000);
+    EXPECT(cpu_per_key_of_late_rename(40000) < 5 * small);
 }
