@@ -160,6 +160,15 @@ static void pause_watch(struct fs_log *l)
     }
 }
 
+/* The log of %root watches all keys, but has only those without a leading
+ * slash. */
+static bool belongs_to(const struct fs_log *l, struct bytes key)
+{
+    const bool is_root = l->end.size == 1 && l->end.data[0] == 0;
+    return !bytes_starts_with(key, FS_RESERVED) &&
+           !(is_root && bytes_starts_with(key, bytes_of("/")));
+}
+
 static void on_events(struct kv_watch *w, const struct kv_event *events,
                       size_t count, struct kv_header header)
 {
@@ -173,7 +182,7 @@ static void on_events(struct kv_watch *w, const struct kv_event *events,
     }
     for (size_t i = 0; i < count; i++) {
         l->next = events[i].item.mod_revision + 1;
-        if (!bytes_starts_with(events[i].item.key, FS_RESERVED)) {
+        if (belongs_to(l, events[i].item.key)) {
             add_event(l, events[i], &line);
         }
     }

@@ -277,6 +277,10 @@ static void lookup_below(struct fs_call *c, const struct fs_vnode *in,
     const bool log = fs_vkinds[in->kind].ops == &fs_log_ops;
     c->offset = in->number;
     c->flags = log;
+    if (c->target.kind == FS_TARGET_DIRECTORY && c->target.below.size == 0) {
+        reply_found(c, NULL, true); /* %root always exists, as in the mount */
+        return;
+    }
     if (c->target.kind == FS_TARGET_DIRECTORY) {
         c->success[0] =
             fs_op_group(buf_bytes(&c->target.below), buf_bytes(&c->target.end));

@@ -63,8 +63,7 @@ static size_t compare(uint64_t now, uint64_t then, bool plus)
     for (char *name; (name = strsep(&rest, " ")) != NULL;) {
         struct fuse_entry_out a = {0}, b = {0};
         const size_t size = strlen(name);
-        if (name[0] == '.' || size == 0 || name[size - 1] != '/' ||
-            strcmp(name, "%root/") == 0) { /* which has a test of its own */
+        if (name[0] == '.' || size == 0 || name[size - 1] != '/') {
             continue;
         }
         name[size - 1] = 0;
@@ -107,14 +106,25 @@ TEST(history, keys_without_a_leading_slash_are_in_root)
     (void)fake_put(&r.kv, "foo/bar", "v");
     rig_run(&r);
     struct fuse_entry_out then;
-    const int error = rig_lookup(&r, present(), "%root", &then);
-    if (error == EINVAL) {
-        rig_end(&r);
-        SKIP("known bug: lookup_below() sends a range with an empty key");
-    }
-    EXPECT_INT(error, 0);
+    EXPECT_INT(rig_lookup(&r, present(), "%root", &then), 0);
     EXPECT_INT(compare(rig_walk(&r, "%root"), then.nodeid, false), 2);
     EXPECT_INT(compare(rig_walk(&r, "%root"), then.nodeid, true), 2);
+    rig_end(&r);
+}
+
+TEST(history, the_log_of_root_has_only_keys_without_a_leading_slash)
+{
+    uint64_t h;
+    rig_begin(&r, "");
+    const uint64_t node = rig_walk(&r, ".keelfs/log/%root/%all");
+    EXPECT_INT(rig_open(&r, node, O_RDONLY, &h), 0);
+    (void)fake_put(&r.kv, "/outside", "v");
+    (void)fake_put(&r.kv, "inside", "v");
+    rig_run(&r);
+    const struct rig_reply *reply = rig_pread(&r, node, h, 0, 4096);
+    EXPECT(memmem(reply->body, reply->size, "inside", 6) != NULL);
+    EXPECT(memmem(reply->body, reply->size, "outside", 7) == NULL);
+    EXPECT_INT(rig_release(&r, node, h), 0);
     rig_end(&r);
 }
 
