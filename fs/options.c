@@ -55,7 +55,7 @@ static bool parse_number(const char *text, int base, uint64_t max,
     return true;
 }
 
-/* "5s", "250ms", or seconds without a unit. */
+/* "5s", "250ms", "2m", "1h", or seconds without a unit. */
 static bool parse_duration(const char *text, int64_t *ret_ms)
 {
     char *end;
@@ -66,6 +66,8 @@ static bool parse_duration(const char *text, int64_t *ret_ms)
     double scale;
     if (strcmp(end, "ms") == 0) {
         scale = 1;
+    } else if (strcmp(end, "h") == 0) {
+        scale = 3600000;
     } else if (strcmp(end, "m") == 0) {
         scale = 60000;
     } else if (strcmp(end, "s") == 0 || *end == 0) {

@@ -468,9 +468,11 @@ TEST(options, parsing)
     EXPECT_INT(o.publish_idle_ms, 250);
     EXPECT(o.xattrs_hidden);
     EXPECT(o.read_only);
-    static const char *const bad[] = {"prefix=app", "prefix=",  "events=maybe",
-                                      "fmode=999",  "uid=-1",   "timeout=0",
-                                      "timeout=5x", "nonsense", "ro=1"};
+    EXPECT_INT(fs_options_parse("publish_idle=1.5h", &o, &fault), ST_OK);
+    EXPECT_INT(o.publish_idle_ms, 90 * 60 * 1000);
+    static const char *const bad[] = {
+        "timeout=25h", "prefix=app", "prefix=",    "events=maybe", "fmode=999",
+        "uid=-1",      "timeout=0",  "timeout=5x", "nonsense",     "ro=1"};
     for (size_t i = 0; i < count_of(bad); i++) {
         if (fs_options_parse(bad[i], &o, &fault) != ST_INVALID) {
             fail_msg("'%s' was taken", bad[i]);

@@ -32,8 +32,9 @@ DATA = random.Random(tap.SEED).randbytes(4 * MB)
 class Served(cluster.Cluster):
     """Members with client URLs and a quota each."""
 
-    def __init__(self, base, quotas, arguments=()):
-        super().__init__(base, len(quotas), cluster.patient(), arguments)
+    def __init__(self, base, quotas, arguments=(), mount_options=None):
+        options = {n: ",".join(filter(None, (patient, mount_options))) for n, patient in cluster.patient().items()}
+        super().__init__(base, len(quotas), options, arguments)
         for m, port, quota in zip(self.members, free_ports(len(quotas)), quotas):
             m.url = "http://127.0.0.1:%d" % port
             m.arguments += ["--listen-client-urls", m.url, "--quota-backend-bytes", str(quota)]
@@ -157,7 +158,7 @@ def copy(path, data):
 
 @test(limit=120)
 def a_file_that_can_never_fit_displaces_no_history(base):
-    with Served(base, [8 * MB], ["--mount-options", "publish_idle=1h,publish_max=1h"]) as c:
+    with Served(base, [8 * MB], mount_options="publish_idle=1h,publish_max=1h") as c:
         m = c.members[0]
         rewrite(m, 4)
         expect_equal(copy(m.root + "/huge", DATA * 3), "ENOSPC", "a copy")
