@@ -600,11 +600,15 @@ bool fuzz_seed(size_t n, struct buf *to)
     /* Two writers of a new file, a full disk, SETXATTR ttl. */
     static const uint8_t two[] = {0, 0x13, 2,    0,    2, 0x03, 2,
                                   1, 0x0e, 0x22, 0x0a, 1, 0};
+    /* LOOKUP d, and UNLINK of its only file. */
+    static const uint8_t emptied[] = {0, 0x00, 0, 3, 0x10, 1, 2};
     if (n == 6) {
         buf_append(to, (struct bytes){two, sizeof two});
+    } else if (n == 7) {
+        buf_append(to, (struct bytes){emptied, sizeof emptied});
     }
     if (n >= 6) {
-        return n == 6;
+        return n <= 7;
     }
     const size_t cuts[] = {0, 12, 15, 24, 30, 44};
     buf_append_byte(to, (uint8_t)n);

@@ -493,7 +493,18 @@ static void check_empty(struct kernel *k)
     must(list_is_empty(&fs->controls) && list_is_empty(&fs->pending));
     must(heap_first(&fs->timers) == NULL);
     must(fs->renames_parked == 0);
-    must(fs->nodes_by_id.count == 1);
+    /* Only the root is left, and the directories that this mount emptied: as on
+     * a local disk, they outlast their last file (fs/notify/empty_dirs.h). */
+    const struct omap *kept = &fs->empty_dirs[true];
+    must(fs->nodes_by_id.count == 1 + kept->count);
+    for (struct omap_node *at = omap_first(kept); at != NULL;
+         at = omap_next(at)) {
+        const struct fs_node *n =
+            container_of(at, struct fs_node, empty.by_key);
+        struct kv_item item;
+        must(n->holds == 0 && n->lookups == 0);
+        must(!kv_peek(fs->kv, fs_node_key(n), &item));
+    }
     must(fs->root->holds == 0 && fs->root->mutations_parked == 0);
     for (size_t i = 1; i < k->nodes_count; i++) {
         struct fs_vnode v;
