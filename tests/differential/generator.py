@@ -43,6 +43,7 @@ class Generator:
             del self.by_name["watch"]
         self.races = self.watched and rng.random() < 0.3
         self.focus = []  # paths that calls prefer
+        self.attributes = []  # (target, name) of setxattr calls, for removexattr
         if self.writer:
             del self.by_name["put"], self.by_name["delete"]
 
@@ -139,8 +140,12 @@ class Generator:
             more = (min(self.size(), 1_200_000), self.fill()) if operation == "put" else ()
             return call(mount if operation == "watch" else API, operation, os.path.normpath(path), *more)
         slot = [f"@{next(self.slots)}"] if operation == "open" else []
-        return call(mount, operation, *slot, self.target(operation, mount), *self.arguments(operation, mount),
-                    user=rng.choice((0, *USERS)) if self.users else 0)
+        arguments = (self.target(operation, mount), *self.arguments(operation, mount))
+        if operation == "setxattr" and not arguments[0].startswith("@"):  # a descriptor belongs to one mount
+            self.attributes.append(arguments[:2])
+        elif operation == "removexattr" and self.attributes:  # a random file hardly ever has the attribute
+            arguments = self.attributes.pop()
+        return call(mount, operation, *slot, *arguments, user=rng.choice((0, *USERS)) if self.users else 0)
 
     def path(self, operation):
         rng, paths = self.rng, self.model.paths
