@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Users, roles and tokens: keelfs beside stock etcd, by random requests and as
 operators type them.
+MemberList without a user (D44) is tested in access_test.py.
 Revoked tokens (D42) and hashedPassword (D43) are tested in ../real/ops/users_test.py.
 
     KEELFS=build/cmd/keelfs SEED=7 tests/etcd/auth_test.py [NAME...]"""
@@ -116,7 +117,7 @@ put /app/a 1
 --user alice:alicepw role add x
 --user alice:alicepw endpoint health
 endpoint health
-member list
+--user alice:alicepw member list
 --user root:rootpw user list
 --user root:rootpw role list
 --user root:rootpw put /any 1
