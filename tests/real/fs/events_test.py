@@ -736,7 +736,11 @@ def touch_raises_close_write_also_for_one_of_the_times(tree):
         with contextlib.closing(watched(b)) as watcher:
             collect(watcher, a)
             subprocess.run(["touch", option, a + "/f"], check=True)
-            expect("CLOSE_WRITE f" in shown(collect(watcher, a), "directory"), "no CLOSE_WRITE for touch " + option)
+            events = shown(collect(watcher, a), "directory")
+            if getattr(tree.node, "kind", "keelfs") == "etcd":  # it stores no times, so nothing changes for other mounts
+                expect_equal(events, [], "events for touch " + option)
+            else:
+                expect("CLOSE_WRITE f" in events, "no CLOSE_WRITE for touch " + option)
 
 
 if __name__ == "__main__":
