@@ -356,6 +356,7 @@ void sim_vary(struct sim_options *o)
 {
     o->read_leases |= hash_u64(o->seed) % 4 != 0;
     o->lasting_stall |= o->seed % 11 == 5 && !o->changes;
+    o->handovers |= o->seed % 7 == 6;
 }
 
 void sim_name_replay(const struct sim_options *o, char ret[200])

@@ -55,7 +55,7 @@ struct sim_report {
 struct sim_options sim_squall(uint64_t seed);
 
 /* Lets the seed choose: three of four have read leases, as clusters have by
- * default, and one of eleven has a lasting stall. */
+ * default, one of seven has handovers, and one of eleven a lasting stall. */
 void sim_vary(struct sim_options *o);
 
 /* Runs in a new temporary directory, which it removes. */
