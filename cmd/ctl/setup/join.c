@@ -91,14 +91,20 @@ static void request_with_retries(const struct args *a, const char *address,
                                  struct pki_request *q, struct buf *response)
 {
     const int64_t began_ns = loop_now_ns(), busy_ms = args_ms(a, "timeout");
-    const int64_t absent_ms = busy_ms < ABSENT_MS ? busy_ms : ABSENT_MS;
     struct fault why, shown = {""};
+    int64_t absent_ns = 0; /* since when no response comes; or 0 */
     enum status st;
     q->timeout_ms = REQUEST_MS;
     while ((st = pki_ask(address, q, response, &why)) == ST_BUSY ||
            st == ST_IO) {
-        if ((loop_now_ns() - began_ns) / 1000000 >=
-            (st == ST_BUSY ? busy_ms : absent_ms)) {
+        const int64_t now_ns = loop_now_ns();
+        if (st == ST_BUSY) {
+            absent_ns = 0;
+        } else if (absent_ns == 0) {
+            absent_ns = now_ns;
+        }
+        if ((now_ns - began_ns) / 1000000 >= busy_ms ||
+            (st == ST_IO && (now_ns - absent_ns) / 1000000 >= ABSENT_MS)) {
             break;
         }
         if (strcmp(why.text, shown.text) != 0) {

@@ -586,8 +586,25 @@ def of_machines_that_race_with_one_token_one_joins(_):
             done = list(pool.map(lambda m, at: m.attempt("join", "--mount-only", at.address, token), racers,
                                  [n1, n2, n3] * 2))
         expect_equal(sorted(d.returncode for d in done), [0] + [1] * 5, "exit statuses")
-        expect_equal(sum(REFUSED_TOKEN in d.stderr for d in done), 5, "refusals")
+        for loser, at in zip(done, [n1, n2, n3] * 2):
+            expect(loser.returncode == 0 or REFUSED_TOKEN in loser.stderr, "%s did not refuse the token:\n%s%s" % (
+                at.name, loser.stderr, at.log()[-3000:]))
         expect_equal(len(n1.run("machine", "list").splitlines()), 4 + attempt, "machines")
+
+
+@test(limit=240, soak=SLOW)
+def a_join_that_has_waited_long_outlasts_a_lost_connection(_):
+    n1, n2, n3 = machines("n1", "n2", "n3")
+    tokens = n1.init()
+    n2.set_up("join", n1.address, tokens[0])  # it never starts, so the next member has to wait
+    with ThreadPoolExecutor(1) as pool:
+        joining = pool.submit(n3.set_up, "join", n1.address, tokens[1])
+        time.sleep(16)  # longer than a join retries while no member responds
+        n1.stop()
+        time.sleep(2)  # longer than the pause between two retries
+        n1.start()
+        n1.run("machine", "remove", "n2")
+        joining.result()
 
 
 @test(limit=240, soak=SLOW)
