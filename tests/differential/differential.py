@@ -20,11 +20,11 @@ EPISODE_LENGTH = 40
 PROGRESS_CALLS = 50_000
 
 
-def random_episodes(judge, seed, calls):
+def random_episodes(judge, seed, calls, plain_keys=False):
     number = 0
     while calls > 0:
         number += 1
-        episode = judge.run(lambda model: Generator(random.Random(f"{seed}/{number}"), model, EPISODE_LENGTH))
+        episode = judge.run(lambda model: Generator(random.Random(f"{seed}/{number}"), model, EPISODE_LENGTH, plain_keys))
         calls -= len(episode.calls)
         yield episode
 
@@ -77,6 +77,7 @@ def parse():
     add("--delay-ms", type=float, default=0, help="delay the traffic of the follower and of `keelfs mount`")
     add("--read-leases", action="store_true", help="start the members with read leases")
     add("--kernel-cache", action="store_true", help="have the members lease every name to the kernel before each call")
+    add("--plain-keys", action="store_true", help="mount with keys=plain, and use one mount and temporary names")
     add("--mount-options", help="add these options to every mount")
     add("--aspects", type=aspects, default=sequence.ASPECTS, help="compare only these: " + ",".join(sequence.ASPECTS))
     add("--only", default="", metavar="TEXT", help="report only the kinds of difference that contain TEXT")
@@ -100,7 +101,7 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
     tap.start_clock()
     subject = subjects.Directory(options.local) if options.self_check else \
-        subjects.Cluster(options.delay_ms, options.read_leases, options.mount_options, options.kernel_cache)
+        subjects.Cluster(options.delay_ms, options.read_leases, options.mount_options, options.kernel_cache, options.plain_keys)
 
     def say(text):
         print("\n".join(row if not options.tap or row[:1] == "#" else "# " + row for row in text.split("\n")), flush=True)
@@ -109,7 +110,7 @@ def main():
             print("TAP version 13\n1..1")
         judge = Judge(subjects.Directory(options.local), subject, options.aspects)
         episodes = (judge.run(lambda _: calls) for calls in options.sequences * options.repeat) if options.replay else \
-            random_episodes(judge, options.seed, options.calls)
+            random_episodes(judge, options.seed, options.calls, options.plain_keys)
         found = search(judge, episodes, options, say)
         if options.kernel_cache and not options.self_check:
             say(f"# leases revoked: {subject.revocations()}")

@@ -15,7 +15,7 @@ import inotify
 import tap
 from model import Descriptor, Model
 from operations import OPERATIONS, Failed, data, flags, slot_of
-from sequence import API, MOUNTS, SPECIAL, Difference, call, line
+from sequence import API, MOUNTS, SPECIAL, TEMPORARY_NAMES, Difference, call, line
 
 EPISODE_LIMIT = 300  # seconds
 OPENS = {"open", "save", "touch", "cat"}
@@ -184,6 +184,9 @@ class Episode:
         other = inode and "EXCHANGE" in c.arguments and self.model.find(c.arguments[1], False)
         if other and self.watched and (inode.implicit or other.implicit or other.is_directory and not inode.is_directory):
             return False  # allowed: exchange
+        if other and self.judge.subject.plain_keys and any(
+                i.is_directory or os.path.basename(i.path) in TEMPORARY_NAMES for i in (inode, other)):
+            return False  # the manual's section on keys=plain excludes it
         if c.operation == "chown" and c.user and c.arguments[1:] == ("-1", "-1"):  # allowed: stat
             return False
         if any(d.detached for d in held):  # allowed: revision
@@ -546,6 +549,8 @@ class Episode:
 
     def pass_markers(self, watched):
         watched = [(watcher, inode) for watcher, inode in watched if inode.is_directory and inode.path]
+        if self.judge.subject.plain_keys:  # deleting the last key of a local directory would remove it
+            watched = [(watcher, inode) for watcher, inode in watched if inode.path == "."]
         self.barriers += 1
         marker = f"{events.MARKER}{self.barriers}"
         paths = sorted({os.path.normpath(f"{self.name}/{inode.path}/{marker}") for _, inode in watched})

@@ -5,7 +5,7 @@ import os
 import stat
 
 from operations import OPERATIONS
-from sequence import API, MOUNTS, call
+from sequence import API, MOUNTS, TEMPORARY_NAMES, call
 
 NAMES = "abc"
 USERS = (1000, 1001)
@@ -25,13 +25,16 @@ FOR_DIRECTORIES = {"rmdir", "readdir"}
 class Generator:
     """Each episode has a style, so that rare combinations are common in some."""
 
-    def __init__(self, rng, model, length):
+    def __init__(self, rng, model, length, plain_keys=False):
         self.rng, self.model, self.length = rng, model, length
+        # With keys=plain, directories and temporary files exist on one mount only, so an episode uses one mount.
+        self.mounts = (rng.choice(MOUNTS),) if plain_keys else MOUNTS
+        self.names = (*NAMES[:2], *TEMPORARY_NAMES) if plain_keys else NAMES
         self.slots = itertools.count(1)
         self.is_root = os.geteuid() == 0
         self.watched = rng.random() < 0.5
         # With one writer, or a barrier at each change of the writer, events are compared exactly.
-        self.writer = rng.choice(MOUNTS) if rng.random() < 0.3 else None
+        self.writer = rng.choice(self.mounts) if plain_keys or rng.random() < 0.3 else None
         self.paced = self.watched and rng.random() < 0.5
         self.users = self.is_root and rng.random() < 0.15
         self.large = rng.random() < 0.04
@@ -41,7 +44,7 @@ class Generator:
             self.by_name.update(mkdir=80, rename=160, lstat=40, readdir=20, rmdir=10)
         if not self.watched:
             del self.by_name["watch"]
-        self.races = self.watched and rng.random() < 0.3
+        self.races = self.watched and not plain_keys and rng.random() < 0.3
         self.focus = []  # paths that calls prefer
         self.attributes = []  # (target, name) of setxattr calls, for removexattr
         if self.writer:
@@ -49,19 +52,19 @@ class Generator:
 
     def __iter__(self):
         if self.watched:
-            yield from (call(mount, "watch", ".") for mount in MOUNTS)
+            yield from (call(mount, "watch", ".") for mount in self.mounts)
         yield from self.racing_calls() if self.races else self.mixed_calls()
         for d in list(self.model.descriptors.values()):
             if self.paced and d.writable:
                 yield call(API, "barrier")
             yield call(d.mount, "close", d.slot)
         yield call(API, "barrier")
-        yield call(self.rng.choice(MOUNTS), "tree")
+        yield call(self.rng.choice(self.mounts), "tree")
 
     def racing_calls(self):
         """One mount watches a whole tree, and uses what another has just changed while the replays are still queued."""
         rng = self.rng
-        watcher, other = rng.sample(MOUNTS, 2)
+        watcher, other = rng.sample(self.mounts, 2)
         self.users, self.writer = False, None
         for operation in ("mkdir", "mkdir", *rng.choices(("mkdir", "save"), k=5)):
             yield call(other, operation, self.free_path(), *(("777",) if operation == "mkdir" else ("O_CREAT", 9, self.fill())))
@@ -84,7 +87,7 @@ class Generator:
 
     def free_path(self, outside=None):
         paths = self.model.paths
-        names = [os.path.normpath(f"{path}/{name}") for path, inode in paths.items() for name in NAMES
+        names = [os.path.normpath(f"{path}/{name}") for path, inode in paths.items() for name in self.names
                  if inode.is_directory and not f"{path}/".startswith(f"{outside}/")]
         return self.rng.choice([name for name in names if name not in paths] or names)
 
@@ -103,12 +106,12 @@ class Generator:
             # Stats around a call show which times it moved. They also refresh caches, so most calls have none.
             witness = rng.choice(list(self.model.paths.values())) if changes and rng.random() < 0.15 else None
             if witness:
-                yield call(rng.choice(MOUNTS), "lstat", witness.path)
+                yield call(rng.choice(self.mounts), "lstat", witness.path)
             yield c
             if c.operation == "open" and changes and rng.random() < 0.2:
                 yield call(c.mount, "close_copy", c.arguments[0])
             if witness and witness.path:
-                yield call(rng.choice(MOUNTS), "lstat", witness.path)
+                yield call(rng.choice(self.mounts), "lstat", witness.path)
 
     def is_change(self, c):
         if c.operation == "open":
@@ -122,7 +125,7 @@ class Generator:
 
     def next_call(self, preferred):
         while True:
-            c = self.any_call(preferred if preferred in MOUNTS else self.rng.choice(MOUNTS))
+            c = self.any_call(preferred if preferred in self.mounts else self.rng.choice(self.mounts))
             if not self.writer or c.mount == self.writer or not self.is_change(c):
                 return c
 
@@ -136,7 +139,7 @@ class Generator:
     def call_by_name(self, operation, mount):
         rng = self.rng
         if operation in ("put", "delete", "watch"):
-            path = self.path(operation) + (f"/{rng.choice(NAMES)}" if operation == "put" and rng.random() < 0.25 else "")
+            path = self.path(operation) + (f"/{rng.choice(self.names)}" if operation == "put" and rng.random() < 0.25 else "")
             more = (min(self.size(), 1_200_000), self.fill()) if operation == "put" else ()
             return call(mount if operation == "watch" else API, operation, os.path.normpath(path), *more)
         slot = [f"@{next(self.slots)}"] if operation == "open" else []
@@ -161,16 +164,16 @@ class Generator:
                 return rng.choice(fitting)
         parent = rng.choice([path for path, inode in paths.items()
                              if inode.is_directory and path.count("/") < 2 or rng.random() < 0.1])
-        return os.path.normpath(f"{parent}/{rng.choice(NAMES)}")
+        return os.path.normpath(f"{parent}/{rng.choice(self.names)}")
 
     def target(self, operation, mount):
         rng, chance = self.rng, self.rng.random()
         directories = [d for d in self.model.descriptors.values() if d.mount == mount and d.inode.is_directory]
         if directories and chance < 0.5:
-            return f"{rng.choice(directories).slot}/{rng.choice(NAMES)}"
+            return f"{rng.choice(directories).slot}/{rng.choice(self.names)}"
         path = self.path(operation)
         if chance > 0.96 and path != ".":
-            return path + rng.choice(("/", f"/../{rng.choice(NAMES)}", f"/{rng.choice(NAMES)}"))
+            return path + rng.choice(("/", f"/../{rng.choice(self.names)}", f"/{rng.choice(self.names)}"))
         return path
 
     def size(self):
@@ -219,7 +222,7 @@ class Generator:
             "mmap": lambda: (choice(("MAP_SHARED", "MAP_PRIVATE")),),
             "rename": lambda: (self.target("save", mount), choice(("0",) * 5 + ("NOREPLACE", "EXCHANGE"))),
             "mkdir": lambda: (choice(("777", "777", "700")),),
-            "symlink": lambda: (choice((*NAMES, "a/b", "b/c")),),
+            "symlink": lambda: (choice((*self.names, "a/b", "b/c")),),
             "mknod": lambda: (choice(("FIFO", "SOCK", "REG", "CHR" if self.is_root else "REG")),),
             "access": lambda: (rng.randrange(8),),
             "chmod": lambda: (choice(modes),),

@@ -7,6 +7,7 @@ from operations import OPERATIONS
 
 MOUNTS = ("leader", "follower", "remote")
 API = "api"
+TEMPORARY_NAMES = ("a~", "b.tmp")  # with keys=plain
 ASPECTS = ("results", "attributes", "times", "events")
 # Operations that are not system calls on one mount, with their numbers of arguments.
 SPECIAL = {"put": 3, "delete": 1, "barrier": 0, "watch": 1, "tree": 0}

@@ -27,7 +27,7 @@ CACHING = ("leader", "follower")
 class Directory:
     """A local directory with the interface of Cluster. Paths of keys are relative to its root."""
 
-    delay = 0
+    delay, plain_keys = 0, False
 
     def __init__(self, under=None):
         self.root = rig.directory(under)
@@ -69,12 +69,13 @@ def encoded(value):
 class Cluster:
     """Three members and a `keelfs mount`. The follower and `keelfs mount` are behind the proxy if there is a delay."""
 
-    def __init__(self, delay_ms, read_leases, mount_options, kernel_cache=False):
+    def __init__(self, delay_ms, read_leases, mount_options, kernel_cache=False, plain_keys=False):
         rig.keelfs()
         rig.need_fuse()
         ports.own_network()
-        self.delay = delay_ms / 1000
-        self.options = ",".join(filter(None, (OPTIONS, kernel_cache and cached.EAGER, mount_options)))
+        self.delay, self.plain_keys = delay_ms / 1000, plain_keys
+        options = (OPTIONS, kernel_cache and cached.EAGER, plain_keys and "keys=plain", mount_options)
+        self.options = ",".join(filter(None, options))
         # A separate thread, because a mount treats an fstat that follows the same thread's lookup as a stat by path.
         self.warmer = concurrent.futures.ThreadPoolExecutor(1) if kernel_cache else None
         self.base = rig.directory("/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
@@ -134,7 +135,10 @@ class Cluster:
         return Side(f"{self.roots[mount]}/{name}")
 
     def begin(self, name):
-        os.mkdir(f"{self.roots['leader']}/{name}")
+        if self.plain_keys:
+            self.put([f"{name}/"], b"")  # mkdir would not reach the other mounts
+        else:
+            os.mkdir(f"{self.roots['leader']}/{name}")
 
     def end(self, name):
         for process in self.processes:
