@@ -1,13 +1,14 @@
-/* Handing a mount to another process, and taking it.
+/* Hands a mount over to another process, and takes one over. The old process
+ * goes through the steps of enum fs_pause:
  *
- *   serves    no replay begins any more; the last ones end, and the kernel's
- *             leases are revoked
- *   settles   the kernel keeps what is asked from now on; what was asked before
- *             is answered, but for what waits for others without limit
- *   quiet     the rest is bytes
+ *   FS_SERVES   no new replay starts; running ones finish, and the kernel's
+ *               leases are revoked
+ *   FS_SETTLES  new requests wait in the kernel; earlier ones are answered,
+ *               except those that may wait without limit
+ *   FS_QUIET    the remaining state can be serialized
  *
- * The kernel's side of the mount does not notice: it has the same descriptor,
- * and what it keeps (nodes, open files) has the same numbers.
+ * The kernel notices nothing: the descriptor stays the same, and so do the
+ * numbers of inodes and open files.
  */
 
 #include <errno.h>
@@ -29,33 +30,34 @@
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
-#include "fs/overlay/overlay.h"
+#include "fs/ops/local_names.h"
 #include "fs/session.h"
 #include "lib/base/hash/crc32c.h"
 
-/* magic, version (fs/core/serialize.h), checksum of what follows */
+/* The header: magic, version (fs/core/serialize.h) and the body's checksum. */
 #define MAGIC     0x6f76686bU
 #define HEAD_SIZE 12
 
 #define UNUSED_SLOTS 64 /* of a table that 0.2.0 had */
 
-/* --- until all is quiet --- */
+/* --- pausing --- */
 
-/* Waits for others, as long as it takes: it is asked again by its bytes. */
+/* Whether the call waits without limit, as for a lock. The new process repeats
+ * such a request from its bytes. */
 static bool may_be_saved(const struct fs_call *c)
 {
     return c->kind == FS_CALL_WAITS && !fs_request_is_busy(&c->request) &&
            !list_is_empty(&c->waiting) && c->raw.size > 0;
 }
 
-/* Whether the table knows of all that the store has: what is being told of
- * another member's state cannot be told anew. */
-static bool is_told(const struct fs *fs)
+/* Whether the inode table has received every revision. The events of a snapshot
+ * that is being installed could not be delivered again. */
+static bool is_caught_up(const struct fs *fs)
 {
     struct kv_status status;
     kv_status(fs->kv, &status);
-    const int64_t told = fs_feed_revision(fs);
-    return told == 0 || told >= status.header.revision;
+    const int64_t delivered = fs_feed_revision(fs);
+    return delivered == 0 || delivered >= status.header.revision;
 }
 
 static bool is_quiet(const struct fs *fs)
@@ -72,8 +74,8 @@ static bool is_quiet(const struct fs *fs)
             return false;
         }
     }
-    return !fs->linger->looks && fs_locks_are_idle(fs) &&
-           fs_overlay_is_idle(fs) && is_told(fs);
+    return !fs->linger->scanning && fs_locks_are_idle(fs) &&
+           fs_delayed_renames_are_idle(fs) && is_caught_up(fs);
 }
 
 enum fs_pause fs_pause(struct fs *fs)
@@ -89,7 +91,7 @@ enum fs_pause fs_pause(struct fs *fs)
                                        : FS_SETTLES;
 }
 
-/* --- what is said --- */
+/* --- the serialized state --- */
 
 static void carry_own(struct fs_carry *c)
 {
@@ -120,18 +122,18 @@ static void carry_all(struct fs_carry *c)
         carry_own,         fs_nodes_carry,       fs_handles_carry,
         fs_listings_carry, fs_inheritance_carry, fs_coherence_carry,
         fs_locks_carry,    fs_control_carry,     fs_ops_carry,
-        fs_overlay_carry,  fs_stale_carry};
+        fs_locals_carry,   fs_stale_carry};
     for (size_t i = 0; i < count_of(parts) && reader_ok(&c->from); i++) {
         parts[i](c);
     }
 }
 
-/* What the kernel was told at the beginning, and what this mount is. */
+/* The mount's identity, and the parameters that INIT negotiated. */
 struct terms {
     struct buf init, mount_point, prefix;
     uint32_t wants, write_max;
     bool kernel_checks;
-    int64_t revision; /* that was told last; 0: nothing is known */
+    int64_t revision; /* the last one delivered; 0: there is no watch */
 };
 
 static void carry_terms(struct fs_carry *c, struct terms *t)
@@ -220,7 +222,7 @@ enum status fs_hand_over(struct fs *fs, struct buf *ret_state, int *ret_fd,
 
 /* --- taking over --- */
 
-/* As if the kernel had just sent it. */
+/* Processes a request as if the kernel had just sent it. */
 static void feed(struct fs *fs, struct bytes request)
 {
     const struct fuse_buf input = fs->input;
@@ -232,7 +234,7 @@ static void feed(struct fs *fs, struct bytes request)
     fs->input = input;
 }
 
-static enum status check_head(struct bytes state, struct fault *reterr)
+static enum status check_header(struct bytes state, struct fault *reterr)
 {
     if (state.size < HEAD_SIZE || get_u32(state.data) != MAGIC ||
         get_u32(state.data + 4) < FS_CARRY_VERSION_MIN ||
@@ -264,8 +266,8 @@ static enum status open_device(struct fs *fs, int fd, struct fault *reterr)
                            fd);
 }
 
-/* The kernel keeps to what it was told when it mounted.  It refuses the answer
- * to this INIT, which nobody waits for. */
+/* Repeats the saved INIT for libfuse. The kernel rejects the reply and keeps
+ * the original parameters, so the new ones must be the same. */
 static enum status begin_session(struct fs *fs, const struct terms *t, int fd,
                                  void (*prepare)(struct fs *fs, void *arg),
                                  void *arg, struct fault *reterr)
@@ -320,7 +322,7 @@ enum status fs_take_over_with(struct kv *kv, int fd, struct bytes state,
                               void (*prepare)(struct fs *fs, void *arg),
                               void *arg, struct fs **ret, struct fault *reterr)
 {
-    enum status st = check_head(state, reterr);
+    enum status st = check_header(state, reterr);
     if (st != ST_OK) {
         (void)close(fd);
         return st;

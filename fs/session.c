@@ -26,7 +26,7 @@
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
-#include "fs/overlay/overlay.h"
+#include "fs/ops/local_names.h"
 #include "fs/router.h"
 #include "lib/base/must.h"
 
@@ -68,7 +68,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     must(options->prefix.size > 0);
     must(options->prefix.data[options->prefix.size - 1] == '/');
     struct fs *fs = xcalloc(1, sizeof *fs);
-    fs->kv = fs->store = kv;
+    fs->kv = kv;
     fs->options = *options;
     if (fs->options.original == NULL) {
         fs->options.original = kv;
@@ -98,7 +98,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     list_init(&fs->grants);
     list_init(&fs->listings);
     fs_temp_names_init(fs);
-    fs_overlay_init(fs);
+    fs_delayed_renames_init(fs);
     fs_control_init(fs);
     fs->locks = fs_locks_new(fs);
     fs_linger_init(fs);
@@ -122,13 +122,14 @@ static void destroy(struct fs *fs)
     fs_coherence_fini(fs);
     fs_calls_fini(fs);
     fs_locks_free(fs);
+    fs_delayed_renames_fini(fs);
+    fs_locals_fini(fs);
     fs_linger_fini(fs);
     fs_nodes_fini(fs);
     fs_orphans_free(fs);
     fs_inheritance_fini(fs);
     fs_users_free(fs);
     fs_opened_fini(fs);
-    fs_overlay_fini(fs);
     buf_fini(&fs->temp_names);
     must(heap_first(&fs->timers) == NULL);
     heap_fini(&fs->timers);
@@ -155,7 +156,7 @@ void fs_close(struct fs *fs)
     fs_feed_end(fs);
     fs_control_end(fs);
     fs_calls_abandon(fs);
-    fs_overlay_end(fs);
+    fs_delayed_renames_end(fs);
     fs_users_end(fs);
     fs_locks_end(fs);
     fs_orphans_stop(fs);

@@ -1,5 +1,4 @@
-/* A mount's leases as a whole: start and stop, and the revocations that the
- * store asks for. */
+/* Starts and stops a mount's leases, and revokes them when the store asks. */
 
 #include <stdlib.h>
 #include <sys/resource.h>
@@ -9,7 +8,7 @@
 #include "fs/notify/replay.h"
 
 #define PINS_MAX      16384
-#define OTHER_FDS     32 /* in the threads' table */
+#define OTHER_FDS     32 /* in the workers' descriptor table */
 #define FIRST_TERM_NS 2000000000LL
 
 /* --- from keys to names --- */
@@ -34,8 +33,8 @@ static bool revoke_pin(struct fs_pin *p)
     return fs_pin_revoke(p);
 }
 
-/* The names of the keys.  A directory's marker holds its mode and identity, so
- * everything below it goes too. */
+/* Revokes the names of the keys. A directory's marker holds its mode and
+ * identity, so all names below it are revoked too. */
 static bool revoke_keys(struct fs_cache *cache, const struct kv_keys *keys)
 {
     struct bytes directory = BYTES_NONE;
@@ -54,8 +53,9 @@ static bool revoke_keys(struct fs_cache *cache, const struct kv_keys *keys)
     return waits;
 }
 
-/* The names on the way to the first key.  A put turns a file among them into a
- * directory.  A deletion may remove a directory, unless it keeps a witness. */
+/* Revokes the names in the path of the first key. A put turns a file among them
+ * into a directory. A deletion may remove a directory, unless a leased file
+ * remains below it (a witness). */
 static bool revoke_above(struct fs_cache *cache, const struct kv_change *change)
 {
     const struct bytes key = change->keys.key;
@@ -140,7 +140,7 @@ size_t fs_cache_on_readable(struct fs *fs)
     return count > 0 ? (size_t)count : 0;
 }
 
-/* --- life --- */
+/* --- starting and stopping --- */
 
 void fs_cache_start(struct fs *fs)
 {
@@ -182,7 +182,7 @@ void fs_cache_stop(struct fs *fs)
     if (cache == NULL) {
         return;
     }
-    kv_cache_close(fs->store, &cache->kv, cache->leases == 0);
+    kv_cache_close(fs->kv, &cache->kv, cache->leases == 0);
     fs_cache_threads_stop(&cache->threads);
     fs_pins_fini(cache);
     fs_contention_fini(cache);

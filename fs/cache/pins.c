@@ -1,4 +1,4 @@
-/* The life of a pin, and the queues of the threads.
+/* The states of a pin, and the queues of the worker threads.
  *
  *   wanted -> pinner -> leased -> expired -> idle -> keeper closes -> freed
  *               ^          |         |
@@ -16,7 +16,8 @@
 #define IDLE_NS 1000000000LL /* a pin outlives its lease by this */
 /* How long a change waits for pins to be closed, which only orders events. */
 #define GRACE_NS 100000000LL
-/* How long it waits for a pinner that has its reply, and does not return. */
+/* How long a change waits for a pinner that got its reply but has not returned.
+ */
 #define STUCK_NS 1000000000LL
 
 int64_t fs_cache_now_ns(void)
@@ -89,13 +90,13 @@ static void end_lease(struct fs_pin *p, int64_t now_ns)
 
 /* --- the threads' queues --- */
 
-static void run(struct fs_pin *p, size_t who, enum fs_cache_action action,
+static void run(struct fs_pin *p, size_t thread, enum fs_cache_action action,
                 int fd)
 {
     struct fs_cache *cache = p->cache;
-    cache->jobs[who].pin = p;
-    cache->jobs[who].looked_up = false;
-    fs_cache_thread_run(&cache->threads.of[who],
+    cache->jobs[thread].pin = p;
+    cache->jobs[thread].looked_up = false;
+    fs_cache_thread_run(&cache->threads.of[thread],
                         (struct fs_cache_job){
                             .action = action,
                             .directory = p->parent != NULL ? p->parent->fd : -1,
@@ -118,14 +119,14 @@ static struct fs_pin *pop(struct list *queue)
 
 static void dispatch_pinners(struct fs_cache *cache)
 {
-    size_t who = FS_CACHE_KEEPER + 1;
-    while (who < FS_CACHE_THREADS && !list_is_empty(&cache->wanted)) {
+    size_t thread = FS_CACHE_KEEPER + 1;
+    while (thread < FS_CACHE_THREADS && !list_is_empty(&cache->wanted)) {
         struct fs_pin *p =
             container_of(cache->wanted.next, struct fs_pin, queued);
         const bool can_open =
             p->parent == NULL ? p->fd < 0 : p->parent->fd >= 0;
-        if (cache->jobs[who].pin != NULL) {
-            who++;
+        if (cache->jobs[thread].pin != NULL) {
+            thread++;
             continue;
         }
         if (!can_open && p->parent != NULL && p->parent->pinning) {
@@ -135,7 +136,7 @@ static void dispatch_pinners(struct fs_cache *cache)
         if (can_open) {
             p->pinning = true;
             fs_pin_invalidate_attr(p);
-            run(p, who, p->parent == NULL ? FS_CACHE_ROOT : FS_CACHE_PIN,
+            run(p, thread, p->parent == NULL ? FS_CACHE_ROOT : FS_CACHE_PIN,
                 p->fd);
         }
     }
@@ -187,7 +188,7 @@ static void schedule(struct fs_pin *p)
     }
 }
 
-/* Continues whatever waits for revocations. */
+/* Resumes the changes and calls that wait for revocations. */
 static void wake(struct fs_cache *cache)
 {
     const struct fs_pin *running = cache->jobs[FS_CACHE_KEEPER].pin;
@@ -197,13 +198,13 @@ static void wake(struct fs_cache *cache)
         (!closes || fs_cache_now_ns() >= cache->grace_ns)) {
         cache->owes = false;
         fs_timer_stop(cache->fs, &cache->grace);
-        kv_cache_revoked(cache->fs->store, &cache->kv);
+        kv_cache_revoked(cache->fs->kv, &cache->kv);
     }
     fs_call_wake(&cache->openers);
     fs_contention_release(cache);
 }
 
-/* --- life --- */
+/* --- creating and freeing pins --- */
 
 static void unname(struct fs_pin *p)
 {
@@ -393,13 +394,13 @@ bool fs_pin_revoke(struct fs_pin *p)
     return true;
 }
 
-void fs_pin_job_done(struct fs_cache *cache, size_t who)
+void fs_pin_job_done(struct fs_cache *cache, size_t thread)
 {
-    struct fs_pin *p = cache->jobs[who].pin;
-    const struct fs_cache_job job = cache->threads.of[who].job;
-    const bool looked_up = cache->jobs[who].looked_up;
-    cache->jobs[who].pin = NULL;
-    if (who != FS_CACHE_KEEPER) {
+    struct fs_pin *p = cache->jobs[thread].pin;
+    const struct fs_cache_job job = cache->threads.of[thread].job;
+    const bool looked_up = cache->jobs[thread].looked_up;
+    cache->jobs[thread].pin = NULL;
+    if (thread != FS_CACHE_KEEPER) {
         p->pinning = false;
         p->fd = job.fd;
         confirm(p);

@@ -1,4 +1,4 @@
-/* Which names may be leased, and which are worth it. */
+/* Decides which names can safely be leased, and which are worth a lease. */
 
 #include <limits.h>
 #include <stdlib.h>
@@ -10,8 +10,9 @@
 #include "fs/file/page_cache.h"
 #include "fs/notify/replay.h"
 
-/* Between the store's limit and the kernel's timeout: the kernel's ticks, and
- * the time that the pinner may need to record the timeout. */
+/* The margin between the store's limit and the kernel's timeout. It covers the
+ * kernel's ticks, and the time that the pinner may need to record the timeout.
+ */
 #define MARGIN_NS   (FS_CACHE_TICKS_NS + 30000000LL)
 #define TERM_MIN_NS 20000000LL
 
@@ -24,14 +25,14 @@
 /* A path walk that a lease served may send its request this much later. */
 #define WALK_NS 1000000000LL
 
-/* --- what is safe --- */
+/* --- safety --- */
 
 /* A cached name skips the check of search permission. */
 static bool all_may_search(const struct fs *fs, const struct fs_node *directory)
 {
     struct kv_item item;
     struct stat attr;
-    if (!kv_peek(fs->store, fs_node_key(directory), &item)) {
+    if (!kv_peek(fs->kv, fs_node_key(directory), &item)) {
         return false;
     }
     fs_attr_of_item(fs, &item, &attr);
@@ -81,8 +82,7 @@ static int64_t limit_for(struct fs_cache *cache, int64_t limit_ns,
                          struct kv_change unless)
 {
     const int64_t until_ns =
-        limit_ns == 0 ? 0
-                      : kv_cache_until(cache->fs->store, &cache->kv, &unless);
+        limit_ns == 0 ? 0 : kv_cache_until(cache->fs->kv, &cache->kv, &unless);
     return until_ns < limit_ns ? until_ns : limit_ns;
 }
 
@@ -92,7 +92,7 @@ static int64_t store_limit_ns(struct fs_cache *cache,
                               const struct fs_node *parent,
                               const struct fs_node *n)
 {
-    struct kv *kv = cache->fs->store;
+    struct kv *kv = cache->fs->kv;
     const struct bytes key = fs_node_key(n);
     struct buf below = {.size = 0};
     struct buf end = {.size = 0};
@@ -109,8 +109,7 @@ static int64_t store_limit_ns(struct fs_cache *cache,
     limit_ns =
         limit_for(cache, limit_ns,
                   (struct kv_change){{.key = fs_node_key(parent)}, true, true});
-    /* A key below a file's name hides it, and a directory goes with its keys.
-     */
+    /* A key below a file's name hides it; a directory ends with its keys. */
     limit_ns = limit_for(
         cache, limit_ns,
         (struct kv_change){.keys = {buf_bytes(&below), buf_bytes(&end)},
@@ -121,7 +120,7 @@ static int64_t store_limit_ns(struct fs_cache *cache,
     return limit_ns;
 }
 
-/* --- what pays --- */
+/* --- benefit --- */
 
 /* A revocation delays a write, so files that keep changing get no lease. */
 static bool is_quiet(const struct fs *fs, const struct fs_node *n)

@@ -182,7 +182,7 @@ static void lookup_revision(fuse_req_t req, struct fs *fs, const char *name)
     int64_t revision = 0, time_ns = 0;
     const enum status st = revision_of(fs, name, &revision, &time_ns);
     const bool needs_server =
-        st == ST_UNSUPPORTED && fs->options.original != fs->store;
+        st == ST_UNSUPPORTED && fs->options.original != fs->kv;
     if (st != ST_OK && !needs_server) {
         (void)fuse_reply_err(req, errno_of(st));
         return;

@@ -30,7 +30,7 @@ void fs_log_lookup_top(fuse_req_t req, const char *suffix);
  * backup while it is mounted, which gives revisions other contents. */
 static inline double fs_past_cache_s(const struct fs *fs)
 {
-    return fs->options.original == fs->store ? FS_CACHE_S : 0;
+    return fs->options.original == fs->kv ? FS_CACHE_S : 0;
 }
 
 /* In history_files.c. at/ itself and log/ accept any name, but list none. */

@@ -349,7 +349,7 @@ static void done(struct fs_call *c)
         txn_text_result(&t->response, &c->txn.result);
     }
     responded(t, 0);
-    if (t->fs->options.original == t->fs->store) {
+    if (t->fs->options.original == t->fs->kv) {
         reply(c);
         return;
     }

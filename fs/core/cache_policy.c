@@ -19,8 +19,8 @@ enum fs_cache_policy fs_cache_policy_of(const struct fs *fs)
     /* The local names of keys=plain also change without a change of a key.
      * Leases need replays, because only the replay of a rename moves the
      * kernel's entry. */
-    return o->kernel_cache && replays && fs->overlay == NULL &&
-                   kv_allows_caches(fs->store)
+    return o->kernel_cache && replays && !o->plain_keys &&
+                   kv_allows_caches(fs->kv)
                ? FS_CACHES_UNDER_LEASES
                : FS_CACHES_WITHIN_CALLS;
 }

@@ -18,6 +18,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/author.h"
 #include "fs/core/listing.h"
+#include "fs/core/local.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "lib/base/must.h"
@@ -98,9 +99,29 @@ static bool accepts_new_keys(struct fs_call *c)
     return any;
 }
 
+/* A read of an inode's key shows what this mount has there. Calls of .keelfs
+ * have no inode of the tree, and see no local names. */
+static enum status show_local(struct fs_call *c, enum status st)
+{
+    struct kv_range *r = &c->range;
+    if (c->request.type != FS_REQUEST_RANGE || c->node == NULL ||
+        !keys_single(&r->spec.keys)) {
+        return st;
+    }
+    if (st == ST_FUTURE_REVISION && r->spec.revision >= FS_LOCAL_REVISION_MIN) {
+        st = r->call.status = ST_OK; /* local files have no history */
+        r->result = (struct kv_range_result){.count = 0};
+    }
+    if (st == ST_OK && !fs_node_is_gone(c->node)) {
+        fs_local_override(c->fs, r->spec.keys.key, &r->result);
+    }
+    return st;
+}
+
 static void on_response(struct fs_request *r, enum status st)
 {
     struct fs_call *c = container_of(r, struct fs_call, request);
+    st = show_local(c, st);
     if ((st == ST_TIMEOUT || st == ST_NO_LEADER) && c->fallback != NULL) {
         c->fs->fallback_ns = c->fs->now_ns;
         if (c->fallback(c)) {
@@ -319,12 +340,12 @@ struct kv_txn_spec *fs_call_txn(struct fs_call *c)
 
 void fs_call_if_seen(struct fs_call *c, struct bytes key)
 {
-    if (c->fs->overlay != NULL) {
-        return; /* the revisions of its entries are not the store's */
-    }
     const struct kv_keys keys = {.key = key};
-    fs_call_if(c, keys, KV_COMPARE_CREATE, KV_COMPARE_LESS,
-               fs_call_is_current(c) ? c->fs->seen_revision + 1 : 0);
+    c->compares[c->txn.spec.compares_count++] = (struct kv_compare){
+        .keys = keys,
+        .target = KV_COMPARE_CREATE,
+        .result = KV_COMPARE_LESS,
+        .number = fs_call_is_current(c) ? c->fs->seen_revision + 1 : 0};
     fs_call_else(c, fs_op_key(keys));
     c->seen_keys++;
 }
@@ -360,11 +381,7 @@ static void send_fenced(struct fs_call *c)
 void fs_call_resend(struct fs_call *c)
 {
     if (!ends_early(c) && fs_users_judge(c, &c->request.call)) {
-        /* Calls of .keelfs have no inode of the tree, and see no overlay. */
-        const bool in_tree = c->node != NULL || c->target.parent != NULL;
-        c->request.kv = c->verbatim ? c->fs->options.original
-                        : in_tree   ? c->fs->kv
-                                    : c->fs->store;
+        c->request.kv = c->verbatim ? c->fs->options.original : c->fs->kv;
         fs_author_attach(c);
         if (fs_request_may_write(&c->request)) {
             send_fenced(c);

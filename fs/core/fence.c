@@ -16,10 +16,8 @@ void fs_fence_put(struct fs_fence *f, struct fs_request *r)
                   f->revision, &r->txn.spec);
     r->fence = f;
     if (f->step == FS_FENCE_AUTHORIZES) {
-        /* The store authorizes both branches, and takes the empty one. An
-         * overlay would not send it the other. */
+        /* The store authorizes both branches, and takes the empty one. */
         r->txn.spec.compares_count = 0;
-        r->kv = r->fs->store;
     } else if (f->step == FS_FENCE_AS_MOUNT) {
         fs_author_drop_caller(&r->call, &f->author);
     }

@@ -1,6 +1,7 @@
 #include "fs/core/guard.h"
 
 #include "fs/core/inode.h"
+#include "fs/core/local.h"
 #include "fs/core/path.h"
 #include "lib/base/must.h"
 
@@ -26,6 +27,14 @@ void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
     /* A directory that continues a long name moves with the one around it. */
     below.size = fs_path_component(below);
     const struct fs_node *n = fs_node_find(fs, true, below);
+    /* So does one that only local names keep, with the nearest that has keys. A
+     * user of the store may lack the right to ask for that one. */
+    while (n != NULL && n->state == FS_NODE_EMPTY && fs->users == NULL &&
+           fs_local_needs(fs, below)) {
+        below = fs_node_parent_key(fs, n);
+        below.size = fs_path_component(below);
+        n = fs_node_find(fs, true, below);
+    }
     if (bytes_starts_with(buf_bytes(&fs->prefix), below) ||
         (n != NULL && n->state == FS_NODE_EMPTY)) {
         return;
@@ -34,8 +43,7 @@ void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
     buf_append(&g->below, below);
     fs_path_end(below, &g->end);
     const struct kv_keys keys = {buf_bytes(&g->below), buf_bytes(&g->end)};
-    /* The revisions of an overlay's entries are not the store's. */
-    g->directory = n != NULL && fs->overlay == NULL ? n->id : 0;
+    g->directory = n != NULL ? n->id : 0;
     struct fs_guard_layer *layer = g->layers;
     if (g->directory != 0) {
         fs_guard_wrap(layer++, keys, KV_COMPARE_GREATER, fs->seen_revision,

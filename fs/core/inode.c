@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 
 #include "fs/core/attr_record.h"
+#include "fs/core/local.h"
 #include "fs/core/path.h"
 #include "fs/core/serialize.h"
 #include "fs/core/target.h"
@@ -142,6 +143,7 @@ static void unname(struct fs *fs, struct fs_node *n)
     unindex_empty(fs, n);
     fs->hooks->unnamed(n);
     if (is_named(n)) {
+        fs_local_unindex(fs, n);
         omap_remove(&fs->nodes_by_key, &n->by_key);
         n->by_key.key = BYTES_NONE;
     }
@@ -165,6 +167,7 @@ static void name(struct fs *fs, struct fs_node *n, struct bytes key)
     struct omap_node *other = omap_insert(&fs->nodes_by_key, &n->by_key);
     must(other == NULL);
     index_empty(fs, n);
+    fs_local_index(fs, n);
 }
 
 /* From who this mount is and since when, and unpredictable: a user who knew the
@@ -467,9 +470,9 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
 {
     must(!fs_node_is_gone(n));
     if (n->state == FS_NODE_NEW) {
-        n->state = FS_NODE_STORED;
         list_remove(&n->state_link);
     }
+    n->state = n->local != NULL ? FS_NODE_LOCAL : FS_NODE_STORED;
     if (n->mod_revision != item->mod_revision) {
         part(n);
         fs_node_set_last_value(fs, n, NULL); /* as a noopen mount caches it */
@@ -496,6 +499,10 @@ void fs_node_end(struct fs *fs, struct fs_node *n, enum fs_node_state state)
 {
     must(n != fs->root);
     part(n);
+    if (n->local != NULL) {
+        fs_local_release(fs, fs_node_hold(n));
+        n->holds--; /* the caller may still use it */
+    }
     unname(fs, n);
     list_remove(&n->state_link);
     /* Every mount that holds it shows the same time of the removal. */
@@ -571,7 +578,7 @@ void fs_nodes_end_all(struct fs *fs)
     while (at != NULL) {
         struct fs_node *n = container_of(at, struct fs_node, by_key);
         at = omap_next(at);
-        if (n != fs->root && fs_node_exists(n)) {
+        if (n != fs->root && fs_node_exists(n) && n->local == NULL) {
             fs_node_end(fs, n, FS_NODE_REMOVED);
             n->state = FS_NODE_LOST;
             free_when_unused(fs, n);
@@ -649,13 +656,15 @@ static void name_below(struct fs *fs, struct movers m, struct bytes from,
 void fs_nodes_move_below(struct fs *fs, struct bytes from, struct bytes to)
 {
     name_below(fs, unname_below(fs, from), from, to);
+    fs_holds_move(fs, from, to, false);
 }
 
 void fs_nodes_swap_below(struct fs *fs, struct bytes a, struct bytes b)
 {
     const struct movers of_b = unname_below(fs, b);
-    fs_nodes_move_below(fs, a, b);
+    name_below(fs, unname_below(fs, a), a, b);
     name_below(fs, of_b, b, a);
+    fs_holds_move(fs, a, b, true);
 }
 
 struct fs_node *fs_node_create(struct fs *fs, struct bytes key)
@@ -733,14 +742,18 @@ struct fs_node *fs_node_of_item(struct fs *fs, const struct kv_item *item)
         n = node_new(fs, false, fs_number_of(item));
         name(fs, n, item->key);
     }
-    fs_node_update(fs, n, item);
+    if (n->local == NULL) {
+        fs_node_update(fs, n, item);
+    }
     return n;
 }
 
 void fs_node_update_directory(struct fs_node *n, const struct kv_item *item)
 {
+    struct kv_item group = *item;
+    group.attrs = n->local != NULL ? n->local->item.attrs : item->attrs;
     n->mtime_ns = item->mtime_ns != 0 ? item->mtime_ns : n->mtime_ns;
-    take_record(n, item);
+    take_record(n, &group);
 }
 
 struct fs_node *fs_node_of_directory(struct fs *fs, struct bytes beginning,
@@ -791,7 +804,9 @@ static void carry_node(struct fs_carry *c, struct fs_node *n, bool *is_copy)
     uint32_t life = fs_node_is_gone(n)  ? LIFE_GONE
                     : fs_node_exists(n) ? LIFE_EXISTS
                                         : LIFE_NEW;
-    bool empty = n->state == FS_NODE_EMPTY;
+    /* 0.3.0 counts local names as keys: see fs_local_keep_directories(). */
+    bool empty =
+        n->state == FS_NODE_EMPTY && !fs_local_needs(c->fs, fs_node_key(n));
     int64_t moved_ns = n->directory ? n->renamed_ns : 0;
     if (!c->loads) {
         buf_append(&key, fs_node_key(n));

@@ -8,13 +8,15 @@
  * it through renames; a directory by the beginning of its keys.
  *
  * An inode is in exactly one state (enum fs_node_state). It has a name in the
- * first three, and no other inode of its kind has that name. In the others it
+ * first four, and no other inode of its kind has that name. In the others it
  * is gone, and stays only while the kernel, a handle, a call or a replay holds
  * it.
  *
  *   NEW -> STORED                 its first publication, or a put of its key
  *   STORED <-> EMPTY              a directory loses its last key, or gets one
- *   NEW, STORED, EMPTY -> REMOVED it is deleted, or replaced by a rename
+ *   NEW, STORED -> LOCAL          it has a temporary name (keys=plain)
+ *   LOCAL -> STORED               a put gives its value to a key
+ *   the first four -> REMOVED     it is deleted, or replaced by a rename
  *   NEW -> NOT_CREATED            its directory is removed first
  *   NEW -> ALIAS                  another mount renames a file to its name
  *   REMOVED -> REWRITTEN          a write through an open handle is published
@@ -42,6 +44,7 @@ static inline bool fs_control_has(fuse_ino_t id)
 
 struct fs_cache_part;
 struct fs_file_part;
+struct fs_local;
 struct fs_notify_part;
 struct payload;
 
@@ -49,6 +52,7 @@ enum fs_node_state {
     FS_NODE_NEW,    /* a file that was created here and is not published */
     FS_NODE_STORED, /* the store has its key, or keys below it */
     FS_NODE_EMPTY,  /* a directory without keys: fs/notify/empty_dirs.h */
+    FS_NODE_LOCAL,  /* a file whose value is in `local`, not in the store */
 
     FS_NODE_REMOVED,
     FS_NODE_REWRITTEN,   /* a removed file whose value no revision has; its
@@ -80,6 +84,9 @@ struct fs_node {
     struct fs_node *alias_of; /* held; NULL unless FS_NODE_ALIAS */
     /* At most one is set: a file and its copy by LINK look like two links. */
     struct fs_node *copy, *original;
+    /* Of a LOCAL file, or a directory that has its attributes on this mount
+     * (fs/core/local.h); else NULL. */
+    struct fs_local *local;
 
     /* Private to inode.c. */
     struct hmap_node by_id;
@@ -164,7 +171,7 @@ static inline bool fs_node_is_gone(const struct fs_node *n)
 /* Whether it has a name, and is not a file that awaits its publication. */
 static inline bool fs_node_exists(const struct fs_node *n)
 {
-    return n->state == FS_NODE_STORED || n->state == FS_NODE_EMPTY;
+    return n->state != FS_NODE_NEW && !fs_node_is_gone(n);
 }
 
 static inline bool fs_node_is_lost(const struct fs_node *n)

@@ -156,11 +156,9 @@ struct fs_hooks {
 };
 
 struct fs {
-    struct kv *kv; /* the store, or the overlay in front of it */
-    struct kv *store;
-    struct fs_overlay *overlay; /* NULL without keys=plain */
-    struct buf temp_names;      /* patterns, each ended by a NUL */
-    struct fs_options options;  /* prefix points to the buffer below */
+    struct kv *kv;
+    struct buf temp_names;     /* patterns, each ended by a NUL */
+    struct fs_options options; /* prefix points to the buffer below */
     struct buf prefix;
     struct fs_system system;
     const struct fs_hooks *hooks;
@@ -191,6 +189,15 @@ struct fs {
     struct omap nodes_by_key;
     /* Directories without keys, by key; [true]: with FS_SHOWN_ALWAYS. */
     struct omap empty_dirs[2];
+    struct { /* fs/core/local.h */
+        struct omap names;
+        uint64_t bytes;   /* counted against temp_max */
+        int64_t revision; /* the last one given to a local inode */
+        struct list holds;
+        size_t holds_count;
+        struct fs_timer due; /* when the holds are checked next */
+        struct fs_delayed_renames *renames;
+    } local;
     uint64_t last_values_bytes; /* of all fs_node.last_value */
     struct fs_node *root;
     uint64_t numbers_seed, numbers_count; /* of the numbers given here */

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 
 #include "fs/core/fh_table.h"
+#include "fs/core/local.h"
 #include "fs/core/serialize.h"
 #include "fs/core/target.h"
 #include "lib/base/must.h"
@@ -163,6 +164,12 @@ void fs_listing_take_beside(struct fs_listing *l,
         const struct kv_range_result *range = &results[i].range;
         found = range->items_count > 0 ? &range->items[0] : found;
     }
+    if (count > 0 && l->node != NULL && !is_top(l)) {
+        struct kv_range_result own = results[0].range;
+        fs_local_override(
+            l->fs, (struct bytes){l->below.data, l->below.size - 1}, &own);
+        found = fs_first(&own);
+    }
     if (found != NULL && is_top(l)) {
         fs_listing_add(l, bytes_of(FS_ROOT_NAME),
                        fs_number_of_directory(BYTES_NONE, NULL), true);
@@ -238,14 +245,33 @@ void fs_listing_add_empty(struct fs_listing *l, const struct fs_node *n)
     }
 }
 
-/* It had no key yet, or no more, when the pass began, and has since. */
+static int compare_names(const void *a, const void *b, void *listing)
+{
+    return bytes_compare(bytes_of(fs_listing_name(listing, a)),
+                         bytes_of(fs_listing_name(listing, b)));
+}
+
+void fs_listing_end_extras(struct fs_listing *l)
+{
+    l->extras_count = l->entries_count;
+    if (l->extras_count > 1) {
+        qsort_r(l->entries, l->extras_count, sizeof l->entries[0],
+                compare_names, l);
+    }
+}
+
+/* Whether the name is among the extras, of which there can be many. */
 static bool is_listed(const struct fs_listing *l, const struct fs_name *name)
 {
-    for (size_t i = 0; i < l->extras_count; i++) {
-        if (bytes_equal(bytes_of(fs_listing_name(l, &l->entries[i])),
-                        fs_name_bytes(name))) {
+    for (size_t low = 0, high = l->extras_count; low < high;) {
+        const size_t i = low + (high - low) / 2;
+        const int order = bytes_compare(
+            bytes_of(fs_listing_name(l, &l->entries[i])), fs_name_bytes(name));
+        if (order == 0) {
             return true;
         }
+        low = order < 0 ? i + 1 : low;
+        high = order < 0 ? high : i;
     }
     return false;
 }
@@ -280,7 +306,8 @@ static void add_item(struct fs_listing *l, const struct kv_range_result *answer,
         return;
     }
     const bool decided = fs_listing_decides(answer, at, &hidden);
-    if (hidden || is_listed(l, &name)) {
+    if (hidden || is_listed(l, &name) ||
+        (l->node != NULL && fs_hold_find(l->fs, item->key) != NULL)) {
         return;
     }
     if (!decided && l->decided == SIZE_MAX) {

@@ -88,6 +88,8 @@ void fs_listing_resolve(struct fs_listing *l, bool is_directory);
 
 /* Adds an empty directory if it is a direct child of the listed one. */
 void fs_listing_add_empty(struct fs_listing *l, const struct fs_node *n);
+/* The entries so far come before the pages, and hide their items. */
+void fs_listing_end_extras(struct fs_listing *l);
 void fs_listing_add(struct fs_listing *l, struct bytes name, uint64_t number,
                     bool directory);
 

@@ -1,10 +1,9 @@
-/* The state of a mount on its way to another process (fs/handover.h).
+/* Serializes a mount's state for a handover (fs/handover.c).
  *
- * A function that takes a struct fs_carry writes what is there, or reads it
- * into what has just been made: one function for both, so that the two cannot
- * differ.  What is read was written by keelfs and has its checksum
- * (fs/handover.c); a reference that leads nowhere still ends the reading, and
- * nothing else.
+ * A function that takes a struct fs_carry either writes an object, or reads it
+ * into a new one. One function does both, so that the two cannot differ. The
+ * input was written by keelfs and has a checksum. Even so, an invalid reference
+ * only makes the reading fail.
  */
 #ifndef FS_CORE_SERIALIZE_H
 #define FS_CORE_SERIALIZE_H
@@ -14,13 +13,13 @@
 #include "lib/base/codec.h"
 #include "lib/base/payload.h"
 
-/* Each change of what is carried needs a version: the new field is read only
- * from that version on.  All versions are read, and the newest is written.
- * 0.3.0 reads up to version 4, so a later one rules out a reload back to it. */
+/* Each change of the state needs a version, and a new field is read only from
+ * that version on. All versions are read, and the newest is written. 0.3.0
+ * reads up to version 4, so a later one rules out a reload back to it. */
 #define FS_CARRY_VERSION_MIN   2 /* 0.2.0 */
 #define FS_CARRY_WRITTEN_TIMES 3 /* fs_node.written_ns */
 #define FS_CARRY_END_REASONS   3 /* fs_node.state, .last_value; fs_op.raises */
-#define FS_CARRY_OVERLAY       4 /* fs/overlay/overlay.h */
+#define FS_CARRY_LOCAL_NAMES   4 /* fs/core/local.h */
 #define FS_CARRY_STALE         4 /* fs.stale_since_s */
 #define FS_CARRY_VERSION_MAX   4
 
@@ -31,7 +30,7 @@ struct fs_carry {
     struct buf *to;     /* writing */
     struct reader from; /* reading */
 
-    /* Values that several things hold are there once. */
+    /* A payload with several references is written once. */
     struct hmap payloads_seen;
     struct payload **payloads;
     size_t payloads_count, payloads_capacity;
@@ -48,7 +47,7 @@ void fs_carry_payload(struct fs_carry *c, struct payload **p);
 void fs_carry_timer(struct fs_carry *c, struct fs_timer *timer);
 void fs_carry_record(struct fs_carry *c, struct fs_record *r); /* its numbers */
 
-/* Any of them, by the type of what it is; enums are numbers. */
+/* Selects one of the functions above by type. Enums count as numbers. */
 #define CARRY(c, what)                                                         \
     _Generic(&(what),                                                          \
         uint64_t *: fs_carry_u64,                                              \
@@ -61,17 +60,17 @@ void fs_carry_record(struct fs_carry *c, struct fs_record *r); /* its numbers */
         struct fs_timer *: fs_carry_timer,                                     \
         struct fs_record *: fs_carry_record)((c), &(what))
 
-/* How many follow; 0 when what is left cannot be so many. */
+/* The number of elements that follow; 0 if the input is too short for them. */
 size_t fs_carry_count(struct fs_carry *c, size_t count);
 size_t fs_carry_list(struct fs_carry *c, const struct list *l);
 
-/* A node, which may be NULL.  Reading, it is one of those that are there
- * already, and not held yet. */
+/* A reference to an inode, or NULL. Reading finds an inode that is already
+ * loaded, and does not hold it. */
 void fs_carry_node(struct fs_carry *c, struct fs_node **n);
-/* The same, held when it is read. */
+/* The same, but reading holds the inode. */
 void fs_carry_held(struct fs_carry *c, struct fs_node **n);
 
-/* --- whose state it is --- */
+/* --- the state of each module --- */
 
 void fs_nodes_carry(struct fs_carry *c);       /* inode.c; first */
 void fs_handles_carry(struct fs_carry *c);     /* handover_files.c */
@@ -81,5 +80,6 @@ void fs_coherence_carry(struct fs_carry *c);   /* coherence.c */
 void fs_locks_carry(struct fs_carry *c);       /* session.c */
 void fs_ops_carry(struct fs_carry *c);         /* replay_handover.c */
 void fs_control_carry(struct fs_carry *c);     /* open_file.c */
+void fs_locals_carry(struct fs_carry *c);      /* local_handover.c */
 
 #endif

@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "fs/core/local.h"
 #include "fs/core/path.h"
 #include "lib/base/must.h"
 
@@ -196,6 +197,22 @@ struct fs_found fs_target_found(const struct fs_target *t,
     return found;
 }
 
+struct fs_found fs_call_found(const struct fs_call *c,
+                              const struct fs_target *t,
+                              const struct kv_op_result *results)
+{
+    struct fs_found found = fs_target_found(t, results);
+    const struct bytes key = buf_bytes(&t->key);
+    if (found.directory == NULL && t->kind == FS_TARGET_KEY &&
+        fs_local_needs(c->fs, buf_bytes(&t->below))) {
+        found.file = NULL; /* an EMPTY directory has the name */
+    } else if (fs_local_hides(c->fs, key)) {
+        const struct fs_node *n = fs_local_find(c->fs, key);
+        found.file = n != NULL ? &n->local->item : NULL;
+    }
+    return found;
+}
+
 /* --- building a call's request --- */
 
 struct kv_keys fs_call_key(struct fs_call *c, const struct fs_node *n)
@@ -227,8 +244,10 @@ void fs_call_if(struct fs_call *c, struct kv_keys keys,
                 enum kv_compare_target target, enum kv_compare_result result,
                 int64_t number)
 {
-    c->compares[c->txn.spec.compares_count++] = (struct kv_compare){
+    struct kv_compare *compare = &c->compares[c->txn.spec.compares_count++];
+    *compare = (struct kv_compare){
         .keys = keys, .target = target, .result = result, .number = number};
+    fs_local_translate(c->fs, compare);
 }
 
 void fs_call_if_absent(struct fs_call *c, struct kv_keys keys)

@@ -56,6 +56,11 @@ struct fs_found {
 struct fs_found fs_target_found(const struct fs_target *t,
                                 const struct kv_op_result *results);
 
+/* Like fs_target_found(), but includes this mount's local names. */
+struct fs_found fs_call_found(const struct fs_call *c,
+                              const struct fs_target *t,
+                              const struct kv_op_result *results);
+
 /* --- building a call's request --- */
 
 /* Copies the node's key, which a rename may change, to c->target.key. */

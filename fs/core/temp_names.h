@@ -1,5 +1,5 @@
 /* The names that programs give to temporary files.  With keys=plain such files
- * stay on this mount (fs/overlay/overlay.h). */
+ * stay on this mount (fs/core/local.h). */
 #ifndef FS_CORE_TEMP_NAMES_H
 #define FS_CORE_TEMP_NAMES_H
 

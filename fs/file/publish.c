@@ -14,6 +14,7 @@
 
 #include "fs/core/access/users.h"
 #include "fs/core/author.h"
+#include "fs/core/local.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "fs/core/xattr_codec.h"
@@ -459,6 +460,18 @@ static size_t unchanged_size(const struct fs_writing *w)
                : 0;
 }
 
+static void publish_locally(struct fs_writing *w)
+{
+    struct fs_node *n = w->node;
+    const struct bytes attrs = buf_bytes(&w->publication.attrs);
+    if (!fs_local_fits(w->fs, fs_node_key(n), value_of(w).size + attrs.size)) {
+        over(w, ST_NO_SPACE);
+        return;
+    }
+    fs_local_put(w->fs, n, payload_copy_of(value_of(w)), attrs);
+    committed(w, &n->local->item);
+}
+
 static void attempt(struct fs_writing *w)
 {
     struct fs *fs = w->fs;
@@ -485,12 +498,17 @@ static void attempt(struct fs_writing *w)
         finish(w, ST_IO, true); /* others may have that lock by now */
         return;
     }
-    if (fence == FS_FENCE_LOADING) {
+    if (fence == FS_FENCE_LOADING ||
+        (n->local != NULL && n->local->copies > 0)) {
         fs_request_retry_in(&p->request, FS_ELECTION_LOOK_NS);
         return;
     }
     buf_clear(&p->key);
     buf_append(&p->key, fs_node_key(n));
+    if (n->local != NULL &&
+        (w->before.size > 0 || w->base_revision != n->mod_revision)) {
+        set_base(w, &n->local->item);
+    }
     if (w->rebased) {
         fs_draft_merge(&w->draft, payload_bytes(w->base), &p->merged);
     }
@@ -500,7 +518,12 @@ static void attempt(struct fs_writing *w)
         over(w, ST_TOO_LARGE);
         return;
     }
-    const bool set_attrs = take_record(w);
+    const bool set_attrs = take_record(w) || n->local != NULL;
+    if (n->state != FS_NODE_STORED &&
+        fs_local_takes(fs, fs_node_key(n), value.size)) {
+        publish_locally(w);
+        return;
+    }
     const bool replaces = fs_draft_replaces(&w->draft);
     /* Else the value is asked for, since nothing is equal to -1. */
     const bool knows = w->before.size == 0 || fs_status(fs).behind_min > 0;
@@ -515,7 +538,11 @@ static void attempt(struct fs_writing *w)
                                          .target = KV_COMPARE_MOD,
                                          .number = replaces ? n->mod_revision
                                                             : w->base_revision};
-    const size_t unchanged = unchanged_size(w);
+    if (fs_hold_find(fs, key.key) != NULL) { /* it counts as absent */
+        p->compares[0].number = 0;
+        fs_hold_translate(fs, &p->compares[0]);
+    }
+    const size_t unchanged = n->local == NULL ? unchanged_size(w) : 0;
     p->success[0] =
         (struct kv_op){.type = KV_OP_PUT,
                        .put = {.key = key.key,
@@ -538,7 +565,7 @@ static void attempt(struct fs_writing *w)
         .range = {.keys = key,
                   .keys_only = knows && !fs_writing_needs_value(w)}};
     size_t compares =
-        n->state == FS_NODE_NEW || (replaces && !set_attrs) ? 1 : 2;
+        n->state != FS_NODE_STORED || (replaces && !set_attrs) ? 1 : 2;
     const size_t own = compares;
     if (fence != FS_FENCE_NONE) {
         p->compares[compares++] = fs_fence_compare(&p->fence);
@@ -564,7 +591,7 @@ static void attempt(struct fs_writing *w)
         fs_author_drop_caller(&txn->call, &p->author);
         txn->spec.compares_count = compares;
     }
-    if (n->state == FS_NODE_NEW) {
+    if (n->state != FS_NODE_STORED) {
         fs_guard_put(fs, &p->request.guard, fs_node_parent_key(fs, n),
                      &txn->spec);
     }

@@ -174,7 +174,7 @@ static inline uint64_t fs_lock_number(const struct fs_node *n)
 /* A remote mount of a prefix is sent only some records (lib/kv/locks.h). */
 static inline bool fs_locks_are_scoped(const struct fs *fs)
 {
-    return fs->options.original != fs->store && !fs->plain &&
+    return fs->options.original != fs->kv && !fs->plain &&
            !bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"));
 }
 

@@ -2,11 +2,13 @@
 
 #include <stdlib.h>
 
+#include "fs/core/local.h"
 #include "fs/notify/replay.h"
 #include "lib/base/must.h"
 
-#define LEAST_NS 1000000000LL  /* from one look to the next, */
-#define MOST_NS  30000000000LL /* which comes later each time */
+/* The interval between scans for a directory's holders doubles each time. */
+#define LEAST_NS 1000000000LL
+#define MOST_NS  30000000000LL
 
 static void on_alarm(struct fs *fs, struct fs_timer *timer);
 
@@ -32,7 +34,7 @@ void fs_linger_fini(struct fs *fs)
     fs->linger = NULL;
 }
 
-static bool can_look(const struct fs *fs)
+static bool can_scan(const struct fs *fs)
 {
     return fs->replay != NULL && fs->replay->crew->look != NULL;
 }
@@ -47,56 +49,54 @@ static bool is_kept(const struct fs_node *n)
     return n->empty.until_ns == FS_SHOWN_ALWAYS;
 }
 
-/* The first directory of one index after `at`, or else after the directory
- * with that beginning, if it is below that one. */
-static struct fs_node *next_in(const struct omap *index, struct bytes beginning,
+/* The next directory of the index that is below the prefix: the one after `at`,
+ * or the first if `at` is NULL. */
+static struct fs_node *next_in(const struct omap *index, struct bytes prefix,
                                const struct omap_node *at)
 {
     struct omap_node *next =
-        at != NULL ? omap_next(at) : omap_from(index, beginning);
-    if (next != NULL && bytes_equal(next->key, beginning)) {
+        at != NULL ? omap_next(at) : omap_from(index, prefix);
+    if (next != NULL && bytes_equal(next->key, prefix)) {
         next = omap_next(next);
     }
-    return next != NULL && bytes_starts_with(next->key, beginning)
+    return next != NULL && bytes_starts_with(next->key, prefix)
                ? container_of(next, struct fs_node, empty.by_key)
                : NULL;
 }
 
-struct fs_node *fs_linger_next_below(const struct fs *fs,
-                                     struct bytes beginning,
+struct fs_node *fs_linger_next_below(const struct fs *fs, struct bytes prefix,
                                      const struct fs_node *after)
 {
     const bool kept = after != NULL && is_kept(after);
-    struct fs_node *n = next_in(&fs->empty_dirs[kept], beginning,
+    struct fs_node *n = next_in(&fs->empty_dirs[kept], prefix,
                                 after != NULL ? &after->empty.by_key : NULL);
-    return n != NULL || kept ? n
-                             : next_in(&fs->empty_dirs[true], beginning, NULL);
+    return n != NULL || kept ? n : next_in(&fs->empty_dirs[true], prefix, NULL);
 }
 
-/* An empty directory below that beginning with none below it; NULL: none. */
-static struct fs_node *deepest_below(const struct fs *fs,
-                                     struct bytes beginning)
+/* An empty directory below the prefix that contains no other, or NULL. */
+static struct fs_node *deepest_below(const struct fs *fs, struct bytes prefix)
 {
     struct fs_node *deepest = NULL;
     struct fs_node *n;
-    while ((n = fs_linger_next_below(fs, beginning, NULL)) != NULL) {
+    while ((n = fs_linger_next_below(fs, prefix, NULL)) != NULL) {
         deepest = n;
-        beginning = fs_node_key(n);
+        prefix = fs_node_key(n);
     }
     return deepest;
 }
 
-bool fs_linger_any_below(const struct fs *fs, struct bytes beginning)
+bool fs_linger_any_below(const struct fs *fs, struct bytes prefix)
 {
-    return next_in(&fs->empty_dirs[true], beginning, NULL) != NULL;
+    return next_in(&fs->empty_dirs[true], prefix, NULL) != NULL ||
+           fs_local_any_below(fs, prefix);
 }
 
-static void end_one(struct fs *fs, struct fs_node *n, bool tells)
+static void end_one(struct fs *fs, struct fs_node *n, bool notifies)
 {
     struct kv_status status;
     /* A replay would take a continued directory's key for a file's. */
     struct fs_op *op =
-        tells && !fs_path_is_continued(fs_node_key(n))
+        notifies && !fs_path_is_continued(fs_node_key(n))
             ? fs_op_new(fs, FS_OP_RMDIR, fs_node_key(n), false, n)
             : NULL;
     (void)fs_node_hold(n);
@@ -110,24 +110,25 @@ static void end_one(struct fs *fs, struct fs_node *n, bool tells)
     fs_node_drop(fs, n);
 }
 
-void fs_linger_end_below(struct fs *fs, struct bytes beginning)
+void fs_linger_end_below(struct fs *fs, struct bytes prefix)
 {
     struct fs_node *n;
-    while ((n = deepest_below(fs, beginning)) != NULL) {
+    while ((n = deepest_below(fs, prefix)) != NULL) {
         end_one(fs, n, true);
     }
 }
 
-void fs_linger_end(struct fs *fs, struct fs_node *n, bool tells)
+void fs_linger_end(struct fs *fs, struct fs_node *n, bool notifies)
 {
     fs_linger_end_below(fs, fs_node_key(n));
-    end_one(fs, n, tells);
+    end_one(fs, n, notifies);
 }
 
 void fs_linger_forgotten(struct fs *fs, struct fs_node *n)
 {
-    if (!is_kept(n) && !fs_linger_any_below(fs, fs_node_key(n))) {
-        fs_linger_end(fs, n, true); /* nobody holds it */
+    if (!is_kept(n) && n->local == NULL &&
+        !fs_linger_any_below(fs, fs_node_key(n))) {
+        fs_linger_end(fs, n, true); /* no process holds it */
     }
 }
 
@@ -155,24 +156,25 @@ static void show(struct fs *fs, struct fs_node *n)
     list_push(&fs->linger->nodes, &n->state_link);
 }
 
-static void take_answers(struct fs *fs, struct fs_look *look)
+static void apply_scan(struct fs *fs, struct fs_look *look)
 {
     bool any = true;
     /* /proc does not show all holders, but the kernel knows them. */
     for (size_t i = 0; fs->has_hidden_users && i < look->count; i++) {
         struct fs_looked_at *at = &look->at[i];
-        if (!at->held && at->node->seen && can_look(fs)) {
+        if (!at->held && at->node->seen && can_scan(fs)) {
             at->held = true;
             fs_replay_unlink(fs, at->node);
         }
     }
-    while (any) { /* those below first */
+    while (any) { /* subdirectories first */
         any = false;
         for (size_t i = 0; i < look->count; i++) {
             struct fs_looked_at *at = &look->at[i];
             if (at->node->state == FS_NODE_EMPTY && !at->held &&
                 !at->outdated &&
                 deepest_below(fs, fs_node_key(at->node)) == NULL &&
+                !fs_local_needs(fs, fs_node_key(at->node)) &&
                 !fs_has_pending_below(fs, fs_node_key(at->node))) {
                 fs_linger_end(fs, at->node, true);
                 any = true;
@@ -204,13 +206,13 @@ static void add(struct fs *fs, struct fs_look *look, struct fs_node *n)
     }
 }
 
-/* Looks at those whose time has come. */
-static void look(struct fs *fs)
+/* Starts a scan for the holders of the directories that are due. */
+static void scan(struct fs *fs)
 {
     struct fs_linger *l = fs->linger;
     int64_t next_ns = INT64_MAX;
-    if (l->looks || fs->stopping) {
-        return; /* again when that is over */
+    if (l->scanning || fs->stopping) {
+        return; /* the end of the scan calls this again */
     }
     list_each (at, &l->nodes) {
         struct fs_node *n = container_of(at, struct fs_node, state_link);
@@ -224,62 +226,64 @@ static void look(struct fs *fs)
         if (next_ns != INT64_MAX) {
             fs_timer_set(fs, &l->alarm, next_ns);
         }
-    } else if (can_look(fs)) {
-        l->looks = true;
+    } else if (can_scan(fs)) {
+        l->scanning = true;
         l->look.device = fs->device;
         fs->replay->crew->look(fs->replay->crew, &l->look);
     } else {
-        take_answers(fs, &l->look); /* nobody that anybody knows of */
+        apply_scan(fs, &l->look); /* without a worker, none is held */
         fs_timer_set(fs, &l->alarm, fs->now_ns);
     }
 }
 
 void fs_linger_looked(struct fs *fs)
 {
-    fs->linger->looks = false;
-    take_answers(fs, &fs->linger->look);
-    look(fs);
+    fs->linger->scanning = false;
+    apply_scan(fs, &fs->linger->look);
+    scan(fs);
 }
 
 static void on_alarm(struct fs *fs, struct fs_timer *timer)
 {
     (void)timer;
-    look(fs);
+    scan(fs);
 }
 
-static void make_room(struct fs *fs)
+static void limit_kept(struct fs *fs)
 {
-    if (fs->empty_dirs[true].count >= FS_EMPTY_KEPT_MAX) {
+    if (fs->empty_dirs[true].count >=
+            FS_EMPTY_KEPT_MAX + fs->local.names.count &&
+        !list_is_empty(&fs->linger->kept)) {
         show(fs,
              container_of(fs->linger->kept.next, struct fs_node, state_link));
         fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
     }
 }
 
-static void begin(struct fs *fs, struct bytes beginning, int64_t until_ns)
+static void begin(struct fs *fs, struct bytes prefix, int64_t until_ns)
 {
-    struct fs_node *n = fs_node_of_directory(fs, beginning, NULL);
+    struct fs_node *n = fs_node_of_directory(fs, prefix, NULL);
     n->empty.period_ns = 0;
     fs_node_set_empty(fs, n, true, until_ns);
     list_remove(&n->state_link);
-    /* Not looked at from here: all of the revision is told first. */
+    /* The scan starts later, after the whole revision has been applied. */
     fs_linger_go_on(fs, n);
 }
 
-void fs_linger_keep(struct fs *fs, struct bytes beginning)
+void fs_linger_keep(struct fs *fs, struct bytes prefix)
 {
-    make_room(fs);
-    begin(fs, beginning, FS_SHOWN_ALWAYS);
+    limit_kept(fs);
+    begin(fs, prefix, FS_SHOWN_ALWAYS);
 }
 
-bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own)
+bool fs_linger_begin(struct fs *fs, struct bytes prefix, bool own)
 {
-    const struct fs_node *n = fs_node_find(fs, true, beginning);
+    const struct fs_node *n = fs_node_find(fs, true, prefix);
     const bool known = n != NULL && n->lookups > 0;
-    if ((known && (own || is_kept(n))) || fs_linger_any_below(fs, beginning)) {
-        fs_linger_keep(fs, beginning);
-    } else if (known && can_look(fs)) {
-        begin(fs, beginning, 0);
+    if ((known && (own || is_kept(n))) || fs_linger_any_below(fs, prefix)) {
+        fs_linger_keep(fs, prefix);
+    } else if (known && can_scan(fs)) {
+        begin(fs, prefix, 0);
     } else {
         return false;
     }
@@ -288,6 +292,9 @@ bool fs_linger_begin(struct fs *fs, struct bytes beginning, bool own)
 
 void fs_linger_go_on(struct fs *fs, struct fs_node *n)
 {
+    if (n->local != NULL) {
+        return; /* temp_max limits local directories instead */
+    }
     if (is_kept(n)) {
         list_push(&fs->linger->kept, &n->state_link);
     } else {

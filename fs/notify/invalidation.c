@@ -10,8 +10,8 @@ bool fs_needs_invalidation(const struct fs *fs)
     return fs->options.no_open || fs_cache_s(fs) > 0;
 }
 
-/* A name may have appeared or disappeared without a replay that tells the
- * kernel. The directories' new mtime makes it drop their listings. */
+/* A name may have appeared or disappeared without a replay. The kernel drops a
+ * directory's listing when it sees the new mtime. */
 static void invalidate_listings(struct fs *fs, struct bytes key,
                                 bool only_continued)
 {
@@ -66,7 +66,8 @@ void fs_invalidate_lost(struct fs *fs, struct fs_node *n)
         return;
     }
     fs_node_invalidate(fs, n);
-    /* The kernel follows a link without its attributes, so a worker asks. */
+    /* The kernel follows a link without checking its attributes, so a worker
+     * requests them. */
     struct fs_op *op =
         fs->options.no_open && S_ISLNK(n->special) && n->seen
             ? fs_op_new(fs, FS_OP_ATTRIB, fs_node_key(n), false, n)
@@ -89,7 +90,7 @@ static bool takes_name_away(enum fs_op_type type)
 static bool may_lose(const struct fs *fs, const struct fs_node *n)
 {
     return fs->options.no_open ||
-           (n->state != FS_NODE_NEW && !n->directory &&
+           (n->state == FS_NODE_STORED && !n->directory &&
             list_is_empty(&n->handles) && n->closing == 0);
 }
 

@@ -5,12 +5,16 @@
 #include "fs/core/call.h"
 #include "fs/core/target.h"
 #include "fs/notify/revision.h"
-#include "fs/notify/watch.h"
 #include "lib/base/must.h"
 
 /* Each search reads the whole revision.  After this many, the remaining keys
  * count as moved one by one. */
 #define SEARCHES_MAX 32
+
+struct fs_move {
+    struct bytes from, to; /* empty: there is none */
+    bool swaps;
+};
 
 bool fs_holds_root(const struct fs *fs, struct bytes directory)
 {
@@ -34,7 +38,7 @@ struct bytes fs_key_group(struct bytes key, size_t i)
     return BYTES_NONE;
 }
 
-/* Whether anything moved from below the one to below the other. */
+/* Whether any key moved from the directory `from` into `to`. */
 static bool any_moved(const struct fs_revision *t, struct bytes from,
                       struct bytes to)
 {
@@ -72,7 +76,7 @@ static bool keeps_file(const struct fs_revision *t, struct bytes directory)
     struct kv_item item;
     for (struct fs_node *n = fs_node_first_below(t->fs, false, directory);
          n != NULL; n = fs_node_next_below(n, directory)) {
-        if (kv_peek(t->fs->store, fs_node_key(n), &item) &&
+        if (kv_peek(t->fs->kv, fs_node_key(n), &item) &&
             item.mod_revision < t->events[0].item.mod_revision) {
             return true;
         }
@@ -93,8 +97,8 @@ static bool keeps_directory(const struct fs_revision *t, struct bytes from,
         buf_append(&key, to);
         buf_append(&key, bytes_after(fs_node_key(n), from.size));
         keeps = n->state != FS_NODE_EMPTY &&
-                kv_peek(t->fs->store, fs_node_key(n), &item) &&
-                !kv_peek(t->fs->store, buf_bytes(&key), &item);
+                kv_peek(t->fs->kv, fs_node_key(n), &item) &&
+                !kv_peek(t->fs->kv, buf_bytes(&key), &item);
     }
     buf_fini(&key);
     return keeps;
@@ -118,7 +122,7 @@ static bool is_whole(const struct fs_revision *t, const struct fs_move *m)
         }
     }
     if (!m->swaps) {
-        return !kv_peek(t->fs->store, m->from, &item) && !keeps_file(t, m->to);
+        return !kv_peek(t->fs->kv, m->from, &item) && !keeps_file(t, m->to);
     }
     return !keeps_file(t, m->from) && !keeps_file(t, m->to) &&
            !keeps_directory(t, m->from, m->to) &&
@@ -173,19 +177,6 @@ bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e)
         }
     }
     return false;
-}
-
-struct fs_move fs_feed_find_move(struct fs *fs, const struct kv_event *events,
-                                 size_t count)
-{
-    struct fs_revision t = {.fs = fs, .events = events, .count = count};
-    for (size_t i = 0; i < count; i++) {
-        if (events[i].type == KV_EVENT_PUT && events[i].moved_from.size > 0 &&
-            fs_revision_finds_move(&t, &events[i])) {
-            break;
-        }
-    }
-    return (struct fs_move){t.from, t.to, t.swaps};
 }
 
 bool fs_revision_replaces_here(const struct fs_revision *t,

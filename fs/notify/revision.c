@@ -1,13 +1,13 @@
-/* From the store's events to the inode table, and to replays.
+/* Applies the store's events to the inode table, and queues their replays.
  *
  *   a key appears       [unlink DIR] mkdir DIR [create DIR/%value] ... create
  *   a value changes     modify
  *   a key disappears    unlink ... [unlink DIR/%value] rmdir DIR [create DIR]
  *   a key moves         rename; a directory's keys together as one rename
  *
- * (in brackets: when the directory's name is a key's too).  What this mount's
- * own calls do produces its events by itself; of their revisions only the
- * directories are replayed that came and went by themselves.
+ * The steps in brackets occur if a key has the directory's name. The kernel
+ * raises the events of this mount's own calls, so their revisions need replays
+ * only for directories that appear or vanish implicitly (fs-F14).
  */
 
 #include "fs/notify/revision.h"
@@ -16,6 +16,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/local.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "fs/notify/empty_dirs.h"
@@ -36,23 +37,14 @@ static void replay(struct fs_revision *t, struct fs_op *op)
     }
 }
 
-/* Whether the file is shown as %value or %, since its key is a directory too.
- */
+/* Whether the file is shown as %value or %, inside a directory of its name. */
 static bool is_value(struct fs_revision *t, struct bytes key)
 {
-    struct buf below = {.size = 0};
-    if (!fs_replays(t->fs) || fs_key_is_marker(key)) {
-        return fs_key_is_marker(key);
-    }
-    buf_append(&below, key);
-    buf_append_byte(&below, '/');
-    struct kv_item item;
-    const bool directory = kv_peek(t->fs->kv, buf_bytes(&below), &item);
-    buf_fini(&below);
-    return directory;
+    return fs_key_is_marker(key) ||
+           (fs_replays(t->fs) && fs_key_is_directory(t->fs, key));
 }
 
-/* The operation is about what has this key now, known or not. */
+/* Points the replay at the item's inode, which is created if necessary. */
 static void set_node(struct fs_revision *t, struct fs_op *op,
                      const struct kv_item *item)
 {
@@ -63,27 +55,28 @@ static void set_node(struct fs_revision *t, struct fs_op *op,
     }
 }
 
-/* --- directories that come and go --- */
+/* --- directories that appear and vanish --- */
 
-/* MKDIR and RMDIR have told of the one that they were about; a rename of those
- * below it. */
-static bool is_told(const struct fs_revision *t, const struct kv_event *e,
-                    struct bytes group)
+/* Whether another event already reports the directory: that of a local mkdir or
+ * rmdir, or the rename of a directory that contains it. */
+static bool is_reported(const struct fs_revision *t, const struct kv_event *e,
+                        struct bytes group)
 {
     return (t->raised && bytes_equal(group, e->item.key)) ||
            (t->to.size > 0 && (bytes_starts_with(group, t->to) ||
                                bytes_starts_with(group, t->from)));
 }
 
-/* When a key has the directory's name, the directory takes that from its file,
- * or gives it back; within the directory the file is %value. */
+/* If a key has the directory's name, its file is shown under that name without
+ * the directory, and as %value inside it. Replays the creation or removal of
+ * the file in one of those two places. */
 static void replay_own_value(struct fs_revision *t, enum fs_op_type type,
                              struct bytes group, bool value)
 {
     const struct bytes name = {group.data, group.size - 1};
     struct kv_item item;
     if (!fs_replays(t->fs) || name.size == 0 ||
-        !kv_peek(t->fs->kv, name, &item)) {
+        !fs_key_peek(t->fs, name, &item)) {
         return;
     }
     item.key = name;
@@ -104,8 +97,8 @@ static void replay_mkdir(struct fs_revision *t, struct bytes group)
     replay(t, op);
 }
 
-/* How many directories come or go with the key. An exchange ends none, although
- * they and their parents may be without a key in the middle of it. */
+/* How many directories appear or vanish with the key. An exchange removes none,
+ * although the directories and their parents may briefly have no key. */
 static size_t groups_changed(const struct fs_revision *t,
                              const struct kv_event *e)
 {
@@ -120,7 +113,7 @@ static void directories_made(struct fs_revision *t, const struct kv_event *e)
         struct fs_node *n = fs_node_find(t->fs, true, group);
         if (n != NULL && n->state == FS_NODE_EMPTY) {
             fs_linger_back(t->fs, n);
-        } else if (!fs_holds_root(t->fs, group) && !is_told(t, e, group)) {
+        } else if (!fs_holds_root(t->fs, group) && !is_reported(t, e, group)) {
             replay_own_value(t, FS_OP_UNLINK, group, false);
             replay_mkdir(t, group);
             replay_own_value(t, FS_OP_CREATE, group, true);
@@ -128,9 +121,9 @@ static void directories_made(struct fs_revision *t, const struct kv_event *e)
     }
 }
 
-/* Whether the directory stays, empty.  Not if it was removed, that is, its
- * marker went in the same revision; nor if it has left the prefix; nor where a
- * file has the name now. */
+/* Keeps the directory as EMPTY if it should stay, and returns whether it does.
+ * It does not stay if its marker was deleted in the same revision, if it has
+ * left the prefix, or if a file has its name now. */
 static bool lingers(const struct fs_revision *t, const struct kv_event *e,
                     struct bytes group, const struct fs_node *n)
 {
@@ -138,11 +131,41 @@ static bool lingers(const struct fs_revision *t, const struct kv_event *e,
     const bool leaves = fs_is_outside(t->fs, e->moved_to) &&
                         group.size + e->along > e->item.key.size;
     return !leaves && fs_nodes_any_below(t->fs, group) &&
-           !is_told(t, e, group) && !bytes_equal(e->item.key, group) &&
+           !is_reported(t, e, group) && !bytes_equal(e->item.key, group) &&
            (n == NULL || n->notify->unmarked != t->revision) &&
-           !kv_peek(t->fs->kv, (struct bytes){group.data, group.size - 1},
-                    &item) &&
+           !fs_key_peek(t->fs, (struct bytes){group.data, group.size - 1},
+                        &item) &&
            fs_linger_begin(t->fs, group, t->own);
+}
+
+/* Keeps a directory that contains local names, or a local directory that this
+ * mount has emptied. If another client has emptied it, it is no longer local.
+ */
+static bool stays_local(const struct fs_revision *t, const struct kv_event *e,
+                        struct bytes group)
+{
+    struct fs_node *n = fs_local_find(t->fs, group);
+    if (fs_local_any_below(t->fs, group) ||
+        (n != NULL && t->own && !bytes_equal(e->item.key, group))) {
+        fs_linger_keep(t->fs, group);
+        return true;
+    }
+    if (n != NULL) {
+        fs_node_set_empty(t->fs, n, false, 0);
+        fs_local_release(t->fs, n);
+    }
+    return false;
+}
+
+/* Whether local names keep the directory, although a file has its name. */
+static bool has_local_files(const struct fs *fs, struct bytes directory)
+{
+    const struct fs_node *n = NULL;
+    do {
+        n = fs_local_next(fs, directory, n);
+    } while (n != NULL && n->directory);
+    return n != NULL || (fs_local_needs(fs, directory) &&
+                         fs_has_pending_below(fs, directory));
 }
 
 /* A file takes the name of an empty directory. */
@@ -155,7 +178,8 @@ static void end_empty(const struct fs_revision *t, struct bytes key)
     buf_append(&below, key);
     buf_append_byte(&below, '/');
     struct fs_node *n = fs_node_find(t->fs, true, buf_bytes(&below));
-    if (n != NULL && n->state == FS_NODE_EMPTY) {
+    if (n != NULL && n->state == FS_NODE_EMPTY &&
+        !has_local_files(t->fs, fs_node_key(n))) {
         fs_linger_end(t->fs, n, true);
     }
     buf_fini(&below);
@@ -165,18 +189,21 @@ static void directories_removed(struct fs_revision *t, const struct kv_event *e)
 {
     for (size_t i = 0; i < groups_changed(t, e); i++) {
         const struct bytes group = fs_key_group(e->item.key, i);
-        struct fs_node *n = fs_node_find(t->fs, true, group);
-        if (fs_holds_root(t->fs, group) || lingers(t, e, group, n)) {
+        if (fs_holds_root(t->fs, group) || stays_local(t, e, group)) {
             continue;
         }
-        if (!t->own && !is_told(t, e, group)) {
+        struct fs_node *n = fs_node_find(t->fs, true, group);
+        if (lingers(t, e, group, n)) {
+            continue;
+        }
+        if (!t->own && !is_reported(t, e, group)) {
             fs_new_files_end_below(t->fs, group,
                                    fs_is_outside(t->fs, e->moved_to)
                                        ? FS_NODE_LOST
                                        : FS_NODE_NOT_CREATED);
         }
         fs_linger_end_below(t->fs, group);
-        if (!is_told(t, e, group)) {
+        if (!is_reported(t, e, group)) {
             replay_own_value(t, FS_OP_UNLINK, group, true);
             replay(t, fs_op_new(t->fs, FS_OP_RMDIR, group, false, n));
             replay_own_value(t, FS_OP_CREATE, group, false);
@@ -189,10 +216,27 @@ static void directories_removed(struct fs_revision *t, const struct kv_event *e)
     }
 }
 
+void fs_local_name_left(struct fs *fs, struct bytes key)
+{
+    struct fs_revision t = {.fs = fs,
+                            .revision = fs_status(fs).header.revision,
+                            .own = true,
+                            .raised = true};
+    struct kv_event e = {.type = KV_EVENT_DELETE, .item = {.key = key}};
+    struct kv_item item;
+    struct bytes in;
+    while ((in = fs_key_group(key, e.groups_changed)).size > 0 &&
+           !kv_peek(fs->kv, in, &item)) {
+        e.groups_changed++;
+    }
+    directories_removed(&t, &e);
+}
+
 /* --- directories that move --- */
 
-/* An exchange is one operation even with a file: the first of two renames would
- * take the name from the file's open descriptors. `there` had the new name. */
+/* An exchange with a file is replayed as one operation too, because the first
+ * of two renames would unlink the file under its open descriptors. `there` is
+ * the directory that had the new name. */
 static void replay_directory_move(struct fs_revision *t, struct fs_node *there)
 {
     struct fs *fs = t->fs;
@@ -223,7 +267,9 @@ static void directory_moves(struct fs_revision *t)
     } else {
         fs_new_file_end_at(fs, t->to);
         fs_new_files_end_below(fs, t->to, FS_NODE_NOT_CREATED);
-        fs_linger_end_below(fs, t->to);
+        if (!fs_local_any_below(fs, t->to)) { /* else the two are merged */
+            fs_linger_end_below(fs, t->to);
+        }
         if (there != NULL) {
             fs_node_end(fs, there, FS_NODE_REMOVED); /* it was empty */
         }
@@ -235,7 +281,7 @@ static void directory_moves(struct fs_revision *t)
     if (t->raised && !t->swaps && there != NULL && there->stray) {
         fs_replay_remove_away(fs, there); /* the kernel replaces its alias */
     }
-    /* After the replay, which may have made the inode. */
+    /* This follows the replay, which may have created the inode. */
     for (int i = 0; i < (t->swaps ? 2 : 1); i++) {
         struct fs_node *n = fs_node_find(fs, true, i == 0 ? t->to : t->from);
         if (n != NULL && (!t->raised || n->stray)) {
@@ -245,8 +291,8 @@ static void directory_moves(struct fs_revision *t)
     fs_node_drop(fs, there);
 }
 
-/* What our own calls change the kernel knows. */
-static void attributes_end(const struct fs_revision *t, struct fs_node *n)
+/* Revokes the attributes in the kernel, unless a local call made the change. */
+static void revoke_attributes(const struct fs_revision *t, struct fs_node *n)
 {
     if (!t->raised && n != NULL) {
         fs_kept_attr_end(t->fs, n);
@@ -272,8 +318,9 @@ static enum fs_node_state end_by(const struct fs_revision *t,
     return FS_NODE_REMOVED;
 }
 
-/* A directory from outside the prefix brings no known inodes, so those that
- * have its keys belong to the directory that it was exchanged with. */
+/* A directory that arrives from outside the prefix has no inodes yet. Any inode
+ * that has one of its keys belongs to the directory that it was exchanged with.
+ */
 static void end_displaced_below(const struct fs_revision *t)
 {
     for (size_t i = 0; i < t->count && fs_is_outside(t->fs, t->from); i++) {
@@ -284,8 +331,8 @@ static void end_displaced_below(const struct fs_revision *t)
         }
         struct fs_node *n =
             fs_node_find(t->fs, fs_key_is_marker(e->item.key), e->item.key);
-        if (n != NULL && fs_node_exists(n)) {
-            attributes_end(t, n);
+        if (n != NULL && fs_node_exists(n) && n->local == NULL) {
+            revoke_attributes(t, n);
             fs_node_end(t->fs, n, end_by(t, e, n));
         }
     }
@@ -300,21 +347,21 @@ void fs_root_refresh(struct fs *fs)
     fs_node_update_directory(fs->root, &item);
 }
 
-/* What it has been given is in its marker's record. `was_shown`: the mount
- * showed the directory before this event. */
+/* Updates a directory's attributes from its marker's record. `was_shown`: the
+ * mount showed the directory before this event. */
 static void marker_changed(struct fs_revision *t, const struct kv_event *e,
                            bool was_shown)
 {
     struct fs *fs = t->fs;
     struct fs_node *n = fs_node_find(fs, true, e->item.key);
     struct kv_item item;
-    const bool tells = !t->raised && e->type == KV_EVENT_PUT && was_shown &&
-                       e->moved_from.size == 0;
+    const bool reports = !t->raised && e->type == KV_EVENT_PUT && was_shown &&
+                         e->moved_from.size == 0;
     if (n == fs->root) {
         fs_root_refresh(fs);
         return;
     }
-    if ((n != NULL ? !fs_node_exists(n) : !tells) ||
+    if ((n != NULL ? !fs_node_exists(n) : !reports) ||
         !kv_peek(fs->kv, e->item.key, &item)) {
         return;
     }
@@ -322,7 +369,7 @@ static void marker_changed(struct fs_revision *t, const struct kv_event *e,
         fs_node_update_directory(n, &item);
     }
     struct fs_op *op =
-        tells ? fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n) : NULL;
+        reports ? fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n) : NULL;
     if (op != NULL) {
         op->raises = fs_raises_of(&e->item);
         if (n == NULL) { /* the directory above may be watched */
@@ -335,7 +382,8 @@ static void marker_changed(struct fs_revision *t, const struct kv_event *e,
 
 /* --- files --- */
 
-/* How a new value is told.  Nobody can write into a link: it is replaced. */
+/* The replay that reports a new value. A link cannot be written, so it is
+ * replaced. */
 static enum fs_op_type modification(const struct fs_revision *t,
                                     const struct kv_item *item)
 {
@@ -347,7 +395,7 @@ static enum fs_op_type modification(const struct fs_revision *t,
                   : FS_OP_ATTRIB;
 }
 
-/* `old` had the name. */
+/* `old` is the inode that had the new name, or NULL. */
 static void replay_move(struct fs_revision *t, const struct kv_event *e,
                         struct fs_node *old)
 {
@@ -355,7 +403,7 @@ static void replay_move(struct fs_revision *t, const struct kv_event *e,
     const struct kv_event *back = fs_revision_move_back(t, e);
     const bool exchange = back != NULL;
     if ((exchange && back < e) || e == t->partner) {
-        return; /* the first half names the call's source, and tells both */
+        return; /* another event's replay reports both halves */
     }
     struct fs_node *moved = fs_node_hold(fs_node_of_item(fs, &e->item));
     const struct fs_move_end from = {e->moved_from, is_value(t, e->moved_from)};
@@ -392,8 +440,7 @@ static void replay_put(struct fs_revision *t, const struct kv_event *e,
     fs_node_drop(fs, n);
 }
 
-/* Whether the file has another name by now, or will have before this revision
- * is over. */
+/* Whether this revision renames the file. */
 static bool is_moving(const struct fs_revision *t, const struct fs_node *n)
 {
     /* The caller holds it once, and t->moved would hold it again. */
@@ -432,8 +479,8 @@ static void put(struct fs_revision *t, size_t at)
     struct fs_node *n = fs_node_find(fs, false, e->item.key);
     struct fs_node *moved = t->moved == NULL ? NULL : t->moved[at];
     struct fs_node *old = NULL;
-    attributes_end(t, n);
-    attributes_end(t, moved);
+    revoke_attributes(t, n);
+    revoke_attributes(t, moved);
     if (!fs_item_is_file(&e->item)) {
         if (n != NULL && fs_node_exists(n)) {
             fs_node_end(fs, n, FS_NODE_REMOVED); /* only the marker is left */
@@ -474,7 +521,7 @@ static void put(struct fs_revision *t, size_t at)
     const bool alike = n == NULL || (n->special == fs_item_special(&e->item) &&
                                      (!made_later || (t->own && !is_move) ||
                                       fs_new_file_may_join(fs, n, &e->item)));
-    /* A rename over the file, of which the mount hears only the result. */
+    /* The file was replaced by a rename, but the event shows only a put. */
     const bool replaced = !t->own && !is_move && n != NULL &&
                           fs_node_exists(n) && n->ino == fs_ino_of(&e->item) &&
                           fs_item_has_other_number(&e->item, n);
@@ -487,7 +534,7 @@ static void put(struct fs_revision *t, size_t at)
         if ((made_later && alike) || is_moving(t, n)) {
             fs_node_unname(fs, n);
         } else {
-            /* What is written to the new file then has no key. */
+            /* Writes to an unpublished file then have no key to go to. */
             fs_node_end(fs, n, made_later ? FS_NODE_LOST : end_by(t, e, n));
         }
         n = NULL;
@@ -524,13 +571,15 @@ static void marker_deleted(const struct fs_revision *t, struct bytes marker)
     if (n != NULL) {
         n->notify->unmarked = t->revision;
     } else if (fs_linger_any_below(t->fs, marker) &&
+               !fs_local_needs(t->fs, marker) &&
                !kv_peek(t->fs->kv, marker, &item)) {
         fs_linger_end_below(t->fs, marker);
     }
 }
 
-/* The directory may be removed next. Whoever holds it still sees its times,
- * and the store can no longer be asked for them. */
+/* Records the parent directory's times now. It may be removed next, and a
+ * process that holds it must still see them when the store no longer has them.
+ */
 static void entry_deleted(const struct fs_revision *t, const struct kv_event *e)
 {
     const struct bytes group = fs_key_group(e->item.key, e->groups_changed);
@@ -549,16 +598,17 @@ static void deleted(struct fs_revision *t, const struct kv_event *e)
     const bool leaves =
         fs_is_outside(fs, e->moved_to); /* then no put follows */
     const bool moved = e->moved_to.size > 0 && !leaves;
-    attributes_end(t, n);
-    const bool told = t->raised ||
-                      (moved && fs->options.events != FS_EVENTS_WRITE) ||
-                      fs_revision_moves_along(t, e);
-    if (!told && (n != NULL || !fs_key_is_marker(e->item.key))) {
+    revoke_attributes(t, n);
+    const bool reported = t->raised ||
+                          (moved && fs->options.events != FS_EVENTS_WRITE) ||
+                          fs_revision_moves_along(t, e);
+    if (!reported && (n != NULL || !fs_key_is_marker(e->item.key))) {
         replay(t, fs_op_new(fs, FS_OP_UNLINK, e->item.key,
                             is_value(t, e->item.key), n));
     }
     if (n != NULL && fs_node_exists(n)) {
-        /* Writes cannot follow it there, so their close must fail. */
+        /* Writes cannot follow the file out of the prefix, so close must fail.
+         */
         const bool is_lost = leaves && !list_is_empty(&n->handles);
         fs_node_end(fs, n, is_lost ? FS_NODE_LOST : end_by(t, e, n));
     }
@@ -572,8 +622,8 @@ static void deleted(struct fs_revision *t, const struct kv_event *e)
     }
 }
 
-/* Files that moves bring are found before any of them gets its new name: two
- * may change places. */
+/* Finds the inodes of all moved files before any is renamed, because two may
+ * change places. */
 static void find_moved_files(struct fs_revision *t)
 {
     for (size_t i = 0; i < t->count; i++) {
@@ -593,22 +643,21 @@ static void find_moved_files(struct fs_revision *t)
     }
 }
 
-/* A file comes, changes or goes in a directory that stays, and of which nothing
- * is known here.  So it is with most of a large revision. */
-static bool concerns_nobody(struct fs_revision *t, const struct kv_event *e)
+/* Whether the event can be skipped: it affects only a file, in a directory that
+ * stays and has no inodes. That is true of most events of a large revision. */
+static bool is_irrelevant(struct fs_revision *t, const struct kv_event *e)
 {
     const struct bytes in = fs_key_group(e->item.key, 0);
     if (e->groups_changed > 0 || in.size == e->item.key.size ||
         (e->moved_from.size > 0 && !fs_revision_moves_along(t, e))) {
-        t->in = BYTES_NONE; /* this may make it known */
+        t->in = BYTES_NONE; /* this event may add inodes */
         return false;
     }
     /* The directory of keys without a slash, %root, has an empty name. */
-    const struct bytes beginning = {e->item.key.data,
-                                    in.size > 0 ? in.size : 1};
-    if (!bytes_equal(beginning, t->in)) {
-        t->in = beginning;
-        t->is_known = fs_nodes_any_below(t->fs, beginning) ||
+    const struct bytes prefix = {e->item.key.data, in.size > 0 ? in.size : 1};
+    if (!bytes_equal(prefix, t->in)) {
+        t->in = prefix;
+        t->is_known = fs_nodes_any_below(t->fs, prefix) ||
                       (in.size == 0 && fs_node_find(t->fs, true, in) != NULL);
     }
     return !t->is_known;
@@ -621,23 +670,34 @@ void fs_revision_take(struct fs_revision *t)
         const struct kv_event *e = &t->events[i];
         if (e->type == KV_EVENT_PUT && e->moved_from.size > 0 &&
             fs_revision_finds_move(t, e)) {
+            if (fs_revision_collides(t)) {
+                t->from = t->to = BYTES_NONE; /* its keys move one by one */
+                break;
+            }
             t->partner = fs_revision_partner(t);
             end_displaced_below(t);
             directory_moves(t);
             break;
         }
     }
+    struct kv_event *filtered = fs_revision_filter(t);
     find_moved_files(t);
     for (size_t i = 0; i < t->count; i++) {
         fs_invalidate_for_event(fs, &t->events[i]);
-        if (concerns_nobody(t, &t->events[i])) {
+        if (is_irrelevant(t, &t->events[i])) {
             continue;
         }
-        fs_revision_take_continued(t, &t->events[i]);
-        if (t->events[i].type == KV_EVENT_PUT) {
+        const struct kv_event *e = &t->events[i];
+        const bool hidden = fs_local_hides(fs, e->item.key);
+        fs_revision_take_continued(t, e);
+        if (hidden && e->type == KV_EVENT_PUT) {
+            directories_made(t, e);
+        } else if (hidden) {
+            directories_removed(t, e);
+        } else if (e->type == KV_EVENT_PUT) {
             put(t, i);
         } else {
-            deleted(t, &t->events[i]);
+            deleted(t, e);
         }
     }
     for (size_t i = 0; t->moved != NULL && i < t->count; i++) {
@@ -645,6 +705,7 @@ void fs_revision_take(struct fs_revision *t)
     }
     free((void *)t->moved);
     free((void *)t->moves);
+    free(filtered);
 }
 
 void fs_feed_recreated(struct fs *fs, const struct kv_item *created)

@@ -10,18 +10,18 @@ struct fs_revision {
     size_t count;
     int64_t revision;
     bool own;              /* a call of this mount made it */
-    bool raised;           /* and the kernel has raised its events */
-    struct bytes from, to; /* a directory moved in one piece; empty: none */
-    bool swaps;            /* and the one that was there to its old place */
-    unsigned searches;     /* for such a directory, so far */
-    const struct kv_event *partner; /* or this file did; NULL: none */
+    bool raised;           /* the kernel has raised its inotify events */
+    struct bytes from, to; /* a directory that moved whole, or empty */
+    bool swaps;            /* it was exchanged with another directory */
+    unsigned searches;     /* for a moved directory, so far */
+    const struct kv_event *partner; /* a file exchanged with it, or NULL */
     /* The puts by moves, sorted by key; NULL until a search needs them. */
     const struct kv_event **moves;
     size_t moves_count;
-    struct fs_node **moved; /* by event: the file that a move brought; held */
-    struct bytes in;        /* the directory that was asked about last, ... */
-    bool
-        is_known; /* ... and whether the table may have it, or anything below */
+    struct fs_node **moved; /* for each event, the file it moves; held */
+    /* The directory checked last, and whether it may have any inodes. */
+    struct bytes in;
+    bool is_known;
 };
 
 /* Updates the inode table, and queues the replays. */
@@ -29,23 +29,38 @@ void fs_revision_take(struct fs_revision *t);
 /* Gives the root the attributes of its marker, or the defaults. Other
  * directories also get them from their lookups. */
 void fs_root_refresh(struct fs *fs);
+/* A call has removed or renamed a local name. Updates the keyless directories
+ * above it, as the deletion of their last key would. */
+void fs_local_name_left(struct fs *fs, struct bytes key);
 
 /* --- continued.c --- */
 
-/* Takes the event for the directories in its path that continue a long name. */
+/* Applies the event to the directories in its path that continue a long name.
+ */
 void fs_revision_take_continued(const struct fs_revision *t,
                                 const struct kv_event *e);
 
+/* --- local_events.c --- */
+
+/* Whether the directory's move would replace a local name. */
+bool fs_revision_collides(const struct fs_revision *t);
+/* Ends the holds and local names that the revision supersedes, and replaces its
+ * events by those that this mount sees. The caller frees the result. */
+struct kv_event *fs_revision_filter(struct fs_revision *t);
+/* Makes the directories of local names EMPTY exactly if they have no key. This
+ * is needed after the inode table was loaded or has lost its watch. */
+void fs_local_keep_directories(struct fs *fs);
+
 /* --- moves.c --- */
 
-/* The mount's root, and so every directory above it, never comes, goes or
- * moves: only the entries inside the root do. */
+/* Whether the directory is the mount's root or above it. Such a directory never
+ * appears, vanishes or moves. */
 bool fs_holds_root(const struct fs *fs, struct bytes directory);
 /* Whether the other key of a move, if there is one, is outside the prefix. */
 bool fs_is_outside(const struct fs *fs, struct bytes key);
-/* The i-th longest beginning of the key that ends in '/'. */
+/* The i-th longest prefix of the key that ends in '/'. */
 struct bytes fs_key_group(struct bytes key, size_t i);
-/* Whether the moved key came with a directory; then sets from, to and swaps. */
+/* Whether the key moved with a directory. If so, sets from, to and swaps. */
 bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e);
 /* Whether the event is part of that directory's move. */
 bool fs_revision_moves_along(const struct fs_revision *t,
@@ -54,7 +69,7 @@ bool fs_revision_moves_along(const struct fs_revision *t,
  */
 bool fs_revision_replaces_here(const struct fs_revision *t,
                                const struct kv_event *e);
-/* The other half of an exchange; NULL if the move is none. */
+/* The other half of an exchange, or NULL if the move is not one. */
 const struct kv_event *fs_revision_move_back(struct fs_revision *t,
                                              const struct kv_event *e);
 /* The move of a file that was exchanged with the directory; NULL: none. */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/local.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "fs/notify/inode_private.h"
@@ -21,24 +22,8 @@ struct fs_feed {
     struct buf end;
     bool watching;
     const char *trouble; /* why the watch ended; NULL: it did not */
-    struct fs_timer again;
+    struct fs_timer retry;
 };
-
-/* Stock etcd has no modes in its history: see fs_past_is_closed(). */
-static void note_mode(struct fs *fs, const struct kv_item *item)
-{
-    struct fs_record r;
-    const bool local =
-        fs->plain || (fs->overlay != NULL && fs_key_is_marker(item->key));
-    if (local && fs_record_read(item->attrs, &r) && r.given != 0) {
-        const bool directory = fs_key_is_marker(item->key);
-        const uint32_t open = directory ? 0555 : 0444;
-        const uint32_t mode = (r.given & FS_GIVEN_MODE) != 0 ? r.mode
-                              : directory ? fs->options.directory_mode
-                                          : fs->options.file_mode;
-        fs->lost_modes |= (mode & open) != open;
-    }
-}
 
 static void on_events(struct kv_watch *watch, const struct kv_event *events,
                       size_t count, struct kv_header header)
@@ -53,7 +38,9 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
                                 .raised =
                                     watch->maker == fs_maker(feed->fs, false)};
         while (i < count && events[i].item.mod_revision == t.revision) {
-            note_mode(feed->fs, &events[i].item);
+            if (feed->fs->plain) { /* stock etcd has no modes */
+                fs_note_lost_mode(feed->fs, &events[i].item);
+            }
             i++;
             t.count++;
         }
@@ -83,10 +70,11 @@ static void begin(struct fs_feed *feed, int64_t start_revision)
     kv_watch(feed->fs->kv, &feed->watch);
     feed->fs->seen_revision = fs_feed_revision(feed->fs);
     fs_root_refresh(feed->fs);
+    fs_local_keep_directories(feed->fs);
 }
 
-/* Nothing that was known is known any more: whoever has a file open keeps what
- * it has, all others look again. */
+/* The table may have missed changes, so its inodes end. Open files keep their
+ * contents, and all other names are looked up again. */
 static void lose_all(struct fs *fs)
 {
     for (struct omap_node *at = omap_from(&fs->nodes_by_key, BYTES_NONE);
@@ -101,11 +89,11 @@ static void lose_all(struct fs *fs)
     fs_replay_dispatch(fs);
 }
 
-static void on_again(struct fs *fs, struct fs_timer *timer)
+static void on_retry(struct fs *fs, struct fs_timer *timer)
 {
     (void)timer;
     if (fs_needs_invalidation(fs)) {
-        lose_all(fs); /* what the kernel has cached without a watch */
+        lose_all(fs); /* the kernel may have cached names meanwhile */
     }
     begin(fs->feed, 0);
 }
@@ -121,7 +109,7 @@ static void on_end(struct kv_watch *watch, enum status why,
     }
     feed->trouble = status_text(why);
     lose_all(feed->fs);
-    fs_timer_set(feed->fs, &feed->again, feed->fs->now_ns + REWATCH_NS);
+    fs_timer_set(feed->fs, &feed->retry, feed->fs->now_ns + REWATCH_NS);
 }
 
 const char *fs_watch_trouble(const struct fs *fs)
@@ -137,7 +125,7 @@ void fs_feed_begin(struct fs *fs, int64_t after)
 {
     struct fs_feed *feed = xcalloc(1, sizeof *feed);
     feed->fs = fs;
-    feed->again.fire = on_again;
+    feed->retry.fire = on_retry;
     feed->watch.on_end = on_end;
     fs_path_end(buf_bytes(&fs->prefix), &feed->end);
     fs->feed = feed;
@@ -158,7 +146,7 @@ void fs_feed_end(struct fs *fs)
     if (feed->watching) {
         kv_unwatch(fs->kv, &feed->watch);
     }
-    fs_timer_stop(fs, &feed->again);
+    fs_timer_stop(fs, &feed->retry);
     buf_fini(&feed->end);
     free(feed);
     fs->feed = NULL;

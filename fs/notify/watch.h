@@ -1,39 +1,31 @@
-/* The feed: what the store tells this mount, before any answer shows it.
+/* The feed: the mount's watch on the store, which delivers each revision before
+ * any response shows it (fs-F7).
  *
- * Each revision brings the inode table up to date, at once, and becomes
- * operations to be replayed for inotify (fs/notify/replay.h), where somebody
- * here has looked at the directory that it is about. */
+ * A revision updates the inode table at once. It is also replayed for inotify
+ * (fs/notify/replay.h) if a process has looked up a directory that it affects.
+ */
 #ifndef FS_NOTIFY_WATCH_H
 #define FS_NOTIFY_WATCH_H
 
 #include "fs/file/handle.h"
 
-/* With what follows that revision; 0: with what comes now. */
+/* Starts the watch after that revision, or at the present one if it is 0. */
 void fs_feed_begin(struct fs *fs, int64_t after);
-/* The one that was told last; 0: the table knows nothing. */
+/* The last revision delivered, or 0 while there is no watch. */
 int64_t fs_feed_revision(const struct fs *fs);
 void fs_feed_end(struct fs *fs);
 
-struct fs_move {
-    struct bytes from, to; /* empty: there is none */
-    bool swaps;
-};
-
-/* The directory that another client's revision renames or exchanges. */
-struct fs_move fs_feed_find_move(struct fs *fs, const struct kv_event *events,
-                                 size_t count);
-
-/* A draft has been published, which its writers have not been told by the
- * kernel. */
+/* Reports a publication to watchers, since the kernel raises no event for it.
+ */
 void fs_feed_published(struct fs *fs, struct fs_node *n,
                        enum fs_publish_cause cause);
 /* A commit of this mount created the key after its inode had ended: another
  * mount created and removed the name meanwhile. Reports the new file. */
 void fs_feed_recreated(struct fs *fs, const struct kv_item *created);
-/* A file that was made here, and will never be published, is about to end. */
+/* Reports the removal of a new file that will never be published. */
 void fs_feed_unmade(struct fs *fs, struct fs_node *n);
-/* The kernel's idea of the file's size may be an unpublished one, and there
- * are readers whose page cache depends on it. */
+/* Refreshes the file's size in the kernel, which may be an unpublished one. The
+ * page cache of other readers depends on it. */
 void fs_feed_refresh(struct fs *fs, struct fs_node *n);
 
 #endif

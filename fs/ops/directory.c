@@ -9,10 +9,17 @@
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/local_names.h"
 #include "fs/ops/names.h"
 #include "lib/base/must.h"
 
 /* --- MKDIR --- */
+
+static void reply_made(struct fs_call *c, struct fs_node *n)
+{
+    const uint64_t in = c->target.alias;
+    fs_reply_entry(c, in != 0 ? fs_node_alias(c->fs, n, in) : n);
+}
 
 static void made(struct fs_call *c)
 {
@@ -25,9 +32,7 @@ static void made(struct fs_call *c)
     must(r->items_count == 1); /* put by this very transaction */
     const struct bytes below = buf_bytes(&c->target.below);
     fs_replay_overtake(fs, &c->target, fs_call_revision(c));
-    struct fs_node *n = fs_node_of_directory(fs, below, &r->items[0]);
-    const uint64_t in = c->target.alias;
-    fs_reply_entry(c, in != 0 ? fs_node_alias(fs, n, in) : n);
+    reply_made(c, fs_node_of_directory(fs, below, &r->items[0]));
 }
 
 void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
@@ -49,6 +54,13 @@ void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
     const struct bytes below = buf_bytes(&c->target.below);
     struct fs_record record;
     fs_attr_begin(c->fs, c->target.parent, &c->who, S_IFDIR | mode, &record);
+    if (c->fs->options.plain_keys) {
+        struct fs_node *n = fs_local_create(c, true, BYTES_NONE, &record);
+        if (n != NULL) {
+            reply_made(c, n);
+        }
+        return;
+    }
     (void)fs_call_txn(c);
     if (!fs_key_is_marker(buf_bytes(&c->target.key))) {
         fs_call_if_absent(c, fs_target_key(&c->target));
@@ -68,32 +80,25 @@ static void removed(struct fs_call *c)
     const struct kv_op_result *results = c->txn.result.results;
     if (!c->txn.result.succeeded) {
         const bool any = results[0].range.items_count > 0;
-        const bool file = results[1].range.items_count > 0;
+        const bool file =
+            fs_key_is_shown(fs, buf_bytes(&c->target.key), results[1].range);
         struct fs_node *n = fs_node_find(fs, true, buf_bytes(&c->target.below));
         if (!any && !file && n != NULL && n->state == FS_NODE_EMPTY) {
             fs_linger_end(fs, n, false); /* this call tells it */
-            fs_reply_errno(c, 0);
+            fs_names_done(c);
             return;
         }
-        fs_reply_errno(c, any ? ENOTEMPTY : file ? ENOTDIR : ENOENT);
+        fs_reply_errno(c, any || (file && n != NULL && n->local != NULL)
+                              ? ENOTEMPTY
+                          : file ? ENOTDIR
+                                 : ENOENT);
         return;
     }
     fs_names_done(c);
 }
 
-void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
+static void rmdir_ask(struct fs_call *c)
 {
-    struct fs_call *c = fs_names_begin(req, parent, name);
-    if (c == NULL) {
-        return;
-    }
-    if (c->target.kind == FS_TARGET_VALUE) {
-        fs_reply_errno(c, ENOTDIR);
-        return;
-    }
-    if (fs_names_stick(c, &c->target)) {
-        return;
-    }
     const struct bytes below = buf_bytes(&c->target.below);
     if (fs_has_pending_below(c->fs, below) ||
         fs_linger_any_below(c->fs, below)) {
@@ -106,6 +111,9 @@ void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
             return;
         }
         fs_continued_rmdir(c);
+        return;
+    }
+    if (fs_waits_for_holds(c, below, rmdir_ask)) {
         return;
     }
     /* The marker is there and is no file; nothing comes behind it; the
@@ -128,4 +136,14 @@ void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
     fs_call_else(c, fs_op_key(fs_target_key(&c->target)));
     fs_call_if_seen(c, below);
     fs_call_ask_or_fail(c, removed);
+}
+
+void fs_rmdir(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+    struct fs_call *c = fs_names_begin(req, parent, name);
+    if (c != NULL &&
+        !fs_call_fails(c, c->target.kind == FS_TARGET_VALUE ? ENOTDIR : 0) &&
+        !fs_names_stick(c, &c->target)) {
+        rmdir_ask(c);
+    }
 }

@@ -16,6 +16,7 @@
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/ops/local_names.h"
 #include "lib/base/must.h"
 
 enum fs_lease_attribute fs_lease_attribute_of(const char *name)
@@ -108,6 +109,13 @@ static void attach(struct fs_call *c)
     const struct fs_node *n = c->node;
     if (fs_node_is_gone(n)) {
         fs_reply_errno(c, ESTALE);
+        return;
+    }
+    if (n->local != NULL) { /* the put that stores it attaches the lease */
+        if (fs_local_may_change(c, fs_node_key(n))) {
+            n->local->item.lease = c->node->lease = c->op.lease;
+            fs_reply_errno(c, 0);
+        }
         return;
     }
     const struct kv_keys key = fs_call_key(c, n);

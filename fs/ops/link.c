@@ -1,10 +1,10 @@
 /* LINK.
  *
- * One key has one path, so there are no hard links, and it is EPERM.  With
- * links=copy the new name gets a copy: one transaction, which compares that the
- * name is free and the file is what was read.  Until one of the two changes or
- * goes, both show two links and one number: that is how programs that make a
- * lock by linking see that they have it.
+ * A key has one path, so hard links fail with EPERM. With links=copy the new
+ * name gets a copy instead, in one transaction that checks that the name is
+ * free and the file is unchanged. Until either file changes or is removed, both
+ * show two links and one inode number. Programs that lock by linking check
+ * that.
  */
 
 #include <errno.h>
@@ -16,21 +16,22 @@
 #include "fs/file/handle.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/local_names.h"
 #include "fs/ops/names.h"
 #include "lib/base/must.h"
 
-static void link_ask(struct fs_call *c);
+static void read_source(struct fs_call *c);
 
 static void linked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     const struct kv_txn_result *r = &c->txn.result;
     if (!r->succeeded) {
-        const struct fs_found found = fs_target_found(&c->target, r->results);
+        const struct fs_found found = fs_call_found(c, &c->target, r->results);
         if (found.file != NULL || found.directory != NULL) {
             fs_reply_errno(c, EEXIST);
         } else {
-            link_ask(c); /* the file is another by now */
+            read_source(c); /* the file has changed meanwhile */
         }
         return;
     }
@@ -46,7 +47,7 @@ static void drop_value(void *value)
     payload_drop(value);
 }
 
-/* What the file has, but its number and lease. */
+/* Copies the file's value and attributes, but not its inode number or lease. */
 static void copy(struct fs_call *c, const struct kv_item *item)
 {
     const struct kv_keys to = fs_target_key(&c->target);
@@ -55,6 +56,14 @@ static void copy(struct fs_call *c, const struct kv_item *item)
     record.number = fs_number_new(c->fs);
     fs_times_change(c->fs, c->node, &record);
     record.version = 1;
+    if (fs_local_takes(c->fs, to.key, item->value.size)) {
+        struct fs_node *n = fs_local_create(c, false, item->value, &record);
+        if (n != NULL) {
+            fs_node_pair(c->node, n);
+            fs_reply_entry(c, n);
+        }
+        return;
+    }
     struct payload *value = payload_copy_of(item->value);
     fs_call_keep(c, value, drop_value);
     buf_clear(&c->other.key);
@@ -71,13 +80,13 @@ static void copy(struct fs_call *c, const struct kv_item *item)
     fs_call_ask_or_fail(c, linked);
 }
 
-static void got(struct fs_call *c)
+static void source_read(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
     const struct kv_range_result *r = &c->range.result;
     if (r->items_count == 0 || !fs_node_exists(n) ||
         r->items[0].mod_revision != n->mod_revision) {
-        link_ask(c); /* it has changed meanwhile */
+        read_source(c); /* it has changed meanwhile */
     } else if (r->items[0].value_size >
                fs_value_size_max(c->fs, buf_bytes(&c->target.key))) {
         fs_reply_errno(c, EPERM);
@@ -86,16 +95,16 @@ static void got(struct fs_call *c)
     }
 }
 
-/* What was written to it goes along. */
-static void link_ask(struct fs_call *c)
+/* Publishes buffered writes first, so that the copy has them. */
+static void read_source(struct fs_call *c)
 {
     struct fs_node *n = c->node;
-    if (fs_publish_waits(c, n, fs_writing_published(n), link_ask)) {
+    if (fs_publish_waits(c, n, fs_writing_published(n), read_source)) {
         return;
     }
     struct fs_writing *w = fs_writing_waiting(n);
     if (w != NULL) {
-        fs_publish_for(c, w, FS_PUBLISH_SYNC, link_ask);
+        fs_publish_for(c, w, FS_PUBLISH_SYNC, read_source);
         return;
     }
     if (!fs_node_exists(n) || fs_target_is_pending(c->fs, &c->target)) {
@@ -105,7 +114,7 @@ static void link_ask(struct fs_call *c)
     buf_clear(&c->other.key);
     buf_append(&c->other.key, fs_node_key(n));
     fs_call_range(c)->keys.key = buf_bytes(&c->other.key);
-    fs_call_ask_or_fail(c, got);
+    fs_call_ask_or_fail(c, source_read);
 }
 
 void fs_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
@@ -114,7 +123,7 @@ void fs_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
     struct fs_node *n = fs_node_of(fs, id);
     if (!fs->options.copies_links || n == NULL || n->directory ||
         (n->special != 0 && !S_ISLNK(n->special))) {
-        (void)fuse_reply_err(req, EPERM); /* or aborted */
+        (void)fuse_reply_err(req, EPERM); /* fails only if aborted */
         return;
     }
     struct fs_call *c = fs_names_begin(req, parent, name);
@@ -127,5 +136,5 @@ void fs_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
         return;
     }
     fs_call_hold_node(c, n);
-    link_ask(c);
+    read_source(c);
 }

@@ -11,6 +11,7 @@
 
 #include "fs/cache/cache.h"
 #include "fs/core/attr.h"
+#include "fs/core/local.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/notify/empty_dirs.h"
@@ -115,7 +116,7 @@ static bool parent_has_changed(struct fs_call *c)
         return false;
     }
     /* The store was asked by the old path, which the walk may have taken. */
-    const struct fs_found found = fs_target_found(t, c->txn.result.results);
+    const struct fs_found found = fs_call_found(c, t, c->txn.result.results);
     c->op.lookup.found_by_path |=
         (found.file != NULL || found.directory != NULL) && may_come_by_path(c);
     if (removed) {
@@ -187,7 +188,7 @@ static void looked(struct fs_call *c)
         return;
     }
     const struct fs_found found =
-        fs_target_found(&c->target, c->txn.result.results);
+        fs_call_found(c, &c->target, c->txn.result.results);
     /* A queued replay would remove or move whatever is cached by that name. */
     c->uncached = (fs->options.no_open || fs_names_cache_s(fs) > 0) &&
                   (fs_name_index_first(fs, &c->target) != NULL ||

@@ -25,6 +25,7 @@
 #include "fs/notify/replay.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/local_names.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
@@ -266,6 +267,17 @@ static struct fs_inheritance *left_here(const struct fs_call *c)
 
 static void create_exclusively(struct fs_call *c);
 
+static void reply_created(struct fs_call *c, struct fs_node *n,
+                          const struct kv_item *item)
+{
+    if (!c->op.create.opens) {
+        fs_reply_entry(c, n); /* MKNOD, SYMLINK */
+        return;
+    }
+    c->flags &= ~O_TRUNC; /* it is new: its times stay */
+    fs_reply_create(c, open_handle(c, n, item));
+}
+
 static void created_exclusively(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -286,13 +298,7 @@ static void created_exclusively(struct fs_call *c)
     must(result->range.items_count == 1); /* put by this very transaction */
     const struct kv_item *item = &result->range.items[0];
     fs_replay_overtake(fs, &c->target, item->mod_revision);
-    struct fs_node *n = fs_node_of_item(fs, item);
-    if (!c->op.create.opens) {
-        fs_reply_entry(c, n); /* MKNOD, SYMLINK */
-        return;
-    }
-    c->flags &= ~O_TRUNC; /* it is new: its times stay */
-    fs_reply_create(c, open_handle(c, n, item));
+    reply_created(c, fs_node_of_item(fs, item), item);
 }
 
 /* The key, provided that there is neither a file nor a directory.  A link's
@@ -307,6 +313,13 @@ static void create_exclusively(struct fs_call *c)
     if (!c->op.create.opens && record.kind == 0 && record.given != 0) {
         record.raises = FS_RAISES_NOTHING;
         record.version = 1;
+    }
+    if (fs_local_takes(c->fs, key.key, target.size)) {
+        struct fs_node *n = fs_local_create(c, false, target, &record);
+        if (n != NULL) {
+            reply_created(c, n, &n->local->item);
+        }
+        return;
     }
     struct kv_txn_spec *txn = fs_call_txn(c);
     fs_call_if_absent(c, key);
@@ -333,7 +346,7 @@ static void create_looked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     const struct fs_found found =
-        fs_target_found(&c->target, c->txn.result.results);
+        fs_call_found(c, &c->target, c->txn.result.results);
     if (fs_call_fails(c, found.directory != NULL
                              ? EISDIR
                              : lack_of_room(c, found.file))) {

@@ -28,7 +28,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
     fs->wants = conn->want;
     conn->time_gran = 1;
     /* A remote mount of a prefix is sent lock records once it needs them. */
-    if (fs->options.original == fs->store ||
+    if (fs->options.original == fs->kv ||
         bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"))) {
         fs_locks_begin(fs);
     }

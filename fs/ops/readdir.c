@@ -17,6 +17,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/fh_table.h"
+#include "fs/core/local.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/notify/empty_dirs.h"
@@ -51,6 +52,24 @@ static void add_pending(struct fs *fs, struct fs_listing *l)
     }
 }
 
+/* Its local files, unless a directory has the name. */
+static void add_local(struct fs *fs, struct fs_listing *l)
+{
+    const struct bytes below = buf_bytes(&l->below);
+    const struct fs_node *n = NULL;
+    while ((n = fs_local_next(fs, below, n)) != NULL) {
+        const struct bytes key = fs_node_key(n);
+        struct fs_name name;
+        if (!n->directory &&
+            fs_path_name(buf_bytes(&fs->prefix), below, key, &name) &&
+            !name.more && name.covered == key.size &&
+            !fs_key_is_directory(fs, key)) {
+            fs_listing_add(l, fs_name_bytes(&name), n->id, false);
+            l->entries[l->entries_count - 1].special = n->special;
+        }
+    }
+}
+
 /* Directories whose last key has gone, and that somebody holds. */
 static void add_empty(struct fs *fs, struct fs_listing *l)
 {
@@ -72,8 +91,9 @@ static void add_extras(struct fs_call *c, struct fs_listing *l)
         fs_listing_add(l, bytes_of(FS_CONTROL_NAME), FS_CONTROL_ID_FIRST, true);
     }
     add_pending(c->fs, l);
+    add_local(c->fs, l);
     add_empty(c->fs, l);
-    l->extras_count = l->entries_count;
+    fs_listing_end_extras(l);
 }
 
 static bool is_there_without_keys(const struct fs *fs, const struct fs_node *n)
@@ -262,7 +282,7 @@ static void describe_present(struct fs_call *c, const struct fs_listing *l,
                              const struct kv_item *item,
                              struct fuse_entry_param *ret)
 {
-    struct fs_node *n = item == NULL ? NULL
+    struct fs_node *n = item == NULL || fs_local_hides(c->fs, item->key) ? NULL
                         : item->group
                             ? fs_node_of_directory(c->fs, item->key, item)
                             : fs_node_of_item(c->fs, item);
@@ -506,7 +526,8 @@ static bool is_present(const struct fs_listing *l)
     return l->untouched && status.header.revision == l->revision &&
            (status.role == KV_LEADER ||
             fs->options.consistency == FS_SERIALIZABLE) &&
-           !shows_empty(l) && !fs_has_pending_below(fs, buf_bytes(&l->below));
+           !shows_empty(l) && !fs->options.plain_keys &&
+           !fs_has_pending_below(fs, buf_bytes(&l->below));
 }
 
 static void pass_begun(struct fs_call *c)

@@ -26,6 +26,7 @@
 #include "fs/file/lease_inherit.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/local_names.h"
 #include "fs/ops/names.h"
 #include "fs/ops/rename_race.h"
 
@@ -63,6 +64,38 @@ static void mark_source(struct fs_call *c)
     fs_call_ask_or_fail(c, rename_ask);
 }
 
+/* Whether it is a directory that the store may not know. */
+static bool is_local_directory(const struct fs_call *c,
+                               const struct fs_target *t)
+{
+    const struct fs_node *n =
+        c->fs->options.plain_keys && t->kind == FS_TARGET_KEY
+            ? fs_node_find(c->fs, true, buf_bytes(&t->below))
+            : NULL;
+    return n != NULL &&
+           (n->state == FS_NODE_EMPTY || fs_local_needs(c->fs, fs_node_key(n)));
+}
+
+/* The store has allowed the rename, and had no key to move. */
+static void move_local_directory(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    const struct bytes to = buf_bytes(&c->other.below);
+    struct fs_node *there = fs_node_find(fs, true, to);
+    struct kv_item item;
+    if (fs_call_fails(c, fs_call_is_current(c) ? 0 : ESTALE)) {
+        return;
+    }
+    if (there != NULL) {
+        fs_linger_end(fs, there, false);
+    }
+    fs_nodes_move_below(fs, buf_bytes(&c->target.below), to);
+    if (kv_peek(fs->kv, to, &item)) { /* the marker of the replaced one */
+        fs_linger_back(fs, fs_node_find(fs, true, to));
+    }
+    fs_names_done(c);
+}
+
 static void directory_moved(struct fs_call *c)
 {
     const enum status st = fs_call_status(c);
@@ -71,12 +104,14 @@ static void directory_moved(struct fs_call *c)
         return;
     }
     const struct kv_txn_result *r = &c->txn.result;
-    const bool file = !r->succeeded && r->results[0].range.items_count > 0;
+    const bool file =
+        !r->succeeded &&
+        fs_key_is_shown(c->fs, buf_bytes(&c->other.key), r->results[0].range);
     const bool directory = !r->succeeded && r->results[1].range.items_count > 0;
     if (directory && !file && (c->flags & RENAME_NOREPLACE) == 0 &&
         r->results[2].range.items_count == 0) {
         c->flags |= REPLACES_MARKER;
-        if (r->results[3].range.items_count > 0) {
+        if (r->results[3].range.items_count > 0 || c->fs->options.plain_keys) {
             move_directory(c);
         } else {
             mark_source(c);
@@ -85,6 +120,9 @@ static void directory_moved(struct fs_call *c)
         fs_reply_errno(c, (c->flags & RENAME_NOREPLACE) != 0 ? EEXIST
                           : directory                        ? ENOTEMPTY
                                                              : ENOTDIR);
+    } else if (r->succeeded && r->results[0].move.moved == 0 &&
+               is_local_directory(c, &c->target)) {
+        move_local_directory(c);
     } else if (!r->succeeded || r->results[0].move.moved == 0) {
         /* The obstacle, or the directory, has gone: look again. */
         c->flags &= ~REPLACES_MARKER;
@@ -110,8 +148,20 @@ static void move_directory(struct fs_call *c)
     const struct bytes to = buf_bytes(&c->other.below);
     /* The new name may be an empty directory: its marker and nothing else. */
     const bool replaces = (c->flags & RENAME_NOREPLACE) == 0;
+    if (c->other.kind != FS_TARGET_KEY) {
+        fs_reply_errno(c, EINVAL); /* %value is a file's name */
+        return;
+    }
     if (fs_has_pending_below(c->fs, to) || fs_linger_any_below(c->fs, to)) {
         fs_reply_errno(c, replaces ? ENOTEMPTY : EEXIST);
+        return;
+    }
+    const struct fs_node *value = fs_target_file(c->fs, &c->target);
+    if (value != NULL && value->state == FS_NODE_LOCAL) {
+        fs_reply_errno(c, EXDEV); /* the store cannot move its %value along */
+        return;
+    }
+    if (fs_waits_for_holds(c, to, rename_ask)) {
         return;
     }
     buf_clear(&c->data);
@@ -123,15 +173,18 @@ static void move_directory(struct fs_call *c)
     fs_call_if_absent(c, fs_target_key(&c->other));
     if ((c->flags & REPLACES_MARKER) != 0) {
         fs_call_if_absent(c, rest);
-        fs_call_if(c, (struct kv_keys){.key = from}, KV_COMPARE_CREATE,
-                   KV_COMPARE_GREATER, 0);
+        if (!c->fs->options.plain_keys) {
+            fs_call_if(c, (struct kv_keys){.key = from}, KV_COMPARE_CREATE,
+                       KV_COMPARE_GREATER, 0);
+        }
     } else {
         fs_call_if_absent(c, fs_target_below(&c->other));
     }
     then_move(c, (struct kv_move){
                      .from = from, .to = to, .prefix = true, .whole = true});
     c->moves_directory = true;
-    if (!fs_key_is_marker(buf_bytes(&c->target.key))) {
+    if (!fs_key_is_marker(buf_bytes(&c->target.key)) &&
+        !fs_local_hides(c->fs, buf_bytes(&c->target.key))) {
         then_move(c, (struct kv_move){.from = buf_bytes(&c->target.key),
                                       .to = buf_bytes(&c->other.key)});
     }
@@ -233,8 +286,8 @@ static void file_moved(struct fs_call *c)
     if (!c->txn.result.succeeded) {
         const struct kv_op_result *results = c->txn.result.results;
         const size_t skip = c->target.kind == FS_TARGET_VALUE ? 1 : 2;
-        const struct fs_found from = fs_target_found(&c->target, results);
-        const struct fs_found to = fs_target_found(&c->other, results + skip);
+        const struct fs_found from = fs_call_found(c, &c->target, results);
+        const struct fs_found to = fs_call_found(c, &c->other, results + skip);
         if (moves_keyless(c, from, to)) {
             return;
         }
@@ -246,8 +299,6 @@ static void file_moved(struct fs_call *c)
         } else if (from.directory == NULL) {
             c->op.occupied = results[skip].range.items_count > 0;
             rename_ask(c);
-        } else if (c->other.kind != FS_TARGET_KEY) {
-            fs_reply_errno(c, EINVAL); /* %value is a file's name */
         } else {
             move_directory(c);
         }
@@ -385,6 +436,18 @@ static bool publishes_first(struct fs_call *c, const struct fs_target *t)
     return true;
 }
 
+/* 0, or the errno if a side is local, since only the store can exchange. */
+static int exchange_error(const struct fs_call *c)
+{
+    if (fs_local_hides(c->fs, buf_bytes(&c->target.key)) ||
+        fs_local_hides(c->fs, buf_bytes(&c->other.key))) {
+        return EXDEV;
+    }
+    return is_local_directory(c, &c->target) || is_local_directory(c, &c->other)
+               ? EOPNOTSUPP
+               : 0;
+}
+
 static void rename_ask(struct fs_call *c)
 {
     const bool swap = (c->flags & RENAME_EXCHANGE) != 0;
@@ -400,7 +463,14 @@ static void rename_ask(struct fs_call *c)
         fs_reply_errno(c, EEXIST);
         return;
     }
-    if (swap || !is_furnished_first(c, there)) {
+    if (swap) {
+        if (!fs_call_fails(c, exchange_error(c))) {
+            move_file(c);
+        }
+    } else if (is_local_directory(c, &c->target)) {
+        move_directory(c);
+    } else if (!fs_local_renames(c, rename_ask) &&
+               !is_furnished_first(c, there)) {
         move_file(c);
     }
 }

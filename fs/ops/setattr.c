@@ -18,6 +18,7 @@
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
+#include "fs/ops/local_names.h"
 
 #define OWNERSHIP (FUSE_SET_ATTR_MODE | FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)
 #define TIMES_NOW (FUSE_SET_ATTR_ATIME_NOW | FUSE_SET_ATTR_MTIME_NOW)
@@ -309,12 +310,25 @@ static bool is_skipped(const struct fs_call *c, const struct stat *now,
            ((given->given & FS_GIVEN_GID) == 0 || given->gid == now->st_gid);
 }
 
+static void change_locally(struct fs_call *c, const struct fs_record *r)
+{
+    struct stat attr;
+    if (fs_local_set_record(c, c->node, r)) {
+        fs_attr_of(c->fs, c->node, &attr);
+        fs_reply_attr(c, &attr);
+    }
+}
+
 static void commit(struct fs_call *c, const struct fs_record *given)
 {
     const struct fs_node *n = c->node;
     struct fs_record r = n->record;
     fs_times_keep(c->fs, n, &r);
     fs_record_give(&r, given);
+    if (n->local != NULL) {
+        change_locally(c, &r);
+        return;
+    }
     (void)fs_call_key(c, n);
     fs_call_set_record(c, n->mod_revision, &r);
     fs_call_ask_or_fail(c, changed);
@@ -419,10 +433,12 @@ static void directory_asked(struct fs_call *c)
     const int error = may_set(c, &now);
     const struct fs_record given = given_by(c, &now);
     struct fs_record r = n->record;
+    fs_record_give(&r, &given);
     if (error != 0) {
         fs_reply_errno(c, error);
+    } else if (fs_local_keeps_record(c->fs, n, marker)) {
+        change_locally(c, &r);
     } else {
-        fs_record_give(&r, &given);
         fs_call_set_record(c, marker != NULL ? marker->mod_revision : 0, &r);
         fs_call_within(c, n);
         fs_call_ask_or_fail(c, changed);

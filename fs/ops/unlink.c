@@ -11,7 +11,9 @@
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/notify/replay.h"
+#include "fs/notify/revision.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/local_names.h"
 #include "fs/ops/names.h"
 
 static int may_change(struct fs_call *c, const struct fs_target *t)
@@ -83,6 +85,9 @@ void fs_names_done(struct fs_call *c)
             fs_replay_renew(c->fs, &c->other);
         }
     }
+    if (c->fs->options.plain_keys && c->target.parent->state == FS_NODE_EMPTY) {
+        fs_local_name_left(c->fs, buf_bytes(&c->target.key));
+    }
     fs_reply_errno(c, 0);
 }
 
@@ -93,7 +98,7 @@ static void unlinked(struct fs_call *c)
     struct fs *fs = c->fs;
     if (!c->txn.result.succeeded) {
         const struct fs_found found =
-            fs_target_found(&c->target, c->txn.result.results);
+            fs_call_found(c, &c->target, c->txn.result.results);
         if (found.directory != NULL) {
             fs_reply_errno(c, EISDIR);
             return;
@@ -128,6 +133,15 @@ static void unlink_ask(struct fs_call *c)
         return;
     }
     const struct kv_keys key = fs_target_key(&c->target);
+    struct fs_node *n = fs_target_file(c->fs, &c->target);
+    if (n != NULL && n->state == FS_NODE_LOCAL) {
+        if (fs_local_may_change(c, key.key)) {
+            fs_call_hold_node(c, n);
+            fs_node_end(c->fs, n, FS_NODE_REMOVED);
+            fs_names_done(c);
+        }
+        return;
+    }
     (void)fs_call_txn(c);
     fs_call_if_file(c, &c->target);
     /* The directory stays, whose marker's value was the file. */

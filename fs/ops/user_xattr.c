@@ -1,8 +1,8 @@
-/* `user.*` attributes that programs give files: SETXATTR and REMOVEXATTR.
+/* SETXATTR and REMOVEXATTR for `user.*` attributes.
  *
- * They are in the record beside a key.  Those of an open file that has been
- * written to go out with the bytes, as its mode does (fs/ops/setattr.c); else
- * they are a revision of their own. */
+ * They are stored in the key's attribute record. If the caller has unpublished
+ * writes to the file, a change is published with them, like a change of mode
+ * (fs/ops/setattr.c). Otherwise it gets a revision of its own. */
 
 #include "fs/ops/user_xattr.h"
 
@@ -19,13 +19,14 @@
 #include "fs/core/xattr_codec.h"
 #include "fs/file/handle.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/local_names.h"
 #include "lib/base/must.h"
 
-/* What is asked for. */
+/* The requested change. */
 struct change {
     int flags; /* of setxattr(2) */
     size_t size;
-    uint8_t one[]; /* among changes of fs/core/xattr_codec.h */
+    uint8_t one[]; /* encoded as in fs/core/xattr_codec.h */
 };
 
 static struct bytes one_of(const struct fs_call *c)
@@ -68,16 +69,16 @@ void fs_xattr_ignore(fuse_req_t req, fuse_ino_t id)
     }
 }
 
-/* 0, or the errno, for a file that has these. */
+/* 0, or the errno of the change for a file with the attributes `set`. */
 static int may_change(const struct fs_call *c, struct bytes set)
 {
     const struct change *change = c->kept;
     struct reader r = reader_of(one_of(c));
-    struct fs_xattr asked;
+    struct fs_xattr wanted;
     struct fs_xattr there;
-    const bool is_one = fs_xattrs_next(&r, &asked);
+    const bool is_one = fs_xattrs_next(&r, &wanted);
     must(is_one);
-    const bool has = fs_xattrs_find(set, asked.name, &there);
+    const bool has = fs_xattrs_find(set, wanted.name, &there);
     const int error = permission_error(c);
     if (error != 0) {
         return error;
@@ -85,14 +86,14 @@ static int may_change(const struct fs_call *c, struct bytes set)
     if (has && (change->flags & XATTR_CREATE) != 0) {
         return EEXIST;
     }
-    if (!has && (asked.removed || (change->flags & XATTR_REPLACE) != 0)) {
+    if (!has && (wanted.removed || (change->flags & XATTR_REPLACE) != 0)) {
         return ENODATA;
     }
     struct buf after = {.size = 0};
     fs_xattrs_change(set, one_of(c), &after);
     const size_t size = fs_xattrs_size(buf_bytes(&after));
     buf_fini(&after);
-    return asked.removed || size <= FS_XATTRS_MAX ? 0 : ENOSPC;
+    return wanted.removed || size <= FS_XATTRS_MAX ? 0 : ENOSPC;
 }
 
 static void change(struct fs_call *c);
@@ -102,13 +103,13 @@ static void changed(struct fs_call *c)
     if (c->txn.result.succeeded) {
         fs_reply_errno(c, 0);
     } else {
-        change(c); /* somebody was faster */
+        change(c); /* another writer changed the key first */
     }
 }
 
-/* A revision of its own: the key's, or that of the directory's marker, which is
- * made for it. */
-static void asked(struct fs_call *c)
+/* Commits the change by itself, to the file's key or the directory's marker. A
+ * missing marker is created. */
+static void record_read(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
     if (!fs_node_exists(n) ||
@@ -130,6 +131,13 @@ static void asked(struct fs_call *c)
     fs_xattrs_change(record.xattrs, one_of(c), &set);
     record.xattrs = buf_bytes(&set);
     fs_times_change(c->fs, n, &record);
+    if (fs_local_keeps_record(c->fs, n, item)) {
+        if (fs_local_set_record(c, c->node, &record)) {
+            fs_reply_errno(c, 0);
+        }
+        buf_fini(&set);
+        return;
+    }
     fs_call_set_record(c, item != NULL ? item->mod_revision : 0, &record);
     buf_fini(&set);
     if (n->directory) {
@@ -153,7 +161,7 @@ static void change(struct fs_call *c)
     }
     if (fs_node_exists(n) && (w == NULL || !fs_writing_is_dirty(w))) {
         fs_call_read(c, n)->keys_only = true;
-        fs_call_ask_or_fail(c, asked);
+        fs_call_ask_or_fail(c, record_read);
         return;
     }
     struct buf set = {.size = 0};
@@ -192,12 +200,12 @@ void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
     }
     struct buf one = {.size = 0};
     fs_xattrs_add(x, &one);
-    struct change *asks = xmalloc(sizeof *asks + one.size);
-    asks->flags = flags;
-    asks->size = one.size;
-    memcpy(asks->one, one.data, one.size);
+    struct change *request = xmalloc(sizeof *request + one.size);
+    request->flags = flags;
+    request->size = one.size;
+    memcpy(request->one, one.data, one.size);
     buf_fini(&one);
-    fs_call_keep(c, asks, free);
+    fs_call_keep(c, request, free);
     fs_call_locks(c, n); /* the kernel keeps the inode's lock */
     change(c);
 }

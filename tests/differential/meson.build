@@ -9,11 +9,17 @@ test('real differential', python3, args: [differential, '--tap', '--calls', '300
 test('real differential cached', python3, args: [differential, '--tap', '--calls', '800', '--kernel-cache'],
   env: real_env, depends: real_needs, protocol: 'tap', suite: 'real', timeout: 600, priority: 200)
 
+# With keys=plain, a directory's times miss changes of local names.
+plain_keys = ['--plain-keys', '--aspects', 'results,attributes,events']
+test('real differential plain keys', python3, args: [differential, '--tap', '--calls', '1500', plain_keys],
+  env: real_env, depends: real_needs, protocol: 'tap', suite: 'real', timeout: 600, priority: 200)
+
 # The soak passes a fresh seed.
 foreach name, more : {
   'long': ['--calls', '30000'],
   'delayed': ['--calls', '3000', '--delay-ms', '5'],
   'with the kernel cache': ['--calls', '20000', '--kernel-cache'],
+  'with plain keys': ['--calls', '20000', plain_keys],
   'with read leases': ['--calls', '5000', '--delay-ms', '5', '--read-leases'],
 }
   test('real differential ' + name, python3, args: [differential, '--tap', more],

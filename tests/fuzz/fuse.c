@@ -550,7 +550,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                                           "timeout=1s,control=visible",
                                           "publish_idle=0s,xattrs=hidden",
                                           "prefix=/d/",
-                                          "ro"};
+                                          "ro",
+                                          "keys=plain,temp_names=b:c"};
     in.left = (struct bytes){data, size};
     const uint8_t how = fuzz_byte(&in);
     kernel_begin(&kernel, options[how % count_of(options)]);
@@ -600,15 +601,32 @@ bool fuzz_seed(size_t n, struct buf *to)
     /* Two writers of a new file, a full disk, SETXATTR ttl. */
     static const uint8_t two[] = {0, 0x13, 2,    0,    2, 0x03, 2,
                                   1, 0x0e, 0x22, 0x0a, 1, 0};
+    /* With keys=plain: a backup, a save, and local directories. */
+    static const uint8_t local[] = {
+        6,                       /* keys=plain */
+        0x00, 0,    0,           /* LOOKUP a */
+        0x01, 0,    0,  0, 0, 1, /* RENAME a b, which is delayed */
+        0x13, 2,    0,  2,       /* CREATE c, a temporary file */
+        0x15, 0,    40, 0,       /* WRITE */
+        0x17, 0,                 /* FSYNC */
+        0x01, 0,    0,  0, 2, 0, /* RENAME c a */
+        0x02, 0,    2,           /* MKDIR c */
+        0x01, 0,    0,  0, 0, 1, /* RENAME a b */
+        0xff, 0xff,              /* time, until that is committed */
+        0x01, 0,    0,  0, 2, 0, /* RENAME c a */
+        0x20, 0,    0,           /* RMDIR a */
+    };
     /* LOOKUP d, and UNLINK of its only file. */
     static const uint8_t emptied[] = {0, 0x00, 0, 3, 0x10, 1, 2};
     if (n == 6) {
         buf_append(to, (struct bytes){two, sizeof two});
     } else if (n == 7) {
         buf_append(to, (struct bytes){emptied, sizeof emptied});
+    } else if (n == 8) {
+        buf_append(to, (struct bytes){local, sizeof local});
     }
     if (n >= 6) {
-        return n <= 7;
+        return n <= 8;
     }
     const size_t cuts[] = {0, 12, 15, 24, 30, 44};
     buf_append_byte(to, (uint8_t)n);

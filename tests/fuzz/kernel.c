@@ -10,6 +10,7 @@
 
 #include "fs/control/vnode.h"
 #include "fs/core/internal.h"
+#include "fs/core/local.h"
 #include "lib/base/must.h"
 #include "tests/fs/alone.h"
 
@@ -208,6 +209,8 @@ static void take_success(struct kernel *k, const struct kernel_request *q,
     case FUSE_COPY_FILE_RANGE:
         must(body.size == sizeof(struct fuse_write_out));
         break;
+    case FUSE_READLINK:
+        break; /* the link's target */
     case FUSE_GETLK:
         must(body.size == sizeof(struct fuse_lk_out));
         break;
@@ -485,6 +488,17 @@ static void settle(struct kernel *k)
     kernel_run(k);
 }
 
+/* The local inodes of keys=plain, except the root and empty directories. */
+static size_t count_local_inodes(const struct fs *fs)
+{
+    size_t count = 0;
+    const struct fs_node *n = NULL;
+    while ((n = fs_local_next(fs, BYTES_NONE, n)) != NULL) {
+        count += n != fs->root && n->state != FS_NODE_EMPTY ? 1 : 0;
+    }
+    return count;
+}
+
 static void check_empty(struct kernel *k)
 {
     struct fs *fs = k->fs;
@@ -496,16 +510,17 @@ static void check_empty(struct kernel *k)
     /* Only the root is left, and the directories that this mount emptied: as on
      * a local disk, they outlast their last file (fs/notify/empty_dirs.h). */
     const struct omap *kept = &fs->empty_dirs[true];
-    must(fs->nodes_by_id.count == 1 + kept->count);
+    must(fs->nodes_by_id.count == 1 + kept->count + count_local_inodes(fs));
     for (struct omap_node *at = omap_first(kept); at != NULL;
          at = omap_next(at)) {
         const struct fs_node *n =
             container_of(at, struct fs_node, empty.by_key);
         struct kv_item item;
-        must(n->holds == 0 && n->lookups == 0);
+        must(n->holds == (n->local != NULL ? 1 : 0) && n->lookups == 0);
         must(!kv_peek(fs->kv, fs_node_key(n), &item));
     }
-    must(fs->root->holds == 0 && fs->root->mutations_parked == 0);
+    must(fs->root->holds == (fs->root->local != NULL ? 1 : 0));
+    must(fs->root->mutations_parked == 0);
     for (size_t i = 1; i < k->nodes_count; i++) {
         struct fs_vnode v;
         const uint64_t id = k->nodes[i].id;

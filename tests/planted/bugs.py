@@ -398,8 +398,8 @@ BUGS = [
     # --- the mount ---
     ("append-without-compare", "an appended line overwrites another node's",
      "fs/file/publish.c",
-     "        n->state == FS_NODE_NEW || (replaces && !set_attrs) ? 1 : 2;",
-     "        BUG || n->state == FS_NODE_NEW || (replaces && !set_attrs) ? 1 : 2;"),
+     "        n->state != FS_NODE_STORED || (replaces && !set_attrs) ? 1 : 2;",
+     "        BUG || n->state != FS_NODE_STORED || (replaces && !set_attrs) ? 1 : 2;"),
     ("fresh-file-is-merged",
      "O_TRUNC of an empty file keeps the end of what others put there meanwhile",
      "fs/file/write_buffer.c", "            w->draft.fresh = true;",

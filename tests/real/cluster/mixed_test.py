@@ -81,8 +81,8 @@ class Writer:
 
 
 class Mixed(cluster.Cluster):
-    def __init__(self, base: str, *binaries: str, arguments: tuple = ()) -> None:
-        super().__init__(base, options=cluster.PATIENT, arguments=arguments)
+    def __init__(self, base: str, *binaries: str, arguments: tuple = (), options: dict = cluster.PATIENT) -> None:
+        super().__init__(base, options=options, arguments=arguments)
         for m, binary, port in zip(self.members, binaries, free_ports(3)):
             m.binary, m.port = binary, port
             url = "http://127.0.0.1:%d" % port
@@ -307,6 +307,38 @@ def reload_and_go_back(base: str, old: str) -> None:
 @test(limit=300, needs=NEEDS)
 def mounts_are_handed_over_from_the_previous_release_and_back(base):
     reload_and_go_back(base, old_binary())
+
+
+@test(limit=300, needs=NEEDS)
+def local_names_are_handed_over_from_the_previous_release_and_back(base):
+    old, program, disk = old_binary(), os.path.join(base, "keelfs"), os.path.join(base, "disk")
+    os.symlink(old, program)
+    os.mkdir(disk)
+    with Mixed(base, old, old, program, options={**cluster.PATIENT, 3: cluster.PATIENT[3] + ",keys=plain"}) as c, \
+            contextlib.ExitStack() as files:
+        m = c.members[2]
+
+        def on_both(command: str) -> None:
+            show = "; find . -mindepth 1 -printf '%p %y %m %l\\n' | sort; find . -type f -exec grep -H '' {} + | sort"
+            got, wanted = (subprocess.run(["bash", "-ec", command + show], cwd=root, check=True, stdout=subprocess.PIPE).stdout
+                           for root in (m.root, disk))
+            expect_equal(got, wanted, "the tree after " + command)
+        on_both("mkdir -m 700 d e d/sub; echo 1 >d/sub/f.tmp; echo 2 >e/k; echo 3 >e/k.tmp; ln -s k e/.#k; echo 4 >g")
+        logs = [files.enter_context(open(root + "/d/sub/f.tmp", "ab", buffering=0)) for root in (m.root, disk)]
+        for binary, saved, command in (
+                (rig.keelfs(), "g", "mv d d2; mv e/k.tmp e/k; mkdir -p n/m; echo 5 >n/m/f.tmp; echo 6 >h"),
+                (old, "h", "mv n n2; mv n2/m/f.tmp n2/m/f; mv d2 d3; rm e/k e/.#k")):
+            os.unlink(program)
+            os.symlink(binary, program)
+            on_both(f"mv {saved} {saved}~")  # a delayed rename
+            hand_over(m)
+            expect(os.path.samefile("/proc/%d/exe" % m.pid, binary), "the mount is not served by " + binary)
+            for log in logs:
+                log.write(b"more\n")
+                os.fsync(log.fileno())
+            on_both(command)
+        tap.wait_until(lambda: c.etcdctl("get", "--prefix", "--keys-only", "/").split() == ["/g~", "/h~", "/n2/m/f"], 60,
+                       "the keys of the backups", pause=0.3)
 
 
 def hold_control_files(root: str, folder: str, stack: contextlib.ExitStack):
