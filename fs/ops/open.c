@@ -341,10 +341,16 @@ static bool parent_is_gone(const struct fs_call *c)
            !fs_has_pending_below(c->fs, buf_bytes(&c->other.below));
 }
 
+static void create_look(struct fs_call *c);
+
 /* What is there was looked at: open it, or create it. */
 static void create_looked(struct fs_call *c)
 {
     struct fs *fs = c->fs;
+    struct fs_node *known = fs_target_file(fs, &c->target);
+    if (known != NULL && waits(c, known, create_look)) {
+        return; /* a publication has begun since the request */
+    }
     const struct fs_found found =
         fs_call_found(c, &c->target, c->txn.result.results);
     if (fs_call_fails(c, found.directory != NULL

@@ -1469,3 +1469,23 @@ TEST(read, the_last_lines_of_a_removed_log_are_read)
     EXPECT_TEXT(part(handle, 5, 9), "");
     end();
 }
+
+TEST(publish, a_create_waits_for_a_publication_that_began_during_its_lookup)
+{
+    const struct fuse_create_in in = {.flags = O_WRONLY | O_CREAT | O_TRUNC,
+                                      .mode = S_IFREG | 0644};
+    rig_begin(&r, "");
+    EXPECT_INT(rig_create(&r, FUSE_ROOT_ID, "f", O_WRONLY, &node, &handle), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "text", O_WRONLY), 0);
+    r.kv.hold = true;
+    (void)rig_ask(&r, FUSE_CREATE, FUSE_ROOT_ID, &in, sizeof in, "f", 2);
+    rig_run(&r);
+    rig_pass(&r, 1100); /* publish_idle */
+    r.kv.hold = false;
+    rig_run(&r);
+    const struct rig_reply *reply = rig_reply(&r);
+    EXPECT(reply->there && reply->error == 0);
+    EXPECT_INT(rig_fsync(&r, node, handle), 0);
+    EXPECT_TEXT(rig_value(&r, "/f"), "");
+    rig_end(&r);
+}
