@@ -39,6 +39,8 @@ struct node_options {
     const char *backup_dir;               /* NULL: no scheduled backups */
     int64_t backup_interval_s;
     size_t backups_kept;
+    uint64_t backups_bytes_max; /* 0: no limit */
+    bool backups_await_ca;      /* they start after node_note_ca() */
     int64_t compare_ms; /* between comparisons of members' states, beside those
                            after compactions; 0: none */
     uint64_t proposals_max; /* waiting at once; beyond: ST_TOO_MANY */
@@ -89,6 +91,9 @@ const char *node_peer_urls(const struct node *n);
 struct kv *node_kv(struct node *n);
 /* Its and its cluster's upkeep; likewise. */
 struct admin *node_admin(struct node *n);
+/* Records the state of the CA. If it has changed, earlier backups cannot
+ * restore it, and the next scheduled backup is due at once. */
+void node_note_ca(struct node *n, enum admin_backup_ca state, bool is_changed);
 /* Users and roles; likewise. */
 struct auth *node_auth(struct node *n);
 

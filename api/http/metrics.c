@@ -240,6 +240,23 @@ static void add_backups(struct buf *b, const struct admin_backups *s)
     }
     counter(b, "keelfs_backup_failures_total", s->failures,
             "Scheduled backups that failed.");
+    gauge(b, "keelfs_backup_failing", s->error[0] != '\0',
+          "1 if the last scheduled backup failed, otherwise 0.");
+    gauge(b, "keelfs_backup_interval_seconds", (uint64_t)s->interval_s,
+          "Seconds between scheduled backups.");
+    gauge(b, "keelfs_backup_shares_data_disk", s->shares_disk,
+          "1 if the backups are on the same filesystem as this member's data, "
+          "otherwise 0.");
+}
+
+static void add_ca(struct buf *b, enum admin_backup_ca ca)
+{
+    gauge(b, "keelfs_backup_has_ca", ca != ADMIN_CA_UNSEALED,
+          "0 if backups lack the cluster's CA because the cluster has no "
+          "recovery key, otherwise 1.");
+    gauge(b, "keelfs_ca_retired", ca == ADMIN_CA_RETIRED,
+          "1 if this member runs on a CA that the cluster has retired, "
+          "otherwise 0.");
 }
 
 static void add_upkeep(struct api *a, struct buf *b)
@@ -266,6 +283,9 @@ static void add_upkeep(struct api *a, struct buf *b)
     add_figures(b, &s.figures);
     if (s.backups.scheduled) {
         add_backups(b, &s.backups);
+    }
+    if (s.backups.ca != ADMIN_CA_UNKNOWN) {
+        add_ca(b, s.backups.ca);
     }
     add_durations(b, "etcd_disk_backend_snapshot_duration_seconds",
                   "Seconds taken to send a snapshot of the store to a client.",

@@ -28,6 +28,11 @@ CTL_COMMAND(cert_issue);
 CTL_FLAGS(cert_issue);
 CTL_COMMAND(ca_rotate);
 CTL_FLAGS(ca_rotate);
+CTL_COMMAND(restore);
+CTL_FLAGS(restore);
+CTL_COMMAND(recovery_key_create);
+CTL_FLAGS(recovery_key_create);
+CTL_COMMAND(recovery_key_check);
 
 /* keys.c */
 CTL_COMMAND(get);

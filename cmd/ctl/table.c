@@ -94,6 +94,24 @@ static const struct ctl_command setup[] = {
      .run = ctl_ca_rotate,
      .flags = ctl_ca_rotate_flags,
      .is_exact = true},
+    {.name = "restore",
+     .words = "FILE",
+     .help = "Restore a cluster from a backup, with this machine as its first "
+             "member",
+     .run = ctl_restore,
+     .flags = ctl_restore_flags,
+     .is_exact = true},
+    {.name = "recovery-key create",
+     .words = "",
+     .help = "Create the key that restores the cluster's CA from a backup",
+     .run = ctl_recovery_key_create,
+     .flags = ctl_recovery_key_create_flags,
+     .is_exact = true},
+    {.name = "recovery-key check",
+     .words = "FILE",
+     .help = "Check that a file holds the cluster's current recovery key",
+     .run = ctl_recovery_key_check,
+     .is_exact = true},
 };
 
 static const struct ctl_command keys[] = {

@@ -159,11 +159,25 @@ struct admin_link {
     const struct times *round_trips;
 };
 
+/* The cluster's CA, on a member that manages its own certificates. */
+enum admin_backup_ca {
+    ADMIN_CA_UNKNOWN,  /* also on every other member */
+    ADMIN_CA_SEALED,   /* backups include it, encrypted to the recovery key */
+    ADMIN_CA_UNSEALED, /* the cluster has no recovery key */
+    ADMIN_CA_RETIRED   /* this member runs on a CA that the store has retired */
+};
+
 /* Of this member's scheduled backups. */
 struct admin_backups {
     bool scheduled;
     int64_t last_s, age_s; /* of the newest good one; Unix time, 0: none */
     uint64_t failures;
+    int64_t interval_s;
+    /* Borrowed; NULL unless `scheduled`. `error` is "" unless the last attempt
+     * failed. */
+    const char *dir, *error;
+    bool shares_disk; /* `dir` is on the filesystem of the store or the WAL */
+    enum admin_backup_ca ca; /* set even if no backups are scheduled */
 };
 
 /* Beyond kv_status: what an operator asks one member. */

@@ -17,6 +17,8 @@
 #define PKI_ENDPOINTS "endpoints"
 #define PKI_JOINING   "joining" /* this learner is to promote itself */
 #define PKI_TOKEN     "token."  /* + ID: a token's record, to be registered */
+/* The public half of a new recovery key, to be registered. */
+#define PKI_RECOVERY "recovery.pub"
 /* During a join: the CA that the token pins, and the self-signed certificate
  * that presents this machine's key. */
 #define PKI_PINNED      "pinned.crt"

@@ -2,6 +2,7 @@ pki_lib = static_library('pki',
   'certificates.c',
   'fields.c',
   'files.c',
+  'recovery.c',
   'request.c',
   'token.c',
   include_directories: root, dependencies: [net_dep])

@@ -245,6 +245,7 @@ static void status(struct admin *a, struct admin_status *ret)
     ret->figures.store_commits = n->store_commits;
     ret->figures.late_heartbeats = n->late_heartbeats;
     ret->backups = backup_schedule_status(upkeep_of(a)->backups);
+    ret->backups.ca = upkeep_of(a)->ca;
     upkeep_defragmented(upkeep_of(a), &ret->figures.defragmented,
                         &ret->figures.to_defragment);
 }
@@ -321,6 +322,12 @@ void upkeep_tick(struct upkeep *u)
     upkeep_auto_compact(u, now_ns);
     backup_schedule_tick(u->backups, now_ns);
     check_tick(u, now_ns);
+}
+
+void node_note_ca(struct node *n, enum admin_backup_ca state, bool is_changed)
+{
+    n->upkeep->ca = state;
+    backup_schedule_note_ca(n->upkeep->backups, is_changed);
 }
 
 struct admin *node_admin(struct node *n)

@@ -1,13 +1,14 @@
 /* IDLE -> scan -> IDLE, if the newest backup is recent enough
  *              -> save -> scan -> IDLE
  *
- * A scan finds the newest backup and removes those beyond the number to keep.
+ * A scan finds the newest backup and removes those beyond the limits.
  * No backup is removed to make space for one that is not verified yet. */
 
 #include "node/admin/backup_schedule.h"
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -30,18 +31,30 @@
 #define NAME_SIZE_MAX 96
 /* Left free on a disk that the member needs itself: a few log segments. */
 #define RESERVE_BYTES (UINT64_C(256) << 20)
+/* With a size limit, a tenth of any disk is left free too, up to this much. */
+#define RESERVE_BYTES_MAX (UINT64_C(1) << 30)
+/* The longest wait for the state of the CA after a start. */
+#define CA_WAIT_S 60
 
 struct backup_schedule {
     struct upkeep *upkeep;
     char *dir;
     int64_t interval_s;
     size_t keep;
+    uint64_t bytes_max; /* 0: no limit */
 
-    bool busy;      /* a scan or a save is in progress */
-    bool saved;     /* this scan follows a save */
-    int64_t due_ns; /* of the next scan */
-    int64_t last_s; /* Unix time of the newest backup; 0: none */
+    bool busy;       /* a scan or a save is in progress */
+    bool saved;      /* this scan follows a save */
+    int64_t due_ns;  /* of the next scan */
+    int64_t last_s;  /* Unix time of the newest backup; 0: none */
+    int64_t held_ns; /* no save begins before this time */
+    /* Changes of the CA: so far, when the last save began, and when the last
+     * successful save began. */
+    uint64_t changes, saving_changes, saved_changes;
+    uint64_t store_bytes; /* when the last save began */
+    bool shares_disk;
     uint64_t failures;
+    struct fault error; /* of the last attempt; "" if it succeeded */
     struct backup_file save;
     char path[PATH_MAX + NAME_SIZE_MAX];
 
@@ -49,7 +62,8 @@ struct backup_schedule {
     struct lane_job job;
     struct {
         int64_t newest_s;
-        uint64_t spare_bytes;
+        uint64_t free_bytes, reserve_bytes;
+        bool shares_disk;
         enum status status;
         struct fault fault;
     } found;
@@ -130,6 +144,36 @@ static int newest_first(const void *a, const void *b)
     return (*x < *y) - (*x > *y);
 }
 
+static uint64_t size_of(const struct backup_schedule *s, DIR *dir,
+                        int64_t time_s)
+{
+    char name[NAME_SIZE_MAX];
+    struct stat file;
+    name_of(s, time_s, name);
+    return fstatat(dirfd(dir), name, &file, AT_SYMLINK_NOFOLLOW) == 0
+               ? (uint64_t)file.st_size
+               : 0;
+}
+
+/* Returns the total size that the backups may keep. After a successful save,
+ * the limit also leaves space on the disk for the next one, even if the store
+ * doubles. */
+static uint64_t size_limit(const struct backup_schedule *s, DIR *dir,
+                           const struct backup_times *t)
+{
+    if (s->bytes_max == 0 || !s->saved) {
+        return s->bytes_max == 0 ? UINT64_MAX : s->bytes_max;
+    }
+    const uint64_t needed = s->found.reserve_bytes + 2 * s->store_bytes;
+    uint64_t available = s->found.free_bytes;
+    for (size_t i = 0; i < t->count; i++) {
+        available += size_of(s, dir, t->list[i]);
+    }
+    available = available > needed ? available - needed : 0;
+    return available < s->bytes_max ? available : s->bytes_max;
+}
+
+/* The newest backup stays, whatever its size. */
 static void prune(struct backup_schedule *s, DIR *dir, struct backup_times *t)
 {
     if (t->count == 0) {
@@ -137,10 +181,14 @@ static void prune(struct backup_schedule *s, DIR *dir, struct backup_times *t)
     }
     qsort(t->list, t->count, sizeof *t->list, newest_first);
     s->found.newest_s = t->list[0];
-    for (size_t i = s->keep; i < t->count; i++) {
+    const uint64_t limit = size_limit(s, dir, t);
+    uint64_t total = size_of(s, dir, t->list[0]);
+    for (size_t i = 1; i < t->count; i++) {
         char name[NAME_SIZE_MAX];
         name_of(s, t->list[i], name);
-        if (unlinkat(dirfd(dir), name, 0) != 0 && errno != ENOENT) {
+        total += size_of(s, dir, t->list[i]);
+        if ((i >= s->keep || total > limit) &&
+            unlinkat(dirfd(dir), name, 0) != 0 && errno != ENOENT) {
             (void)!fault_sys(&s->found.fault, errno, "cannot remove '%s/%s'",
                              s->dir, name);
         }
@@ -153,19 +201,30 @@ static bool is_on_device(const char *path, dev_t device)
     return stat(path, &there) == 0 && there.st_dev == device;
 }
 
-/* A backup must not fill a disk that the member writes to. */
-static uint64_t spare_bytes(const struct backup_schedule *s, DIR *dir)
+/* Finds the disk's free space, and how much of it a backup must leave. A
+ * filesystem that reports no size is taken to have space. */
+static void measure_disk(struct backup_schedule *s, DIR *dir)
 {
     const struct data_dir *data = &s->upkeep->node->dir;
     struct stat own;
     struct statvfs disk;
-    if (fstat(dirfd(dir), &own) != 0 || fstatvfs(dirfd(dir), &disk) != 0 ||
-        !(is_on_device(data->store, own.st_dev) ||
-          is_on_device(data->wal, own.st_dev))) {
-        return UINT64_MAX;
+    s->found.shares_disk = fstat(dirfd(dir), &own) == 0 &&
+                           (is_on_device(data->store, own.st_dev) ||
+                            is_on_device(data->wal, own.st_dev));
+    s->found.free_bytes = INT64_MAX;
+    s->found.reserve_bytes = 0;
+    if (fstatvfs(dirfd(dir), &disk) != 0 || disk.f_blocks == 0) {
+        return;
     }
-    const uint64_t free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
-    return free_bytes > RESERVE_BYTES ? free_bytes - RESERVE_BYTES : 0;
+    s->found.free_bytes = (uint64_t)disk.f_bavail * disk.f_frsize;
+    if (s->bytes_max > 0) {
+        const uint64_t tenth = (uint64_t)disk.f_blocks / 10 * disk.f_frsize;
+        s->found.reserve_bytes =
+            tenth < RESERVE_BYTES_MAX ? tenth : RESERVE_BYTES_MAX;
+    }
+    if (s->found.shares_disk && s->found.reserve_bytes < RESERVE_BYTES) {
+        s->found.reserve_bytes = RESERVE_BYTES;
+    }
 }
 
 /* Creates the directory but not a missing parent, which may be a disk that is
@@ -191,8 +250,9 @@ static void scan_directory(void *arg)
     }
     s->found.status = list_backups(s, dir, &times);
     if (s->found.status == ST_OK) {
+        measure_disk(s, dir);
         prune(s, dir, &times);
-        s->found.spare_bytes = spare_bytes(s, dir);
+        measure_disk(s, dir);
     }
     free(times.list);
     (void)closedir(dir);
@@ -230,6 +290,7 @@ static void fail(struct backup_schedule *s, const char *why)
 {
     const int64_t retry_s = s->interval_s < RETRY_S ? s->interval_s : RETRY_S;
     s->failures++;
+    (void)!fault_set(&s->error, ST_IO, "%s", why);
     log_error("the scheduled backup to --backup-dir failed; the next attempt "
               "is in %lld s: %s",
               (long long)retry_s, why);
@@ -245,32 +306,45 @@ static void save_done(struct kv_call *call)
                  (long long)s->save.info.head.revision,
                  (unsigned long long)s->save.info.size);
         s->saved = true;
+        s->error.text[0] = '\0';
+        s->saved_changes = s->saving_changes;
         idle_for(s, 0);
     } else if (!s->upkeep->node->stopping) {
         fail(s, s->save.fault.text);
     }
 }
 
-/* Returns the reason to skip a backup, or NULL. A stale or corrupt replica must
- * not displace good backups. */
-static const char *why_not_now(const struct backup_schedule *s)
+/* Fails with the reason to skip a backup. A stale or corrupt replica must not
+ * displace good backups. */
+static enum status check_member(struct backup_schedule *s, struct fault *reterr)
 {
     struct kv_status status;
     kv_status(node_kv(s->upkeep->node), &status);
+    s->store_bytes = status.used_bytes;
     if (status.corrupt) {
-        return "this member has the alarm CORRUPT: its data differs from the "
-               "other members'";
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "this member has the alarm CORRUPT: its data differs from the "
+            "other members'");
     }
     if (status.leader == 0 || status.behind || status.no_state ||
         status.not_joined) {
-        return "this member is not up to date with the cluster: it has no "
-               "leader, or is still catching up";
+        return fault_set(
+            reterr, ST_NO_LEADER,
+            "this member is not up to date with the cluster: it has no "
+            "leader, or is still catching up");
     }
-    return status.used_bytes > s->found.spare_bytes
-               ? "the backup would leave less than 256 MiB free on the disk "
-                 "that holds this member's data; free some space, or put "
-                 "--backup-dir on another disk"
-               : NULL;
+    if (s->found.reserve_bytes > 0 &&
+        status.used_bytes + s->found.reserve_bytes > s->found.free_bytes) {
+        return fault_set(
+            reterr, ST_NO_SPACE,
+            "the backup would leave less than %llu MiB free on the disk that "
+            "holds %s; free some space, or put --backup-dir on another disk",
+            (unsigned long long)((s->found.reserve_bytes + (1 << 20) - 1) >>
+                                 20),
+            s->shares_disk ? "this member's data" : "the backups");
+    }
+    return ST_OK;
 }
 
 static void begin_save(struct backup_schedule *s, int64_t now_s)
@@ -278,6 +352,7 @@ static void begin_save(struct backup_schedule *s, int64_t now_s)
     char name[NAME_SIZE_MAX];
     name_of(s, now_s, name);
     (void)snprintf(s->path, sizeof s->path, "%s/%s", s->dir, name);
+    s->saving_changes = s->changes;
     s->save =
         (struct backup_file){.call = {.done = save_done}, .path = s->path};
     backup_file_save(&s->upkeep->admin, &s->save);
@@ -299,6 +374,7 @@ static void scan_done(struct lane_job *job)
     if (s->found.fault.text[0] != '\0') {
         log_warn("--backup-dir: %s", s->found.fault.text);
     }
+    s->shares_disk = s->found.shares_disk;
     /* Do not rely on the scan alone: a backup may be moved away as soon as it
      * is saved. */
     const int64_t now_s = unix_now_s();
@@ -306,14 +382,28 @@ static void scan_done(struct lane_job *job)
                             : s->last_s <= now_s ? s->last_s
                                                  : 0;
     s->last_s = s->found.newest_s > known_s ? s->found.newest_s : known_s;
-    const int64_t wait_s = s->last_s + s->interval_s - now_s;
-    const char *why;
+    /* Two backups of one second would have the same name. */
+    const int64_t wait_s = s->last_s - now_s +
+                           (s->changes != s->saved_changes ? 1 : s->interval_s);
+    struct fault why;
     if (s->last_s != 0 && wait_s > 0) {
+        s->error.text[0] = '\0';
         idle_for(s, wait_s < s->interval_s ? wait_s : s->interval_s);
-    } else if ((why = why_not_now(s)) != NULL) {
-        fail(s, why);
+    } else if (loop_now_ns() < s->held_ns) {
+        s->busy = false;
+        s->due_ns = s->held_ns;
+    } else if (check_member(s, &why) != ST_OK) {
+        fail(s, why.text);
     } else {
         begin_save(s, now_s);
+    }
+}
+
+void backup_schedule_note_ca(struct backup_schedule *s, bool is_changed)
+{
+    if (s != NULL && (is_changed || s->held_ns != 0)) {
+        s->changes += is_changed;
+        s->held_ns = s->due_ns = 0;
     }
 }
 
@@ -340,7 +430,11 @@ struct admin_backups backup_schedule_status(const struct backup_schedule *s)
     return (struct admin_backups){.scheduled = true,
                                   .last_s = s->last_s,
                                   .age_s = age_s > 0 ? age_s : 0,
-                                  .failures = s->failures};
+                                  .failures = s->failures,
+                                  .interval_s = s->interval_s,
+                                  .dir = s->dir,
+                                  .error = s->error.text,
+                                  .shares_disk = s->shares_disk};
 }
 
 struct backup_schedule *backup_schedule_new(struct upkeep *u,
@@ -356,6 +450,9 @@ struct backup_schedule *backup_schedule_new(struct upkeep *u,
     must(s->dir != NULL);
     s->interval_s = o->backup_interval_s;
     s->keep = o->backups_kept;
+    s->bytes_max = o->backups_bytes_max;
+    s->held_ns =
+        o->backups_await_ca ? loop_now_ns() + CA_WAIT_S * SECOND_NS : 0;
     return s;
 }
 

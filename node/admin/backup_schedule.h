@@ -1,5 +1,5 @@
 /* Scheduled backups: saves compact snapshots in a directory, and keeps the
- * newest N.
+ * newest N that fit into the size limit.
  *
  * Files are named keelfs-MEMBER-TIME.snapshot, and only this member's are ever
  * removed. The names are the only state, so a restart keeps the schedule. The
@@ -20,6 +20,8 @@ struct backup_schedule *backup_schedule_new(struct upkeep *u,
 void backup_schedule_free(struct backup_schedule *s);
 
 void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns);
+/* See node_note_ca(). */
+void backup_schedule_note_ca(struct backup_schedule *s, bool is_changed);
 struct admin_backups backup_schedule_status(const struct backup_schedule *s);
 
 #endif

@@ -73,6 +73,7 @@ struct upkeep {
 
     struct check check;
     struct backup_schedule *backups; /* NULL: none */
+    enum admin_backup_ca ca;
 };
 
 struct upkeep *upkeep_new(struct node *n, const struct node_options *o);

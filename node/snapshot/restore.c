@@ -10,11 +10,13 @@
 
 #include "lib/base/disk.h"
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 #include "node/bootstrap/identity.h"
 #include "node/bootstrap/join.h"
 #include "node/snapshot/restore_members.h"
 #include "node/snapshot/snapshot_file.h"
 #include "node/snapshot/temp_data_dir.h"
+#include "store/auth_state.h"
 
 #define SUFFIX ".restoring"
 
@@ -261,6 +263,38 @@ static enum status set_members(struct restore *r, struct fault *reterr)
     return st;
 }
 
+static enum status review(struct restore *r, struct fault *reterr)
+{
+    struct store_options so;
+    struct store *store;
+    struct auth_state users;
+    struct buf urls = {0}, record = {0};
+    store_options_default(&so);
+    enum status st = store_open(r->building.dir.store, &so, &store, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    for (size_t i = 0; i < r->members.count; i++) {
+        buf_puts(&urls, (const char *)r->members.found[i].peer_urls.data);
+        buf_append_byte(&urls, ',');
+    }
+    buf_append_byte(&urls, '\0');
+    const bool is_valid = auth_state_read(store_record(store, "auth"), &users);
+    must(is_valid); /* store_open() has read it */
+    const size_t count = users.users_count;
+    st = r->options->review(r->options->arg, (const char *)urls.data, &users,
+                            reterr);
+    if (st == ST_OK && users.users_count != count) {
+        auth_state_write(&users, &record);
+        st = store_keep_record(store, "auth", buf_bytes(&record), reterr);
+    }
+    store_close(store);
+    arena_fini(&users.arena);
+    buf_fini(&urls);
+    buf_fini(&record);
+    return st;
+}
+
 static enum status build(struct restore *r, struct restore_result *ret,
                          struct fault *reterr)
 {
@@ -269,6 +303,9 @@ static enum status build(struct restore *r, struct restore_result *ret,
     if (st == ST_OK) {
         st = r->file.info.is_db ? import_db(r, ret, &at, reterr)
                                 : import_stream(r, ret, &at, reterr);
+    }
+    if (st == ST_OK && r->options->review != NULL) {
+        st = review(r, reterr);
     }
     if (st == ST_OK) {
         st = set_members(r, reterr);
@@ -292,7 +329,11 @@ static enum status restore(struct restore *r, struct restore_result *ret,
                            struct fault *reterr)
 {
     const struct restore_options *o = r->options;
-    enum status st = o->initial_cluster != NULL ? identify(r, reterr) : ST_OK;
+    /* A review needs the snapshot's members, which are read only until the new
+     * member is identified. */
+    enum status st = o->initial_cluster != NULL && o->review == NULL
+                         ? identify(r, reterr)
+                         : ST_OK;
     if (st == ST_OK) {
         st = building_check_free(o->data_dir, reterr);
     }
@@ -310,6 +351,7 @@ static enum status restore(struct restore *r, struct restore_result *ret,
         return st;
     }
     st = build(r, ret, reterr);
+    ret->made_ns = r->file.info.head.made_ns;
     ret->cluster_id = r->identity.cluster_id;
     ret->member_id = r->identity.member_id;
     building_end(&r->building, st != ST_OK);

@@ -39,6 +39,8 @@ enum status snapshot_file_check(const char *path,
                                 struct snapshot_file_info *ret,
                                 struct fault *reterr) MUST_USE;
 
+struct auth_state;
+
 struct restore_options {
     const char *file;
     const char *data_dir;
@@ -53,6 +55,11 @@ struct restore_options {
     enum status (*check_members)(void *arg, const char *name,
                                  const char *initial_cluster,
                                  struct fault *reterr);
+    /* May be NULL. Called with the peer URLs of the snapshot's voters and with
+     * its users, before the data directory gets its name. It may remove users;
+     * a failure ends the restore. */
+    enum status (*review)(void *arg, const char *peer_urls,
+                          struct auth_state *users, struct fault *reterr);
     void *arg;
     bool skip_hash_check;   /* of the file's SHA-256; the stream in it has
                                checksums of its own, which are verified */
@@ -65,6 +72,7 @@ struct restore_result {
     uint64_t cluster_id, member_id;
     uint64_t keys_count;
     int64_t revision; /* after the bump */
+    int64_t made_ns;  /* Unix time of the snapshot; 0 if it is not known */
 };
 
 /* Those of snapshot_file_check(), and

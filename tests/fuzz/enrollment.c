@@ -1,8 +1,10 @@
 /* What `keelfs join` and the enrollment port read: tokens, fields, keys and
  * certificates. */
 
+#include "lib/base/text.h"
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
+#include "lib/pki/recovery.h"
 #include "tests/fuzz/fuzz.h"
 
 /* From pki_ca_write(), for a CA of generation 2 that is used nowhere else.
@@ -79,6 +81,16 @@ static void use_as_ca(struct bytes input)
     buf_fini(&out);
 }
 
+/* The input may hold both a recovery key and a CA that is sealed to it. */
+static void use_for_recovery(struct bytes input)
+{
+    struct pki_recovery_key key;
+    if (pki_recovery_key_parse(input, &key)) {
+        must(pki_is_public_key(key.public_key));
+        pki_ca_free(pki_ca_unseal(input, &key));
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct bytes input = {data, size};
@@ -98,6 +110,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     must(pki_trusted_generation(input) >= 0);
     must(!pki_trusted_select(input, "", &text));
     use_as_ca(input);
+    use_for_recovery(input);
     buf_fini(&fields);
     buf_fini(&text);
     return 0;
@@ -120,6 +133,13 @@ bool fuzz_seed(size_t n, struct buf *to)
         buf_append(to, bytes_of(ca_pem));
     } else if (n == 3) {
         fields_set(to, "key", point_at_infinity);
+    } else if (n == 4) {
+        const struct pki_recovery_key key = pki_recovery_key_new();
+        struct pki_ca *ca = pki_ca_parse(bytes_of(ca_pem));
+        buf_puts(to, key.text);
+        buf_puts(to, "\n");
+        must(pki_ca_seal(ca, key.public_key, to));
+        pki_ca_free(ca);
     }
-    return n < 4;
+    return n < 5;
 }

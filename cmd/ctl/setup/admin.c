@@ -1,6 +1,8 @@
 /* The administrator's commands for tokens, machines, client certificates and
  * the CA. */
 
+#include "cmd/ctl/setup/admin.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,9 +16,8 @@
 /* How long to retry a busy member, as during an election. */
 #define BUSY_NS INT64_C(15000000000)
 
-/* The response is valid until the next request. */
-static const struct buf *admin_request(const char *operation,
-                                       const struct buf *request)
+const struct buf *admin_request(const char *operation,
+                                const struct buf *request)
 {
     static struct buf response;
     const int64_t until_ns = loop_now_ns() + BUSY_NS;

@@ -1,6 +1,8 @@
 /* `keelfs init` sets up the first member. It only writes files; the server then
  * registers the member and the tokens, and enables authentication. */
 
+#include "cmd/ctl/setup/init.h"
+
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <netdb.h>
@@ -8,21 +10,13 @@
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
-#include "cmd/ctl/setup/install.h"
+#include "cmd/ctl/setup/recovery_key.h"
 #include "lib/base/text.h"
 
 #define TOKENS_MAX 16
 
 const struct ctl_flag ctl_init_flags[] = {
-    INSTALL_FLAGS,
-    {"tokens", 0, CTL_COUNT, "2",
-     "Print this many tokens for 'keelfs join'; each member that you add needs "
-     "one token"},
-    {"ttl", 0, CTL_TIME, "24h",
-     "Make the join tokens expire after this duration"},
-    {"cert-lifetime", 0, CTL_TIME, "2160h",
-     "Set how long each machine's TLS certificate is valid; machines renew "
-     "their certificates automatically"},
+    INIT_FLAGS,
     {0},
 };
 
@@ -39,7 +33,7 @@ static bool has_default_route(const char *interface)
 
 /* Finds the IPv4 address of the default route's interface, or else the
  * machine's only IPv4 address. */
-static void detect_address(char ret[NI_MAXHOST])
+void init_detect_address(char ret[NI_MAXHOST])
 {
     struct ifaddrs *all = NULL;
     size_t count = 0;
@@ -65,20 +59,17 @@ static void detect_address(char ret[NI_MAXHOST])
     }
 }
 
-static void create(const struct install *i, int64_t lifetime_s)
+void init_install(const struct install *i, struct bytes key,
+                  const struct pki_ca *ca, int64_t lifetime_s)
 {
     char public_key[PKI_KEY_SIZE];
     struct buf text = {0}, user = {0}, grant = {0};
     struct fault why;
-    install_begin(i, &text);
-    install_check_ports(i);
-    if (!pki_key_public(buf_bytes(&text), public_key)) {
+    if (!pki_key_public(key, public_key)) {
         ctl_fail(CTL_ERROR, "'%s/%s' is damaged: delete it", i->machine.pki,
                  PKI_KEY);
     }
-    struct pki_ca *ca = pki_ca_new(NULL, 1);
     buf_printf(&user, PKI_MACHINE_USER "%s", pki_token_new(true).id);
-    buf_clear(&text);
     machine_check(pki_issue(ca,
                             &(struct pki_subject){.name = fields_text(&user),
                                                   .key = public_key,
@@ -100,15 +91,27 @@ static void create(const struct install *i, int64_t lifetime_s)
     fields_set(&grant, "name", i->name);
     fields_set_number(&grant, "lifetime", lifetime_s);
     install_finish(i, &grant, true);
-    (void)printf("Created a cluster whose first member is '%s' at %s.\n",
-                 i->name, i->host);
-    pki_ca_free(ca);
     buf_fini(&text);
     buf_fini(&user);
     buf_fini(&grant);
 }
 
-static void print_tokens(const struct machine *m, const struct args *a)
+static void create(const struct install *i, int64_t lifetime_s)
+{
+    struct buf key = {0};
+    install_begin(i, &key);
+    install_check_ports(i);
+    struct pki_ca *ca = pki_ca_new(NULL, 1);
+    const struct pki_recovery_key recovery = recovery_key_install(&i->machine);
+    init_install(i, buf_bytes(&key), ca, lifetime_s);
+    (void)printf("Created a cluster whose first member is '%s' at %s.\n",
+                 i->name, i->host);
+    recovery_key_print(&recovery);
+    pki_ca_free(ca);
+    buf_fini(&key);
+}
+
+void init_print_tokens(const struct machine *m, const struct args *a)
 {
     struct buf text = {0}, address = {0}, record = {0};
     struct fault why;
@@ -150,6 +153,22 @@ static void print_tokens(const struct machine *m, const struct args *a)
     buf_fini(&record);
 }
 
+void init_check_flags(const struct args *a)
+{
+    if (args_int(a, "tokens") > TOKENS_MAX) {
+        ctl_fail(CTL_BAD_ARGS, "--tokens must be at most %d", TOKENS_MAX);
+    }
+    if (args_ms(a, "ttl") < 1000) {
+        ctl_fail(CTL_BAD_ARGS, "--ttl must be at least 1s");
+    }
+    const int64_t lifetime_s = args_ms(a, "cert-lifetime") / 1000;
+    if (lifetime_s < PKI_LIFETIME_S_MIN || lifetime_s > PKI_LIFETIME_S_MAX) {
+        ctl_fail(
+            CTL_ERROR,
+            "a certificate's lifetime must be between 10 seconds and 10 years");
+    }
+}
+
 int ctl_init(const struct args *a)
 {
     char host[NI_MAXHOST];
@@ -158,12 +177,7 @@ int ctl_init(const struct args *a)
     if (a->words_count > 0) {
         ctl_fail(CTL_BAD_ARGS, "'keelfs init' takes only flags, not arguments");
     }
-    if (args_int(a, "tokens") > TOKENS_MAX) {
-        ctl_fail(CTL_BAD_ARGS, "--tokens must be at most %d", TOKENS_MAX);
-    }
-    if (args_ms(a, "ttl") < 1000) {
-        ctl_fail(CTL_BAD_ARGS, "--ttl must be at least 1s");
-    }
+    init_check_flags(a);
     install_open(&i, a, true);
     (void)settings_read(i.machine.etc, MEMBER_SETTINGS, &settings);
     if (fields_has(&settings, "ETCD_INITIAL_CLUSTER_STATE", "new")) {
@@ -175,13 +189,13 @@ int ctl_init(const struct args *a)
                             "'keelfs leave' first");
     } else {
         if (i.host[0] == '\0') {
-            detect_address(host);
+            init_detect_address(host);
             i.host = host;
         }
         create(&i, args_ms(a, "cert-lifetime") / 1000);
     }
     buf_fini(&settings);
     install_start(&i, NULL);
-    print_tokens(&i.machine, a);
+    init_print_tokens(&i.machine, a);
     return 0;
 }

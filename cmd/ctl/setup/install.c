@@ -22,6 +22,9 @@
 #define START_TIMEOUT_NS INT64_C(120000000000)
 #define MOUNT_TIMEOUT_NS INT64_C(60000000000)
 
+/* Twice the default quota, so that two backups of a full store fit. */
+#define BACKUPS_BYTES "4294967296"
+
 /* Checks the options before joining, because a service that cannot start would
  * leave a dead member in the cluster. */
 static void check_mount_options(const struct install *i)
@@ -50,6 +53,21 @@ static void check_mount_options(const struct install *i)
                           strstr(text, ",prefix=") != NULL)) {
         ctl_fail(CTL_BAD_ARGS, "--mount-options cannot contain prefix=: use "
                                "the flag --prefix instead");
+    }
+}
+
+static void read_backup_dir(struct install *i, const struct args *a)
+{
+    const char *dir = args_text(a, "backup-dir");
+    if (!i->is_member && args_given(a, "backup-dir")) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "a mount-only machine saves no backups: remove --backup-dir");
+    }
+    if (i->is_member && dir[0] != '\0' &&
+        (dir[0] != '/' || strpbrk(dir, "'\r\n") != NULL ||
+         pki_path(i->machine.root, dir + 1, i->backup_dir)[0] == '\0')) {
+        ctl_fail(CTL_BAD_ARGS, "--backup-dir must be an absolute path that "
+                               "contains no quote or newline");
     }
 }
 
@@ -85,6 +103,7 @@ void install_open(struct install *i, const struct args *a, bool is_member)
         ctl_fail(CTL_BAD_ARGS, "--port must be from 1 to %d", UINT16_MAX - 2);
     }
     check_mount_options(i);
+    read_backup_dir(i, a);
     if (mount[0] == '\0' && is_member) {
         return;
     }
@@ -126,7 +145,6 @@ static void check_overrides(const struct machine *m)
 void install_begin(const struct install *i, struct buf *ret_key)
 {
     const struct machine *m = &i->machine;
-    struct fault why;
     if (i->is_member && !machine_is_empty(m->data)) {
         ctl_fail(
             CTL_ERROR,
@@ -139,6 +157,31 @@ void install_begin(const struct install *i, struct buf *ret_key)
                  "the certificate directory '%s' is not empty: move the "
                  "directory away, then run this command again",
                  m->pki);
+    }
+    install_check(i);
+    install_key(i, ret_key);
+}
+
+static bool is_inside(const char *path, const char *dir)
+{
+    size_t size = strlen(dir);
+    while (size > 0 && dir[size - 1] == '/') {
+        size--;
+    }
+    return size > 0 && strncmp(path, dir, size) == 0 &&
+           (path[size] == '/' || path[size] == '\0');
+}
+
+void install_check(const struct install *i)
+{
+    const struct machine *m = &i->machine;
+    struct fault why;
+    if (is_inside(i->backup_dir, i->mount) ||
+        is_inside(i->backup_dir, m->data)) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "the backup directory '%s' is inside the mount point or the "
+                 "data directory: choose another with --backup-dir",
+                 i->backup_dir);
     }
     if (i->mount[0] != '\0' && !machine_is_empty(i->mount)) {
         ctl_fail(
@@ -161,6 +204,15 @@ void install_begin(const struct install *i, struct buf *ret_key)
         machine_make_directory(i->mount, 0755);
         machine_check(fs_mount_check(i->mount, &why), &why);
     }
+    if (i->backup_dir[0] != '\0') {
+        machine_make_directory(i->backup_dir, 0700);
+    }
+}
+
+void install_key(const struct install *i, struct buf *ret_key)
+{
+    const struct machine *m = &i->machine;
+    struct fault why;
     machine_make_directory(m->pki, 0755);
     machine_write(m->pki, UNFINISHED, 0644, "");
     if (!pki_exists(m->pki, PKI_KEY)) {
@@ -270,6 +322,10 @@ static void member_settings(const struct install *i, const struct buf *grant,
     settings_add(text, "ETCD_DATA_DIR", i->machine.data);
     settings_add(text, "KEELFS_MOUNT", i->mount);
     settings_add(text, "KEELFS_MOUNT_OPTIONS", i->mount_options);
+    if (i->backup_dir[0] != '\0') {
+        settings_add(text, "KEELFS_BACKUP_DIR", i->backup_dir);
+        settings_add(text, "KEELFS_BACKUP_MAX_BYTES", BACKUPS_BYTES);
+    }
     add_url(text, "ETCD_LISTEN_CLIENT_URLS", i->host, i->port);
     add_url(text, "ETCD_ADVERTISE_CLIENT_URLS", i->host, i->port);
     add_url(text, "ETCD_LISTEN_PEER_URLS", i->host, i->port + 1);
@@ -321,6 +377,9 @@ void install_finish(const struct install *i, const struct buf *grant,
     machine_write(m->pki, PKI_TRUSTED, 0644, fields_get(grant, PKI_TRUSTED));
     machine_write(m->pki, PKI_CERT, 0644, fields_get(grant, PKI_CERT));
     machine_write(m->pki, PKI_MEMBERS, 0644, fields_get(grant, PKI_MEMBERS));
+    if (!is_first) { /* left by an attempt to create a cluster */
+        machine_delete(m->pki, PKI_RECOVERY);
+    }
     if (i->is_member) {
         machine_write(m->pki, PKI_CA, 0600, fields_get(grant, PKI_CA));
         machine_write(m->pki, PKI_JOINING, 0644, "");
@@ -333,8 +392,10 @@ void install_finish(const struct install *i, const struct buf *grant,
         mount_settings(i, grant, &text);
     }
     write_client_settings(i);
-    machine_write(m->etc, i->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS, 0644,
-                  fields_text(&text));
+    if (!m->is_member) {
+        machine_write(m->etc, i->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
+                      0644, fields_text(&text));
+    }
     buf_fini(&text);
 }
 

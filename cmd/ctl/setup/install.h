@@ -19,6 +19,9 @@
          "mount nothing"},                                                     \
         {"mount-options", 0, CTL_TEXT, "",                                     \
          "Set mount options, such as consistency=available"},                  \
+        {"backup-dir", 0, CTL_TEXT, "/var/backups/keelfs",                     \
+         "Save a member's hourly backups in this directory; with an empty "    \
+         "value, save none"},                                                  \
     {                                                                          \
         "no-start", 0, CTL_BOOL, "false",                                      \
             "Write the settings and certificates, but do not start the "       \
@@ -29,7 +32,8 @@ struct install {
     struct machine machine;
     bool is_member, starts;
     char name[HOST_NAME_MAX + 1], mount[PATH_MAX];
-    const char *host; /* "" until it is detected */
+    char backup_dir[PATH_MAX]; /* "": no backups */
+    const char *host;          /* "" until it is detected */
     const char *mount_options;
     int64_t port;
 };
@@ -39,10 +43,14 @@ void install_open(struct install *i, const struct args *a, bool is_member);
 /* Refuses a machine that has data or settings of another cluster.  Makes the
  * PKI directory and the machine's key, or keeps those of an earlier attempt. */
 void install_begin(const struct install *i, struct buf *ret_key);
+/* The two steps with which install_begin() ends. The first checks the mount
+ * point, the backup directory and the service. */
+void install_check(const struct install *i);
+void install_key(const struct install *i, struct buf *ret_key);
 /* Checks that the member's ports are free. */
 void install_check_ports(const struct install *i);
 /* Writes the certificates and settings.  `grant` has the fields of a response
- * to the operation "join". */
+ * to the operation "join". An existing member.env is kept. */
 void install_finish(const struct install *i, const struct buf *grant,
                     bool is_first);
 /* Starts the service and waits until it is ready, or prints how to start it.

@@ -16,6 +16,9 @@ struct agent {
     /* Read from the files in `dir`. */
     struct pki_ca *ca;
     char id[PKI_ID_SIZE], key[PKI_KEY_SIZE];
+
+    /* A hash of the CA records at the last recovery_report(). */
+    char recovery_version[PKI_HASH_SIZE];
 };
 
 /* --- identity.c: this member's files --- */
@@ -51,10 +54,11 @@ struct generations {
 };
 enum status reconcile_generations(struct agent *a,
                                   struct generations *ret) MUST_USE;
-enum status reconcile_publish_ca(struct agent *a,
-                                 const struct pki_ca *ca) MUST_USE;
+/* `recovery` is the public half of the recovery key; "" if there is none. */
+enum status reconcile_publish_ca(struct agent *a, const struct pki_ca *ca,
+                                 const char *recovery) MUST_USE;
 /* Makes this member's files and its record agree with the registry.  The fault
- * is set only for errors in files. */
+ * is set only for errors in files, and for a CA that cannot be fetched. */
 enum status reconcile_self(struct agent *a, struct fault *reterr) MUST_USE;
 /* Deletes expired tokens, and the records of removed members that are no longer
  * needed. */
@@ -63,6 +67,21 @@ enum status reconcile_cluster(struct agent *a) MUST_USE;
  * any newer CA. Returns ST_MEMBER_NOT_FOUND if this member was removed. */
 enum status reconcile_fetch_ca(struct agent *a, const char *hash,
                                struct fault *reterr) MUST_USE;
+
+/* --- recovery.c --- */
+
+/* Writes a CA's record. Returns false if the record has no encrypted copy of
+ * the CA, because the key is "" or invalid. */
+bool recovery_describe_ca(const struct pki_ca *ca, const char *public_key,
+                          struct buf *to);
+/* Publishes the next CA with the previous CA's recovery key, and then calls
+ * identity_replace_ca(). Frees `ca`. */
+enum status recovery_rotate(struct agent *a, struct pki_ca *ca,
+                            struct fault *reterr) MUST_USE;
+/* Registers the recovery key that `init` or `restore` has left in a file. */
+enum status recovery_import(struct agent *a, struct fault *reterr) MUST_USE;
+/* Reports the state of the CA to the member's scheduled backups. */
+enum status recovery_report(struct agent *a) MUST_USE;
 
 /* --- the operations of the enrollment port --- */
 
@@ -94,6 +113,8 @@ OPERATION(issue);
 OPERATION(ca_key);
 OPERATION(rotate_begin);
 OPERATION(rotate_finish);
+/* recovery.c: sets the key if the request has one; returns the previous key. */
+OPERATION(recovery_key);
 
 /* issuance.c: adds to the response the files for that machine's PKI directory.
  * A certificate is issued unless the request has a current one. */

@@ -186,18 +186,9 @@ static enum status make_ca(struct agent *a, struct operation *op,
         st = st == ST_OK ? machine_remove(a, id) : st;
     }
     buf_fini(&ids);
-    struct pki_ca *ca = pki_ca_new(a->ca, generation);
-    /* The record comes first: if two members rotate at once, only one can
-     * create it. */
-    if (st == ST_OK) {
-        st = reconcile_publish_ca(a, ca);
-    }
-    if (st != ST_OK) {
-        pki_ca_free(ca);
-        return st;
-    }
-    log_info("made CA %" PRId64, generation);
-    return identity_replace_ca(a, ca, &op->why);
+    return st == ST_OK
+               ? recovery_rotate(a, pki_ca_new(a->ca, generation), &op->why)
+               : st;
 }
 
 /* Resumes an unfinished rotation, unless the new CA's key is lost or exposed.
@@ -208,6 +199,7 @@ enum status operation_rotate_begin(struct agent *a, struct operation *op)
     bool exposed = false;
     enum status st = reconcile_self(a, &op->why);
     if (st == ST_OK || st == ST_BUSY) {
+        op->why.text[0] = '\0';
         st = reconcile_generations(a, &all);
     }
     if (st == ST_OK) {

@@ -54,6 +54,7 @@ static const struct row {
     {"issue", LOCAL, true, operation_issue},
     {"rotate-begin", LOCAL, true, operation_rotate_begin},
     {"rotate-finish", LOCAL, true, operation_rotate_finish},
+    {"recovery-key", LOCAL, true, operation_recovery_key},
 };
 
 static enum status identify(struct agent *a, struct operation *op)

@@ -37,11 +37,11 @@ enum status reconcile_generations(struct agent *a, struct generations *ret)
     return st;
 }
 
-enum status reconcile_publish_ca(struct agent *a, const struct pki_ca *ca)
+enum status reconcile_publish_ca(struct agent *a, const struct pki_ca *ca,
+                                 const char *recovery)
 {
     struct buf record = {0};
-    fields_set_number(&record, "generation", pki_ca_generation(ca));
-    fields_set(&record, "hash", pki_ca_hash(ca));
+    (void)recovery_describe_ca(ca, recovery, &record); /* the key is optional */
     const enum status st = registry_create(
         a->registry, RECORD_CA, fields_get(&record, "generation"), &record);
     buf_fini(&record);
@@ -117,6 +117,12 @@ static enum status publish_own_ca(struct agent *a, bool is_new)
         (!is_new && all.newest >= pki_ca_generation(a->ca))) {
         return st;
     }
+    if (all.newest >= pki_ca_generation(a->ca)) {
+        log_warn("this member's CA %" PRId64 " replaces CA %" PRId64
+                 " of the restored store. If '%s' is a copy from before a "
+                 "rotation, its CA was retired: run 'keelfs ca rotate'",
+                 pki_ca_generation(a->ca), all.newest, a->dir);
+    }
     st = registry_list(a->registry, RECORD_CA, &ids);
     registry_each (id, &ids) {
         if (st == ST_OK && strtoll(id, NULL, 10) >= pki_ca_generation(a->ca)) {
@@ -124,7 +130,7 @@ static enum status publish_own_ca(struct agent *a, bool is_new)
         }
     }
     buf_fini(&ids);
-    return st == ST_OK ? reconcile_publish_ca(a, a->ca) : st;
+    return st == ST_OK ? reconcile_publish_ca(a, a->ca, "") : st;
 }
 
 static enum status follow_ca(struct agent *a, struct fault *reterr)
@@ -133,6 +139,17 @@ static enum status follow_ca(struct agent *a, struct fault *reterr)
     enum status st = reconcile_generations(a, &all);
     if (st == ST_OK && all.newest > pki_ca_generation(a->ca)) {
         st = reconcile_fetch_ca(a, all.hash, reterr);
+        if (st == ST_BUSY && reterr->text[0] == '\0') {
+            st = fault_set(
+                reterr, st,
+                "this member runs on CA %" PRId64
+                ", which the cluster has %s, and no other member provides CA "
+                "%" PRId64 ". If the member was restored with an old copy of "
+                "'%s', run 'keelfs ca rotate'",
+                pki_ca_generation(a->ca),
+                pki_ca_generation(a->ca) < all.oldest ? "retired" : "replaced",
+                all.newest, a->dir);
+        }
     }
     if (st != ST_OK || pki_ca_oldest(a->ca) >= all.oldest) {
         return st;
@@ -291,6 +308,9 @@ enum status reconcile_self(struct agent *a, struct fault *reterr)
         st = secure_cluster(a, &stored);
     }
     if (st == ST_OK) {
+        st = recovery_import(a, reterr);
+    }
+    if (st == ST_OK) {
         st = import_tokens(a, reterr);
     }
     if (st == ST_OK) {
@@ -299,16 +319,18 @@ enum status reconcile_self(struct agent *a, struct fault *reterr)
     if (st == ST_OK) {
         st = promote(a, &self, reterr);
     }
-    if (st == ST_OK) {
-        st = follow_ca(a, reterr);
-    }
+    /* The record must name the CA in use, even if that is not the newest. */
+    const enum status followed = st == ST_OK ? follow_ca(a, reterr) : st;
     describe_self(a, &self, &wanted);
     if (st == ST_OK && !bytes_equal(buf_bytes(&stored), buf_bytes(&wanted))) {
         st = registry_update(a->registry, RECORD_MACHINE, a->id, &wanted);
     }
+    if (st == ST_OK) {
+        st = recovery_report(a);
+    }
     buf_fini(&stored);
     buf_fini(&wanted);
-    return st;
+    return st == ST_OK ? followed : st;
 }
 
 /* --- the cluster --- */

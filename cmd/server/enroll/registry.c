@@ -16,6 +16,8 @@ struct registry {
     struct auth_call auth;
     struct admin_members members;
     struct bytes peer_url;
+    enum admin_backup_ca ca_state;
+    bool ca_is_changed;
 
     enum status result;
     struct buf bytes;
@@ -173,6 +175,24 @@ enum status registry_get(struct registry *r, const char *prefix, const char *id,
         *ret_is_root = st == ST_OK && r->is_root;
     }
     return st;
+}
+
+static void note_ca(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    node_note_ca(r->node, r->ca_state, r->ca_is_changed);
+    finish(r, ST_OK);
+}
+
+enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,
+                             bool is_changed)
+{
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->ca_state = state;
+    r->ca_is_changed = is_changed;
+    return run(r, note_ca);
 }
 
 /* --- members --- */

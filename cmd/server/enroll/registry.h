@@ -49,6 +49,10 @@ enum status registry_status(struct registry *r,
 enum status registry_get(struct registry *r, const char *prefix, const char *id,
                          struct buf *ret, bool *ret_is_root) MUST_USE;
 
+/* Calls node_note_ca(). */
+enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,
+                             bool is_changed) MUST_USE;
+
 struct registry_member {
     uint64_t id;
     char name[256], peer_url[300], client_url[300];

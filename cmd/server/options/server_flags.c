@@ -59,6 +59,10 @@ const struct flag server_flags[] = {
     USED(COUNT, "backup-keep", "24", "",
          "Keep this many of this member's newest backups in --backup-dir, and "
          "delete older ones"),
+    USED(COUNT, "backup-max-bytes", "0", "",
+         "Delete this member's oldest backups, but never its newest, when "
+         "their total size exceeds this limit or the disk is nearly full; 0 "
+         "means no limit"),
     USED(COUNT, "loop-spin", "50", "",
          "Busy-wait for new requests for this many microseconds before "
          "sleeping, to lower latency; use 0 if CPU cores are scarce"),

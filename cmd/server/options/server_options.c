@@ -247,6 +247,7 @@ static enum status backups_from(const struct flags *f, struct server_options *o,
         }
     }
     o->backup_dir = dir;
+    o->backups_bytes_max = flags_int(f, "backup-max-bytes");
     const enum status st =
         seconds_from(f, "backup-interval", 1, &o->backup_interval_s, reterr);
     return st == ST_OK ? check_range(f, "backup-keep", 1, 100000,
@@ -559,6 +560,8 @@ void server_options_to_node(const struct server_options *o,
     ret->backup_dir = o->backup_dir;
     ret->backup_interval_s = o->backup_interval_s;
     ret->backups_kept = (size_t)o->backups_kept;
+    ret->backups_bytes_max = (uint64_t)o->backups_bytes_max;
+    ret->backups_await_ca = o->pki_dir[0] != '\0';
     ret->compare_ms = o->compare_ms;
     ret->read_leases = o->read_leases;
     ret->read_leases_by_default = o->read_leases_by_default;

@@ -46,7 +46,7 @@ struct server_options {
     bool budget_by_default;
     struct kv_budget_change budget_flags;
     const char *backup_dir; /* NULL: none */
-    int64_t backup_interval_s, backups_kept;
+    int64_t backup_interval_s, backups_kept, backups_bytes_max;
 
     /* Comma-separated URLs; "" for none. */
     const char *listen_client_urls;

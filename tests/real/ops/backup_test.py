@@ -3,6 +3,7 @@
 
 import glob
 import os
+import shutil
 import subprocess
 import urllib.request
 
@@ -29,6 +30,13 @@ def metric(m, name):
 
 def backups(folder):
     return sorted(glob.glob(folder + "/keelfs-*.snapshot"))
+
+
+def sizes(folder):
+    try:
+        return [os.path.getsize(path) for path in backups(folder)]
+    except FileNotFoundError:  # the member has just removed it
+        return sizes(folder)
 
 
 @test(limit=120)
@@ -83,6 +91,43 @@ def a_full_backup_directory_loses_no_backup_and_stops_no_write(base):
             keelfs("snapshot", "status", last)
             subprocess.run(["mount", "-o", "remount,size=16m", folder], check=True)
             tap.wait_until(lambda: not os.path.exists(last), 20, "a new backup in its place")
+    finally:
+        subprocess.run(["umount", "-l", folder], check=True)
+
+
+@test(limit=120)
+def backups_stay_within_their_size_limit_and_leave_space_on_the_disk(base):
+    rig.need_root("mounting")
+    folder, mib = base + "/small", 1 << 20
+    os.mkdir(folder)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=20m", "small", folder], check=True)
+    try:
+        with group.Group(base) as g:
+            m = g.first(arguments=["--backup-dir", folder, "--backup-max-bytes", str(5 * mib), "--backup-interval", "1s"])
+            tap.wait_until(lambda: backups(folder), 20, "a backup")
+            expect_equal((metric(m, "shares_data_disk"), metric(m, "interval")), (0, 1))
+            old = [backups(folder)[0][:-len("20200101T000000Z.snapshot")] + "2020010%dT000000Z.snapshot" % day
+                   for day in (1, 2, 3)]
+            for path in reversed(old):
+                calls.put(path, bytes(2 * mib))
+            tap.wait_until(lambda: not os.path.exists(old[0]), 20, "the removal of the oldest backup", pause=0.05)
+            expect(os.path.exists(old[2]), "a backup that fits was removed")
+
+            # A tenth of the disk stays free, and a failure removes nothing.
+            m.stop()
+            calls.put(folder + "/other", bytes(shutil.disk_usage(folder).free - mib))
+            m.start()
+            tap.wait_until(lambda: metric(m, "failing") == 1, 20, "a failure", pause=0.05)
+            expect(m.said("less than 2 MiB free"), m.output())
+            kept, failures = backups(folder), metric(m, "failures")
+            tap.wait_until(lambda: metric(m, "failures") > failures, 20, "another failure", pause=0.05)
+            expect_equal(backups(folder), kept)
+
+            # A backup that exceeds the limit by itself is the only one that stays.
+            calls.put(m.root + "/file", os.urandom(6 * mib))
+            os.remove(folder + "/other")
+            tap.wait_until(lambda: [size > 6 * mib for size in sizes(folder)] == [True], 20, "one large backup", pause=0.05)
+            tap.wait_until(lambda: metric(m, "failing") == 0, 20, "the end of the failure", pause=0.05)
     finally:
         subprocess.run(["umount", "-l", folder], check=True)
 

@@ -1,0 +1,30 @@
+/* The steps of `keelfs init` that `keelfs restore` shares. Failures end the
+ * process. */
+#ifndef CMD_CTL_SETUP_INIT_H
+#define CMD_CTL_SETUP_INIT_H
+
+#include <netdb.h>
+
+#include "cmd/ctl/setup/install.h"
+
+#define INIT_FLAGS                                                             \
+    INSTALL_FLAGS,                                                             \
+        {"tokens", 0, CTL_COUNT, "2",                                          \
+         "Print this many tokens for 'keelfs join'; each member that you add " \
+         "needs one token"},                                                   \
+        {"ttl", 0, CTL_TIME, "24h",                                            \
+         "Make the join tokens expire after this duration"},                   \
+    {                                                                          \
+        "cert-lifetime", 0, CTL_TIME, "2160h",                                 \
+            "Set how long each machine's TLS certificate is valid; machines "  \
+            "renew their certificates automatically"                           \
+    }
+
+void init_check_flags(const struct args *a);
+void init_detect_address(char ret[NI_MAXHOST]);
+/* Writes the files of a cluster's first member, whose private key is `key`. */
+void init_install(const struct install *i, struct bytes key,
+                  const struct pki_ca *ca, int64_t lifetime_s);
+void init_print_tokens(const struct machine *m, const struct args *a);
+
+#endif

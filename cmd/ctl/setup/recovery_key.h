@@ -1,0 +1,19 @@
+/* Reads and prints recovery keys. Failures end the process. */
+#ifndef CMD_CTL_SETUP_RECOVERY_KEY_H
+#define CMD_CTL_SETUP_RECOVERY_KEY_H
+
+#include "cmd/ctl/setup/machine.h"
+#include "lib/pki/recovery.h"
+
+/* `source` says where the text comes from, for the error message. */
+struct pki_recovery_key recovery_key_parse(const char *text,
+                                           const char *source);
+/* The path "-" is standard input. */
+struct pki_recovery_key recovery_key_read(const char *path);
+
+/* Creates the key of a cluster that has not started yet, and leaves its public
+ * half for the server to import. */
+struct pki_recovery_key recovery_key_install(const struct machine *m);
+void recovery_key_print(const struct pki_recovery_key *key);
+
+#endif

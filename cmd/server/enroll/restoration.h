@@ -1,0 +1,39 @@
+/* The part of `keelfs restore` that reads the backup: it builds the data
+ * directory of a single-node cluster, and chooses the cluster's CA. Blocks. */
+#ifndef CMD_SERVER_ENROLL_RESTORATION_H
+#define CMD_SERVER_ENROLL_RESTORATION_H
+
+#include "lib/pki/recovery.h"
+
+enum restoration_source {
+    RESTORATION_BACKUP, /* the backup's newest CA, decrypted with the key */
+    RESTORATION_SAME,   /* the same CA, from this machine's files */
+    RESTORATION_OTHER,  /* another CA, from this machine's files */
+    RESTORATION_NEW
+};
+
+struct restoration {
+    const char *file, *data_dir, *name, *peer_url;
+    const char *pki_dir; /* its CA and its list of members are used, if any */
+    const struct pki_recovery_key *key; /* may be NULL */
+    uint64_t bump_revision;
+    bool ignores_old_members;
+
+    /* Results. The caller frees `ca`, even after a failure. */
+    struct pki_ca *ca;
+    enum restoration_source source;
+    bool has_recovery_key; /* the store has `ca`, encrypted to a recovery key */
+    bool has_old_address;  /* a member in the backup had `peer_url` */
+    int64_t made_s;        /* Unix time of the backup; 0 if it is not known */
+    int64_t revision;
+    uint64_t keys_count;
+};
+
+/* Returns ST_EXISTS if the directory has data. */
+enum status restoration_check_directory(const char *data_dir,
+                                        struct fault *reterr) MUST_USE;
+/* A failure leaves no data directory. */
+enum status restoration_run(struct restoration *r,
+                            struct fault *reterr) MUST_USE;
+
+#endif
