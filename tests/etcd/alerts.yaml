@@ -66,6 +66,32 @@ groups:
         for: 10m
         annotations: {summary: "the disk under the store of {{ $labels.instance }} takes {{ $value }} s for a commit"}
 
+      - alert: BackupsOff
+        expr: count(keelfs_history_budget{job="etcd"}) unless count(keelfs_backup_age_seconds{job="etcd"})
+        for: 1h
+        annotations: {summary: "no member saves scheduled backups"}
+
+      # The age is +Inf before the first backup.
+      - alert: BackupOld
+        expr: keelfs_backup_age_seconds{job="etcd"} > 2 * keelfs_backup_interval_seconds{job="etcd"} + 600
+        for: 15m
+        annotations: {summary: "{{ $labels.instance }} has no recent backup"}
+
+      - alert: BackupsFail
+        expr: keelfs_backup_failing{job="etcd"} == 1
+        for: 15m
+        annotations: {summary: "the backups of {{ $labels.instance }} fail; its log says why"}
+
+      - alert: BackupWithoutCA
+        expr: min(keelfs_backup_has_ca{job="etcd"}) == 0
+        for: 1h
+        annotations: {summary: "backups cannot restore the cluster's CA: run 'keelfs recovery-key create'"}
+
+      - alert: CARetired
+        expr: keelfs_ca_retired{job="etcd"} == 1
+        for: 5m
+        annotations: {summary: "{{ $labels.instance }} runs on a CA that the cluster has retired: run 'keelfs ca rotate'"}
+
       - alert: QuotaNear
         expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"} > 0.95 * etcd_server_quota_backend_bytes{job="etcd"}
         for: 10m

@@ -220,6 +220,25 @@ def failing(line: dict[str, str]) -> dict[str, str]:
     return {**growing(10)(line), "series": re.sub(r'grpc_code="[^"]+"', 'grpc_code="Unavailable"', line["series"])}
 
 
+GOOD_BACKUPS = {"history_budget": 1, "backup_age_seconds": 3600, "backup_interval_seconds": 3600, "backup_failing": 0,
+                "backup_has_ca": 1, "ca_retired": 0}
+# The value of a metric that triggers each rule; None removes the metric.
+BACKUP_ALERTS = {"BackupsOff": ("backup_age_seconds", None), "BackupOld": ("backup_age_seconds", 3 * 3600),
+                 "BackupsFail": ("backup_failing", 1), "BackupWithoutCA": ("backup_has_ca", 0),
+                 "CARetired": ("ca_retired", 1)}
+
+
+@tap.test(limit=200)
+def each_problem_with_backups_has_its_alert(addresses: list[str]) -> None:
+    for alert, change in (("", {}), *((name, dict([bad])) for name, bad in BACKUP_ALERTS.items())):
+        inputs = [{"series": 'keelfs_%s{job="etcd",instance="a"}' % name, "values": "%d+0x130" % value}
+                  for name, value in {**GOOD_BACKUPS, **change}.items() if value is not None]
+        promtool(inputs, {"promql_expr_test": [{
+            "expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": times_of(130),
+            "exp_samples": [{"labels": '{alertname="%s"}' % alert, "value": 1}] if alert else []}]},
+            os.path.join(os.path.dirname(os.path.abspath(__file__)), "alerts.yaml"))
+
+
 # How to trigger each rule of alerts.yaml: the prefix of the series to change, and the change.
 BAD: dict[str, tuple[str, Change]] = {
     "MemberDown": ("up", always(0)),
@@ -247,12 +266,12 @@ def alert_rules_are_silent_until_something_is_wrong(addresses: list[str]) -> Non
     path = os.path.join(os.path.dirname(os.path.abspath(__file__)), "alerts.yaml")
     with open(path) as f:
         text = f.read()
-    expect_equal(set(re.findall(r"- alert: (\w+)", text)), set(BAD), "rules")
+    expect_equal(set(re.findall(r"- alert: (\w+)", text)), {*BAD, *BACKUP_ALERTS}, "rules")
     inputs = watched(addresses)
     asked = set(re.findall(r"\b(?:up|(?:etcd|grpc)_[a-z_]+)(?=\{)", text))
     missing = asked - {line["series"].partition("{")[0] for line in inputs}
     expect(len(asked) > 10 and not missing, "missing: %s" % sorted(missing))
-    alerts = "ALERTS" if tap.SOAK else 'ALERTS{alertname!~"%s"}' % LOAD_ALERTS
+    alerts = 'ALERTS{alertname!~"BackupsOff%s"}' % ("" if tap.SOAK else "|" + LOAD_ALERTS)  # these members save none
     silent: dict[str, object] = {"promql_expr_test": [{"expr": alerts, "eval_time": times_of(12), "exp_samples": []}]}
     for rules in filter(None, (path, os.environ.get("RULES"))):
         promtool(inputs, silent, os.path.abspath(rules))
