@@ -8,6 +8,7 @@
 
 #include "api/api.h"
 #include "cmd/common/version.h"
+#include "cmd/server/addresses.h"
 #include "cmd/server/enroll/registry.h"
 #include "cmd/server/host.h"
 #include "lib/base/log.h"
@@ -29,6 +30,7 @@ struct limit {
 };
 
 struct clients {
+    struct loop *loop;
     struct api *api;
     char places[PLACES_MAX][PLACE_SIZE_MAX];
     size_t places_count;
@@ -42,6 +44,9 @@ static void note_place(struct clients *c, const char *url, uint16_t port)
 {
     if (c->places_count == PLACES_MAX) {
         return; /* it serves all the same */
+    }
+    if (port == 0 && strncmp(url, "http", 4) == 0) {
+        return; /* the listener waits for its address */
     }
     if (port == 0) { /* a unix socket */
         (void)snprintf(c->places[c->places_count++], PLACE_SIZE_MAX, "%s", url);
@@ -153,6 +158,7 @@ void clients_metrics(void *c, struct buf *to)
 void clients_warnings(void *c, struct buf *to)
 {
     expiry_warnings(&((struct clients *)c)->certificates, to);
+    addresses_warnings(((struct clients *)c)->loop, to);
 }
 
 void clients_show_mounts(struct clients *c, const struct mounts *m)
@@ -194,6 +200,7 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
 {
     struct api_options api_options = options_of(options);
     struct clients *c = xcalloc(1, sizeof *c);
+    c->loop = loop;
     api_options.slow = slow;
     api_options.slow_arg = c;
     api_options.refused = refused;

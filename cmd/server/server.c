@@ -26,6 +26,7 @@
 
 #include "cmd/common/progress.h"
 #include "cmd/common/signals.h"
+#include "cmd/server/addresses.h"
 #include "cmd/server/capabilities.h"
 #include "cmd/server/clients.h"
 #include "cmd/server/enroll/enroll.h"
@@ -621,6 +622,7 @@ static int serve(const struct server_options *given,
         return 1;
     }
     log_files_start();
+    addresses_allow_waiting(s.loop, &o);
     s.expiry_log = expiry_log_new(s.loop, server_tls_expiry(tls));
     s.notify = notify_new(s.loop);
     enum status st = start_node(&s, &fault);

@@ -2,9 +2,11 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/net/lookup.h"
 #include "lib/net/loop_internal.h"
 
 #define BACKLOG 1024
@@ -12,6 +14,19 @@
  * starve. */
 #define ACCEPTS_MAX 64
 #define PAUSE_NS    INT64_C(1000000000)
+/* How long a start waits for a name to resolve, and how often a listener that
+ * waits for its address retries. */
+#define LOOKUP_MS 1000
+#define RETRY_NS  INT64_C(500000000)
+
+/* The state of a listener that has no socket yet. */
+struct waiting {
+    struct loop *loop;
+    struct peer_address address;
+    struct lookup *lookup; /* NULL: none is running */
+    struct loop_timer *retry;
+    struct fault why;
+};
 
 struct listener {
     struct list link, loop_link;
@@ -20,6 +35,7 @@ struct listener {
     int fd;
     struct loop_poll *poll; /* NULL: closed */
     struct loop_timer *pause;
+    struct waiting *waiting; /* NULL once it listens */
     bool is_accepting;
 };
 
@@ -66,12 +82,23 @@ static void close_socket(struct listener *l)
     }
 }
 
+static void stop_waiting(struct listener *l)
+{
+    if (l->waiting != NULL) {
+        lookup_free(l->waiting->lookup);
+        loop_timer_free(l->waiting->retry);
+        free(l->waiting);
+        l->waiting = NULL;
+    }
+}
+
 void listeners_close(struct list *all)
 {
     struct list *link;
     while ((link = list_pop(all)) != NULL) {
         struct listener *l = container_of(link, struct listener, link);
         list_remove(&l->loop_link);
+        stop_waiting(l);
         close_socket(l);
         loop_timer_free(l->pause);
         if (l->options.at.any.sa_family == AF_UNIX) {
@@ -183,6 +210,18 @@ static int open_socket(struct loop *loop, const struct listener_options *o,
                : fd;
 }
 
+static struct listener *add_listener(struct loop *loop,
+                                     const struct listener_options *options,
+                                     struct list *all)
+{
+    struct listener *l = xcalloc(1, sizeof *l);
+    l->options = *options;
+    l->pause = loop_timer_new(loop, resume, l);
+    list_push(all, &l->link);
+    list_push(&loop->listeners, &l->loop_link);
+    return l;
+}
+
 int listener_open(struct loop *loop, const struct listener_options *options,
                   struct list *all, uint16_t *ret_port)
 {
@@ -190,13 +229,123 @@ int listener_open(struct loop *loop, const struct listener_options *options,
     if (fd < 0) {
         return errno;
     }
-    struct listener *l = xcalloc(1, sizeof *l);
-    l->options = *options;
+    struct listener *l = add_listener(loop, options, all);
     l->fd = fd;
     l->port = *ret_port;
     l->poll = loop_poll_start(loop, fd, accept_some, l);
-    l->pause = loop_timer_new(loop, resume, l);
-    list_push(all, &l->link);
-    list_push(&loop->listeners, &l->loop_link);
     return 0;
+}
+
+/* --- addresses that the machine does not have yet --- */
+
+static enum status cannot_listen(const struct peer_address *address, int error,
+                                 struct fault *reterr)
+{
+    return error == EADDRNOTAVAIL
+               ? fault_set(reterr, status_of_errno(error),
+                           "cannot listen on %s: %s (this machine does not "
+                           "have that address)",
+                           address->text, strerror(error))
+               : fault_sys(reterr, error, "cannot listen on %s", address->text);
+}
+
+/* Returns false, with w->why set, if the address is not known within wait_ms.
+ * A lookup that is still running then continues. */
+static bool resolve(struct waiting *w, int64_t wait_ms,
+                    union peer_socket_address *ret)
+{
+    if (peer_address_is_numeric(&w->address, ret)) {
+        return true;
+    }
+    if (w->lookup == NULL) {
+        w->lookup = lookup_start(&w->address);
+    }
+    if (!lookup_wait(w->lookup, wait_ms)) {
+        return false;
+    }
+    struct fault why;
+    const enum status st = lookup_result(w->lookup, ret, &why);
+    if (st != ST_OK) {
+        peer_why(&w->why, "cannot listen on %s: %s", w->address.text, why.text);
+    }
+    lookup_free(w->lookup);
+    w->lookup = NULL;
+    return st == ST_OK;
+}
+
+static void retry(void *arg)
+{
+    struct listener *l = arg;
+    struct waiting *w = l->waiting;
+    const struct fault before = w->why;
+    if (resolve(w, 0, &l->options.at)) {
+        l->fd = open_socket(w->loop, &l->options, &l->port);
+        if (l->fd >= 0) {
+            l->poll = loop_poll_start(w->loop, l->fd, accept_some, l);
+            w->loop->report_listener(w->address.text, NULL);
+            stop_waiting(l);
+            return;
+        }
+        (void)cannot_listen(&w->address, errno, &w->why); /* only the text */
+    }
+    if (strcmp(before.text, w->why.text) != 0) {
+        w->loop->report_listener(w->address.text, w->why.text);
+    }
+    loop_timer_at(w->retry, loop_now_ns() + RETRY_NS);
+}
+
+enum status listener_open_address(struct loop *loop,
+                                  const struct peer_address *address,
+                                  const struct listener_options *options,
+                                  struct list *all, uint16_t *ret_port,
+                                  struct fault *reterr)
+{
+    struct listener_options o = *options;
+    struct waiting w = {.loop = loop, .address = *address};
+    /* A path does not appear by itself, and port 0 must be known at once. */
+    const bool may_wait = loop->report_listener != NULL &&
+                          address->path[0] == '\0' &&
+                          strtol(address->port, NULL, 10) != 0;
+    /* "localhost" needs no name server. */
+    const bool blocks = !may_wait || strcmp(address->host, "localhost") == 0;
+    const enum status st =
+        blocks ? peer_address_lookup(loop, address, &o.at, reterr) : ST_OK;
+    if (st != ST_OK) {
+        return st;
+    }
+    peer_why(&w.why, "cannot listen on %s: the name server has not responded",
+             address->text);
+    if (blocks || resolve(&w, LOOKUP_MS, &o.at)) {
+        const int error = listener_open(loop, &o, all, ret_port);
+        if (error != EADDRNOTAVAIL || !may_wait) {
+            return error == 0 ? ST_OK : cannot_listen(address, error, reterr);
+        }
+        (void)cannot_listen(address, error, &w.why); /* only the text */
+    }
+    struct listener *l = add_listener(loop, &o, all);
+    w.retry = loop_timer_new(loop, retry, l);
+    loop_timer_at(w.retry, loop_now_ns() + RETRY_NS);
+    l->waiting = xmalloc(sizeof w);
+    *l->waiting = w;
+    *ret_port = 0;
+    loop->report_listener(address->text, w.why.text);
+    return ST_OK;
+}
+
+void listeners_allow_waiting(struct loop *loop, listener_report *report)
+{
+    loop->report_listener = report;
+}
+
+void listeners_each_waiting(const struct loop *loop,
+                            void (*visit)(void *arg, const char *why),
+                            void *arg)
+{
+    list_each (link, &loop->listeners) {
+        const struct listener *l =
+            container_of(link, struct listener, loop_link);
+        if (l->waiting != NULL) {
+            visit(arg, l->waiting->why.text);
+        }
+    }
 }

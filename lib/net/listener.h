@@ -28,6 +28,27 @@ struct listener_options {
  * for a unix socket. */
 int listener_open(struct loop *l, const struct listener_options *options,
                   struct list *all, uint16_t *ret_port) MUST_USE;
+/* Like listener_open(), at the address that `address` resolves to; it ignores
+ * options->at.  A name is looked up at once, so this may block.  *ret_port is
+ * also 0 for a listener that waits for its address. */
+enum status listener_open_address(struct loop *l,
+                                  const struct peer_address *address,
+                                  const struct listener_options *options,
+                                  struct list *all, uint16_t *ret_port,
+                                  struct fault *reterr) MUST_USE;
+
+/* Reports why a listener cannot listen yet, again whenever the reason changes,
+ * and with `why` NULL once it listens. */
+typedef void listener_report(const char *address, const char *why);
+/* From now on, listener_open_address() succeeds on this loop even if the
+ * machine lacks the address, or if the name does not resolve within a second.
+ * Such a listener retries until it can listen. */
+void listeners_allow_waiting(struct loop *l, listener_report *report);
+/* Calls `visit` for each listener of the loop that waits for its address. */
+void listeners_each_waiting(const struct loop *l,
+                            void (*visit)(void *arg, const char *why),
+                            void *arg);
+
 /* Closes all listeners in the list, and removes the files of unix sockets. */
 void listeners_close(struct list *all);
 

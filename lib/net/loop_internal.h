@@ -16,7 +16,9 @@ struct loop {
     struct list hooks;     /* of loop_hook.link */
     struct list round;     /* hooks still to run in the present round */
     struct list listeners; /* of listener.c, whoever owns them */
-    size_t wanted;         /* of hooks */
+    /* See listeners_allow_waiting(); NULL: listeners do not wait. */
+    void (*report_listener)(const char *address, const char *why);
+    size_t wanted; /* of hooks */
     int64_t spin_ns;
     int64_t last_event_ns;
     struct loop_spin spin;

@@ -37,6 +37,7 @@ real_tests = {
   'fs/saves': [300, []],
   'fs/plain_keys': [600, []],
   'ops/start': [180, []],
+  'ops/late_network': [400, []],
   'ops/certificates': [330, []],
   'ops/input': [360, []],
   'fs/events': [300, []],

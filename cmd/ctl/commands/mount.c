@@ -71,6 +71,7 @@ struct mounting {
     int64_t cached_start_ns;
     struct mounts *mounts;
     struct renewal *renewal;
+    struct notify *manager; /* NULL without a service manager */
     struct loop_timer *startup_timer;
     struct expiry_log *expiry_log;
     struct loop_hook hook;
@@ -286,9 +287,7 @@ static void notify_parent(struct mounting *m)
         (void)close(m->terminal);
         m->ready = m->terminal = -1;
     } else { /* in the foreground, perhaps as a service with Type=notify */
-        struct notify *manager = notify_new(m->loop);
-        notify_ready(manager);
-        notify_free(manager);
+        notify_ready(m->manager);
     }
 }
 
@@ -407,6 +406,9 @@ static enum status begin(struct mounting *m, const struct args *a,
     if (st != ST_OK) {
         return st;
     }
+    if (m->ready < 0) {
+        m->manager = notify_new(m->loop);
+    }
     if (args_given(a, "pki-dir")) {
         m->renewal = renewal_start(args_text(a, "pki-dir"), m->loop, m->client);
     }
@@ -438,6 +440,7 @@ static void end(struct mounting *m)
 {
     mounts_free(m->mounts);
     renewal_stop(m->renewal);
+    notify_free(m->manager);
     if (m->mirror != NULL) {
         mirror_stop(m->mirror);
         loop_hook_remove(&m->hook);

@@ -129,19 +129,14 @@ static enum status open_port(struct grpc_port *port, struct fault *reterr)
                                  .arg = port};
     struct peer_address parsed;
     const char *path = strncmp(address, "unix:", 5) == 0 ? address + 5 : NULL;
-    enum status st = peer_address_parse(address, &parsed, reterr);
-    if (st == ST_OK) {
-        st = peer_address_lookup(s->loop, &parsed, &o.at, reterr);
+    const enum status st = peer_address_parse(address, &parsed, reterr);
+    if (st != ST_OK) {
+        return path == NULL ? st
+                            : fault_sys(reterr, ENAMETOOLONG,
+                                        "cannot listen on %s", path);
     }
-    if (st != ST_OK && path == NULL) {
-        return st;
-    }
-    const int error =
-        st == ST_OK ? listener_open(s->loop, &o, &s->listeners, &port->number)
-                    : ENAMETOOLONG;
-    return error == 0 ? ST_OK
-                      : fault_sys(reterr, error, "cannot listen on %s",
-                                  path != NULL ? path : address);
+    return listener_open_address(s->loop, &parsed, &o, &s->listeners,
+                                 &port->number, reterr);
 }
 
 /* Port 0 stands for a new port each time. */

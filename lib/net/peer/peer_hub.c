@@ -137,17 +137,10 @@ enum status peer_hub_listen(struct peer_hub *h, const char *address,
                          "--peer-key-file",
                          address);
     }
-    struct listener_options o = {
+    const struct listener_options o = {
         .tls = tls, .on_accept = peer_incoming_accept, .arg = h};
-    st = peer_address_lookup(h->loop, &list.list[0], &o.at, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    char text[PEER_ADDRESS_TEXT_SIZE];
-    peer_address_text(&o.at.any, text);
-    const int error = listener_open(h->loop, &o, &h->listeners, ret_port);
-    return error == 0 ? ST_OK
-                      : fault_sys(reterr, error, "cannot listen on %s", text);
+    return listener_open_address(h->loop, &list.list[0], &o, &h->listeners,
+                                 ret_port, reterr);
 }
 
 enum status peer_hub_listen_all(struct peer_hub *h, const char *addresses,

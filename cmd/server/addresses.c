@@ -1,0 +1,35 @@
+#include "cmd/server/addresses.h"
+
+#include "lib/base/log.h"
+#include "lib/base/text.h"
+#include "lib/net/listener.h"
+
+#define REMEDY                                                                 \
+    "the member keeps trying; if the address is mistyped, correct the "        \
+    "--listen-...-urls setting and restart the member"
+
+static void report(const char *address, const char *why)
+{
+    if (why != NULL) {
+        log_warn("%s; " REMEDY, why);
+    } else {
+        log_info("now listening on %s", address);
+    }
+}
+
+void addresses_allow_waiting(struct loop *l, const struct server_options *o)
+{
+    if (o->mounts_count > 0) {
+        listeners_allow_waiting(l, report);
+    }
+}
+
+static void add_warning(void *to, const char *why)
+{
+    buf_printf(to, "warning: %s; " REMEDY "\n", why);
+}
+
+void addresses_warnings(const struct loop *l, struct buf *to)
+{
+    listeners_each_waiting(l, add_warning, to);
+}

@@ -1,0 +1,88 @@
+#include "lib/net/lookup.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <semaphore.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "lib/base/must.h"
+
+struct lookup {
+    atomic_int references; /* the owner's and the thread's */
+    struct peer_address address;
+    sem_t ended; /* posted after the fields below are set */
+    enum status status;
+    union peer_socket_address found;
+    struct fault why;
+};
+
+static void *look_up(void *arg)
+{
+    struct lookup *l = arg;
+    struct loop *loop = NULL;
+    l->status = loop_new(&(struct loop_options){0}, &loop, &l->why);
+    if (l->status == ST_OK) {
+        l->status = peer_address_lookup(loop, &l->address, &l->found, &l->why);
+    }
+    loop_free(loop);
+    must(sem_post(&l->ended) == 0);
+    lookup_free(l);
+    return NULL;
+}
+
+struct lookup *lookup_start(const struct peer_address *address)
+{
+    struct lookup *l = xcalloc(1, sizeof *l);
+    sigset_t all, before;
+    pthread_t thread;
+    l->address = *address;
+    atomic_init(&l->references, 2);
+    must(sem_init(&l->ended, 0, 0) == 0);
+    (void)sigfillset(&all);
+    must(pthread_sigmask(SIG_SETMASK, &all, &before) == 0);
+    const int error = pthread_create(&thread, NULL, look_up, l);
+    must(pthread_sigmask(SIG_SETMASK, &before, NULL) == 0);
+    if (error == 0) {
+        must(pthread_detach(thread) == 0);
+    } else {
+        l->status = fault_sys(&l->why, error, "cannot start a thread");
+        l->references = 1;
+        must(sem_post(&l->ended) == 0);
+    }
+    return l;
+}
+
+bool lookup_wait(struct lookup *l, int64_t wait_ms)
+{
+    const int64_t until_ns = loop_now_ns() + wait_ms * 1000000;
+    const struct timespec until = {until_ns / 1000000000,
+                                   until_ns % 1000000000};
+    int result;
+    do {
+        result = wait_ms == 0
+                     ? sem_trywait(&l->ended)
+                     : sem_clockwait(&l->ended, CLOCK_MONOTONIC, &until);
+    } while (result != 0 && errno == EINTR);
+    return result == 0;
+}
+
+enum status lookup_result(const struct lookup *l,
+                          union peer_socket_address *ret, struct fault *reterr)
+{
+    if (l->status != ST_OK) {
+        return fault_set(reterr, l->status, "%s", l->why.text);
+    }
+    *ret = l->found;
+    return ST_OK;
+}
+
+void lookup_free(struct lookup *l)
+{
+    if (l != NULL && atomic_fetch_sub(&l->references, 1) == 1) {
+        must(sem_destroy(&l->ended) == 0);
+        free(l);
+    }
+}

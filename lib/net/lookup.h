@@ -1,0 +1,21 @@
+/* peer_address_lookup() in a thread of its own.  Unlike with libuv's lookups,
+ * the caller can wait for a limited time without running its loop, and can free
+ * the loop while a name server does not respond. */
+#ifndef LIB_NET_LOOKUP_H
+#define LIB_NET_LOOKUP_H
+
+#include "lib/net/peer/peer_address.h"
+
+struct lookup;
+
+struct lookup *lookup_start(const struct peer_address *address);
+/* Returns true once, when the lookup has ended. */
+bool lookup_wait(struct lookup *l, int64_t wait_ms);
+/* Call this only after lookup_wait() has returned true. */
+enum status lookup_result(const struct lookup *l,
+                          union peer_socket_address *ret,
+                          struct fault *reterr) MUST_USE;
+/* Does not wait for the thread.  Accepts NULL. */
+void lookup_free(struct lookup *l);
+
+#endif

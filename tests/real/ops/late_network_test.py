@@ -1,0 +1,165 @@
+#!/usr/bin/env python3
+"""A member that starts before the machine has its address or a name server, and the watchdog of `keelfs mount`."""
+
+import contextlib
+import os
+import socket
+import subprocess
+
+import harness  # noqa: F401
+import calls
+import remote
+import rig
+import tap
+from ports import free_ports, own_network
+from tap import expect, expect_equal, test
+
+V4, V6 = "192.0.2.1", "2001:db8::1"  # reserved for documentation
+
+
+def ip(*words):
+    subprocess.run(["ip", "address", *words, "dev", "lo"], check=True)
+
+
+def need_own_network():
+    rig.need_root("changing addresses")
+    if os.readlink("/proc/self/ns/net") == FIRST_NETWORK:
+        raise tap.Skip("no network namespace can be made here")
+
+
+def accepts(host, port):
+    with contextlib.suppress(OSError), socket.create_connection((host, port), 20):
+        return True
+    return False
+
+
+def with_etc(base, files):
+    """Returns a wrapper that gives a command its own versions of files in /etc."""
+    script = ""
+    for name, text in files.items():
+        calls.put(os.path.join(base, name), text.encode())
+        script += "mount --bind %s/%s /etc/%s && " % (base, name, name)
+    return ["unshare", "--mount", "--propagation", "private", "sh", "-c", script + 'exec "$@"', "sh"]
+
+
+def inside(node, name):
+    return "/proc/%d/root%s/%s" % (node.pid, node.mounts[0], name)
+
+
+def health(node):
+    return calls.read(inside(node, ".keelfs/health")).decode()
+
+
+def members(base, hosts):
+    """Returns a member for each host, and its peer, client and metrics ports."""
+    ports = [free_ports(3) for _ in hosts]
+    urls = [["http://%s:%d" % ("[%s]" % host if ":" in host else host, port) for port in own]
+            for host, own in zip(hosts, ports)]
+    cluster = ",".join("n%d=%s" % (n, own[0]) for n, own in enumerate(urls))
+    nodes = [rig.Node(os.path.join(base, "n%d" % n), ("m",), mount_options="consistency=available", arguments=[
+        "--name", "n%d" % n, "--initial-cluster", cluster, "--listen-peer-urls", peer,
+        "--initial-advertise-peer-urls", peer, "--listen-client-urls", client, "--advertise-client-urls", client,
+        "--listen-metrics-urls", metrics]) for n, (peer, client, metrics) in enumerate(urls)]
+    tap.AT_END.insert(0, lambda: [node.close() for node in nodes])
+    return nodes, ports
+
+
+@test(limit=90, needs=["ip"])
+def members_mount_without_their_addresses_and_listen_when_they_come(base):
+    need_own_network()
+    addresses = [V4, V6] if os.path.exists("/proc/net/if_inet6") else [V4, "192.0.2.2"]
+    for address in addresses:
+        ip("add", address)
+    nodes, ports = members(base, addresses)
+    for node in nodes:
+        node.spawn()
+    for node in nodes:
+        node.wait_ready(30)
+    calls.put(nodes[0].mounts[0] + "/conf", b"one")
+    expect_equal(calls.read(nodes[1].mounts[0] + "/conf"), b"one")
+    for node in nodes:
+        node.stop()
+    for address in addresses:
+        ip("del", address + ("/128" if ":" in address else "/32"))
+
+    for node, address, own in zip(nodes, addresses, ports):
+        node.spawn()
+        tap.wait_until(lambda: "last known data" in node.output() or not node.alive(), 30, "the mount")
+        expect(node.alive(), node.output())
+        expect_equal(calls.read(node.mounts[0] + "/conf"), b"one")
+        for text in (node.output(), health(node)):
+            lines = [line for line in text.splitlines() if "does not have that address" in line and address in line]
+            expect_equal([sum(":%d:" % port in line for line in lines) for port in own], [1, 1, 1], text)
+    for address in addresses:
+        ip("add", address)
+    for node, address, own in zip(nodes, addresses, ports):
+        node.wait_ready(30)
+        tap.wait_until(lambda: health(node) == "ok\n", 30, "the end of the warnings")
+        expect_equal([accepts(address, port) for port in own], [True] * 3, address)
+    calls.put(nodes[1].mounts[0] + "/conf", b"two")
+    expect_equal(calls.read(nodes[0].mounts[0] + "/conf"), b"two")
+
+
+@test(limit=90, needs=["unshare"])
+def a_member_listens_once_its_name_resolves(base):
+    need_own_network()
+    port, = free_ports(1)
+    url = "http://late.example:%d" % port
+    node = rig.Node(base, ("m",), arguments=["--listen-client-urls", url, "--advertise-client-urls", url],
+                    wrap=with_etc(base, {"hosts": "", "nsswitch.conf": "hosts: files\n"}))
+    with contextlib.closing(node):
+        node.start()
+        expect("listening at" not in node.output(), node.output())
+        tap.wait_until(lambda: "cannot resolve 'late.example'" in health(node), 30, "the warning")
+        with socket.create_server(("127.0.0.1", port)):
+            with open(os.path.join(base, "hosts"), "a") as f:
+                f.write("127.0.0.1 late.example\n")
+            tap.wait_until(lambda: "already in use" in health(node), 30, "the new reason")
+        tap.wait_until(lambda: health(node) == "ok\n", 30, "the end of the warning")
+        expect_equal(remote.run("--endpoints", "127.0.0.1:%d" % port, "put", "a", "b").stdout, "OK\n")
+
+
+@test(limit=90, needs=["unshare"])
+def a_silent_name_server_delays_neither_the_start_nor_the_stop(base):
+    need_own_network()
+    url = "http://late.example:%d" % free_ports(1)[0]
+    files = {"nsswitch.conf": "hosts: dns\n", "resolv.conf": "nameserver 127.0.0.9\noptions timeout:30 attempts:5\n"}
+    node = rig.Node(base, ("m",), arguments=["--listen-client-urls", url, "--advertise-client-urls", url],
+                    wrap=with_etc(base, files))
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as name_server, contextlib.closing(node):
+        name_server.bind(("127.0.0.9", 53))
+        node.start()
+        expect("the name server has not responded" in health(node), health(node))
+        expect_equal(node.stop(), 0)
+
+
+@test(limit=60)
+def a_member_without_mounts_refuses_an_address_that_the_machine_lacks(base):
+    need_own_network()
+    url = "http://192.0.2.99:2379"
+    done = remote.run("server", "--data-dir", base + "/data", "--listen-client-urls", url, "--advertise-client-urls", url)
+    expect_equal(done.returncode, 1, done.stderr)
+    expect("cannot listen on 192.0.2.99:2379" in done.stderr, done.stderr)
+
+
+@test(limit=60)
+def a_remote_mount_feeds_the_watchdog(base):
+    server = remote.Server(base)
+    mount = remote.Remote(base, server.endpoint)
+    command = mount.command()
+    mount.command = lambda: ["env", "NOTIFY_SOCKET=%s/notify" % base, "WATCHDOG_USEC=100000", *command]
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager, contextlib.closing(server), \
+            contextlib.closing(mount):
+        manager.bind(base + "/notify")
+        manager.settimeout(20 * tap.SLOW)
+        server.start()
+        mount.spawn()
+        while manager.recv(200) != b"READY=1":
+            pass
+        expect_equal([manager.recv(200) for _ in range(5)], [b"WATCHDOG=1"] * 5)
+
+
+if __name__ == "__main__":
+    FIRST_NETWORK = os.readlink("/proc/self/ns/net")
+    own_network()
+    tap.main(__doc__, lambda _: rig.NoNode())
