@@ -158,9 +158,12 @@ static void send_some(struct api_call *c)
     bool room = true;
     while (room && !list_is_empty(&l->pieces)) {
         struct piece *p = take_piece(&l->pieces);
-        buf_append(api_begin(c), buf_bytes(&p->bytes));
+        /* After the last byte, an empty piece would be a second response. */
+        if (p->bytes.size > 0) {
+            buf_append(api_begin(c), buf_bytes(&p->bytes));
+            room = grpc_end_message(c->grpc);
+        }
         free_piece(p);
-        room = grpc_end_message(c->grpc);
     }
     if (list_is_empty(&l->pieces)) {
         c->method->sent++;
