@@ -232,9 +232,10 @@ enum status auth_load(struct store *s, struct fault *reterr)
     struct auth_state *a = xcalloc(1, sizeof *a);
     if (!auth_state_read(store_record(s, RECORD), a)) {
         auth_state_free(a);
-        return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: its users and roles cannot be "
-                         "read; replace this member, or restore a backup");
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: its users and roles cannot be read; replace "
+            "this member, or restore a backup if no member is intact");
     }
     auth_state_free(s->auth);
     s->auth = a;

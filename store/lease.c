@@ -143,11 +143,12 @@ static enum status delete_key(struct apply *a, struct merge *m, int64_t id,
         return st;
     }
     if (!found || !bytes_equal(at, key) || live.lease != id) {
-        return fault_set(a->reterr, ST_CORRUPT,
-                         "the store is damaged: its records disagree on "
-                         "whether a key (%zu bytes) is attached to lease %llx; "
-                         "replace this member, or restore a backup",
-                         key.size, (unsigned long long)id);
+        return fault_set(
+            a->reterr, ST_CORRUPT,
+            "the store is damaged: its records disagree on whether a key (%zu "
+            "bytes) is attached to lease %llx; replace this member, or restore "
+            "a backup if no member is intact",
+            key.size, (unsigned long long)id);
     }
     return change_delete(a, key, &live);
 }

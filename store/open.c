@@ -93,9 +93,10 @@ static enum status is_new(struct store *s, bool *ret, struct fault *reterr)
     }
     mdb_txn_abort(txn);
     if (st == ST_OK && !found && !empty) {
-        st = fault_set(reterr, ST_CORRUPT,
-                       "the store is damaged: its metadata is missing; replace "
-                       "this member, or restore a backup");
+        st = fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: its metadata is missing; replace this "
+            "member, or restore a backup if no member is intact");
     }
     *ret = !found;
     return st;
@@ -141,9 +142,10 @@ static enum status load(struct store *s, struct fault *reterr)
         st = state_load(&s->env, s->view.txn, &s->state, &found, reterr);
     }
     if (st == ST_OK && !alarms_are_valid(store_record(s, "alarms"))) {
-        st = fault_set(reterr, ST_CORRUPT,
-                       "the store is damaged: its alarms cannot be read; "
-                       "replace this member, or restore a backup");
+        st = fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: its alarms cannot be read; replace this "
+            "member, or restore a backup if no member is intact");
     }
     if (st == ST_OK) {
         st = auth_load(s, reterr);

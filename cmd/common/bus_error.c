@@ -69,7 +69,7 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
     log_error("stopping after an I/O error on %s: the disk has failed or is "
               "full, or the file was truncated. Check the disk and the "
               "kernel's log (dmesg). If the file is damaged, replace this "
-              "member or restore it from a backup",
+              "member, or restore a backup if no member is intact",
               path != NULL ? path : "a memory-mapped file");
     run_before_exit();
     (void)log_drain();

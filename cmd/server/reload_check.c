@@ -337,10 +337,11 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
 {
     const char *others = handover_others();
     if (!data_dir_is_in_use(o->data_dir)) {
-        return fault_set(reterr, ST_INVALID,
-                         "a reload cannot change the data directory to '%s': "
-                         "stop and start the server instead",
-                         o->data_dir);
+        return fault_set(
+            reterr, ST_INVALID,
+            "a reload cannot change the data directory to '%s': stop the "
+            "server, move the data directory there, and start the server",
+            o->data_dir);
     }
     /* A server may run without the default client port, and a single-node
      * cluster does not listen for peers. */

@@ -95,7 +95,8 @@ static const char *advice(enum status why)
     }
     if (why == ST_CORRUPT) {
         return "; do not delete anything: copy the data directory to a safe "
-               "place, then replace this member or restore it from a backup";
+               "place, then replace this member, or restore a backup if no "
+               "member is intact";
     }
     if (why == ST_DENIED) {
         return "; run the server as the owner of the data directory, or change "

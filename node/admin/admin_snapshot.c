@@ -92,7 +92,7 @@ static enum status begin_saving(struct snapshot_op *s, struct store *store,
         return fault_set(
             reterr, ST_CORRUPT,
             "the store is damaged: its list of cluster members cannot be read; "
-            "replace this member, or restore a backup");
+            "replace this member, or restore a backup if no member is intact");
     }
     struct etcd_member *list = xcalloc(m->count + 1, sizeof *list);
     for (size_t i = 0; i < m->count; i++) {

@@ -75,11 +75,12 @@ static void tell(const struct check *c, enum verdict verdict)
                   (long long)c->revision);
         return;
     case VERDICT_NOBODY:
-        log_error("the members' KV hashes differ at revision %lld, and no "
-                  "majority has the same hash, so any member may be corrupt; "
-                  "stop all members, compare their data, and restore the "
-                  "cluster from a snapshot",
-                  (long long)c->revision);
+        log_error(
+            "the members' KV hashes differ at revision %lld, and no majority "
+            "has the same hash, so any member may be corrupt; stop all "
+            "members, copy their data directories to a safe place, compare "
+            "their data, and restore the cluster from a snapshot",
+            (long long)c->revision);
         return;
     }
 }

@@ -454,11 +454,12 @@ static enum status choose(const struct migration *t, bool *ret_joins,
             return st;
         }
         if (r.responses < others && rounds % LOG_ROUNDS == 1) {
-            log_info("migration from etcd is waiting: %zu of the %zu other "
-                     "voting members run keelfs; start keelfs on all members, "
-                     "or start one member with --force-new-cluster to continue "
-                     "without the others",
-                     r.responses, others);
+            log_info(
+                "migration from etcd is waiting: %zu of the %zu other voting "
+                "members run keelfs; start keelfs on all members, or, only if "
+                "the others are lost for good, start one member with "
+                "--force-new-cluster, which loses the writes that it lacks",
+                r.responses, others);
         }
     }
     return st;

@@ -152,7 +152,7 @@ static enum status check_against_store(const struct replica *r,
             reterr, ST_CORRUPT,
             "the WAL and the store do not match: the store has applied log "
             "entry %llu of term %llu, but the WAL has entry %llu of term %llu; "
-            "replace this member, or restore a backup",
+            "replace this member, or restore a backup if no member is intact",
             (unsigned long long)applied,
             (unsigned long long)store_applied_term(r->store),
             (unsigned long long)index, (unsigned long long)term);
@@ -196,10 +196,11 @@ enum status replica_fill_log(struct replica *r,
             r->recovered.count - r->recovered_first);
     }
     if (st != ST_OK) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the WAL is damaged: log entries are missing after "
-                         "entry %llu; replace this member, or restore a backup",
-                         (unsigned long long)r->before_index);
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the WAL is damaged: log entries are missing after entry %llu; "
+            "replace this member, or restore a backup if no member is intact",
+            (unsigned long long)r->before_index);
     }
     raft_entries_fini(&r->recovered);
     if (r->membership->changed_index > 0 && store_applied_index(r->store) > 0) {

@@ -35,8 +35,8 @@ enum status replay_corrupt(struct fault *reterr, uint32_t segment,
         reterr, ST_CORRUPT,
         "the WAL is damaged: segment %08x at offset %ju, %s. keelfs has not "
         "modified the WAL. Check the disk; then replace this member (remove "
-        "it, empty its data directory, add it again), or restore a snapshot if "
-        "there are no other members",
+        "it, move its data directory away, add it again), or restore a "
+        "snapshot if there are no other members",
         segment, (uintmax_t)offset, what);
 }
 

@@ -92,10 +92,10 @@ static void stop_on_assert(MDB_env *env, const char *message)
 {
     const char *path = "";
     (void)mdb_env_get_path(env, &path);
-    fatal_exit(
-        "keelfs: the store is damaged: %s: the LMDB database library failed an "
-        "internal check (%s); replace this member, or restore a backup",
-        path, message);
+    fatal_exit("keelfs: the store is damaged: %s: the LMDB database library "
+               "failed an internal check (%s); replace this member, or restore "
+               "a backup if no member is intact",
+               path, message);
 }
 
 /* Opens all databases, or makes them; counts those that are not there. */
@@ -164,7 +164,7 @@ static enum status check_size(const struct lmdb_env *e, struct fault *reterr)
         return fault_set(
             reterr, ST_CORRUPT,
             "the store is damaged: data.mdb has %llu bytes instead of %llu; "
-            "replace this member, or restore a backup",
+            "replace this member, or restore a backup if no member is intact",
             (unsigned long long)size, (unsigned long long)wanted);
     }
     if (size < wanted && ftruncate(fd, (off_t)wanted) != 0) {
@@ -210,7 +210,7 @@ static enum status open_databases(struct lmdb_env *e, struct fault *reterr)
             reterr, stat.ms_entries == 0 ? ST_CORRUPT : ST_INVALID,
             "the file data.mdb is not a keelfs store, or is damaged: %d of its "
             "%d tables are missing; check --data-dir; if that is correct, "
-            "replace this member, or restore a backup",
+            "replace this member, or restore a backup if no member is intact",
             missing, TREES_COUNT + 1);
     }
     return ST_OK;

@@ -27,11 +27,11 @@ static enum status read_meta(const struct lmdb_env *e, int fd, unsigned page,
     }
     if (got != (ssize_t)sizeof meta ||
         get_u32(meta + META_MAGIC_AT) != META_MAGIC) {
-        return fault_set(
-            reterr, ST_CORRUPT,
-            "the store is damaged: header page %u of its file data.mdb is "
-            "invalid; replace this member, or restore a backup",
-            page);
+        return fault_set(reterr, ST_CORRUPT,
+                         "the store is damaged: header page %u of its file "
+                         "data.mdb is invalid; replace this member, or restore "
+                         "a backup if no member is intact",
+                         page);
     }
     *ret_txn = get_u64(meta + META_TXN_AT);
     return ST_OK;
@@ -56,11 +56,12 @@ enum status meta_check(const struct lmdb_env *e, struct fault *reterr)
     }
     const bool adjacent = even + 1 == odd || odd + 1 == even;
     if (!adjacent || even % 2 != 0) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: the two header pages of its "
-                         "file data.mdb do not match (transactions %llu and "
-                         "%llu); replace this member, or restore a backup",
-                         (unsigned long long)even, (unsigned long long)odd);
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: the two header pages of its file data.mdb "
+            "do not match (transactions %llu and %llu); replace this member, "
+            "or restore a backup if no member is intact",
+            (unsigned long long)even, (unsigned long long)odd);
     }
     return ST_OK;
 }

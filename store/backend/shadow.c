@@ -39,10 +39,10 @@ enum status shadow_open(struct store *s, bool unflushed, struct store **ret,
                         reterr);
     }
     if (st == ST_OK && shadow->state.numbers.index < s->durable.index) {
-        st = fault_set(
-            reterr, ST_CORRUPT,
-            "the store is damaged: committed writes are missing from its file "
-            "data.mdb; replace this member, or restore a backup");
+        st = fault_set(reterr, ST_CORRUPT,
+                       "the store is damaged: committed writes are missing "
+                       "from its file data.mdb; replace this member, or "
+                       "restore a backup if no member is intact");
     }
     shadow->durable = shadow->state.numbers;
     if (st != ST_OK) {

@@ -218,9 +218,10 @@ enum status state_load(const struct lmdb_env *e, MDB_txn *txn,
     const uint32_t crc = read_u32(&r);
     const uint32_t format = read_u32(&r);
     if (!reader_ok(&r) || crc32c(0, bytes_after(row, 4)) != crc) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: the checksum of its metadata "
-                         "is wrong; replace this member, or restore a backup");
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: the checksum of its metadata is wrong; "
+            "replace this member, or restore a backup if no member is intact");
     }
     if (!state_format_is_known(format)) {
         return fault_set(
@@ -231,17 +232,18 @@ enum status state_load(const struct lmdb_env *e, MDB_txn *txn,
     }
     uint64_t txn_id;
     if (!decode(&r, ret, &txn_id)) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: its metadata cannot be read; "
-                         "replace this member, or restore a backup");
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: its metadata cannot be read; replace this "
+            "member, or restore a backup if no member is intact");
     }
     if (txn_id != mdb_txn_id(txn)) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: its metadata is from "
-                         "transaction %llu, but its data is from transaction "
-                         "%llu; replace this member, or restore a backup",
-                         (unsigned long long)txn_id,
-                         (unsigned long long)mdb_txn_id(txn));
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: its metadata is from transaction %llu, but "
+            "its data is from transaction %llu; replace this member, or "
+            "restore a backup if no member is intact",
+            (unsigned long long)txn_id, (unsigned long long)mdb_txn_id(txn));
     }
     *ret_found = true;
     return ST_OK;

@@ -37,10 +37,11 @@ enum status tree_corrupt(const struct tree *t, struct bytes key,
         }
     }
     text[n] = '\0';
-    return fault_set(reterr, ST_CORRUPT,
-                     "the store is damaged: %s at key '%s' (%zu bytes) of "
-                     "table %u; replace this member, or restore a backup",
-                     why, text, key.size, (unsigned)t->id);
+    return fault_set(
+        reterr, ST_CORRUPT,
+        "the store is damaged: %s at key '%s' (%zu bytes) of table %u; replace "
+        "this member, or restore a backup if no member is intact",
+        why, text, key.size, (unsigned)t->id);
 }
 
 static struct bytes bytes_of_val(const MDB_val *v)

@@ -13,9 +13,10 @@ static enum status view_load(struct store *s, struct fault *reterr)
     bool found;
     enum status st = state_load(&s->env, s->view.txn, &state, &found, reterr);
     if (st == ST_OK && !found) {
-        st = fault_set(reterr, ST_CORRUPT,
-                       "the store is damaged: its metadata is missing; replace "
-                       "this member, or restore a backup");
+        st = fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: its metadata is missing; replace this "
+            "member, or restore a backup if no member is intact");
     }
     if (st == ST_OK) {
         uint64_t roots[TREES_COUNT] = {0};

@@ -507,7 +507,7 @@ enum status value_splice(struct apply *a, const struct kv_put *put,
         return fault_set(
             a->reterr, ST_CORRUPT,
             "the store is damaged: part of a large file or value is missing; "
-            "replace this member, or restore a backup");
+            "replace this member, or restore a backup if no member is intact");
     }
     prev = splice->base != 0 ? prev : &empty;
     const enum status st = a->appends && splice->head == prev->value_size

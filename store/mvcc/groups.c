@@ -178,11 +178,12 @@ enum status groups_remove(struct apply *a, struct bytes key,
             return st;
         }
         if (!g.live || (marker ? !g.marker : g.entries == 0)) {
-            return fault_set(a->reterr, ST_CORRUPT,
-                             "the store is damaged: a key (%zu bytes) exists, "
-                             "but is not listed in its directory; replace "
-                             "this member, or restore a backup",
-                             key.size);
+            return fault_set(
+                a->reterr, ST_CORRUPT,
+                "the store is damaged: a key (%zu bytes) exists, but is not "
+                "listed in its directory; replace this member, or restore a "
+                "backup if no member is intact",
+                key.size);
         }
         if (marker) {
             g.marker = false;

@@ -81,9 +81,10 @@ static enum status open_view(struct store_export *e, const struct lmdb_env *env,
     state_fini(&e->state);
     const enum status st = state_load(env, e->txn, &e->state, &found, reterr);
     if (st == ST_OK && !found) {
-        return fault_set(reterr, ST_CORRUPT,
-                         "the store is damaged: its metadata is missing; "
-                         "replace this member, or restore a backup");
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "the store is damaged: its metadata is missing; replace this "
+            "member, or restore a backup if no member is intact");
     }
     for (int id = 0; id < TREES_COUNT; id++) {
         e->trees[id] = (struct tree){.txn = e->txn,
@@ -109,10 +110,10 @@ enum status store_export_begin(struct store *s, size_t block_bytes,
     state_init(&e->state);
     enum status st = open_view(e, &s->env, reterr);
     if (st == ST_OK && e->state.numbers.index < s->durable.index) {
-        st = fault_set(
-            reterr, ST_CORRUPT,
-            "the store is damaged: committed writes are missing from its file "
-            "data.mdb; replace this member, or restore a backup");
+        st = fault_set(reterr, ST_CORRUPT,
+                       "the store is damaged: committed writes are missing "
+                       "from its file data.mdb; replace this member, or "
+                       "restore a backup if no member is intact");
     }
     if (st != ST_OK) {
         store_export_free(e);
@@ -240,12 +241,12 @@ static enum status next_tree(struct store_export *e, struct fault *reterr)
 {
     if (e->at.tree == TREE_CURRENT &&
         e->at.rows[TREE_CURRENT] != e->state.numbers.keys_count) {
-        return fault_set(
-            reterr, ST_CORRUPT,
-            "the store is damaged: it has %llu keys, but its metadata says "
-            "%llu; replace this member, or restore a backup",
-            (unsigned long long)e->at.rows[TREE_CURRENT],
-            (unsigned long long)e->state.numbers.keys_count);
+        return fault_set(reterr, ST_CORRUPT,
+                         "the store is damaged: it has %llu keys, but its "
+                         "metadata says %llu; replace this member, or restore "
+                         "a backup if no member is intact",
+                         (unsigned long long)e->at.rows[TREE_CURRENT],
+                         (unsigned long long)e->state.numbers.keys_count);
     }
     close_cursor(e);
     e->at.tree++;

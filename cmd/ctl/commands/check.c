@@ -206,10 +206,11 @@ static void begin(const struct args *a)
         session_request("/etcdserverpb.KV/Range", &request.base,
                         &etcdserverpb__range_response__descriptor);
     if (r->n_kvs > 0) {
-        ctl_fail(CTL_BAD_INPUT,
-                 "prefix \"%s\" has keys. Delete with `keelfs del --prefix %s` "
-                 "first.",
-                 run.prefix, run.prefix);
+        ctl_fail(
+            CTL_BAD_INPUT,
+            "prefix \"%s\" has keys. Give an unused --prefix. If an earlier "
+            "check left these keys, delete them with `keelfs del --prefix %s`.",
+            run.prefix, run.prefix);
     }
 }
 

@@ -185,8 +185,9 @@ int ctl_init(const struct args *a)
                      "cluster. The settings in %s/%s are unchanged.\n",
                      i.machine.etc, MEMBER_SETTINGS);
     } else if (i.machine.is_member || i.machine.is_mount) {
-        ctl_fail(CTL_ERROR, "this machine already belongs to a cluster: run "
-                            "'keelfs leave' first");
+        ctl_fail(CTL_ERROR, "this machine already belongs to a cluster, and "
+                            "nothing was changed; only if you mean to take it "
+                            "out of that cluster, run 'keelfs leave' first");
     } else {
         if (i.host[0] == '\0') {
             init_detect_address(host);

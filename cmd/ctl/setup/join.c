@@ -259,8 +259,9 @@ int ctl_join(const struct args *a)
                      i.machine.etc,
                      i.machine.is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS);
     } else {
-        ctl_fail(CTL_ERROR, "this machine already belongs to a cluster: run "
-                            "'keelfs leave' first");
+        ctl_fail(CTL_ERROR, "this machine already belongs to a cluster, and "
+                            "nothing was changed; only if you mean to take it "
+                            "out of that cluster, run 'keelfs leave' first");
     }
     install_start(&i, fields_text(&address));
     buf_fini(&address);

@@ -69,15 +69,19 @@ static void leave_cluster(const struct machine *m, const struct buf *settings,
     while ((st = request_removal(m, fields_text(&own), &request, &why)) !=
            ST_OK) {
         if (st == ST_NOT_FOUND) {
-            ctl_fail(CTL_ERROR, "this machine is the only member, so the "
-                                "cluster would no longer exist if it left: to "
-                                "leave anyway, run 'keelfs leave --force'");
+            ctl_fail(CTL_ERROR,
+                     "this machine is the only member, so the cluster would no "
+                     "longer exist if it left: to end the cluster, save a "
+                     "snapshot and a copy of /etc/keelfs, then run 'keelfs "
+                     "leave --force', which deletes the CA's key");
         }
         if (st == ST_INVALID || loop_now_ns() > until_ns) {
             ctl_fail(CTL_ERROR,
-                     "cannot leave the cluster: %s; retry, or run 'keelfs "
-                     "leave --force' here and then 'keelfs machine remove' on "
-                     "a remaining member",
+                     "cannot leave the cluster: %s; start the members that are "
+                     "down, and retry. Only if the other members have a quorum "
+                     "without this machine, or the cluster is gone, run "
+                     "'keelfs leave --force' here and then 'keelfs machine "
+                     "remove' on a remaining member",
                      why.text);
         }
         machine_sleep_ms(RETRY_MS);
@@ -107,10 +111,10 @@ static void keep_data(const char *data, int64_t until_ns)
                      "when you no longer need the data.\n",
                      fields_text(&aside));
     } else {
-        (void)printf(
-            "The member's data directory %s could not be renamed (%s); empty "
-            "that directory before this machine joins a cluster again.\n",
-            data, strerror(errno));
+        (void)printf("The member's data directory %s could not be renamed "
+                     "(%s); move its contents elsewhere before this machine "
+                     "joins a cluster again.\n",
+                     data, strerror(errno));
     }
     buf_fini(&aside);
 }

@@ -119,8 +119,8 @@ static enum status check_unique(struct agent *a, struct operation *op)
             return fault_set(
                 &op->why, ST_INVALID,
                 "another member has the name '%s' or the URL %s: join with a "
-                "different --name or --address, or remove the other member "
-                "with 'keelfs machine remove'",
+                "different --name or --address, or, if the other member is "
+                "gone for good, remove it with 'keelfs machine remove'",
                 fields_get(&op->machine, "name"),
                 fields_get(&op->machine, "url"));
         }

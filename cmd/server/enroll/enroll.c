@@ -347,8 +347,9 @@ enum status enroll_prepare(const struct server_options *o, struct fault *reterr)
         return fault_set(
             reterr, ST_INVALID,
             "the data directory '%s' has no data, although this member already "
-            "belongs to a cluster: put the directory's files back, or run "
-            "'keelfs leave' and join the cluster again",
+            "belongs to a cluster: mount its disk or put its files back; if "
+            "they are lost and the other members have a quorum, run 'keelfs "
+            "leave' and join the cluster again",
             o->data_dir);
     }
     const enum status st = identity_refresh(&a, reterr);

@@ -13,7 +13,9 @@ static enum status damaged(const struct agent *a, const char *name,
 {
     return fault_set(reterr, ST_INVALID,
                      "the file '%s/%s' is damaged: restore it from a backup, "
-                     "or run 'keelfs leave --force' and join the cluster again",
+                     "or, if the other members have a quorum without this one, "
+                     "run 'keelfs leave --force' here, remove this machine "
+                     "there with 'keelfs machine remove', and join again",
                      a->dir, name);
 }
 

@@ -108,7 +108,8 @@ enum status membership_check_newcomer(const struct membership *m, uint64_t id,
     return fault_set(
         reterr, ST_INVALID,
         "member %llx was in this cluster before, but its data directory is now "
-        "empty, so it cannot rejoin under the same ID. Remove it from the "
+        "empty, so it cannot rejoin under the same ID. Check its --data-dir, "
+        "and that its disk is mounted. If the data is lost, remove it from the "
         "cluster (member remove %llx), add it again (member add), and start it "
         "with --initial-cluster-state=existing",
         (unsigned long long)id, (unsigned long long)id);

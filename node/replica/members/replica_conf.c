@@ -146,10 +146,10 @@ static enum status read_record(struct replica *r, struct fault *reterr)
     qsort(conf->learners, conf->learners_count, sizeof *conf->learners, by_id);
     return st == ST_OK
                ? ST_OK
-               : fault_set(
-                     reterr, ST_CORRUPT,
-                     "the store is damaged: its list of cluster members cannot "
-                     "be read; replace this member, or restore a backup");
+               : fault_set(reterr, ST_CORRUPT,
+                           "the store is damaged: its list of cluster members "
+                           "cannot be read; replace this member, or restore a "
+                           "backup if no member is intact");
 }
 
 enum status replica_check_state(const struct replica *r,
@@ -411,11 +411,11 @@ enum status replica_apply_conf(struct replica *r, const struct raft_entry *e,
     enum status st =
         raft_conf_change_decode(e->type, payload_bytes(e->payload), &cc);
     if (st != ST_OK) {
-        return fault_set(
-            reterr, ST_CORRUPT,
-            "Raft log entry %llu is damaged: its membership change cannot be "
-            "decoded; replace this member, or restore a backup",
-            (unsigned long long)e->index);
+        return fault_set(reterr, ST_CORRUPT,
+                         "Raft log entry %llu is damaged: its membership "
+                         "change cannot be decoded; replace this member, or "
+                         "restore a backup if no member is intact",
+                         (unsigned long long)e->index);
     }
     if (cc.changes_count == 0) {
         return leave_joint(r, e, &cc, reterr);
@@ -444,11 +444,11 @@ enum status replica_apply_members(struct replica *r, const struct raft_entry *e,
     enum status st =
         membership_decode(payload_bytes(e->payload), &stamp, changes, &count);
     if (st != ST_OK) {
-        return fault_set(
-            reterr, ST_CORRUPT,
-            "Raft log entry %llu is damaged: its update of the member list "
-            "cannot be decoded; replace this member, or restore a backup",
-            (unsigned long long)e->index);
+        return fault_set(reterr, ST_CORRUPT,
+                         "Raft log entry %llu is damaged: its update of the "
+                         "member list cannot be decoded; replace this member, "
+                         "or restore a backup if no member is intact",
+                         (unsigned long long)e->index);
     }
     for (size_t i = 0; i < count && st == ST_OK; i++) {
         st = membership_changes_conf(&changes[i]) ? ST_INVALID : ST_OK;
