@@ -5,6 +5,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
@@ -33,7 +34,18 @@ static bool is_ours(const char *name)
     return false;
 }
 
-static enum status refuse_strangers(const char *path, struct fault *reterr)
+/* A directory that others write to, with their files and no member's data, is
+ * probably shared, like /tmp. close_to_others() must not change its mode. */
+static bool is_shared(DIR *dir)
+{
+    struct stat there;
+    return fstat(dirfd(dir), &there) == 0 &&
+           (there.st_mode & (S_IWGRP | S_IWOTH)) != 0 &&
+           faccessat(dirfd(dir), "store", F_OK, 0) != 0 &&
+           faccessat(dirfd(dir), "member", F_OK, 0) != 0;
+}
+
+static enum status check_contents(const char *path, struct fault *reterr)
 {
     DIR *dir = opendir(path);
     if (dir == NULL) {
@@ -41,20 +53,30 @@ static enum status refuse_strangers(const char *path, struct fault *reterr)
                          path);
     }
     enum status st = ST_OK;
+    char unknown[NAME_MAX + 1] = "";
+    size_t unknown_count = 0;
     const struct dirent *entry;
     while (st == ST_OK && (entry = readdir(dir)) != NULL) {
         if (strcmp(entry->d_name, DATA_DIR_RESTORING) == 0) {
             st = fault_set(reterr, ST_INVALID,
                            "a snapshot restore into '%s' has not finished: "
-                           "wait if it is still running; otherwise empty the "
-                           "directory and restore again",
+                           "wait if it is still running; otherwise move the "
+                           "directory away and restore again",
                            path);
-        } else if (!is_ours(entry->d_name)) {
-            st = fault_set(reterr, ST_INVALID,
-                           "'%s' is not a keelfs data directory: it contains "
-                           "'%s'; set --data-dir to an empty or new directory",
-                           path, entry->d_name);
+        } else if (!is_ours(entry->d_name) && unknown_count++ == 0) {
+            (void)snprintf(unknown, sizeof unknown, "%s", entry->d_name);
         }
+    }
+    if (st == ST_OK && unknown_count > 0 && is_shared(dir)) {
+        st = fault_set(reterr, ST_INVALID,
+                       "'%s' is not a keelfs data directory: it contains '%s', "
+                       "and other users can write to it; set --data-dir to a "
+                       "directory of its own",
+                       path, unknown);
+    } else if (st == ST_OK && unknown_count > 0) {
+        log_warn("the data directory '%s' contains '%s'%s, which keelfs does "
+                 "not use and leaves alone",
+                 path, unknown, unknown_count > 1 ? " and other files" : "");
     }
     (void)closedir(dir);
     return st;
@@ -102,7 +124,7 @@ enum status data_dir_open(const char *path, struct data_dir *ret,
         return fault_sys(reterr, errno, "cannot create the data directory '%s'",
                          path);
     }
-    enum status st = refuse_strangers(path, reterr);
+    enum status st = check_contents(path, reterr);
     if (st == ST_OK) {
         st = close_to_others(path, reterr);
     }
@@ -210,7 +232,7 @@ enum status data_dir_mending(const struct data_dir *d, uint64_t *ret_index,
                      reterr, ST_CORRUPT,
                      "the file '%s' is damaged, so this member cannot tell "
                      "which log entries it has lost: replace this member "
-                     "(remove it, empty its data directory, add it again)",
+                     "(remove it, move its data directory away, add it again)",
                      d->mending);
 }
 

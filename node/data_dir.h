@@ -38,7 +38,8 @@ struct data_dir {
 };
 
 /* Makes the directory (mode 0700, parents must exist) when it is missing.
- *   ST_INVALID  it holds something that is not ours, which is named
+ * Unknown files in it cause a warning.
+ *   ST_INVALID  it holds an unfinished restore, or is a shared directory
  *   ST_NOT_FOUND, ST_DENIED, ST_NO_SPACE, ST_IO                              */
 enum status data_dir_open(const char *path, struct data_dir *ret,
                           struct fault *reterr) MUST_USE;

@@ -266,6 +266,11 @@ static enum status open_log(struct node *n, const struct node_options *o,
     if (st != ST_OK) {
         return st;
     }
+    if (recovery.unknown_file[0] != '\0') {
+        log_warn("the WAL directory contains '%s', which keelfs does not use "
+                 "and leaves alone",
+                 recovery.unknown_file);
+    }
     if (recovery.torn) {
         log_warn("repaired the WAL by discarding an incomplete last write: %s",
                  recovery.torn_text);
@@ -290,11 +295,12 @@ static enum status check_log(const struct store_identity *stored, bool has_log,
     if (stored->member_id == 0 || has_log) {
         return ST_OK;
     }
-    return fault_set(reterr, ST_CORRUPT,
-                     "the WAL is missing: '%s' is empty, but the store has the "
-                     "data of member %llx; put the WAL back, or restore a "
-                     "backup into a new data directory",
-                     log_path, (unsigned long long)stored->member_id);
+    return fault_set(
+        reterr, ST_CORRUPT,
+        "the WAL is missing: '%s' is empty, but the store has the data of "
+        "member %llx; put the WAL back; otherwise replace this member, or "
+        "restore a backup into a new data directory if no member is intact",
+        log_path, (unsigned long long)stored->member_id);
 }
 
 /* The data says who this member is, whatever the flags of a first start say by
@@ -309,10 +315,10 @@ static enum status who_it_was(struct node *n,
     return membership_read(store_record(n->store, MEMBERSHIP_RECORD),
                            ret->members) == ST_OK
                ? ST_OK
-               : fault_set(
-                     reterr, ST_CORRUPT,
-                     "the store is damaged: its list of cluster members cannot "
-                     "be read; replace this member, or restore a backup");
+               : fault_set(reterr, ST_CORRUPT,
+                           "the store is damaged: its list of cluster members "
+                           "cannot be read; replace this member, or restore a "
+                           "backup if no member is intact");
 }
 
 static enum status who_is_new(const struct node_options *o, bool has_log,

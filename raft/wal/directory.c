@@ -17,8 +17,15 @@ static void take_name(void *arg, const char *name)
         d->found[d->count++] = (struct found){.id = id};
     } else if (strcmp(name, MAKING_NAME) == 0) {
         d->making = true;
-    } else if (d->foreign[0] == '\0') {
-        (void)snprintf(d->foreign, sizeof d->foreign, "%s", name);
+    } else {
+        char start[sizeof "00000001.wal"];
+        (void)snprintf(start, sizeof start, "%.*s", (int)sizeof start - 1,
+                       name);
+        const uint32_t copied_id = segment_id(start);
+        if (d->foreign[0] == '\0' || copied_id > d->copied_id) {
+            (void)snprintf(d->foreign, sizeof d->foreign, "%s", name);
+            d->copied_id = copied_id;
+        }
     }
 }
 
@@ -107,7 +114,14 @@ enum status directory_read(struct disk *disk, struct directory *ret,
 {
     struct directory d = {0};
     enum status st = disk->ops->list(disk, take_name, &d, reterr);
-    if (st == ST_OK && d.foreign[0] != '\0') {
+    /* Other files are harmless, unless they stand where segments should. */
+    if (st == ST_OK && d.copied_id > (d.count > 0 ? d.found[0].id : 0) &&
+        directory_find(&d, d.copied_id) == NULL) {
+        st = fault_set(reterr, ST_INVALID,
+                       "the WAL directory contains '%s', but not the segment "
+                       "%08x.wal: give the file its old name and contents back",
+                       d.foreign, d.copied_id);
+    } else if (st == ST_OK && d.foreign[0] != '\0' && d.count == 0) {
         st = fault_set(reterr, ST_INVALID,
                        "the WAL directory contains '%s', which is not a WAL "
                        "file: give the WAL a directory of its own",

@@ -24,11 +24,12 @@ struct found {
 struct directory {
     struct found *found; /* in order of ids */
     size_t count;
-    bool making;      /* MAKING_NAME is there */
-    char foreign[64]; /* "", or the beginning of a name that is not ours */
+    bool making;        /* MAKING_NAME is there */
+    char foreign[64];   /* "", or the beginning of a name that is not ours */
+    uint32_t copied_id; /* the segment whose name `foreign` extends; 0: none */
 };
 
-/*   ST_INVALID  files of something else are there, or of a later format
+/*   ST_INVALID  only other files are there, or segments of a later format
  *   ST_IO                                                                    */
 enum status directory_read(struct disk *disk, struct directory *ret,
                            struct fault *reterr) MUST_USE;

@@ -8,6 +8,7 @@
  * that tail. */
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "lib/base/must.h"
 #include "raft/wal/directory.h"
@@ -305,6 +306,7 @@ enum status wal_open(struct disk *disk, const struct wal_options *options,
     enum status st = directory_read(disk, &d, reterr);
     if (st == ST_OK) {
         st = open_what_is_there(w, &d, entry, arg, ret_recovery, reterr);
+        memcpy(ret_recovery->unknown_file, d.foreign, sizeof d.foreign);
         directory_fini(&d);
     }
     return finish(w, st, ret, reterr);

@@ -65,6 +65,7 @@ struct wal_recovery {
     uint64_t start_term;  /* ... which had this term (0, 0: from the start) */
     bool torn;            /* a tail was cut: torn_text says where */
     char torn_text[160];
+    char unknown_file[64]; /* "", or a file in the directory that was ignored */
     uint64_t damaged_index; /* 0, or the first entry that is damaged below a
                                synced point; it and what follows was not
                                handed over */

@@ -7,21 +7,29 @@
 
 #include "tests/support/test.h"
 
-/* Writing into somebody else's directory is how data gets lost. */
-TEST(data_dir, what_is_not_ours_is_refused_and_named)
+/* Using a directory such as /tmp would close it to its other users. */
+TEST(data_dir, unknown_files_are_refused_only_in_a_shared_directory)
 {
+    struct stat there;
     char path[512];
     struct data_dir dir;
     struct fault fault = {{0}};
     const char *base = test_directory();
     (void)snprintf(path, sizeof path, "%s/photos", base);
     EXPECT_INT(mkdir(path, 0700), 0);
+    EXPECT_INT(data_dir_open(base, &dir, &fault), ST_OK);
+    EXPECT_INT(chmod(base, 01777), 0);
     EXPECT_INT(data_dir_open(base, &dir, &fault), ST_INVALID);
     EXPECT(strstr(fault.text, "photos") != NULL);
+    EXPECT_INT(stat(base, &there), 0);
+    EXPECT_INT(there.st_mode & 07777, 01777);
+    (void)snprintf(path, sizeof path, "%s/store", base);
+    EXPECT_INT(mkdir(path, 0700), 0);
+    EXPECT_INT(data_dir_open(base, &dir, &fault), ST_OK);
 }
 
 /* People will point at their old etcd's directory: it is taken over
- * (takeover.h), and what else is there is not ours all the same. */
+ * (takeover.h), whatever else is there. */
 TEST(data_dir, etcds_is_taken)
 {
     struct data_dir d;
@@ -33,7 +41,7 @@ TEST(data_dir, etcds_is_taken)
     EXPECT_INT(data_dir_open(base, &d, &fault), ST_OK);
     (void)snprintf(path, sizeof path, "%s/other", base);
     EXPECT_INT(mkdir(path, 0700), 0);
-    EXPECT_INT(data_dir_open(base, &d, &fault), ST_INVALID);
+    EXPECT_INT(data_dir_open(base, &d, &fault), ST_OK);
 }
 
 TEST(data_dir, a_missing_one_is_made_for_its_owner_alone)

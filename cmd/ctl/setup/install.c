@@ -145,7 +145,9 @@ static void check_overrides(const struct machine *m)
 void install_begin(const struct install *i, struct buf *ret_key)
 {
     const struct machine *m = &i->machine;
-    if (i->is_member && !machine_is_empty(m->data)) {
+    if (i->is_member &&
+        (pki_exists(m->data, "store") || pki_exists(m->data, "wal") ||
+         pki_exists(m->data, "member"))) {
         ctl_fail(
             CTL_ERROR,
             "the data directory '%s' is not empty: stop any server that uses "

@@ -34,6 +34,28 @@ TEST(directory, of_something_else_is_refused)
     disk_sim_free(sim);
 }
 
+/* A renamed segment may hold the newest vote, so it is not just another file.
+ */
+TEST(directory, with_other_files_opens_unless_one_replaces_a_segment)
+{
+    const struct wal_options o = rig_options(8192);
+    struct disk_sim *sim = disk_sim_new(test_seed());
+    struct rig_recovery r;
+    struct wal *w = NULL;
+    struct fault f;
+    wal_close(rig_open_well(sim, &o));
+    disk_sim_put(sim, "00000001.wal.bak", bytes_of("a copy"));
+    disk_sim_put(sim, "letter.txt", bytes_of("Dear Sir"));
+    EXPECT_INT(rig_open_sim(sim, &o, &r, &w, &f), ST_OK);
+    EXPECT(strcmp(r.wal.unknown_file, "00000001.wal.bak") == 0);
+    rig_recovery_fini(&r);
+    wal_close(w);
+    disk_sim_put(sim, "00000099.wal.gz", bytes_of("a segment"));
+    expect_refused(sim, &o, ST_INVALID, &f);
+    EXPECT(strstr(f.text, "'00000099.wal.gz'") != NULL);
+    disk_sim_free(sim);
+}
+
 /* Another member's log would make one member of two: two votes in a term. */
 TEST(directory, of_another_member_is_refused)
 {
