@@ -189,7 +189,8 @@ static const char *restore(struct cache *c, struct bytes state)
         return "the cache was saved by a mount with a different user or key "
                "prefix";
     }
-    if (!share_endpoint(head.endpoints, c->options.endpoints)) {
+    if (!c->options.is_owner_unique &&
+        !share_endpoint(head.endpoints, c->options.endpoints)) {
         return "the cache was saved by a mount that connected to different "
                "endpoints";
     }

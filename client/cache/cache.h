@@ -19,6 +19,8 @@ struct cache_options {
     /* A saved state is used only for the same owner (the user and the prefix),
      * and if the comma-separated endpoints have one in common.  Borrowed. */
     struct bytes owner, endpoints;
+    /* No other cluster has this owner, so the endpoints are not compared. */
+    bool is_owner_unique;
     void (*log)(bool is_warning, const char *text);
     /* Returns true if the cluster's refusal may end by itself; the saved
      * state is then not erased. May be NULL. */

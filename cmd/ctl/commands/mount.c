@@ -30,6 +30,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/codec.h"
 #include "lib/base/log.h"
+#include "lib/base/text.h"
 #include "lib/net/tls/tls_expiry.h"
 
 /* How long a mount with a cache on disk waits for the cluster before it starts
@@ -67,7 +68,7 @@ struct mounting {
     struct cache *cache; /* NULL without a cache */
     struct mount_options own;
     int cache_directory; /* a file descriptor; -1 without cache_dir */
-    struct buf cache_owner;
+    struct buf cache_owner, cache_endpoints;
     int64_t cached_start_ns;
     struct mounts *mounts;
     struct renewal *renewal;
@@ -358,13 +359,23 @@ static void begin_cache(struct mounting *m, const struct args *a)
     if (m->user == NULL && m->tls != NULL) {
         tls_expiry_each(m->tls, add_subject, &m->cache_owner);
     }
-    const struct cache_options options = {.directory = m->cache_directory,
-                                          .size_max = m->own.cache_max,
-                                          .owner = buf_bytes(&m->cache_owner),
-                                          .endpoints = bytes_of(a->words[0]),
-                                          .log = log_cache,
-                                          .awaits_renewal = awaits_renewal,
-                                          .arg = m};
+    /* With --pki-dir, 0.3.0 saved the mount point in place of the endpoints. A
+     * joined machine's certificate has a random name, which identifies the
+     * cluster better than either. */
+    const bool has_joined = args_given(a, "pki-dir");
+    buf_puts(&m->cache_endpoints, m->options.source);
+    if (has_joined) {
+        buf_printf(&m->cache_endpoints, ",%s", a->words[0]);
+    }
+    const struct cache_options options = {
+        .directory = m->cache_directory,
+        .size_max = m->own.cache_max,
+        .owner = buf_bytes(&m->cache_owner),
+        .endpoints = buf_bytes(&m->cache_endpoints),
+        .is_owner_unique = has_joined && m->user == NULL,
+        .log = log_cache,
+        .awaits_renewal = awaits_renewal,
+        .arg = m};
     m->cache = cache_new(m->mirror, &options);
     m->cached_start_ns = loop_now_ns() + CACHED_START_NS;
 }
@@ -448,6 +459,7 @@ static void end(struct mounting *m)
     client_free(m->client);
     cache_free(m->cache);
     buf_fini(&m->cache_owner);
+    buf_fini(&m->cache_endpoints);
     mirror_free(m->mirror);
     expiry_log_free(m->expiry_log);
     loop_timer_free(m->startup_timer);

@@ -164,6 +164,36 @@ const struct ctl_flag ctl_cert_issue_flags[] = {
     {0},
 };
 
+#define CLIENT_KEY  "client.key"
+#define CLIENT_CERT "client.crt"
+
+/* A renewal keeps the private key. The files then match at every moment, and
+ * the key keeps the owner and mode that its client needs. */
+static void read_key_to_renew(const char *user, const char *dir,
+                              struct buf *ret_key)
+{
+    char name[PKI_NAME_SIZE];
+    struct buf cert = {0};
+    struct fault why;
+    if (pki_read(dir, CLIENT_CERT, &cert, NULL) != ST_OK ||
+        !pki_cert_name(buf_bytes(&cert), name)) {
+        ctl_fail(CTL_ERROR,
+                 "'%s' is not empty, and has no certificate to renew: give a "
+                 "new directory",
+                 dir);
+    }
+    if (strcmp(name, user) != 0) {
+        ctl_fail(CTL_ERROR,
+                 "'%s' has the certificate of another user, '%s': give a new "
+                 "directory",
+                 dir, name);
+    }
+    if (pki_exists(dir, CLIENT_KEY)) {
+        machine_check(pki_read(dir, CLIENT_KEY, ret_key, &why), &why);
+    }
+    buf_fini(&cert);
+}
+
 int ctl_cert_issue(const struct args *a)
 {
     struct buf key = {0}, request = {0};
@@ -176,23 +206,38 @@ int ctl_cert_issue(const struct args *a)
                  "the user name for a certificate must have at most 64 "
                  "characters, each a letter, a digit or one of ._-@");
     }
-    if (dir[0] == '\0' || !machine_is_empty(dir)) {
-        ctl_fail(CTL_ERROR, "'%s' is not empty: give a new directory", dir);
+    if (dir[0] == '\0') {
+        ctl_fail(CTL_ERROR,
+                 "the directory's name is empty: give a new directory");
     }
-    machine_make_directory(dir, 0700);
-    pki_key_new(&key);
-    must(pki_key_public(buf_bytes(&key), public_key));
+    if (machine_is_empty(dir)) {
+        machine_make_directory(dir, 0700);
+    } else {
+        read_key_to_renew(user, dir, &key);
+    }
+    const bool keeps_key = key.size > 0;
+    if (!keeps_key) {
+        pki_key_new(&key);
+    }
+    if (!pki_key_public(buf_bytes(&key), public_key)) {
+        ctl_fail(CTL_ERROR,
+                 "'%s/" CLIENT_KEY "' is not a private key that keelfs can "
+                 "certify: give a new directory",
+                 dir);
+    }
     fields_set(&request, "user", user);
     fields_set(&request, "key", public_key);
     fields_set_number(&request, "lifetime", args_ms(a, "lifetime") / 1000);
     const struct buf *r = admin_request("issue", &request);
-    machine_check(pki_write(dir, "client.key", 0600, buf_bytes(&key), &why),
-                  &why);
-    machine_write(dir, "client.crt", 0644, fields_get(r, PKI_CERT));
     machine_write(dir, PKI_TRUSTED, 0644, fields_get(r, PKI_TRUSTED));
-    (void)printf(
-        "Wrote client.key, client.crt and ca.crt for the user '%s' to %s\n",
-        user, dir);
+    machine_check(pki_write(dir, CLIENT_KEY, 0600, buf_bytes(&key), &why),
+                  &why);
+    machine_write(dir, CLIENT_CERT, 0644, fields_get(r, PKI_CERT));
+    (void)printf(keeps_key ? "Renewed client.crt and ca.crt for the user '%s' "
+                             "in %s; client.key is unchanged\n"
+                           : "Wrote client.key, client.crt and ca.crt for the "
+                             "user '%s' to %s\n",
+                 user, dir);
     buf_fini(&key);
     buf_fini(&request);
     return 0;

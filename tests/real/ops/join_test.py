@@ -313,6 +313,36 @@ def with_a_cache(*flags):
     return n1, web
 
 
+@test(limit=90, needs=["openssl"])
+def routine_mistakes_are_harmless(_):
+    n1, web = with_a_cache("--tokens", "0")
+    certs = n1.root + "/certs"
+    n1.run("cert", "issue", "root", certs, "--lifetime", "1h")
+    os.chown(certs + "/client.key", NOBODY, NOBODY)
+    contains(n1.run("cert", "issue", "root", certs), "Renewed")
+    subprocess.run(["openssl", "x509", "-noout", "-checkend", "86400", "-in", certs + "/client.crt"], check=True,
+                   stdout=subprocess.DEVNULL)
+    expect_equal(os.stat(certs + "/client.key").st_uid, NOBODY, "the key's owner")
+    contains(n1.run("get", "/a", *joined.credentials(certs, "client")), "1")
+    contains(n1.run("cert", "issue", "other", certs, status=1), "another user")
+    contains(n1.run("cert", "issue", "root", n1.pki, status=1), "no certificate to renew")
+
+    places = ["var/lib/keelfs" + below for below in ("", "/store", "/wal")]
+    for place in places:
+        n1.write(place + "/backup.db", "mine")
+    web.stop()
+    n1.stop()
+    os.mkdir(web.root + "/moved")
+    web.command = web.command.replace('"$KEELFS_MOUNT"', web.root + "/moved")
+    web.mount = web.root + "/moved"
+    web.start()
+    expect("discarded" not in web.log(), web.log())
+    n1.start()
+    expect_equal([n1.read(place + "/backup.db") for place in places], ["mine"] * 3)
+    contains(n1.log(), "contains 'backup.db'")
+    expect_equal(n1.read("cluster/a"), "1")
+
+
 @test(limit=60, soak=UNPROMISED)
 def silent_members_do_not_delay_a_start_from_the_cache(_):
     n1, web = with_a_cache()
