@@ -3,7 +3,7 @@
 
 KEELFS=build/cmd/keelfs tests/etcd/metrics_test.py [NAME...]
 
-alerts.yaml has the recommended alerts. With RULES=FILE the rules of that file are evaluated too. etcd publishes some
+packaging/alerts.yaml has the recommended alerts. With RULES=FILE the rules of that file are evaluated too. etcd publishes some
 as contrib/mixin: `jsonnet -e '(import "mixin.libsonnet").prometheusAlerts'`."""
 
 import json
@@ -54,6 +54,7 @@ LOAD_FIGURES = ("etcd_server_leader_changes_seen_total", "etcd_server_proposals_
 LOAD_ALERTS = ("LeadersChange|NoLeader|RequestsFail|RequestsSlow|MembersFarApart|ProposalsFail|LogSyncsSlow|"
                "StoreCommitsSlow")
 
+ALERTS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../packaging/alerts.yaml")
 STEP_S = 30  # the scrape interval given to Prometheus
 LINE = re.compile(r"^([a-z_]+)(\{.*\})? (\S+)$")
 
@@ -236,7 +237,7 @@ def each_problem_with_backups_has_its_alert(addresses: list[str]) -> None:
         promtool(inputs, {"promql_expr_test": [{
             "expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": times_of(130),
             "exp_samples": [{"labels": '{alertname="%s"}' % alert, "value": 1}] if alert else []}]},
-            os.path.join(os.path.dirname(os.path.abspath(__file__)), "alerts.yaml"))
+            ALERTS)
 
 
 # How to trigger each rule of alerts.yaml: the prefix of the series to change, and the change.
@@ -257,16 +258,18 @@ BAD: dict[str, tuple[str, Change]] = {
     "StoreHalfEmpty": ("etcd_mvcc_db_total_size_in_", lambda line: always(
         200 << 20 if "in_use" in line["series"] else 1 << 30)(line)),
 }
+# The members of this test have no certificates. These rules fire for the instances listed.
+CERTIFICATE_ALERTS = {"CertificateExpiresSoon": ("near", "expired", "old CA"), "CertificateExpired": ("expired",)}
 
 
 @tap.test(limit=200)
 def alert_rules_are_silent_until_something_is_wrong(addresses: list[str]) -> None:
     """Checks the rules of alerts.yaml. The rules of the file in RULES must be silent too."""
     rig.need_program("promtool")
-    path = os.path.join(os.path.dirname(os.path.abspath(__file__)), "alerts.yaml")
+    path = ALERTS
     with open(path) as f:
         text = f.read()
-    expect_equal(set(re.findall(r"- alert: (\w+)", text)), {*BAD, *BACKUP_ALERTS}, "rules")
+    expect_equal(set(re.findall(r"- alert: (\w+)", text)), {*BAD, *BACKUP_ALERTS, *CERTIFICATE_ALERTS}, "rules")
     inputs = watched(addresses)
     asked = set(re.findall(r"\b(?:up|(?:etcd|grpc)_[a-z_]+)(?=\{)", text))
     missing = asked - {line["series"].partition("{")[0] for line in inputs}
@@ -290,7 +293,7 @@ def alert_rules_are_silent_until_something_is_wrong(addresses: list[str]) -> Non
 @tap.test(limit=200)
 def growth_is_no_alert_while_the_history_budget_limits_it(addresses: list[str]) -> None:
     rig.need_program("promtool")
-    path = os.path.join(os.path.dirname(os.path.abspath(__file__)), "alerts.yaml")
+    path = ALERTS
     inputs = []
     for instance, budget, start in (("limited", 1, 0), ("off", 0, 0), ("live", 1, 1700 << 20)):
         for name, change in (("keelfs_history_budget", always(budget)), ("etcd_server_quota_backend_bytes", always(2 << 30)),
@@ -300,6 +303,20 @@ def growth_is_no_alert_while_the_history_budget_limits_it(addresses: list[str]) 
     promtool(inputs, {"promql_expr_test": [{
         "expr": 'count by (instance) (ALERTS{alertname="QuotaSoon"})', "eval_time": times_of(12),
         "exp_samples": [{"labels": '{instance="%s"}' % instance, "value": 1} for instance in ("off", "live")]}]}, path)
+
+
+@tap.test(limit=200)
+def certificates_alert_before_and_after_they_expire(addresses: list[str]) -> None:
+    inputs = [always(value)({"series": '%s{job="etcd",instance="%s",kind="%s"}' % (name, instance, kind),
+                             "values": "0 " * 12})
+              for instance, kind, is_near, expiry in (("good", "leaf", 0, 1e8), ("near", "leaf", 1, 1e5),
+                                                      ("expired", "leaf", 1, 60), ("old CA", "ca", 1, 60))
+              for name, value in (("keelfs_certificate_expiring", is_near),
+                                  ("keelfs_certificate_expiry_timestamp_seconds", expiry))]
+    promtool(inputs, {"promql_expr_test": [{
+        "expr": 'count by (instance) (ALERTS{alertname="%s",alertstate="firing"})' % name, "eval_time": times_of(12),
+        "exp_samples": [{"labels": '{instance="%s"}' % instance, "value": 1} for instance in instances]}
+        for name, instances in CERTIFICATE_ALERTS.items()]}, ALERTS)
 
 
 @tap.test(limit=120)

@@ -160,10 +160,10 @@ def without_mount(m):
 
 
 def removed(m):
-    m.run("apt-get remove -y keelfs-server", say=True)
+    expect("may not have left" in m.run("apt-get remove -y keelfs-server 2>&1", say=True), "no warning")
     m.run("test -n \"$(ls /var/lib/keelfs)\"")
     m.run("apt-get purge -y keelfs-server keelfs", say=True)
-    m.run("test ! -e /var/lib/keelfs -a ! -e /etc/default/keelfs -a ! -e /usr/bin/keelfs -a ! -e /cluster")
+    m.run("test -e /var/lib/keelfs/store -a -e /etc/default/keelfs -a ! -e /usr/bin/keelfs -a ! -e /cluster")
 
 
 def story(base, ms):

@@ -293,11 +293,13 @@ def leaving(n1, n2, n3, web, n4):
 
 
 def removal(n1, n2, n3, web, n4):
-    """A removed machine's service ends, and a purge leaves nothing that starts at boot."""
+    """A removed machine's service ends, and a purge keeps a member's data but nothing that starts at boot."""
     for m in (web, n4):
         say(n2, "keelfs machine remove " + m.name)
     eventually(n4, "test $(systemctl show -P ActiveState keelfs) = inactive")
     eventually(web, "! cat /cluster/conf")
+    say(n4, "dpkg -P keelfs-server 2>&1", "kept the member's data")
+    say(n4, "test -e /var/lib/keelfs/store -a -e /etc/keelfs/pki/ca.key && rm -r /etc/keelfs /etc/default/keelfs")
     for m in (web, n4):
         say(m, "dpkg -P keelfs-server keelfs")
         expect_equal(say(m, "findmnt /cluster; find /etc -name 'keelfs*'; find /var/cache -name cache.mdb"), "",

@@ -1,6 +1,5 @@
-# What to be woken by, with etcd's metrics and the limits that its users know.
-# metrics_test.py shows each of them silent over a healthy cluster, and loud when
-# its figures are bad.  `for` is how long a state may last before anybody is told.
+# Prometheus alert rules for a keelfs cluster whose members are scraped as the job "etcd".
+# The manual's page MONITORING.md says what to do about each alert.
 groups:
   - name: keelfs
     rules:
@@ -115,3 +114,14 @@ groups:
           and etcd_mvcc_db_total_size_in_use_in_bytes < 0.5 * etcd_mvcc_db_total_size_in_bytes
         for: 10m
         annotations: {summary: "a defragmentation would give back half of the store of {{ $labels.instance }}"}
+
+      # From 30 days before the expiry, or when a fifth of a short lifetime is left.
+      - alert: CertificateExpiresSoon
+        expr: keelfs_certificate_expiring{job="etcd"} == 1
+        for: 5m
+        annotations: {summary: "the {{ $labels.use }} certificate {{ $labels.subject }} of {{ $labels.instance }} is overdue for renewal"}
+
+      # A file of trusted CAs may hold an expired one that nothing depends on.
+      - alert: CertificateExpired
+        expr: keelfs_certificate_expiry_timestamp_seconds{job="etcd", kind!="ca"} < time()
+        annotations: {summary: "the {{ $labels.use }} certificate {{ $labels.subject }} of {{ $labels.instance }} has expired"}
