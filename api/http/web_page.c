@@ -1,6 +1,8 @@
 /* Serves the administration web page under /ui/. The page consists of static
  * files, and fetches its data from /v3/ like any other client. */
 
+#include "api/http/web_page.h"
+
 #include "api/internal.h"
 #include "api/ui/files.h"
 
@@ -28,13 +30,10 @@ static void send_file(struct grpc_http_request *r, const struct ui_file *f)
     grpc_http_answer(r, is_known ? 304 : 200, f->type, f->data);
 }
 
-bool api_page(const struct api *a, struct grpc_http_request *r,
-              struct bytes method, struct bytes path)
+bool web_page_serve(struct grpc_http_request *r, struct bytes method,
+                    struct bytes path)
 {
     const struct bytes folder = bytes_of("/ui/");
-    if (!a->options.ui || !a->options.gateway) {
-        return false;
-    }
     if (bytes_equal(path, bytes_of("/ui"))) {
         grpc_http_add_field(r, "location", folder);
         grpc_http_answer(r, 301, TEXT, bytes_of("Moved Permanently\n"));
@@ -60,4 +59,11 @@ bool api_page(const struct api *a, struct grpc_http_request *r,
         grpc_http_answer(r, 405, TEXT, bytes_of("Method Not Allowed\n"));
     }
     return true;
+}
+
+bool api_page(const struct api *a, struct grpc_http_request *r,
+              struct bytes method, struct bytes path)
+{
+    return a->options.ui && a->options.gateway &&
+           web_page_serve(r, method, path);
 }

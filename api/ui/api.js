@@ -13,6 +13,8 @@ const TIMEOUT = 4;
 const UNAVAILABLE = 14;
 
 const NO_QUORUM = "This member has no quorum. Retry when a majority of the members is reachable.";
+const MEMBER_GONE = "The member does not respond. Check that it is running.";
+const LINK_GONE = "'keelfs ui' does not respond. If it has ended, close this tab.";
 const messages = {
   "etcdserver: permission denied": "Permission denied. Ask an administrator for a role that covers this key.",
   "etcdserver: mvcc: required revision has been compacted": "That revision has been compacted. Choose a later one.",
@@ -38,6 +40,7 @@ export const isQuorumError = error => error.code === UNAVAILABLE || error.code =
 
 export const session = {
   token: "",
+  isLink: false, // the page is served by `keelfs ui`, which asks for no password
   signIn: null, // shows the sign-in dialog; set by session.js
 };
 
@@ -70,13 +73,13 @@ async function open(path, body, { signal, local = false, quiet = false }) {
         signal,
       });
     } catch (error) {
-      throw error.name === "AbortError" ? error : new Refused("The member does not respond. Check that it is running.", 0);
+      throw error.name === "AbortError" ? error : new Refused(session.isLink ? LINK_GONE : MEMBER_GONE, 0);
     }
     if (response.ok) {
       return response;
     }
     const why = await refusal(response);
-    if (!isNobody(why) || quiet) {
+    if (!isNobody(why) || quiet || session.isLink) {
       why.message = messages[why.message] || why.message.replace(/^etcdserver: /, "");
       throw why;
     }

@@ -7,7 +7,7 @@ import { KeysView } from "./keys.js";
 import { LeasesView } from "./leases.js";
 import { live } from "./live.js";
 import { MembersView } from "./members.js";
-import { begin } from "./session.js";
+import { begin, hasLink } from "./session.js";
 import { checkStatus, watchStatus } from "./status.js";
 
 const main = document.getElementById("main");
@@ -51,4 +51,5 @@ async function start() {
 
 // A page restored from the browser's back/forward cache was frozen in the middle of its requests, so reload it.
 addEventListener("pageshow", event => event.persisted && location.reload());
+addEventListener("hashchange", () => hasLink() && location.reload());
 start();

@@ -1,6 +1,6 @@
 // The Members view: the cluster's members, and the metrics of the member that served the page.  It shows
 // no other member's metrics, because the page contacts no other host (api-U2).
-import { call } from "./api.js";
+import { call, session } from "./api.js";
 import { count, el, fill, notice, size } from "./dom.js";
 import { checkStatus } from "./status.js";
 
@@ -11,7 +11,7 @@ const HEIGHT = 56;
 
 // Fetches /metrics.  Samples are looked up by their full name, such as name{label="x"}.
 async function readMetrics() {
-  const response = await fetch("/metrics");
+  const response = await fetch("/metrics", { headers: session.isLink ? { Authorization: session.token } : {} });
   const found = new Map();
   for (const line of (await response.text()).split("\n")) {
     const at = line.lastIndexOf(" ");

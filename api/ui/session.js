@@ -51,7 +51,7 @@ export const mayRead = key => user.rights.some(r => r.read && isIn(key, r.from, 
 export const mayWrite = key => cluster.hasQuorum && user.rights.some(r => r.write && isIn(key, r.from, r.end));
 
 function keep() {
-  if (user.name) {
+  if (user.name && !session.isLink) {
     sessionStorage.setItem("user", JSON.stringify([user.name, session.token, user.rights, user.isRoot]));
   } else {
     sessionStorage.removeItem("user");
@@ -90,18 +90,47 @@ async function dialog() {
   }
 }
 
-function signOut() {
+async function signOut() {
+  if (session.isLink) {
+    // The command ends, and anybody may then take its port, so the page is not reloaded.
+    await call("ui/sign-out").catch(() => {});
+    sessionStorage.setItem("link", JSON.stringify(["", ""]));
+    location.replace("about:blank");
+    return;
+  }
   session.token = user.name = "";
   keep();
   location.reload();
 }
 
 function show() {
-  document.getElementById("who").replaceChildren(...(user.name
+  document.getElementById("who").replaceChildren(...(user.name || session.isLink
     ? [el("span", {}, user.name), button("Sign out", signOut)] : []));
 }
 
+export const hasLink = () => location.hash.startsWith("#link=");
+
+// Exchanges the secret in a link of `keelfs ui` for a token (cmd/ctl/ui/ui.c), or takes the token that this tab has.
+async function beginWithLink() {
+  session.isLink = true;
+  if (hasLink()) {
+    session.token = location.hash.slice("#link=".length);
+    history.replaceState(null, "", location.pathname);
+    const { name, token } = await call("ui/sign-in");
+    sessionStorage.setItem("link", JSON.stringify([name, token]));
+  }
+  [user.name, session.token] = JSON.parse(sessionStorage.getItem("link"));
+  if (user.name) {
+    await learnRights().catch(() => {}); // the store has no such user if authentication is off
+  }
+  show();
+}
+
 export async function begin() {
+  if (hasLink() || sessionStorage.getItem("link")) {
+    await beginWithLink();
+    return;
+  }
   const kept = sessionStorage.getItem("user");
   if (kept) {
     [user.name, session.token, user.rights = [], user.isRoot = false] = JSON.parse(kept);

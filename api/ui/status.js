@@ -1,5 +1,5 @@
 // Polls the member's status, and shows a banner while it has no quorum, does not respond or has warnings.
-import { call, cluster, setQuorum } from "./api.js";
+import { call, cluster, session, setQuorum } from "./api.js";
 import { el, fill } from "./dom.js";
 
 const PERIOD = 2000; // ms
@@ -10,6 +10,9 @@ let isDown = false;
 let shown = "";
 
 function warning() {
+  if (isDown && session.isLink) {
+    return ["The member or 'keelfs ui' does not respond.", "If that command has ended, close this tab."];
+  }
   if (isDown) {
     return ["This member does not respond.", "The page shows what it loaded earlier, and keeps retrying."];
   }

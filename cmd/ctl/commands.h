@@ -34,6 +34,10 @@ CTL_COMMAND(recovery_key_create);
 CTL_FLAGS(recovery_key_create);
 CTL_COMMAND(recovery_key_check);
 
+/* ui/ */
+CTL_COMMAND(ui);
+CTL_FLAGS(ui);
+
 /* keys.c */
 CTL_COMMAND(get);
 CTL_FLAGS(get);

@@ -44,6 +44,7 @@ static struct {
     struct loop_timer *timer;
     struct grpc_dialer *dialer;
     struct loop_hook hook;
+    int64_t timeout_ms; /* of a request */
     const bool *until;
     bool timed_out;
     bool has_event; /* a connection, stream or timer had an event */
@@ -354,7 +355,7 @@ static void await(struct channel_call *q, const char *path)
     if (args_bool(session.args, "debug")) {
         (void)fprintf(stderr, "%s: %s\n", session_current_endpoint(), path);
     }
-    session_wait(&q->is_over, args_ms(session.args, "command-timeout"));
+    session_wait(&q->is_over, session.timeout_ms);
     grpc_client_cancel(&q->call);
     if (!q->is_over || q->code == GRPC_DEADLINE_EXCEEDED) {
         q->code = GRPC_DEADLINE_EXCEEDED;
@@ -396,7 +397,7 @@ static int prepare(char *ret_why, size_t size)
     }
     password_complete(cluster->credentials.user,
                       &cluster->credentials.password);
-    channel_login(ch, args_ms(session.args, "command-timeout"), NULL);
+    channel_login(ch, session.timeout_ms, NULL);
     await(login, CHANNEL_LOGIN);
     if (ch->is_logged_in) {
         cluster->has_logged_in = true;
@@ -442,8 +443,7 @@ static struct channel_call *request_once(const char *path, struct bytes request)
     }
     q.code = prepare(q.why, sizeof q.why);
     if (q.code == GRPC_OK) {
-        channel_ask(&cluster->channel, &q, path,
-                    args_ms(session.args, "command-timeout"), request);
+        channel_ask(&cluster->channel, &q, path, session.timeout_ms, request);
         await(&q, path);
     }
     return &q;
@@ -716,6 +716,7 @@ void session_begin(const struct args *a)
     struct fault fault;
     const struct loop_options options = {0};
     session.args = a;
+    session.timeout_ms = args_ms(a, "command-timeout");
     if (loop_new(&options, &session.loop, &fault) != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", fault.text);
     }
@@ -732,6 +733,13 @@ void session_begin(const struct args *a)
                  "--auth-jwt-token and --user are mutually exclusive");
     }
     buf_append(&cluster->credentials.token, bytes_of(token));
+}
+
+void session_default_timeout(int64_t ms)
+{
+    if (!args_given(session.args, "command-timeout")) {
+        session.timeout_ms = ms;
+    }
 }
 
 void session_begin_other(const char *endpoints, const char *user,

@@ -34,6 +34,9 @@ _Noreturn void ctl_fail(int exit_status, const char *format, ...)
  * other functions. --user is authenticated at the first request. */
 void session_begin(const struct args *a);
 
+/* Sets the timeout of further requests, unless --command-timeout is given. */
+void session_default_timeout(int64_t ms);
+
 size_t session_endpoints(void);
 const char *session_endpoint(size_t i);
 /* Returns the endpoint that is currently in use. */

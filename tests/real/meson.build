@@ -88,6 +88,8 @@ real_tests = {
   'cluster/stuck': [180, []],
   'cluster/stall': [600, []],
   'ops/ui': [600, []],
+  'ops/ui_link': [300, []],
+  'fs/revert': [540, []],
   'fs/txn': [240, []],
   'fs/control': [120, []],
   'fs/manual': [180, []],

@@ -7,10 +7,11 @@
 #include <time.h>
 
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/changes.h"
 #include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/commands/selection.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
-#include "lib/base/array.h"
 #include "lib/kv/author.h"
 
 const struct ctl_flag ctl_log_flags[] = {
@@ -32,15 +33,13 @@ const struct ctl_flag ctl_diff_flags[] = {
     {0},
 };
 
-static ProtobufCBinaryData end_of(const struct args *a,
-                                  ProtobufCBinaryData *key)
+/* For a command that found nothing: says so if its argument names nothing. */
+static void warn_if_unknown(const struct selection *s)
 {
-    if (!args_bool(a, "prefix")) {
-        return (ProtobufCBinaryData){0, NULL};
+    const char *why = selection_why_unknown(s);
+    if (why != NULL) {
+        (void)fprintf(stderr, "%s\n", why);
     }
-    const ProtobufCBinaryData end = keys_prefix_end(*key);
-    *key = key->len == 0 ? keys_open_end() : *key;
-    return end;
 }
 
 static Etcdserverpb__RangeResponse *
@@ -55,111 +54,6 @@ range(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t revision)
 }
 
 /* --- log --- */
-
-struct change {
-    const Mvccpb__Event *event;
-    uint64_t size;       /* of the value, in bytes */
-    int64_t time_ns;     /* 0 if unknown */
-    struct bytes author; /* an encoded author record; empty if unknown */
-};
-
-struct history {
-    bool no_values;   /* a keelfs member then sends only the sizes */
-    bool authors;     /* request the author of each change */
-    int64_t since_ns; /* Unix time; 0 selects all changes */
-    struct change *changes;
-    size_t count, capacity;
-    int64_t from; /* earlier revisions are compacted; 0 if none are */
-};
-
-static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
-{
-    if (h->since_ns != 0 && r->n_extras < r->n_events) {
-        ctl_fail(CTL_ERROR,
-                 "cannot use --since, because this server does not record when "
-                 "changes were made: run the command without --since");
-    }
-    for (size_t i = 0; i < r->n_events; i++) {
-        struct change c = {.event = r->events[i],
-                           .size = r->events[i]->kv->value.len};
-        if (i < r->n_extras) {
-            c.size = r->extras[i]->value_size;
-            c.time_ns = r->extras[i]->mtime_ns;
-        }
-        if (i < r->n_authors) {
-            c.author = (struct bytes){r->authors[i]->record.data,
-                                      r->authors[i]->record.len};
-        }
-        /* A server before 0.3.0 sends older changes too. */
-        if (h->since_ns == 0 || c.time_ns > h->since_ns) {
-            array_grow(h->changes, h->count, h->capacity);
-            h->changes[h->count++] = c;
-        }
-    }
-}
-
-/* Collects the events up to revision `now`. They are complete once a progress
- * notification has reached `now` and the stream has then been idle briefly,
- * because etcd before 3.4.25 may send the notification too early. Returns false
- * if the token became stale first. */
-static bool read_all(struct stream *s, struct history *h, int64_t now)
-{
-    bool caught_up = false;
-    while (!session_interrupted) {
-        session_wait(NULL, 50);
-        if (list_is_empty(&s->messages) && caught_up) {
-            return true;
-        }
-        if (list_is_empty(&s->messages)) {
-            stream_watch(s, NULL);
-        }
-        do {
-            const Etcdserverpb__WatchResponse *r =
-                stream_next(s, &etcdserverpb__watch_response__descriptor, NULL);
-            if (r == NULL && s->code != GRPC_UNAVAILABLE && stream_is_lost(s)) {
-                return false;
-            }
-            if (r == NULL) {
-                ctl_fail(CTL_ERROR, "%s", s->why);
-            }
-            if (r->compact_revision != 0) {
-                h->from = r->compact_revision;
-                return true;
-            }
-            caught_up |=
-                r->n_events == 0 && !r->created && r->header->revision >= now;
-            add_changes(h, r);
-        } while (!list_is_empty(&s->messages));
-    }
-    return true;
-}
-
-static void read_history(ProtobufCBinaryData key, ProtobufCBinaryData end,
-                         int64_t now, struct history *h)
-{
-    Etcdserverpb__WatchCreateRequest create =
-        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
-    int64_t from = 1;
-    create.key = key;
-    create.range_end = end;
-    create.no_values = h->no_values;
-    create.extended = h->no_values || h->authors || h->since_ns != 0;
-    create.authors = h->authors;
-    create.since_ns = h->since_ns;
-    do { /* after a compaction, retry from the oldest remaining revision */
-        struct stream s;
-        create.start_revision = from;
-        do {
-            stream_open(&s, SESSION_WATCH);
-            stream_watch(&s, &create);
-            h->from = 0;
-            h->count = 0;
-        } while (!read_all(&s, h, now));
-        stream_end(&s);
-        from = h->from;
-    } while (h->from != 0 && h->count == 0 && create.start_revision != from);
-    h->from = create.start_revision > 1 ? create.start_revision : 0;
-}
 
 /* Appends the time and the author, where they are known, to a line of text or
  * to the members of a JSON object. */
@@ -258,20 +152,27 @@ int ctl_log(const struct args *a)
     struct history h = {.authors = args_bool(a, "authors"),
                         .since_ns = since_ns(a)};
     if (a->words_count != 1) {
-        ctl_fail(CTL_BAD_ARGS, "log takes one KEY");
+        ctl_fail(CTL_BAD_ARGS, "log takes one KEY or PATH");
     }
-    ProtobufCBinaryData key = keys_bytes(a->words[0]);
-    const ProtobufCBinaryData end = end_of(a, &key);
+    const enum selection_kind kind =
+        args_bool(a, "prefix") ? SELECT_PREFIX : SELECT_KEY;
     session_begin(a);
+    const struct selection s =
+        selection_of(a->words[0], &(struct selection_options){.of_key = kind,
+                                                              .of_file = kind});
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = key;
+    request.key = s.from;
+    request.range_end = s.end;
     request.count_only = true;
     const Etcdserverpb__RangeResponse *response =
         session_request("/etcdserverpb.KV/Range", &request.base,
                         &etcdserverpb__range_response__descriptor);
     const int64_t now = session_revision(response->header);
     h.no_values = !args_bool(a, "values") && print_form(a) != FORM_JSON;
-    read_history(key, end, now, &h);
+    history_read(s.from, s.end, now, &h);
+    if (h.count == 0) {
+        warn_if_unknown(&s);
+    }
     const size_t limit = (size_t)args_int(a, "limit");
     for (size_t i = 0; i < h.count && (limit == 0 || i < limit); i++) {
         print_event(a, &h.changes[h.count - 1 - i]);
@@ -361,17 +262,21 @@ static int64_t revision_of(const char *word)
 int ctl_diff(const struct args *a)
 {
     if (a->words_count != 2 && a->words_count != 3) {
-        ctl_fail(CTL_BAD_ARGS, "diff takes REV [REV] PREFIX");
+        ctl_fail(CTL_BAD_ARGS, "diff takes REV [REV] PREFIX|PATH");
     }
     const bool two = a->words_count == 3;
     const int64_t from = revision_of(a->words[0]);
     const int64_t to = two ? revision_of(a->words[1]) : 0;
-    ProtobufCBinaryData key = keys_bytes(a->words[a->words_count - 1]);
-    const ProtobufCBinaryData end = keys_prefix_end(key);
-    key = key.len == 0 ? keys_open_end() : key;
     session_begin(a);
-    const Etcdserverpb__RangeResponse *old = range(key, end, from);
-    const Etcdserverpb__RangeResponse *new = range(key, end, to);
+    const struct selection s = selection_of(
+        a->words[a->words_count - 1],
+        &(struct selection_options){
+            .of_key = SELECT_PREFIX, .of_file = SELECT_KEY, .revision = from});
+    const Etcdserverpb__RangeResponse *old = range(s.from, s.end, from);
+    const Etcdserverpb__RangeResponse *new = range(s.from, s.end, to);
+    if (old->n_kvs == 0 && new->n_kvs == 0) {
+        warn_if_unknown(&s);
+    }
     size_t i = 0, j = 0;
     while (i < old->n_kvs || j < new->n_kvs) {
         const int order = i == old->n_kvs ? 1

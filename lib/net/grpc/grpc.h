@@ -46,6 +46,8 @@ struct grpc_limits {
     /* For the log: a limit has refused a connection or a request. May be NULL.
      */
     void (*on_limit)(void *arg, const char *text);
+    /* Returns false to close a new connection unread. May be NULL. */
+    bool (*admits)(void *arg, int fd);
     void *arg;
 };
 void grpc_limits_default(struct grpc_limits *ret);

@@ -95,6 +95,11 @@ static void accepted(void *arg, int fd, struct tls *unused)
     const struct grpc_port *port = arg;
     struct grpc_server *s = port->server;
     (void)unused;
+    if (s->host.limits.admits != NULL &&
+        !s->host.limits.admits(s->host.limits.arg, fd)) {
+        (void)close(fd);
+        return;
+    }
     if (s->host.counts.connections >= s->host.limits.connections_max) {
         grpc_host_report_limit(
             &s->host,

@@ -307,22 +307,6 @@ def revert_restores_modes_owners_and_kinds_in_one_revision(base):
         expect(os.stat(top + "/open/key").st_ino != os.stat(roots[0] + "/outside").st_ino, "one inode for two files")
 
 
-@test(limit=60)
-def a_revert_that_is_too_large_says_how_to_copy_instead(base):
-    with served(base) as (server, (root, _)):
-        for size in (1700000, 3000000):  # over the request limit; over gRPC's, too
-            data = b"x" * size
-            shell("mkdir -p t; touch t/f; chmod 640 t/f; chown 5:5 t/f", root)
-            calls.put(root + "/t/f", data)
-            listed, revision = shell(LIST, root), calls.revision(root)
-            shell("rm t/f", root)
-            done = revert(server, revision, "/t/f")
-            expect(done.returncode == 1 and "1.5 MiB" in done.stderr and
-                   "cp -a MOUNT/.keelfs/at/%d/" % revision in done.stderr, done.stderr)
-            expect_equal(shell("cp -a .keelfs/at/%d/t/f t/" % revision, root), "")
-            expect(calls.read(root + "/t/f") == data and shell(LIST, root) == listed, "the copy differs")
-
-
 # A file of mode 644 must not come back without the directory that protected it.
 @test(limit=60)
 def revert_of_one_file_keeps_it_behind_its_directories(base):

@@ -1,0 +1,33 @@
+/* Reads the past changes of a range of keys, through a watch. */
+#ifndef CMD_CTL_COMMANDS_CHANGES_H
+#define CMD_CTL_COMMANDS_CHANGES_H
+
+#include <stdbool.h>
+
+#include "lib/base/bytes.h"
+#include "lib/proto/rpc.pb-c.h"
+
+struct change {
+    const Mvccpb__Event *event;
+    uint64_t size;       /* of the value, in bytes */
+    int64_t time_ns;     /* 0 if unknown */
+    struct bytes author; /* an encoded author record; empty if unknown */
+};
+
+struct history {
+    /* Set by the caller. */
+    bool no_values;   /* a keelfs member then sends only the sizes */
+    bool authors;     /* request the author of each change */
+    int64_t since_ns; /* Unix time; 0 selects all changes */
+    size_t enough;    /* stop after at least this many changes; 0: read all */
+
+    struct change *changes; /* oldest first; never freed */
+    size_t count, capacity;
+    int64_t from; /* earlier revisions are compacted; 0 if none are */
+};
+
+/* Reads the changes up to revision `now`. A failure ends the process. */
+void history_read(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t now,
+                  struct history *h);
+
+#endif

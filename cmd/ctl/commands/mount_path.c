@@ -1,0 +1,153 @@
+#include "cmd/ctl/commands/mount_path.h"
+
+#include <linux/limits.h>
+#include <mntent.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "fs/core/path.h"
+
+#define LINKS_MAX 40 /* symbolic links in a row, as in the kernel */
+
+/* Like realpath(), but it leaves the last name as it is, and also the names of
+ * directories that no longer exist. */
+static bool make_absolute(const char *path, char ret[PATH_MAX])
+{
+    char head[PATH_MAX], real[PATH_MAX];
+    const char *start = path[0] == '/' ? "" : "./";
+    if (snprintf(head, sizeof head, "%s%s", start, path) >= PATH_MAX) {
+        return false;
+    }
+    const char *last = strrchr(head, '/') + 1;
+    if (strcmp(last, ".") == 0 || strcmp(last, "..") == 0) {
+        return realpath(head, ret) != NULL;
+    }
+    for (size_t size = (size_t)(last - head); size > 0; size--) {
+        if (head[size - 1] != '/') {
+            continue;
+        }
+        const char first = head[size];
+        head[size] = '\0';
+        const bool exists = realpath(head, real) != NULL;
+        head[size] = first;
+        if (exists) {
+            return snprintf(ret, PATH_MAX, "%s/%s", real[1] == '\0' ? "" : real,
+                            head + size) < PATH_MAX;
+        }
+    }
+    return false;
+}
+
+/* Returns true if the innermost mount above the path is a keelfs mount. The
+ * extended attributes alone prove nothing, because `cp -a` copies them. */
+static bool find_mount_point(const char *path, char ret[PATH_MAX])
+{
+    FILE *table = setmntent("/proc/self/mounts", "re");
+    const struct mntent *m;
+    size_t longest = 0;
+    bool is_keelfs = false;
+    if (table == NULL) {
+        return false;
+    }
+    while ((m = getmntent(table)) != NULL) {
+        const size_t size = strlen(m->mnt_dir);
+        if (size >= longest && strncmp(path, m->mnt_dir, size) == 0 &&
+            (path[size] == '/' || path[size] == '\0')) {
+            longest = size;
+            is_keelfs = strcmp(m->mnt_type, "fuse.keelfs") == 0;
+            (void)snprintf(ret, PATH_MAX, "%s", m->mnt_dir);
+        }
+    }
+    (void)endmntent(table);
+    return is_keelfs;
+}
+
+/* Replaces the absolute path of a symbolic link with that of its target. */
+static bool follow_link(char path[PATH_MAX])
+{
+    char target[PATH_MAX], joined[PATH_MAX];
+    const ssize_t size = readlink(path, target, sizeof target - 1);
+    if (size <= 0) {
+        return false;
+    }
+    target[size] = '\0';
+    const int kept =
+        target[0] == '/' ? 0 : (int)(strrchr(path, '/') + 1 - path);
+    return snprintf(joined, sizeof joined, "%.*s%s", kept, path, target) <
+               PATH_MAX &&
+           make_absolute(joined, path);
+}
+
+static bool read_attribute(const char *path, const char *name, struct buf *to)
+{
+    const ssize_t size =
+        getxattr(path, name, buf_extend(to, XATTR_SIZE_MAX), XATTR_SIZE_MAX);
+    to->size = size > 0 ? (size_t)size : 0;
+    return size >= 0;
+}
+
+/* Descends from the mount point, whose key is `top`, through the names. */
+static bool resolve_names(struct bytes top, char *names, struct mount_path *p)
+{
+    const char *name;
+    buf_append(&p->key, top);
+    buf_append(&p->prefix, top);
+    /* A bind mount can show a single file. */
+    p->may_be_directory = top.size == 0 || top.data[top.size - 1] == '/';
+    p->may_be_file = !p->may_be_directory;
+    while ((name = strsep(&names, "/")) != NULL) {
+        enum fs_name_kind kind;
+        if (name[0] == '\0' || strcmp(name, ".") == 0) {
+            continue;
+        }
+        if (!p->may_be_directory ||
+            fs_path_resolve(top, buf_bytes(&p->prefix), bytes_of(name), &kind,
+                            &p->key) != ST_OK) {
+            return false;
+        }
+        p->may_be_file = kind == FS_NAME_ORDINARY || kind == FS_NAME_VALUE;
+        p->may_be_directory = kind != FS_NAME_VALUE;
+        buf_clear(&p->prefix);
+        buf_append(&p->prefix, buf_bytes(&p->key));
+        if (kind == FS_NAME_ORDINARY) {
+            buf_append_byte(&p->prefix, '/');
+        }
+    }
+    /* No prefix selects exactly the keys in %root or in a continued name. */
+    return p->may_be_file ||
+           (p->prefix.size > 0 && !fs_path_is_continued(buf_bytes(&p->prefix)));
+}
+
+bool mount_path_find(const char *path, struct mount_path *ret)
+{
+    char absolute[PATH_MAX];
+    struct buf top = {0}, id = {0};
+    struct stat there;
+    *ret = (struct mount_path){0};
+    if (path[0] == '\0' || !make_absolute(path, absolute)) {
+        return false;
+    }
+    for (int i = 0; !find_mount_point(absolute, ret->mount_point); i++) {
+        if (i == LINKS_MAX || !follow_link(absolute)) {
+            return false;
+        }
+    }
+    ret->is_directory =
+        path[strlen(path) - 1] == '/' ||
+        (lstat(absolute, &there) == 0 && S_ISDIR(there.st_mode));
+    if (read_attribute(ret->mount_point, "user.keelfs.cluster_id", &id)) {
+        buf_append_byte(&id, 0);
+        ret->cluster_id = strtoull((const char *)id.data, NULL, 16);
+    }
+    const bool found =
+        read_attribute(ret->mount_point, "user.keelfs.key", &top) &&
+        resolve_names(buf_bytes(&top), absolute + strlen(ret->mount_point),
+                      ret);
+    buf_fini(&top);
+    buf_fini(&id);
+    return found;
+}

@@ -1,0 +1,129 @@
+#include "cmd/ctl/commands/selection.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "cmd/ctl/commands/changes.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/commands/mount_path.h"
+#include "cmd/ctl/session.h"
+#include "lib/base/text.h"
+
+static struct selection select_keys(const char *argument, struct bytes key,
+                                    enum selection_kind kind)
+{
+    struct selection s = {.argument = argument,
+                          .kind = kind,
+                          .key = key,
+                          .from = {key.size, (uint8_t *)key.data}};
+    if (kind != SELECT_KEY) {
+        s.end = keys_prefix_end(s.from);
+        s.from = key.size == 0 ? keys_open_end() : s.from;
+    }
+    return s;
+}
+
+/* Reads the first selected key. Returns NULL if the user may not read the keys,
+ * or if the revision is not available: the command reports that later. */
+static const Etcdserverpb__RangeResponse *read_first(const struct selection *s,
+                                                     int64_t revision)
+{
+    const char *why;
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = s->from;
+    request.range_end = s->end;
+    request.revision = revision;
+    request.keys_only = true;
+    request.limit = 1;
+    const Etcdserverpb__RangeResponse *r =
+        session_try("/etcdserverpb.KV/Range", &request.base,
+                    &etcdserverpb__range_response__descriptor, &why);
+    if (r == NULL && strstr(why, "permission denied") == NULL &&
+        strstr(why, "required revision") == NULL) {
+        ctl_fail(CTL_ERROR, "%s", why);
+    }
+    return r;
+}
+
+static bool exists(const struct selection *s, int64_t revision)
+{
+    const Etcdserverpb__RangeResponse *r = read_first(s, revision);
+    return r != NULL && r->n_kvs > 0;
+}
+
+static bool is_known(const struct selection *s)
+{
+    struct history h = {.no_values = true, .enough = 1};
+    const Etcdserverpb__RangeResponse *r = read_first(s, 0);
+    if (r == NULL || r->n_kvs > 0) {
+        return r != NULL;
+    }
+    history_read(s->from, s->end, session_revision(r->header), &h);
+    return h.count > 0;
+}
+
+static void check_cluster(const char *argument, const struct mount_path *p)
+{
+    const uint64_t id = session_members(false)->header->cluster_id;
+    if (p->cluster_id != 0 && p->cluster_id != id) {
+        ctl_fail(CTL_ERROR,
+                 "'%s' is on the mount %s of cluster %" PRIx64
+                 ", but %s belongs to cluster %" PRIx64
+                 ": set --endpoints to a member of the mount's cluster",
+                 argument, p->mount_point, p->cluster_id,
+                 session_current_endpoint(), id);
+    }
+}
+
+struct selection selection_of(const char *argument,
+                              const struct selection_options *options)
+{
+    static struct mount_path p;
+    const struct selection key =
+        select_keys(argument, bytes_of(argument), options->of_key);
+    /* An existing key is accepted without touching a mount, which may hang. */
+    if (exists(&key, 0) || !mount_path_find(argument, &p) || is_known(&key)) {
+        return key;
+    }
+    check_cluster(argument, &p);
+    const struct selection file =
+        select_keys(argument, buf_bytes(&p.key), SELECT_KEY);
+    const struct selection directory =
+        select_keys(argument, buf_bytes(&p.prefix),
+                    p.may_be_file ? SELECT_DIRECTORY : SELECT_PREFIX);
+    if (p.may_be_directory &&
+        (p.is_directory || !p.may_be_file ||
+         (options->revision > 0 && exists(&directory, options->revision)) ||
+         (!is_known(&file) && is_known(&directory)))) {
+        return directory;
+    }
+    return select_keys(argument, file.key, options->of_file);
+}
+
+const char *selection_why_unknown(const struct selection *s)
+{
+    static struct buf text;
+    struct buf below = {0};
+    if (is_known(s)) {
+        return NULL;
+    }
+    buf_printf(&text, "'%s' has no history: ", s->argument);
+    buf_printf(&text,
+               s->kind == SELECT_KEY ? "the key %.*s does not exist"
+                                     : "no key starts with %.*s",
+               (int)s->key.size, (const char *)s->key.data);
+    buf_puts(&text, ", and no such key has existed since the last compaction");
+    buf_append(&below, s->key);
+    if (below.size > 0 && below.data[below.size - 1] != '/') {
+        buf_append_byte(&below, '/');
+    }
+    const struct selection directory =
+        select_keys(s->argument, buf_bytes(&below), SELECT_PREFIX);
+    if (s->kind == SELECT_KEY && exists(&directory, 0)) {
+        buf_printf(&text, "; for the keys in that directory, use --prefix %.*s",
+                   (int)below.size, (const char *)below.data);
+    }
+    buf_fini(&below);
+    buf_append_byte(&text, 0);
+    return (const char *)text.data;
+}

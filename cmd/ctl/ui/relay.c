@@ -1,0 +1,311 @@
+#include "cmd/ctl/ui/relay.h"
+
+#include <stdlib.h>
+
+#include "api/http/json.h"
+#include "cmd/ctl/session.h"
+#include "lib/base/json.h"
+#include "lib/base/text.h"
+
+#define JSON "application/json"
+#define TEXT "text/plain; charset=utf-8"
+
+#define METRICS_MS 10000
+#define STARTS_MAX 3 /* of one call, each with a new token */
+
+struct route {
+    const char *path, *rpc;
+    const ProtobufCMessageDescriptor *request, *response;
+};
+
+#define ROUTE(path, rpc, type)                                                 \
+    {                                                                          \
+        "/v3/" path, "/etcdserverpb." rpc,                                     \
+            &etcdserverpb__##type##_request__descriptor,                       \
+            &etcdserverpb__##type##_response__descriptor                       \
+    }
+
+static const struct route routes[] = {
+    ROUTE("kv/range", "KV/Range", range),
+    ROUTE("kv/txn", "KV/Txn", txn),
+    ROUTE("watch", "Watch/Watch", watch),
+    ROUTE("lease/leases", "Lease/LeaseLeases", lease_leases),
+    ROUTE("lease/timetolive", "Lease/LeaseTimeToLive", lease_time_to_live),
+    ROUTE("cluster/member/list", "Cluster/MemberList", member_list),
+    ROUTE("maintenance/status", "Maintenance/Status", status),
+    ROUTE("auth/user/get", "Auth/UserGet", auth_user_get),
+    ROUTE("auth/role/get", "Auth/RoleGet", auth_role_get),
+};
+
+struct exchange {
+    struct list link; /* in relay.waiting, or alone */
+    struct grpc_http_request *request;
+    const struct route *route; /* NULL for /metrics */
+    struct page *page;         /* of /metrics */
+    struct grpc_client_call call;
+    struct buf body, response; /* JSON */
+    bool needs_leader;
+    bool is_streaming; /* part of the response has been sent */
+    unsigned starts;
+};
+
+bool relay_has_work;
+
+static struct {
+    struct channel channel;
+    struct list waiting; /* for a connection or a login */
+    size_t exchanges_count;
+    bool needs_login;
+} relay;
+
+/* --- responses --- */
+
+static void exchange_free(struct exchange *x)
+{
+    list_remove(&x->link);
+    grpc_client_cancel(&x->call);
+    page_drop(x->page);
+    buf_fini(&x->body);
+    buf_fini(&x->response);
+    free(x);
+    relay.exchanges_count--;
+}
+
+/* Ends the exchange with a status and `response`. */
+static void respond(struct exchange *x, int status, const char *type)
+{
+    grpc_http_set_state(x->request, NULL);
+    if (x->is_streaming) {
+        grpc_http_end(x->request);
+    } else {
+        grpc_http_answer(x->request, status, type, buf_bytes(&x->response));
+    }
+    exchange_free(x);
+}
+
+/* The page takes an error that is not JSON for a member that is down. */
+static void respond_unreachable(struct exchange *x)
+{
+    buf_clear(&x->response);
+    buf_puts(&x->response,
+             "The member does not respond. Check that it is running.\n");
+    respond(x, 502, TEXT);
+}
+
+static void respond_error(struct exchange *x, int code, struct bytes text)
+{
+    buf_clear(&x->response);
+    buf_printf(&x->response,
+               x->is_streaming ? "{\"error\":{\"grpc_code\":%d,\"message\":"
+                               : "{\"code\":%d,\"message\":",
+               code);
+    json_put_text(&x->response, text);
+    buf_puts(&x->response, x->is_streaming ? "}}\n" : "}");
+    if (x->is_streaming) {
+        (void)grpc_http_add(x->request, buf_bytes(&x->response));
+    }
+    respond(x, 400, JSON);
+}
+
+/* Encodes the message again, because json_write() trusts its input. */
+static bool add_json(struct exchange *x, struct bytes message)
+{
+    struct buf packed = {0};
+    ProtobufCMessage *m = protobuf_c_message_unpack(x->route->response, NULL,
+                                                    message.size, message.data);
+    if (m == NULL) {
+        return false;
+    }
+    (void)protobuf_c_message_pack(
+        m, buf_extend(&packed, protobuf_c_message_get_packed_size(m)));
+    protobuf_c_message_free_unpacked(m, NULL);
+    json_write(&x->response, x->route->response, buf_bytes(&packed));
+    buf_fini(&packed);
+    return true;
+}
+
+static void on_message(struct grpc_client_call *call, struct bytes message)
+{
+    struct exchange *x = container_of(call, struct exchange, call);
+    const bool streams =
+        x->route->response == &etcdserverpb__watch_response__descriptor;
+    buf_clear(&x->response);
+    buf_puts(&x->response, streams ? "{\"result\":" : "");
+    if (!add_json(x, message)) {
+        respond_error(x, GRPC_INTERNAL,
+                      bytes_of("cannot decode the server's response"));
+        return;
+    }
+    if (!streams) {
+        return;
+    }
+    buf_puts(&x->response, "}\n");
+    if (!x->is_streaming) {
+        x->is_streaming = true;
+        grpc_http_begin(x->request, 200, JSON);
+    }
+    /* The HTTP server disconnects a browser that falls too far behind. */
+    (void)grpc_http_add(x->request, buf_bytes(&x->response));
+}
+
+static void on_end(struct grpc_client_call *call,
+                   const struct grpc_outcome *how)
+{
+    struct exchange *x = container_of(call, struct exchange, call);
+    if (how->code == GRPC_OK) {
+        respond(x, 200, JSON);
+    } else if (!how->answered) {
+        respond_unreachable(x);
+    } else if (session_token_is_stale(how->code, how->text) &&
+               !x->is_streaming && x->starts < STARTS_MAX) {
+        list_push(&relay.waiting, &x->link);
+        relay.needs_login = relay_has_work = true;
+    } else {
+        respond_error(x, how->code, how->text);
+    }
+}
+
+static void on_metrics(void *arg, struct bytes body, const char *why)
+{
+    struct exchange *x = arg;
+    x->page = NULL;
+    if (why != NULL) {
+        respond_unreachable(x);
+        return;
+    }
+    buf_append(&x->response, body);
+    respond(x, 200, TEXT);
+}
+
+/* --- requests --- */
+
+/* The body holds one JSON object, or several for a watch. */
+static void start(struct exchange *x)
+{
+    struct bytes left = buf_bytes(&x->body);
+    struct buf message = {0};
+    struct fault fault;
+    enum status st;
+    x->starts++;
+    x->call =
+        (struct grpc_client_call){.on_message = on_message, .on_end = on_end};
+    channel_start(&relay.channel, &x->call, x->route->rpc, 0, x->needs_leader);
+    while ((st = json_read(&left, x->route->request, &message, &fault)) ==
+           ST_OK) {
+        buf_append(grpc_client_begin_message(&x->call), buf_bytes(&message));
+        grpc_client_end_message(&x->call);
+        buf_clear(&message);
+    }
+    buf_fini(&message);
+    if (st == ST_NOT_FOUND) {
+        grpc_client_half_close(&x->call);
+    } else {
+        respond_error(x, GRPC_INVALID_ARGUMENT, bytes_of(fault.text));
+    }
+}
+
+static const struct route *route_of(struct bytes method, struct bytes path)
+{
+    for (size_t i = 0; i < count_of(routes); i++) {
+        if (bytes_equal(method, bytes_of("POST")) &&
+            bytes_equal(path, bytes_of(routes[i].path))) {
+            return &routes[i];
+        }
+    }
+    return NULL;
+}
+
+bool relay_request(struct grpc_http_request *r, struct bytes method,
+                   struct bytes path, struct bytes body)
+{
+    const struct channel *ch = &relay.channel;
+    const struct route *route = route_of(method, path);
+    if (route == NULL && !bytes_equal(path, bytes_of("/metrics"))) {
+        return false;
+    }
+    struct exchange *x = xcalloc(1, sizeof *x);
+    relay.exchanges_count++;
+    list_init(&x->link);
+    x->request = r;
+    x->route = route;
+    grpc_http_set_state(r, x);
+    if (route == NULL) {
+        x->page = session_page(ch->endpoints[ch->endpoint], "/metrics",
+                               METRICS_MS, on_metrics, x);
+        return true;
+    }
+    x->needs_leader = grpc_http_field(r, "grpc-metadata-hasleader").size > 0;
+    buf_append(&x->body, body);
+    list_push(&relay.waiting, &x->link);
+    relay_has_work = true;
+    return true;
+}
+
+void relay_cancel(struct grpc_http_request *r)
+{
+    struct exchange *x = grpc_http_state(r);
+    if (x != NULL) {
+        exchange_free(x);
+    }
+}
+
+bool relay_is_idle(void)
+{
+    return relay.exchanges_count == 0;
+}
+
+/* --- the connection --- */
+
+static void on_up(struct channel *ch)
+{
+    channel_accept(ch);
+    relay_has_work = true;
+}
+
+static void on_down(struct channel *ch, enum status st, const char *why)
+{
+    (void)ch;
+    (void)st;
+    (void)why;
+}
+
+static void on_round(struct channel *ch)
+{
+    struct list *link;
+    (void)ch;
+    while ((link = list_pop(&relay.waiting)) != NULL) {
+        respond_unreachable(container_of(link, struct exchange, link));
+    }
+}
+
+void relay_advance(void)
+{
+    struct list *link;
+    relay_has_work = false;
+    if (relay.needs_login) {
+        relay.needs_login = false;
+        session_log_in();
+    }
+    if (!list_is_empty(&relay.waiting)) {
+        channel_connect(&relay.channel);
+    }
+    while (channel_is_ready(&relay.channel) &&
+           (link = list_pop(&relay.waiting)) != NULL) {
+        start(container_of(link, struct exchange, link));
+    }
+}
+
+void relay_begin(void)
+{
+    char **endpoints = xcalloc(session_endpoints(), sizeof *endpoints);
+    for (size_t i = 0; i < session_endpoints(); i++) {
+        endpoints[i] = (char *)session_endpoint(i);
+    }
+    list_init(&relay.waiting);
+    relay.channel = (struct channel){.endpoints = endpoints,
+                                     .endpoints_count = session_endpoints(),
+                                     .on_up = on_up,
+                                     .on_down = on_down,
+                                     .on_round = on_round};
+    session_channel(&relay.channel);
+}

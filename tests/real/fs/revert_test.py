@@ -1,0 +1,202 @@
+#!/usr/bin/env python3
+"""`keelfs log`, `diff` and `revert` with paths, large files and large directories."""
+
+import os
+import random
+import shutil
+
+import harness  # noqa: F401
+import calls
+import remote
+import rig
+import tap
+from private_test import LIST, OTHER, served, shell
+from tap import expect, expect_equal, test
+
+tap.TESTS.clear()  # private_test's own
+
+
+def run(server, *words, status=0, cwd=None):
+    done = remote.run("--endpoints", server.endpoint, *map(str, words), cwd=cwd)
+    expect_equal(done.returncode, status, "the exit status of %s: %s%s" % (words, done.stdout, done.stderr))
+    return done
+
+
+@test(limit=60)
+def a_path_names_the_key_that_the_mount_shows_there(base):
+    with served(base) as (server, roots):
+        part = remote.Remote(base, server.endpoint, name="with space", mount_options="prefix=/app/")
+        shell("mkdir -p app/sub; echo good >app/conf; echo other >app/conf.bak; ln -s conf app/link", roots[0])
+        os.symlink(roots[0] + "/app/conf", base + "/outside")
+        os.symlink(roots[0] + "/app", base + "/directory")
+        good = calls.revision(roots[0])
+        shell("echo changed >app/conf.bak", roots[0])
+        part.start()
+        try:
+            for cwd, path in ((None, roots[0] + "/app/conf"), (None, roots[1] + "//app/./conf"),
+                              (None, part.root + "/conf"), (roots[0] + "/app", "conf"), (part.root + "/sub", "../conf"),
+                              (base, "outside"), (base, "directory/conf")):
+                shell("echo bad >app/conf", roots[0])
+                expect_equal(run(server, "log", path, cwd=cwd).stdout, run(server, "log", "/app/conf").stdout, path)
+                expect_equal(run(server, "diff", good, path, "--name-only", cwd=cwd).stdout, "M /app/conf\n", path)
+                run(server, "revert", path, "--to", good, cwd=cwd)
+                expect_equal(shell("cat app/conf app/conf.bak", roots[0]), "good\nchanged\n", path)
+        finally:
+            part.close()
+        shell("ln -sfn conf.bak app/link", roots[0])
+        run(server, "revert", roots[0] + "/app/link", "--to", good)
+        expect_equal(shell("readlink app/link; cat app/conf.bak", roots[0]), "conf\nchanged\n", "a link on the mount")
+
+        run(server, "put", "/odd/..", "good")
+        name, good = roots[0] + "/odd/" + os.listdir(roots[0] + "/odd")[0], calls.revision(roots[0])
+        run(server, "del", "/odd/..")
+        run(server, "revert", name, "--to", good)
+        expect_equal(calls.read(name), b"good", "a file with an escaped name")
+
+
+@test(limit=60)
+def the_path_of_a_directory_selects_everything_in_it(base):
+    with served(base) as (server, (root, _)):
+        shell("mkdir -p d/sub d2; echo 1 >d/sub/f; echo 1 >d2/f; echo 1 >d.txt", root)
+        listed, good = shell(LIST, root + "/d"), calls.revision(root)
+        shell("echo 2 >d2/f; echo 2 >d.txt", root)
+        for change, path, flags in (("echo 2 >d/sub/f; touch d/new", "d", []), ("rm -r d", "d", []),
+                                    ("rm -r d", "d", ["--prefix"]), ("rm -r d", "d/", []), ("rm -r d; echo x >d", "d", []),
+                                    ("rm -r d/sub", "d/.", []), ("rm -r d", "d/sub/f", [])):
+            shell(change, root)
+            expect("/d/sub/f" in run(server, "diff", good, path, "--name-only", cwd=root).stdout, change)
+            run(server, "revert", path, "--to", good, *flags, cwd=root)
+            expect_equal(shell(LIST, root + "/d"), listed, change)
+            expect_equal(shell("cat d2/f d.txt", root), "2\n2\n", "its neighbours")
+        expect_equal(run(server, "log", root + "/d").stdout, run(server, "log", "--prefix", "/d/").stdout)
+
+
+@test(limit=60)
+def a_name_with_history_is_a_key_and_one_without_is_reported(base):
+    with served(base) as (server, (root, _)):
+        shell("echo good >f; mkdir d; touch d/f", root)
+        run(server, "put", root + "/f", "key")
+        good = calls.revision(root)
+        run(server, "del", root + "/f")
+        shell("echo bad >f", root)
+        expect(" deleted %s/f\n" % root in run(server, "log", root + "/f").stdout, "the history of the key")
+        run(server, "revert", root + "/f", "--to", good)
+        expect_equal((run(server, "get", root + "/f", "--print-value-only").stdout, calls.read(root + "/f")),
+                     ("key\n", b"bad\n"))
+
+        shutil.copytree(root + "/d", base + "/copy")  # with the attribute user.keelfs.key
+        for name in ("/typo", root + "/typo", root + "/.keelfs/status", base + "/copy/f", "typo"):
+            expect("has no history" in run(server, "revert", name, "--to", good, status=1).stderr, name)
+            for words in (("log", name), ("diff", good, name)):
+                done = run(server, *words)
+                expect(done.stdout == "" and "has no history" in done.stderr, "%s: %s" % (words, done.stderr))
+        expect("--prefix /d/" in run(server, "revert", "/d", "--to", good, status=1).stderr, "a directory's name")
+
+        shell("touch brief; rm brief", root)
+        expect("nothing differs" in run(server, "revert", root + "/brief", "--to", good).stdout, "a brief file")
+        run(server, "compaction", calls.revision(root))
+        expect_equal(run(server, "diff", calls.revision(root), root + "/d/f").stderr, "", "an unchanged file")
+        expect("no history" not in run(server, "log", root + "/d/f").stderr, "a file with compacted history")
+
+        os.mkdir(base + "/second")
+        other = remote.Server(base=base + "/second")
+        other.start()
+        try:
+            run(other, "put", "/d/f", "theirs")
+            expect("belongs to cluster" in run(other, "revert", root + "/d/f", "--to", 1, status=1).stderr, "two clusters")
+        finally:
+            other.close()
+
+
+@test(limit=120)
+def large_files_are_reverted(base):
+    with served(base) as (server, (root, _)):
+        chance = random.Random(tap.SEED)
+        large = {"d/a": chance.randbytes(300000), "d/b": chance.randbytes((64 << 20) - 5 if tap.SOAK else 5 << 20),
+                 "e/c": chance.randbytes(1700000)}
+        shell("mkdir d e; touch d/b; chmod 640 d/b; chown 5:5 d/b", root)
+        for name, data in large.items():
+            calls.put(root + "/" + name, data)
+        listed, good = shell("find . -printf '%p %m %U %s\\n' | sort", root), calls.revision(root)
+        for change, words in (("rm d/b", ["d/b"]), ("echo more >>d/b", ["d/b"]), ("rm -r d", ["d"]),
+                              ("rm -r d e", [".", "--non-atomic"])):
+            shell(change, root)
+            before = calls.revision(root)
+            if "--non-atomic" in words:
+                expect("--non-atomic" in run(server, "revert", ".", "--to", good, status=1, cwd=root).stderr, "advice")
+                expect_equal(calls.revision(root), before, "a refused revert changed something")
+            run(server, "revert", *words, "--to", good, cwd=root)
+            expect("--non-atomic" in words or calls.revision(root) == before + 1, "several revisions after " + change)
+            expect(all(calls.read(root + "/" + name) == data for name, data in large.items()), "data after " + change)
+            expect_equal(shell("find . -printf '%p %m %U %s\\n' | sort", root), listed, change)
+
+
+@test(limit=120, needs=("etcd",))
+def a_large_directory_is_reverted_in_several_transactions(base):
+    for kind in ("keelfs", "etcd"):
+        os.mkdir(base + "/" + kind)
+        server = remote.Server(base=base + "/" + kind, kind=kind, arguments=["--max-txn-ops=50"])
+        server.start()
+
+        def fill(numbers, value):
+            for at in range(0, len(numbers), 50):
+                puts = "".join("put /d/%05d %s\n" % (n, value) for n in numbers[at:at + 50])
+                expect_equal(remote.run("--endpoints", server.endpoint, "txn", input="\n%s\n\n" % puts).returncode, 0)
+
+        try:
+            count = 10100 if tap.SOAK else 200  # more than a page of keys
+            fill(range(count), "good")
+            wanted, good = run(server, "get", "--prefix", "/d/").stdout, 1 + count // 50
+            run(server, "del", "/d/00010", "/d/00090")
+            fill(range(count - 75, count + 75), "bad")
+            words = ["revert", "--prefix", "/d/", "--to", good]
+            expect("--non-atomic" in run(server, *words, status=128).stderr, "the advice")
+            expect("reverted 230 keys" in run(server, *words, "--non-atomic").stdout, "the count")
+            expect_equal(run(server, "get", "--prefix", "/d/").stdout, wanted, kind)
+            expect("nothing differs" in run(server, *words).stdout, "a second revert")
+        finally:
+            server.close()
+
+
+@test(limit=60)
+def a_range_of_thousands_of_deleted_keys_has_one_response(base):
+    """The member reads such a range in slices, and finds no key in any of them."""
+    server = remote.Server(base=base, arguments=["--max-txn-ops=5000"])
+    server.start()
+    try:
+        puts = "".join("put /d/%d x\n" % n for n in range(5000))
+        expect_equal(remote.run("--endpoints", server.endpoint, "txn", input="\n%s\n\n" % puts).returncode, 0)
+        run(server, "del", "--prefix", "/d/")
+        expect("--non-atomic" in run(server, "revert", "--prefix", "/d/", "--to", 2, status=128).stderr, "the advice")
+    finally:
+        server.close()
+
+
+@test(limit=120)
+def no_revision_of_a_non_atomic_revert_exposes_a_private_file(base):
+    """The other user may read either the old or the new contents of each directory, and never both."""
+    states = {"opens": ("chmod 700", "chmod 755"), "closes": ("chmod 755", "chmod 700"),
+              "given": ("chown 5", "chown 65534"), "taken": ("chown 65534", "chown 5")}
+    with served(base) as (server, (root, _)):
+        shell("mkdir t; cd t; mkdir -m 700 " + " ".join(states), root)
+        for index, word in enumerate(("old", "new")):
+            for name, commands in states.items():
+                shell("%s .; for n in $(seq 70); do echo %s-%s >$n; done" % (commands[index], name, word),
+                      "%s/t/%s" % (root, name))
+            if word == "old":
+                listed, good = shell(LIST, root + "/t"), calls.revision(root)
+        before = calls.revision(root)
+        run(server, "revert", root + "/t", "--to", good, "--non-atomic")
+        expect_equal(shell(LIST, root + "/t"), listed)
+        seen = set()
+        for revision in range(before, calls.revision(root) + 1):
+            for name in states:
+                path = "%s/.keelfs/at/%d/t/%s" % (root, revision, name)
+                directory = os.stat(path)
+                if directory.st_mode & 1 or directory.st_uid == OTHER["user"]:
+                    seen.update(shell("cat 1 9", path).split())  # the first and the last key
+        expect_equal(seen, {"opens-new", "closes-old", "given-new", "taken-old"})
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())

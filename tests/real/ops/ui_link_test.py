@@ -1,0 +1,164 @@
+#!/usr/bin/env python3
+"""The one-time link of `keelfs ui`, in Chromium and for other local users."""
+
+import base64
+import contextlib
+import http.client
+import json
+import os
+import re
+import select
+import signal
+import socket
+import subprocess
+import threading
+
+import harness  # noqa: F401
+import remote
+import rig
+import tap
+from browser import Browser
+from joined import machines
+from ports import free_ports
+from tap import expect, expect_equal, test
+
+NOBODY = 65534
+KEY = json.dumps({"key": base64.b64encode(b"/conf").decode()})
+
+
+class Command:
+    """A running `keelfs ui`."""
+
+    def __init__(self, *flags, environment=None):
+        self.process = subprocess.Popen([rig.keelfs(), "ui", *flags], env=environment, text=True, stdout=subprocess.PIPE,
+                                        stderr=subprocess.PIPE, preexec_fn=rig.die_with_parent)
+        self.link = self.process.stdout.readline().strip()
+        found = re.fullmatch(r"http://127\.0\.0\.1:(\d+)/ui/#link=([0-9a-f]{32})", self.link)
+        if not found:
+            raise tap.Failure("no link: %s%s" % (self.link, self.process.stderr.read()))
+        self.port, self.secret = int(found[1]), found[2]
+
+    def post(self, path, token="", body="{}", user=None):
+        """Returns the status and the body, or None if the connection is refused. `user` owns the socket."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.port)
+        os.seteuid(os.getuid() if user is None else user)
+        try:
+            connection.sock = socket.socket()
+        finally:
+            os.seteuid(os.getuid())
+        with contextlib.closing(connection):
+            try:
+                connection.sock.connect(("127.0.0.1", self.port))
+                connection.request("POST", path, body, {"Authorization": token} if token else {})
+                response = connection.getresponse()
+                return response.status, response.read().decode()
+            except ConnectionError:
+                return None
+
+    def sign_in(self, **how):
+        return json.loads(self.post("/v3/ui/sign-in", self.secret, **how)[1])["token"]
+
+    def close(self):
+        if self.process.poll() is None:
+            self.process.send_signal(signal.SIGINT)
+        return self.process.communicate()[1]
+
+
+def forward(listener, port):
+    """Relays connections to a port, as `ssh -L` does."""
+    def copy(near):
+        with near, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)) as far:
+            while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
+                (far if ready is near else near).sendall(data)
+
+    with contextlib.suppress(OSError):
+        while True:
+            threading.Thread(target=copy, args=(listener.accept()[0],), daemon=True).start()
+
+
+@test(limit=180)
+def the_link_signs_one_tab_in_through_a_tunnel(base):
+    n1, = machines("n1")
+    n1.init("--tokens", "0")
+    n1.write("cluster/conf", "one")
+    with contextlib.closing(Browser(base)) as b, socket.create_server(("127.0.0.1", 0)) as tunnel:
+        ui = Command(environment=n1.environment)
+        threading.Thread(target=forward, args=(tunnel, ui.port), daemon=True).start()
+        link = ui.link.replace(":%d/" % ui.port, ":%d/" % tunnel.getsockname()[1])
+        b.open(link)
+        b.sees("conf", "Sign out", limit=30)
+        expect_equal((b.js("return location.hash"), b.command("Network.getAllCookies", {})["cookies"]), ("", []))
+        b.click("conf")
+        b.click("Edit")
+        b.type("New value", "two")
+        b.click("Save")
+        b.sees("Saved as revision")
+        expect_equal(n1.read("cluster/conf"), "two")
+        n1.write("cluster/conf", "three")
+        b.sees("three")
+        b.js("location.reload()")
+        b.sees("three", "Sign out")
+        b.click("Members")
+        b.sees("leader", "watcher")
+        expect_equal([line["message"] for line in b.log("browser") if line["level"] == "SEVERE"], [], "errors")
+
+        b.open(link)
+        b.sees("This link has already been used")
+        b.click("Retry")
+        b.click("Sign out")
+        expect_equal(tap.ended(ui.process), 0, "the exit status after signing out")
+        expect("second use" in ui.close(), "the second use was not reported")
+
+
+@test(limit=60)
+def only_the_caller_can_use_the_link_and_only_once(base):
+    rig.need_root("becoming another user")
+    with contextlib.closing(remote.Server(base=base)) as server:
+        server.start()
+        remote.run("--endpoints", server.endpoint, "put", "/conf", "1")
+        ui = Command("--endpoints", server.endpoint, environment=dict(os.environ, SUDO_UID="1234"))
+        expect_equal(ui.post("/v3/ui/sign-in", ui.secret, user=NOBODY), None, "another user with the link")
+        for path in ("/v3/ui/sign-in", "/v3/ui/sign-out", "/v3/kv/range", "/metrics"):
+            for token in ("", "0" * 32, ui.secret + "0", ui.secret[:-1]):
+                expect_equal(ui.post(path, token, KEY)[0], 401, path)
+        expect_equal(ui.post("/v3/kv/range", ui.secret, KEY)[0], 401, "the link's secret in place of a token")
+        token = ui.sign_in(user=1234)  # the user behind sudo
+        expect_equal(ui.post("/v3/ui/sign-in", ui.secret)[0], 401, "a second use")
+        expect('"value":"MQ=="' in ui.post("/v3/kv/range", token, KEY)[1], "the value")
+        expect("etcd_server_has_leader" in ui.post("/metrics", token)[1], "the metrics")
+        expect_equal(ui.post("/v3/kv/range", token, KEY, user=NOBODY), None, "another user with the token")
+        expect_equal(ui.post("/v3/auth/user/add", token, '{"name":"x"}')[0], 404, "a call that the page never makes")
+        for body in ("", "{", '{"key":5}', KEY + KEY):
+            expect(ui.post("/v3/kv/range", token, body)[0] in (200, 400), "the body %r" % body)
+        server.kill()
+        expect_equal(ui.post("/v3/kv/range", token, KEY)[0], 502, "without the member")
+        server.start()
+        tap.wait_until(lambda: ui.post("/v3/kv/range", token, KEY)[0] == 200, 20, "a read after the member's restart")
+        expect("the local user with ID 65534" in ui.close(), "the other user was not reported")
+        expect_equal(ui.process.returncode, 0, "the exit status after Ctrl-C")
+
+
+@test(limit=60)
+def a_link_expires_and_has_the_rights_of_its_user(base):
+    with contextlib.closing(remote.Server(base=base, arguments=["--bcrypt-cost=4"])) as server:
+        server.start()
+        where = ["--endpoints", server.endpoint]
+        ui = Command(*where, "--ttl=1s")
+        expect_equal(tap.ended(ui.process), 1, "the exit status")
+        expect("the link expired" in ui.close(), "the reason")
+        expect_equal(remote.run(*where, "ui", "--ttl=1h").returncode, 128, "a link for an hour")
+        for words in ("user add root:r", "user grant-role root root", "user add app:a", "role add app",
+                      "role grant-permission app read /conf", "user grant-role app app", "auth enable"):
+            expect_equal(remote.run(*where, *words.split()).returncode, 0, words)
+        ui = Command(*where, "--user=app:a", "--port=%d" % free_ports(1)[0])
+        expect("choose another --port" in remote.run(*where, "--user=app:a", "ui", "--port=%d" % ui.port).stderr, "port")
+        token = ui.sign_in()
+        expect("permission denied" in ui.post("/v3/kv/range", token, '{"key":"eA=="}')[1], "another key")
+        server.kill()
+        server.start()  # the member forgets its tokens
+        tap.wait_until(lambda: ui.post("/v3/kv/range", token, KEY)[0] == 200, 20, "a read with a new login")
+        ui.close()
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
