@@ -290,6 +290,7 @@ def a_data_directory_of_something_else_is_refused_and_left_alone(base):
     _, _, d = places(base)
     with open(d + "/letter.txt", "w") as f:
         f.write("dear")
+    os.chmod(d, 0o1777)  # in a directory that is not shared, unknown files cause only a warning
     refused(1, "server", "--data-dir", d,
             says=["cannot start the member with its data in '%s'" % d, "letter.txt", "--data-dir"])
     expect_equal(os.listdir(d), ["letter.txt"], "the directory afterwards")

@@ -71,6 +71,7 @@ def a_second_server_on_a_data_directory_is_refused(base):
 def a_data_directory_of_something_else_is_refused_and_left_alone(base):
     other = base + "/other"
     os.mkdir(other)
+    os.chmod(other, 0o1777)  # in a directory that is not shared, unknown files cause only a warning
     with open(other + "/letter.txt", "w") as f:
         f.write("dear reader")
     os.mkdir(base + "/m")
