@@ -14,7 +14,8 @@
 #include "lib/base/text.h"
 
 /* How long to retry a busy member, as during an election. */
-#define BUSY_NS INT64_C(15000000000)
+#define BUSY_NS    INT64_C(15000000000)
+#define AGENTS_MAX 16 /* services of one token */
 
 const struct buf *admin_request(const char *operation,
                                 const struct buf *request)
@@ -68,18 +69,50 @@ const struct ctl_flag ctl_token_create_flags[] = {
     {"read-only", 0, CTL_BOOL, "false",
      "Allow the machine that joins with this token to read keys but not to "
      "write them; requires --mount-only"},
+    {"agent", 0, CTL_LIST, "",
+     "Allow the machine that joins with this token to read this service's "
+     "releases and to write its own report, for 'keelfs agent'; may be "
+     "repeated. Without --mount-only, the token allows nothing else"},
     {0},
 };
+
+/* A token that is only for agents admits a read-only mount of the first
+ * service's keys. That mount's service renews the machine's certificate. */
+static void describe_agents(const struct args *a, struct buf *request)
+{
+    struct buf list = {0}, prefix = {0};
+    const char *service;
+    for (size_t i = 0; (service = args_item(a, "agent", i)) != NULL; i++) {
+        if (!pki_is_name(service) || i == AGENTS_MAX) {
+            ctl_fail(CTL_BAD_ARGS,
+                     "--agent takes the name of one service, and can be given "
+                     "at most %d times",
+                     AGENTS_MAX);
+        }
+        buf_printf(&list, "%s%s", i > 0 ? "," : "", service);
+    }
+    if (list.size > 0) {
+        fields_set(request, "agents", fields_text(&list));
+    }
+    if (list.size > 0 && !args_bool(a, "mount-only")) {
+        buf_printf(&prefix, "/deploy/%s/", args_item(a, "agent", 0));
+        fields_set(request, "kind", "read-only mount");
+        fields_set(request, "prefix", fields_text(&prefix));
+    }
+    buf_fini(&list);
+    buf_fini(&prefix);
+}
 
 int ctl_token_create(const struct args *a)
 {
     const char *prefix = args_text(a, "prefix");
     const bool is_read_only = args_bool(a, "read-only");
-    struct pki_token token = pki_token_new(!args_bool(a, "mount-only"));
+    const bool mounts = args_bool(a, "mount-only");
+    struct pki_token token = pki_token_new(!mounts && !args_given(a, "agent"));
     struct buf request = {0}, text = {0};
     char hash[PKI_HASH_SIZE];
     expect_arguments(a, 0);
-    if (token.is_member && (args_given(a, "prefix") || is_read_only)) {
+    if (!mounts && (args_given(a, "prefix") || is_read_only)) {
         ctl_fail(CTL_BAD_ARGS, "--prefix and --read-only need --mount-only");
     }
     if (args_ms(a, "ttl") < 1000) {
@@ -97,6 +130,7 @@ int ctl_token_create(const struct args *a)
                                : "mount");
     fields_set(&request, "prefix",
                token.is_member || prefix[0] != '\0' ? prefix : "/");
+    describe_agents(a, &request);
     const struct buf *r = admin_request("token-create", &request);
     (void)snprintf(token.ca_hash, sizeof token.ca_hash, "%s",
                    fields_get(r, "hash"));

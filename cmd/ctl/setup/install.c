@@ -368,6 +368,7 @@ static void mount_settings(const struct install *i, const struct buf *grant,
     settings_add(text, "KEELFS_MOUNT", i->mount);
     settings_add(text, "KEELFS_MOUNT_OPTIONS", fields_text(&options));
     settings_add(text, "KEELFS_PKI_DIR", i->machine.pki);
+    settings_add(text, "KEELFS_MACHINE", fields_get(grant, "name"));
     buf_fini(&options);
 }
 

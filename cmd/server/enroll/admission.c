@@ -65,6 +65,9 @@ static enum status describe_mount(struct operation *op, const struct buf *token)
                         fields_has(&op->request, "kind", "mount");
     fields_set(&op->machine, "kind", writes ? "mount" : "read-only mount");
     fields_set(&op->machine, "prefix", prefix);
+    if (!fields_has(token, "agents", "")) {
+        fields_set(&op->machine, "agents", fields_get(token, "agents"));
+    }
     return ST_OK;
 }
 
@@ -90,13 +93,15 @@ static enum status describe(struct operation *op, const struct buf *token)
 /* --- the steps of a join --- */
 
 /* Removes this machine's record from an earlier attempt with another token, and
- * refuses a name or address that another member has. */
+ * refuses a name or address that another member has. The name of a machine with
+ * agents must be unique among all machines, because it selects their reports.
+ */
 static enum status check_unique(struct agent *a, struct operation *op)
 {
     struct buf ids = {0}, other = {0};
     struct registry_member member;
     const bool is_member = fields_has(&op->machine, "kind", "member");
-    bool is_taken = false;
+    bool is_taken = false, is_ambiguous = false;
     enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
     registry_each (id, &ids) {
         if (st != ST_OK || registry_get(a->registry, RECORD_MACHINE, id, &other,
@@ -109,10 +114,22 @@ static enum status check_unique(struct agent *a, struct operation *op)
             is_taken |=
                 fields_has(&other, "name", fields_get(&op->machine, "name")) ||
                 fields_has(&other, "url", fields_get(&op->machine, "url"));
+        } else if (!fields_has(&other, "agents", "") ||
+                   !fields_has(&op->machine, "agents", "")) {
+            is_ambiguous |=
+                fields_has(&other, "name", fields_get(&op->machine, "name"));
         }
     }
     buf_fini(&ids);
     buf_fini(&other);
+    if (st == ST_OK && is_ambiguous) {
+        return fault_set(
+            &op->why, ST_INVALID,
+            "another machine has the name '%s', and agents need "
+            "unique names: join with a different --name, or "
+            "remove the other machine with 'keelfs machine remove'",
+            fields_get(&op->machine, "name"));
+    }
     if (st == ST_OK) {
         st = machine_member(a, &op->machine, &member);
         if (st == ST_OK || (st == ST_NOT_FOUND && is_taken)) {
@@ -179,6 +196,36 @@ static enum status add_member(struct agent *a, struct operation *op,
                : st;
 }
 
+/* Lets the machine read each service's keys, and write its own report. */
+static enum status grant_agents(struct agent *a, const struct buf *machine,
+                                struct bytes role)
+{
+    struct arena scratch = {0};
+    struct buf key = {0};
+    char *rest = arena_text(&scratch, bytes_of(fields_get(machine, "agents")));
+    enum status st = ST_OK;
+    while (st == ST_OK && rest != NULL && rest[0] != '\0') {
+        buf_clear(&key);
+        buf_printf(&key, "/deploy/%s/", strsep(&rest, ","));
+        struct auth_spec grant = {.op = AUTH_ROLE_GRANT,
+                                  .role = role,
+                                  .permission.access = AUTH_READ};
+        /* A grant for the same keys would replace the mount's permission. */
+        if (!fields_has(machine, "prefix", fields_text(&key))) {
+            grant.permission.keys = (struct kv_keys){
+                buf_bytes(&key), prefix_end(&scratch, buf_bytes(&key))};
+            st = registry_ensure(a->registry, &grant);
+        }
+        buf_printf(&key, "machines/%s", fields_get(machine, "name"));
+        grant.permission.access = AUTH_READWRITE;
+        grant.permission.keys = (struct kv_keys){.key = buf_bytes(&key)};
+        st = st == ST_OK ? registry_ensure(a->registry, &grant) : st;
+    }
+    buf_fini(&key);
+    arena_fini(&scratch);
+    return st;
+}
+
 static enum status add_mount(struct agent *a, const struct buf *machine,
                              struct bytes user)
 {
@@ -202,7 +249,7 @@ static enum status add_mount(struct agent *a, const struct buf *machine,
         st = registry_ensure(a->registry, &steps[i]);
     }
     arena_fini(&scratch);
-    return st;
+    return st == ST_OK ? grant_agents(a, machine, user) : st;
 }
 
 static enum status use_token(struct agent *a, struct operation *op,
@@ -296,7 +343,8 @@ enum status operation_join(struct agent *a, struct operation *op)
 
 enum status operation_token_create(struct agent *a, struct operation *op)
 {
-    static const char *const copied[] = {"hash", "expires", "kind", "prefix"};
+    static const char *const copied[] = {"hash", "expires", "kind", "prefix",
+                                         "agents"};
     const char *id = fields_get(&op->request, "token");
     struct buf ids = {0}, record = {0};
     enum status st = pki_is_id(id)
@@ -338,10 +386,12 @@ enum status operation_token_list(struct agent *a, struct operation *op)
         const time_t expires = (time_t)fields_number(&record, "expires");
         if (expires > pki_now_s() && gmtime_r(&expires, &t) != NULL) {
             (void)strftime(until, sizeof until, "%Y-%m-%d %H:%M:%S UTC", &t);
-            buf_printf(&text, "%s, %s%s%s, expires %s\n", id,
+            buf_printf(&text, "%s, %s%s%s%s%s, expires %s\n", id,
                        fields_get(&record, "kind"),
                        fields_has(&record, "prefix", "") ? "" : " of ",
-                       fields_get(&record, "prefix"), until);
+                       fields_get(&record, "prefix"),
+                       fields_has(&record, "agents", "") ? "" : ", agent for ",
+                       fields_get(&record, "agents"), until);
         }
     }
     fields_set(&op->response, "text", fields_text(&text));
