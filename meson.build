@@ -34,6 +34,10 @@ uv = dependency('libuv', include_type: 'system')
 nghttp2 = dependency('libnghttp2', include_type: 'system')
 libcrypto = dependency('libcrypto', version: '>=3.0', include_type: 'system')
 openssl = dependency('openssl', version: '>=3.0', include_type: 'system')
+# Only its tar code is linked. The shared library would load libxml2, ICU and libstdc++
+# into every member, and add 40 MB to the container image.
+libarchive = declare_dependency(link_args: '-Wl,--gc-sections', # drops its other formats
+  dependencies: meson.get_compiler('c').find_library('archive', static: true, has_headers: 'archive.h'))
 
 # Each folder is one static library and names the folders it may use; the test
 # in tests/tidy holds the #include lines against the same table.

@@ -52,7 +52,7 @@ cmd_dep = declare_dependency(link_with: cmd_lib, include_directories: root,
   dependencies: [net_dep, kv_dep, api_dep, pki_dep, yaml])
 
 keelfs_exe = executable('keelfs', 'main.c', link_whole: ctl_lib,
-  dependencies: [cmd_dep, node_dep, fs_dep, api_dep, client_dep, math], install: true,
+  dependencies: [cmd_dep, node_dep, fs_dep, api_dep, client_dep, libarchive, math], install: true,
   pie: true, link_args: ['-Wl,-z,relro,-z,now'])
 # mount -t fuse.keelfs, and lines of /etc/fstab: cmd/ctl/commands/mount_helper.h.
 foreach name : ['mount.keelfs', 'mount.fuse.keelfs']

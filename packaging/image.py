@@ -53,7 +53,7 @@ def make_root(program: str, root: Path) -> None:
     for library in libraries:
         add(root, library, Path(library).read_bytes(), 0o755)
     # For licences and vulnerability scanners.
-    packages = packages_of(libraries)
+    packages = [*packages_of(libraries), "libarchive-dev"]  # which is linked statically
     add(root, "var/lib/dpkg/status", output("dpkg-query", "--status", *packages).encode())
     notices = [Path("/usr/share/doc", package.split(":")[0], "copyright") for package in packages]
     for path in (*notices, *Path("/usr/share/common-licenses").glob("*"), Path("/etc/os-release")):

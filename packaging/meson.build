@@ -1,6 +1,6 @@
 # The files that 'meson install' adds to the program. The program generates some of them.
 keelfs_paths = {'bindir': get_option('prefix') / get_option('bindir')}
-foreach unit : ['keelfs.service', 'keelfs-mount.service']
+foreach unit : ['keelfs.service', 'keelfs-mount.service', 'keelfs-agent@.service']
   configure_file(input: unit + '.in', output: unit, configuration: keelfs_paths,
     install_dir: get_option('prefix') / 'lib/systemd/system')
 endforeach

@@ -38,6 +38,15 @@ CTL_COMMAND(recovery_key_check);
 CTL_COMMAND(ui);
 CTL_FLAGS(ui);
 
+/* deploy/ */
+CTL_COMMAND(deploy);
+CTL_FLAGS(deploy);
+CTL_COMMAND(agent_add);
+CTL_FLAGS(agent_add);
+CTL_COMMAND(agent_run);
+CTL_FLAGS(agent_run);
+CTL_COMMAND(agent_remove);
+
 /* keys.c */
 CTL_COMMAND(get);
 CTL_FLAGS(get);

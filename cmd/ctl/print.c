@@ -291,3 +291,35 @@ void print_size(uint64_t bytes, char ret[32])
     (void)snprintf(ret, 32, unit > 0 && size < 9.95 ? "%.1f %s" : "%.0f %s",
                    size, units[unit]);
 }
+
+/* --- differences --- */
+
+/* Prints each line of the value between two offsets, preceded by `sign`. */
+static void print_lines(char sign, struct bytes value, size_t from, size_t to)
+{
+    while (from < to) {
+        const uint8_t *end = memchr(value.data + from, '\n', to - from);
+        const size_t next = end == NULL ? to : (size_t)(end - value.data) + 1;
+        (void)putchar(sign);
+        (void)fwrite(value.data + from, 1, next - from, stdout);
+        (void)fputs(end == NULL ? "\n\\ No newline at end of file\n" : "",
+                    stdout);
+        from = next;
+    }
+}
+
+void print_changed_lines(struct bytes from, struct bytes to)
+{
+    const size_t least = from.size < to.size ? from.size : to.size;
+    size_t same = 0, begin = 0, tail = 0, end = 0;
+    for (; same < least && from.data[same] == to.data[same]; same++) {
+        begin = from.data[same] == '\n' ? same + 1 : begin;
+    }
+    for (; tail < least - begin &&
+           from.data[from.size - 1 - tail] == to.data[to.size - 1 - tail];
+         tail++) {
+        end = from.data[from.size - 1 - tail] == '\n' ? tail : end;
+    }
+    print_lines('-', from, begin, from.size - end);
+    print_lines('+', to, begin, to.size - end);
+}

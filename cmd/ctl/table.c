@@ -114,6 +114,32 @@ static const struct ctl_command setup[] = {
      .is_exact = true},
 };
 
+static const struct ctl_command deploying[] = {
+    {.name = "deploy",
+     .words = "NAME [DIRECTORY]",
+     .help = "Deploy a directory in checked stages, with automatic rollback",
+     .run = ctl_deploy,
+     .flags = ctl_deploy_flags,
+     .is_exact = true},
+    {.name = "agent add",
+     .words = "NAME --directory DIR",
+     .help = "Make this machine receive a service's deployments",
+     .run = ctl_agent_add,
+     .flags = ctl_agent_add_flags,
+     .is_exact = true},
+    {.name = "agent run",
+     .words = "NAME",
+     .help = "Check, install and watch a service's releases on this machine",
+     .run = ctl_agent_run,
+     .flags = ctl_agent_run_flags,
+     .is_exact = true},
+    {.name = "agent remove",
+     .words = "NAME",
+     .help = "Stop receiving a service's deployments, and keep its files",
+     .run = ctl_agent_remove,
+     .is_exact = true},
+};
+
 static const struct ctl_command keys[] = {
     {.name = "put",
      .words = "KEY VALUE",
@@ -415,6 +441,7 @@ static const struct ctl_command others[] = {
 const struct ctl_group ctl_groups[] = {
     {"Serving", serving, count_of(serving)},
     {"Setting up", setup, count_of(setup)},
+    {"Deploying", deploying, count_of(deploying)},
     {"Keys", keys, count_of(keys)},
     {"Leases and locks", leases, count_of(leases)},
     {"Cluster", cluster, count_of(cluster)},

@@ -11,7 +11,7 @@ import tap
 # The host is protected: /proc/sys and /sys are read-only, and root has limited capabilities.
 BOOT = r"""
 at=$1/root
-mount -t overlay overlay -o "lowerdir=$2,upperdir=$1/upper,workdir=$1/work" "$at"
+mount -t overlay overlay -o "lowerdir=$2,upperdir=$1/upper,workdir=$1/work,redirect_dir=on" "$at"
 mount -t proc proc "$at/proc"
 mount --bind "$at/proc/sys" "$at/proc/sys"
 mount -o remount,bind,ro "$at/proc/sys"

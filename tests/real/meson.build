@@ -50,6 +50,9 @@ real_tests = {
   'fs/remote_faults': [400, []],
   'ops/ctl': [900, []],
   'ops/join': [500, []],
+  'ops/deploy': [1200, []],
+  'ops/deploy_input': [600, []],
+  'ops/deploy_systemd': [900, []], # needs the Debian of packaging/try
   'ops/login': [300, []],
   'fs/hops': [120, []],
   'fs/loops': [60, []],
@@ -116,7 +119,7 @@ endforeach
 alone = ['cluster', 'hostile', 'large']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
-  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent']
+  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd']
 
 foreach path, how : real_tests
   name = path.split('/')[1]

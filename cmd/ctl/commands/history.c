@@ -194,23 +194,6 @@ static int compare_keys(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
                          (struct bytes){b->key.data, b->key.len});
 }
 
-/* Prints each line of the value between two offsets, preceded by `sign`. */
-static void print_lines(char sign, ProtobufCBinaryData value, size_t from,
-                        size_t to)
-{
-    while (from < to) {
-        const uint8_t *end = memchr(value.data + from, '\n', to - from);
-        const size_t next = end == NULL ? to : (size_t)(end - value.data) + 1;
-        (void)putchar(sign);
-        (void)fwrite(value.data + from, 1, next - from, stdout);
-        (void)fputs(end == NULL ? "\n\\ No newline at end of file\n" : "",
-                    stdout);
-        from = next;
-    }
-}
-
-/* Prints one key's change, omitting the leading and trailing lines that both
- * values share. */
 static void print_change(const struct args *a, const Mvccpb__KeyValue *old,
                          const Mvccpb__KeyValue *new)
 {
@@ -235,18 +218,8 @@ static void print_change(const struct args *a, const Mvccpb__KeyValue *old,
     (void)putchar('\n');
     const ProtobufCBinaryData from = (old != NULL ? old : &none)->value;
     const ProtobufCBinaryData to = (new != NULL ? new : &none)->value;
-    const size_t least = from.len < to.len ? from.len : to.len;
-    size_t same = 0, begin = 0, tail = 0, end = 0;
-    for (; same < least && from.data[same] == to.data[same]; same++) {
-        begin = from.data[same] == '\n' ? same + 1 : begin;
-    }
-    for (; tail < least - begin &&
-           from.data[from.len - 1 - tail] == to.data[to.len - 1 - tail];
-         tail++) {
-        end = from.data[from.len - 1 - tail] == '\n' ? tail : end;
-    }
-    print_lines('-', from, begin, from.len - end);
-    print_lines('+', to, begin, to.len - end);
+    print_changed_lines((struct bytes){from.data, from.len},
+                        (struct bytes){to.data, to.len});
 }
 
 static int64_t revision_of(const char *word)

@@ -1,0 +1,45 @@
+/* The deployer's writes: it holds the key `trial` under a lease, and every
+ * write is conditional on that (cmd-D1). */
+#ifndef CMD_CTL_DEPLOY_ATTEMPT_H
+#define CMD_CTL_DEPLOY_ATTEMPT_H
+
+#include "cmd/ctl/deploy/records.h"
+#include "cmd/ctl/deploy/service.h"
+
+struct attempt {
+    struct trial trial;
+    int64_t revision; /* of the commit */
+    bool is_lost;     /* the lease has expired, or cannot be renewed */
+
+    /* Private. */
+    struct service *service;
+    struct bytes trial_key, release_key;
+    int64_t lease, renewed_ns, trial_revision;
+    struct kv_lease renewal;
+    struct loop_timer *timer;
+    bool is_renewing;
+    bool owns_archive; /* the release was not stored before */
+    struct arena arena;
+};
+
+/* Creates `trial`. ST_BUSY: another deployer holds it. Call attempt_end() even
+ * after a failure. */
+enum status attempt_begin(struct attempt *t, struct service *c,
+                          const char *release, struct fault *reterr) MUST_USE;
+/* Stores the archive, unless an intact copy is stored already. */
+enum status attempt_upload(struct attempt *t, struct bytes archive,
+                           struct fault *reterr) MUST_USE;
+/* Begins the next step, in which these machines run the release. */
+enum status attempt_advance(struct attempt *t, struct bytes machines,
+                            struct fault *reterr) MUST_USE;
+/* Makes the release stable, deletes `trial` and prunes old releases, all in one
+ * transaction. ST_TIMEOUT: the outcome is unknown. */
+enum status attempt_commit(struct attempt *t, struct fault *reterr) MUST_USE;
+/* Revokes the lease, and deletes an archive that only this attempt needed.
+ * Returns false if the cluster did not respond. */
+bool attempt_end(struct attempt *t);
+
+/* Returns the error of an attempt whose `trial` is gone. */
+enum status attempt_lost(struct fault *reterr) MUST_USE;
+
+#endif

@@ -1,0 +1,48 @@
+/* Reads a service's machines, stored releases and stable release. */
+#ifndef CMD_CTL_DEPLOY_INVENTORY_H
+#define CMD_CTL_DEPLOY_INVENTORY_H
+
+#include "cmd/ctl/deploy/records.h"
+#include "cmd/ctl/deploy/service.h"
+
+#define INVENTORY_KEYS_MAX 10000 /* of machines, and of releases */
+
+struct fleet_machine {
+    const char *name;
+    struct report report;
+    int64_t revision, time_ns; /* of the report */
+};
+
+/* A zeroed struct is an empty fleet. Machines are sorted by name. */
+struct fleet {
+    struct fleet_machine *machines;
+    size_t count;
+    int64_t revision;
+    struct arena arena;
+};
+
+/* Replaces the fleet, unless it fails. A report that is too large is never
+ * downloaded, and counts as malformed. */
+enum status inventory_fleet(struct service *c, struct fleet *f,
+                            struct fault *reterr) MUST_USE;
+/* Returns NULL if there is no such machine. */
+const struct fleet_machine *inventory_find(const struct fleet *f,
+                                           const char *name);
+
+struct stored_release {
+    char id[RELEASE_ID_SIZE];
+    const struct kv_item *item; /* without its value */
+};
+
+/* Lists the releases, the most recently deployed first. */
+enum status inventory_releases(struct service *c, struct arena *arena,
+                               struct stored_release **ret, size_t *ret_count,
+                               struct fault *reterr) MUST_USE;
+/* Reads `stable` or `trial`, with its author. *ret is NULL if it is absent. */
+enum status inventory_key(struct service *c, const char *name,
+                          struct arena *arena, const struct kv_item **ret,
+                          struct fault *reterr) MUST_USE;
+/* Returns the time and author of a key's last change, as " at … by …". */
+const char *inventory_origin(const struct kv_item *item, struct arena *arena);
+
+#endif

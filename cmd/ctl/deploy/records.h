@@ -1,0 +1,68 @@
+/* The text of the keys `stable`, `trial` and `machines/NAME`. The last two are
+ * lines of the form "name: value", and unknown lines are ignored. The parsers
+ * accept any bytes, and return only validated IDs and printable ASCII. */
+#ifndef CMD_CTL_DEPLOY_RECORDS_H
+#define CMD_CTL_DEPLOY_RECORDS_H
+
+#include "lib/base/buf.h"
+#include "lib/base/must.h"
+
+/* Sizes include the NUL. */
+#define RELEASE_ID_SIZE   65 /* SHA-256 in hex */
+#define ATTEMPT_ID_SIZE   17
+#define REPORT_ERROR_SIZE 512
+#define REPORT_SIZE_MAX   4096
+/* Stands in place of a release ID for what a directory held before the first
+ * deployment. */
+#define RELEASE_ORIGINAL "original"
+
+/* Later steps name machines, or ask them to confirm their health again. */
+enum { STEP_UPLOAD, STEP_CHECK };
+
+struct trial {
+    char attempt[ATTEMPT_ID_SIZE], release[RELEASE_ID_SIZE];
+    uint64_t step;
+    struct bytes machines; /* names, each after a space; borrowed */
+};
+
+enum report_state {
+    REPORT_IDLE,
+    REPORT_CHECKING,
+    REPORT_CHECKED,
+    REPORT_RUNNING, /* runs a release that is not confirmed yet */
+    REPORT_FAILED,  /* has rejected a release, and has gone back */
+    REPORT_MALFORMED
+};
+
+struct report {
+    enum report_state state;
+    char release[RELEASE_ID_SIZE];   /* in the directory now */
+    char confirmed[RELEASE_ID_SIZE]; /* what the machine would go back to */
+    char attempt[ATTEMPT_ID_SIZE];   /* "" if there is none */
+    uint64_t step; /* the last step at which it was healthy and connected */
+    char error[REPORT_ERROR_SIZE];
+};
+
+/* Whether the name can be that of a service or a machine. */
+bool record_is_name(const char *name);
+/* Returns the value of the first line with that name, or no bytes. */
+struct bytes record_field(struct bytes text, const char *name);
+/* Copies exactly size - 1 lowercase hexadecimal digits, or returns false. */
+bool record_id(struct bytes text, char *ret, size_t size);
+/* Like record_id() for a release, but also accepts RELEASE_ORIGINAL. */
+bool record_release(struct bytes text, char ret[RELEASE_ID_SIZE]);
+/* Copies as much as fits, with '?' for each byte that is not printable. */
+void record_printable(struct bytes text, char *ret, size_t size);
+
+bool stable_parse(struct bytes text, char ret[RELEASE_ID_SIZE]) MUST_USE;
+
+bool trial_parse(struct bytes text, struct trial *ret) MUST_USE;
+void trial_write(const struct trial *t, struct buf *to);
+bool trial_names(const struct trial *t, const char *machine);
+
+/* A text that is no report gives REPORT_MALFORMED and empty fields. */
+void report_parse(struct bytes text, struct report *ret);
+void report_write(const struct report *r, struct buf *to);
+const char *report_state_name(enum report_state state);
+
+#endif

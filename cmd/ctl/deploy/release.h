@@ -1,0 +1,46 @@
+/* A release in memory, and its tar archive. */
+#ifndef CMD_CTL_DEPLOY_RELEASE_H
+#define CMD_CTL_DEPLOY_RELEASE_H
+
+#include <sys/stat.h>
+
+#include "lib/base/arena.h"
+#include "lib/base/buf.h"
+#include "lib/base/fault.h"
+
+#define RELEASE_BYTES_MAX ((size_t)256 << 20)
+#define RELEASE_FILES_MAX 20000
+#define RELEASE_PATH_MAX  1024
+#define RELEASE_DEPTH_MAX 64
+
+struct release_file {
+    const char *path; /* relative; "" is the top directory */
+    mode_t mode;      /* S_IFREG, S_IFDIR or S_IFLNK, and bits of 0777 */
+    const char *user, *group; /* "" if unknown */
+    struct bytes contents;    /* of a link: its target, followed by a NUL */
+};
+
+/* A zeroed struct is an empty release. */
+struct release {
+    struct release_file *files;
+    size_t count, capacity, size_bytes;
+    struct arena arena;
+};
+void release_fini(struct release *r);
+
+/* Adds a copy of the file, or fails if its type or path is not allowed or the
+ * release would exceed a limit. The contents are not copied: the caller writes
+ * file->contents.size bytes to *ret_contents. */
+enum status release_add(struct release *r, const struct release_file *file,
+                        uint8_t **ret_contents, struct fault *reterr) MUST_USE;
+/* Sorts the files by path, and verifies cmd-D5. */
+enum status release_finish(struct release *r, struct fault *reterr) MUST_USE;
+
+/* Appends the archive. Equal releases give equal bytes. */
+enum status release_pack(const struct release *r, struct buf *to,
+                         struct fault *reterr) MUST_USE;
+/* Accepts any bytes. The caller finalizes *ret, even after a failure. */
+enum status release_unpack(struct bytes archive, struct release *ret,
+                           struct fault *reterr) MUST_USE;
+
+#endif

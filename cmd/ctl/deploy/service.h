@@ -1,0 +1,85 @@
+/* A command's connection to the keys of one service, /deploy/NAME/.
+ *
+ * Unlike session.h, it keeps no responses and never ends the process after it
+ * has opened. Its blocking functions run the event loop, so watches, timers and
+ * other requests make progress meanwhile. */
+#ifndef CMD_CTL_DEPLOY_SERVICE_H
+#define CMD_CTL_DEPLOY_SERVICE_H
+
+#include "client/client.h"
+#include "cmd/flags/args.h"
+#include "lib/base/arena.h"
+#include "lib/kv/author.h"
+
+#define MS_NS     INT64_C(1000000)
+#define SECOND_NS INT64_C(1000000000)
+#define NEVER_NS  INT64_MAX
+
+struct service {
+    const char *name;
+    struct loop *loop;
+    struct client *client;
+    struct kv *kv;
+    int64_t timeout_ms; /* of blocking requests */
+    bool is_stopping;   /* a termination signal has arrived */
+
+    /* Private. */
+    struct client_options options;
+    struct loop_timer *timer;
+    struct kv_author author;
+    struct buf private_mode;
+    struct arena arena;
+};
+
+/* Returns the first argument, and ends the process unless it is a valid name
+ * of a service and there are at most `words_max` arguments. */
+const char *service_name(const struct args *a, size_t words_max);
+/* `options` may set callbacks and intervals; the flags give the rest. */
+void service_open(struct service *c, const struct args *a, const char *service,
+                  struct client_options options);
+void service_close(struct service *c);
+/* Returns another client with the same endpoints and credentials. */
+struct client *service_new_client(struct service *c);
+/* Adds the endpoints in a list that is separated by commas. */
+void service_add_endpoints(struct service *c, const char *list);
+
+/* Returns the key /deploy/NAME/ + folder + name, allocated in the arena. */
+struct bytes service_key(const struct service *c, struct arena *arena,
+                         const char *folder, const char *name);
+/* Returns all keys in a folder such as "machines/". */
+struct kv_keys service_folder(const struct service *c, struct arena *arena,
+                              const char *folder);
+/* Returns a put whose file has mode 0600 on mounts. */
+struct kv_op service_private_put(struct service *c, struct bytes key,
+                                 struct bytes value);
+
+/* Runs the loop until that time, a signal, or a callback's loop_stop(). */
+void service_wait(struct service *c, int64_t until_ns);
+
+struct response {
+    const struct kv_item *items; /* of a read, or of a transaction's range */
+    size_t count;
+    bool more, succeeded;
+    int64_t revision;
+};
+
+/* Blocking requests. The response is copied into the arena. A termination
+ * signal cancels the request that is in flight. */
+enum status service_read(struct service *c, struct kv_range_spec spec,
+                         struct arena *arena, struct response *ret,
+                         struct fault *reterr) MUST_USE;
+/* Retries if the outcome is unknown, so the transaction must be idempotent. */
+enum status service_write(struct service *c, struct kv_txn_spec spec,
+                          struct arena *arena, struct response *ret,
+                          struct fault *reterr) MUST_USE;
+/* Returns the lease's ID. `op` is KV_LEASE_GRANT or KV_LEASE_REVOKE. */
+enum status service_lease(struct service *c, struct kv_lease request,
+                          int64_t *ret_id, struct fault *reterr) MUST_USE;
+
+/* Reads a release's archive. ST_NOT_FOUND: it is not stored. ST_INVALID: its
+ * hash is not its ID. */
+enum status service_download(struct service *c, const char *release,
+                             struct arena *arena, struct bytes *ret,
+                             struct fault *reterr) MUST_USE;
+
+#endif
