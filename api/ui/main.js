@@ -1,6 +1,7 @@
 // Selects the view from the URL fragment.
 import { call } from "./api.js";
 import { fromLink, nameOf } from "./bytes.js";
+import { DeploysView } from "./deploys.js";
 import { el, fill } from "./dom.js";
 import { ChangesView } from "./feed.js";
 import { KeysView } from "./keys.js";
@@ -11,7 +12,8 @@ import { begin, hasLink } from "./session.js";
 import { checkStatus, watchStatus } from "./status.js";
 
 const main = document.getElementById("main");
-const classes = new Map([["keys", KeysView], ["changes", ChangesView], ["leases", LeasesView], ["members", MembersView]]);
+const classes = new Map([["keys", KeysView], ["changes", ChangesView], ["leases", LeasesView], ["deploys", DeploysView],
+  ["members", MembersView]]);
 const views = {};
 let current = null;
 

@@ -137,6 +137,32 @@ def the_tree_leads_to_a_value(b: Browser, s: Server) -> None:
     b.sees("deleted")
 
 
+@test(limit=120)
+def deployments_show_releases_and_reports_as_text(b: Browser, s: Server) -> None:
+    own = Server(rig.directory())
+    with contextlib.closing(own):
+        b.open(own.url + "/ui/#/deploys")
+        b.sees("There are no deployments")
+        source = rig.directory()
+        with open(source + "/file", "w") as f:
+            f.write("one")
+        for name in ("nginx", "haproxy"):
+            subprocess.run([rig.keelfs(), "deploy", name, source, "--skip-offline", "--endpoints", own.url], check=True,
+                           stdout=subprocess.DEVNULL)
+        release = (own.get("/deploy/nginx/stable") or "").strip()
+        b.click("nginx")
+        b.sees(release[:8] + " (stable)", "program=keelfs", "No machine has an agent", "keelfs deploy nginx --release")
+        for name, state, runs, error in (("web1", "idle", release, ""), ("web2", "failed", "original", MARKUP),
+                                         ("web3", "idle", release, "x" * 5000), (MARKUP, MARKUP, MARKUP, "")):
+            own.put("/deploy/nginx/machines/" + name, "state: %s\nrelease: %s\nerror: %s\n" % (state, runs, error))
+        own.put("/deploy/nginx/trial", "release: %s\nmachines: web1\n" % ("ab" * 32))
+        b.sees("abababab is on trial on 1 machine")
+        expect_equal([re.sub(r" [-\d ]*\d:\d\d:\d\d", "", row) for row in rows(b, "[aria-label=Machines] tbody tr")],
+                     [MARKUP + " unknown malformed", "web1 %s idle" % release[:8], "web2 original failed " + MARKUP,
+                      "web3 unknown malformed"], "the machines")
+        expect(not b.js("return window.hurt || document.querySelector('main img')"), "a report became markup")
+
+
 @test(limit=120, soak=SLOW_BROWSER)
 def the_tree_obeys_the_keyboard(b: Browser, s: Server) -> None:
     s.put("/keyboard/a", "typed")
