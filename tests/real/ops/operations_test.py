@@ -36,6 +36,12 @@ SYSTEMCTL = r"""#!/bin/bash
 # systemctl [OPTION...] start|stop|restart|kill|disable UNIT [OPTION]: as the unit does
 while [[ $1 == -* ]]; do shift; done
 log=/var/log/keelfs.log pid=/run/keelfs.pid
+[[ $1$2 != reloadnginx ]] || exec nginx -s reload
+if [[ $2 == keelfs-agent@* ]]; then
+    name=${2#*@} pid=/run/$2.pid
+    [[ $1 == restart ]] && { setsid keelfs agent run ${name%.*} </dev/null >/var/log/$2.log 2>&1 & echo $! >$pid; }
+    [[ $1 == disable ]] || exit 0
+fi
 stop() {
     kill -"$1" "$(cat $pid)" && while kill -0 "$(cat $pid)"; do sleep 0.1; done
 } 2>/dev/null
@@ -74,7 +80,7 @@ esac </var/log/keelfs.log
 
 MACHINE = r"""
 mount --make-rprivate /
-mount -t overlay machine -o lowerdir=/,upperdir="$1/files",workdir="$1/work" "$1/root"
+mount -t overlay machine -o lowerdir=/,upperdir="$1/files",workdir="$1/work",redirect_dir=on "$1/root"
 mount --rbind /dev "$1/root/dev"
 mount --rbind /sys "$1/root/sys"
 mount -t proc proc "$1/root/proc"
@@ -277,6 +283,11 @@ def follow(base, *pages, setup=None):
 @test(limit=300, needs=("ip", "unshare", "curl", "inotifywait", "nginx"))
 def the_tutorial_and_the_readme_work(base):
     follow(base, "getting-started/TUTORIAL.md", "../README.md")
+
+
+@test(limit=400, needs=("ip", "unshare", "curl", "inotifywait", "nginx", "age"), soak="it repeats the tutorial")
+def the_deployment_guide_and_the_recipes_work(base):
+    follow(base, "getting-started/TUTORIAL.md", "guides/DEPLOY.md", "guides/RECIPES.md")
 
 
 @test(limit=300, needs=("ip", "unshare", "curl"))
