@@ -106,10 +106,10 @@ class Deployer:
     def output(self):
         return self.log.read_text()
 
-    def says(self, text, times=1):
+    def says(self, text):
         def has_said():
             has_ended = self.process.poll() is not None
-            is_there = self.output().count(text) >= times
+            is_there = text in self.output()
             expect(is_there or not has_ended, "the deployer did not say '%s':\n%s" % (text, self.output()))
             return is_there
         tap.wait_until(has_said, 60, "the deployer saying '%s'" % text, pause=0.02)

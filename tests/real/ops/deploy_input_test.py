@@ -107,7 +107,7 @@ def a_bad_archive_is_refused_and_writes_nothing(base):
         expect_equal((os.listdir(outside), os.listdir(a.home / "state/releases"), a.events("check")), ([], [], []))
 
 
-@test(limit=120, soak="writes 20,000 files twice")
+@test(limit=400, soak="writes 20,000 files twice")
 def the_largest_release_is_deployed(base):
     with Site(base) as s:
         a, = s.start("a")

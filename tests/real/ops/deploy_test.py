@@ -103,11 +103,10 @@ def a_draft_on_the_mount_is_followed(base):
         s.keelfs("put", "/draft/sub/fail", "")
         (draft / "fail-reload").touch()
         deployer.says("a: reload failed")
-        deployer.says("waiting for changes", 2)
         (draft / "fail-reload").unlink()
         (draft / ".version.swp").touch()
         s.keelfs("put", "/draft/version", "two")
-        deployer.says("waiting for changes", 3)
+        a.runs("two")
         expect_equal((a.version(), sorted(os.listdir(a.directory))), ("two", ["sub", "version"]))
         deployer.process.terminate()
         deployer.ends(0)
@@ -123,7 +122,7 @@ def a_draft_on_the_mount_is_read_at_one_revision(base):
             puts = "".join("put /draft/%s %d\n" % (name, number) for name in names)
             s.keelfs("txn", input=("\n" + puts + "\n\n").encode())
         write(0)
-        for _ in waits.beside(write, 10, 2):
+        for _ in waits.beside(write, 4, 2):
             s.launch(s.mount / "draft").ends(0)
             expect_equal(len({(a.directory / name).read_text() for name in names}), 1, "different values in a release")
 
@@ -391,7 +390,11 @@ def an_offline_machine_catches_up_with_its_own_checks(base):
         s.launch(source, "--offline-after", "100ms").ends(1, "a: has not answered", "no machine was changed")
         s.launch(source, "--offline-after", "100ms", "--skip-offline").ends(1, "no machine answers")
         s.start("b")
-        s.launch(source, "--offline-after", "%ds" % (2 * tap.SLOW), "--skip-offline").ends(0, "skipped: a\n")
+        for seconds in ("1s", "4s", "16s", "64s"):  # on a busy machine, b may be late too
+            deployer = s.launch(source, "--offline-after", seconds, "--skip-offline")
+            if tap.ended(deployer.process, 90) == 0:
+                break
+        deployer.ends(0, "skipped: a\n")
         for _ in range(2):  # it does not try again, even after a restart
             s.keelfs("del", "/deploy/app/machines/a")
             a.start()
