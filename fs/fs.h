@@ -95,6 +95,9 @@ struct fs_options {
     /* Where the mounted keystore is an image of another one: that one, for what
      * its users ask in their own words.  NULL: it is none. */
     struct kv *original;
+    /* Not empty if the mount may outlive the process. It is stored in the
+     * journal, for the next process to compare with its own settings. */
+    struct bytes identity;
 };
 
 static inline bool fs_reads_without_quorum(const struct fs_options *o)
@@ -208,6 +211,51 @@ enum status fs_take_over(struct kv *kv, int fd, struct bytes state,
 void fs_resume(struct fs *fs, int64_t now_ns);
 /* Ends without a word to the kernel: another process has the mount. */
 void fs_leave(struct fs *fs);
+
+/* --- across a restart or a crash (fs/recovery.c) --- */
+
+/* What a service manager keeps of a mount. */
+struct fs_stored {
+    int device;   /* from fs_device_clone(); nobody reads it */
+    int journal;  /* a memfd */
+    int requests; /* from fs_hand_over(), with the waiting requests; or -1 */
+};
+
+/* The mount's device number, as stat() shows it. */
+uint64_t fs_device(const struct fs *fs);
+/* Returns another descriptor of the same FUSE connection, or -1 and errno. When
+ * a process dies, the kernel fails the requests that it had read, provided that
+ * no other process has the descriptor from which it read them. */
+int fs_device_clone(int device);
+
+/* From now on, records the mount in the memfd, which is empty or this mount's
+ * earlier journal. It borrows the descriptor. After a takeover, call it just
+ * before fs_resume(). */
+enum status fs_keep_journal(struct fs *fs, int fd,
+                            struct fault *reterr) MUST_USE;
+/* Call it at the end of each loop iteration. */
+void fs_checkpoint(struct fs *fs);
+/* Adds the state from fs_hand_over(), so that the next process loses nothing.
+ */
+enum status fs_journal_add_state(int fd, struct bytes state,
+                                 struct fault *reterr) MUST_USE;
+
+/* The errors of the next two are reasons why the mount cannot be kept. */
+struct fs_waiting {
+    struct buf identity, mount_point; /* the latter ends with a NUL */
+    int64_t revision;                 /* that the mount showed last */
+    bool is_clean;                    /* it has the state of a handover */
+};
+/* *ret starts zeroed, and the caller frees its buffers. */
+enum status fs_journal_describe(int fd, struct fs_waiting *ret,
+                                struct fault *reterr) MUST_USE;
+/* fs_take_over() from a journal. It borrows the descriptors. */
+enum status fs_recover(struct kv *kv, const struct fs_stored *from,
+                       const struct fs_options *options, int64_t now_ns,
+                       struct fs **ret, struct fault *reterr) MUST_USE;
+/* Why a recovered mount has to be replaced after all, now that a quorum has
+ * responded; otherwise NULL. */
+const char *fs_store_mismatch(const struct fs *fs);
 
 /* Takes away what is mounted there, lazily: whoever is inside gets ENOTCONN.
  * A signal's handler may call it. */

@@ -31,6 +31,7 @@
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "fs/ops/local_names.h"
+#include "fs/proc/worker_process.h"
 #include "fs/session.h"
 #include "lib/base/hash/crc32c.h"
 
@@ -165,7 +166,7 @@ static void save_requests(struct fs_carry *c)
     }
 }
 
-static void save(struct fs *fs, struct buf *ret)
+static void save(struct fs *fs, bool is_whole, struct buf *ret)
 {
     struct fs_carry c = {.fs = fs, .to = ret, .version = FS_CARRY_VERSION_MAX};
     struct terms t = {.wants = fs->wants,
@@ -180,13 +181,20 @@ static void save(struct fs *fs, struct buf *ret)
     buf_clear(ret);
     (void)buf_extend(ret, HEAD_SIZE);
     carry_terms(&c, &t);
-    carry_all(&c);
-    save_requests(&c);
+    if (is_whole) {
+        carry_all(&c);
+        save_requests(&c);
+    }
     fs_carry_fini(&c);
     free_terms(&t);
     put_u32(ret->data, MAGIC);
     put_u32(ret->data + 4, c.version);
     put_u32(ret->data + 8, crc32c(0, bytes_after(buf_bytes(ret), HEAD_SIZE)));
+}
+
+void fs_terms_save(struct fs *fs, struct buf *ret)
+{
+    save(fs, false, ret);
 }
 
 void fs_resume(struct fs *fs, int64_t now_ns)
@@ -215,7 +223,7 @@ enum status fs_hand_over(struct fs *fs, struct buf *ret_state, int *ret_fd,
                          "cannot keep the mount's file descriptor");
     }
     fs_noopen_drop_values(fs);
-    save(fs, ret_state);
+    save(fs, true, ret_state);
     fs_leave(fs);
     return ST_OK;
 }
@@ -269,11 +277,11 @@ static enum status open_device(struct fs *fs, int fd, struct fault *reterr)
 /* Repeats the saved INIT for libfuse. The kernel rejects the reply and keeps
  * the original parameters, so the new ones must be the same. */
 static enum status begin_session(struct fs *fs, const struct terms *t, int fd,
-                                 void (*prepare)(struct fs *fs, void *arg),
-                                 void *arg, struct fault *reterr)
+                                 const struct fs_loader *loader,
+                                 struct fault *reterr)
 {
-    if (prepare != NULL) {
-        prepare(fs, arg);
+    if (loader->prepare != NULL) {
+        loader->prepare(fs, loader->arg);
     }
     enum status st = fs_users_begin(fs, reterr);
     if (st == ST_OK) {
@@ -283,6 +291,7 @@ static enum status begin_session(struct fs *fs, const struct terms *t, int fd,
         st = open_device(fs, fd, reterr);
     }
     if (st != ST_OK) {
+        (void)close(fd);
         return st;
     }
     buf_append(&fs->init, buf_bytes(&t->init));
@@ -298,12 +307,14 @@ static enum status begin_session(struct fs *fs, const struct terms *t, int fd,
     return fs->mount_point != NULL ? fs_helpers_start(fs, reterr) : ST_OK;
 }
 
-static void load_requests(struct fs_carry *c)
+void fs_state_load(struct fs_carry *c, int64_t revision, bool has_requests)
 {
+    carry_all(c);
+    fs_feed_begin(c->fs, revision);
     const size_t count = fs_carry_count(c, 0);
     for (size_t i = 0; i < count; i++) {
         const struct bytes request = read_sized(&c->from);
-        if (reader_ok(&c->from)) {
+        if (reader_ok(&c->from) && has_requests) {
             feed(c->fs, request);
         }
     }
@@ -313,14 +324,14 @@ enum status fs_take_over(struct kv *kv, int fd, struct bytes state,
                          const struct fs_options *options, int64_t now_ns,
                          struct fs **ret, struct fault *reterr)
 {
-    return fs_take_over_with(kv, fd, state, options, now_ns, NULL, NULL, ret,
-                             reterr);
+    return fs_take_over_by(kv, fd, state, options, now_ns,
+                           &(struct fs_loader){.arg = NULL}, ret, reterr);
 }
 
-enum status fs_take_over_with(struct kv *kv, int fd, struct bytes state,
-                              const struct fs_options *options, int64_t now_ns,
-                              void (*prepare)(struct fs *fs, void *arg),
-                              void *arg, struct fs **ret, struct fault *reterr)
+enum status fs_take_over_by(struct kv *kv, int fd, struct bytes state,
+                            const struct fs_options *options, int64_t now_ns,
+                            const struct fs_loader *loader, struct fs **ret,
+                            struct fault *reterr)
 {
     enum status st = check_header(state, reterr);
     if (st != ST_OK) {
@@ -341,11 +352,10 @@ enum status fs_take_over_with(struct kv *kv, int fd, struct bytes state,
         fs->mount_point = xcalloc(1, t.mount_point.size + 1);
         memcpy(fs->mount_point, t.mount_point.data, t.mount_point.size);
     }
-    st = begin_session(fs, &t, fd, prepare, arg, reterr);
+    st = begin_session(fs, &t, fd, loader, reterr);
     if (st == ST_OK) {
-        carry_all(&c);
-        fs_feed_begin(fs, t.revision);
-        load_requests(&c);
+        loader->load != NULL ? loader->load(&c, t.revision, loader->arg)
+                             : fs_state_load(&c, t.revision, true);
         st = reader_done(&c.from)
                  ? ST_OK
                  : fault_set(
@@ -360,6 +370,7 @@ enum status fs_take_over_with(struct kv *kv, int fd, struct bytes state,
         return st;
     }
     fs_cache_start(fs);
+    fs_worker_process_seal(fs->worker_process);
     fs->mounted = fs->taken = fs->mount_point != NULL;
     *ret = fs;
     return ST_OK;

@@ -19,6 +19,7 @@
 #include "fs/noopen/noopen.h"
 #include "fs/notify/watch.h"
 #include "fs/proc/procfs.h"
+#include "fs/proc/worker_process.h"
 #include "fs/session.h"
 #include "lib/base/must.h"
 #include "lib/base/stderr.h"
@@ -142,6 +143,7 @@ enum status fs_mount(struct kv *kv, const char *path,
         goto out;
     }
     fs_cache_start(fs);
+    fs_worker_process_seal(fs->worker_process);
     fs_feed_begin(fs, 0);
     fs_poll_leader(fs);
     *ret = fs;

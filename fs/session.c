@@ -3,6 +3,7 @@
 #include "fs/session.h"
 
 #include <errno.h>
+#include <linux/fuse.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,6 +28,8 @@
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "fs/ops/local_names.h"
+#include "fs/proc/worker_process.h"
+#include "fs/recovery.h"
 #include "fs/router.h"
 #include "lib/base/must.h"
 
@@ -130,6 +133,7 @@ static void destroy(struct fs *fs)
     fs_inheritance_fini(fs);
     fs_users_free(fs);
     fs_opened_fini(fs);
+    fs_recovery_free(fs);
     buf_fini(&fs->temp_names);
     must(heap_first(&fs->timers) == NULL);
     heap_fini(&fs->timers);
@@ -150,6 +154,7 @@ static void destroy_when_idle(struct fs *fs)
 void fs_close(struct fs *fs)
 {
     fs->stopping = true;
+    fs_recovery_end(fs);
     if (fs->phase == FS_PHASE_HANDED_OVER) {
         fs_calls_abandon(fs); /* before anything else can answer them */
     }
@@ -167,6 +172,7 @@ void fs_close(struct fs *fs)
     }
     fs_cache_stop(fs);
     fs_helpers_stop(fs);
+    fs_worker_process_free(fs->worker_process);
     fs_replay_end(fs);
     list_each (at, &fs->handles) {
         struct fs_writing *w =
@@ -263,8 +269,8 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
                        (struct bytes){fs->input.mem, fs->input.size});
         }
         fs->requests_read++;
-        if (!fs_cache_holds(fs,
-                            (struct bytes){fs->input.mem, fs->input.size})) {
+        const struct bytes request = {fs->input.mem, fs->input.size};
+        if (!fs_recovery_refuses(fs, request) && !fs_cache_holds(fs, request)) {
             fuse_session_process_buf(fs->session, &fs->input);
         }
         count++;
@@ -283,12 +289,16 @@ bool fs_ended(struct fs *fs)
     return fuse_session_exited(fs->session) != 0;
 }
 
-/* --- without a mount --- */
+/* --- without a mount, or with a journal --- */
 
 static ssize_t write_packet(int fd, struct iovec *iov, int count,
                             void *userdata)
 {
     const struct fs_system *s = &((struct fs *)userdata)->system;
+    const struct fuse_out_header *out = iov[0].iov_base;
+    if (out->unique != 0) { /* a reply, and not a notification */
+        fs_recovery_commit(userdata);
+    }
     return s->write != NULL ? s->write(s->device, iov, count)
                             : writev(fd, iov, count);
 }

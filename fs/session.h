@@ -10,13 +10,26 @@ enum status fs_session_open(struct fs *fs, struct fault *reterr) MUST_USE;
 /* Its bytes come and go through one end of a socket pair. */
 enum status fs_session_attach(struct fs *fs, int fd,
                               struct fault *reterr) MUST_USE;
-/* fs_take_over() for a mount whose helpers, and device, are somebody else's:
- * `prepare` sees to them before anything is read or answered; NULL: ours. */
-enum status fs_take_over_with(struct kv *kv, int fd, struct bytes state,
-                              const struct fs_options *options, int64_t now_ns,
-                              void (*prepare)(struct fs *fs, void *arg),
-                              void *arg, struct fs **ret,
-                              struct fault *reterr) MUST_USE;
+
+/* The variable steps of fs_take_over(). Either function may be NULL. */
+struct fs_carry;
+struct fs_loader {
+    /* Supplies other workers and another device, before anything is read. */
+    void (*prepare)(struct fs *fs, void *arg);
+    /* Replaces fs_state_load(). */
+    void (*load)(struct fs_carry *c, int64_t revision, void *arg);
+    void *arg;
+};
+enum status fs_take_over_by(struct kv *kv, int fd, struct bytes state,
+                            const struct fs_options *options, int64_t now_ns,
+                            const struct fs_loader *loader, struct fs **ret,
+                            struct fault *reterr) MUST_USE;
+/* Writes the beginning of a handover's state: what the kernel was told. */
+void fs_terms_save(struct fs *fs, struct buf *ret);
+/* Loads the rest of that state, and begins the watch after `revision`. Unless
+ * `has_requests`, the kernel has aborted the requests that were waiting. */
+void fs_state_load(struct fs_carry *c, int64_t revision, bool has_requests);
+
 /* All but the unmounting. */
 void fs_close(struct fs *fs);
 

@@ -429,7 +429,9 @@ static void request_page(struct mirror *m);
 void mirror_apply_load(struct mirror *m)
 {
     mirror_difference_apply(m);
-    const bool is_history_lost = m->was_loaded && !m->is_intact;
+    const bool is_history_lost =
+        m->was_loaded && !m->is_intact && m->options.first_revision == 0;
+    m->options.first_revision = 0;
     if (is_history_lost && m->options.on_history_lost != NULL) {
         m->options.on_history_lost(m->revision, m->load_revision);
     }
@@ -471,6 +473,11 @@ static bool accept_response(struct mirror *m)
         return false;
     }
     if (m->page_epoch != m->epoch) {
+        begin_load(m);
+        return false;
+    }
+    if (is_missing && m->options.first_revision != 0) {
+        m->options.first_revision = 0;
         begin_load(m);
         return false;
     }
@@ -620,6 +627,9 @@ static void reset_load(struct mirror *m)
     m->keys.loads = !m->was_loaded;
     m->load++;
     m->load_revision = m->is_intact ? m->revision : 0;
+    if (m->options.first_revision != 0) {
+        m->load_revision = m->options.first_revision;
+    }
     m->page_range = 0;
     m->page_limit = PAGE_KEYS_MIN;
     m->retry_ns = 0;
@@ -711,6 +721,14 @@ void mirror_resume_from(struct mirror *m, int64_t revision)
     m->revision = m->header.revision = revision;
     m->was_loaded = m->is_intact = true;
     mirror_on_gap(m);
+}
+
+void mirror_skip_first_revision(struct mirror *m)
+{
+    if (m->options.first_revision != 0) {
+        m->options.first_revision = 0;
+        mirror_on_gap(m);
+    }
 }
 
 void mirror_feed_stop(struct mirror *m)

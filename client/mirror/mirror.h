@@ -53,6 +53,9 @@ struct mirror_options {
      * With a cache it does not, because the cache fetches them. */
     bool follows_values;
     int64_t request_ms; /* the default timeout */
+    /* If not 0, the first load reads this revision if the cluster has it, so
+     * that watchers get the changes since then. */
+    int64_t first_revision;
     /* Called with ST_OK when a load is complete, or with the error of a load
      * or watch, which is retried. May be NULL. */
     void (*on_state)(void *arg, enum status st);
@@ -71,6 +74,9 @@ struct mirror *mirror_new(struct loop *l, struct kv *remote,
  * NULL. */
 void mirror_stop(struct mirror *m);
 void mirror_free(struct mirror *m);
+
+/* Cancels first_revision, because a later one is about to be shown. */
+void mirror_skip_first_revision(struct mirror *m);
 
 struct kv *mirror_kv(struct mirror *m);
 

@@ -59,7 +59,7 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     }
     entry.entry_timeout = seconds(term_ns);
     entry.attr_timeout = n->directory ? 0 : seconds(term_ns);
-    n->lookups++;
+    fs_node_add_lookup(fuse_req_userdata(req), n);
     if (fuse_reply_entry(req, &entry) != 0) {
         n->lookups--;
     }

@@ -160,8 +160,8 @@ void fs_cache_start(struct fs *fs)
     fs_pins_init(cache);
     fs_contention_init(cache);
     fs->cache = cache;
-    if (!fs_cache_threads_start(&cache->threads, fs_helpers_private_root(fs),
-                                fs->device)) {
+    if (!fs_cache_threads_start(&cache->threads, fs->worker_process,
+                                fs_helpers_private_root(fs), fs->device)) {
         fs_cache_stop(fs);
     }
 }

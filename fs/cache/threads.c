@@ -160,7 +160,8 @@ static void *keeper_main(void *arg)
 
 /* --- for the loop --- */
 
-bool fs_cache_threads_start(struct fs_cache_threads *all, const char *root,
+bool fs_cache_threads_start(struct fs_cache_threads *all,
+                            struct fs_worker_process *process, const char *root,
                             dev_t device)
 {
     *all = (struct fs_cache_threads){
@@ -170,8 +171,9 @@ bool fs_cache_threads_start(struct fs_cache_threads *all, const char *root,
         all->of[i] = (struct fs_cache_thread){.all = all, .wakeups = {-1, -1}};
         ok = ok && pipe2(all->of[i].wakeups, O_CLOEXEC) == 0;
     }
-    ok = ok && pthread_create(&all->of[FS_CACHE_KEEPER].thread, NULL,
-                              keeper_main, all) == 0;
+    ok = ok &&
+         fs_worker_process_thread(process, &all->of[FS_CACHE_KEEPER].thread,
+                                  keeper_main, all) == 0;
     all->started = ok;
     for (size_t i = 0; ok && i < FS_CACHE_THREADS; i++) {
         uint8_t byte = NOT_STARTED;

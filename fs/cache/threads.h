@@ -8,6 +8,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "fs/proc/worker_process.h"
+
 /* The index of the keeper. All other threads are pinners. There are several, to
  * keep up with programs that stat in parallel, as git does. */
 #define FS_CACHE_KEEPER  0
@@ -46,7 +48,8 @@ struct fs_cache_threads {
 
 /* Returns false if the threads cannot be started. The caller must call
  * fs_cache_threads_stop() in either case. */
-bool fs_cache_threads_start(struct fs_cache_threads *all, const char *root,
+bool fs_cache_threads_start(struct fs_cache_threads *all,
+                            struct fs_worker_process *process, const char *root,
                             dev_t device);
 void fs_cache_threads_stop(struct fs_cache_threads *all);
 void fs_cache_thread_run(struct fs_cache_thread *t, struct fs_cache_job job);

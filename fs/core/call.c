@@ -548,6 +548,7 @@ void fs_call_shows(const struct fs_call *c, struct fs_node *n)
     const bool alias = n->directory && n->alias_of != NULL;
     struct fs_node *real = alias ? n->alias_of : n;
     n->seen = true;
+    fs_node_touch(c->fs, n);
     real->stray = alias || c->target.alias != 0 || c->is_early;
 }
 
@@ -569,7 +570,7 @@ void fs_reply_entry(struct fs_call *c, struct fs_node *n)
         entry.attr_timeout = fs_kept_attr_s(c->fs, n);
         whole = entry.attr_timeout > 0;
     }
-    n->lookups++;
+    fs_node_add_lookup(c->fs, n);
     fs_call_shows(c, n);
     (void)fs_node_hold(n);
     if (reads) {

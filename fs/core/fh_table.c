@@ -1,4 +1,6 @@
-/* See fh_table.h. The most recently freed number is reused first. */
+/* See fh_table.h. A number is the process's generation in its upper half, and a
+ * slot's position in the lower. The most recently freed slot is reused first.
+ */
 
 #include "fs/core/fh_table.h"
 
@@ -8,58 +10,67 @@ static void grow(struct fs_opened *o, uint64_t count)
 {
     if (count > o->capacity) {
         o->capacity = count < 64 ? 64 : 2 * count;
-        o->things = (void **)xrealloc((void *)o->things,
-                                      o->capacity * sizeof o->things[0]);
+        o->slots = xrealloc(o->slots, o->capacity * sizeof o->slots[0]);
         o->free = xrealloc(o->free, o->capacity * sizeof o->free[0]);
+    }
+}
+
+static void find_free(struct fs_opened *o)
+{
+    o->has_gaps = false;
+    o->free_count = 0;
+    for (size_t i = 0; i < o->count; i++) {
+        if (o->slots[i].thing == NULL) {
+            o->free[o->free_count++] = i + 1;
+        }
     }
 }
 
 uint64_t fs_opened_add(struct fs *fs, void *thing)
 {
     struct fs_opened *o = &fs->opened;
-    uint64_t number;
+    uint64_t position;
+    if (o->has_gaps) {
+        find_free(o);
+    }
     if (o->free_count > 0) {
-        number = o->free[--o->free_count];
+        position = o->free[--o->free_count];
     } else {
         grow(o, o->count + 1);
-        number = ++o->count;
+        position = ++o->count;
     }
-    o->things[number - 1] = thing;
+    const uint64_t number = (uint64_t)o->generation << 32 | position;
+    o->slots[position - 1] = (struct fs_opened_slot){thing, number};
     return number;
 }
 
 void fs_opened_put(struct fs *fs, uint64_t number, void *thing)
 {
     struct fs_opened *o = &fs->opened;
-    must(number > 0);
-    grow(o, number);
-    while (o->count < number) {
-        o->things[o->count++] = NULL;
-        o->free[o->free_count++] = o->count;
+    const uint32_t position = (uint32_t)number;
+    must(position > 0);
+    grow(o, position);
+    while (o->count < position) {
+        o->slots[o->count++] = (struct fs_opened_slot){.thing = NULL};
     }
-    for (size_t i = o->free_count; i > 0; i--) {
-        if (o->free[i - 1] == number) {
-            o->free[i - 1] = o->free[--o->free_count];
-            o->things[number - 1] = thing;
-            return;
-        }
-    }
-    unreachable("bug in keelfs: two open files or directories have the same "
-                "file handle number");
+    must(o->slots[position - 1].thing == NULL);
+    o->slots[position - 1] = (struct fs_opened_slot){thing, number};
+    o->free_count = 0;
+    o->has_gaps = true;
 }
 
 void fs_opened_remove(struct fs *fs, uint64_t number)
 {
     struct fs_opened *o = &fs->opened;
     if (number != 0) {
-        must(number <= o->count && o->things[number - 1] != NULL);
-        o->things[number - 1] = NULL;
-        o->free[o->free_count++] = number;
+        must(fs_opened(fs, number) != NULL);
+        o->slots[(uint32_t)number - 1].thing = NULL;
+        o->free[o->free_count++] = (uint32_t)number;
     }
 }
 
 void fs_opened_fini(struct fs *fs)
 {
-    free((void *)fs->opened.things);
+    free(fs->opened.slots);
     free(fs->opened.free);
 }

@@ -13,11 +13,14 @@ void fs_opened_put(struct fs *fs, uint64_t number, void *thing);
 void fs_opened_remove(struct fs *fs, uint64_t number); /* accepts 0 */
 void fs_opened_fini(struct fs *fs);
 
-/* Returns NULL for 0, the number of an open that needs no state. */
+/* Returns NULL for 0, the number of an open that needs no state, and for a
+ * number whose object was lost in a crash. */
 static inline void *fs_opened(const struct fs *fs, uint64_t number)
 {
-    must(number <= fs->opened.count);
-    return number == 0 ? NULL : fs->opened.things[number - 1];
+    const uint32_t index = (uint32_t)number - 1;
+    return index < fs->opened.count && fs->opened.slots[index].number == number
+               ? fs->opened.slots[index].thing
+               : NULL;
 }
 
 #endif

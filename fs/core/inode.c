@@ -134,11 +134,13 @@ void fs_node_set_empty(struct fs *fs, struct fs_node *n, bool empty,
     unindex_empty(fs, n);
     n->state = empty ? FS_NODE_EMPTY : FS_NODE_STORED;
     n->empty.until_ns = until_ns;
+    fs_node_touch(fs, n);
     index_empty(fs, n);
 }
 
 static void unname(struct fs *fs, struct fs_node *n)
 {
+    fs_node_touch(fs, n);
     n->alias = 0;
     unindex_empty(fs, n);
     fs->hooks->unnamed(n);
@@ -166,6 +168,7 @@ static void name(struct fs *fs, struct fs_node *n, struct bytes key)
     n->by_key.key = buf_bytes(&n->name);
     struct omap_node *other = omap_insert(&fs->nodes_by_key, &n->by_key);
     must(other == NULL);
+    fs_node_touch(fs, n);
     index_empty(fs, n);
     fs_local_index(fs, n);
 }
@@ -223,6 +226,7 @@ static struct fs_node *node_with(struct fs *fs, bool directory, uint64_t id)
     list_init(&n->handles);
     list_init(&n->waiters);
     list_init(&n->state_link);
+    fs_node_touch(fs, n);
     return n;
 }
 
@@ -282,6 +286,7 @@ static void node_free(struct fs *fs, struct fs_node *n)
     buf_fini(&n->record_bytes);
     fs->hooks->file_part->fini(n);
     fs_node_set_last_value(fs, n, NULL);
+    fs_journal_forget(fs, &n->journal);
     struct fs_node *joined = n->alias_of;
     free(n);
     fs_node_drop(fs, joined);
@@ -313,6 +318,7 @@ void fs_node_forget(struct fs *fs, fuse_ino_t id, uint64_t lookups)
     }
     n->lookups -= lookups < n->lookups ? lookups : n->lookups;
     n->seen = n->seen && n->lookups > 0;
+    fs_node_touch(fs, n);
     if (n->state == FS_NODE_EMPTY && n->lookups == 0) {
         (void)fs_node_hold(n);
         fs->hooks->forget_empty(fs, n);
@@ -492,6 +498,7 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
     }
     n->mod_revision = item->mod_revision;
     n->version = item->version;
+    fs_node_touch(fs, n);
     fs_clock_saw(fs, fs_ctime_of(n));
 }
 
@@ -539,6 +546,7 @@ void fs_node_lose(struct fs *fs, struct fs_node *n)
         fs_node_end(fs, n, FS_NODE_REMOVED); /* which keeps its last value */
     }
     n->state = n->state == FS_NODE_ALIAS ? n->state : FS_NODE_LOST;
+    fs_node_touch(fs, n);
     fs_node_invalidate(fs, n);
 }
 
@@ -785,7 +793,7 @@ static enum fs_node_state carry_end(struct fs_carry *c, struct fs_node *n)
         end--;
     }
     CARRY(c, end);
-    if (c->version >= FS_CARRY_END_REASONS) {
+    if (c->version >= FS_CARRY_END_REASONS && !c->is_journal) {
         CARRY(c, n->last_value);
     }
     if (c->loads) {
@@ -805,8 +813,8 @@ static void carry_node(struct fs_carry *c, struct fs_node *n, bool *is_copy)
                     : fs_node_exists(n) ? LIFE_EXISTS
                                         : LIFE_NEW;
     /* 0.3.0 counts local names as keys: see fs_local_keep_directories(). */
-    bool empty =
-        n->state == FS_NODE_EMPTY && !fs_local_needs(c->fs, fs_node_key(n));
+    bool empty = n->state == FS_NODE_EMPTY &&
+                 (c->is_journal || !fs_local_needs(c->fs, fs_node_key(n)));
     int64_t moved_ns = n->directory ? n->renamed_ns : 0;
     if (!c->loads) {
         buf_append(&key, fs_node_key(n));
@@ -842,6 +850,9 @@ static void carry_node(struct fs_carry *c, struct fs_node *n, bool *is_copy)
     CARRY(c, *is_copy);
     const enum fs_node_state end = carry_end(c, n);
     CARRY(c, n->locked_as);
+    if (c->is_journal) {
+        CARRY(c, n->unanswered_in);
+    }
     if (c->loads) {
         n->state = life == LIFE_NEW    ? FS_NODE_NEW
                    : life == LIFE_GONE ? end
@@ -871,7 +882,9 @@ static void carry_references(struct fs_carry *c, struct fs_node *n,
 {
     struct fs *fs = c->fs;
     fs_carry_held(c, &n->alias_of);
-    fs_carry_node(c, is_copy ? &n->original : &n->copy);
+    if (!c->is_journal) {
+        fs_carry_node(c, is_copy ? &n->original : &n->copy);
+    }
     if (c->loads && n->alias_of != NULL) {
         n->state = FS_NODE_ALIAS;
         list_push(&fs->aliases, &n->state_link);
@@ -913,4 +926,33 @@ void fs_nodes_carry(struct fs_carry *c)
     }
     free(is_copy);
     free((void *)all);
+}
+
+void fs_node_save(struct fs_carry *c, struct fs_node *n)
+{
+    CARRY(c, n->id);
+    carry_references(c, n, false);
+    CARRY(c, n->directory);
+    carry_node(c, n, &(bool){false});
+}
+
+void fs_node_load(struct fs_carry *c)
+{
+    uint64_t id = 0;
+    bool directory = false;
+    CARRY(c, id);
+    CARRY(c, (uint64_t){0}); /* the reference */
+    CARRY(c, directory);
+    carry_node(
+        c, id == FUSE_ROOT_ID ? c->fs->root : node_with(c->fs, directory, id),
+        &(bool){false});
+}
+
+void fs_node_load_references(struct fs_carry *c)
+{
+    struct fs_node *n = NULL;
+    fs_carry_node(c, &n);
+    if (n != NULL) {
+        carry_references(c, n, false);
+    }
 }

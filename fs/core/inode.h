@@ -27,6 +27,7 @@
 
 #include "fs/core/attr_record.h"
 #include "fs/core/internal.h"
+#include "fs/core/journal.h"
 
 /* The last node numbers are those below .keelfs (fs/control/vnode.h): of the
  * directory and its files, before them of leases/, and of at/ and log/. */
@@ -89,6 +90,7 @@ struct fs_node {
     struct fs_local *local;
 
     /* Private to inode.c. */
+    struct fs_journal_entry journal;
     struct hmap_node by_id;
     struct omap_node by_key;
     struct buf name;          /* 'd' or 'f', and the key */
@@ -126,6 +128,9 @@ struct fs_node {
     /* When it was renamed without the kernel, and for a file in which revision.
      * The time is 0 once the kernel has the new name. */
     int64_t renamed_ns, renamed_in;
+    /* The last revision that changed a directory's names, and whose events
+     * depended on a reply that was still due (fs/notify/watch.c). */
+    int64_t unanswered_in;
     uint32_t mutations_parked; /* calls that hold its lock in the kernel */
 
     struct list handles;    /* open ones, oldest first */
@@ -263,6 +268,19 @@ void fs_nodes_swap_below(struct fs *fs, struct bytes a, struct bytes b);
 struct fs_node *fs_node_first_below(const struct fs *fs, bool directory,
                                     struct bytes beginning);
 struct fs_node *fs_node_next_below(struct fs_node *n, struct bytes beginning);
+
+/* Its record in the journal is outdated. */
+static inline void fs_node_touch(struct fs *fs, struct fs_node *n)
+{
+    fs_journal_touch(fs, FS_JOURNAL_NODE, &n->journal);
+}
+
+/* Counts a reference that a reply is about to give the kernel. */
+static inline void fs_node_add_lookup(struct fs *fs, struct fs_node *n)
+{
+    n->lookups++;
+    fs_node_touch(fs, n);
+}
 
 static inline struct fs_node *fs_node_hold(struct fs_node *n)
 {

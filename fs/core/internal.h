@@ -45,11 +45,23 @@ struct fs_timer {
     void (*fire)(struct fs *fs, struct fs_timer *timer);
 };
 
+/* fs/core/journal.h. Embedded in each object that has a record. Zeroed
+ * means that it has none. */
+struct fs_journal_entry {
+    struct list link; /* in fs_journal.changed; zeroed while unchanged */
+    uint64_t offset;  /* of its record */
+};
+
 /* fs/core/fh_table.h */
 struct fs_opened {
-    void **things;  /* NULL: the number is free */
-    uint64_t *free; /* those numbers; as much room as for `things` */
+    struct fs_opened_slot {
+        void *thing; /* NULL: the slot is free */
+        uint64_t number;
+    } * slots;
+    uint64_t *free; /* positions of free slots, from 1; as large as `slots` */
     size_t count, free_count, capacity;
+    bool has_gaps;       /* `free` must be rebuilt, after fs_opened_put() */
+    uint32_t generation; /* differs between the processes of a journal */
 };
 
 /* fs/core/last_lookup.c. The thread's next call clears it. */
@@ -195,7 +207,8 @@ struct fs {
         int64_t revision; /* the last one given to a local inode */
         struct list holds;
         size_t holds_count;
-        struct fs_timer due; /* when the holds are checked next */
+        struct fs_journal_entry journal; /* of the holds and the revision */
+        struct fs_timer due;             /* when the holds are checked next */
         struct fs_delayed_renames *renames;
     } local;
     uint64_t last_values_bytes; /* of all fs_node.last_value */
@@ -244,7 +257,10 @@ struct fs {
     bool lacks_root_name;     /* the kernel may list the root without %root */
 
     enum fs_cache_policy cache_policy;
-    struct fs_cache *cache; /* NULL: the kernel gets no leases */
+    struct fs_cache *cache;       /* NULL: the kernel gets no leases */
+    struct fs_journal *journal;   /* NULL: the mount ends with the process */
+    struct fs_recovery *recovery; /* fs/recovery.c; NULL likewise */
+    struct fs_worker_process *worker_process; /* NULL: they run in this one */
     struct fs_feed *feed;
     struct fs_linger *linger;
     struct fs_orphans *orphans; /* fs/file/orphans.h; NULL until needed */

@@ -60,6 +60,7 @@ struct fs_listing *fs_listing_new(struct fs *fs, struct fs_node *n)
     struct fs_listing *l = listing_new(fs);
     l->number = fs_opened_add(fs, l);
     l->node = fs_node_hold(n);
+    fs_journal_touch(fs, FS_JOURNAL_LISTING, &l->journal);
     fs_listing_begin(l);
     return l;
 }
@@ -81,6 +82,7 @@ void fs_listing_free(struct fs_listing *l)
         return;
     }
     forget(l);
+    fs_journal_forget(l->fs, &l->journal);
     fs_opened_remove(l->fs, l->number);
     fs_node_drop(l->fs, l->node);
     list_remove(&l->link);
@@ -437,4 +439,29 @@ void fs_listings_carry(struct fs_carry *c)
             at = &l->link;
         }
     }
+}
+
+void fs_listing_save(struct fs_carry *c, struct fs_listing *l)
+{
+    if (l->node != NULL) {
+        fs_carry_node(c, &l->node);
+        CARRY(c, l->number);
+    }
+}
+
+void fs_listing_load(struct fs_carry *c)
+{
+    struct fs_node *n = NULL;
+    fs_carry_held(c, &n);
+    if (n == NULL) {
+        return;
+    }
+    struct fs_listing *l = listing_new(c->fs);
+    l->node = n;
+    CARRY(c, l->number);
+    fs_opened_put(c->fs, l->number, l);
+    list_push(&c->fs->listings, &l->link);
+    fs_listing_begin(l);
+    l->revision = FS_LISTING_LOST;
+    l->there = true;
 }

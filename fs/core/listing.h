@@ -10,10 +10,14 @@
 #define FS_CORE_LISTING_H
 
 #include "fs/core/call.h"
+#include "fs/core/journal.h"
 #include "fs/core/path.h"
 
 /* What all open directories of a mount keep; beyond, listings are ENOMEM. */
 #define FS_LISTINGS_BYTES_MAX (1ULL << 30)
+
+/* As fs_listing.revision: a crash has lost the pass, and its offsets. */
+#define FS_LISTING_LOST (-1)
 
 struct fs_listing_entry {
     uint64_t number;  /* st_ino */
@@ -32,9 +36,10 @@ typedef void fs_listing_describe(struct fs_call *c, const struct fs_listing *l,
 
 struct fs_listing {
     struct fs *fs;
-    struct fs_node *node;          /* held; NULL in the past */
-    uint64_t number;               /* of fs/core/fh_table.h */
-    struct list link;              /* in fs->listings */
+    struct fs_node *node; /* held; NULL in the past */
+    uint64_t number;      /* of fs/core/fh_table.h */
+    struct list link;     /* in fs->listings */
+    struct fs_journal_entry journal;
     bool untouched;                /* nobody has read what opening it found */
     fs_listing_describe *describe; /* set by each READDIR */
 

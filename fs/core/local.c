@@ -96,6 +96,8 @@ void fs_local_index(struct fs *fs, struct fs_node *n)
         l->cost = cost_of(l->item.key, l->item.value_size + l->attrs.size);
         (void)omap_insert(&fs->local.names, &l->by_key); /* names are unique */
         fs->local.bytes += l->cost;
+        fs_journal_touch(fs, FS_JOURNAL_LOCAL, &l->journal);
+        fs_holds_touch(fs);
     }
 }
 
@@ -158,6 +160,7 @@ void fs_local_release(struct fs *fs, struct fs_node *n)
         }
     }
     fs_local_unindex(fs, n);
+    fs_journal_forget(fs, &l->journal);
     fs_node_set_last_value(fs, n, l->value);
     buf_fini(&l->attrs);
     free(l);
@@ -208,6 +211,7 @@ struct fs_hold *fs_hold_add(struct fs *fs)
     struct fs_hold *h = xcalloc(1, sizeof *h);
     list_push(&fs->local.holds, &h->link);
     fs->local.holds_count++;
+    fs_holds_touch(fs);
     return h;
 }
 
@@ -215,6 +219,7 @@ void fs_hold_remove(struct fs *fs, struct fs_hold *h)
 {
     list_remove(&h->link);
     fs->local.holds_count--;
+    fs_holds_touch(fs);
     buf_fini(&h->key);
     buf_fini(&h->author);
     free(h);
@@ -224,6 +229,7 @@ void fs_hold_remove(struct fs *fs, struct fs_hold *h)
 void fs_hold_schedule(struct fs *fs, struct fs_hold *h, int64_t due_ns)
 {
     h->due_ns = due_ns;
+    fs_holds_touch(fs);
     fs_timer_set(fs, &fs->local.due, fs->now_ns);
 }
 
@@ -240,6 +246,7 @@ void fs_holds_move(struct fs *fs, struct bytes from, struct bytes to,
                        bytes_after(buf_bytes(key), (there ? from : to).size));
             buf_fini(key);
             *key = moved;
+            fs_holds_touch(fs);
         }
     }
 }

@@ -26,6 +26,7 @@
 /* The part of an inode that the store would otherwise keep. */
 struct fs_local {
     struct omap_node by_key;
+    struct fs_journal_entry journal;
     struct fs_node *node; /* held */
     struct kv_item item;  /* borrows from the inode and from the next two */
     struct payload *value;
@@ -82,6 +83,12 @@ void fs_local_index(struct fs *fs, struct fs_node *n);
 void fs_locals_fini(struct fs *fs);
 /* Notes a private mode that the store's history lacks: fs_past_is_closed(). */
 void fs_note_lost_mode(struct fs *fs, const struct kv_item *item);
+
+/* The journal's record of the holds is outdated. */
+static inline void fs_holds_touch(struct fs *fs)
+{
+    fs_journal_touch(fs, FS_JOURNAL_HOLDS, &fs->local.journal);
+}
 
 struct fs_hold *fs_hold_find(const struct fs *fs, struct bytes key);
 /* Adds a hold, which the caller fills in. */

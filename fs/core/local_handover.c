@@ -44,6 +44,21 @@ static void carry_name(struct fs_carry *c, const struct fs_node *saved)
     buf_fini(&attrs);
 }
 
+static void carry_holds(struct fs_carry *c)
+{
+    struct fs *fs = c->fs;
+    struct list *at = &fs->local.holds;
+    for (size_t i = fs_carry_list(c, &fs->local.holds); i > 0; i--) {
+        at = c->loads ? &fs_hold_add(fs)->link : at->next;
+        struct fs_hold *h = container_of(at, struct fs_hold, link);
+        CARRY(c, h->key);
+        CARRY(c, h->mod_revision);
+        CARRY(c, h->lease);
+        CARRY(c, h->backup);
+        CARRY(c, h->due_ns);
+    }
+}
+
 void fs_locals_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;
@@ -64,14 +79,24 @@ void fs_locals_carry(struct fs_carry *c)
         n = c->loads ? NULL : fs_local_next(fs, BYTES_NONE, n);
         carry_name(c, n);
     }
-    struct list *at = &fs->local.holds;
-    for (size_t i = fs_carry_list(c, &fs->local.holds); i > 0; i--) {
-        at = c->loads ? &fs_hold_add(fs)->link : at->next;
-        struct fs_hold *h = container_of(at, struct fs_hold, link);
-        CARRY(c, h->key);
-        CARRY(c, h->mod_revision);
-        CARRY(c, h->lease);
-        CARRY(c, h->backup);
-        CARRY(c, h->due_ns);
+    carry_holds(c);
+}
+
+void fs_local_save(struct fs_carry *c, const struct fs_local *l)
+{
+    carry_name(c, l->node);
+}
+
+void fs_local_load(struct fs_carry *c)
+{
+    carry_name(c, NULL);
+}
+
+void fs_holds_carry(struct fs_carry *c)
+{
+    CARRY(c, c->fs->local.revision);
+    carry_holds(c);
+    if (c->loads) {
+        fs_timer_set(c->fs, &c->fs->local.due, c->fs->now_ns);
     }
 }

@@ -97,7 +97,9 @@ static uint64_t number_of(struct fs_carry *c, const struct payload *p)
 void fs_carry_payload(struct fs_carry *c, struct payload **p)
 {
     if (!c->loads) {
-        const uint64_t number = *p == NULL ? 0 : number_of(c, *p) + 1;
+        const uint64_t number = *p == NULL      ? 0
+                                : c->is_journal ? 1
+                                                : number_of(c, *p) + 1;
         write_varint(c->to, number);
         if (number == 1) {
             write_sized(c->to, payload_bytes(*p));

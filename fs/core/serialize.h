@@ -27,6 +27,8 @@ struct fs_carry {
     struct fs *fs;
     uint32_t version;
     bool loads;
+    bool is_journal;    /* one object at a time */
+    struct buf ops;     /* struct fs_op *: those that are loaded so far */
     struct buf *to;     /* writing */
     struct reader from; /* reading */
 
@@ -81,5 +83,35 @@ void fs_locks_carry(struct fs_carry *c);       /* session.c */
 void fs_ops_carry(struct fs_carry *c);         /* replay_handover.c */
 void fs_control_carry(struct fs_carry *c);     /* open_file.c */
 void fs_locals_carry(struct fs_carry *c);      /* local_handover.c */
+
+/* --- records of the journal (fs/recovery.c) --- */
+
+/* An object that needs no record saves nothing. */
+struct fs_handle;
+struct fs_listing;
+struct fs_local;
+struct fs_locked;
+struct fs_op;
+void fs_node_save(struct fs_carry *c, struct fs_node *n);
+void fs_node_load(struct fs_carry *c);
+/* Reads the same record again, once all inodes are loaded. */
+void fs_node_load_references(struct fs_carry *c);
+void fs_local_save(struct fs_carry *c, const struct fs_local *l);
+void fs_local_load(struct fs_carry *c);
+void fs_holds_carry(struct fs_carry *c);
+void fs_handle_save(struct fs_carry *c, const struct fs_handle *h);
+void fs_handle_load(struct fs_carry *c);
+void fs_listing_save(struct fs_carry *c, struct fs_listing *l);
+void fs_listing_load(struct fs_carry *c);
+void fs_locked_save(struct fs_carry *c, struct fs_locked *l);
+void fs_locked_load(struct fs_carry *c);
+/* Marks the loaded locks as lost, and with lost_locks=kill kills the holders.
+ */
+void fs_locks_lose_loaded(struct fs *fs);
+void fs_ops_touch(struct fs *fs);
+void fs_op_save(struct fs_carry *c, struct fs_op *op);
+void fs_op_load(struct fs_carry *c);
+/* Queues c->ops in their original order. */
+void fs_ops_requeue(struct fs_carry *c);
 
 #endif

@@ -142,6 +142,7 @@ void fs_handle_was_read(struct fs_handle *h, uint64_t offset, size_t asked,
     if (asked == 0) {
         return;
     }
+    fs_handle_touch(h);
     h->reading->cut = false;
     h->reading->in_order =
         offset == 0 || (h->reading->in_order && offset == h->reading->read_to);
@@ -171,6 +172,7 @@ void fs_handle_pages_were_read(struct fs_handle *h, uint64_t offset, size_t got)
     const uint64_t size = fs_handle_size(h);
     h->reading->pages = is_mapped(h) ? h->reading->pages : FS_PAGES_READING;
     h->reading->pages_ns = h->fs->now_ns;
+    fs_handle_touch(h);
     if (got > 0) {
         const uint64_t samples = samples_in(offset, got, size);
         const bool begins =

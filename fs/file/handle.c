@@ -7,6 +7,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/local.h"
 #include "fs/core/serialize.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
@@ -14,6 +15,7 @@
 #include "fs/file/reading_private.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
+#include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
 static void fini_part(struct fs_node *n)
@@ -79,6 +81,7 @@ void fs_handle_free(struct fs_handle *h)
         fs_feed_refresh(fs, h->node); /* mappings may show discarded writes */
     }
     fs_writing_leave(h);
+    fs_journal_forget(fs, &h->journal);
     fs_opened_remove(fs, h->number);
     list_remove(&h->link);
     list_remove(&h->node_link);
@@ -119,7 +122,9 @@ void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
                     ? (struct fs_before){item->value_size, item->value_sum}
                     : (struct fs_before){0};
     h->pinned_revision = item->mod_revision;
+    h->pinned_sum = item->value_sum;
     n->file->latest = h;
+    fs_handle_touch(h);
     fs_page_cache_share(h);
 }
 
@@ -182,6 +187,7 @@ void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
             fs_node_drop(fs, made);
         }
         h->node = fs_node_hold(to);
+        fs_handle_touch(h);
         fs_node_drop(fs, made);
     }
     must(made->closing == 0);
@@ -222,6 +228,7 @@ bool fs_handle_may_be_held_by(const struct fs_handle *h, uint32_t thread)
 void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write)
 {
     h->used = ++h->fs->uses;
+    fs_handle_touch(h);
     if (thread == h->thread && h->users_count > 0) {
         return;
     }
@@ -333,7 +340,7 @@ void fs_reply_create(struct fs_call *c, struct fs_handle *h)
 {
     struct fuse_entry_param entry;
     fs_entry_of(c->fs, h->node, c->who.thread, &entry);
-    h->node->lookups++;
+    fs_node_add_lookup(c->fs, h->node);
     fs_call_shows(c, h->node);
     if (fuse_reply_create(c->req, &entry, file_of(c, h)) != 0) {
         h->node->lookups--; /* the handle still holds the node */
@@ -379,6 +386,7 @@ void fs_handle_release(struct fs_handle *h)
 {
     must(!fs_handle_is_released(h));
     h->state = FS_HANDLE_RELEASED;
+    fs_handle_touch(h);
     struct fs_writing *w = h->writing;
     if (fs_handle_writes(h) && h->stray && fs_node_exists(h->node)) {
         fs_replay_add(h->fs, fs_op_on(h->fs, FS_OP_MODIFY, h->node));
@@ -428,6 +436,9 @@ static void carry_handle(struct fs_carry *c, struct fs_handle *h)
     CARRY(c, h->untold);
     CARRY(c, h->goes_on);
     fs_reading_carry(c, h->reading);
+    if (c->loads) {
+        h->pinned_sum = crc32c(0, payload_bytes(h->pinned));
+    }
 }
 
 void fs_handles_carry(struct fs_carry *c)
@@ -468,4 +479,43 @@ void fs_handles_carry(struct fs_carry *c)
             fs_writing_carry(c, h->writing);
         }
     }
+}
+
+/* The value is left in the store, as that of an appender is (append_only.c). */
+void fs_handle_save(struct fs_carry *c, const struct fs_handle *h)
+{
+    if (h->number == 0 || fs_handle_is_released(h)) {
+        return;
+    }
+    const struct fs_node *n = h->node;
+    const struct bytes value = payload_bytes(h->pinned);
+    struct fs_handle saved = *h;
+    saved.pinned = NULL;
+    if (h->shows == FS_SHOWS_EDITED || n->state == FS_NODE_NEW) {
+        saved.untold = FS_HANDLE_LOST;
+    }
+    if (value.size > 0) {
+        saved.before = (struct fs_before){value.size, h->pinned_sum};
+    }
+    fs_carry_node(c, &saved.node);
+    CARRY(c, saved.number);
+    carry_handle(c, &saved);
+}
+
+void fs_handle_load(struct fs_carry *c)
+{
+    struct fs_node *n = NULL;
+    fs_carry_node(c, &n);
+    if (n == NULL) {
+        return;
+    }
+    struct fs_handle *h = fs_handle_inner(c->fs, n);
+    CARRY(c, h->number);
+    fs_opened_put(c->fs, h->number, h);
+    list_push(&n->handles, &h->node_link);
+    carry_handle(c, h);
+    if (n->local != NULL && h->pinned_revision == n->mod_revision) {
+        fs_handle_pin(h, &n->local->item);
+    }
+    c->fs->uses = h->used > c->fs->uses ? h->used : c->fs->uses;
 }

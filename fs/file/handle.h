@@ -131,6 +131,7 @@ struct fs_handle {
     uint64_t number;      /* of fs/core/fh_table.h; 0: no process opened it */
     struct list link;     /* in fs->handles */
     struct list node_link;
+    struct fs_journal_entry journal;
     enum fs_handle_state state;
 
     /* From the open. */
@@ -152,6 +153,7 @@ struct fs_handle {
     struct payload *pinned;  /* NULL: empty */
     struct fs_before before; /* of a value that was not fetched: all of it */
     int64_t pinned_revision;
+    uint32_t pinned_sum;
     struct fs_writing *writing; /* NULL with FS_SHOWS_PINNED */
     struct list shown;          /* in writing->views */
 
@@ -171,6 +173,16 @@ static inline bool fs_handle_writes(const struct fs_handle *h)
 static inline bool fs_handle_is_released(const struct fs_handle *h)
 {
     return h->state == FS_HANDLE_RELEASED;
+}
+
+/* As fs_handle.untold: a crash has lost its unpublished writes. It is reported
+ * not once, but by every use until the handle is closed. */
+#define FS_HANDLE_LOST ST_CORRUPT
+
+/* Its record in the journal is outdated. */
+static inline void fs_handle_touch(struct fs_handle *h)
+{
+    fs_journal_touch(h->fs, FS_JOURNAL_HANDLE, &h->journal);
 }
 
 struct fs_carry;
@@ -203,7 +215,8 @@ bool fs_writing_is_first(const struct fs_handle *h);
 static inline enum status fs_handle_tells(struct fs_handle *h)
 {
     const enum status st = h->untold;
-    h->untold = ST_OK;
+    h->untold = st == FS_HANDLE_LOST ? st : ST_OK;
+    fs_handle_touch(h);
     return st;
 }
 

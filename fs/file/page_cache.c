@@ -24,6 +24,8 @@ void fs_page_cache_share(const struct fs_handle *h)
             payload_drop(other->pinned);
             other->pinned = payload_hold(h->pinned);
             other->pinned_revision = h->pinned_revision;
+            other->pinned_sum = h->pinned_sum;
+            fs_handle_touch(other);
         }
     }
 }

@@ -142,6 +142,7 @@ static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
         h->pinned = goes_without ? NULL : payload_hold(all);
         h->before = goes_without ? whole : (struct fs_before){0};
         h->pinned_revision = revision;
+        h->pinned_sum = whole.sum;
     }
     payload_drop(all);
 }

@@ -188,6 +188,7 @@ void fs_writing_leave(struct fs_handle *h)
     }
     h->writing = NULL;
     h->shows = FS_SHOWS_PINNED;
+    fs_handle_touch(h);
     list_remove(&h->shown);
     if (list_is_empty(&w->views)) {
         buffer_free(w);

@@ -80,6 +80,7 @@ void fs_locked_free(struct fs_locked *l)
     hmap_remove(&l->fs->locks->files, &l->by_number);
     list_remove(&l->link);
     list_remove(&l->changed_link);
+    fs_journal_forget(l->fs, &l->journal);
     fs_lock_table_fini(&l->own);
     fs_lock_table_fini(&l->lost);
     buf_fini(&l->name);
@@ -207,6 +208,7 @@ static void leave(struct fs_lock_request *a)
 static void hold(struct fs_locked *l, const struct fs_lock_request *a)
 {
     fs_lock_table_set(&l->own, &a->lock);
+    fs_locked_touch(l);
     l->fs->locks->grants++;
 }
 
@@ -525,6 +527,7 @@ static void take_effect(struct fs_locked *l, int64_t revision,
             hold(l, a);
         } else if (a->action == FS_LOCK_SPLIT) {
             fs_lock_table_clear(&l->own, &a->lock);
+            fs_locked_touch(l);
         }
         a->revision = revision;
         conclude(a, 0, over);

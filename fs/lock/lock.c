@@ -180,6 +180,7 @@ static void release_locks(struct fs_call *c)
         fs_lock_table_clear(&l->lost, &a->lock);
     }
     if (l != NULL) {
+        fs_locked_touch(l);
         l->dirty |= !l->all;
         l->unwritten = true;
         /* A publication may still be in flight. Commit the record before
@@ -223,10 +224,10 @@ static void made(struct fs_call *c)
         /* EAGAIN would mean that the file is locked. */
         c->outcome == ST_TOO_MANY ? fs_reply_errno(c, ENOLCK)
                                   : fs_reply_status(c, c->outcome);
-    } else if (l == NULL) {
-        unlocks ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
     } else if (!unlocks && fs_lock_is_lost(a->handle)) {
         fs_reply_errno(c, EIO);
+    } else if (l == NULL) {
+        unlocks ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
     } else if (!unlocks && fs_lock_table_has(&l->own, &a->lock)) {
         fs_reply_errno(c, 0);
     } else if (fs_lock_table_gives_up(&l->own, &a->lock,
@@ -415,5 +416,5 @@ bool fs_lock_is_lost(const struct fs_handle *h)
             return true;
         }
     }
-    return false;
+    return h->untold == FS_HANDLE_LOST;
 }

@@ -653,3 +653,46 @@ void fs_locks_carry(struct fs_carry *c)
         }
     }
 }
+
+void fs_locked_save(struct fs_carry *c, struct fs_locked *l)
+{
+    if (l->own.count + l->lost.count > 0) {
+        CARRY(c, l->number);
+        fs_carry_locks(c, &l->own);
+        fs_carry_locks(c, &l->lost);
+    }
+}
+
+/* A lock whose handle was being released would otherwise never end. */
+static void drop_released(const struct fs *fs, struct fs_lock_table *t)
+{
+    for (size_t i = 0; i < t->count;) {
+        if (fs_opened(fs, t->locks[i].handle) == NULL) {
+            fs_lock_table_drop_handle(t, t->locks[i].handle);
+        } else {
+            i++;
+        }
+    }
+}
+
+void fs_locked_load(struct fs_carry *c)
+{
+    uint64_t number = 0;
+    CARRY(c, number);
+    struct fs_locked *l = fs_locked_of(c->fs, number);
+    fs_carry_locks(c, &l->own);
+    fs_carry_locks(c, &l->lost);
+    drop_released(c->fs, &l->own);
+    drop_released(c->fs, &l->lost);
+    c->fs->locks->may_have_lost = true;
+}
+
+/* The dead process's records stay until its lease expires. */
+void fs_locks_lose_loaded(struct fs *fs)
+{
+    find_inodes(fs);
+    if (fs->options.kills_holders) {
+        fs_lock_kill_holders(fs);
+    }
+    fs_lock_session_is_lost(fs);
+}

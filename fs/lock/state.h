@@ -11,6 +11,7 @@
 #define FS_LOCK_STATE_H
 
 #include "fs/core/call.h"
+#include "fs/core/journal.h"
 #include "fs/lock/lock.h"
 #include "fs/lock/record.h"
 
@@ -91,6 +92,7 @@ struct fs_lock_other {
 /* A file on which there are locks. */
 struct fs_locked {
     struct hmap_node by_number;
+    struct fs_journal_entry journal;
     struct list link, changed_link; /* in fs_locks */
     struct fs *fs;
     uint64_t number; /* the file's st_ino */
@@ -176,6 +178,12 @@ static inline bool fs_locks_are_scoped(const struct fs *fs)
 {
     return fs->options.original != fs->kv && !fs->plain &&
            !bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"));
+}
+
+/* Its locks have changed, so its record in the journal is outdated. */
+static inline void fs_locked_touch(struct fs_locked *l)
+{
+    fs_journal_touch(l->fs, FS_JOURNAL_LOCKS, &l->journal);
 }
 
 static inline struct fs_lock_request *fs_lock_request_at(struct list *at)

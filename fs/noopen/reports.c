@@ -39,7 +39,7 @@ static void reply_entry(struct fs *fs, fuse_req_t req, enum fs_vkind kind)
     fs_node_set_last_value(fs, n, payload_copy_of(buf_bytes(&text)));
     fs_report_attr(fs, n, &entry.attr);
     if (fuse_reply_entry(req, &entry) == 0) {
-        n->lookups++;
+        fs_node_add_lookup(fs, n);
     }
     fs_node_drop(fs, n);
     buf_fini(&text);

@@ -27,7 +27,7 @@ static void reply_entry(struct fs *fs, fuse_req_t req, struct fs_node *n)
     entry.entry_timeout = 0; /* who looks next is to be seen */
     /* When a directory has changed last, only the store knows. */
     entry.attr_timeout = n->directory ? 0 : entry.attr_timeout;
-    n->lookups++;
+    fs_node_add_lookup(fuse_req_userdata(req), n);
     if (fuse_reply_entry(req, &entry) != 0) {
         n->lookups--;
     }
@@ -138,7 +138,7 @@ static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,
         reply_errno(req, EIO); /* the name has gone since its look-up */
         return;
     }
-    fs_op_tell(op_of(req));
+    fs_op_tell(fuse_req_userdata(req), op_of(req));
     getattr(req, id, file);
 }
 
@@ -180,12 +180,12 @@ static void create(fuse_req_t req, fuse_ino_t parent, const char *name,
         reply_errno(req, EIO);
         return;
     }
-    fs_op_tell(op);
+    fs_op_tell(fuse_req_userdata(req), op);
     fs_entry_of(fuse_req_userdata(req), op->node, FS_WORKER_THREAD, &entry);
     keep_link(&entry.attr);
     entry.entry_timeout = 0;
     fill(file);
-    op->node->lookups++;
+    fs_node_add_lookup(fuse_req_userdata(req), op->node);
     if (fuse_reply_create(req, &entry, file) != 0) {
         op->node->lookups--;
     }
@@ -199,7 +199,7 @@ static void make(fuse_req_t req, enum fs_op_type type, fuse_ino_t parent,
         reply_errno(req, EIO);
         return;
     }
-    fs_op_tell(op);
+    fs_op_tell(fuse_req_userdata(req), op);
     reply_entry(fuse_req_userdata(req), req, op->node);
 }
 
@@ -232,7 +232,7 @@ static void change_name(fuse_req_t req, bool is_there)
 {
     const bool is_meant = is_there && !fs_op_is_overtaken(op_of(req));
     if (is_meant) {
-        fs_op_tell(op_of(req));
+        fs_op_tell(fuse_req_userdata(req), op_of(req));
     }
     reply_errno(req, is_meant ? 0 : EIO);
 }
@@ -269,7 +269,7 @@ static void allocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
     (void)offset;
     (void)size;
     (void)file;
-    fs_op_tell(op_of(req));
+    fs_op_tell(fuse_req_userdata(req), op_of(req));
     reply_errno(req, 0);
 }
 

@@ -9,6 +9,7 @@
 #include "fs/mount.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/helper.h"
+#include "fs/proc/worker_process.h"
 #include "lib/base/must.h"
 
 struct fs_helpers {
@@ -80,8 +81,8 @@ static enum status start_worker(struct fs_helpers *all, struct fs_worker *w,
                          "cannot create the pipe that the mount needs to "
                          "generate inotify events");
     }
-    const int error = pthread_create(
-        &w->thread, NULL,
+    const int error = fs_worker_process_thread(
+        all->replay->fs->worker_process, &w->thread,
         w == &all->holder ? fs_mount_holder_main : fs_worker_main, w);
     if (error != 0) {
         return fault_sys(reterr, error,
@@ -160,6 +161,9 @@ static enum status start_all(struct fs *fs, struct fault *reterr)
 
 enum status fs_helpers_start(struct fs *fs, struct fault *reterr)
 {
+    if (fs->options.identity.size > 0) {
+        fs->worker_process = fs_worker_process_new();
+    }
     if (fs->options.events != FS_EVENTS_OFF) {
         return start_all(fs, reterr);
     }

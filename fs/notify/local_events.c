@@ -42,6 +42,7 @@ static void store(struct fs *fs, struct fs_node *n, struct kv_event *e,
         if (h->pinned_revision >= FS_LOCAL_REVISION_MIN) {
             const bool current = same && h->pinned_revision == n->mod_revision;
             h->pinned_revision = e->item.mod_revision - (current ? 0 : 1);
+            fs_handle_touch(h);
         }
     }
     e->moved_from = from;
@@ -117,6 +118,7 @@ struct kv_event *fs_revision_filter(struct fs_revision *t)
         if (fs_revision_moves_along(t, e)) {
             if (h != NULL) {
                 h->mod_revision = e->item.mod_revision;
+                fs_holds_touch(fs);
             }
             continue;
         }

@@ -44,6 +44,7 @@ static bool place_set(struct fs *fs, struct fs_op *op, struct fs_place *p,
         kv_peek(fs->kv, buf_bytes(&directory), &item)) {
         in = fs_node_of_directory(fs, buf_bytes(&directory), &item);
         in->seen = true;
+        fs_node_touch(fs, in);
     }
     buf_fini(&directory);
     if (fs_node_is_seen(fs, in)) {
@@ -58,6 +59,7 @@ void fs_place_away(struct fs *fs, struct fs_op *op, struct fs_place *p)
     if (r->away == NULL) {
         r->away = fs_node_hold(fs_node_ghost(fs, true));
     }
+    fs_op_touch(fs, op);
     fs_place_in(op, p, r->away, bytes_of(p == &op->place ? "from" : "to"));
 }
 
@@ -175,6 +177,7 @@ void fs_op_free(struct fs *fs, struct fs_op *op)
     }
     must(!op->running);
     must(list_is_empty(&op->rests));
+    fs_journal_forget(fs, &op->journal);
     fs_place_fini(fs, &op->place);
     fs_place_fini(fs, &op->other);
     fs_node_drop(fs, op->node);

@@ -162,6 +162,7 @@ bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
         if (op->running) {
             op->overtaken[0] |= first;
             op->overtaken[1] |= second;
+            fs_op_touch(fs, op);
             continue;
         }
         keep_removal(fs, op, second);
@@ -210,6 +211,7 @@ static bool retries(struct fs *fs, struct fs_op *op,
         op->node->directory && fs_names_cache_s(fs) == 0) {
         *ret_unmoved = fs_node_hold(op->node);
         fs_op_set_node(fs, &op->node, fs_node_ghost(fs, true));
+        fs_op_touch(fs, op);
     }
     const bool first = is_out_of_reach(fs, op->place.in);
     const bool second = is_out_of_reach(fs, op->other.in);
@@ -250,6 +252,7 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
             ? !op->told && reduce(fs, op, op->overtaken[0], op->overtaken[1])
             : retries(fs, op, &unmoved);
     op->overtaken[0] = op->overtaken[1] = false;
+    fs_op_touch(fs, op);
     const bool failed = !remains && !op->told && !overtaken;
     if (failed && op->other.in != NULL && unmoved == NULL) {
         unmoved = fs_node_hold(op->node);

@@ -166,6 +166,7 @@ static bool join(struct fs *fs, struct fs_op *earlier, struct fs_op *op)
         earlier->revision = op->revision;
     }
     earlier->rested = ++fs->replay->pace.rested;
+    fs_op_touch(fs, earlier);
     fs_op_free(fs, op);
     return true;
 }

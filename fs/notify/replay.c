@@ -86,9 +86,10 @@ static void note_named(const struct fs_op *op, struct fs_node *n)
     }
 }
 
-void fs_op_tell(struct fs_op *op)
+void fs_op_tell(struct fs *fs, struct fs_op *op)
 {
     op->told = true;
+    fs_op_touch(fs, op);
     note_named(op, op->node);
     note_named(op, op->other_node);
 }
@@ -363,6 +364,7 @@ void fs_replay_add_notice(struct fs *fs, struct fs_op *op)
 {
     op->place.in->notify->events_lost |= op->type == FS_OP_CREATE;
     op->added = ++fs->replay->added;
+    fs_op_touch(fs, op);
     fs_op_enter(fs, op);
     fs->replay->queued++;
 }
@@ -407,6 +409,7 @@ void fs_replay_add(struct fs *fs, struct fs_op *op)
         return;
     }
     op->added = ++r->added;
+    fs_op_touch(fs, op);
     if (op->type == FS_OP_CREATE || op->other.in != NULL) {
         note_naming(op, op->node);
         note_naming(op, op->other_node);

@@ -13,6 +13,7 @@
 #define FS_NOTIFY_REPLAY_H
 
 #include "fs/core/call.h"
+#include "fs/core/journal.h"
 #include "fs/core/path.h"
 
 #define FS_HELPERS 8          /* they mostly wait for the loop */
@@ -100,7 +101,14 @@ struct fs_op {
     uint64_t added;        /* its number among those of replay->added */
     struct buf path, other_path;
     struct fs_order order;
+    struct fs_journal_entry journal;
 };
+
+/* Its record in the journal is outdated. */
+static inline void fs_op_touch(struct fs *fs, struct fs_op *op)
+{
+    fs_journal_touch(fs, FS_JOURNAL_OP, &op->journal);
+}
 
 struct fs_helper {
     struct fs_replay *replay;
@@ -257,7 +265,7 @@ bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t);
  * reported as modified, and a directory's parent as having lost events. */
 void fs_replay_renew(struct fs *fs, const struct fs_target *t);
 /* The request that raises its events is being answered. */
-void fs_op_tell(struct fs_op *op);
+void fs_op_tell(struct fs *fs, struct fs_op *op);
 /* It runs, and is not to be told any more. */
 static inline bool fs_op_is_overtaken(const struct fs_op *op)
 {

@@ -54,8 +54,98 @@ static void note_renamed(const struct fs *fs, const struct fs_op *op,
     }
 }
 
+static void carry_op(struct fs_carry *c, struct fs_op *op)
+{
+    CARRY(c, op->type);
+    carry_place(c, op, &op->place);
+    carry_place(c, op, &op->other);
+    fs_carry_held(c, &op->node);
+    fs_carry_held(c, &op->other_node);
+    CARRY(c, op->revision);
+    if (c->version >= FS_CARRY_END_REASONS) {
+        CARRY(c, op->raises);
+    }
+    if (c->is_journal) {
+        CARRY(c, op->added);
+        CARRY(c, op->told);
+        CARRY(c, op->overtaken[0]);
+        CARRY(c, op->overtaken[1]);
+    }
+}
+
+void fs_op_save(struct fs_carry *c, struct fs_op *op)
+{
+    if (op->added != 0 && op->type != FS_OP_POLL) {
+        carry_op(c, op);
+    }
+}
+
+void fs_op_load(struct fs_carry *c)
+{
+    struct fs_op *op = fs_op_alloc();
+    op->added = c->ops.size; /* the order of a handover's operations */
+    carry_op(c, op);
+    memcpy(buf_extend(&c->ops, sizeof op), (void *)&op, sizeof op);
+}
+
+void fs_ops_touch(struct fs *fs)
+{
+    size_t count = 0;
+    struct fs_op **all = fs->replay == NULL ? NULL : all_of(fs->replay, &count);
+    for (size_t i = 0; i < count; i++) {
+        fs_op_touch(fs, all[i]);
+    }
+    free((void *)all);
+}
+
+static void requeue(struct fs *fs, struct fs_op *op)
+{
+    /* A crash came while it ran. Its events may have been raised: repeating a
+     * modification is harmless, but repeating a move is not, nor anything that
+     * a local call has overtaken. */
+    if ((op->told && op->other.in != NULL) || fs_op_is_overtaken(op)) {
+        fs_replay_lost(fs, op->place.in);
+        fs_replay_lost(fs, op->other.in);
+        fs_op_free(fs, op);
+        return;
+    }
+    op->told = false;
+    if (op->type == FS_OP_STAT) {
+        op->node->notify->refresh_queued = true;
+    }
+    if (op->other.in != NULL) {
+        note_renamed(fs, op, op->node);
+    }
+    if (op->type == FS_OP_EXCHANGE) {
+        note_renamed(fs, op, op->other_node);
+    }
+    if (fs_op_is_notice(op)) {
+        fs_replay_add_notice(fs, op);
+        fs_replay_dispatch(fs);
+    } else {
+        fs_replay_add(fs, op);
+    }
+}
+
 /* The operations are queued only after all are loaded, because dropping one may
  * free an inode that a later one refers to. */
+void fs_ops_requeue(struct fs_carry *c)
+{
+    struct fs_op **all = (struct fs_op **)(void *)c->ops.data;
+    const size_t count = c->ops.size / sizeof *all;
+    if (count > 0) {
+        qsort((void *)all, count, sizeof *all, by_order);
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (fs_replays(c->fs) && reader_ok(&c->from)) {
+            requeue(c->fs, all[i]);
+        } else {
+            fs_op_free(c->fs, all[i]);
+        }
+    }
+    buf_fini(&c->ops);
+}
+
 void fs_ops_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;
@@ -70,41 +160,9 @@ void fs_ops_carry(struct fs_carry *c)
         }
     }
     count = fs_carry_count(c, carried);
-    if (c->loads) {
-        all = (struct fs_op **)xcalloc(count + 1, sizeof *all);
-    }
     for (size_t i = 0; i < count; i++) {
-        struct fs_op *op = all[i] = c->loads ? fs_op_alloc() : all[i];
-        CARRY(c, op->type);
-        carry_place(c, op, &op->place);
-        carry_place(c, op, &op->other);
-        fs_carry_held(c, &op->node);
-        fs_carry_held(c, &op->other_node);
-        CARRY(c, op->revision);
-        if (c->version >= FS_CARRY_END_REASONS) {
-            CARRY(c, op->raises);
-        }
+        all == NULL ? fs_op_load(c) : carry_op(c, all[i]);
     }
-    for (size_t i = 0; c->loads && i < count; i++) {
-        if (!fs_replays(fs) || !reader_ok(&c->from)) {
-            fs_op_free(fs, all[i]);
-            continue;
-        }
-        if (all[i]->type == FS_OP_STAT) {
-            all[i]->node->notify->refresh_queued = true;
-        }
-        if (all[i]->other.in != NULL) {
-            note_renamed(fs, all[i], all[i]->node);
-        }
-        if (all[i]->type == FS_OP_EXCHANGE) {
-            note_renamed(fs, all[i], all[i]->other_node);
-        }
-        if (fs_op_is_notice(all[i])) {
-            fs_replay_add_notice(fs, all[i]);
-            fs_replay_dispatch(fs);
-        } else {
-            fs_replay_add(fs, all[i]);
-        }
-    }
+    fs_ops_requeue(c);
     free((void *)all);
 }

@@ -345,6 +345,7 @@ void fs_root_refresh(struct fs *fs)
         item = (struct kv_item){.group = true};
     }
     fs_node_update_directory(fs->root, &item);
+    fs_node_touch(fs, fs->root);
 }
 
 /* Updates a directory's attributes from its marker's record. `was_shown`: the
@@ -367,6 +368,7 @@ static void marker_changed(struct fs_revision *t, const struct kv_event *e,
     }
     if (n != NULL) {
         fs_node_update_directory(n, &item);
+        fs_node_touch(fs, n);
     }
     struct fs_op *op =
         reports ? fs_op_new(fs, FS_OP_ATTRIB, e->item.key, false, n) : NULL;

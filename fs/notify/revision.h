@@ -33,6 +33,10 @@ void fs_root_refresh(struct fs *fs);
  * above it, as the deletion of their last key would. */
 void fs_local_name_left(struct fs *fs, struct bytes key);
 
+/* resync.c: makes the inode table match the store. If the two differed, or if
+ * `has_missed`, it reports lost events. */
+void fs_resync(struct fs *fs, bool has_missed);
+
 /* --- continued.c --- */
 
 /* Applies the event to the directories in its path that continue a long name.

@@ -21,9 +21,34 @@ struct fs_feed {
     struct kv_watch watch;
     struct buf end;
     bool watching;
+    bool is_deferred; /* until a remote mount's copy of the keys is loaded */
+    bool is_taking;   /* the table is between two revisions */
+    bool has_raised;  /* a revision in this loop iteration was a local call's */
+    int64_t revision; /* the table has at least this one */
     const char *trouble; /* why the watch ended; NULL: it did not */
     struct fs_timer retry;
 };
+
+/* The kernel raises a local call's events when it gets the reply. The first
+ * reply of a loop iteration commits all of its revisions to the journal, so a
+ * crash could lose the events of the others. */
+static void note_unanswered(struct fs_feed *feed, const struct fs_revision *t)
+{
+    for (size_t i = 0; feed->has_raised && i < t->count; i++) {
+        const struct kv_event *e = &t->events[i];
+        struct bytes key = e->item.key;
+        key.size -= fs_key_is_marker(key);
+        struct fs_node *in =
+            e->item.version > 1 && e->moved_from.size == 0
+                ? NULL
+                : fs_node_find(t->fs, true, fs_key_group(key, 0));
+        if (in != NULL) {
+            in->unanswered_in = t->revision;
+            fs_node_touch(t->fs, in);
+        }
+    }
+    feed->has_raised = true;
+}
 
 static void on_events(struct kv_watch *watch, const struct kv_event *events,
                       size_t count, struct kv_header header)
@@ -46,7 +71,13 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
         }
         feed->fs->event_ns = events[i - 1].item.mtime_ns;
         fs_clock_saw(feed->fs, feed->fs->event_ns);
+        feed->is_taking = true;
         fs_revision_take(&t);
+        feed->is_taking = false;
+        if (t.raised && t.fs->journal != NULL) {
+            note_unanswered(feed, &t);
+        }
+        feed->revision = t.revision;
         feed->fs->event_ns = 0;
         feed->fs->seen_revision = t.revision;
     }
@@ -69,8 +100,10 @@ static void begin(struct fs_feed *feed, int64_t start_revision)
     feed->watching = true;
     kv_watch(feed->fs->kv, &feed->watch);
     feed->fs->seen_revision = fs_feed_revision(feed->fs);
-    fs_root_refresh(feed->fs);
-    fs_local_keep_directories(feed->fs);
+    if (fs_status(feed->fs).header.revision >= start_revision - 1) {
+        fs_root_refresh(feed->fs);
+        fs_local_keep_directories(feed->fs);
+    }
 }
 
 /* The table may have missed changes, so its inodes end. Open files keep their
@@ -129,12 +162,57 @@ void fs_feed_begin(struct fs *fs, int64_t after)
     feed->watch.on_end = on_end;
     fs_path_end(buf_bytes(&fs->prefix), &feed->end);
     fs->feed = feed;
-    begin(feed, after != 0 ? after + 1 : 0);
+    feed->revision = after;
+    feed->is_deferred = after != 0;
+    after != 0 ? fs_feed_resume(fs) : begin(feed, 0);
+}
+
+void fs_feed_resume(struct fs *fs)
+{
+    struct fs_feed *feed = fs->feed;
+    if (!feed->is_deferred) {
+        return;
+    }
+    const struct kv_status status = fs_status(fs);
+    const int64_t after = feed->revision;
+    const bool is_member = fs->options.original == fs->kv;
+    feed->is_deferred = !is_member && status.header.revision == 0;
+    if (is_member && after + 1 >= status.compact_revision) {
+        begin(feed, after + 1);
+    } else if (!feed->is_deferred) {
+        /* A remote mount's copy begins at `after` if the cluster still has that
+         * revision, although perhaps from another history. */
+        fs->plain = status.plain;
+        begin(feed, 0);
+        fs_resync(fs, status.header.revision > after);
+    }
+}
+
+int64_t fs_feed_settle(struct fs *fs)
+{
+    const int64_t revision = fs_feed_revision(fs);
+    fs->feed->has_raised = false;
+    fs->feed->revision = revision != 0 ? revision : fs->feed->revision;
+    return fs->feed->revision;
+}
+
+bool fs_feed_is_settled(const struct fs *fs, int64_t *ret_revision)
+{
+    *ret_revision = fs->feed->revision;
+    return !fs->feed->is_taking;
 }
 
 int64_t fs_feed_revision(const struct fs *fs)
 {
-    return fs->feed->watching ? kv_watched(fs->kv, &fs->feed->watch) : 0;
+    const struct fs_feed *feed = fs->feed;
+    if (!feed->watching) {
+        return feed->is_deferred ? feed->revision : 0;
+    }
+    /* After a crash, the store is behind the table until it has replayed its
+     * log. */
+    const int64_t watched = kv_watched(fs->kv, &feed->watch);
+    const int64_t first = feed->watch.start_revision;
+    return watched >= first ? watched : first - 1;
 }
 
 void fs_feed_end(struct fs *fs)

@@ -13,6 +13,14 @@
 void fs_feed_begin(struct fs *fs, int64_t after);
 /* The last revision delivered, or 0 while there is no watch. */
 int64_t fs_feed_revision(const struct fs *fs);
+/* Begins the watch if fs_feed_begin() had to defer that. */
+void fs_feed_resume(struct fs *fs);
+/* Notes and returns the table's revision. Call it outside the store's
+ * callbacks. */
+int64_t fs_feed_settle(struct fs *fs);
+/* Returns false while the table is between two revisions. It may be called at
+ * any time. */
+bool fs_feed_is_settled(const struct fs *fs, int64_t *ret_revision);
 void fs_feed_end(struct fs *fs);
 
 /* Reports a publication to watchers, since the kernel raises no event for it.

@@ -244,7 +244,8 @@ static void write_step(struct fs_call *c)
         return;
     }
     w = fs_writing_begin(h, &c->who);
-    if (w->before.size > 0 && !append) {
+    if (w->before.size > 0 &&
+        !(append && fs_value_is_large(fs, w->before.size))) {
         fs_handle_fetch(c, h, write_step);
         return;
     }
@@ -315,6 +316,9 @@ void fs_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
     struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
     const int known =
         FALLOC_FL_KEEP_SIZE | FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE;
+    if (is_refused(req, h)) {
+        return;
+    }
     if ((mode & ~known) != 0) {
         (void)fuse_reply_err(req, EOPNOTSUPP); /* or aborted */
         return;

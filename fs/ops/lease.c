@@ -114,6 +114,7 @@ static void attach(struct fs_call *c)
     if (n->local != NULL) { /* the put that stores it attaches the lease */
         if (fs_local_may_change(c, fs_node_key(n))) {
             n->local->item.lease = c->node->lease = c->op.lease;
+            fs_journal_touch(c->fs, FS_JOURNAL_LOCAL, &n->local->journal);
             fs_reply_errno(c, 0);
         }
         return;

@@ -185,6 +185,7 @@ static void open_again(struct fs_call *c, const struct fs_handle *from)
     h->pinned = payload_hold(from->pinned);
     h->before = from->before;
     h->pinned_revision = from->pinned_revision;
+    h->pinned_sum = from->pinned_sum;
     fs_reply_open(c, h);
 }
 

@@ -289,7 +289,7 @@ static void describe_present(struct fs_call *c, const struct fs_listing *l,
     ret->attr.st_ino = e != NULL ? e->number : l->node->id;
     if (n != NULL) {
         fs_entry_of(c->fs, n, c->who.thread, ret);
-        n->lookups++;
+        fs_node_add_lookup(c->fs, n);
         n->seen = true;
     }
 }
@@ -560,6 +560,10 @@ void fs_list(fuse_req_t req, size_t size, off_t offset,
     l->describe = describe;
     if (l->node == NULL) {
         read_on(c);
+        return;
+    }
+    if (l->revision == FS_LISTING_LOST && offset > 0) {
+        fs_reply_errno(c, EIO);
         return;
     }
     fs_call_hold_node(c, l->node);

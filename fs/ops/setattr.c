@@ -520,6 +520,10 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
     } else if (!fs_is_writable(fs)) {
         error = EROFS;
     }
+    if (sizes && file != NULL &&
+        fs_handle_of(fs, file)->untold == FS_HANDLE_LOST) {
+        error = EIO;
+    }
     if (error != 0) {
         fs_reply_errno(c, error);
     } else if (is_ignored(c)) {

@@ -147,8 +147,10 @@ void rig_hand_over(struct rig *r, void (*between)(struct rig *r))
     if (between != NULL) {
         between(r);
     }
-    if (fs_take_over_with(&r->kv.kv, fd, buf_bytes(&state), &r->options,
-                          r->now_ns, prepare, r, &r->fs, &fault) != ST_OK) {
+    if (fs_take_over_by(&r->kv.kv, fd, buf_bytes(&state), &r->options,
+                        r->now_ns,
+                        &(struct fs_loader){.prepare = prepare, .arg = r},
+                        &r->fs, &fault) != ST_OK) {
         fail_msg("%s", fault.text);
     }
     fs_resume(r->fs, r->now_ns);

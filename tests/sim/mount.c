@@ -157,9 +157,10 @@ static bool hand_over(struct mount *m, int64_t now_ns)
         return true;
     }
     must(fs_hand_over(m->fs, &state, &fd, &fault) == ST_OK);
-    if (fs_take_over_with(replica_kv(m->member->replica), fd, buf_bytes(&state),
-                          &m->options, now_ns, prepare, m, &m->fs,
-                          &fault) != ST_OK) {
+    if (fs_take_over_by(replica_kv(m->member->replica), fd, buf_bytes(&state),
+                        &m->options, now_ns,
+                        &(struct fs_loader){.prepare = prepare, .arg = m},
+                        &m->fs, &fault) != ST_OK) {
         must_fail(__FILE__, __LINE__, fault.text);
     }
     buf_fini(&state);

@@ -1,0 +1,295 @@
+/* The layout of the journal: a head, and then slots of fixed size classes.
+ *
+ * A record is never changed in place. Its successor goes to another slot, and
+ * both name the commit at which that takes effect. Numbers are in the machine's
+ * byte order, because the journal never leaves its memory. */
+
+#include "fs/core/journal.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdatomic.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/hash/crc32c.h"
+
+#define MAGIC         0x6c6e726aU
+#define LAYOUT        1
+#define FIRST_BYTES   65536
+#define SMALL_CLASSES 16 /* in steps of 32 bytes; the others double */
+#define PUNCHED_CLASS 26 /* from 1 MiB on, an unused slot takes no memory */
+#define LOAD_ATTEMPTS 5
+
+struct head {
+    uint32_t magic, layout;
+    uint64_t committed; /* the number of the last commit */
+    uint64_t used;      /* the offset after the last slot */
+    uint32_t writers;   /* processes so far */
+    uint32_t loads;     /* that have begun since one ended */
+};
+
+struct slot {
+    uint64_t first, end; /* the commits that have it; end 0: all from first */
+    uint64_t size;       /* of the record, which follows */
+    uint32_t sum;
+    uint8_t size_class, kind;
+};
+
+static struct head *head_of(const struct fs_journal *j)
+{
+    return (void *)j->map;
+}
+
+static struct slot *slot_at(const struct fs_journal *j, uint64_t offset)
+{
+    return (void *)(j->map + offset);
+}
+
+static uint64_t class_size(unsigned size_class)
+{
+    return size_class < SMALL_CLASSES
+               ? (size_class + UINT64_C(2)) * 32
+               : UINT64_C(1024) << (size_class - SMALL_CLASSES);
+}
+
+/* A kill can come between any two stores, so the compiler must keep their
+ * order. The next process starts too late to see a processor's reordering. */
+static void keep_order(void)
+{
+    atomic_signal_fence(memory_order_seq_cst);
+}
+
+static bool is_live(const struct fs_journal *j, const struct slot *s)
+{
+    const uint64_t committed = head_of(j)->committed;
+    return s->first != 0 && s->first <= committed &&
+           (s->end == 0 || s->end > committed);
+}
+
+/* --- reading --- */
+
+static bool slots_fit(const struct fs_journal *j)
+{
+    const uint64_t used = head_of(j)->used;
+    uint64_t at = sizeof(struct head);
+    while (used <= j->size && at + sizeof(struct slot) <= used) {
+        const struct slot *s = slot_at(j, at);
+        if (s->size_class >= FS_JOURNAL_CLASSES ||
+            s->size > class_size(s->size_class) - sizeof *s) {
+            return false;
+        }
+        at += class_size(s->size_class);
+    }
+    return at == used && used <= j->size;
+}
+
+static enum status check(const struct fs_journal *j, struct fault *reterr)
+{
+    const struct head *h = head_of(j);
+    if (h->magic == MAGIC && h->layout != LAYOUT) {
+        return fault_set(reterr, ST_UNSUPPORTED,
+                         "its state was saved by an unknown version of keelfs");
+    }
+    return h->magic == MAGIC && h->loads < LOAD_ATTEMPTS && slots_fit(j)
+               ? ST_OK
+               : fault_set(reterr, ST_CORRUPT, "its saved state is damaged");
+}
+
+enum status fs_journal_open(int fd, struct fs_journal **ret,
+                            struct fault *reterr)
+{
+    struct stat file;
+    if (fstat(fd, &file) != 0 ||
+        (file.st_size == 0 && ftruncate(fd, FIRST_BYTES) != 0)) {
+        return fault_sys(reterr, errno, "cannot create the mount's journal");
+    }
+    const size_t size = file.st_size == 0 ? FIRST_BYTES : (size_t)file.st_size;
+    void *map = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    if (map == MAP_FAILED) {
+        return fault_sys(reterr, errno, "cannot map the mount's journal");
+    }
+    struct fs_journal *j = xmalloc(sizeof *j);
+    *j = (struct fs_journal){.fd = fd, .map = map, .size = size};
+    for (size_t i = 0; i < FS_JOURNAL_KINDS; i++) {
+        list_init(&j->changed[i]);
+    }
+    if (file.st_size == 0) {
+        *head_of(j) = (struct head){
+            .magic = MAGIC, .layout = LAYOUT, .used = sizeof(struct head)};
+    }
+    const enum status st = check(j, reterr);
+    if (st != ST_OK) {
+        fs_journal_close(j);
+        return st;
+    }
+    *ret = j;
+    return ST_OK;
+}
+
+void fs_journal_close(struct fs_journal *j)
+{
+    if (j == NULL) {
+        return;
+    }
+    (void)munmap(j->map, j->size);
+    for (size_t i = 0; i < FS_JOURNAL_CLASSES; i++) {
+        buf_fini(&j->unused[i]);
+    }
+    buf_fini(&j->ending);
+    free(j);
+}
+
+bool fs_journal_next(const struct fs_journal *j, enum fs_journal_kind kind,
+                     uint64_t *cursor, struct reader *ret)
+{
+    *cursor = *cursor == 0 ? sizeof(struct head) : *cursor;
+    while (*cursor < head_of(j)->used) {
+        const struct slot *s = slot_at(j, *cursor);
+        *cursor += class_size(s->size_class);
+        if (s->kind == kind && is_live(j, s)) {
+            *ret = reader_of((struct bytes){(const uint8_t *)(s + 1), s->size});
+            ret->failed = crc32c(0, ret->left) != s->sum;
+            return true;
+        }
+    }
+    return false;
+}
+
+void fs_journal_load_begin(struct fs_journal *j)
+{
+    head_of(j)->loads++;
+}
+
+void fs_journal_load_end(struct fs_journal *j)
+{
+    head_of(j)->loads = 0;
+}
+
+/* --- writing --- */
+
+static void push(struct buf *offsets, uint64_t offset)
+{
+    memcpy(buf_extend(offsets, sizeof offset), &offset, sizeof offset);
+}
+
+/* Returns 0 if there is none. */
+static uint64_t pop(struct buf *offsets)
+{
+    uint64_t offset = 0;
+    if (offsets->size > 0) {
+        offsets->size -= sizeof offset;
+        memcpy(&offset, offsets->data + offsets->size, sizeof offset);
+    }
+    return offset;
+}
+
+static void end_record(struct fs_journal *j, uint64_t offset)
+{
+    slot_at(j, offset)->end = head_of(j)->committed + 1;
+    push(&j->ending, offset);
+}
+
+static void release(struct fs_journal *j, uint64_t offset)
+{
+    struct slot *s = slot_at(j, offset);
+    s->first = 0;
+    push(&j->unused[s->size_class], offset);
+    if (s->size_class >= PUNCHED_CLASS) { /* a failure only wastes memory */
+        (void)fallocate(j->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                        (off_t)(offset + sizeof *s),
+                        (off_t)(class_size(s->size_class) - sizeof *s));
+    }
+}
+
+uint32_t fs_journal_begin(struct fs_journal *j, bool keeps)
+{
+    for (uint64_t at = sizeof(struct head); at < head_of(j)->used;
+         at += class_size(slot_at(j, at)->size_class)) {
+        /* This also undoes what a killed process had not committed. */
+        if (!is_live(j, slot_at(j, at))) {
+            release(j, at);
+        } else if (keeps) {
+            slot_at(j, at)->end = 0;
+        } else {
+            end_record(j, at);
+        }
+    }
+    return head_of(j)->writers++;
+}
+
+static bool grow(struct fs_journal *j, uint64_t needed)
+{
+    const size_t size = needed > 2 * j->size ? needed : 2 * j->size;
+    void *map = ftruncate(j->fd, (off_t)size) == 0
+                    ? mremap(j->map, j->size, size, MREMAP_MAYMOVE)
+                    : MAP_FAILED;
+    if (map != MAP_FAILED) {
+        j->map = map;
+        j->size = size;
+    }
+    return map != MAP_FAILED;
+}
+
+/* Returns the offset of an unused slot for a record of that size, or 0. */
+static uint64_t allocate(struct fs_journal *j, size_t size)
+{
+    unsigned size_class = 0;
+    while (class_size(size_class) - sizeof(struct slot) < size) {
+        size_class++;
+    }
+    uint64_t offset = pop(&j->unused[size_class]);
+    const uint64_t end = head_of(j)->used + class_size(size_class);
+    if (offset == 0 && (end <= j->size || grow(j, end))) {
+        offset = head_of(j)->used;
+        *slot_at(j, offset) = (struct slot){.size_class = (uint8_t)size_class};
+        keep_order();
+        head_of(j)->used = end;
+    }
+    return offset;
+}
+
+void fs_journal_put(struct fs_journal *j, enum fs_journal_kind kind,
+                    struct fs_journal_entry *e, struct bytes record)
+{
+    if (e->link.next != NULL) {
+        list_remove(&e->link);
+    }
+    if (e->offset != 0) {
+        end_record(j, e->offset);
+    }
+    *e = (struct fs_journal_entry){.offset = 0};
+    if (record.size == 0 || !fs_journal_is_valid(j)) {
+        return;
+    }
+    e->offset = allocate(j, record.size);
+    if (e->offset == 0) {
+        head_of(j)->magic = 0;
+        return;
+    }
+    struct slot *s = slot_at(j, e->offset);
+    s->first = head_of(j)->committed + 1;
+    keep_order();
+    s->end = 0;
+    s->size = record.size;
+    s->sum = crc32c(0, record);
+    s->kind = (uint8_t)kind;
+    memcpy(s + 1, record.data, record.size);
+}
+
+void fs_journal_commit(struct fs_journal *j)
+{
+    keep_order();
+    head_of(j)->committed++;
+    keep_order();
+    for (uint64_t offset; (offset = pop(&j->ending)) != 0;) {
+        release(j, offset);
+    }
+}
+
+bool fs_journal_is_valid(const struct fs_journal *j)
+{
+    return head_of(j)->magic == MAGIC;
+}

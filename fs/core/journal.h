@@ -1,0 +1,83 @@
+/* The journal: records in shared memory that outlive the process.
+ *
+ * It is a memfd that the service manager keeps. Each inode, handle and queued
+ * replay has one record in it, which fs/recovery.c writes before the kernel is
+ * sent any reply. A commit is a single store to memory, so a process that is
+ * killed at any instruction leaves the records of its last commit (fs-H5). */
+#ifndef FS_CORE_JOURNAL_H
+#define FS_CORE_JOURNAL_H
+
+#include "fs/core/internal.h"
+#include "lib/base/codec.h"
+
+/* The numbers are stored. Records are loaded in this order. */
+enum fs_journal_kind {
+    FS_JOURNAL_TERMS,    /* what the mount is, and what the kernel was told */
+    FS_JOURNAL_STATE,    /* the whole handover state, after a clean stop */
+    FS_JOURNAL_PROGRESS, /* the revision, and other counters */
+    FS_JOURNAL_NODE,
+    FS_JOURNAL_LOCAL, /* a local name, with its value (fs/core/local.h) */
+    FS_JOURNAL_HOLDS, /* all of them */
+    FS_JOURNAL_HANDLE,
+    FS_JOURNAL_LISTING,
+    FS_JOURNAL_LOCKS,
+    FS_JOURNAL_OP,
+    FS_JOURNAL_KINDS
+};
+
+#define FS_JOURNAL_CLASSES 48
+
+struct fs_journal {
+    struct list changed[FS_JOURNAL_KINDS];
+
+    /* Private to journal.c. */
+    int fd; /* borrowed */
+    uint8_t *map;
+    size_t size;
+    struct buf unused[FS_JOURNAL_CLASSES]; /* offsets of slots, by size class */
+    struct buf ending; /* those that become unused with the next commit */
+};
+
+/* Maps the memfd, and formats it if it is empty. It changes nothing else.
+ *   ST_UNSUPPORTED  another version's layout;  ST_CORRUPT, ST_IO */
+enum status fs_journal_open(int fd, struct fs_journal **ret,
+                            struct fault *reterr) MUST_USE;
+void fs_journal_close(struct fs_journal *j); /* accepts NULL */
+
+/* Iterates over the committed records of a kind; *cursor starts as 0. The
+ * reader of a damaged record has failed. */
+bool fs_journal_next(const struct fs_journal *j, enum fs_journal_kind kind,
+                     uint64_t *cursor, struct reader *ret);
+/* Brackets the loading of the records. A journal that has ended several
+ * processes in between is refused, or it would end all later ones too. */
+void fs_journal_load_begin(struct fs_journal *j);
+void fs_journal_load_end(struct fs_journal *j);
+
+/* Prepares for writing. Unless `keeps` is set, the first commit removes all
+ * earlier records. Returns how many processes have written before. */
+uint32_t fs_journal_begin(struct fs_journal *j, bool keeps);
+/* Replaces the entry's record at the next commit; empty bytes remove it. If the
+ * memfd cannot grow, the journal becomes invalid for good. */
+void fs_journal_put(struct fs_journal *j, enum fs_journal_kind kind,
+                    struct fs_journal_entry *e, struct bytes record);
+void fs_journal_commit(struct fs_journal *j);
+bool fs_journal_is_valid(const struct fs_journal *j);
+
+/* The object has changed, or is about to. */
+static inline void fs_journal_touch(struct fs *fs, enum fs_journal_kind kind,
+                                    struct fs_journal_entry *e)
+{
+    if (fs->journal != NULL && e->link.next == NULL) {
+        list_push(&fs->journal->changed[kind], &e->link);
+    }
+}
+
+/* The object is about to be freed. */
+static inline void fs_journal_forget(struct fs *fs, struct fs_journal_entry *e)
+{
+    if (fs->journal != NULL) {
+        fs_journal_put(fs->journal, FS_JOURNAL_KINDS, e, BYTES_NONE);
+    }
+}
+
+#endif

@@ -1,0 +1,101 @@
+/* Brings the inode table up to date without the store's history.
+ *
+ * An inode stays if its key still exists, so watches, working directories and
+ * bind mounts keep working. Renames and new names cannot be found this way, so
+ * each directory also gets the notice of lost events. */
+
+#include <stdlib.h>
+
+#include "fs/core/target.h"
+#include "fs/notify/empty_dirs.h"
+#include "fs/notify/invalidation.h"
+#include "fs/notify/replay.h"
+#include "fs/notify/revision.h"
+
+static void take(struct fs *fs, struct kv_event event)
+{
+    struct buf key = {.size = 0}; /* the event may change the inode's name */
+    buf_append(&key, event.item.key);
+    event.item.key = buf_bytes(&key);
+    fs_revision_take(
+        &(struct fs_revision){.fs = fs,
+                              .events = &event,
+                              .count = 1,
+                              .revision = fs_status(fs).header.revision});
+    buf_fini(&key);
+}
+
+static void take_deletion(struct fs *fs, const struct fs_node *n)
+{
+    take(fs, (struct kv_event){.type = KV_EVENT_DELETE,
+                               .item = {.key = fs_node_key(n)},
+                               .groups_changed = n->directory,
+                               .summary = true});
+}
+
+/* These two return whether the store differs from the inode. */
+static bool resync_file(struct fs *fs, struct fs_node *n)
+{
+    struct kv_item item;
+    if (fs_key_is_marker(fs_node_key(n))) {
+        return false; /* kv_peek() would describe the directory */
+    }
+    if (!kv_peek(fs->kv, fs_node_key(n), &item)) {
+        take_deletion(fs, n);
+        return true;
+    }
+    item.key = fs_node_key(n);
+    if (fs_ino_of(&item) != n->ino || fs_item_special(&item) != n->special) {
+        take_deletion(fs, n);
+        item.version = 1;
+    } else if (item.mod_revision == n->mod_revision &&
+               item.value_sum == n->sum) {
+        return false;
+    }
+    take(fs, (struct kv_event){.type = KV_EVENT_PUT, .item = item});
+    return true;
+}
+
+static bool resync_directory(struct fs *fs, struct fs_node *n)
+{
+    struct kv_item item;
+    if (n == fs->root || fs_directory_is_virtual(fs, n)) {
+        return false;
+    }
+    const bool exists = kv_peek(fs->kv, fs_node_key(n), &item);
+    const bool existed = n->state == FS_NODE_STORED;
+    if (exists && !existed) {
+        fs_linger_back(fs, n);
+    } else if (existed && !exists) {
+        take_deletion(fs, n);
+    }
+    return exists != existed;
+}
+
+void fs_resync(struct fs *fs, bool has_missed)
+{
+    size_t count = 0;
+    struct fs_node **all =
+        (struct fs_node **)xcalloc(fs->nodes_by_key.count, sizeof *all);
+    for (struct omap_node *at = omap_first(&fs->nodes_by_key); at != NULL;
+         at = omap_next(at)) {
+        all[count++] = fs_node_hold(container_of(at, struct fs_node, by_key));
+    }
+    /* Backwards, so that a directory comes after everything in it. */
+    for (size_t i = count; i > 0; i--) {
+        struct fs_node *n = all[i - 1];
+        if (fs_node_exists(n) && n->state != FS_NODE_LOCAL) {
+            has_missed |=
+                n->directory ? resync_directory(fs, n) : resync_file(fs, n);
+        }
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (has_missed && all[i]->directory && fs_node_exists(all[i])) {
+            fs_replay_lost(fs, all[i]);
+            fs_invalidate_lost(fs, all[i]);
+        }
+        fs_node_drop(fs, all[i]);
+    }
+    free((void *)all);
+    fs_replay_dispatch(fs);
+}

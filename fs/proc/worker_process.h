@@ -1,0 +1,29 @@
+/* A child process for a mount's worker threads. It shares this one's memory.
+ *
+ * A worker makes system calls on the mount, and may wait there for a directory
+ * lock, which no signal interrupts. If the mount outlives a killed process, the
+ * lock's holder waits for the next process. The service manager starts that one
+ * only when the last thread of the old one has exited, so the workers must not
+ * be among those threads (fs-H8). They are killed when this process ends.
+ *
+ * All functions accept NULL, which stands for this process. */
+#ifndef FS_PROC_WORKER_PROCESS_H
+#define FS_PROC_WORKER_PROCESS_H
+
+#include <pthread.h>
+
+struct fs_worker_process;
+
+/* Returns NULL if it cannot be started. */
+struct fs_worker_process *fs_worker_process_new(void);
+/* pthread_create() in that process. The thread shares this process's
+ * descriptors, and must unshare them. pthread_join() works on it as usual. */
+int fs_worker_process_thread(struct fs_worker_process *p, pthread_t *ret,
+                             void *(*run)(void *arg), void *arg);
+/* No more threads follow. The child gives up this process's descriptors, so
+ * that none of them outlives this process. */
+void fs_worker_process_seal(struct fs_worker_process *p);
+/* Call it after all its threads were joined. */
+void fs_worker_process_free(struct fs_worker_process *p);
+
+#endif
