@@ -22,6 +22,7 @@ static const int watched[] = {SIGINT,  SIGTERM, SIGHUP,  SIGQUIT,
 static struct {
     int pipe[2];
     _Atomic int64_t first_ns; /* time of the first signal; 0 if none yet */
+    _Atomic int first;
     void (*at_once)(void);
     struct loop_poll *poll;
     void (*fire)(void *arg, int signal);
@@ -37,6 +38,7 @@ static void on_stop_signal(int number)
     int64_t first_ns = 0;
     if (atomic_compare_exchange_strong(&state.first_ns, &first_ns, now_ns)) {
         const uint8_t byte = (uint8_t)number;
+        atomic_store(&state.first, number);
         /* Only the first signal is written, so the pipe has space for it. */
         must(write(state.pipe[1], &byte, 1) == 1);
     } else if (now_ns - first_ns > GRACE_NS && number != SIGHUP) {
@@ -109,6 +111,11 @@ void signals_keep(int number)
 bool signals_came(void)
 {
     return atomic_load(&state.first_ns) != 0;
+}
+
+int signals_first(void)
+{
+    return atomic_load(&state.first);
 }
 
 /* The handlers stay installed until the process exits, but the loop is no

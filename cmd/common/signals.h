@@ -25,5 +25,7 @@ void signals_unwatch(void);
 void signals_keep(int number);
 /* Returns true if a termination signal has arrived. */
 bool signals_came(void);
+/* Returns the first termination signal, or 0. */
+int signals_first(void);
 
 #endif

@@ -24,7 +24,8 @@
 #define OWN_URLS     "PEER_URLS_OF_KEELFS"
 #define LISTEN_URLS  "PEER_LISTENERS_OF_KEELFS"
 #define SUCCESSOR_FD 3
-#define MOUNTS_MAX   64 /* descriptors in one message */
+#define MOUNTS_MAX   64
+#define FDS_MAX      (2 * MOUNTS_MAX + 1) /* in one message */
 #define WAIT_MS      1000
 #define EXIT_POLL_MS 10
 
@@ -34,7 +35,8 @@ struct handover_mount *handover_add(struct handover *h, const char *path)
 {
     h->mounts = xrealloc(h->mounts, (h->count + 1) * sizeof h->mounts[0]);
     struct handover_mount *m = &h->mounts[h->count++];
-    *m = (struct handover_mount){.path = strdup(path), .fd = -1};
+    *m = (struct handover_mount){
+        .path = strdup(path), .fd = -1, .stored = {-1, -1, -1}};
     must(m->path != NULL);
     return m;
 }
@@ -49,14 +51,24 @@ struct handover_mount *handover_find(const struct handover *h, const char *path)
     return NULL;
 }
 
+void handover_close(struct handover_mount *m)
+{
+    int *const fds[] = {&m->fd, &m->stored.device, &m->stored.journal,
+                        &m->stored.requests};
+    for (size_t i = 0; i < count_of(fds); i++) {
+        if (*fds[i] >= 0) {
+            (void)close(*fds[i]);
+        }
+        *fds[i] = -1;
+    }
+}
+
 void handover_fini(struct handover *h)
 {
     for (size_t i = 0; i < h->count; i++) {
         free(h->mounts[i].path);
         buf_fini(&h->mounts[i].state);
-        if (h->mounts[i].fd >= 0) {
-            (void)close(h->mounts[i].fd);
-        }
+        handover_close(&h->mounts[i]);
     }
     free(h->mounts);
     *h = (struct handover){.count = 0};
@@ -67,8 +79,8 @@ void handover_fini(struct handover *h)
 static bool send_message(int fd, enum message message, const int *fds,
                          size_t count)
 {
-    _Alignas(struct cmsghdr) char
-        space[CMSG_SPACE((MOUNTS_MAX + 1) * sizeof(int))] = {0};
+    _Alignas(struct cmsghdr) char space[CMSG_SPACE(FDS_MAX * sizeof(int))] = {
+        0};
     uint8_t byte = (uint8_t)message;
     struct iovec part = {&byte, 1};
     struct msghdr m = {.msg_iov = &part, .msg_iovlen = 1};
@@ -85,10 +97,10 @@ static bool send_message(int fd, enum message message, const int *fds,
 }
 
 /* Returns the message, or 0 if the other process has closed its socket. */
-static int receive_message(int fd, int fds[MOUNTS_MAX + 1], size_t *ret_count)
+static int receive_message(int fd, int fds[FDS_MAX], size_t *ret_count)
 {
-    _Alignas(struct cmsghdr) char
-        space[CMSG_SPACE((MOUNTS_MAX + 1) * sizeof(int))] = {0};
+    _Alignas(struct cmsghdr) char space[CMSG_SPACE(FDS_MAX * sizeof(int))] = {
+        0};
     uint8_t byte = 0;
     struct iovec part = {&byte, 1};
     struct msghdr m = {.msg_iov = &part,
@@ -294,7 +306,7 @@ void handover_cancel(struct successor *s)
 
 bool handover_is_wanted(struct successor *s)
 {
-    int fds[MOUNTS_MAX + 1];
+    int fds[FDS_MAX];
     size_t count;
     if (receive_message(s->fd, fds, &count) == READY) {
         return true;
@@ -303,7 +315,9 @@ bool handover_is_wanted(struct successor *s)
     return false;
 }
 
-/* Writes the mounts' paths and states to a memfd. Returns the memfd, or -1. */
+/* Writes the mounts' paths and states to a memfd, and then the indexes and
+ * devices of those with a journal, which 0.3.0 refuses. Returns the memfd, or
+ * -1. */
 static int serialize_mounts(const struct handover *h)
 {
     struct buf text = {.size = 0};
@@ -312,6 +326,12 @@ static int serialize_mounts(const struct handover *h)
     for (size_t i = 0; i < h->count; i++) {
         write_sized(&text, bytes_of(h->mounts[i].path));
         write_sized(&text, buf_bytes(&h->mounts[i].state));
+    }
+    for (size_t i = 0; i < h->count; i++) {
+        if (h->mounts[i].is_stored) {
+            write_varint(&text, i);
+            write_varint(&text, h->mounts[i].device);
+        }
     }
     for (size_t at = 0; fd >= 0 && at < text.size;) {
         const ssize_t size = write(fd, text.data + at, text.size - at);
@@ -329,14 +349,17 @@ static int serialize_mounts(const struct handover *h)
 bool handover_give(struct successor *s, const struct handover *h, int timeout_s,
                    void (*waits)(const struct successor *s))
 {
-    int fds[MOUNTS_MAX + 1];
-    size_t count;
+    int fds[FDS_MAX];
+    size_t count = h->count + 1;
     must(h->count <= MOUNTS_MAX);
     fds[0] = serialize_mounts(h);
     for (size_t i = 0; i < h->count; i++) {
         fds[i + 1] = h->mounts[i].fd;
+        if (h->mounts[i].is_stored) {
+            fds[count++] = h->mounts[i].stored.journal;
+        }
     }
-    bool served = fds[0] >= 0 && send_message(s->fd, TAKE, fds, h->count + 1);
+    bool served = fds[0] >= 0 && send_message(s->fd, TAKE, fds, count);
     if (fds[0] >= 0) {
         (void)close(fds[0]);
     }
@@ -415,13 +438,22 @@ static bool parse_mounts(int fd, struct handover *ret, const int *fds,
         m->fd = fds[i];
         free(path);
     }
+    for (size_t i = ret->count; i < count; i++) {
+        const uint64_t index = read_varint(&r);
+        r.failed |= index >= ret->count;
+        if (reader_ok(&r)) {
+            ret->mounts[index].is_stored = true;
+            ret->mounts[index].device = read_varint(&r);
+            ret->mounts[index].stored.journal = fds[i];
+        }
+    }
     buf_fini(&text);
-    return reader_done(&r) && mounts == count;
+    return reader_done(&r) && mounts == ret->count;
 }
 
 enum status handover_receive(struct handover *ret, struct fault *reterr)
 {
-    int fds[MOUNTS_MAX + 1];
+    int fds[FDS_MAX];
     size_t count;
     (void)fcntl(SUCCESSOR_FD, F_SETFD, FD_CLOEXEC);
     if (!send_message(SUCCESSOR_FD, READY, NULL, 0) ||
@@ -441,7 +473,7 @@ enum status handover_receive(struct handover *ret, struct fault *reterr)
                      "and start the server instead of reloading it");
 }
 
-bool handover_done(void)
+bool handover_done(int *ret_link)
 {
     /* A hang-up means that the old process has exited, so this one must
      * serve. */
@@ -449,7 +481,7 @@ bool handover_done(void)
     if (!send_message(SUCCESSOR_FD, SERVED, NULL, 0) && poll(&old, 1, 0) <= 0) {
         return false;
     }
-    (void)close(SUCCESSOR_FD);
+    *ret_link = SUCCESSOR_FD;
     (void)unsetenv(VARIABLE);
     return true;
 }

@@ -16,13 +16,22 @@
 
 #include <sys/types.h>
 
+#include "fs/fs.h"
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
 
 struct handover_mount {
     char *path; /* as given on the command line */
     struct buf state;
-    int fd; /* -1 once a mount has taken ownership */
+    int fd; /* -1, and no state, if it waits in the descriptor store */
+
+    /* Of a mount in the descriptor store (restart.h). In a reload,
+     * `stored` has only the journal. */
+    bool is_stored;
+    struct fs_stored stored;
+    dev_t device;
+    int64_t revision; /* as in fs_waiting */
+    bool has_crashed;
 };
 
 /* The mounts in transit, which no process serves. A zeroed struct is empty. */
@@ -36,7 +45,8 @@ struct handover_mount *handover_add(struct handover *h, const char *path);
 /* Returns NULL if no mount has that path. */
 struct handover_mount *handover_find(const struct handover *h,
                                      const char *path);
-/* Closes the descriptors that no mount has taken. */
+/* Closes its descriptors. */
+void handover_close(struct handover_mount *m);
 void handover_fini(struct handover *h);
 
 /* --- the old process --- */
@@ -101,7 +111,8 @@ void handover_close_inherited(void);
 enum status handover_receive(struct handover *ret,
                              struct fault *reterr) MUST_USE;
 /* Reports that the mounts are served. Returns false if the old process has
- * timed out and is taking them back. */
-bool handover_done(void);
+ * timed out and is taking them back. The old process closes its end of
+ * *ret_link once it has named this one to the service manager. */
+bool handover_done(int *ret_link);
 
 #endif

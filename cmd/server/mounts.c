@@ -8,10 +8,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "cmd/flags/flags.h"
+#include "cmd/server/fdstore.h"
 #include "cmd/server/options/paths.h"
+#include "cmd/server/restart.h"
 #include "lib/base/log.h"
 
 #define REFUSED_NS 10000000000LL /* between two lines about refusals */
@@ -27,6 +30,10 @@ struct mount {
     int64_t refused_ns;
     const char *map_trouble;
     struct loop_poll *polls[FS_FDS_MAX];
+    enum { NOT_STORED, STORED, NOT_STORABLE } store;
+    int journal;      /* its descriptor; -1: none */
+    bool has_waited;  /* it was recovered from the descriptor store ... */
+    bool has_crashed; /* ... without the state of a clean stop */
 };
 
 struct mounts {
@@ -91,11 +98,116 @@ static void mount_close(struct mount *m)
     stop_polls(m);
     if (m->fs != NULL) {
         note_mounted(m->path, false);
+        if (m->store == STORED && !m->borrowed) {
+            /* First, because the workers wait until the connection ends. */
+            fdstore_remove_all(fs_device(m->fs));
+        }
         m->borrowed ? fs_leave(m->fs) : fs_free(m->fs);
         m->fs = NULL;
         m->all->alive--;
     }
+    if (m->journal >= 0) {
+        (void)close(m->journal);
+    }
+    m->journal = -1;
+    m->store = NOT_STORED;
 }
+
+/* --- in the descriptor store --- */
+
+static void give_up_storing(struct mount *m, const struct fault *why)
+{
+    log_warn("the mount '%s' will not survive a restart: %s", m->path,
+             why->text);
+    fdstore_remove_all(fs_device(m->fs));
+    m->store = NOT_STORABLE;
+}
+
+static void store(struct mount *m)
+{
+    struct fault fault;
+    int fds[FS_FDS_MAX];
+    (void)fs_fds(m->fs, fds);
+    m->journal = memfd_create("keelfs-journal", MFD_CLOEXEC);
+    const int device = m->journal >= 0 ? fs_device_clone(fds[0]) : -1;
+    enum status st =
+        device >= 0 ? fs_keep_journal(m->fs, m->journal, &fault)
+                    : fault_sys(&fault, errno, "cannot open its descriptors");
+    if (st == ST_OK &&
+        !(fdstore_add(fs_device(m->fs), FDSTORE_JOURNAL, m->journal) &&
+          fdstore_add(fs_device(m->fs), FDSTORE_DEVICE, device))) {
+        st = fault_sys(&fault, errno, "cannot notify the service manager");
+    }
+    if (device >= 0) {
+        (void)close(device);
+    }
+    if (st != ST_OK) {
+        give_up_storing(m, &fault);
+        return;
+    }
+    m->store = STORED;
+    note_mounted(m->path, false);
+    log_info("the mount '%s' survives restarts", m->path);
+}
+
+/* Takes over the journal of the previous process. */
+static void continue_storing(struct mount *m)
+{
+    struct fault fault;
+    if (m->has_waited) {
+        /* Otherwise a crash would leave this process's requests hanging. */
+        fdstore_remove(fs_device(m->fs), FDSTORE_REQUESTS);
+        log_info(m->has_crashed
+                     ? "recovered the mount '%s' after a crash; descriptors "
+                       "with unpublished writes or locks fail with EIO"
+                     : "resumed the mount '%s' of the previous process",
+                 m->path);
+    }
+    if (fs_keep_journal(m->fs, m->journal, &fault) != ST_OK) {
+        give_up_storing(m, &fault);
+    }
+}
+
+static void replace(struct mount *m);
+
+static void keep_stored(struct mount *m)
+{
+    if (m->polls[0] == NULL) {
+        return; /* it is not being served */
+    }
+    if (fs_store_mismatch(m->fs) != NULL) {
+        replace(m);
+    } else if (m->store == NOT_STORED && fdstore_is_ready()) {
+        store(m);
+    }
+}
+
+bool mounts_are_stored(const struct mounts *m)
+{
+    for (size_t i = 0; m != NULL && i < m->count; i++) {
+        if (m->mounts[i].store == STORED && !m->mounts[i].borrowed) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void mounts_abandon(struct mounts *m, int exit_status)
+{
+    for (size_t i = 0; i < m->count; i++) {
+        if (m->mounts[i].store == STORED) {
+            fs_checkpoint(m->mounts[i].fs);
+            log_warn("'%s' stays mounted for the next process, but its "
+                     "unpublished writes and its locks are lost",
+                     m->mounts[i].path);
+        }
+    }
+    mounts_detach();
+    (void)log_drain();
+    _exit(exit_status);
+}
+
+/* --- at the end of a loop iteration --- */
 
 static void time_passed(void *arg)
 {
@@ -181,7 +293,9 @@ static bool turn_over(void *arg)
                      all->alive > 0 ? "the other mounts continue"
                                     : "no mount is left");
         }
+        keep_stored(m);
         if (m->fs != NULL) {
+            fs_checkpoint(m->fs);
             say_trouble(m);
             say_users(m);
             const int64_t deadline_ns = fs_deadline_ns(m->fs);
@@ -259,9 +373,38 @@ static struct fs_options options_of(const struct mount *m)
     return o;
 }
 
-static enum status take(struct mount *m, const struct handover_mount *from,
+static void borrow(struct mount *m, const struct handover_mount *from)
+{
+    m->borrowed = true;
+    m->all->alive++;
+    if (from->is_stored) { /* if this fails, fs_keep_journal() reports it */
+        m->journal = fcntl(from->stored.journal, F_DUPFD_CLOEXEC, 3);
+        m->store = STORED;
+    }
+}
+
+static void recover(struct mount *m, struct handover_mount *from)
+{
+    struct fault why;
+    const struct fs_options options = options_of(m);
+    if (fs_recover(m->all->kv, &from->stored, &options, loop_now_ns(), &m->fs,
+                   &why) != ST_OK) {
+        restart_warn(m->path, why.text);
+        restart_discard(from);
+        return;
+    }
+    m->has_waited = true;
+    m->has_crashed = from->has_crashed;
+    borrow(m, from);
+}
+
+static enum status take(struct mount *m, struct handover_mount *from,
                         struct fault *reterr)
 {
+    if (from->stored.device >= 0) {
+        recover(m, from);
+        return ST_OK;
+    }
     const int fd = fcntl(from->fd, F_DUPFD_CLOEXEC, 3);
     if (fd < 0) {
         return fault_sys(reterr, errno,
@@ -277,8 +420,7 @@ static enum status take(struct mount *m, const struct handover_mount *from,
         m->fs = NULL;
         return st;
     }
-    m->borrowed = true;
-    m->all->alive++;
+    borrow(m, from);
     return ST_OK;
 }
 
@@ -301,14 +443,30 @@ static void begin_to_serve(struct mount *m)
     int fds[FS_FDS_MAX];
     if (m->borrowed) {
         m->borrowed = false;
+        if (m->store == STORED) {
+            continue_storing(m);
+        }
         fs_resume(m->fs, loop_now_ns());
     }
-    note_mounted(m->path, true);
+    note_mounted(m->path, m->store != STORED);
     const size_t count = fs_fds(m->fs, fds);
     must(count <= FS_FDS_MAX);
     for (size_t i = 0; i < count; i++) {
         m->polls[i] = loop_poll_start(m->all->loop, fds[i], readable, m);
         loop_poll_does(m->polls[i], LOOP_FILESYSTEM);
+    }
+    keep_stored(m);
+}
+
+static void replace(struct mount *m)
+{
+    struct fault fault;
+    restart_warn(m->path, fs_store_mismatch(m->fs));
+    mount_close(m);
+    if (mount_open(m, &fault) == ST_OK) {
+        begin_to_serve(m);
+    } else {
+        log_error("%s", fault.text);
     }
 }
 
@@ -375,7 +533,8 @@ static struct mounts *mounts_new(struct loop *loop, struct kv *kv,
     all->hook = (struct loop_hook){.run = turn_over, .arg = all};
     loop_hook_add(loop, &all->hook);
     for (size_t i = 0; i < count; i++) {
-        all->mounts[i] = (struct mount){.all = all, .path = paths[i]};
+        all->mounts[i] =
+            (struct mount){.all = all, .path = paths[i], .journal = -1};
     }
     return all;
 }
@@ -400,13 +559,12 @@ enum status mounts_open(struct loop *loop, struct kv *kv,
 
 enum status mounts_take(struct loop *loop, struct kv *kv,
                         const char *const *paths, size_t count,
-                        const struct fs_options *options,
-                        const struct handover *from, struct mounts **ret,
-                        struct fault *reterr)
+                        const struct fs_options *options, struct handover *from,
+                        struct mounts **ret, struct fault *reterr)
 {
     struct mounts *all = mounts_new(loop, kv, paths, count, options);
     for (size_t i = 0; i < count; i++) {
-        const struct handover_mount *there = handover_find(from, paths[i]);
+        struct handover_mount *there = handover_find(from, paths[i]);
         const enum status st =
             there == NULL ? ST_OK : take(&all->mounts[i], there, reterr);
         if (st != ST_OK) {
@@ -485,6 +643,7 @@ enum status mounts_hand_over(struct mounts *m, struct handover *to,
         }
         struct buf state = {.size = 0};
         int fd;
+        const dev_t device = fs_device(one->fs);
         stop_polls(one);
         const enum status st = fs_hand_over(one->fs, &state, &fd, reterr);
         if (st != ST_OK) {
@@ -493,6 +652,11 @@ enum status mounts_hand_over(struct mounts *m, struct handover *to,
         struct handover_mount *there = handover_add(to, one->path);
         there->state = state;
         there->fd = fd;
+        there->is_stored = one->store == STORED;
+        there->stored.journal = one->journal;
+        there->device = device;
+        one->journal = -1;
+        one->store = NOT_STORED;
         one->fs = NULL;
         m->alive--;
     }

@@ -26,12 +26,12 @@ enum status mounts_open(struct loop *loop, struct kv *kv,
 
 /* The same in two steps, for what is mounted already: those among `from` are
  * taken before the store changes, and can be taken back until they are served.
- * mounts_serve() mounts the others. */
+ * mounts_serve() mounts the others, including waiting ones that could not be
+ * recovered. */
 enum status mounts_take(struct loop *loop, struct kv *kv,
                         const char *const *paths, size_t count,
-                        const struct fs_options *options,
-                        const struct handover *from, struct mounts **ret,
-                        struct fault *reterr) MUST_USE;
+                        const struct fs_options *options, struct handover *from,
+                        struct mounts **ret, struct fault *reterr) MUST_USE;
 enum status mounts_serve(struct mounts *m, struct fault *reterr) MUST_USE;
 /* Between the two: one of them showed the last known state. */
 bool mounts_were_stale(const struct mounts *m);
@@ -43,6 +43,13 @@ enum fs_pause mounts_pause(struct mounts *m);
 /* When all are quiet; none is left here. */
 enum status mounts_hand_over(struct mounts *m, struct handover *to,
                              struct fault *reterr) MUST_USE;
+
+/* Whether one that is being served is in the descriptor store (restart.h).
+ * Accepts NULL. */
+bool mounts_are_stored(const struct mounts *m);
+/* Exits at once, and leaves the stored mounts as a crash does. Unless they are
+ * quiet, their workers could not be stopped without unmounting. */
+_Noreturn void mounts_abandon(struct mounts *m, int exit_status);
 
 /* How many are left: the others were unmounted by somebody else. */
 size_t mounts_alive(const struct mounts *m);

@@ -5,7 +5,8 @@
  *      any of them --signal, failure--> stopping --> exit
  *
  * A start mounts at once, so that programs never find an empty directory.  A
- * reload or an initial check first waits a few seconds for the node.
+ * reload, a waiting mount (restart.h) or an initial check first waits a few
+ * seconds for the node.
  *
  * Everything happens on the loop's thread.  Callbacks only note what happened;
  * the steps are taken in the hook at the end of the turn, outside of the node's
@@ -30,6 +31,7 @@
 #include "cmd/server/capabilities.h"
 #include "cmd/server/clients.h"
 #include "cmd/server/enroll/enroll.h"
+#include "cmd/server/fdstore.h"
 #include "cmd/server/handover.h"
 #include "cmd/server/host.h"
 #include "cmd/server/initial_check.h"
@@ -40,6 +42,7 @@
 #include "cmd/server/options/server_flags.h"
 #include "cmd/server/options/server_options.h"
 #include "cmd/server/reload_check.h"
+#include "cmd/server/restart.h"
 #include "cmd/server/systemd.h"
 #include "cmd/server/wal_dir.h"
 
@@ -71,6 +74,8 @@ struct server {
     struct loop_poll *speaks;
     struct loop_timer *successor_timeout;
     struct loop_timer *leader_timeout; /* NULL: mounts wait for none */
+    struct loop_timer *quiet_timeout;  /* not NULL: the mounts are to stay */
+    struct buf identity;
     bool mounts_early; /* the mounts no longer wait for the node */
     bool may_reload;   /* the service manager knows that the start is over */
     bool is_announced; /* as ready, or as stale */
@@ -136,11 +141,19 @@ static void patience_is_over(void *arg)
 /* A leader gets this much more, to transfer its leadership. */
 #define TRANSFER_NS SECOND_NS
 
+static void begin_to_pause(void *arg)
+{
+    struct server *s = arg;
+    s->hands_over = true;
+}
+
 static void stop_gently(struct server *s)
 {
     begin_stopping(s);
     clients_drain(s->clients);
-    s->patience = loop_timer_new(s->loop, patience_is_over, s);
+    s->patience = loop_timer_new(
+        s->loop, s->quiet_timeout != NULL ? begin_to_pause : patience_is_over,
+        s);
     loop_timer_at(s->patience, loop_now_ns() + PATIENCE_NS +
                                    (node_step_down(s->node) ? TRANSFER_NS : 0));
 }
@@ -170,12 +183,6 @@ static void was_removed(void *arg)
 }
 
 /* --- another process goes on --- */
-
-static void begin_to_pause(void *arg)
-{
-    struct server *s = arg;
-    s->hands_over = true;
-}
 
 static void stop_waiting_for_successor(struct server *s)
 {
@@ -271,13 +278,17 @@ static void signalled(void *arg, int signal)
         begin_to_hand_over(s);
         return;
     }
-    log_info("SIG%s: unmounting and stopping (send the signal again to exit "
-             "immediately)",
-             sigabbrev_np(signal));
+    if (signal == SIGTERM && mounts_are_stored(s->mounts)) {
+        s->quiet_timeout = loop_timer_new(s->loop, patience_is_over, s);
+        loop_timer_at(s->quiet_timeout, loop_now_ns() + RESTART_QUIET_NS);
+    }
+    log_info("SIG%s: %sstopping (send the signal again to exit immediately)",
+             sigabbrev_np(signal),
+             s->quiet_timeout != NULL ? "" : "unmounting and ");
     if (s->successor.pid != 0) {
         stop_waiting_for_successor(s);
         handover_cancel(&s->successor);
-        if (s->stopping) { /* clients have been told already */
+        if (s->stopping && s->quiet_timeout == NULL) { /* clients know */
             loop_stop(s->loop);
         }
     }
@@ -350,7 +361,7 @@ static void detach_dropped(const struct server *s)
             is_named |= strcmp(s->options->mounts[j], path) == 0;
         }
         if (!is_named) {
-            fs_detach(path);
+            restart_discard(&s->mounted->mounts[i]);
         }
     }
 }
@@ -395,9 +406,13 @@ static void open_mounts(struct server *s)
         clients_show_mounts(s->clients, s->mounts);
     }
     s->serves = true;
-    if (handover_is_offered() && !handover_done()) {
+    int link = -1;
+    if (handover_is_offered() && !handover_done(&link)) {
         (void)log_drain();
         _exit(1); /* a clean stop would unmount what the old process serves */
+    }
+    if (link >= 0) {
+        fdstore_await(s->loop, link, mounts_are_stored(s->mounts));
     }
     detach_dropped(s);
     handover_fini(s->mounted);
@@ -465,7 +480,7 @@ static void serve_all(struct server *s)
 static bool turn_over(void *arg)
 {
     struct server *s = arg;
-    if (s->stopping && s->successor.pid != 0) {
+    if (s->stopping && (s->successor.pid != 0 || s->quiet_timeout != NULL)) {
         go_on_handing_over(s);
     } else if (s->stopping && s->patience != NULL && !node_step_down(s->node) &&
                clients_idle(s->clients)) {
@@ -527,6 +542,15 @@ static enum status prepare(const struct server_options *o,
     return st == ST_OK ? ST_OK : cannot_start(o, st, &why, reterr);
 }
 
+static struct restart_settings settings_of(const struct server_options *o)
+{
+    return (struct restart_settings){.paths = o->mounts,
+                                     .paths_count = o->mounts_count,
+                                     .options = o->mount_options,
+                                     .user = "",
+                                     .data_dir = o->data_dir};
+}
+
 static enum status start_node(struct server *s, struct fault *reterr)
 {
     struct node_options options;
@@ -547,6 +571,11 @@ static enum status start_node(struct server *s, struct fault *reterr)
         s->node = NULL;
         return cannot_start(s->options, st, &why, reterr);
     }
+    if (fdstore_is_possible()) {
+        const struct restart_settings settings = settings_of(s->options);
+        restart_identity(&settings, &s->identity);
+        s->fs_options.identity = buf_bytes(&s->identity);
+    }
     st = enroll_start(s->loop, s->node, s->options, s->tls, was_removed, s,
                       &s->enroll, reterr);
     if (st == ST_OK && s->mounted->count > 0) {
@@ -555,7 +584,12 @@ static enum status start_node(struct server *s, struct fault *reterr)
         st = mounts_take(s->loop, node_kv(s->node), s->options->mounts,
                          s->options->mounts_count, &s->fs_options, s->mounted,
                          &s->mounts, reterr);
-        node_note_reload(s->node, st == ST_OK && mounts_were_stale(s->mounts));
+        s->mounts_early |= st == ST_OK && mounts_alive(s->mounts) == 0 &&
+                           !s->may_reload && !s->options->initial_check;
+        const bool were_stale = st == ST_OK && mounts_were_stale(s->mounts);
+        if (s->may_reload || were_stale) {
+            node_note_reload(s->node, were_stale);
+        }
     }
     if (st == ST_OK && !s->options->initial_check) {
         st = open_clients(s, reterr);
@@ -583,6 +617,9 @@ static void finish(struct server *s)
     expiry_log_free(s->expiry_log);
     loop_timer_free(s->leader_timeout);
     loop_timer_free(s->patience);
+    loop_timer_free(s->quiet_timeout);
+    fdstore_cancel();
+    buf_fini(&s->identity);
     loop_hook_remove(&s->hook);
     loop_free(s->loop);
 }
@@ -613,7 +650,8 @@ static int serve(const struct server_options *given,
     struct server s = {.options = &o,
                        .fs_options = *fs_options,
                        .tls = tls,
-                       .mounts_early = !is_reload && !o.initial_check,
+                       .mounts_early = !is_reload && !o.initial_check &&
+                                       mounted->count == 0,
                        .may_reload = is_reload,
                        .mounted = mounted};
     struct fault fault;
@@ -651,20 +689,25 @@ static int serve(const struct server_options *given,
         loop_run(s.loop);
     }
     log_files_stop();
-    const bool hands_over = s.hands_over && s.successor.pid != 0 &&
-                            s.exit_status == 0 &&
-                            mounts_pause(s.mounts) == FS_QUIET;
-    if (hands_over && mounts_hand_over(s.mounts, mounted, &fault) != ST_OK) {
+    const bool mounts_stay = s.quiet_timeout != NULL;
+    const bool is_quiet =
+        s.hands_over && (s.successor.pid != 0 || mounts_stay) &&
+        s.exit_status == 0 && mounts_pause(s.mounts) == FS_QUIET;
+    const bool hands_over = is_quiet && s.successor.pid != 0;
+    if (is_quiet && mounts_hand_over(s.mounts, mounted, &fault) != ST_OK) {
         log_error("%s", fault.text);
+    }
+    if (!hands_over && s.successor.pid != 0) {
+        handover_cancel(&s.successor);
+    }
+    if ((mounts_stay || s.exit_status != 0) && mounts_are_stored(s.mounts)) {
+        mounts_abandon(s.mounts, s.exit_status);
     }
     finish(&s);
     if (hands_over) {
         *ret_successor = s.successor;
     } else if (st == ST_OK) {
         log_info("stopped");
-    }
-    if (!hands_over && s.successor.pid != 0) {
-        handover_cancel(&s.successor);
     }
     return s.exit_status;
 }
@@ -675,15 +718,7 @@ static void wait_for_successor(const struct successor *s)
 {
     notify_alive();
     if (signals_came()) {
-        (void)kill(s->pid, SIGTERM);
-    }
-}
-
-/* Mounts that neither this process nor another one serves. */
-static void take_away(struct handover *mounted)
-{
-    for (size_t i = 0; i < mounted->count; i++) {
-        fs_detach(mounted->mounts[i].path);
+        (void)kill(s->pid, signals_first());
     }
 }
 
@@ -695,7 +730,7 @@ static void leave_to(struct successor *next, struct handover *mounted)
     handover_fini(mounted);
     if (signals_came()) {
         /* A service manager that is stopping waits for this process only. */
-        (void)kill(next->pid, SIGTERM);
+        (void)kill(next->pid, signals_first());
         handover_wait(next);
     }
     handover_release(next);
@@ -704,9 +739,9 @@ static void leave_to(struct successor *next, struct handover *mounted)
 /* The keys stay loaded throughout: when a reload fails, this process resumes
  * with them, whatever their files hold by then. */
 static int serve_on(const struct server_options *o,
-                    const struct fs_options *fs_options)
+                    const struct fs_options *fs_options,
+                    struct handover *mounted)
 {
-    struct handover mounted = {.count = 0};
     struct server_tls tls = {.clients = NULL};
     struct fault why;
     int exit_status = 0;
@@ -714,21 +749,21 @@ static int serve_on(const struct server_options *o,
     capabilities_reduce(); /* before there are threads */
     keep_some_memory();
     if (prepare(o, fs_options, &tls, &why) != ST_OK ||
-        (is_reload && handover_receive(&mounted, &why) != ST_OK)) {
+        (is_reload && handover_receive(mounted, &why) != ST_OK)) {
         log_error("%s", why.text);
         server_tls_close(&tls);
         return 1;
     }
     for (bool more = true; more; is_reload = true) {
         struct successor next = {.pid = 0};
-        exit_status = serve(o, fs_options, &tls, is_reload, &mounted, &next);
+        exit_status = serve(o, fs_options, &tls, is_reload, mounted, &next);
         more = false;
         if (next.pid == 0) {
             break;
         }
-        if (handover_give(&next, &mounted, HANDOVER_TIMEOUT_S,
+        if (handover_give(&next, mounted, HANDOVER_TIMEOUT_S,
                           wait_for_successor)) {
-            leave_to(&next, &mounted);
+            leave_to(&next, mounted);
         } else if (signals_came()) {
             log_info("stopped");
         } else {
@@ -741,9 +776,8 @@ static int serve_on(const struct server_options *o,
     }
     server_tls_close(&tls);
     if (!handover_is_offered()) { /* or who offers them takes them back */
-        take_away(&mounted);
+        restart_leave(mounted);
     }
-    handover_fini(&mounted);
     return exit_status;
 }
 
@@ -761,8 +795,15 @@ static void warn_unknown(void *arg, const char *name)
     log_warn("%s: unknown environment variable, ignored", name);
 }
 
+/* Such a mount point must not be looked at. */
+static bool is_mounted(const struct handover *waiting, const char *path)
+{
+    return handover_is_offered() || handover_find(waiting, path) != NULL;
+}
+
+/* It also fills in *waiting, before it looks at any place. */
 static enum status check_places(const struct server_options *o,
-                                struct fault *reterr)
+                                struct handover *waiting, struct fault *reterr)
 {
     struct path_needed needed[LOG_OUTPUTS_MAX + 1 + SERVER_TLS_FILES_MAX];
     const char *files[SERVER_TLS_FILES_MAX];
@@ -794,15 +835,21 @@ static enum status check_places(const struct server_options *o,
                                 .needed_count = count,
                                 .mounts = o->mounts,
                                 .mounts_count = o->mounts_count};
+    struct restart_settings settings = settings_of(o);
+    settings.needed = needed;
+    settings.needed_count = count;
+    restart_receive(&settings, handover_is_offered(), waiting);
     enum status st = paths_check(&paths, reterr);
-    for (size_t i = 0;
-         st == ST_OK && i < o->mounts_count && !handover_is_offered(); i++) {
-        st = fs_mount_check(o->mounts[i], reterr);
+    for (size_t i = 0; st == ST_OK && i < o->mounts_count; i++) {
+        if (!is_mounted(waiting, o->mounts[i])) {
+            st = fs_mount_check(o->mounts[i], reterr);
+        }
     }
     return st;
 }
 
-static void warn_about_places(const struct server_options *o)
+static void warn_about_places(const struct server_options *o,
+                              const struct handover *waiting)
 {
     if (o->mounts_count == 0 && o->listen_client_urls[0] == '\0') {
         log_warn("this member has no mount and no client port, so it only "
@@ -810,7 +857,8 @@ static void warn_about_places(const struct server_options *o)
                  "--mount or --listen-client-urls");
     }
     for (size_t i = 0; i < o->mounts_count; i++) {
-        if (!handover_is_offered() && paths_hides_files(o->mounts[i])) {
+        if (!is_mounted(waiting, o->mounts[i]) &&
+            paths_hides_files(o->mounts[i])) {
             log_warn("the mount point '%s' is not empty: its files are hidden "
                      "until keelfs is unmounted",
                      o->mounts[i]);
@@ -869,12 +917,14 @@ static int run(const struct flags *f, const struct server_options *o,
         return 2;
     }
     log_set_level(o->log_level);
-    st = check_places(o, &fault);
+    struct handover mounted = {.count = 0};
+    st = check_places(o, &mounted, &fault);
     if (st == ST_OK) {
         st = log_files_open(o, &fault);
     }
     if (st != ST_OK) {
         log_error("%s", fault.text);
+        handover_fini(&mounted);
         return 1;
     }
     /* It passed before the log was open; now the warnings go there. */
@@ -889,9 +939,11 @@ static int run(const struct flags *f, const struct server_options *o,
                  fault.text);
     }
     raise_file_limit();
-    warn_about_places(o);
+    warn_about_places(o, &mounted);
     server_tls_warn(o);
-    return serve_on(o, &fs_options);
+    const int exit_status = serve_on(o, &fs_options, &mounted);
+    handover_fini(&mounted);
+    return exit_status;
 }
 
 /* The file is named on the command line or in the environment. */

@@ -120,6 +120,32 @@ static void send_once(const char *line)
     notify_free(n);
 }
 
+bool notify_with_fd(const char *text, int fd)
+{
+    _Alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof fd)] = {0};
+    struct notify *n = connect_to_manager();
+    if (n == NULL) {
+        return false;
+    }
+    struct iovec part = {(void *)(uintptr_t)text, strlen(text)};
+    struct msghdr m = {.msg_name = &n->to,
+                       .msg_namelen = n->to_size,
+                       .msg_iov = &part,
+                       .msg_iovlen = 1};
+    if (fd >= 0) {
+        m.msg_control = space;
+        m.msg_controllen = sizeof space;
+        struct cmsghdr *head = CMSG_FIRSTHDR(&m);
+        head->cmsg_level = SOL_SOCKET;
+        head->cmsg_type = SCM_RIGHTS;
+        head->cmsg_len = CMSG_LEN(sizeof fd);
+        memcpy(CMSG_DATA(head), &fd, sizeof fd);
+    }
+    const bool is_sent = sendmsg(n->fd, &m, MSG_NOSIGNAL) >= 0;
+    notify_free(n);
+    return is_sent;
+}
+
 void notify_alive(void)
 {
     if (getenv("WATCHDOG_USEC") != NULL) {

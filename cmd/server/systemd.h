@@ -24,6 +24,9 @@ void notify_stopping(struct notify *n);
  * that another process is now the service's main process. */
 void notify_alive(void);
 void notify_successor(pid_t pid);
+/* Sends any text, with the descriptor unless it is -1. It needs no struct
+ * notify either. */
+bool notify_with_fd(const char *text, int fd);
 void notify_free(struct notify *n);
 
 #endif

@@ -31,6 +31,7 @@ real_tests = {
   'fs/kernel_cache': [600, []],
   'fs/kernel_cache_stress': [1300, []],
   'fs/handover': [240, []],
+  'fs/restart': [900, []],
   'ops/reload': [400, []],
   'fs/copies': [400, []],
   'fs/tools': [300, []],

@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -24,8 +25,11 @@
 #include "cmd/ctl/setup/renewal.h"
 #include "cmd/ctl/tls.h"
 #include "cmd/server/expiry.h"
+#include "cmd/server/fdstore.h"
 #include "cmd/server/host.h"
 #include "cmd/server/mounts.h"
+#include "cmd/server/options/paths.h"
+#include "cmd/server/restart.h"
 #include "cmd/server/systemd.h"
 #include "lib/base/buf.h"
 #include "lib/base/codec.h"
@@ -36,6 +40,11 @@
 /* How long a mount with a cache on disk waits for the cluster before it starts
  * from the cache. */
 #define CACHED_START_NS INT64_C(1000000000)
+
+/* How long the calls on a waiting mount block while the cluster is unreachable,
+ * and while its keys are being read. Then they fail as in any outage. */
+#define UNREACHABLE_START_NS INT64_C(5000000000)
+#define LOADING_START_NS     INT64_C(60000000000)
 
 const struct ctl_flag ctl_mount_flags[] = {
     {"options", 'o', CTL_TEXT, "",
@@ -71,6 +80,11 @@ struct mounting {
     struct buf cache_owner, cache_endpoints;
     int64_t cached_start_ns;
     struct mounts *mounts;
+    struct handover waiting; /* the mount, between two processes */
+    struct buf identity;
+    int64_t started_ns;
+    struct loop_timer *waiting_timer;
+    struct loop_timer *quiet_timeout; /* not NULL: the mount is to stay */
     struct renewal *renewal;
     struct notify *manager; /* NULL without a service manager */
     struct loop_timer *startup_timer;
@@ -235,16 +249,28 @@ static void on_mirror_state(void *arg, enum status st)
     m->load_status = st;
 }
 
+static void on_quiet_timeout(void *arg)
+{
+    stop(arg, 0);
+}
+
 static void on_signal(void *arg, int signal)
 {
+    struct mounting *m = arg;
     if (signal == SIGUSR2) {
         log_warn("SIGUSR2 was ignored, because 'keelfs mount' does not support "
                  "reloading; to run a new version of keelfs, unmount and mount "
                  "again");
         return;
     }
+    if (signal == SIGTERM && mounts_are_stored(m->mounts)) {
+        log_info("SIGTERM: stopping");
+        m->quiet_timeout = loop_timer_new(m->loop, on_quiet_timeout, m);
+        loop_timer_at(m->quiet_timeout, loop_now_ns() + RESTART_QUIET_NS);
+        return;
+    }
     log_info("SIG%s: unmounting", sigabbrev_np(signal));
-    stop(arg, 0);
+    stop(m, 0);
 }
 
 static bool has_cached_state(const struct mounting *m)
@@ -292,6 +318,44 @@ static void notify_parent(struct mounting *m)
     }
 }
 
+/* Makes the loop run, so that after_iteration() sees the time pass. */
+static void on_waiting_timer(void *arg)
+{
+    struct mounting *m = arg;
+    if (m->waiting.count > 0 && m->mounts == NULL) {
+        loop_timer_at(m->waiting_timer, loop_now_ns() + CACHED_START_NS);
+    }
+}
+
+/* Takes the waiting mount once the keys are loaded at its revision, or cannot
+ * be. Afterwards it is either in m->mounts or gone. */
+static void take_waiting(struct mounting *m)
+{
+    const int64_t limit_ns = client_reach(m->client, NULL) == CLIENT_CONNECTED
+                                 ? LOADING_START_NS
+                                 : UNREACHABLE_START_NS;
+    if (!m->loaded && loop_now_ns() - m->started_ns < limit_ns) {
+        return;
+    }
+    mirror_skip_first_revision(m->mirror);
+    /* It fails only for a mount that comes from a reload. */
+    must(mounts_take(m->loop, mirror_kv(m->mirror), &m->path, 1, &m->options,
+                     &m->waiting, &m->mounts, NULL) == ST_OK);
+    handover_fini(&m->waiting);
+    if (mounts_alive(m->mounts) == 0) {
+        mounts_free(m->mounts);
+        m->mounts = NULL;
+    }
+}
+
+static bool can_mount(const struct mounting *m)
+{
+    return m->waiting.count == 0 &&
+           (m->mounts != NULL || m->loaded ||
+            (has_cached_state(m) && (cache_is_stale(m->cache) ||
+                                     loop_now_ns() >= m->cached_start_ns)));
+}
+
 static bool after_iteration(void *arg)
 {
     struct mounting *m = arg;
@@ -301,21 +365,25 @@ static bool after_iteration(void *arg)
     }
     end_outage(m);
     if (m->mounts != NULL) {
-        if (mounts_alive(m->mounts) == 0) {
+        if (mounts_alive(m->mounts) == 0 ||
+            (m->quiet_timeout != NULL && mounts_pause(m->mounts) == FS_QUIET)) {
             stop(m, 0);
         }
         return false;
     }
-    if (!m->loaded &&
-        !(has_cached_state(m) &&
-          (cache_is_stale(m->cache) || loop_now_ns() >= m->cached_start_ns))) {
+    m->options.original = client_kv(m->client);
+    if (m->waiting.count > 0) {
+        take_waiting(m);
+    }
+    if (!can_mount(m)) {
         return false;
     }
     leave_terminal(m);
     log_start_threads();
-    m->options.original = client_kv(m->client);
-    if (mounts_open(m->loop, mirror_kv(m->mirror), &m->path, 1, &m->options,
-                    &m->mounts, &fault) != ST_OK) {
+    if ((m->mounts != NULL
+             ? mounts_serve(m->mounts, &fault)
+             : mounts_open(m->loop, mirror_kv(m->mirror), &m->path, 1,
+                           &m->options, &m->mounts, &fault)) != ST_OK) {
         log_error("%s", fault.text);
         if (m->terminal >= 0) {
             (void)dprintf(m->terminal, "keelfs mount: %s\n", fault.text);
@@ -327,7 +395,7 @@ static bool after_iteration(void *arg)
     m->expiry_log = expiry_log_new(m->loop, certificates_of(m));
     notify_parent(m);
     log_info("mounted at %s", m->path);
-    return false;
+    return true; /* the mounts' own hook has yet to run */
 }
 
 /* --- startup and shutdown --- */
@@ -430,6 +498,8 @@ static enum status begin(struct mounting *m, const struct args *a,
         .client = m->client,
         .follows_values = m->options.consistency == FS_SERIALIZABLE,
         .request_ms = m->options.timeout_ms,
+        .first_revision =
+            m->waiting.count > 0 ? m->waiting.mounts[0].revision : 0,
         .on_state = on_mirror_state,
         .on_history_lost = log_history_lost,
         .arg = m};
@@ -439,6 +509,9 @@ static enum status begin(struct mounting *m, const struct args *a,
     }
     m->hook = (struct loop_hook){.run = after_iteration, .arg = m};
     loop_hook_add(m->loop, &m->hook);
+    m->started_ns = loop_now_ns();
+    m->waiting_timer = loop_timer_new(m->loop, on_waiting_timer, m);
+    on_waiting_timer(m);
     m->startup_timer = loop_timer_new(m->loop, on_startup_timeout, m);
     const char *timeout =
         args_given(a, "startup-timeout") ? "startup-timeout" : "patience";
@@ -447,8 +520,21 @@ static enum status begin(struct mounting *m, const struct args *a,
     return ST_OK;
 }
 
+/* After SIGTERM, leaves the mount to the next process. */
+static void suspend(struct mounting *m)
+{
+    if (mounts_pause(m->mounts) != FS_QUIET ||
+        mounts_hand_over(m->mounts, &m->waiting, NULL) != ST_OK) {
+        mounts_abandon(m->mounts, m->exit_status);
+    }
+}
+
 static void end(struct mounting *m)
 {
+    if (m->quiet_timeout != NULL) {
+        suspend(m);
+    }
+    restart_leave(&m->waiting);
     mounts_free(m->mounts);
     renewal_stop(m->renewal);
     notify_free(m->manager);
@@ -463,6 +549,8 @@ static void end(struct mounting *m)
     mirror_free(m->mirror);
     expiry_log_free(m->expiry_log);
     loop_timer_free(m->startup_timer);
+    loop_timer_free(m->waiting_timer);
+    loop_timer_free(m->quiet_timeout);
     signals_unwatch();
     loop_free(m->loop);
     buf_fini(&m->prefix_end);
@@ -562,6 +650,40 @@ static void read_credentials(struct mounting *m, const struct args *a)
     password_complete(m->user, &m->password);
 }
 
+/* Sets m->path, and receives the mount that may be waiting there. */
+static enum status find_place(struct mounting *m, const struct args *a,
+                              struct fault *reterr)
+{
+    const char *given = a->words[a->words_count - 1];
+    char path[PATH_MAX];
+    const char *user = args_text(a, "user");
+    char *name = strndup(user, strcspn(user, ":"));
+    const struct restart_settings settings = {.paths = &m->path,
+                                              .paths_count = 1,
+                                              .options =
+                                                  args_text(a, "options"),
+                                              .user = name};
+    m->path = strdup(
+        paths_resolve(given, path, sizeof path, NULL) == ST_OK ? path : given);
+    if (args_bool(a, "foreground")) {
+        restart_receive(&settings, false, &m->waiting);
+    }
+    if (fdstore_is_possible()) {
+        restart_identity(&settings, &m->identity);
+        m->options.identity = buf_bytes(&m->identity);
+    }
+    free(name);
+    return m->waiting.count > 0 ? ST_OK : fs_mount_check(given, reterr);
+}
+
+static void free_settings(struct mounting *m)
+{
+    mount_options_fini(&m->own);
+    handover_fini(&m->waiting);
+    buf_fini(&m->identity);
+    free((void *)(uintptr_t)m->path);
+}
+
 int ctl_mount(const struct args *a)
 {
     struct mounting m = {
@@ -591,19 +713,18 @@ int ctl_mount(const struct args *a)
     m.options.host = &m.host;
     if (mount_options_parse(args_text(a, "options"), &m.own, &m.options,
                             &fault) != ST_OK) {
-        mount_options_fini(&m.own);
+        free_settings(&m);
         (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
         return 2;
     }
-    if (fs_mount_check(a->words[a->words_count - 1], &fault) != ST_OK ||
+    if (find_place(&m, a, &fault) != ST_OK ||
         (m.own.cache_dir != NULL &&
          cache_open_directory(m.own.cache_dir, &m.cache_directory, &fault) !=
              ST_OK)) {
-        mount_options_fini(&m.own);
+        free_settings(&m);
         (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
         return 1;
     }
-    m.path = realpath(a->words[a->words_count - 1], NULL);
     char *endpoints = has_joined ? renewal_prepare(args_text(a, "pki-dir"),
                                                    m.cache_directory < 0)
                                  : strdup(a->words[0]);
@@ -612,11 +733,10 @@ int ctl_mount(const struct args *a)
     read_credentials(&m, a);
     const int exit_status =
         args_bool(a, "foreground") ? serve(&m, a) : serve_in_background(&m, a);
-    mount_options_fini(&m.own);
+    free_settings(&m);
     tls_free(m.tls);
     free(endpoints);
     free(m.user);
     free(m.password);
-    free((void *)(uintptr_t)m.path);
     return exit_status;
 }

@@ -45,7 +45,9 @@ enum status paths_resolve(const char *path, char *ret, size_t size,
     char *beginning = strdup(path);
     must(beginning != NULL);
     size_t kept = strlen(path);
-    while (kept > 1 && path[kept - 1] == '/') {
+    /* A final "/" or "/." would make a mount check its root's permissions. */
+    while (kept > 1 && (path[kept - 1] == '/' ||
+                        (path[kept - 1] == '.' && path[kept - 2] == '/'))) {
         kept--;
     }
     const size_t end = kept;
@@ -142,7 +144,9 @@ static enum status look_at_mount(const char *given, struct place *ret,
 {
     ret->given = given;
     ret->dead = false;
-    if (stat_cached(given, &ret->identity) != 0) {
+    const enum status st =
+        paths_resolve(given, ret->resolved, sizeof ret->resolved, reterr);
+    if (stat_cached(st == ST_OK ? ret->resolved : given, &ret->identity) != 0) {
         if (errno == ENOENT) {
             return fault_set(reterr, ST_NOT_FOUND,
                              "cannot mount at '%s': there is no such "
@@ -157,7 +161,7 @@ static enum status look_at_mount(const char *given, struct place *ret,
         return fault_set(reterr, ST_INVALID,
                          "cannot mount at '%s': it is not a directory", given);
     }
-    return paths_resolve(given, ret->resolved, sizeof ret->resolved, reterr);
+    return st;
 }
 
 /* what: "the data directory"; advice: what to do about it. */
