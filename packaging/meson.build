@@ -1,9 +1,14 @@
 # The files that 'meson install' adds to the program. The program generates some of them.
-keelfs_paths = {'bindir': get_option('prefix') / get_option('bindir')}
-foreach unit : ['keelfs.service', 'keelfs-mount.service', 'keelfs-agent@.service']
+keelfs_paths = {'bindir': get_option('prefix') / get_option('bindir'),
+  'helperdir': get_option('prefix') / 'lib/keelfs'}
+foreach unit : ['keelfs.service', 'keelfs-mount.service', 'keelfs-guard@.service',
+    'keelfs-share@.service', 'keelfs-agent@.service']
   configure_file(input: unit + '.in', output: unit, configuration: keelfs_paths,
     install_dir: get_option('prefix') / 'lib/systemd/system')
 endforeach
+install_data('keelfs-reload@.path', 'keelfs-reload@.service',
+  install_dir: get_option('prefix') / 'lib/systemd/system')
+install_data('share', install_dir: keelfs_paths['helperdir'], install_mode: 'rwxr-xr-x')
 install_data('keelfs.sysusers', rename: 'keelfs.conf',
   install_dir: get_option('prefix') / 'lib/sysusers.d')
 

@@ -18,6 +18,7 @@ CTL_COMMAND(join);
 CTL_FLAGS(join);
 CTL_COMMAND(leave);
 CTL_FLAGS(leave);
+CTL_COMMAND(guard);
 CTL_COMMAND(token_create);
 CTL_FLAGS(token_create);
 CTL_COMMAND(token_list);

@@ -35,6 +35,11 @@ static const struct ctl_command serving[] = {
      .help = "Mount a remote keelfs or etcd cluster",
      .run = ctl_mount,
      .flags = ctl_mount_flags},
+    {.name = "guard",
+     .words = "prepare|run|remove UNIT",
+     .help = "Protect a systemd service's mount points",
+     .run = ctl_guard,
+     .is_exact = true},
 };
 
 static const struct ctl_command setup[] = {

@@ -39,6 +39,7 @@ real_tests = {
   'fs/plain_keys': [600, []],
   'ops/start': [180, []],
   'ops/late_network': [400, []],
+  'ops/guard': [160, []],
   'ops/certificates': [330, []],
   'ops/input': [360, []],
   'fs/events': [300, []],
@@ -102,6 +103,7 @@ real_tests = {
   'fs/mount_users': [120, []],
   'ops/install': [1100, []], # builds the packages first
   'ops/install_commands': [2200, []], # compiles the program again
+  'ops/units': [5400, []], # builds the packages and a Debian first
   'ops/image': [300, []],
   'ops/compat': [900, []], # may build the released commit
   'ops/authors': [400, []],
@@ -120,7 +122,7 @@ endforeach
 alone = ['cluster', 'hostile', 'large']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
-  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd']
+  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'units']
 
 foreach path, how : real_tests
   name = path.split('/')[1]

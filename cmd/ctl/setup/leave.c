@@ -3,6 +3,7 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -11,6 +12,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/mount_options.h"
 #include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/guard.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/server/enroll/enroll.h"
 #include "fs/fs.h"
@@ -165,6 +167,22 @@ static void delete_files(const struct machine *m)
     (void)rmdir(m->pki); /* unless the administrator keeps files there */
 }
 
+/* Gives the services their local directories back. */
+static void stop_sharing(const struct machine *m)
+{
+    char pattern[PATH_MAX];
+    glob_t found;
+    (void)pki_path(m->root, "etc/systemd/system/*.wants/keelfs-share@*",
+                   pattern);
+    if (glob(pattern, 0, NULL, &found) == 0 &&
+        !(machine_systemctl("stop", NULL, "keelfs-share@*.service") &&
+          machine_systemctl("disable", NULL, "keelfs-share@.service"))) {
+        ctl_fail(CTL_ERROR, "cannot stop sharing directories: see 'systemctl "
+                            "status keelfs-share@*'");
+    }
+    globfree(&found);
+}
+
 int ctl_leave(const struct args *a)
 {
     const int64_t timeout_ns = args_ms(a, "timeout") * 1000000;
@@ -192,11 +210,14 @@ int ctl_leave(const struct args *a)
         leave_cluster(&m, &settings, loop_now_ns() + timeout_ns);
     }
     const char *unit = machine_unit(m.is_member);
-    if (has_joined && m.has_systemd &&
-        !machine_systemctl("disable", "--now", unit)) {
-        ctl_fail(CTL_ERROR,
-                 "cannot stop the service %s: see 'systemctl status %s'", unit,
-                 unit);
+    if (has_joined && m.has_systemd) {
+        stop_sharing(&m);
+        if (!machine_systemctl("disable", "--now", unit)) {
+            ctl_fail(CTL_ERROR,
+                     "cannot stop the service %s: see 'systemctl status %s'",
+                     unit, unit);
+        }
+        guard_remove(&m, unit);
     }
     if (m.is_member) {
         keep_data(fields_get(&settings, "ETCD_DATA_DIR"),

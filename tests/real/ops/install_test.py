@@ -46,9 +46,9 @@ def command_of_the_manual():
         return re.search(r"^    (apt install .*)", f.read(), re.M).group(1)
 
 
-def build_packages(base):
+def build_packages(base, compiles=tap.SOAK):
     env = {**os.environ, "DEB_BUILD_OPTIONS": "noautodbgsym"}
-    if not tap.SOAK:
+    if not compiles:
         env.update(CC=os.path.join(base, "compiler"), BUILT=os.path.dirname(os.path.dirname(rig.keelfs())))
         with open(env["CC"], "w") as f:
             f.write(COMPILER)

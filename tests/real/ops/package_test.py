@@ -7,12 +7,16 @@ and KEELFS_PACKAGES."""
 
 import glob
 import os
+import pathlib
 import re
+import shutil
+import subprocess
 import sys
 
 import harness  # noqa: F401
 import certs
 import machines
+import release
 import rig
 import tap
 from tap import expect, expect_equal, test
@@ -26,6 +30,37 @@ MEMBERS = 3
 KEYS = "ETCD_%sCERT_FILE=/etc/keelfs/member.crt\nETCD_%sKEY_FILE=/etc/keelfs/member.key\n" \
        "ETCD_%sTRUSTED_CA_FILE=/etc/keelfs/ca.crt\n"
 TLS = KEYS % (("",) * 3) + KEYS % (("PEER_",) * 3)
+
+
+def build_directory():
+    return os.path.dirname(os.path.dirname(rig.keelfs()))
+
+
+def previous_packages(base, packages):
+    """Puts the previous release's program, units and scripts into the current packages."""
+    commit = release.COMMITS[release.PREVIOUS]
+    binary = os.path.join(PACKAGES or base, commit)
+    if not os.path.exists(binary):
+        binary = release.build(build_directory())
+
+    def released(name):
+        return subprocess.check_output([*release.GIT, "show", "%s:packaging/%s" % (commit, name)], text=True)
+
+    for package, name, unit in zip(packages, ("keelfs", "keelfs-server"), ("keelfs-mount.service", "keelfs.service")):
+        tree = pathlib.Path(base, "previous-" + name)
+        subprocess.run(["dpkg-deb", "-R", package, tree], check=True)
+        for path in [*tree.glob("usr/lib/systemd/system/*"), tree / "DEBIAN/md5sums"]:
+            path.unlink()
+        (tree / "usr/lib/systemd/system" / unit).write_text(released(unit + ".in").replace("@bindir@", "/usr/bin"))
+        for script in ("postinst", "prerm", "postrm"):
+            (tree / "DEBIAN" / script).write_text(released("debian/%s.%s" % (name, script)))
+        control = tree / "DEBIAN/control"
+        control.write_text(re.sub(r"(^Version: |keelfs \((?:>=|<<) )[^+]+", r"\g<1>" + release.PREVIOUS,
+                                  control.read_text(), flags=re.M))
+        if name == "keelfs":
+            shutil.copy(binary, tree / "usr/bin/keelfs")
+        subprocess.run(["dpkg-deb", "-Znone", "-b", tree, "%s.deb" % tree], check=True, stdout=subprocess.DEVNULL)
+        yield "%s.deb" % tree
 
 
 def copy_packages(m, *patterns):
@@ -170,7 +205,8 @@ def story(base, ms):
     old = ms[2]
     for m in (ms[0], ms[1], ms[3]):
         one_alone(m)
-    install(old, "released-*")
+    current = [glob.glob(os.path.join(PACKAGES, name + "_*.deb"))[0] for name in ("keelfs", "keelfs-server")]
+    install(old, *previous_packages(base, current))
     for n, m in enumerate(ms[:MEMBERS], 1):
         m.put("/etc/default/keelfs", settings(n))
         m.run("systemctl enable keelfs && systemctl start --no-block keelfs", say=True)

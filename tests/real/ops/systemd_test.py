@@ -205,8 +205,10 @@ def upgrades(n1, n2, n3, web, n4):
     install(n3, "keelfs_*", "keelfs-server_*")
     expect(main_pid(n3) != old, "the upgrade did not restart the member")
     say(n3, "echo three >/cluster/app/conf")
-    expect("systemctl restart keelfs-mount" in install(web, "keelfs_*"), "the upgrade did not mention the mount")
-    say(web, "systemctl restart keelfs-mount && cat /cluster/conf", "three")
+    old = main_pid(web, "keelfs-mount")
+    install(web, "keelfs_*")
+    expect(main_pid(web, "keelfs-mount") != old, "the upgrade did not restart the mount")
+    say(web, "cat /cluster/conf", "three")
 
 
 def upgrade_waits_for_the_quorum(n1, n2, n3, web, n4):

@@ -1,0 +1,11 @@
+/* `keelfs guard`, which the systemd units run (docs/operations/SYSTEMD.md). */
+#ifndef CMD_CTL_SETUP_GUARD_H
+#define CMD_CTL_SETUP_GUARD_H
+
+#include "cmd/ctl/setup/machine.h"
+
+/* Unmounts the service's dead mounts, and makes its mount points ordinary
+ * directories again. */
+void guard_remove(const struct machine *m, const char *unit);
+
+#endif
