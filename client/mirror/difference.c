@@ -148,7 +148,8 @@ void mirror_difference_apply(struct mirror *m)
             puts[i].type = KV_EVENT_DELETE; /* a server has repeated the key */
             continue;
         }
-        if (old != NULL && is_replaced(old, item)) {
+        const bool is_new = old == NULL || is_replaced(old, item);
+        if (old != NULL && is_new) {
             (void)add_deletion(m, &gone, old, now_ns);
         }
         /* With stock etcd, attributes exist only here. They survive a
@@ -161,6 +162,7 @@ void mirror_difference_apply(struct mirror *m)
         }
         puts[i] = mirror_put(m, item, NULL, now_ns);
         puts[i].attrs_only = false;
+        puts[i].summary = is_new;
         mirror_find(&m->keys, item->key)->load = m->load;
     }
     remove_unseen(m, &gone, now_ns);

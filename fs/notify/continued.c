@@ -20,7 +20,7 @@ static bool changes_entry(const struct kv_event *e, size_t at)
     if (slashes > 0) {
         return slashes <= e->groups_changed;
     }
-    return e->type == KV_EVENT_DELETE || e->item.version == 1 ||
+    return e->type == KV_EVENT_DELETE || kv_event_creates(e) ||
            e->moved_from.size > 0;
 }
 

@@ -311,9 +311,16 @@ struct kv_event {
                                 the longest up, this PUT gave their first key
                                 or this DELETE took the last from */
     bool attrs_only; /* PUT that changed nothing but attributes or lease */
-    bool summary;    /* DELETE that stands for compacted changes, which may have
-                        moved the key */
+    /* It stands for compacted changes. For a DELETE, they may have moved the
+     * key. For a PUT, they include the key's creation. */
+    bool summary;
 };
+
+/* Whether a PUT brings a key that the watcher did not have. */
+static inline bool kv_event_creates(const struct kv_event *e)
+{
+    return e->item.version == 1 || e->summary;
+}
 
 /* What every answer carries. */
 struct kv_header {

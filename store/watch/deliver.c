@@ -279,12 +279,11 @@ static enum status offer_difference(struct store *s, struct list *touched)
          (i < s->options.watch_changes_max || difference_goes_on(d));
          i++) {
         struct change change;
-        struct offer o = {.s = s,
-                          .change = &change,
-                          .bare = true,
-                          .summary = d->gone_told < d->gone_count,
-                          .touched = touched};
+        struct offer o = {
+            .s = s, .change = &change, .bare = true, .touched = touched};
         st = take_next(s, d, &change);
+        o.summary = change.version.tombstone ||
+                    change.version.create_revision > d->from;
         if (st == ST_OK) {
             offer_to_list(&o, &s->hub.first);
         }

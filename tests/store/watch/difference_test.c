@@ -171,7 +171,7 @@ static void count_events(struct kv_watch *watch, const struct kv_event *events,
     (void)header;
     for (size_t i = 0; i < count; i++) {
         char line[128];
-        EXPECT(events[i].summary == (events[i].type == KV_EVENT_DELETE));
+        EXPECT(events[i].summary); /* all keys come or go */
         (void)snprintf(line, sizeof line, "%.*s %s %u\n",
                        (int)events[i].item.key.size,
                        (const char *)events[i].item.key.data,
