@@ -23,6 +23,7 @@
 #include "fs/core/access/users.h"
 #include "fs/core/quorum.h"
 #include "fs/core/serialize.h"
+#include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
 #include "fs/mount.h"
@@ -76,7 +77,8 @@ static bool is_quiet(const struct fs *fs)
         }
     }
     return !fs->linger->scanning && fs_locks_are_idle(fs) &&
-           fs_delayed_renames_are_idle(fs) && is_caught_up(fs);
+           fs_close_notices_are_idle(fs) && fs_delayed_renames_are_idle(fs) &&
+           is_caught_up(fs);
 }
 
 enum fs_pause fs_pause(struct fs *fs)
@@ -184,6 +186,7 @@ static void save(struct fs *fs, bool is_whole, struct buf *ret)
     if (is_whole) {
         carry_all(&c);
         save_requests(&c);
+        fs_close_notices_carry(&c);
     }
     fs_carry_fini(&c);
     free_terms(&t);
@@ -318,6 +321,7 @@ void fs_state_load(struct fs_carry *c, int64_t revision, bool has_requests)
             feed(c->fs, request);
         }
     }
+    fs_close_notices_carry(c);
 }
 
 enum status fs_take_over(struct kv *kv, int fd, struct bytes state,

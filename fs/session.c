@@ -17,6 +17,7 @@
 #include "fs/core/inode.h"
 #include "fs/core/listing.h"
 #include "fs/core/temp_names.h"
+#include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/orphans.h"
@@ -98,6 +99,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     list_init(&fs->calls);
     list_init(&fs->calls_idle);
     list_init(&fs->handles);
+    list_init(&fs->close_notices);
     list_init(&fs->grants);
     list_init(&fs->listings);
     fs_temp_names_init(fs);
@@ -120,6 +122,7 @@ static void destroy(struct fs *fs)
     while ((at = list_pop(&fs->listings)) != NULL) {
         fs_listing_free(container_of(at, struct fs_listing, link));
     }
+    fs_close_notices_fini(fs);
     fs_noopen_fini(fs);
     fs_control_fini(fs);
     fs_coherence_fini(fs);
@@ -162,6 +165,7 @@ void fs_close(struct fs *fs)
     fs_control_end(fs);
     fs_calls_abandon(fs);
     fs_delayed_renames_end(fs);
+    fs_close_notices_end(fs);
     fs_users_end(fs);
     fs_locks_end(fs);
     fs_orphans_stop(fs);

@@ -28,9 +28,22 @@ enum fs_raises {
     FS_RAISES_MODIFY = 2, /* it set mtime alone */
     FS_RAISES_ACCESS = 4, /* it set atime alone */
     FS_RAISES_CLOSE_WRITE = 8,
-    FS_RAISES_NOTHING = 16, /* except CREATE, for a new file */
-    FS_RAISES_ALL = 31
+    /* No events but those of the other flags, and CREATE for a new file.
+     * Without this flag, a new value implies MODIFY and CLOSE_WRITE. */
+    FS_RAISES_NOTHING = 16,
+    FS_RAISES_ALL = 31,
+
+    FS_RAISES_ONLY_CLOSE = FS_RAISES_NOTHING | FS_RAISES_CLOSE_WRITE
 };
+
+/* The events of a write that has these flags. */
+static inline uint32_t fs_write_events(uint32_t raises)
+{
+    return (raises & FS_RAISES_NOTHING) != 0
+               ? raises & ~(uint32_t)FS_RAISES_NOTHING
+               : (raises & FS_RAISES_ATTRIB) | FS_RAISES_MODIFY |
+                     FS_RAISES_CLOSE_WRITE;
+}
 
 struct fs_record {
     uint64_t number; /* st_ino, chosen by the mount that created the file; 0:

@@ -29,7 +29,9 @@ static void end_early(struct fs_call *c, enum status why)
 {
     if (!fs_request_cancel(&c->request, why) && !list_is_empty(&c->waiting)) {
         list_remove(&c->waiting);
-        fs_reply_status(c, why);
+        if (c->fallback == NULL || !c->fallback(c)) {
+            fs_reply_status(c, why);
+        }
     }
 }
 

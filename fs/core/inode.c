@@ -479,7 +479,9 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
         list_remove(&n->state_link);
     }
     n->state = n->local != NULL ? FS_NODE_LOCAL : FS_NODE_STORED;
-    if (n->mod_revision != item->mod_revision) {
+    const bool only_closed =
+        n->sum == item->value_sum && fs_raises_of(item) == FS_RAISES_ONLY_CLOSE;
+    if (n->mod_revision != item->mod_revision && !only_closed) {
         part(n);
         fs_node_set_last_value(fs, n, NULL); /* as a noopen mount caches it */
     }

@@ -110,6 +110,16 @@ uint32_t fs_raises_of(const struct kv_item *item)
                                                                    : 0;
 }
 
+uint32_t fs_raises_of_write(const struct kv_item *item)
+{
+    const uint32_t raises = fs_raises_of(item);
+    if (item->version == 1 && item->value_size == 0) {
+        return raises;
+    }
+    /* A change without events does not say whether the file is open. */
+    return raises == FS_RAISES_NOTHING ? 0 : raises | FS_RAISES_MODIFY;
+}
+
 /* --- writing --- */
 
 void fs_times_keep(const struct fs *fs, const struct fs_node *n,

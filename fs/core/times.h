@@ -25,6 +25,9 @@ uint32_t fs_times_sum(const struct kv_item *item);
 void fs_times_resolve(const struct kv_item *item, struct fs_record *r);
 /* The enum fs_raises of the call that made this version; 0: not known. */
 uint32_t fs_raises_of(const struct kv_item *item);
+/* The same for a version that this mount sees as a new file or a new value. It
+ * may stand for several revisions, if the mount catches up without history. */
+uint32_t fs_raises_of_write(const struct kv_item *item);
 
 /* Prepares `r` as the record of the inode's next version, with the inode's
  * current times. */

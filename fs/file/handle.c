@@ -9,6 +9,7 @@
 #include "fs/core/attr_cache.h"
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"
+#include "fs/file/close_notice.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/page_cache.h"
@@ -80,6 +81,7 @@ void fs_handle_free(struct fs_handle *h)
     if (h->writing != NULL && h->node->file->stale_pages) {
         fs_feed_refresh(fs, h->node); /* mappings may show discarded writes */
     }
+    fs_close_notice_send(h);
     fs_writing_leave(h);
     fs_journal_forget(fs, &h->journal);
     fs_opened_remove(fs, h->number);
@@ -349,18 +351,17 @@ void fs_reply_create(struct fs_call *c, struct fs_handle *h)
     fs_call_replied(c);
 }
 
-/* Whether another view that is still open will publish what this one shows. */
-static bool has_heir(const struct fs_handle *h)
+/* Another open handle that will publish what this one shows; or NULL. */
+static struct fs_handle *heir_of(const struct fs_handle *h)
 {
     list_each (at, &h->writing->views) {
-        const struct fs_handle *other =
-            container_of(at, struct fs_handle, shown);
+        struct fs_handle *other = container_of(at, struct fs_handle, shown);
         if (!fs_handle_is_released(other) &&
             (other->shows == FS_SHOWS_EDITED || h->shows != FS_SHOWS_EDITED)) {
-            return true;
+            return other;
         }
     }
-    return false;
+    return NULL;
 }
 
 /* Where opens cannot be told apart by process, `>f 2>f` makes two buffers. One
@@ -389,18 +390,23 @@ void fs_handle_release(struct fs_handle *h)
     fs_handle_touch(h);
     struct fs_writing *w = h->writing;
     if (fs_handle_writes(h) && h->stray && fs_node_exists(h->node)) {
-        fs_replay_add(h->fs, fs_op_on(h->fs, FS_OP_MODIFY, h->node));
+        fs_feed_closed(h->fs, h->node);
     }
+    const bool ready = w != NULL && fs_writing_is_ready(w);
+    struct fs_handle *heir = ready ? heir_of(h) : NULL;
     if (fs_writing_is_publishing(w)) {
         h->node->closing++;
-    } else if (w != NULL && fs_writing_is_ready(w) && !has_heir(h) &&
-               !is_superseded(h)) {
+    } else if (ready && heir == NULL && !is_superseded(h)) {
         h->node->closing++;
+        w->publication.closer = h;
         /* Only truncate(2) has a handle without a number, and it waits. */
         fs_publish(w, h->number != 0 ? FS_PUBLISH_LATE : FS_PUBLISH_SYNC);
     } else {
         struct fs *fs = h->fs;
         const bool ran = (h->flags & FS_OPEN_EXEC) != 0;
+        if (heir != NULL && h->shows == FS_SHOWS_EDITED) {
+            fs_close_notice_pass(h, heir); /* its last writes are to come */
+        }
         fs_handle_free(h);
         if (ran) {
             fs_replay_dispatch(fs);
@@ -432,7 +438,7 @@ static void carry_handle(struct fs_carry *c, struct fs_handle *h)
     CARRY(c, h->before.size);
     CARRY(c, h->before.sum);
     CARRY(c, h->pinned_revision);
-    CARRY(c, (uint64_t){0}); /* unused since 0.2.0 */
+    fs_close_notice_carry(c, h);
     CARRY(c, h->untold);
     CARRY(c, h->goes_on);
     fs_reading_carry(c, h->reading);

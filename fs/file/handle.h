@@ -22,6 +22,9 @@
 
 #define FS_OPEN_EXEC 0x20 /* the kernel's FMODE_EXEC, among an open's flags */
 #define FS_USERS_MAX 8
+/* Attempts in a row that may lose against other writers of the file before a
+ * commit stops competing with them. */
+#define FS_RACES_MAX 4
 
 enum fs_publish_cause {
     FS_PUBLISH_CLOSE, /* a close waits for it */
@@ -53,6 +56,9 @@ enum fs_writing_state {
 
 struct fs_publication {
     enum fs_publish_cause cause;
+    const struct fs_handle *closer; /* whose last close began it; or NULL */
+    uint32_t events;                /* of the attempt: enum fs_raises */
+    unsigned lost_races;
     bool clears_setid; /* the attempt takes the setuid or setgid bit off */
     struct fs_request request;
     struct kv_compare compares[3];
@@ -123,6 +129,7 @@ enum fs_handle_shows {
     FS_SHOWS_EDITED  /* a write buffer that it has edited */
 };
 
+struct fs_close_notice;
 struct fs_reading;
 
 struct fs_handle {
@@ -162,12 +169,21 @@ struct fs_handle {
     bool goes_on;       /* it has only appended since its last publication */
     enum status untold; /* why its writes under a lock were discarded */
 
+    /* Its changes were committed without CLOSE_WRITE; or NULL. */
+    struct fs_close_notice *notice;
+
     struct fs_reading *reading; /* fs/file/reading_private.h */
 };
 
 static inline bool fs_handle_writes(const struct fs_handle *h)
 {
     return h->access != FS_ACCESS_READ;
+}
+
+/* Whether the kernel raises CLOSE_WRITE at its last close. */
+static inline bool fs_handle_raises_close(const struct fs_handle *h)
+{
+    return fs_handle_writes(h) && h->number != 0;
 }
 
 static inline bool fs_handle_is_released(const struct fs_handle *h)

@@ -18,6 +18,7 @@
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "fs/core/xattr_codec.h"
+#include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
@@ -73,6 +74,8 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     must(w->state == FS_WRITING_PUBLISHING);
     w->draft.written = w->draft.written && !stays; /* it is done with */
     fs_request_stop(&p->request);
+    p->closer = NULL;
+    p->lost_races = 0;
     w->state = st != ST_OK && p->cause != FS_PUBLISH_LATE ? FS_WRITING_FAILED
                                                           : FS_WRITING_OPEN;
     w->untold = p->cause == FS_PUBLISH_LATE ? st : ST_OK;
@@ -186,6 +189,50 @@ static bool has_stray_view(const struct fs_writing *w)
     return false;
 }
 
+/* With keys=plain an editor's save is a single put, so the fsync of a whole new
+ * value stands for the close that follows it. */
+static bool is_plain_save(const struct fs_writing *w)
+{
+    return w->fs->options.plain_keys &&
+           w->publication.cause == FS_PUBLISH_SYNC && w->draft.written &&
+           (w->had == 0 || fs_draft_replaces(&w->draft));
+}
+
+/* The events that the writers' calls amount to, apart from ATTRIB. */
+static uint32_t events_of(const struct fs_writing *w)
+{
+    const struct fs_handle *closer = w->publication.closer;
+    const bool closes =
+        closer != NULL ? fs_handle_raises_close(closer) : is_plain_save(w);
+    const bool modifies =
+        w->node->state != FS_NODE_NEW || fs_draft_is_dirty(&w->draft);
+    return (modifies ? FS_RAISES_MODIFY : 0) |
+           (closes ? FS_RAISES_CLOSE_WRITE : 0);
+}
+
+/* Leaves a notice with each writer whose close this revision does not report.
+ * True: a writer has been released, so the kernel's CLOSE_WRITE came before the
+ * revision. */
+static bool note_closes(struct fs_writing *w)
+{
+    const struct fs_publication *p = &w->publication;
+    const bool closes = (p->events & FS_RAISES_CLOSE_WRITE) != 0;
+    bool released = false;
+    list_each (at, &w->views) {
+        struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        if (h->shows != FS_SHOWS_EDITED) {
+            continue;
+        }
+        released |= fs_handle_is_released(h) && fs_handle_raises_close(h);
+        if (closes && (p->closer == h || p->closer == NULL)) {
+            fs_close_notice_drop(h);
+        } else {
+            fs_close_notice_prepare(h, w->uid, buf_bytes(&w->author));
+        }
+    }
+    return released;
+}
+
 static void committed(struct fs_writing *w, const struct kv_item *item)
 {
     struct fs *fs = w->fs;
@@ -199,7 +246,10 @@ static void committed(struct fs_writing *w, const struct kv_item *item)
     if (p->clears_setid) { /* the kernel does not know */
         fs_replay_add(fs, fs_op_on(fs, FS_OP_ATTRIB, w->node));
     }
-    fs_feed_published(fs, w->node, p->cause);
+    const bool released = note_closes(w);
+    if ((p->events & FS_RAISES_MODIFY) != 0) {
+        fs_feed_published(fs, w->node, p->cause, released);
+    }
     over(w, ST_OK);
 }
 
@@ -301,11 +351,14 @@ static void refused(struct fs_writing *w, const struct kv_item *item)
     if (n->state == FS_NODE_NEW) {
         fs_node_update(w->fs, w->node, item); /* a marker gets a value */
     }
+    p->lost_races++;
     const size_t has = took_place(w, item->value);
     if (has > 0) {
         const bool is_all = has == value_of(w).size;
         go_on_behind(w, item, has);
         if (is_all) {
+            /* The attempt that succeeded may have preceded the close. */
+            p->events = FS_RAISES_MODIFY;
             committed(w, item);
         } else {
             attempt(w);
@@ -430,6 +483,11 @@ static bool take_record(struct fs_writing *w)
     }
     p->clears_setid = r.mode != mode;
     r.raises |= p->clears_setid ? FS_RAISES_ATTRIB : 0;
+    p->events = events_of(w);
+    const bool is_usual = p->events == fs_write_events(0);
+    if (!is_usual && fs_close_is_replicated(w->fs, n)) {
+        r.raises |= FS_RAISES_NOTHING | p->events;
+    }
     if ((r.given & FS_GIVEN_TIMES) != 0) {
         r.sum = whole_of(w).sum;
     }
@@ -441,8 +499,10 @@ static bool take_record(struct fs_writing *w)
     buf_fini(&xattrs);
     /* A record needs a compare of the revision.  A writer that replaces the
      * value and has lost that race once takes the commit time instead, so that
-     * faster writers cannot starve it. */
+     * faster writers cannot starve it.  That implies the usual events, so a
+     * writer that keeps the file open tries for longer. */
     const bool yields = w->rebased && fs_draft_replaces(&w->draft) &&
+                        (is_usual || p->lost_races >= FS_RACES_MAX) &&
                         w->given.given == (FS_GIVEN_TIMES | FS_GIVEN_WRITTEN) &&
                         !n->timed && w->xattrs.size == 0 && r.mode == mode &&
                         n->record.kind == 0;

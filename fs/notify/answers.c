@@ -158,6 +158,10 @@ static void open_file(fuse_req_t req, fuse_ino_t id,
         reply_errno(req, EIO); /* a cached name needs no look-up */
         return;
     }
+    if (op_of(req)->raises == FS_RAISES_ONLY_CLOSE) {
+        /* No other request follows. */
+        fs_op_tell(fuse_req_userdata(req), op_of(req));
+    }
     fill(file);
     (void)fuse_reply_open(req, file); /* or aborted: nothing was opened */
 }

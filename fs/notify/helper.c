@@ -147,10 +147,31 @@ static bool close_with_name(int fd)
            memcmp(path + size - mark_size, mark, (size_t)mark_size) != 0;
 }
 
-/* Raises OPEN, the event of setting these times (NULL: MODIFY) and CLOSE_WRITE.
- * False: the file could not be opened, and errno says why. */
-static bool open_and_close(int at, const char *name, int flags,
-                           const struct timespec *times)
+/* The kernel raises MODIFY for mtime alone, ACCESS for atime alone. */
+static void times_for(uint32_t event, struct timespec ret[2])
+{
+    ret[0] = (struct timespec){
+        .tv_nsec = event == FS_RAISES_MODIFY ? UTIME_OMIT : UTIME_NOW};
+    ret[1] = (struct timespec){
+        .tv_nsec = event == FS_RAISES_ACCESS ? UTIME_OMIT : UTIME_NOW};
+}
+
+static void raise_on(int fd, uint32_t events)
+{
+    const uint32_t of_times = events & (FS_RAISES_ATTRIB | FS_RAISES_ACCESS);
+    if ((events & FS_RAISES_MODIFY) != 0) {
+        (void)fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1);
+    }
+    if (of_times != 0) {
+        struct timespec times[2];
+        times_for(of_times, times);
+        (void)futimens(fd, times);
+    }
+}
+
+/* Raises OPEN, the other events and CLOSE_WRITE. False: the file could not be
+ * opened, and errno says why. */
+static bool open_and_close(int at, const char *name, int flags, uint32_t events)
 {
     flags |= O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC;
     for (int i = 0; i < OPEN_ATTEMPTS; i++, flags &= ~(O_CREAT | O_EXCL)) {
@@ -158,8 +179,7 @@ static bool open_and_close(int at, const char *name, int flags,
         if (fd < 0) {
             return i > 0;
         }
-        (void)(times != NULL ? futimens(fd, times)
-                             : fallocate(fd, FALLOC_FL_KEEP_SIZE, 0, 1));
+        raise_on(fd, events);
         if (close_with_name(fd)) {
             break;
         }
@@ -167,37 +187,72 @@ static bool open_and_close(int at, const char *name, int flags,
     return true;
 }
 
-/* The kernel raises MODIFY for mtime alone, ACCESS for atime alone. */
+/* Raises one event. Mounts of 0.3.0 add CLOSE_WRITE to that of `touch`. */
 static void set_times(int at, const char *name, uint32_t raises)
 {
-    const uint32_t event = raises & ~(uint32_t)FS_RAISES_CLOSE_WRITE;
-    const struct timespec times[] = {
-        {.tv_nsec = event == FS_RAISES_MODIFY ? UTIME_OMIT : UTIME_NOW},
-        {.tv_nsec = event == FS_RAISES_ACCESS ? UTIME_OMIT : UTIME_NOW}};
+    struct timespec times[2];
+    times_for(raises & ~(uint32_t)FS_RAISES_CLOSE_WRITE, times);
     if (raises != FS_RAISES_NOTHING && ((raises & FS_RAISES_CLOSE_WRITE) == 0 ||
-                                        !open_and_close(at, name, 0, times))) {
+                                        !open_and_close(at, name, 0, raises))) {
         (void)utimensat(at, name, times, AT_SYMLINK_NOFOLLOW);
     }
 }
 
-static void write_into(int at, const char *name, int flags)
+static void write_into(int at, const char *name, int flags, uint32_t events)
 {
-    if (open_and_close(at, name, flags, NULL)) {
+    if (open_and_close(at, name, flags, events)) {
         return;
     }
     if (errno == ETXTBSY || errno == ELOOP) {
         attrib(at, name); /* it runs, or is a link: nobody can write */
     } else if (errno == EEXIST) {
-        write_into(at, name, 0); /* somebody has looked it up already */
+        write_into(at, name, 0, events); /* somebody has looked it up already */
     }
 }
 
-static void modify(int at, const char *name, const struct fs_order *order)
+static void refresh(int at, const char *name)
 {
-    if (order->never_opens) {
+    struct statx stx;
+    (void)statx(at, name, AT_SYMLINK_NOFOLLOW | AT_STATX_FORCE_SYNC,
+                STATX_BASIC_STATS, &stx);
+}
+
+/* The events of a write that the worker can raise. */
+static uint32_t events_of(const struct fs_order *order)
+{
+    return fs_write_events(order->raises) &
+           ~(uint32_t)(order->never_opens ? FS_RAISES_CLOSE_WRITE : 0);
+}
+
+static void modify(int at, const char *name, uint32_t events)
+{
+    if ((events & FS_RAISES_CLOSE_WRITE) != 0) {
+        write_into(at, name, 0, events);
+        return;
+    }
+    if ((events & FS_RAISES_MODIFY) != 0) {
+        /* The kernel drops cached pages if GETATTR brings a new mtime, but not
+         * if SETATTR does. */
+        refresh(at, name);
         set_times(at, name, FS_RAISES_MODIFY);
+    }
+    if ((events & FS_RAISES_ATTRIB) != 0) {
+        attrib(at, name);
+    }
+}
+
+static void create(int at, const char *name, const struct fs_order *order)
+{
+    const uint32_t events = events_of(order);
+    if (S_ISLNK(order->special)) {
+        (void)!symlinkat("to", at, name); /* anywhere: nobody keeps it */
+    } else if (order->special != 0) {
+        (void)mknodat(at, name, order->special | 0644, 0);
+    } else if ((events & FS_RAISES_CLOSE_WRITE) != 0) {
+        write_into(at, name, O_CREAT | O_EXCL, events);
     } else {
-        write_into(at, name, 0);
+        (void)mknodat(at, name, 0644, 0);
+        modify(at, name, events);
     }
 }
 
@@ -207,25 +262,18 @@ static void replace(int at, const char *name, const struct fs_order *order)
 {
     const bool writes = order->writes_old && order->special == 0;
     const int old =
-        writes && !order->never_opens
+        writes && (events_of(order) & FS_RAISES_CLOSE_WRITE) != 0
             ? openat(at, name, O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
             : -1;
     const bool replaced = renameat(at, FS_SOURCE_NAME, at, name) == 0;
     if (replaced && old >= 0) {
-        (void)fallocate(old, FALLOC_FL_KEEP_SIZE, 0, 1);
+        raise_on(old, FS_RAISES_MODIFY);
     } else if (replaced && writes) {
         set_times(at, name, FS_RAISES_MODIFY);
     }
     if (old >= 0) {
         (void)close(old);
     }
-}
-
-static void refresh(int at, const char *name)
-{
-    struct statx stx;
-    (void)statx(at, name, AT_SYMLINK_NOFOLLOW | AT_STATX_FORCE_SYNC,
-                STATX_BASIC_STATS, &stx);
 }
 
 /* Before a mkdir, the kernel looks up even a cached name. The call then fails,
@@ -284,19 +332,10 @@ static void carry_out(const struct fs_worker_root *root,
     }
     switch (order->type) {
     case FS_OP_CREATE:
-        if (S_ISLNK(order->special)) {
-            (void)!symlinkat("to", at, name); /* anywhere: nobody keeps it */
-        } else if (order->special != 0 || order->raises == FS_RAISES_NOTHING) {
-            (void)mknodat(at, name, order->special | 0644, 0);
-        } else if (order->never_opens) {
-            (void)mknodat(at, name, 0644, 0);
-            modify(at, name, order);
-        } else {
-            write_into(at, name, O_CREAT | O_EXCL);
-        }
+        create(at, name, order);
         break;
     case FS_OP_MODIFY:
-        modify(at, name, order);
+        modify(at, name, events_of(order));
         break;
     case FS_OP_REPLACE:
         replace(at, name, order);

@@ -199,6 +199,20 @@ bool fs_op_opens_for_writing(const struct fs_op *op)
            (op->type == FS_OP_CREATE || op->type == FS_OP_MODIFY);
 }
 
+static uint32_t events_of(const struct fs_op *op)
+{
+    return op->type == FS_OP_COMMIT ? FS_RAISES_MODIFY
+                                    : fs_write_events(op->raises);
+}
+
+void fs_op_merge(struct fs_op *op, const struct fs_op *other)
+{
+    op->raises = FS_RAISES_NOTHING | events_of(op) | events_of(other);
+    if (other->type != FS_OP_COMMIT) {
+        op->type = FS_OP_MODIFY;
+    }
+}
+
 bool fs_op_is_notice(const struct fs_op *op)
 {
     return strcmp((const char *)op->place.name.data, FS_LOST_NAME) == 0;

@@ -18,6 +18,8 @@ void fs_op_set_node(struct fs *fs, struct fs_node **field, struct fs_node *n);
 bool fs_op_opens_for_writing(const struct fs_op *op);
 /* Whether it is one of the two operations of fs_replay_lost(). */
 bool fs_op_is_notice(const struct fs_op *op);
+/* Makes a modification raise the events of another one too. */
+void fs_op_merge(struct fs_op *op, const struct fs_op *other);
 /* Queues the operation even if the queues are full, without dispatching it. */
 void fs_replay_add_notice(struct fs *fs, struct fs_op *op);
 

@@ -86,8 +86,10 @@ struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
         return NULL;
     }
     struct fs_op *next = change_of(fs, op->node, writes);
-    if (next != NULL) {
-        next->raises = writes ? 0 : op->raises;
+    if (next != NULL && (!writes || next->type == FS_OP_MODIFY)) {
+        /* A creation cannot follow, so it becomes a modification. */
+        next->raises =
+            op->raises | (op->type == FS_OP_CREATE ? FS_RAISES_MODIFY : 0);
     }
     return next;
 }
@@ -168,7 +170,15 @@ bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
         keep_removal(fs, op, second);
         if (!reduce(fs, op, first, second)) {
             struct fs_op **next = &follows[op->type == FS_OP_ATTRIB];
-            *next = *next != NULL ? *next : fs_op_follow(fs, op);
+            struct fs_op *more = fs_op_follow(fs, op);
+            if (*next == NULL) {
+                *next = more;
+            } else {
+                if (more != NULL && more->type == FS_OP_MODIFY) {
+                    fs_op_merge(*next, more);
+                }
+                fs_op_free(fs, more);
+            }
             fs_op_finish(fs, op);
         }
     }

@@ -4,6 +4,7 @@
 
 #include "fs/notify/inode_private.h"
 #include "fs/notify/name_index.h"
+#include "fs/notify/op.h"
 #include "lib/base/must.h"
 
 #define LOOK_AFTER    64           /* modifications, ... */
@@ -159,9 +160,7 @@ static bool join(struct fs *fs, struct fs_op *earlier, struct fs_op *op)
                      (const char *)op->place.name.data)) {
         return false;
     }
-    if (op->type == FS_OP_MODIFY) {
-        earlier->type = FS_OP_MODIFY; /* which tells more than COMMIT */
-    }
+    fs_op_merge(earlier, op);
     if (op->revision > earlier->revision) {
         earlier->revision = op->revision;
     }

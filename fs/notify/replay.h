@@ -71,7 +71,7 @@ struct fs_order {
     enum fs_op_type type;
     struct fs_order_name at, other; /* other: of renames, the new name */
     uint32_t special;               /* what is made: fs_node.special */
-    uint32_t raises;  /* of CREATE and ATTRIB: enum fs_raises; 0: the usual */
+    uint32_t raises;                /* enum fs_raises; 0: the usual events */
     bool refresh;     /* the kernel may have attributes that it trusts */
     bool verifies;    /* it may have another inode cached under the names */
     bool evicts;      /* then looks the name up, to be told that it is gone */

@@ -37,6 +37,16 @@ static void replay(struct fs_revision *t, struct fs_op *op)
     }
 }
 
+/* The same for an operation that reports this value as a new one. */
+static void replay_write(struct fs_revision *t, struct fs_op *op,
+                         const struct kv_item *item)
+{
+    if (op != NULL) {
+        op->raises = fs_raises_of_write(item);
+    }
+    replay(t, op);
+}
+
 /* Whether the file is shown as %value or %, inside a directory of its name. */
 static bool is_value(struct fs_revision *t, struct bytes key)
 {
@@ -82,7 +92,7 @@ static void replay_own_value(struct fs_revision *t, enum fs_op_type type,
     item.key = name;
     struct fs_op *op = fs_op_new(t->fs, type, name, value, NULL);
     set_node(t, op, &item);
-    replay(t, op);
+    replay_write(t, op, &item);
 }
 
 static void replay_mkdir(struct fs_revision *t, struct bytes group)
@@ -419,21 +429,23 @@ static void replay_put(struct fs_revision *t, const struct kv_event *e,
                        struct fs_node *n)
 {
     struct fs *fs = t->fs;
-    const enum fs_op_type type = e->attrs_only ? FS_OP_ATTRIB
-                                 : e->item.version == 1
-                                     ? FS_OP_CREATE
-                                     : modification(t, &e->item);
+    const uint32_t raises =
+        e->attrs_only ? fs_raises_of(&e->item) : fs_raises_of_write(&e->item);
+    const enum fs_op_type type =
+        e->attrs_only
+            ? (raises == FS_RAISES_ONLY_CLOSE ? FS_OP_MODIFY : FS_OP_ATTRIB)
+        : kv_event_creates(e) ? FS_OP_CREATE
+                              : modification(t, &e->item);
     struct fs_op *op =
         fs_op_new(fs, type, e->item.key, is_value(t, e->item.key), n);
     if (op == NULL) {
         return;
     }
-    const uint32_t raises = fs_raises_of(&e->item);
-    op->raises = e->attrs_only || type == FS_OP_CREATE ? raises : 0;
+    op->raises = e->attrs_only || type != FS_OP_ATTRIB ? raises : 0;
     set_node(t, op, &e->item);
     n = fs_node_hold(op->node);
     replay(t, op);
-    if (type != FS_OP_ATTRIB && (raises & FS_RAISES_ATTRIB) != 0) {
+    if (type == FS_OP_REPLACE && (raises & FS_RAISES_ATTRIB) != 0) {
         op = fs_op_new(fs, FS_OP_ATTRIB, e->item.key, is_value(t, e->item.key),
                        n);
         set_node(t, op, &e->item);
@@ -466,8 +478,10 @@ static bool retires(struct fs_revision *t, const struct kv_event *e,
     }
     fs_node_end(t->fs, n, FS_NODE_REMOVED);
     if (n->seen) {
-        replay(t, fs_op_new(t->fs, FS_OP_REPLACE, e->item.key,
-                            is_value(t, e->item.key), n));
+        replay_write(t,
+                     fs_op_new(t->fs, FS_OP_REPLACE, e->item.key,
+                               is_value(t, e->item.key), n),
+                     &e->item);
     } else {
         replay_put(t, e, NULL);
     }
@@ -557,8 +571,10 @@ static void put(struct fs_revision *t, size_t at)
     } else if (!t->raised) {
         /* A modification would reach the old inode by its cached name. */
         if (old != NULL && old->seen && (replaced || fs_cache_s(fs) > 0)) {
-            replay(t, fs_op_new(fs, FS_OP_REPLACE, e->item.key,
-                                is_value(t, e->item.key), old));
+            replay_write(t,
+                         fs_op_new(fs, FS_OP_REPLACE, e->item.key,
+                                   is_value(t, e->item.key), old),
+                         &e->item);
         }
         replay_put(t, e, n);
     }
@@ -722,5 +738,5 @@ void fs_feed_recreated(struct fs *fs, const struct kv_item *created)
     struct fs_op *op = fs_op_new(fs, FS_OP_CREATE, created->key,
                                  is_value(&t, created->key), NULL);
     set_node(&t, op, &item);
-    replay(&t, op);
+    replay_write(&t, op, &item);
 }

@@ -233,13 +233,23 @@ void fs_feed_end(struct fs *fs)
 /* --- what this mount did --- */
 
 void fs_feed_published(struct fs *fs, struct fs_node *n,
-                       enum fs_publish_cause cause)
+                       enum fs_publish_cause cause, bool after_close)
 {
-    const enum fs_op_type type = cause != FS_PUBLISH_LATE ? FS_OP_COMMIT
-                                 : fs->options.events == FS_EVENTS_RENAME
-                                     ? FS_OP_REPLACE
-                                     : FS_OP_MODIFY;
+    const bool renames =
+        cause == FS_PUBLISH_LATE && fs->options.events == FS_EVENTS_RENAME;
+    const enum fs_op_type type = renames       ? FS_OP_REPLACE
+                                 : after_close ? FS_OP_MODIFY
+                                               : FS_OP_COMMIT;
     fs_replay_add(fs, fs_op_on(fs, type, n));
+}
+
+void fs_feed_closed(struct fs *fs, struct fs_node *n)
+{
+    struct fs_op *op = fs_op_on(fs, FS_OP_MODIFY, n);
+    if (op != NULL) {
+        op->raises = FS_RAISES_ONLY_CLOSE;
+        fs_replay_add(fs, op);
+    }
 }
 
 void fs_feed_unmade(struct fs *fs, struct fs_node *n)

@@ -26,7 +26,10 @@ void fs_feed_end(struct fs *fs);
 /* Reports a publication to watchers, since the kernel raises no event for it.
  */
 void fs_feed_published(struct fs *fs, struct fs_node *n,
-                       enum fs_publish_cause cause);
+                       enum fs_publish_cause cause, bool after_close);
+/* Raises CLOSE_WRITE, for a close whose own event may have missed the watchers.
+ */
+void fs_feed_closed(struct fs *fs, struct fs_node *n);
 /* A commit of this mount created the key after its inode had ended: another
  * mount created and removed the name meanwhile. Reports the new file. */
 void fs_feed_recreated(struct fs *fs, const struct kv_item *created);

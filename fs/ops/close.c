@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 
+#include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
@@ -85,6 +86,27 @@ static void leave_to_release(struct fs_call *c, bool may_spoil)
     }
 }
 
+static bool succeed(struct fs_call *c)
+{
+    fs_reply_status(c, ST_OK);
+    return true;
+}
+
+static void notice_sent(struct fs_call *c)
+{
+    (void)succeed(c);
+}
+
+/* The data is committed, so the close succeeds even if its notice is late. */
+static void send_notice(struct fs_call *c)
+{
+    fs_close_notice_send(c->handle);
+    c->fallback = succeed;
+    if (!fs_publish_waits(c, c->handle->node, NULL, notice_sent)) {
+        notice_sent(c);
+    }
+}
+
 static void flush_step(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -93,12 +115,16 @@ static void flush_step(struct fs_call *c)
     if (is_held_up(c, flush_step)) {
         return;
     }
+    const bool dirty = h->shows == FS_SHOWS_EDITED && fs_writing_is_dirty(w);
+    if (!dirty && h->notice != NULL &&
+        fs_handle_held(h, thread) == FS_HELD_NOT) {
+        send_notice(c);
+        return;
+    }
     /* An exit closes all descriptions before it releases any. */
-    const enum fs_held held =
-        w == NULL || h->shows != FS_SHOWS_EDITED || !fs_writing_is_dirty(w)
-            ? FS_HELD
-        : is_shared(w, h) ? FS_HELD_UNKNOWN
-                          : fs_handle_held(h, thread);
+    const enum fs_held held = !dirty            ? FS_HELD
+                              : is_shared(w, h) ? FS_HELD_UNKNOWN
+                                                : fs_handle_held(h, thread);
     const struct fs_system *system = &c->fs->system;
     const bool may_spoil = held != FS_HELD && w->edits == FS_EDITS_EMPTY &&
                            thread != 0 &&
@@ -113,6 +139,7 @@ static void flush_step(struct fs_call *c)
         return;
     }
     w->killed = h->state == FS_HANDLE_KILLED;
+    w->publication.closer = held == FS_HELD_NOT ? h : NULL;
     fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);
 }
 

@@ -19,6 +19,7 @@
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/core/temp_names.h"
+#include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/orphans.h"
@@ -276,7 +277,9 @@ static void reply_created(struct fs_call *c, struct fs_node *n,
         return;
     }
     c->flags &= ~O_TRUNC; /* it is new: its times stay */
-    fs_reply_create(c, open_handle(c, n, item));
+    struct fs_handle *h = open_handle(c, n, item);
+    fs_close_notice_prepare(h, c->who.uid, buf_bytes(&c->author));
+    fs_reply_create(c, h);
 }
 
 static void created_exclusively(struct fs_call *c)
@@ -311,11 +314,13 @@ static void create_exclusively(struct fs_call *c)
         S_ISLNK(c->op.create.mode) ? buf_bytes(&c->other.key) : BYTES_NONE;
     struct fs_record record = record_of_new(c);
     record.number = fs_number_new(c->fs);
-    if (!c->op.create.opens && record.kind == 0 && record.given != 0) {
+    const bool is_local = fs_local_takes(c->fs, key.key, target.size);
+    if (record.kind == 0 && record.given != 0 &&
+        (!c->op.create.opens || (!c->fs->plain && !is_local))) {
         record.raises = FS_RAISES_NOTHING;
         record.version = 1;
     }
-    if (fs_local_takes(c->fs, key.key, target.size)) {
+    if (is_local) {
         struct fs_node *n = fs_local_create(c, false, target, &record);
         if (n != NULL) {
             reply_created(c, n, &n->local->item);

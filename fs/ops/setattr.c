@@ -13,6 +13,7 @@
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
+#include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
 #include "fs/file/orphans.h"
 #include "fs/ops/getattr.h"
@@ -162,8 +163,17 @@ static bool sets_both_to_now(const struct fs_call *c)
     return (c->flags & TIMES_NOW) == TIMES_NOW;
 }
 
-/* The events that the kernel raises for the call on this mount.  A program that
- * touches a file through a descriptor for writing is about to close it. */
+/* The descriptor for writing that the call seems to come through; or NULL. The
+ * kernel names one only for a truncation. */
+static struct fs_handle *writer_of(const struct fs_call *c)
+{
+    struct fs_handle *h = !c->by_path && !c->node->directory
+                              ? fs_handle_meant(c->fs, c->node, c->who.thread)
+                              : NULL;
+    return h != NULL && fs_handle_writes(h) ? h : NULL;
+}
+
+/* The events that the kernel raises for the call on this mount. */
 static uint32_t raises(const struct fs_call *c)
 {
     const bool mtime = (c->flags & FUSE_SET_ATTR_MTIME) != 0;
@@ -172,14 +182,9 @@ static uint32_t raises(const struct fs_call *c)
         return (c->flags & OWNERSHIP) != 0 ? FS_RAISES_ATTRIB
                                            : FS_RAISES_NOTHING;
     }
-    const struct fs_handle *h =
-        !c->by_path && !c->node->directory
-            ? fs_handle_meant(c->fs, c->node, c->who.thread)
-            : NULL;
-    return (h != NULL && fs_handle_writes(h) ? FS_RAISES_CLOSE_WRITE : 0) |
-           (!atime   ? FS_RAISES_MODIFY
-            : !mtime ? FS_RAISES_ACCESS
-                     : FS_RAISES_ATTRIB);
+    return !atime   ? FS_RAISES_MODIFY
+           : !mtime ? FS_RAISES_ACCESS
+                    : FS_RAISES_ATTRIB;
 }
 
 /* What the call gives the file or directory, which is `now`. */
@@ -290,6 +295,10 @@ static void changed(struct fs_call *c)
 {
     struct stat attr;
     if (c->txn.result.succeeded) {
+        struct fs_handle *h = writer_of(c);
+        if (h != NULL) {
+            fs_close_notice_prepare(h, c->who.uid, buf_bytes(&c->author));
+        }
         fs_attr_of(c->fs, c->node, &attr);
         fs_reply_attr(c, &attr);
     } else if (c->node->directory) {
@@ -328,6 +337,10 @@ static void commit(struct fs_call *c, const struct fs_record *given)
     if (n->local != NULL) {
         change_locally(c, &r);
         return;
+    }
+    if (r.raises == FS_RAISES_ATTRIB && writer_of(c) != NULL &&
+        fs_close_is_replicated(c->fs, n)) {
+        r.raises |= FS_RAISES_NOTHING; /* for mounts that miss earlier ones */
     }
     (void)fs_call_key(c, n);
     fs_call_set_record(c, n->mod_revision, &r);

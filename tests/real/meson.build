@@ -42,6 +42,7 @@ real_tests = {
   'ops/guard': [160, []],
   'ops/certificates': [330, []],
   'ops/input': [360, []],
+  'fs/close_write': [300, []],
   'fs/events': [300, []],
   'fs/replay': [180, []],
   'fs/remote': [500, []],

@@ -519,20 +519,31 @@ void task_renamed(struct task *t, const struct renaming *r)
 }
 
 /* An open file's name goes with it. */
-void task_changed(struct task *t, uint64_t node, uint64_t parent,
-                  const char *name)
+static void tell_of_file(struct kernel *k, uint64_t node, uint64_t parent,
+                         const char *name, enum told_what what)
 {
-    struct kernel *k = t->kernel;
     const struct dentry *d = dentry_find(k, parent, name);
     for (size_t i = 0; i < k->dentries_count && (d == NULL || d->inode != node);
          i++) {
         d = &k->dentries[i];
     }
     if (d != NULL && d->inode == node) {
-        tell(k, d->parent, d->name, TOLD_CHANGED);
+        tell(k, d->parent, d->name, what);
     } else {
-        tell(k, parent, name, TOLD_CHANGED);
+        tell(k, parent, name, what);
     }
+}
+
+void task_changed(struct task *t, uint64_t node, uint64_t parent,
+                  const char *name)
+{
+    tell_of_file(t->kernel, node, parent, name, TOLD_CHANGED);
+}
+
+void task_closed(struct task *t, uint64_t node, uint64_t parent,
+                 const char *name)
+{
+    tell_of_file(t->kernel, node, parent, name, TOLD_CLOSED);
 }
 
 /* --- life --- */

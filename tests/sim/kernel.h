@@ -94,10 +94,13 @@ struct renaming {
     bool exchange;
 };
 void task_renamed(struct task *t, const struct renaming *r);
-/* Something was written into the file, or its writer has closed it; `parent`
- * and `name` are where it was found. */
+/* The file was written to, or a worker has closed it; `parent` and `name` are
+ * where it was found. */
 void task_changed(struct task *t, uint64_t node, uint64_t parent,
                   const char *name);
+/* The same for the close by a process that could write. */
+void task_closed(struct task *t, uint64_t node, uint64_t parent,
+                 const char *name);
 
 /* Who watches a directory (told.c). */
 void kernel_watch(struct kernel *k, struct told *told);

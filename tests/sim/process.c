@@ -54,7 +54,7 @@ static void leave(struct process *p)
     if (p->handle != 0) {
         const struct fuse_release_in in = {.fh = p->handle};
         if (p->writes) {
-            task_changed(&p->task, p->node, p->directory, p->name);
+            task_closed(&p->task, p->node, p->directory, p->name);
         }
         mount_tell(p->mount, p->is_directory ? FUSE_RELEASEDIR : FUSE_RELEASE,
                    p->node, BYTES_OF(in));

@@ -3,6 +3,7 @@
 #include <linux/fuse.h>
 #include <stdlib.h>
 
+#include "fs/core/times.h"
 #include "lib/base/hmap.h"
 #include "lib/base/must.h"
 #include "tests/sim/internal.h"
@@ -16,6 +17,7 @@ struct name {
     char text[NAME_SIZE]; /* empty: no name's place */
     enum { UNKNOWN, THERE, GONE } state;
     int64_t heard; /* the store's revision when it was last told of; 0: never */
+    int64_t closed; /* the same for the last close on this mount */
     bool checked;
 };
 
@@ -65,17 +67,20 @@ void told_hear(struct told *x, uint64_t directory, const char *name,
         task_end(&x->task);
         try_later(x);
     }
+    if (what == TOLD_CLOSED) { /* even before the watch begins */
+        name_of(x, bytes_of(name))->closed = revision_now(x);
+    }
     if (x->directory == 0 || directory != x->directory) {
         return;
     }
     struct name *n = name_of(x, bytes_of(name));
     n->heard = revision_now(x);
-    if (what != TOLD_CHANGED) {
+    if (what == TOLD_THERE || what == TOLD_GONE) {
         n->state = what == TOLD_THERE ? THERE : GONE;
     } else if (n->state == UNKNOWN) {
         n->state = THERE; /* made before the watch began */
     }
-    static const char *const words[] = {"there", "gone", "changed"};
+    static const char *const words[] = {"there", "gone", "changed", "closed"};
     sim_note(x->task.sim, "%u told %s %s", member_number(member_of(x)), name,
              words[what]);
 }
@@ -112,19 +117,44 @@ static void note_there(struct told *x, const struct kv_item *item,
 
 static void begin(struct told *x)
 {
-    memset(x->names, 0, sizeof x->names);
+    for (size_t i = 0; i < NAMES_MAX; i++) {
+        x->names[i].state = UNKNOWN;
+        x->names[i].heard = 0;
+        x->names[i].checked = false;
+    }
     x->since = revision_now(x);
     each_name(x, note_there);
+}
+
+/* The revision that the watcher's last event must follow. The kernel reports a
+ * close on this mount itself, which may be before its notice is committed. */
+static int64_t last_change(struct told *x, const struct kv_item *item,
+                           const struct name *n)
+{
+    const struct changes *all = &x->task.sim->all;
+    if (n->closed < item->create_revision ||
+        fs_raises_of(item) != FS_RAISES_ONLY_CLOSE) {
+        return item->mod_revision;
+    }
+    const uint64_t name = hash_bytes(item->key, 1);
+    for (size_t i = all->count; i > 0; i--) {
+        const struct change *c = &all->list[i - 1];
+        if (c->name == name && c->revision < item->mod_revision) {
+            return c->revision;
+        }
+    }
+    return item->create_revision;
 }
 
 static void check_item(struct told *x, const struct kv_item *item,
                        struct name *n)
 {
     n->checked = true;
-    if (item->mod_revision <= x->since) {
+    const int64_t changed = last_change(x, item, n);
+    if (changed <= x->since) {
         return;
     }
-    if (n->state != THERE || n->heard < item->mod_revision) {
+    if (n->state != THERE || n->heard < changed) {
         sim_fail(x->task.sim,
                  "a watcher on member %u's mount was told that %s %s at "
                  "revision %lld; it was changed at %lld",

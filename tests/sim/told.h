@@ -12,7 +12,8 @@ struct sim;
 enum told_what {
     TOLD_THERE, /* made, or moved there */
     TOLD_GONE,  /* removed, or moved away */
-    TOLD_CHANGED
+    TOLD_CHANGED,
+    TOLD_CLOSED /* by a writer on this mount */
 };
 
 /* Begins as soon as there is the directory. */

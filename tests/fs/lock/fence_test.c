@@ -60,7 +60,7 @@ static int rewrite(void)
     int error = rig_open(&r, file, O_WRONLY, &handle);
     if (error == 0) {
         EXPECT_INT(rig_write(&r, file, handle, 0, "new", 0), 0);
-        error = rig_fsync(&r, file, handle);
+        error = rig_flush(&r, file, handle);
         EXPECT_INT(rig_release(&r, file, handle), 0);
     }
     return error;

@@ -639,8 +639,7 @@ TEST(inotify, late_publication_is_replayed)
     EXPECT_EVENTS(&w, "OPEN old\nMODIFY old\nCLOSE_WRITE old\nMODIFY old\n");
     fd = open(live_path(&l, 0, "d/old"), O_WRONLY | O_APPEND);
     EXPECT_INT(write(fd, "line\n", 5), 5);
-    EXPECT_EVENTS(&w, "OPEN old\nMODIFY old\n"
-                      "OPEN old\nMODIFY old\nCLOSE_WRITE old\n");
+    EXPECT_EVENTS(&w, "OPEN old\nMODIFY old\nMODIFY old\n");
     EXPECT_INT(close(fd), 0);
     EXPECT_EVENTS(&w, "CLOSE_WRITE old\n");
     end();

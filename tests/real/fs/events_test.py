@@ -68,6 +68,10 @@ def seen_by(watcher, change, fence_from, *awaited):
     return shown(events, "directory"), shown(events, "file"), events
 
 
+def is_etcd(tree):
+    return getattr(tree.node, "kind", None) == "etcd"
+
+
 def watched(directory, file=None):
     watcher = Watcher()
     watcher.add(directory, "directory")
@@ -83,23 +87,26 @@ def a_created_key_is_create_open_modify_close_write(tree):
         directory, _, _ = seen_by(watcher, lambda: calls.put(here + "/f", b"v"), here, "CLOSE_WRITE f")
         expect_equal(directory, named(CREATED, "f"), "directory's watcher")
         directory, _, _ = seen_by(watcher, lambda: calls.put(here + "/empty", b""), here, "CLOSE_WRITE empty")
-        expect_equal(directory, named(CREATED, "empty"), "directory's watcher, an empty file")
+        # Stock etcd cannot record that nothing was written.
+        wanted = CREATED if is_etcd(tree) else ["CREATE", "OPEN", "CLOSE_WRITE"]
+        expect_equal(directory, named(wanted, "empty"), "directory's watcher, an empty file")
 
 
 @test()
 def an_exclusively_created_key_is_created_then_changed(tree):
     """O_EXCL commits the empty key at once, the close commits the value."""
+    created = CREATED if is_etcd(tree) else ["CREATE"]
     for here, there in both_ways(tree, "excl"):
         watcher = watched(there)
 
         def make():
             fd = os.open(here + "/f", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644)
-            watcher.until(lambda e: e.kind == "CLOSE_WRITE", ARRIVES)
+            watcher.until(lambda e: e.kind == created[-1], ARRIVES)
             os.write(fd, b"v")
             os.close(fd)
-            watcher.until(lambda _: len(watcher.seen) >= len(CREATED + CHANGED), ARRIVES)
+            watcher.until(lambda _: len(watcher.seen) >= len(created + CHANGED), ARRIVES)
         directory, _, _ = seen_by(watcher, make, here)
-        expect_equal(directory, named(CREATED + CHANGED, "f"), "directory's watcher")
+        expect_equal(directory, named(created + CHANGED, "f"), "directory's watcher")
 
 
 @test()
@@ -109,7 +116,7 @@ def a_changed_value_is_open_modify_close_write(tree):
         watcher = watched(there, there + "/f")
         collect(watcher, here)
         for change in (lambda: calls.put(here + "/f", b"new"),
-                       lambda: os.truncate(here + "/f", 1),
+                       lambda: calls.put(here + "/f", b""),
                        lambda: calls.put(here + "/f", b"same size"),
                        lambda: calls.put(here + "/f", b"same size")):
             directory, file, _ = seen_by(watcher, change, here, "CLOSE_WRITE f", "CLOSE_WRITE")
@@ -248,11 +255,11 @@ def a_publication_without_close_reaches_the_other_side(tree):
         fd = os.open(here + "/f", os.O_WRONLY)
         os.write(fd, b"1")
         os.fsync(fd)
-        expect(watcher.until(lambda e: e.kind == "CLOSE_WRITE", ARRIVES), "fsync: %r" % watcher.seen)
+        expect(watcher.until(lambda e: e.kind == "MODIFY", ARRIVES), "fsync: %r" % watcher.seen)
         watcher.quiet(SETTLES)
         watcher.seen = []
         os.write(fd, b"2")
-        expect(watcher.until(lambda e: e.kind == "CLOSE_WRITE", ARRIVES), "idle: %r" % watcher.seen)
+        expect(watcher.until(lambda e: e.kind == "MODIFY", ARRIVES), "idle: %r" % watcher.seen)
         expect_equal(calls.read(there + "/f"), b"12")
         os.close(fd)
 
@@ -312,7 +319,7 @@ def own_watchers_are_told_when_the_value_is_committed(tree):
 @test()
 def a_late_publication_is_announced_on_its_own_side(tree):
     """What is appended goes out while the file stays open, and no call waits for
-    that: watchers here are told as OPEN MODIFY CLOSE_WRITE."""
+    that: watchers here get MODIFY, and CLOSE_WRITE only from the close."""
     for here, _ in both_ways(tree, "late"):
         calls.put(here + "/f", b"old")
         watcher = watched(here)
@@ -320,10 +327,12 @@ def a_late_publication_is_announced_on_its_own_side(tree):
         watcher.seen = []
         fd = os.open(here + "/f", os.O_WRONLY | os.O_APPEND)
         os.write(fd, b"er")
-        expect(watcher.until(lambda e: e.kind == "CLOSE_WRITE", ARRIVES), "seen: %r" % watcher.seen)
+        watcher.until(lambda e: e.kind == "MODIFY", ARRIVES)
+        watcher.seen = []
+        expect(watcher.until(lambda e: e.kind == "MODIFY", ARRIVES), "seen: %r" % watcher.seen)
         os.close(fd)
         watcher.quiet(SETTLES)
-        expect_equal(len([e for e in watcher.seen if e.kind == "CLOSE_WRITE"]), 2, "CLOSE_WRITEs")
+        expect_equal(len([e for e in watcher.seen if e.kind == "CLOSE_WRITE"]), 1, "CLOSE_WRITEs")
 
 
 @test()

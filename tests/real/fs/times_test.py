@@ -114,7 +114,7 @@ def a_put_of_the_same_bytes_is_a_write(own, far, member):
 def other_mounts_get_the_events_of_the_call(own, far, member):
     shell("mkdir events; touch events/f", own)
     cases = [("touch f", {"ATTRIB", "CLOSE_WRITE"}), ("chmod 600 f", {"ATTRIB"}), ("touch -c -h f", {"ATTRIB"}),
-             ("touch -m -h f", {"MODIFY"}), ("touch new", {"CREATE", "MODIFY", "ATTRIB", "CLOSE_WRITE"}),
+             ("touch -m -h f", {"MODIFY"}), ("touch new", {"CREATE", "ATTRIB", "CLOSE_WRITE"}),
              ("python3 -c 'import os; os.mknod(\"bare\")'", {"CREATE"})]
     watcher = Watcher()
     watcher.add(far + "/events")

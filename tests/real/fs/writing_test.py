@@ -53,8 +53,10 @@ def fsync_and_fdatasync_publish(tree):
     expect_equal(calls.read(b + "/f"), b"onetwo", "after fdatasync")
     revision = calls.revision(tree.a)
     os.fsync(fd)
-    os.close(fd)
     expect_equal(calls.revision(tree.a), revision, "nothing new to publish: no revision")
+    os.close(fd)
+    notices = 0 if getattr(tree.node, "kind", None) == "etcd" else 1
+    expect_equal(calls.revision(tree.a), revision + notices, "the revision that reports the close")
 
 
 @test()

@@ -1,0 +1,311 @@
+/* See close_notice.h.
+ *
+ *   held by a handle --close--> in flight --> committed, or needless
+ *                                 |   ^
+ *                                 v   |
+ *                            waiting for a retry
+ */
+
+#include "fs/file/close_notice.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "fs/core/access/users.h"
+#include "fs/core/author.h"
+#include "fs/core/local.h"
+#include "fs/core/quorum.h"
+#include "fs/core/serialize.h"
+#include "fs/core/target.h"
+#include "fs/core/times.h"
+
+#define RETRY_NS 500000000LL
+
+struct fs_close_notice {
+    uint32_t uid;
+    struct buf author;
+
+    /* From the close on. */
+    struct list link;     /* in fs->close_notices */
+    struct fs_node *node; /* held */
+    int64_t closed_at;    /* the file's revision then */
+    unsigned lost_races;
+    struct fs_timer due;
+    struct fs_request request;
+    struct kv_compare compare;
+    struct kv_op put;
+    struct buf key, attrs;
+};
+
+bool fs_close_is_replicated(const struct fs *fs, const struct fs_node *n)
+{
+    const struct bytes key = fs_node_key(n);
+    return !fs->plain && !fs_key_is_marker(key) &&
+           (n->state == FS_NODE_STORED ||
+            (n->state == FS_NODE_NEW && !fs_local_takes(fs, key, 0)));
+}
+
+static void notice_free(struct fs *fs, struct fs_close_notice *notice)
+{
+    if (notice == NULL) {
+        return;
+    }
+    list_remove(&notice->link);
+    fs_timer_stop(fs, &notice->due);
+    fs_node_drop(fs, notice->node);
+    buf_fini(&notice->author);
+    buf_fini(&notice->key);
+    buf_fini(&notice->attrs);
+    free(notice);
+}
+
+/* --- sending --- */
+
+/* Whether the file is removed, or a notice has been committed since the close:
+ * another writer's, or this one by an attempt that timed out. */
+static bool is_needless(struct fs *fs, const struct fs_close_notice *notice)
+{
+    const struct fs_node *n = notice->node;
+    struct kv_item item;
+    return !fs_node_exists(n) || !fs_close_is_replicated(fs, n) ||
+           (n->mod_revision != notice->closed_at &&
+            kv_peek(fs->kv, fs_node_key(n), &item) &&
+            fs_raises_of(&item) == FS_RAISES_ONLY_CLOSE);
+}
+
+/* Ends a request. Unless the notice is complete, a retry follows later. */
+static void finish(struct fs_close_notice *notice, bool is_complete)
+{
+    struct fs *fs = notice->request.fs;
+    struct fs_node *n = fs_node_hold(notice->node);
+    fs_request_stop(&notice->request);
+    if (is_complete) {
+        notice_free(fs, notice);
+    } else {
+        fs_timer_set(fs, &notice->due, fs->now_ns + RETRY_NS);
+    }
+    if (--n->closing == 0) {
+        fs_call_wake(&n->waiters);
+    }
+    fs_node_drop(fs, n);
+}
+
+/* The record is the one that the file has now, whoever wrote it. The compare
+ * keeps it from replacing a later one, and from bringing a deleted key back. */
+static void attempt(struct fs_request *r)
+{
+    struct fs_close_notice *notice =
+        container_of(r, struct fs_close_notice, request);
+    struct fs *fs = r->fs;
+    const struct fs_node *n = notice->node;
+    if (is_needless(fs, notice)) {
+        finish(notice, true);
+        return;
+    }
+    struct fs_record record = n->record;
+    fs_times_keep(fs, n, &record);
+    record.raises = FS_RAISES_ONLY_CLOSE;
+    buf_clear(&notice->attrs);
+    fs_record_write(&record, &notice->attrs);
+    buf_clear(&notice->key);
+    buf_append(&notice->key, fs_node_key(n));
+    const struct bytes key = buf_bytes(&notice->key);
+    notice->compare = (struct kv_compare){.keys = {.key = key},
+                                          .target = KV_COMPARE_MOD,
+                                          .number = n->mod_revision};
+    notice->put = (struct kv_op){.type = KV_OP_PUT,
+                                 .put = {.key = key,
+                                         .ignore_value = true,
+                                         .keep_lease = true,
+                                         .set_attrs = true,
+                                         .attrs = buf_bytes(&notice->attrs)}};
+    fs_request_prepare(r, FS_REQUEST_TXN);
+    r->call.maker = fs_maker(fs, false);
+    r->call.author = buf_bytes(&notice->author);
+    r->call.caller = fs_users_caller(fs, notice->uid, &r->caller);
+    r->txn.spec = (struct kv_txn_spec){.compares = &notice->compare,
+                                       .compares_count = 1,
+                                       .success = &notice->put,
+                                       .success_count = 1};
+    fs_request_send(r);
+}
+
+static void attempt_done(struct fs_request *r, enum status st)
+{
+    struct fs_close_notice *notice =
+        container_of(r, struct fs_close_notice, request);
+    const bool lost_race = st == ST_OK && !r->txn.result.succeeded;
+    if (lost_race && r->canceled == ST_OK &&
+        ++notice->lost_races < FS_RACES_MAX) {
+        attempt(r);
+    } else {
+        finish(notice, !lost_race && st != ST_TIMEOUT && st != ST_NO_LEADER &&
+                           st != ST_TOO_MANY && st != ST_CANCELED &&
+                           status_errno(st) != ENOSPC);
+    }
+}
+
+static void start(struct fs *fs, struct fs_close_notice *notice)
+{
+    if (is_needless(fs, notice)) {
+        notice_free(fs, notice);
+    } else if (!fs_is_writable(fs) || fs_status(fs).no_space) {
+        fs_timer_set(fs, &notice->due, fs->now_ns + RETRY_NS);
+    } else {
+        notice->node->closing++;
+        fs_request_start(&notice->request,
+                         fs->now_ns + fs->options.timeout_ms * 1000000);
+        attempt(&notice->request);
+    }
+}
+
+static void on_due(struct fs *fs, struct fs_timer *timer)
+{
+    if (fs->phase == FS_PHASE_SERVING) {
+        start(fs, container_of(timer, struct fs_close_notice, due));
+    } else {
+        fs_timer_set(fs, timer, fs->now_ns + RETRY_NS); /* after the reload */
+    }
+}
+
+static struct fs_close_notice *notice_new(struct fs *fs, uint32_t uid)
+{
+    static const struct fs_request_ops ops = {
+        .done = attempt_done, .retry = attempt, .waits_for_leader = true};
+    struct fs_close_notice *notice = xcalloc(1, sizeof *notice);
+    notice->uid = uid;
+    notice->due.fire = on_due;
+    list_init(&notice->link);
+    fs_request_init(&notice->request, fs, &ops);
+    return notice;
+}
+
+/* --- handles --- */
+
+static struct fs_close_notice *take(struct fs_handle *h)
+{
+    struct fs_close_notice *notice = h->notice;
+    h->notice = NULL;
+    fs_handle_touch(h);
+    return notice;
+}
+
+void fs_close_notice_prepare(struct fs_handle *h, uint32_t uid,
+                             struct bytes author)
+{
+    if (!fs_handle_raises_close(h) || !fs_close_is_replicated(h->fs, h->node)) {
+        return;
+    }
+    if (h->notice == NULL) {
+        h->notice = notice_new(h->fs, uid);
+    }
+    fs_handle_touch(h);
+    h->notice->uid = uid;
+    buf_clear(&h->notice->author);
+    buf_append(&h->notice->author, author);
+}
+
+void fs_close_notice_drop(struct fs_handle *h)
+{
+    if (h->notice != NULL) {
+        notice_free(h->fs, take(h));
+    }
+}
+
+void fs_close_notice_pass(struct fs_handle *h, struct fs_handle *to)
+{
+    if (h->notice != NULL && fs_handle_raises_close(to)) {
+        fs_close_notice_drop(to);
+        to->notice = take(h);
+        fs_handle_touch(to);
+    }
+}
+
+void fs_close_notice_send(struct fs_handle *h)
+{
+    if (h->notice == NULL || h->fs->stopping) {
+        notice_free(h->fs, h->notice); /* the journal keeps it */
+        h->notice = NULL;
+        return;
+    }
+    struct fs_close_notice *notice = take(h);
+    notice->node = fs_node_hold(h->node);
+    notice->closed_at = h->node->mod_revision;
+    list_push(&h->fs->close_notices, &notice->link);
+    start(h->fs, notice);
+}
+
+/* --- the mount --- */
+
+bool fs_close_notices_are_idle(const struct fs *fs)
+{
+    list_each (at, &fs->close_notices) {
+        if (fs_request_is_busy(
+                &container_of(at, struct fs_close_notice, link)->request)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void fs_close_notices_end(struct fs *fs)
+{
+    list_each (at, &fs->close_notices) {
+        struct fs_close_notice *notice =
+            container_of(at, struct fs_close_notice, link);
+        fs_timer_stop(fs, &notice->due);
+        fs_request_abandon(&notice->request);
+    }
+}
+
+void fs_close_notices_fini(struct fs *fs)
+{
+    list_each_safe (at, &fs->close_notices) {
+        notice_free(fs, container_of(at, struct fs_close_notice, link));
+    }
+}
+
+/* --- reload --- */
+
+/* The program's name is not handed over. */
+static struct fs_close_notice *notice_load(struct fs *fs, uint32_t uid)
+{
+    struct fs_close_notice *notice = notice_new(fs, uid);
+    fs_author_of(fs, uid, 0, &notice->author);
+    return notice;
+}
+
+void fs_close_notice_carry(struct fs_carry *c, struct fs_handle *h)
+{
+    /* The uid plus 1. In this field 0.3.0 writes 0, and ignores what it reads.
+     */
+    uint64_t user = h->notice != NULL ? (uint64_t)h->notice->uid + 1 : 0;
+    CARRY(c, user);
+    if (c->loads && user != 0 && c->version > FS_CARRY_VERSION_MIN) {
+        h->notice = notice_load(c->fs, (uint32_t)(user - 1));
+    }
+}
+
+void fs_close_notices_carry(struct fs_carry *c)
+{
+    struct fs *fs = c->fs;
+    if (!c->loads) {
+        list_each (at, &fs->close_notices) {
+            struct fs_close_notice *notice =
+                container_of(at, struct fs_close_notice, link);
+            CARRY(c, notice->uid);
+            CARRY(c, notice->closed_at);
+            fs_carry_held(c, &notice->node);
+        }
+    }
+    while (c->loads && reader_ok(&c->from) && c->from.left.size > 0) {
+        uint32_t uid = 0;
+        CARRY(c, uid);
+        struct fs_close_notice *notice = notice_load(fs, uid);
+        CARRY(c, notice->closed_at);
+        fs_carry_held(c, &notice->node);
+        c->from.failed |= notice->node == NULL;
+        list_push(&fs->close_notices, &notice->link);
+        fs_timer_set(fs, &notice->due, fs->now_ns);
+    }
+}

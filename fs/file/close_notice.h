@@ -1,0 +1,40 @@
+/* Tells other mounts that a writer has closed a file.
+ *
+ * Usually the close publishes the last writes, and that revision raises
+ * CLOSE_WRITE. If all changes were committed earlier, the close needs a
+ * revision of its own: a close notice. It keeps the value, the lease and the
+ * times.
+ */
+#ifndef FS_FILE_CLOSE_NOTICE_H
+#define FS_FILE_CLOSE_NOTICE_H
+
+#include "fs/file/handle.h"
+
+/* Whether the file's revisions can say that it is still open. That takes an
+ * attribute record of its own, which other mounts see. */
+bool fs_close_is_replicated(const struct fs *fs, const struct fs_node *n);
+
+/* A change by this user was committed through the handle, so its close is to be
+ * reported. Does nothing unless the handle is a descriptor for writing. */
+void fs_close_notice_prepare(struct fs_handle *h, uint32_t uid,
+                             struct bytes author);
+/* These three do nothing if the handle has no notice. */
+void fs_close_notice_drop(struct fs_handle *h);
+/* `to` reports both closes as one. */
+void fs_close_notice_pass(struct fs_handle *h, struct fs_handle *to);
+/* The inode's `closing` counts the notice while it is in flight. A notice that
+ * cannot be committed now is retried in the background. */
+void fs_close_notice_send(struct fs_handle *h);
+
+/* Whether none is in flight. */
+bool fs_close_notices_are_idle(const struct fs *fs);
+/* The mount closes: no further notice is sent. */
+void fs_close_notices_end(struct fs *fs);
+void fs_close_notices_fini(struct fs *fs);
+
+/* For a reload: the notice of an open handle, and those that await a retry. The
+ * latter come last, and take no bytes if there are none. */
+void fs_close_notice_carry(struct fs_carry *c, struct fs_handle *h);
+void fs_close_notices_carry(struct fs_carry *c);
+
+#endif
