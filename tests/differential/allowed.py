@@ -24,8 +24,8 @@ TABLE = {
     "keys": ("API puts", "A put ignores file types and a setgid directory's group. "
              "A directory without a [marker key](#names) disappears with its last key. "
              "If it returns at once, other mounts may not report that."),
-    "merged": ("inotify", "MODIFY, ATTRIB and CLOSE_WRITE may be merged or repeated. "
-               "Reading a file raises no events on other mounts."),
+    "merged": ("inotify", "Events may be merged or repeated. CLOSE_WRITE always follows a close. "
+               "Only changes raise events on other mounts."),
     "overtaken": ("order of events", "Events of local calls may precede or replace events of earlier remote changes. "
                   "If a file is opened before those events and then moved, "
                   "its events may keep the old name."),

@@ -98,7 +98,7 @@ class Episode:
         self.failed = set()     # the positions in `calls` of those that failed locally
         self.emptied = []       # (parent, name) of the implicit directories that lost their last key
         self.differences = {}   # kind -> (detail, number of calls until then)
-        self.diverged = self.watched = self.changed = False
+        self.diverged = self.watched = self.changed = self.reading = False
         self.barriers = self.observed = 0
 
     def report(self, difference, c=None):
@@ -111,6 +111,8 @@ class Episode:
         self.calls.append(c)
         if not getattr(self, c.operation if c.operation in SPECIAL else "system_call")(c):
             self.calls.pop()
+        elif self.reading:
+            self.check_reads(c)
 
     def finish(self):
         for d in list(self.descriptors.values()):
@@ -358,7 +360,7 @@ class Episode:
             inode = inode or self.model.find(c.arguments[operation.targets[0]], c.operation not in BY_PATH_ONLY)
         if c.operation == "open":
             d = self.descriptors[c.arguments[0]] = Descriptor(c.arguments[0], c.mount, inode, how)
-            d.new = created
+            d.new = d.changed = created
             if self.watchers[c.mount].behind and not inode.is_directory and inode.path:
                 d.early_name = inode.parent, os.path.basename(inode.path)
         if d and effect == "attributes" and d.early_name not in (None, (inode.parent, os.path.basename(inode.path or ""))):
@@ -380,10 +382,10 @@ class Episode:
             publishes = c.operation in ("close", "close_copy") or d and d.dirty and c.operation in (*SYNCS, *LOCKS)
             changes = effect or d in writers and publishes
             if d and d.writable and c.operation in ("write", "pwrite") and int(c.arguments[1]):
-                d.wrote = True
+                d.wrote = d.changed = True
             shared = not writers and not (d and d.inode.path is None)  # allowed: revision
-            self.record(c.mount, changes, shared, c.operation in OPENS or effect == "data")
-            if c.operation == "close" and d.wrote and inode.path:
+            self.record(c.mount, changes, shared, effect == "data" and not created)
+            if c.operation == "close" and d.writable and d.changed and inode.path:
                 self.expect_publication(d)
         if c.operation in SYNCS:
             d.dirty = d.new = False
@@ -399,10 +401,12 @@ class Episode:
         are required only at its close."""
         others = [d for d in self.model.opened(closed.inode) if d is not closed and d.mount == closed.mount and d.edited]
         for d in others:  # allowed: publish
-            d.wrote = True
+            d.wrote |= closed.wrote
+            d.changed = True
+        required = events.WRITE if closed.wrote else {"CLOSE_WRITE"}
         for watcher in self.watchers.values():
             if not others:
-                watcher.expect(closed.inode, events.WRITE, events.WRITE)
+                watcher.expect(closed.inode, required, required)
 
     def rescan(self, mount, operation):
         before = {inode: (path, inode.parent) for path, inode in self.model.paths.items()}
@@ -500,7 +504,7 @@ class Episode:
                 watcher.record(mount, published, writes)
                 for d in self.descriptors.values():
                     if d.writable or d.dirty:
-                        watcher.expect(d.inode, events.SOFT)  # allowed: publish
+                        watcher.expect(d.inode, events.SOFT - {"CLOSE_WRITE"})  # allowed: publish
                 if changes and watcher.mount == mount:
                     watcher.overtaken |= watcher.behind
                 elif changes:
@@ -534,6 +538,20 @@ class Episode:
             d.wrote = False
         self.record(c.mount, False, False, False)
         return True
+
+    def reads(self, _):
+        """From now on a barrier follows each call, and the watchers read each file that they get CLOSE_WRITE for."""
+        self.reading = "events" in self.judge.aspects and all(earlier.operation in ("watch", "reads") for earlier in self.calls)
+        return self.reading
+
+    def check_reads(self, c):
+        # Closing any descriptor of a file would release this process's fcntl locks on it.
+        locks = any(earlier.operation == "posix_lock" for earlier in self.calls)
+        self.barrier()
+        for mount, watcher in self.watchers.items():
+            for difference in watcher.check_reads(self.model, self.local, self.sides[mount],
+                                                  lambda inode: not locks or not self.model.opened(inode)):
+                self.report(difference, c)
 
     def barrier(self, _=None):
         """Puts and deletes a key in every watched directory, since each has its own queue, and waits for the events."""

@@ -1,8 +1,9 @@
-"""Compares the inotify events on one mount with those of the local directory. Nothing here looks a name up."""
+"""Compares the inotify events on one mount with those of the local directory. Only check_reads() looks names up."""
 
 import collections
 import ctypes
 import os
+import stat
 import struct
 
 import harness  # noqa: F401
@@ -41,6 +42,7 @@ class Log:
         self.moves = collections.defaultdict(list)  # cookie -> (watch, name) of both ends
         self.merged = False
         self.markers = set()
+        self.closes = []        # (watch, name) of each CLOSE_WRITE since check_reads()
 
     def add(self, path, watch):
         number = inotify.libc.inotify_add_watch(self.fd, path.encode(), MASK)
@@ -70,6 +72,8 @@ class Log:
 
     def _record(self, watch, name, event, mask, cookie):
         stream = self.streams[watch, name]
+        if event == "CLOSE_WRITE":
+            self.closes.append((watch, name))
         if event not in SOFT:
             event += "|ISDIR" if mask & inotify.IS_DIRECTORY and name else ""
             if stream[-1].start == event:  # the kernel merges these if they are not read in between
@@ -96,6 +100,15 @@ def exists(watch, name, stream):
     return stream[-1].start.startswith(("CREATE", "MOVED_TO")) if len(stream) > 1 else name in watch.names
 
 
+def contents(path):
+    """None if the file cannot be read."""
+    try:
+        with open(path, "rb", opener=lambda name, how: os.open(name, how | os.O_NOATIME | os.O_NOFOLLOW)) as f:
+            return f.read()
+    except OSError:
+        return None
+
+
 class Watcher:
     """The watches of one mount, and the same watches in the local directory."""
 
@@ -105,6 +118,8 @@ class Watcher:
         self.watches = {}       # Inode -> Watch
         self.behind = False     # changes were made elsewhere since the last barrier
         self.overtaken = False  # this mount made a change while it was behind
+        self.closed_with = {}   # Inode -> its local contents at its last close
+        self.awaited = set()    # (watch, Inode) of local closes that the mount has yet to report
 
     def add(self, inode, names, local_path, mount_path):
         watch = Watch(inode, inode.path, frozenset(names))
@@ -119,6 +134,7 @@ class Watcher:
                 del log.streams[key]
             for ends in log.moves.values():
                 ends[:] = [end for end in ends if end[0].inode is not inode]
+            log.closes = [close for close in log.closes if close[0].inode is not inode]
 
     def record(self, mount, published, writes):
         """Records the local events of a call through `mount`. `published` means that the call left nothing to
@@ -126,7 +142,7 @@ class Watcher:
         found = self.local.read()
         changed = any(event != "CLOSE_WRITE" for _, event in found)
         for period, event in found:
-            period.permitted |= (WRITE if writes else set()) | {event}  # allowed: merged
+            period.permitted |= ({"MODIFY"} if writes else set()) | {event}  # allowed: merged
             if event in SOFT and (mount == self.mount or published and changed):  # allowed: publish
                 period.soft.add(event)
 
@@ -150,6 +166,27 @@ class Watcher:
         for period, event in self.actual.read():
             if event in SOFT:
                 period.soft.add(event)
+
+    def check_reads(self, model, local, side, may_open):
+        """Reads the file at each new CLOSE_WRITE. All earlier calls must have been published and reported."""
+        def files(log):
+            closes, log.closes = log.closes, []
+            for watch, name in closes:
+                inode = watch.inode.path and model.paths.get(os.path.normpath(f"{watch.inode.path}/{name}"))
+                if inode and inode.type == stat.S_IFREG and may_open(inode):
+                    yield watch, inode, contents(local.path(inode.path))
+        for watch, inode, value in files(self.local):
+            self.closed_with[inode] = value
+            self.awaited.add((watch, inode))
+        found = []
+        for watch, inode, value in files(self.actual):
+            where = f"{inode.path} on {self.mount}"
+            if value is not None and contents(side.path(inode.path)) != value:
+                found.append(Difference("events: a watcher reads wrong contents at CLOSE_WRITE", where))
+            elif (watch, inode) not in self.awaited and value != self.closed_with.get(inode):  # allowed: merged
+                found.append(Difference("events: a watcher reads contents at CLOSE_WRITE that no writer has closed", where))
+            self.awaited.discard((watch, inode))
+        return found
 
     def differences(self, model):
         found = []

@@ -53,6 +53,8 @@ class Generator:
     def __iter__(self):
         if self.watched:
             yield from (call(mount, "watch", ".") for mount in self.mounts)
+        if self.paced and not self.races and self.rng.random() < 0.5:
+            yield call(API, "reads")
         yield from self.racing_calls() if self.races else self.mixed_calls()
         for d in list(self.model.descriptors.values()):
             if self.paced and d.writable:

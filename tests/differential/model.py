@@ -27,6 +27,7 @@ class Descriptor:
         self.new = False        # it created the file, and has not published it
         self.dirty = False      # it has changes that may be unpublished
         self.edited = False     # the data was changed through it since the last fsync
+        self.changed = False    # it created the file or wrote to it, so all mounts must report its close
         self.wrote = False      # it changed the data under the file's present name
         self.stale = False      # the data was changed through another mount
         self.behind = False     # the attributes or the name were changed through another mount

@@ -129,6 +129,21 @@ def a_missing_close_write_is_found():
 
 
 @test(limit=120)
+def a_close_write_before_the_close_is_found():
+    """The fault raises it at each commit, so the sets of events are the same on both sides."""
+    subject = Planted("fsync", then(lambda side, _: os.close(os.open(side.path("a"), os.O_WRONLY))))
+    judge = Judge(subjects.Directory(), subject, ["events"])
+    judge.patience = 0
+    episode = judge.run(lambda _: sequence.parse("""
+        leader watch .
+        api reads
+        follower save a O_CREAT 5 1
+        follower open @1 a O_WRONLY 666
+        follower write @1 9 2"""))
+    expect_equal(list(episode.differences), ["events: a watcher reads contents at CLOSE_WRITE that no writer has closed"])
+
+
+@test(limit=120)
 def a_move_that_arrives_as_a_creation_is_found():
     def fault(side, c):
         old, new = map(side.path, c.arguments[:2])

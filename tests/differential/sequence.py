@@ -10,7 +10,7 @@ API = "api"
 TEMPORARY_NAMES = ("a~", "b.tmp")  # with keys=plain
 ASPECTS = ("results", "attributes", "times", "events")
 # Operations that are not system calls on one mount, with their numbers of arguments.
-SPECIAL = {"put": 3, "delete": 1, "barrier": 0, "watch": 1, "tree": 0}
+SPECIAL = {"put": 3, "delete": 1, "barrier": 0, "reads": 0, "watch": 1, "tree": 0}
 
 Call = collections.namedtuple("Call", "mount user operation arguments")
 # kind: starts with the aspect, and stays the same while a sequence is shrunk.
@@ -36,7 +36,7 @@ def parse(text, first=1):
             raise ValueError(f"line {number} is not `MOUNT[:UID] OPERATION ARGUMENT...`: {row}")
         name = words[1]
         count = len(inspect.signature(OPERATIONS[name].run).parameters) - 1 if name in OPERATIONS else SPECIAL.get(name)
-        if count != len(words) - 2 or (mount == API) != (name in ("put", "delete", "barrier")):
+        if count != len(words) - 2 or (mount == API) != (name in ("put", "delete", "barrier", "reads")):
             raise ValueError(f"line {number} has an unknown operation, the wrong mount or the wrong number of arguments: {row}")
         calls.append(call(mount, *words[1:], user=int(user or 0)))
     return calls
