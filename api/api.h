@@ -46,6 +46,8 @@ struct api_options {
     /* Appends warnings for Status and /health, a line of UTF-8 each, with
      * slow_arg.  May be NULL. */
     void (*warnings)(void *arg, struct buf *to);
+    /* Appends the JSON of Maintenance/Overview, likewise. */
+    void (*overview)(void *arg, struct buf *to);
     /* Told of each call with one request that took longer than slow_ms; not of
      * those that wait for somebody else, as locks do.  NULL: nobody. */
     void (*slow)(void *arg, const char *path, int64_t took_ms);

@@ -318,6 +318,7 @@ void api_member_change(struct api_call *c, struct bytes message);
 void api_member_promote(struct api_call *c, struct bytes message);
 void api_alarm(struct api_call *c, struct bytes message);
 void api_history_budget(struct api_call *c, struct bytes message);
+void api_overview(struct api_call *c, struct bytes message);
 void api_status_rpc(struct api_call *c, struct bytes message);
 void api_defragment(struct api_call *c, struct bytes message);
 void api_hash(struct api_call *c, struct bytes message);

@@ -98,6 +98,9 @@ struct kv *client_kv(struct client *c);
  * permission for some keys does not show here: those requests end with
  * ST_DENIED. */
 enum client_reach client_reach(const struct client *c, const char **ret_why);
+/* Describes the alarm or stalled disk in the member's last status; NULL if it
+ * had none. */
+const char *client_member_error(const struct client *c);
 bool client_is_refused(const struct client *c);
 
 /* --- for a cache of the keys --- */

@@ -123,6 +123,7 @@ struct client {
     /* The member, as it said last. */
     struct kv_header header;
     struct kv_status facts;
+    const char *member_error;
     struct kv_member *members;
     size_t members_count;
     struct arena members_arena;

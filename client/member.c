@@ -115,6 +115,7 @@ static void status_received(struct channel_call *q)
         message_read_status(buf_bytes(&q->reply), &status) == ST_OK) {
         client_saw(c, &status.header);
         c->facts = status.facts;
+        c->member_error = status.error;
         c->facts.plain |= c->is_proxied;
         if (status.is_learner && ch->endpoints_count > 1) {
             channel_next(ch); /* a learner serves almost no requests */

@@ -64,6 +64,7 @@ enum status message_read_watch(struct arena *a, struct bytes answer,
                                struct message_watch *ret) MUST_USE;
 
 struct message_status {
+    const char *error; /* for client_member_error() */
     struct kv_header header;
     struct kv_status facts; /* without header and members */
     uint64_t commit_index;

@@ -2,6 +2,7 @@
 
 #include "client/message.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "lib/base/hash/crc32c.h"
@@ -543,6 +544,25 @@ static bool has_text(struct bytes b, const char *text)
     return memmem(b.data, b.size, text, strlen(text)) != NULL;
 }
 
+/* Another member's CORRUPT alarm does not affect this one. */
+static void note_error(struct bytes error, struct message_status *to)
+{
+    char corrupt[64];
+    (void)snprintf(corrupt, sizeof corrupt, "memberID:%llu alarm:CORRUPT",
+                   (unsigned long long)to->header.member_id);
+    if (has_text(error, corrupt)) {
+        to->error =
+            "alarm CORRUPT: the member that this mount uses serves no "
+            "requests, because its data differs from that of the others";
+    } else if (to->error == NULL && has_text(error, "disk has stalled")) {
+        to->error = "the disk of the member that this mount uses has stalled";
+    } else if (to->error == NULL && has_text(error, "NOSPACE")) {
+        to->error = "alarm NOSPACE: a member's store has reached its quota "
+                    "(size limit), so only deletes are accepted until there is "
+                    "space";
+    }
+}
+
 enum status message_read_status(struct bytes answer, struct message_status *ret)
 {
     struct wire_reader r = wire_reader_of(answer);
@@ -552,7 +572,7 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
     const enum status st = message_read_header(answer, &ret->header);
     while (wire_next(&r, &f)) {
         if (f.type == WIRE_BYTES && f.number == 8) {
-            ret->facts.disk_full |= has_text(f.bytes, "NOSPACE");
+            note_error(f.bytes, ret);
         }
         if (f.type == WIRE_BYTES && f.number == EXTENSION_BUDGET) {
             ret->facts.history.budget = bytes_equal(f.bytes, bytes_of("on"));

@@ -103,6 +103,11 @@ enum client_reach client_reach(const struct client *c, const char **ret_why)
     return c->facts.leader == 0 ? CLIENT_NO_QUORUM : CLIENT_CONNECTED;
 }
 
+const char *client_member_error(const struct client *c)
+{
+    return c->member_error;
+}
+
 bool client_is_refused(const struct client *c)
 {
     return c->refusal != ST_OK;

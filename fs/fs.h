@@ -46,7 +46,7 @@ struct fs_host {
                       const struct kv_txn_result *result);
     /* Appends what .keelfs/metrics says. */
     void (*metrics)(void *arg, struct buf *to);
-    /* Appends warnings to .keelfs/health, a line each.  May be NULL. */
+    /* Appends at most one problem, then "warning:" lines.  May be NULL. */
     void (*warnings)(void *arg, struct buf *to);
     void *arg;
 };

@@ -15,6 +15,7 @@
 #include "lib/net/http/http1.h"
 #include "lib/proto/election.pb-c.h"
 #include "lib/proto/lock.pb-c.h"
+#include "lib/proto/overview.pb-c.h"
 #include "lib/proto/rpc.pb-c.h"
 
 #define JSON "application/json"
@@ -68,6 +69,8 @@ static const struct route routes[] = {
     ETCD("/maintenance/transfer-leadership", "Maintenance/MoveLeader",
          move_leader),
     ETCD("/maintenance/downgrade", "Maintenance/Downgrade", downgrade),
+    ROUTE("/maintenance/overview", keelfspb, "/keelfspb.Maintenance/Overview",
+          overview),
     ETCD("/auth/enable", "Auth/AuthEnable", auth_enable),
     ETCD("/auth/disable", "Auth/AuthDisable", auth_disable),
     ETCD("/auth/status", "Auth/AuthStatus", auth_status),

@@ -2,6 +2,7 @@
 // no other member's metrics, because the page contacts no other host (api-U2).
 import { call, session } from "./api.js";
 import { count, el, fill, notice, size } from "./dom.js";
+import { MachinesSection } from "./machines.js";
 import { checkStatus } from "./status.js";
 
 const PERIOD = 2000; // ms
@@ -105,7 +106,8 @@ export class MembersView {
     this.table = el("tbody");
     this.state = el("p.state");
     this.alarms = el("div", { role: "status" });
-    this.element = el("div.page", {},
+    this.machines = new MachinesSection();
+    this.element = el("div.page", {}, this.machines.element,
       el("section", {}, el("h2", {}, "Members"), this.alarms,
         el(".scroll", {}, el("table", { "aria-label": "Members" }, el("thead", {}, el("tr", {},
           ["Name", "Role", "Status, as seen by this member", "Client URLs"].map(name => el("th", { scope: "col" }, name)))), this.table))),
@@ -113,6 +115,7 @@ export class MembersView {
   }
 
   async look() {
+    this.machines.update();
     const [{ members = [] }, status, metrics] = await Promise.all([
       call("cluster/member/list", {}, { local: true }), checkStatus(), readMetrics()]);
     const quota = Number(status.dbSizeQuota || 0);

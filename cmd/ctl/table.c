@@ -8,6 +8,7 @@
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/help.h"
+#include "cmd/ctl/setup/status.h"
 #include "cmd/server/options/help.h"
 #include "cmd/server/options/server_flags.h"
 #include "cmd/server/server.h"
@@ -60,6 +61,12 @@ static const struct ctl_command setup[] = {
      .help = "Remove this machine from its cluster",
      .run = ctl_leave,
      .flags = ctl_leave_flags,
+     .is_exact = true},
+    {.name = "status",
+     .words = "",
+     .help = "Show the cluster's machines, and each problem with its fix",
+     .run = ctl_status,
+     .flags = ctl_status_flags,
      .is_exact = true},
     {.name = "token create",
      .words = "",

@@ -11,7 +11,9 @@
 #include "cmd/server/addresses.h"
 #include "cmd/server/enroll/registry.h"
 #include "cmd/server/host.h"
+#include "cmd/server/status/overview_cache.h"
 #include "lib/base/log.h"
+#include "lib/base/text.h"
 
 #define PLACES_MAX     32
 #define PLACE_SIZE_MAX 300
@@ -37,7 +39,9 @@ struct clients {
     struct told slow, refused;
     struct limit limits[LIMITS_MAX];
     struct expiry_set certificates;
-    const struct mounts *mounts; /* NULL: not yet */
+    struct admin *admin;
+    struct overview_cache *overview; /* NULL without --pki-dir */
+    const struct mounts *mounts;     /* NULL: not yet */
 };
 
 static void note_place(struct clients *c, const char *url, uint16_t port)
@@ -157,8 +161,22 @@ void clients_metrics(void *c, struct buf *to)
 
 void clients_warnings(void *c, struct buf *to)
 {
-    expiry_warnings(&((struct clients *)c)->certificates, to);
-    addresses_warnings(((struct clients *)c)->loop, to);
+    const struct clients *clients = c;
+    struct admin_status s;
+    expiry_warnings(&clients->certificates, to);
+    addresses_warnings(clients->loop, to);
+    if (clients->overview != NULL) {
+        admin_status(clients->admin, &s);
+        if (s.backups.ca == ADMIN_CA_RETIRED) {
+            buf_puts(to, "warning: this member runs on a CA that the cluster "
+                         "has retired: run 'keelfs ca rotate'\n");
+        }
+    }
+}
+
+static void overview(void *arg, struct buf *to)
+{
+    overview_cache_read(((struct clients *)arg)->overview, to);
 }
 
 void clients_show_mounts(struct clients *c, const struct mounts *m)
@@ -207,6 +225,12 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
     api_options.limited = limited;
     api_options.metrics = more_metrics;
     api_options.warnings = clients_warnings;
+    c->admin = admin;
+    if (options->pki_dir[0] != '\0') {
+        c->overview =
+            overview_cache_new(options->pki_dir, options->advertise_peer_urls);
+        api_options.overview = overview;
+    }
     c->certificates = server_tls_expiry(tls);
     api_options.tls = tls->clients;
     struct fault why;
@@ -272,6 +296,7 @@ void clients_free(struct clients *c)
 {
     if (c != NULL) {
         api_free(c->api);
+        overview_cache_free(c->overview);
         free(c);
     }
 }

@@ -6,6 +6,7 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 #include <time.h>
 
 #include "fs/core/path.h"
@@ -97,6 +98,23 @@ static const char *trouble(const struct kv_status *s, size_t n)
     return NULL;
 }
 
+/* Returns the host's warnings, which `memory` holds. *ret_cause is the problem
+ * that the host reports before them, or NULL. It knows more than the status,
+ * which a remote mount has only from the last member that responded. */
+static const char *ask_host(const struct fs *fs, struct buf *memory,
+                            const char **ret_cause)
+{
+    const struct fs_host *host = fs->options.host;
+    if (host != NULL && host->warnings != NULL) {
+        host->warnings(host->arg, memory);
+    }
+    buf_append_byte(memory, 0);
+    char *rest = (char *)memory->data;
+    const bool has_cause = rest[0] != '\0' && strncmp(rest, "warning:", 8) != 0;
+    *ret_cause = has_cause ? strsep(&rest, "\n") : NULL;
+    return rest != NULL ? rest : "";
+}
+
 /* --- the files --- */
 
 static void add_leader(const struct kv_status *s, const char *label,
@@ -126,12 +144,13 @@ static void add_history(const struct kv_history *h, struct buf *to)
 }
 
 static void add_status(const struct fs *fs, const struct kv_status *s,
-                       struct buf *to)
+                       const char *cause, struct buf *to)
 {
     const char *refusal =
         fs->options.read_only
             ? "this mount is read-only, because it has the mount option ro"
-            : trouble(s, 0);
+        : cause != NULL ? cause
+                        : trouble(s, 0);
     add(to, "name: %s", name_of(s, s->header.member_id));
     add(to, "member_id: %" PRIx64, s->header.member_id);
     add(to, "cluster_id: %" PRIx64, s->header.cluster_id);
@@ -172,9 +191,12 @@ static void add_members(const struct kv_status *s, struct buf *to)
 }
 
 static void add_health(const struct fs *fs, const struct kv_status *s,
-                       struct buf *to)
+                       const char *cause, struct buf *to)
 {
-    for (size_t i = 0; trouble(s, i) != NULL; i++) {
+    if (cause != NULL) {
+        add(to, "%s", cause);
+    }
+    for (size_t i = 0; cause == NULL && trouble(s, i) != NULL; i++) {
         add(to, "%s", trouble(s, i));
     }
     const time_t since = fs_stale_since_s(fs, s);
@@ -283,10 +305,19 @@ void fs_control_text(struct fs *fs, enum fs_vkind file, struct buf *to)
 {
     must(to->size == 0);
     struct kv_status s;
+    struct buf memory = {.size = 0};
+    const char *cause = NULL, *warnings = "";
+    if (file == FS_V_STATUS || file == FS_V_HEALTH || file == FS_V_LEADER ||
+        file == FS_V_MEMBERS) {
+        warnings = ask_host(fs, &memory, &cause);
+    }
     kv_status(fs->kv, &s);
+    if (cause != NULL && !s.writable) {
+        s.leader = 0; /* it is from before the outage */
+    }
     switch (file) {
     case FS_V_STATUS:
-        add_status(fs, &s, to);
+        add_status(fs, &s, cause, to);
         break;
     case FS_V_LEADER:
         add_leader(&s, "", to);
@@ -298,10 +329,8 @@ void fs_control_text(struct fs *fs, enum fs_vkind file, struct buf *to)
         add(to, "%" PRId64, s.header.revision);
         break;
     case FS_V_HEALTH:
-        add_health(fs, &s, to);
-        if (fs->options.host != NULL && fs->options.host->warnings != NULL) {
-            fs->options.host->warnings(fs->options.host->arg, to);
-        }
+        add_health(fs, &s, cause, to);
+        buf_append(to, bytes_of(warnings));
         break;
     case FS_V_LOCKS:
         add_locks(fs, &s, to, NULL);
@@ -314,4 +343,5 @@ void fs_control_text(struct fs *fs, enum fs_vkind file, struct buf *to)
     default:
         break;
     }
+    buf_fini(&memory);
 }

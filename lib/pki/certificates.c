@@ -501,3 +501,14 @@ bool pki_cert_name(struct bytes cert, char ret[PKI_NAME_SIZE])
     sk_X509_pop_free(all, X509_free);
     return ok && pki_is_name(ret);
 }
+
+int64_t pki_cert_expiry(struct bytes cert)
+{
+    STACK_OF(X509) *all = read_certs(cert);
+    struct tm utc;
+    const bool ok =
+        sk_X509_num(all) > 0 &&
+        ASN1_TIME_to_tm(X509_get0_notAfter(sk_X509_value(all, 0)), &utc) == 1;
+    sk_X509_pop_free(all, X509_free);
+    return ok ? timegm(&utc) : 0;
+}

@@ -74,5 +74,7 @@ enum status pki_issue(const struct pki_ca *ca, const struct pki_subject *s,
 bool pki_is_current(const struct pki_ca *ca, const struct pki_subject *s,
                     struct bytes cert);
 bool pki_cert_name(struct bytes cert, char ret[PKI_NAME_SIZE]) MUST_USE;
+/* Returns the Unix time at which the first certificate expires, or 0. */
+int64_t pki_cert_expiry(struct bytes cert);
 
 #endif

@@ -4,6 +4,7 @@ pki_lib = static_library('pki',
   'files.c',
   'recovery.c',
   'request.c',
+  'survey.c',
   'token.c',
   include_directories: root, dependencies: [net_dep])
 pki_dep = declare_dependency(link_with: pki_lib, include_directories: root,

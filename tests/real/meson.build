@@ -89,6 +89,7 @@ real_tests = {
   'ops/space': [500, []],
   'ops/backup': [500, []],
   'ops/restore': [600, []],
+  'ops/status': [600, []],
   'ops/budget': [1800, []],
   'ops/cold': [240, []],
   'cluster/stuck': [180, []],

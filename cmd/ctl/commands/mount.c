@@ -19,6 +19,7 @@
 #include "client/mirror/mirror.h"
 #include "cmd/common/signals.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/mount_health.h"
 #include "cmd/ctl/commands/mount_options.h"
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/session.h"
@@ -128,6 +129,7 @@ static void warnings(void *arg, struct buf *to)
 {
     const struct mounting *m = arg;
     const struct expiry_set certificates = certificates_of(m);
+    mount_health(m->client, m->renewal, to);
     expiry_warnings(&certificates, to);
     if (m->cache != NULL) {
         cache_warnings(m->cache, to);

@@ -11,6 +11,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/status.h"
 #include "lib/base/text.h"
 
 /* How long to retry a busy member, as during an election. */
@@ -47,12 +48,10 @@ static void expect_arguments(const struct args *a, size_t count)
     }
 }
 
-static int print_list(const struct args *a, const char *operation)
+static const char *fetch_list(const struct args *a, const char *operation)
 {
     expect_arguments(a, 0);
-    (void)fputs(fields_get(admin_request(operation, &(struct buf){0}), "text"),
-                stdout);
-    return 0;
+    return fields_get(admin_request(operation, &(struct buf){0}), "text");
 }
 
 /* --- tokens --- */
@@ -146,7 +145,8 @@ int ctl_token_create(const struct args *a)
 
 int ctl_token_list(const struct args *a)
 {
-    return print_list(a, "token-list");
+    (void)fputs(fetch_list(a, "token-list"), stdout);
+    return 0;
 }
 
 int ctl_token_revoke(const struct args *a)
@@ -171,7 +171,8 @@ int ctl_token_revoke(const struct args *a)
 
 int ctl_machine_list(const struct args *a)
 {
-    return print_list(a, "machine-list");
+    status_print_list(a, fetch_list(a, "machine-list"));
+    return 0;
 }
 
 int ctl_machine_remove(const struct args *a)

@@ -4,6 +4,7 @@
 #include <signal.h>
 #include <stdlib.h>
 
+#include "cmd/common/version.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "lib/base/log.h"
@@ -69,6 +70,7 @@ static enum status renew(const char *dir, struct renewal *r,
     struct buf file = {0}, request = {0};
     machine_id(dir, id);
     fields_set(&request, "id", id);
+    fields_set(&request, "version", keelfs_version);
     enum status st = pki_read(dir, PKI_CERT, &file, reterr);
     fields_set(&request, PKI_CERT, fields_text(&file));
     if (st == ST_OK) {

@@ -6,6 +6,7 @@
 #include "cmd/ctl/session.h"
 #include "lib/base/json.h"
 #include "lib/base/text.h"
+#include "lib/proto/overview.pb-c.h"
 
 #define JSON "application/json"
 #define TEXT "text/plain; charset=utf-8"
@@ -33,6 +34,9 @@ static const struct route routes[] = {
     ROUTE("lease/timetolive", "Lease/LeaseTimeToLive", lease_time_to_live),
     ROUTE("cluster/member/list", "Cluster/MemberList", member_list),
     ROUTE("maintenance/status", "Maintenance/Status", status),
+    {"/v3/maintenance/overview", "/keelfspb.Maintenance/Overview",
+     &keelfspb__overview_request__descriptor,
+     &keelfspb__overview_response__descriptor},
     ROUTE("auth/user/get", "Auth/UserGet", auth_user_get),
     ROUTE("auth/role/get", "Auth/RoleGet", auth_role_get),
 };

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 
 #include "cmd/server/enroll/agent.h"
+#include "cmd/server/status/report.h"
 #include "lib/net/grpc/grpc.h"
 #include "lib/pki/request.h"
 #include "node/data_dir.h"
@@ -38,6 +39,7 @@ struct enroll {
     struct auth *auth;
     char user[RECORD_NAME_SIZE]; /* this member's user name */
     struct tls *tls;
+    struct reporter *reporter;
     struct grpc_http http;
     struct grpc_server *server;
     struct loop_post respond, removal;
@@ -164,6 +166,9 @@ static void finish(struct enroll *e, struct job *j)
         fields_set(&op->response, "error",
                    has_text ? op->why.text : status_text(j->status));
     }
+    if (j->status == ST_OK && strcmp(op->name, "renew") == 0) {
+        reporter_note_call(e->reporter, &op->request, &op->response);
+    }
     if (j->http != NULL) {
         /* An error without a message comes from the store and is not the
          * request's fault, so the client is asked to retry. */
@@ -218,6 +223,13 @@ static void on_request(void *arg, struct grpc_http_request *r,
     }
     (void)snprintf(j->op.key, sizeof j->op.key, "%s", grpc_http_peer_name(r));
     buf_append(&j->op.request, body);
+    if (strcmp(j->op.name, "report") == 0) {
+        j->status =
+            reporter_write(e->reporter, fields_get(&j->op.request, "id"),
+                           j->op.key, &j->op.response, &j->op.why);
+        finish(e, j);
+        return;
+    }
     must(pthread_mutex_lock(&e->lock) == 0);
     list_push(&e->waiting, &j->link);
     must(pthread_cond_signal(&e->wake) == 0);
@@ -405,6 +417,7 @@ enum status enroll_start(struct loop *loop, struct node *node,
     enum status st = identity_refresh(&e->agent, &why);
     (void)record_name(RECORD_MACHINE, e->agent.id, e->user);
     set_gates(e, tls);
+    e->reporter = reporter_new(loop, node, tls->peers, e->agent.id);
     if (e->agent.id[0] != '\0') { /* the thread retries a failed renewal */
         st = open_port(e, o, &why);
     }
@@ -435,6 +448,7 @@ void enroll_stop(struct enroll *e)
     loop_post_cancel(e->loop, &e->removal);
     finish_all(e, &e->waiting);
     finish_all(e, &e->finished);
+    reporter_free(e->reporter);
 }
 
 void enroll_free(struct enroll *e)

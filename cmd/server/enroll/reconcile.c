@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cmd/common/version.h"
 #include "cmd/server/enroll/agent.h"
 #include "lib/pki/request.h"
 
@@ -176,6 +177,7 @@ static void describe_self(const struct agent *a,
     fields_set(to, "name", a->options->name);
     fields_set(to, "url", self->peer_url);
     fields_set(to, "key", a->key);
+    fields_set(to, "version", keelfs_version);
     fields_set_number(to, "generation", pki_ca_generation(a->ca));
     fields_set_number(to, "oldest", pki_ca_oldest(a->ca));
 }

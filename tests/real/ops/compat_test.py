@@ -11,6 +11,7 @@ import hashlib
 import json
 import lzma
 import os
+import re
 import shutil
 import signal
 import stat
@@ -332,6 +333,24 @@ def machines_that_the_third_release_set_up_work_after_an_upgrade(base):
     expect_equal([web.read("cluster/a"), late.read("cluster/a")], ["1", "1"])
     member.run("machine", "remove", "web")
     expect("web" not in member.run("machine", "list"), "the machine is still listed")
+
+
+@test(limit=600)
+def status_shows_machines_of_the_third_release(_):
+    n1, n2, n3, web = joined.machines("n1", "n2", "n3", "web")
+    n1.binary = web.binary = third_release()
+    tokens = n1.init()
+    web.join(n1, n1.token("--mount-only"), "--mount-only")
+
+    def shows(machine, *rows):
+        def matches():
+            done = subprocess.run([rig.keelfs(), "status"], env=machine.environment, capture_output=True, text=True)
+            return done.returncode == 0 and all(re.search(row, done.stdout) for row in rows)
+        tap.wait_until(matches, 60, "%s on %s" % (rows, machine.name), pause=0.3)
+    shows(web, n1.address + r" +member +up +0\.3\.0")
+    for member, token in zip((n2, n3), tokens):
+        member.join(n1, token)
+    shows(n2, "3 of 3", r"n1 +member +up +0\.3\.0", r"web +mount +(unknown|up +0\.3\.0)")
 
 
 if __name__ == "__main__":

@@ -306,6 +306,8 @@ def a_member_on_a_retired_ca_says_so(_):
     eventually(lambda: "runs on CA 1, which the cluster has retired" in n1.log(), "the warning")
     contains(n1.run("machine", "list"), "CA 1")
     expect_equal(metric(n1, "ca_retired"), 1)
+    contains(n1.read("cluster/.keelfs/health"), "has retired")
+    eventually(lambda: "keelfs ca rotate" in n1.attempt("status").stdout, "the problem in the status")
     contains(n1.run("ca", "rotate"), "CA 3 issues")
     eventually(lambda: metric(n1, "ca_retired") == 0, "the end of the problem")
     n1.run("recovery-key", "check", key)

@@ -1,0 +1,3 @@
+#include "cmd/common/version.h"
+
+const char keelfs_version[] = KEELFS_VERSION;

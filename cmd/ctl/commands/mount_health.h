@@ -1,0 +1,13 @@
+/* Why a remote mount cannot use its cluster, for .keelfs/health. */
+#ifndef CMD_CTL_COMMANDS_MOUNT_HEALTH_H
+#define CMD_CTL_COMMANDS_MOUNT_HEALTH_H
+
+#include "client/client.h"
+#include "cmd/ctl/setup/renewal.h"
+#include "lib/base/buf.h"
+
+/* Appends one line if there is a problem. `renewal` may be NULL. */
+void mount_health(const struct client *client, struct renewal *renewal,
+                  struct buf *to);
+
+#endif

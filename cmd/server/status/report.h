@@ -1,0 +1,36 @@
+/* A member's report: what it knows, without a quorum, about itself and the
+ * cluster's machines. README.md lists the fields. Everything here runs on the
+ * event loop, because the enrollment thread may be waiting for other members.
+ */
+#ifndef CMD_SERVER_STATUS_REPORT_H
+#define CMD_SERVER_STATUS_REPORT_H
+
+#include "lib/base/buf.h"
+#include "lib/base/fault.h"
+#include "lib/net/loop.h"
+#include "lib/net/tls/tls.h"
+
+/* A mount-only machine that has not called for this long is down, unless it is
+ * known to call more often than release 0.3.0 does. */
+#define REPORT_SILENCE_S 75
+/* The only release that has an enrollment port and reports no version. */
+#define REPORT_OLD_VERSION "0.3.0"
+
+struct node;
+struct reporter;
+
+/* `id` is this machine's. `tls` has its certificates, and is borrowed. */
+struct reporter *reporter_new(struct loop *loop, struct node *node,
+                              struct tls *tls, const char *id);
+void reporter_free(struct reporter *r); /* accepts NULL */
+
+/* Records the successful operation "renew" of a mount-only machine. */
+void reporter_note_call(struct reporter *r, const struct buf *request,
+                        const struct buf *response);
+
+/* Writes the report for the machine `id`, whose TLS handshake proved `key`.
+ * Fails with ST_DENIED, ST_MEMBER_NOT_FOUND or ST_BUSY. */
+enum status reporter_write(struct reporter *r, const char *id, const char *key,
+                           struct buf *to, struct fault *reterr) MUST_USE;
+
+#endif

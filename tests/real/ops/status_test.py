@@ -1,0 +1,251 @@
+#!/usr/bin/env python3
+"""`keelfs status`, and the causes in .keelfs/health (docs/operations/MONITORING.md)."""
+
+import contextlib
+import http.client
+import json
+import os
+import signal
+import subprocess
+import time
+
+import harness  # noqa: F401
+import calls
+import disks
+import joined
+import rig
+import tap
+from browser import Browser
+from joined import machines
+from tap import expect, expect_equal, test
+from ui_link_test import Command
+
+tap.TESTS.clear()  # ui_link_test's own
+
+EXIT = {"ok": 0, "warning": 1, "critical": 2}
+PERMISSION_DENIED = 7
+PATIENCE = "--command-timeout=%ds" % (2 * tap.SLOW)
+
+
+def contains(text, *parts):
+    for part in parts:
+        expect(part in text, "%r is not in:\n%s" % (part, text))
+
+
+def status(machine):
+    done = machine.attempt("status", "-w", "json", PATIENCE)
+    expect(done.stdout.startswith("{"), done.stdout + done.stderr)
+    found = json.loads(done.stdout)
+    expect_equal(done.returncode, EXIT[found["status"]], "the exit status")
+    return found
+
+
+def states(found):
+    return {m["name"]: m["state"] for m in found["machines"]}
+
+
+def problems(found):
+    return sorted(p["code"] for p in found["problems"] if p["severity"] != "note")
+
+
+def row(found, name):
+    return next(m for m in found["machines"] if m["name"] == name)
+
+
+def await_status(machine, codes, limit=40, **wanted):
+    """Waits until the machine reports exactly these problems, and these machines' states."""
+    last = {}
+
+    def matches():
+        last.update(status(machine))
+        return problems(last) == sorted(codes) and wanted.items() <= states(last).items()
+    try:
+        tap.wait_until(matches, limit, "%s and %s on %s" % (codes, wanted, machine.name), pause=0.3)
+    except tap.Failure as failure:
+        raise tap.Failure("%s; there is: %s" % (failure, json.dumps(last, indent=1))) from None
+    return last
+
+
+def screen(machine, exit_status, *flags):
+    text = machine.run("status", PATIENCE, *flags, status=exit_status)
+    tap.note("%s$ keelfs status\n%s" % (machine.name, text))
+    return text
+
+
+def await_health(machine, cause):
+    tap.wait_until(lambda: machine.read("cluster/.keelfs/health").startswith(cause), 40, cause, pause=0.1)
+    return machine.read("cluster/.keelfs/status")
+
+
+def mount_only(machine, member, *flags):
+    machine.join(member, member.token("--mount-only", *flags), "--mount-only")
+
+
+def overview(ui, token):
+    """The web page's request. Returns the gRPC status code and the overview."""
+    response = json.loads(ui.post("/v3/maintenance/overview", token)[1])
+    return response.get("code", 0), json.loads(response.get("json", "null"))
+
+
+@test(limit=180)
+def status_follows_a_cluster_from_health_to_the_loss_of_all_members(_):
+    n1, n2, n3, web = machines("n1", "n2", "n3", "web")
+    for member, token in zip((n2, n3), n1.init()):
+        member.join(n1, token)
+    mount_only(web, n1)
+    version = n1.run("--version").split()[2]
+    for machine in (n1, web):
+        found = await_status(machine, [], n1="up", n2="up", n3="up", web="up")
+        expect_equal(sorted(m["role"] for m in found["machines"]), ["leader", "member", "member", "mount"])
+        expect_equal({m["version"] for m in found["machines"]}, {version})
+        expect_equal([m["id"] for m in found["machines"] if m["self"]], [machine.id()])
+        expect(0 < found["used_bytes"] < found["quota_bytes"], found)
+    tap.wait_until(lambda: status(n1)["backup_age_seconds"] is not None, 60, "the first backup", pause=0.3)
+    end = subprocess.check_output("date +%s -d \"$(openssl x509 -noout -enddate | cut -d= -f2)\"", shell=True, text=True,
+                                  input=n1.certificate())
+    expect_equal(status(n2)["certificate_expiry"], int(end), "the nearest expiry")
+    contains(screen(n1, 0), "OK: ", "Space:", "Last backup:", "Certificates:", "same disk")
+    listed = n1.run("machine", "list", PATIENCE).splitlines()
+    expect(all(line.endswith(", CA 1") for line in listed), listed)
+
+    n3.stop(signal.SIGKILL)
+    for machine in (n1, web, n3):
+        found = await_status(machine, ["member_down"], n1="up", n2="up", n3="down")
+        expect(found["quorum"] and row(found, "n3")["last_contact_seconds"] is not None, found)
+        expect_equal(row(found, "n3")["version"], version)
+    contains(screen(n1, 1), "on n3: systemctl start keelfs", "keelfs machine remove " + n3.id())
+    expect_equal(n1.run("machine", "list", PATIENCE).splitlines(),
+                 [line + ", down" * (", n3," in line) for line in listed])
+
+    n2.stop(signal.SIGKILL)
+    for machine in (n1, web):
+        found = await_status(machine, ["no_quorum", "member_down", "member_down"], n1="no leader", n2="down", n3="down")
+        expect(found["quorum"] is False and "web" in states(found), found)
+    expect("remove" not in screen(n1, 2), "a removal is advised, which needs a quorum")
+    contains(await_health(web, "no leader is known"), "quorum: no")
+    with contextlib.closing(Command(environment=n1.environment)) as ui:
+        token = ui.sign_in()
+        tap.wait_until(lambda: (page := overview(ui, token)[1]) and states(page) == states(status(n1)), 20,
+                       "the same machines for the web page", pause=0.3)
+
+    n1.stop(signal.SIGKILL)
+    for machine in (n1, web):
+        expect(await_status(machine, ["unreachable"] + 3 * ["member_down"])["quorum"] is None, "the quorum is known")
+    contains(await_health(web, "no member is reachable"), "quorum: no", "leader: none", "writable: no, no member is")
+    screen(web, 2)
+
+
+@test(limit=120)
+def a_mount_learns_nothing_about_others_and_its_text_is_not_trusted(_):
+    n1, web, other, stranger = machines("n1", "web", "other", "stranger")
+    contains(stranger.run("status", status=3), "was not set up")
+    n1.init()
+    mount_only(web, n1, "--read-only", "--prefix", "/web/")
+    mount_only(other, n1)
+    n1.run("user", "add", "alice", "--no-password")
+    n1.run("cert", "issue", "alice", n1.root + "/alice", "--lifetime", "24h")
+    await_status(n1, ["client_certificate_expires"], web="up", other="up")
+    expect_equal(states(await_status(web, [])), {"n1": "up", "web": "up"})
+    with contextlib.closing(Command(environment=web.environment)) as ui:
+        expect_equal(overview(ui, ui.sign_in()), (PERMISSION_DENIED, None), "the web page's request of a mount")
+    expect_equal([n1.ask("report", caller, id=n1.id())[0] for caller in (None, web)], [403, 403], "another's report")
+    connection = http.client.HTTPSConnection("127.0.0.1", n1.port + 2, context=joined.context(n1, web))
+    connection.request("POST", "/report", "id=%s\0" % web.id())
+    report = connection.getresponse().read().decode()
+    expect(web.id() in report and not any(word in report for word in ("other", other.id(), "alice", n1.root)), report)
+    n1.run("user", "delete", "alice")
+
+    other.stop()
+    await_status(other, ["mount_not_running"], other="down")
+    applied = json.loads(n1.run("endpoint", "status", "-w", "json"))[0]["Status"]["raftIndex"]
+    for version in ("9.9", "\x1b[2J\nOK", "9" * 5000):
+        expect_equal(n1.ask("renew", other, id=other.id(), version=version)[0], 200)
+        expect_equal(row(status(n1), "other")["version"], version if version == "9.9" else "invalid")
+    expect_equal(json.loads(n1.run("endpoint", "status", "-w", "json"))[0]["Status"]["raftIndex"], applied, "the log's end")
+
+    n1.run("machine", "remove", "web")
+    await_status(web, ["removed"])
+    contains(await_health(web, "this machine was removed"), "quorum: no")
+
+
+@test(limit=120)
+def a_full_store_is_named_on_members_and_mounts(_):
+    n1, web = machines("n1", "web")
+    n1.environment["ETCD_QUOTA_BACKEND_BYTES"] = "4000000"
+    n1.init()
+    mount_only(web, n1)
+    tap.wait_until(lambda: calls.errno_of(calls.put, "%s/%d" % (n1.mount, time.time_ns()), os.urandom(500000)) == "ENOSPC",
+                   60, "a full store")
+    for machine in (n1, web):
+        await_status(machine, ["store_full"])
+        await_health(machine, "alarm NOSPACE")
+
+
+@test(limit=240, soak="each browser test takes seconds of CPU")
+def the_web_page_shows_the_same_machines(base):
+    n1, n2, n3, web = machines("n1", "n2", "n3", "web")
+    for member, token in zip((n2, n3), n1.init()):
+        member.join(n1, token)
+    mount_only(web, n1)
+    n3.stop(signal.SIGKILL)
+    with contextlib.closing(Browser(base)) as b, contextlib.closing(Command(environment=n1.environment)) as ui:
+        b.open(ui.link)
+        b.sees("Sign out", limit=30)
+        b.click("Members")
+        b.sees("keelfs machine remove " + n3.id(), web.id(), limit=30)
+        rows = b.js("return [...document.querySelectorAll('[aria-label=Machines] tbody tr')]"
+                    ".map(row => [row.cells[0].firstChild.data, row.cells[2].textContent])")
+        expect_equal(rows[:3], [["n1", "up"], ["n2", "up"], ["n3", "down"]])
+        expect_equal([name for name, _ in rows], list(states(status(n1))))
+        if "SCREENSHOT" in os.environ:
+            b.size(1280, 900)
+            b.shot(os.environ["SCREENSHOT"])
+
+
+@test(limit=300, needs=("fsfreeze",), soak="it waits for timeouts")
+def a_stalled_disk_and_frozen_members_are_named_quickly(base):
+    n1, n2, n3, web = machines("n1", "n2", "n3", "web")
+    with contextlib.closing(disks.Disk(base)) as disk:
+        tokens = [word for word in n1.set_up("init", "--address", "127.0.0.1").split() if word.startswith("keelfs1-")]
+        n1.write("etc/keelfs/member.env", n1.read("etc/keelfs/member.env") + "ETCD_DATA_DIR=%s/data\n" % disk.path)
+        n1.start()
+        try:
+            mount_only(web, n1)
+            with disk.frozen():
+                n1.attempt("put", "a", "b")
+                await_status(n1, ["disk_stalled"], n1="disk stalled")
+                await_health(web, "the disk of the member that this mount uses has stalled")
+            for member, token in zip((n2, n3), tokens):
+                member.join(n1, token)
+            await_status(n1, [], n2="up", n3="up")
+            for member in (n2, n3):
+                member.process.send_signal(signal.SIGSTOP)
+            await_status(n1, ["no_quorum", "member_down", "member_down"])
+            began = time.monotonic()
+            n1.attempt("status")
+            tap.expect_timely(time.monotonic() - began < 3, "two silent members cost more than one timeout")
+            n1.process.send_signal(signal.SIGSTOP)
+            await_health(web, "no member is reachable")
+        finally:
+            for machine in (n1, n2, n3):
+                if machine.process is not None:
+                    machine.stop(signal.SIGKILL)
+
+
+@test(limit=900, soak="it joins 200 machines, and waits until they count as down")
+def two_hundred_machines_fit_on_one_screen(_):
+    n1, web = machines("n1", "web")
+    n1.init()
+    mount_only(web, n1)
+    for number in range(198):
+        spare = joined.Machine(os.path.dirname(n1.root), "spare%d" % number)
+        spare.set_up("join", n1.address, n1.token("--mount-only"), "--mount-only")
+    await_status(n1, ["mount_down"], 120, web="up", **{"spare%d" % number: "down" for number in range(198)})
+    lines = screen(n1, 1).splitlines()
+    expect(len(lines) <= 25 and max(map(len, lines)) <= 80, "the output exceeds a screen")
+    expect_equal(n1.run("status", "--all", status=1).count(" down "), 198)
+    expect_equal(n1.run("machine", "list").count(", down\n"), 198)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
