@@ -5,6 +5,7 @@ import calendar
 import contextlib
 import datetime
 import json
+import os
 import re
 import shutil
 import ssl
@@ -125,6 +126,24 @@ def a_remote_mount_reports_its_own_certificate(base):
                      {("mount", "leaf", 0): end_of(own), ("mount", "ca", 0): end_of(ca)})
         for text in (health(mount.root), mount.output()):
             expect_equal(warned(text), [("mount", "expires")], text)
+
+
+@test(limit=60)
+def a_remote_mount_names_an_expired_certificate_as_the_cause(base):
+    ca = certs.Authority(base + "/certs")
+    pair, own = ca.pair("n"), ca.pair("mount")
+    with member(base, ca.file, pair, pair, pair) as node, \
+            contextlib.closing(remote.Remote(base, node.url, arguments=flags(ca, own))) as mount:
+        node.start()
+        mount.start()
+        node.stop()
+        expired = ca.pair("expired", valid=-DAY, since=-30 * DAY)
+        os.rename(expired.key_file, own.key_file)
+        os.rename(expired.cert_file, own.cert_file)
+        node.start()
+        tap.wait_until(lambda: health(mount.root).startswith("the cluster refuses this mount's certificate"), 30,
+                       "the cause", pause=0.1)
+        expect_equal(warned(health(mount.root)), [("expired", "expired")], health(mount.root))
 
 
 if __name__ == "__main__":
