@@ -85,6 +85,7 @@ struct node {
     struct peers *peers; /* NULL in a cluster of one, as these: */
     struct sender *sender;
     struct receiver *receiver;
+    struct buf hints;    /* node/peer/hints.c */
     struct buf refused;  /* ids of members whose snapshot could not begin */
     struct store *fresh; /* the state that has arrived; NULL: none, or: */
     struct store_comparison *comparison; /* of ours with it */

@@ -321,12 +321,31 @@ static enum status who_it_was(struct node *n,
                            "backup if no member is intact");
 }
 
+static enum status join_with_retries(const struct node_options *o,
+                                     struct join_result *ret,
+                                     struct fault *reterr)
+{
+    const int64_t until_ns = loop_now_ns() + o->join_retry_ms * 1000000;
+    for (bool is_first = true;; is_first = false) {
+        const enum status st =
+            join_existing(o->name, o->advertise_peer_urls, o->initial_cluster,
+                          &o->peer_tls, ret, reterr);
+        if (st != ST_NOT_FOUND || loop_now_ns() >= until_ns) {
+            return st;
+        }
+        if (is_first) {
+            log_warn("%s; retrying for %lld s", reterr->text,
+                     (long long)(o->join_retry_ms / 1000));
+        }
+        (void)nanosleep(&(struct timespec){.tv_nsec = 500000000}, NULL);
+    }
+}
+
 static enum status who_is_new(const struct node_options *o, bool has_log,
                               struct join_result *ret, struct fault *reterr)
 {
     if (o->join) {
-        return join_existing(o->name, o->advertise_peer_urls,
-                             o->initial_cluster, &o->peer_tls, ret, reterr);
+        return join_with_retries(o, ret, reterr);
     }
     char listen[MEMBERSHIP_URLS_MAX + 1];
     struct identity *id = xcalloc(1, sizeof *id);

@@ -16,6 +16,8 @@ CTL_COMMAND(init);
 CTL_FLAGS(init);
 CTL_COMMAND(join);
 CTL_FLAGS(join);
+CTL_COMMAND(move);
+CTL_FLAGS(move);
 CTL_COMMAND(leave);
 CTL_FLAGS(leave);
 CTL_COMMAND(guard);

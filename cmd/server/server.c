@@ -175,11 +175,11 @@ static void node_has_failed(void *arg, enum status why,
     stop(s, why == ST_MEMBER_NOT_FOUND ? 0 : 1);
 }
 
-static void was_removed(void *arg)
+/* systemd restarts the server after neither exit status. */
+static void was_refused(void *arg, enum status st, const char *why)
 {
-    log_error("this member was removed from the cluster: run 'keelfs leave' on "
-              "this machine to clean up");
-    stop(arg, 0);
+    log_error("%s", why);
+    stop(arg, st == ST_EXISTS ? 2 : 0);
 }
 
 /* --- another process goes on --- */
@@ -576,7 +576,7 @@ static enum status start_node(struct server *s, struct fault *reterr)
         restart_identity(&settings, &s->identity);
         s->fs_options.identity = buf_bytes(&s->identity);
     }
-    st = enroll_start(s->loop, s->node, s->options, s->tls, was_removed, s,
+    st = enroll_start(s->loop, s->node, s->options, s->tls, was_refused, s,
                       &s->enroll, reterr);
     if (st == ST_OK && s->mounted->count > 0) {
         s->fs_options.auth = node_auth(s->node);
@@ -748,11 +748,12 @@ static int serve_on(const struct server_options *o,
     bool is_reload = handover_is_offered();
     capabilities_reduce(); /* before there are threads */
     keep_some_memory();
-    if (prepare(o, fs_options, &tls, &why) != ST_OK ||
+    const enum status prepared = prepare(o, fs_options, &tls, &why);
+    if (prepared != ST_OK ||
         (is_reload && handover_receive(mounted, &why) != ST_OK)) {
         log_error("%s", why.text);
         server_tls_close(&tls);
-        return 1;
+        return prepared == ST_EXISTS ? 2 : 1; /* a copy must not retry */
     }
     for (bool more = true; more; is_reload = true) {
         struct successor next = {.pid = 0};

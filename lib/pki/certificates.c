@@ -9,6 +9,7 @@
 #include <time.h>
 
 #define CA_LIFETIME_S (INT64_C(50) * 365 * 86400)
+#define CA_END_MIN_S  INT64_C(4102444800) /* the year 2100 */
 #define SKEW_S        3600 /* how far a verifier's clock may be slow */
 #define CROSS_MAX     8
 #define PEM_SIZE_MAX  ((size_t)1 << 20)
@@ -251,9 +252,19 @@ static int64_t generation_of(const X509 *cert)
     return ok && number > 0 && number <= INT32_MAX ? number : 0;
 }
 
+/* The dates hold however wrong the clock is now. */
+static void set_ca_dates(X509 *cert)
+{
+    const int64_t end_s = pki_now_s() + CA_LIFETIME_S;
+    must(ASN1_TIME_set(X509_getm_notBefore(cert), 0) != NULL);
+    must(ASN1_TIME_set(X509_getm_notAfter(cert),
+                       end_s > CA_END_MIN_S ? end_s : CA_END_MIN_S) != NULL);
+}
+
 static X509 *begin_ca_cert(const X509_NAME *name, EVP_PKEY *key)
 {
     X509 *cert = begin_cert(name, key, CA_LIFETIME_S);
+    set_ca_dates(cert);
     extend(cert, cert, NID_basic_constraints, "critical,CA:TRUE");
     extend(cert, cert, NID_key_usage, "critical,keyCertSign");
     return cert;
@@ -352,6 +363,27 @@ const char *pki_ca_hash(const struct pki_ca *ca)
     return ca->hash;
 }
 
+bool pki_ca_redate(struct pki_ca *ca)
+{
+    for (int i = 0; i < sk_X509_num(ca->trusted); i++) {
+        const X509 *cert = sk_X509_value(ca->trusted, i);
+        const ASN1_TIME *start = X509_get0_notBefore(cert);
+        if (generation_of(cert) == pki_ca_generation(ca) &&
+            (X509_cmp_current_time(start) < 0 ||
+             ASN1_TIME_cmp_time_t(start, 0) == 0) &&
+            X509_cmp_current_time(X509_get0_notAfter(cert)) > 0) {
+            return false;
+        }
+    }
+    /* The original stays first, because tokens and records have its hash. */
+    X509 *copy = X509_dup(newest(ca));
+    must(copy != NULL);
+    set_ca_dates(copy);
+    must(X509_sign(copy, ca->key, EVP_sha256()) > 0);
+    must(sk_X509_insert(ca->trusted, copy, 1) > 0);
+    return true;
+}
+
 void pki_ca_retire(struct pki_ca *ca, int64_t generation)
 {
     while (sk_X509_num(ca->trusted) > 1 && pki_ca_oldest(ca) < generation) {
@@ -370,16 +402,23 @@ int64_t pki_trusted_generation(struct bytes trusted)
 bool pki_trusted_select(struct bytes trusted, const char *hash, struct buf *to)
 {
     STACK_OF(X509) *all = read_certs(trusted);
-    bool found = false;
-    for (int i = 0; !found && i < sk_X509_num(all); i++) {
+    EVP_PKEY *key = NULL; /* of that CA, once it is found */
+    for (int i = 0; i < sk_X509_num(all); i++) {
         char own[PKI_HASH_SIZE];
-        hash_of(sk_X509_value(all, i), own);
-        found = strcmp(own, hash) == 0;
-        if (found) {
-            write_pem(NULL, sk_X509_value(all, i), to);
+        X509 *cert = sk_X509_value(all, i);
+        hash_of(cert, own);
+        if (key == NULL && strcmp(own, hash) == 0) {
+            key = X509_get0_pubkey(cert);
+            write_pem(NULL, cert, to);
+        } else if (key != NULL &&
+                   EVP_PKEY_eq(key, X509_get0_pubkey(cert)) == 1 &&
+                   X509_verify(cert, key) == 1) {
+            write_pem(NULL, cert, to);
         }
     }
+    const bool found = key != NULL;
     sk_X509_pop_free(all, X509_free);
+    ERR_clear_error();
     return found;
 }
 

@@ -46,12 +46,16 @@ void pki_ca_write_trusted(const struct pki_ca *ca, struct buf *to);
 int64_t pki_ca_generation(const struct pki_ca *ca);
 int64_t pki_ca_oldest(const struct pki_ca *ca); /* oldest trusted generation */
 const char *pki_ca_hash(const struct pki_ca *ca);
+/* If the newest CA's certificate is not valid at this time, adds a copy with
+ * the same key and valid dates, and returns true. Release 0.3.0 took those
+ * dates from a clock that may have been wrong. */
+bool pki_ca_redate(struct pki_ca *ca);
 /* Stops trusting the generations before this one, except the newest. */
 void pki_ca_retire(struct pki_ca *ca, int64_t generation);
 
 /* Both take a list of trusted CAs in PEM.  The first returns the newest
- * generation, or 0.  The second appends the CA that has this hash, and returns
- * false if there is none. */
+ * generation, or 0.  The second appends the CA that has this hash, with its
+ * redated copies, and returns false if there is none. */
 int64_t pki_trusted_generation(struct bytes trusted);
 bool pki_trusted_select(struct bytes trusted, const char *hash,
                         struct buf *to) MUST_USE;

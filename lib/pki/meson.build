@@ -1,5 +1,6 @@
 pki_lib = static_library('pki',
   'certificates.c',
+  'copy.c',
   'fields.c',
   'files.c',
   'recovery.c',

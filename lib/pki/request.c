@@ -17,6 +17,7 @@ static const struct {
 } codes[] = {{ST_OK, 200},
              {ST_INVALID, 400},
              {ST_DENIED, 403},
+             {ST_EXISTS, 409},
              {ST_MEMBER_NOT_FOUND, 410}};
 
 int pki_http_status(enum status st)

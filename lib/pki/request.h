@@ -23,6 +23,7 @@ struct pki_request {
 /* address: "host:port".
  *   ST_DENIED            the member refuses the token or the machine
  *   ST_MEMBER_NOT_FOUND  this machine was a member, and was removed
+ *   ST_EXISTS            this machine is a copy of another (copy.h)
  *   ST_INVALID           it refuses the request, or a file cannot be used
  *   ST_IO                no member responds
  *   ST_BUSY              the member cannot do it now                        */

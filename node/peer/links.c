@@ -1,5 +1,6 @@
 /* What the host does with the other members: messages, and whole states. */
 
+#include <stdio.h>
 #include <sys/random.h>
 
 #include "lib/base/codec.h"
@@ -7,6 +8,7 @@
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
 #include "node/bootstrap/join.h"
+#include "node/peer/hints.h"
 
 uint64_t node_random_seed(void)
 {
@@ -351,9 +353,13 @@ bool node_can_grow(void *arg)
 static void link_to(struct node *n, const struct membership_member *m)
 {
     char addresses[MEMBERSHIP_URLS_MAX + 1];
+    char urls[NODE_HINT_SIZE + MEMBERSHIP_URLS_MAX + 1];
     struct fault fault;
+    const char *hint = node_hint(n, m->id);
+    (void)snprintf(urls, sizeof urls, "%s%s%s", hint != NULL ? hint : "",
+                   hint != NULL ? "," : "", m->peer_urls);
     enum status st =
-        identity_strip_urls(m->peer_urls, addresses, sizeof addresses, &fault);
+        identity_strip_urls(urls, addresses, sizeof addresses, &fault);
     if (st == ST_OK) {
         st = peers_set(n->peers, m->id, addresses, &fault);
     }
@@ -366,6 +372,7 @@ static void link_to(struct node *n, const struct membership_member *m)
 void node_link_members(struct node *n)
 {
     const struct membership *m = replica_membership(n->replica);
+    node_expire_hints(n);
     if (n->peers == NULL && (!has_others(n) || !node_can_grow(n))) {
         return;
     }
@@ -414,6 +421,7 @@ void node_free_links(struct node *n)
     peers_free(n->peers);
     sender_free(n->sender);
     receiver_free(n->receiver);
+    buf_fini(&n->hints);
     buf_fini(&n->refused);
     n->peers = NULL;
     n->sender = NULL;

@@ -75,6 +75,8 @@ static void use_as_ca(struct bytes input)
         must(pki_issue(ca, &subject, &out, NULL) == ST_OK);
         must(pki_is_current(ca, &subject, buf_bytes(&out)));
         must(!pki_is_current(ca, &subject, input));
+        (void)pki_ca_redate(ca);
+        must(!pki_ca_redate(ca));
         pki_ca_free(pki_ca_new(ca, pki_ca_generation(ca) + 1));
     }
     pki_ca_free(ca);

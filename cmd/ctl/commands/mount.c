@@ -237,6 +237,12 @@ static void on_refused(void *arg, const char *why)
     }
 }
 
+/* systemd does not restart the mount after this exit status. */
+static void on_copy(void *arg)
+{
+    stop(arg, 2);
+}
+
 static void on_mirror_state(void *arg, enum status st)
 {
     struct mounting *m = arg;
@@ -491,7 +497,8 @@ static enum status begin(struct mounting *m, const struct args *a,
         m->manager = notify_new(m->loop);
     }
     if (args_given(a, "pki-dir")) {
-        m->renewal = renewal_start(args_text(a, "pki-dir"), m->loop, m->client);
+        m->renewal = renewal_start(args_text(a, "pki-dir"), m->loop, m->client,
+                                   on_copy, m);
     }
     m->mirrored_keys = keys_of_prefix(m);
     const struct mirror_options mo = {

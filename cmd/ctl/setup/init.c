@@ -10,6 +10,7 @@
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/original.h"
 #include "cmd/ctl/setup/recovery_key.h"
 #include "lib/base/text.h"
 
@@ -179,6 +180,7 @@ int ctl_init(const struct args *a)
     }
     init_check_flags(a);
     install_open(&i, a, true);
+    original_check(&i.machine);
     (void)settings_read(i.machine.etc, MEMBER_SETTINGS, &settings);
     if (fields_has(&settings, "ETCD_INITIAL_CLUSTER_STATE", "new")) {
         (void)printf("Nothing to do: this machine has already created a "

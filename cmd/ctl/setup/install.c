@@ -224,8 +224,7 @@ void install_key(const struct install *i, struct buf *ret_key)
     machine_check(pki_read(m->pki, PKI_KEY, ret_key, &why), &why);
 }
 
-/* Returns NULL if the port can be bound, or else the reason. */
-static const char *try_port(const char *host, int64_t port)
+const char *install_try_port(const char *host, int64_t port)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     const int yes = 1;
@@ -260,7 +259,7 @@ static const char *try_port(const char *host, int64_t port)
 void install_check_ports(const struct install *i)
 {
     for (int64_t port = i->port; port < i->port + 3; port++) {
-        const char *why = try_port(i->host, port);
+        const char *why = install_try_port(i->host, port);
         if (why != NULL) {
             ctl_fail(CTL_ERROR,
                      "cannot listen on %s, port %" PRId64

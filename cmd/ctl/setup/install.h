@@ -47,6 +47,8 @@ void install_begin(const struct install *i, struct buf *ret_key);
  * point, the backup directory and the service. */
 void install_check(const struct install *i);
 void install_key(const struct install *i, struct buf *ret_key);
+/* Returns NULL if the port can be bound, or else the reason. */
+const char *install_try_port(const char *host, int64_t port);
 /* Checks that the member's ports are free. */
 void install_check_ports(const struct install *i);
 /* Writes the certificates and settings.  `grant` has the fields of a response

@@ -10,13 +10,13 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/install.h"
+#include "cmd/ctl/setup/original.h"
 #include "lib/base/file.h"
 #include "lib/base/text.h"
 
-#define ENROLLMENT_PORT 2381
-#define REQUEST_MS      30000
-#define ABSENT_MS       15000 /* how long to retry while no member responds */
-#define TOKEN_SIZE_MAX  4096
+#define REQUEST_MS     30000
+#define ABSENT_MS      15000 /* how long to retry while no member responds */
+#define TOKEN_SIZE_MAX 4096
 
 const struct ctl_flag ctl_join_flags[] = {
     INSTALL_FLAGS,
@@ -71,20 +71,6 @@ static struct pki_token read_token(const struct args *a)
     }
     buf_fini(&text);
     return token;
-}
-
-static void read_address(const char *word, struct buf *to)
-{
-    word += strncmp(word, "https://", 8) == 0 ? 8 : 0;
-    const char *colon = strrchr(word, ':');
-    if (word[0] == '[' ? strstr(word, "]:") != NULL
-                       : colon != NULL && colon == strchr(word, ':')) {
-        buf_puts(to, word);
-    } else if (word[0] == '[') {
-        buf_printf(to, "%s:%d", word, ENROLLMENT_PORT);
-    } else {
-        pki_write_address(word, ENROLLMENT_PORT, to);
-    }
 }
 
 static void request_with_retries(const struct args *a, const char *address,
@@ -249,7 +235,8 @@ int ctl_join(const struct args *a)
     struct buf address = {0};
     check_kind(a, &token);
     install_open(&i, a, token.is_member);
-    read_address(a->words[0], &address);
+    original_check(&i.machine);
+    machine_read_address(a->words[0], &address);
     machine_id(i.machine.pki, id);
     if (!i.machine.is_member && !i.machine.is_mount) {
         enroll(i, a, fields_text(&address), &token);

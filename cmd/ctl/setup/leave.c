@@ -14,14 +14,18 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/guard.h"
 #include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/original.h"
 #include "cmd/server/enroll/enroll.h"
 #include "fs/fs.h"
 #include "lib/base/text.h"
+#include "lib/pki/copy.h"
 
 #define REQUEST_MS 15000
 
 const struct ctl_flag ctl_leave_flags[] = {
-    {"force", 0, CTL_BOOL, "false", "Leave without notifying the cluster"},
+    {"force", 0, CTL_BOOL, "false",
+     "Clean up this machine without notifying the cluster, as on a copy of "
+     "another machine"},
     {"timeout", 0, CTL_TIME, "30s",
      "Retry for at most this long if the cluster is not ready to remove this "
      "machine"},
@@ -48,6 +52,9 @@ static enum status request_removal(const struct machine *m, const char *own,
                                                .timeout_ms = REQUEST_MS},
                          &response, reterr);
         }
+        if (st == ST_EXISTS) {
+            ctl_fail(CTL_ERROR, "%s", reterr->text);
+        }
         if (st == ST_DENIED || st == ST_MEMBER_NOT_FOUND) {
             st = ST_OK; /* the machine was already removed */
         }
@@ -66,6 +73,7 @@ static void leave_cluster(const struct machine *m, const struct buf *settings,
     enum status st;
     machine_id(m->pki, id);
     fields_set(&request, "id", id);
+    pki_describe_caller(m->pki, loop_now_ns(), &request);
     (void)pki_write_enrollment(
         fields_get(settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &own);
     while ((st = request_removal(m, fields_text(&own), &request, &why)) !=
@@ -207,6 +215,7 @@ int ctl_leave(const struct args *a)
     (void)settings_read(m.etc, m.is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
                         &settings);
     if (has_joined && !is_forced) {
+        original_check(&m);
         leave_cluster(&m, &settings, loop_now_ns() + timeout_ns);
     }
     const char *unit = machine_unit(m.is_member);

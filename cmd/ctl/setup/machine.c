@@ -156,6 +156,20 @@ void machine_id(const char *pki, char ret[PKI_ID_SIZE])
     buf_fini(&cert);
 }
 
+void machine_read_address(const char *word, struct buf *to)
+{
+    word += strncmp(word, "https://", 8) == 0 ? 8 : 0;
+    const char *colon = strrchr(word, ':');
+    if (word[0] == '[' ? strstr(word, "]:") != NULL
+                       : colon != NULL && colon == strchr(word, ':')) {
+        buf_puts(to, word);
+    } else if (word[0] == '[') {
+        buf_printf(to, "%s:%d", word, ENROLLMENT_PORT);
+    } else {
+        pki_write_address(word, ENROLLMENT_PORT, to);
+    }
+}
+
 enum status machine_request(const struct machine *m, const char *operation,
                             const struct buf *request, struct buf *response,
                             struct fault *reterr)

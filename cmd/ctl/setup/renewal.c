@@ -8,6 +8,7 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "lib/base/log.h"
+#include "lib/pki/copy.h"
 
 #define SECOND_NS  INT64_C(1000000000)
 #define REQUEST_MS 3000
@@ -15,12 +16,20 @@
  * for a mount. */
 #define INTERVAL_S_MAX 30
 #define RETRY_S        5
+/* How long a start waits to learn whether this machine is a copy. After that,
+ * the thread finds out. */
+#define UNDECIDED_NS (10 * SECOND_NS)
+
+/* When this process began to mount; 0 in any other command. */
+static int64_t started_ns;
 
 struct renewal {
     const char *dir;
     struct loop *loop;
     struct client *client;
-    struct loop_post post;
+    void (*on_copy)(void *arg);
+    void *arg;
+    struct loop_post post, copy;
     pthread_t thread;
 
     pthread_mutex_t lock; /* protects the fields below */
@@ -79,6 +88,10 @@ static enum status renew(const char *dir, struct renewal *r,
     char *rest = st == ST_OK ? (char *)file.data : NULL, *address;
     while ((address = strsep(&rest, ",")) != NULL) {
         address[strcspn(address, "\n")] = '\0';
+        if (started_ns != 0) {
+            pki_describe_caller(dir, started_ns, &request);
+            fields_set_number(&request, "instance", started_ns / 1000000 + 1);
+        }
         st = pki_ask(address,
                      &(struct pki_request){.dir = dir,
                                            .operation = "renew",
@@ -88,7 +101,8 @@ static enum status renew(const char *dir, struct renewal *r,
         if (st == ST_OK) {
             st = install(dir, response, reterr);
         }
-        if (st == ST_OK || st == ST_DENIED || (r != NULL && is_stopped(r))) {
+        if (st == ST_OK || st == ST_DENIED || st == ST_EXISTS ||
+            (r != NULL && is_stopped(r))) {
             break;
         }
     }
@@ -97,11 +111,30 @@ static enum status renew(const char *dir, struct renewal *r,
     return st;
 }
 
+enum status renewal_run_once(const char *dir, struct fault *reterr)
+{
+    struct buf response = {0};
+    const enum status st = renew(dir, NULL, &response, reterr);
+    buf_fini(&response);
+    return st;
+}
+
 char *renewal_prepare(const char *dir, bool renews)
 {
     struct buf text = {0};
     struct fault why;
-    if (renews && renew(dir, NULL, &text, &why) != ST_OK) {
+    enum status st = ST_OK;
+    started_ns = loop_now_ns();
+    while (renews && (st = renew(dir, NULL, &text, &why)) == ST_OK &&
+           !fields_has(&text, "undecided", "") &&
+           loop_now_ns() - started_ns < UNDECIDED_NS) {
+        machine_sleep_ms(RETRY_MS);
+    }
+    if (st == ST_EXISTS) {
+        log_error("%s", why.text);
+        exit(2);
+    }
+    if (st != ST_OK) {
         log_warn("cannot renew the certificate: %s", why.text);
     }
     machine_check(pki_read(dir, PKI_ENDPOINTS, &text, &why), &why);
@@ -124,6 +157,12 @@ static void add_endpoints(struct loop_post *p)
     free(list);
 }
 
+static void report_copy(struct loop_post *p)
+{
+    const struct renewal *r = container_of(p, struct renewal, copy);
+    r->on_copy(r->arg);
+}
+
 /* Returns the seconds until the next attempt. */
 static int64_t attempt(struct renewal *r, struct fault *logged,
                        int64_t *interval_s)
@@ -141,6 +180,10 @@ static int64_t attempt(struct renewal *r, struct fault *logged,
         *interval_s = tenth_s < 1                ? 1
                       : tenth_s < INTERVAL_S_MAX ? tenth_s
                                                  : INTERVAL_S_MAX;
+        const int64_t asked_s = fields_number(&response, "interval");
+        if (asked_s > 0 && asked_s < *interval_s) {
+            *interval_s = asked_s;
+        }
         wait_s = is_renewed ? 1 : *interval_s;
         if (is_renewed) {
             log_info("renewed the certificate '%s/%s'", r->dir, PKI_CERT);
@@ -152,6 +195,9 @@ static int64_t attempt(struct renewal *r, struct fault *logged,
         must(pthread_mutex_unlock(&r->lock) == 0);
         loop_post(r->loop, &r->post);
         logged->text[0] = '\0';
+    } else if (st == ST_EXISTS) {
+        log_error("%s", why.text);
+        loop_post(r->loop, &r->copy);
     } else if (strcmp(why.text, logged->text) != 0) {
         log_warn("cannot renew the certificate of this machine: %s; the mount "
                  "will retry automatically",
@@ -183,14 +229,18 @@ static void *work(void *arg)
 }
 
 struct renewal *renewal_start(const char *dir, struct loop *loop,
-                              struct client *client)
+                              struct client *client, void (*on_copy)(void *arg),
+                              void *arg)
 {
     struct renewal *r = xcalloc(1, sizeof *r);
     sigset_t all, old;
     r->dir = dir;
     r->loop = loop;
     r->client = client;
+    r->on_copy = on_copy;
+    r->arg = arg;
     r->post.run = add_endpoints;
+    r->copy.run = report_copy;
     must(pthread_mutex_init(&r->lock, NULL) == 0);
     must(pthread_cond_init(&r->wake, NULL) == 0);
     (void)sigfillset(&all);
@@ -227,6 +277,7 @@ void renewal_stop(struct renewal *r)
     must(pthread_mutex_unlock(&r->lock) == 0);
     must(pthread_join(r->thread, NULL) == 0);
     loop_post_cancel(r->loop, &r->post);
+    loop_post_cancel(r->loop, &r->copy);
     must(pthread_cond_destroy(&r->wake) == 0);
     must(pthread_mutex_destroy(&r->lock) == 0);
     buf_fini(&r->endpoints);

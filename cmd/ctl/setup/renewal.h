@@ -6,15 +6,21 @@
 
 #include "client/client.h"
 
-/* If `renews`, renews once before the mount connects; a failure is only logged.
+/* If `renews`, renews once before the mount connects; a failure is only logged,
+ * but on a copy of a running machine the process ends with status 2.
  * Returns the members' client URLs, which the caller frees. */
 char *renewal_prepare(const char *dir, bool renews);
 
+/* For a command: renews once, and updates the lists. */
+enum status renewal_run_once(const char *dir, struct fault *reterr) MUST_USE;
+
 struct renewal;
 /* Starts a thread that renews periodically, and adds the endpoints of new
- * members to the client. */
+ * members to the client. If this machine turns out to be a copy of a running
+ * one, the thread logs that, and on_copy() is called on the loop. */
 struct renewal *renewal_start(const char *dir, struct loop *loop,
-                              struct client *client);
+                              struct client *client, void (*on_copy)(void *arg),
+                              void *arg);
 /* Whether the cluster has refused the machine in the last attempt. */
 bool renewal_is_denied(struct renewal *r);
 /* Makes the thread start its next attempt now. */

@@ -9,6 +9,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <time.h>
 
 #include "cmd/server/enroll/agent.h"
@@ -17,6 +18,7 @@
 #include "lib/pki/request.h"
 
 #define TOKENS_MAX 1000
+#define STARTING_S 10 /* the time that a new member has to start */
 
 static enum status refuse_token(struct operation *op)
 {
@@ -42,6 +44,7 @@ static enum status describe_member(struct operation *op)
     pki_write_address(host, port, &url);
     fields_set(&op->machine, "kind", "member");
     fields_set(&op->machine, "url", fields_text(&url));
+    fields_set_number(&op->machine, "joined", pki_now_s());
     buf_fini(&url);
     return ST_OK;
 }
@@ -92,6 +95,35 @@ static enum status describe(struct operation *op, const struct buf *token)
 
 /* --- the steps of a join --- */
 
+/* Removes another machine that has the new member's name or URL, if its join
+ * was abandoned: it has never become a voter, and does not respond. Returns
+ * ST_EXISTS if that machine stays. */
+static enum status replace_abandoned(struct agent *a, struct operation *op,
+                                     const char *id, const struct buf *other)
+{
+    struct registry_member member = {.is_learner = true};
+    struct fault unused;
+    const char *url = fields_get(other, "url");
+    const enum status st = machine_own_member(a, other, &member);
+    if (st != ST_OK && st != ST_NOT_FOUND) {
+        return st;
+    }
+    if ((st == ST_OK && !member.is_learner) ||
+        presence_ask(a, url, id, "", &unused) != ST_NOT_FOUND) {
+        return ST_EXISTS;
+    }
+    /* At the same URL nothing can be starting, because the caller has just
+     * found the ports free. */
+    if (!fields_has(&op->machine, "url", url) &&
+        llabs(pki_now_s() - fields_number(other, "joined")) < STARTING_S) {
+        return fault_set(&op->why, ST_BUSY,
+                         "another machine with the name '%s' has just joined, "
+                         "and may still be starting",
+                         fields_get(other, "name"));
+    }
+    return machine_remove(a, id);
+}
+
 /* Removes this machine's record from an earlier attempt with another token, and
  * refuses a name or address that another member has. The name of a machine with
  * agents must be unique among all machines, because it selects their reports.
@@ -110,10 +142,14 @@ static enum status check_unique(struct agent *a, struct operation *op)
         }
         if (fields_has(&other, "key", op->key) && strcmp(id, a->id) != 0) {
             st = machine_remove(a, id);
-        } else if (is_member && fields_has(&other, "kind", "member")) {
-            is_taken |=
-                fields_has(&other, "name", fields_get(&op->machine, "name")) ||
-                fields_has(&other, "url", fields_get(&op->machine, "url"));
+        } else if (is_member && fields_has(&other, "kind", "member") &&
+                   (fields_has(&other, "name",
+                               fields_get(&op->machine, "name")) ||
+                    fields_has(&other, "url",
+                               fields_get(&op->machine, "url")))) {
+            st = replace_abandoned(a, op, id, &other);
+            is_taken |= st == ST_EXISTS;
+            st = st == ST_EXISTS ? ST_OK : st;
         } else if (!fields_has(&other, "agents", "") ||
                    !fields_has(&op->machine, "agents", "")) {
             is_ambiguous |=
@@ -180,7 +216,15 @@ static enum status add_member(struct agent *a, struct operation *op,
         st = registry_change_member(a->registry, ADMIN_MEMBER_ADD, 0,
                                     fields_get(machine, "url"));
     }
-    if (st == ST_UNHEALTHY || st == ST_TOO_MANY_LEARNERS) {
+    if (st == ST_TOO_MANY_LEARNERS) {
+        return fault_set(
+            &op->why, ST_BUSY,
+            "cannot add a member now: another machine has not finished "
+            "joining, and the leader runs 0.3.0 or has --max-learners set. If "
+            "that join was abandoned, find the learner with 'keelfs member "
+            "list', and remove it with 'keelfs machine remove'");
+    }
+    if (st == ST_UNHEALTHY) {
         return fault_set(
             &op->why, ST_BUSY,
             "cannot add a member now: another member has just started or is "

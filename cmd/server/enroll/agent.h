@@ -15,7 +15,16 @@ struct agent {
 
     /* Read from the files in `dir`. */
     struct pki_ca *ca;
-    char id[PKI_ID_SIZE], key[PKI_KEY_SIZE];
+    char id[PKI_ID_SIZE], key[PKI_KEY_SIZE], site[PKI_HASH_SIZE];
+
+    int64_t started_ns;
+    struct buf mounts; /* presence.c: the mounts that have called recently */
+
+    /* relocation.c */
+    char url[NODE_HINT_SIZE];     /* the first advertised peer URL */
+    bool is_settled;              /* the member list has had that URL */
+    int64_t settle_ns, advise_ns; /* the earliest time for the next attempt */
+    struct buf contacts;          /* addresses that other members reported */
 
     /* A hash of the CA records at the last recovery_report(). */
     char recovery_version[PKI_HASH_SIZE];
@@ -63,10 +72,27 @@ enum status reconcile_self(struct agent *a, struct fault *reterr) MUST_USE;
 /* Deletes expired tokens, and the records of removed members that are no longer
  * needed. */
 enum status reconcile_cluster(struct agent *a) MUST_USE;
-/* Asks the other members for the CA with that hash or, if `hash` is NULL, for
- * any newer CA. Returns ST_MEMBER_NOT_FOUND if this member was removed. */
-enum status reconcile_fetch_ca(struct agent *a, const char *hash,
-                               struct fault *reterr) MUST_USE;
+/* Asks the members at these addresses for the CA with that hash or, if `hash`
+ * is NULL, for any newer CA. Returns ST_MEMBER_NOT_FOUND if this member was
+ * removed. */
+enum status reconcile_fetch_ca(struct agent *a, const char *addresses,
+                               const char *hash, struct fault *reterr) MUST_USE;
+
+/* --- relocation.c; ST_EXISTS means that this machine is a copy --- */
+
+/* Returns the member's peer URL, even if the member list has an older one. */
+const char *relocation_url(const struct agent *a,
+                           const struct registry_member *m);
+/* Looks for the original before the server opens its data. */
+enum status relocation_check_start(const struct agent *a,
+                                   struct fault *reterr) MUST_USE;
+/* Call it while there is a leader. Once after each start, it puts this member's
+ * URL into the member list. Failures are retried by later calls. */
+enum status relocation_settle(struct agent *a, struct fault *reterr) MUST_USE;
+/* Exchanges URLs with the other members, and lists the enrollment addresses
+ * that responded. */
+enum status relocation_announce(struct agent *a, struct buf *ret_responders,
+                                struct fault *reterr) MUST_USE;
 
 /* --- recovery.c --- */
 
@@ -88,6 +114,7 @@ enum status recovery_report(struct agent *a) MUST_USE;
 struct operation {
     char name[32];
     char key[PKI_KEY_SIZE]; /* the caller's public key; "" if none */
+    int64_t received_ns;
     struct buf request, response;
     struct buf machine; /* the caller's record, if the operation needs one */
     struct fault why;   /* if empty, the status's text is sent */
@@ -107,6 +134,8 @@ OPERATION(token_revoke);
 OPERATION(leave);
 OPERATION(machine_list);
 OPERATION(machine_remove);
+/* relocation.c */
+OPERATION(locate);
 /* issuance.c */
 OPERATION(renew);
 OPERATION(issue);
@@ -115,6 +144,15 @@ OPERATION(rotate_begin);
 OPERATION(rotate_finish);
 /* recovery.c: sets the key if the request has one; returns the previous key. */
 OPERATION(recovery_key);
+
+/* presence.c: asks the member at that URL who it is. Returns ST_OK if it is the
+ * machine `id` at that site, ST_EXISTS if it is that machine at another site,
+ * and ST_NOT_FOUND otherwise. */
+enum status presence_ask(struct agent *a, const char *peer_url, const char *id,
+                         const char *site, struct fault *reterr) MUST_USE;
+/* presence.c: returns ST_EXISTS if the caller is a copy of a running machine.
+ * Sets the response's field "undecided" if only a later request can tell. */
+enum status presence_check(struct agent *a, struct operation *op) MUST_USE;
 
 /* issuance.c: adds to the response the files for that machine's PKI directory.
  * A certificate is issued unless the request has a current one. */

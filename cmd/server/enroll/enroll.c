@@ -19,7 +19,7 @@
 #define TICK_NS   (SECOND_NS / 2)
 #define CHECK_NS  (60 * SECOND_NS) /* between checks of unchanged files */
 /* While there is no leader, the time between requests to the other members for
- * a newer CA. */
+ * their addresses and a newer CA. */
 #define FETCH_NS (3 * SECOND_NS)
 
 #define JOBS_MAX         64
@@ -42,8 +42,8 @@ struct enroll {
     struct reporter *reporter;
     struct grpc_http http;
     struct grpc_server *server;
-    struct loop_post respond, removal;
-    void (*removed)(void *arg);
+    struct loop_post respond, refusal;
+    enroll_refused *refused;
     void *arg;
     size_t jobs_count;
     pthread_t thread;
@@ -54,10 +54,15 @@ struct enroll {
     uint64_t version; /* the last one reconciled; 0 if none */
     struct timespec dir_changed;
     int64_t check_ns, fetch_ns, warned_ns;
+    int64_t clock_s; /* the wall clock minus the monotonic one */
+    /* Set once, before `refusal` is posted. */
+    enum status refusal_status;
+    struct fault refusal_why;
 
     pthread_mutex_t lock; /* protects the fields below */
     pthread_cond_t wake;
     struct list waiting, finished;
+    char site[PKI_HASH_SIZE]; /* the agent's, for the loop */
     bool is_stopped;
 };
 
@@ -81,37 +86,68 @@ static void check_files(struct enroll *e, struct fault *why)
         e->agent.options->cert_lifetime_s * (SECOND_NS / 10);
     struct stat dir = {0};
     (void)stat(e->agent.dir, &dir); /* identity_refresh() reports errors */
-    if (loop_now_ns() < e->check_ns &&
+    const int64_t clock_s = pki_now_s() - loop_now_ns() / SECOND_NS;
+    if (loop_now_ns() < e->check_ns && llabs(clock_s - e->clock_s) <= 2 &&
         dir.st_mtim.tv_sec == e->dir_changed.tv_sec &&
         dir.st_mtim.tv_nsec == e->dir_changed.tv_nsec) {
         return;
     }
+    e->clock_s = clock_s;
     e->dir_changed = dir.st_mtim;
     e->version = 0;
     if (identity_refresh(&e->agent, why) == ST_OK) {
         e->check_ns =
             loop_now_ns() + (tenth_ns < CHECK_NS ? tenth_ns : CHECK_NS);
     }
+    must(pthread_mutex_lock(&e->lock) == 0);
+    memcpy(e->site, e->agent.site, sizeof e->site);
+    must(pthread_mutex_unlock(&e->lock) == 0);
+}
+
+static void refuse(struct enroll *e, enum status st, const char *why)
+{
+    if (e->refusal_status == ST_OK) {
+        e->refusal_status = fault_set(&e->refusal_why, st, "%s", why);
+        loop_post(e->loop, &e->refusal);
+    }
+}
+
+/* The others may have moved. They may also refuse this member because it missed
+ * a new CA, was removed, or is a copy. */
+static void contact_others(struct enroll *e, struct fault *why)
+{
+    struct buf responders = {0};
+    struct fault copy;
+    if (relocation_announce(&e->agent, &responders, &copy) == ST_EXISTS) {
+        refuse(e, ST_EXISTS, copy.text);
+    } else if (reconcile_fetch_ca(&e->agent, fields_text(&responders), NULL,
+                                  why) == ST_MEMBER_NOT_FOUND) {
+        refuse(e, ST_MEMBER_NOT_FOUND,
+               "this member was removed from the cluster: run 'keelfs leave' "
+               "on this machine to clean up");
+    }
+    buf_fini(&responders);
 }
 
 static void maintain(struct enroll *e)
 {
     struct agent *a = &e->agent;
     struct registry_status now;
-    struct fault why = {""};
+    struct fault why = {""}, copy;
     check_files(e, &why);
     enum status st = registry_status(a->registry, &now);
+    if (now.has_leader && relocation_settle(a, &copy) == ST_EXISTS) {
+        refuse(e, ST_EXISTS, copy.text);
+    }
     if (st == ST_OK && now.has_leader && now.version != e->version) {
         st = reconcile_self(a, &why);
         const enum status swept = now.is_leader ? reconcile_cluster(a) : ST_OK;
         e->version = st == ST_OK && swept == ST_OK ? now.version : 0;
     }
-    /* The others may refuse this member because it missed a new CA, or was
-     * removed. */
     const bool fetches =
         now.is_unlisted || (!now.has_leader && loop_now_ns() >= e->fetch_ns);
-    if (fetches && reconcile_fetch_ca(a, NULL, &why) == ST_MEMBER_NOT_FOUND) {
-        loop_post(e->loop, &e->removal);
+    if (fetches) {
+        contact_others(e, &why);
     }
     /* jitter, because fetching blocks serving. */
     if (fetches || now.has_leader) {
@@ -203,6 +239,17 @@ static void respond(struct loop_post *p)
     finish_all(e, &e->finished);
 }
 
+/* The loop serves this operation itself: the thread may be busy, or may be the
+ * caller. */
+static void report_site(struct enroll *e, struct job *j)
+{
+    fields_set(&j->op.response, "id", e->user + strlen(RECORD_MACHINE));
+    must(pthread_mutex_lock(&e->lock) == 0);
+    fields_set(&j->op.response, "site", e->site);
+    must(pthread_mutex_unlock(&e->lock) == 0);
+    finish(e, j);
+}
+
 static void on_request(void *arg, struct grpc_http_request *r,
                        struct bytes method, struct bytes target,
                        struct bytes body)
@@ -212,7 +259,13 @@ static void on_request(void *arg, struct grpc_http_request *r,
     list_init(&j->link);
     j->http = r;
     grpc_http_set_state(r, j);
-    if (++e->jobs_count > JOBS_MAX) {
+    j->op.received_ns = loop_now_ns();
+    e->jobs_count++;
+    if (bytes_equal(target, bytes_of("/site"))) {
+        report_site(e, j);
+        return;
+    }
+    if (e->jobs_count > JOBS_MAX) {
         j->status = ST_TOO_MANY;
         finish(e, j);
         return;
@@ -245,10 +298,10 @@ static void on_gone(void *arg, struct grpc_http_request *r)
     }
 }
 
-static void report_removal(struct loop_post *p)
+static void report_refusal(struct loop_post *p)
 {
-    const struct enroll *e = container_of(p, struct enroll, removal);
-    e->removed(e->arg);
+    const struct enroll *e = container_of(p, struct enroll, refusal);
+    e->refused(e->arg, e->refusal_status, e->refusal_why.text);
 }
 
 static enum status open_port(struct enroll *e, const struct server_options *o,
@@ -355,6 +408,18 @@ enum status enroll_prepare(const struct server_options *o, struct fault *reterr)
         return fault_set(reterr, ST_INVALID,
                          "--cert-lifetime must be from 10 seconds to 10 years");
     }
+    const enum status st = identity_refresh(&a, reterr);
+    pki_ca_free(a.ca);
+    /* If renewal failed, as on a full disk, the old certificate may still be
+     * valid. */
+    if (a.id[0] == '\0') {
+        return st;
+    }
+    /* In a reload, the old process still has the data. */
+    if (!data_dir_is_in_use(o->data_dir) &&
+        relocation_check_start(&a, reterr) == ST_EXISTS) {
+        return ST_EXISTS;
+    }
     if (has_lost_data(o)) {
         return fault_set(
             reterr, ST_INVALID,
@@ -364,12 +429,7 @@ enum status enroll_prepare(const struct server_options *o, struct fault *reterr)
             "leave' and join the cluster again",
             o->data_dir);
     }
-    const enum status st = identity_refresh(&a, reterr);
-    /* If renewal failed, as on a full disk, the old certificate may still be
-     * valid. */
-    const bool is_usable = a.id[0] != '\0';
-    pki_ca_free(a.ca);
-    return is_usable ? ST_OK : st;
+    return ST_OK;
 }
 
 static enum status start_thread(struct enroll *e, struct fault *reterr)
@@ -390,7 +450,7 @@ static enum status start_thread(struct enroll *e, struct fault *reterr)
 
 enum status enroll_start(struct loop *loop, struct node *node,
                          const struct server_options *o, struct server_tls *tls,
-                         void (*removed)(void *arg), void *arg,
+                         enroll_refused *refused, void *arg,
                          struct enroll **ret, struct fault *reterr)
 {
     struct fault why;
@@ -401,21 +461,26 @@ enum status enroll_start(struct loop *loop, struct node *node,
     struct enroll *e = *ret = xcalloc(1, sizeof *e);
     e->loop = loop;
     e->auth = node_auth(node);
-    e->removed = removed;
+    e->refused = refused;
     e->arg = arg;
     e->respond.run = respond;
-    e->removal.run = report_removal;
+    e->refusal.run = report_refusal;
     e->fetch_ns = loop_now_ns() + FETCH_NS;
     e->agent = (struct agent){.options = o,
                               .dir = o->pki_dir,
                               .registry = registry_new(loop, node),
-                              .tls = tls};
+                              .tls = tls,
+                              .started_ns = loop_now_ns()};
+    (void)snprintf(e->agent.url, sizeof e->agent.url, "%.*s",
+                   (int)strcspn(o->advertise_peer_urls, ","),
+                   o->advertise_peer_urls);
     list_init(&e->waiting);
     list_init(&e->finished);
     must(pthread_mutex_init(&e->lock, NULL) == 0);
     must(pthread_cond_init(&e->wake, NULL) == 0);
     enum status st = identity_refresh(&e->agent, &why);
     (void)record_name(RECORD_MACHINE, e->agent.id, e->user);
+    memcpy(e->site, e->agent.site, sizeof e->site);
     set_gates(e, tls);
     e->reporter = reporter_new(loop, node, tls->peers, e->agent.id);
     if (e->agent.id[0] != '\0') { /* the thread retries a failed renewal */
@@ -445,7 +510,7 @@ void enroll_stop(struct enroll *e)
         must(pthread_join(e->thread, NULL) == 0);
     }
     loop_post_cancel(e->loop, &e->respond);
-    loop_post_cancel(e->loop, &e->removal);
+    loop_post_cancel(e->loop, &e->refusal);
     finish_all(e, &e->waiting);
     finish_all(e, &e->finished);
     reporter_free(e->reporter);
@@ -460,6 +525,8 @@ void enroll_free(struct enroll *e)
     e->agent.tls->peers_gate.admits = NULL;
     registry_free(e->agent.registry);
     pki_ca_free(e->agent.ca);
+    buf_fini(&e->agent.mounts);
+    buf_fini(&e->agent.contacts);
     tls_free(e->tls);
     must(pthread_cond_destroy(&e->wake) == 0);
     must(pthread_mutex_destroy(&e->lock) == 0);

@@ -10,15 +10,18 @@ struct enroll;
 struct node;
 
 /* Renews a certificate that is due or has expired. Call it before the
- * certificates are read. */
+ * certificates are read. Returns ST_EXISTS on a copy of a running member. */
 enum status enroll_prepare(const struct server_options *o,
                            struct fault *reterr) MUST_USE;
 
-/* *ret is NULL without --pki-dir.  removed() is called on the loop when another
- * member reports that this one was removed. */
+/* Called on the loop when this member must not continue: it was removed
+ * (ST_MEMBER_NOT_FOUND), or is a copy of a running member (ST_EXISTS). */
+typedef void enroll_refused(void *arg, enum status st, const char *why);
+
+/* *ret is NULL without --pki-dir. */
 enum status enroll_start(struct loop *loop, struct node *node,
                          const struct server_options *o, struct server_tls *tls,
-                         void (*removed)(void *arg), void *arg,
+                         enroll_refused *refused, void *arg,
                          struct enroll **ret, struct fault *reterr) MUST_USE;
 /* Call enroll_stop() before node_stop(), and enroll_free() after it. Both
  * accept NULL. */

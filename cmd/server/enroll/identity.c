@@ -7,6 +7,7 @@
 #include "cmd/server/enroll/agent.h"
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
+#include "lib/pki/copy.h"
 
 static enum status damaged(const struct agent *a, const char *name,
                            struct fault *reterr)
@@ -113,10 +114,28 @@ static enum status write_trusted(struct agent *a, struct fault *reterr)
     return st;
 }
 
+static enum status write_ca(const struct agent *a, const struct pki_ca *ca,
+                            struct fault *reterr)
+{
+    struct buf file = {0};
+    pki_ca_write(ca, &file);
+    const enum status st =
+        pki_write(a->dir, PKI_CA, 0600, buf_bytes(&file), reterr);
+    buf_fini(&file);
+    return st;
+}
+
 enum status identity_refresh(struct agent *a, struct fault *reterr)
 {
     struct buf cert = {0};
+    pki_site(a->dir, a->site);
     enum status st = read_keys(a, reterr);
+    if (st == ST_OK && pki_ca_redate(a->ca)) {
+        log_warn("the cluster's CA was created under a wrong clock; adding a "
+                 "copy of its certificate with valid dates to '%s/%s'",
+                 a->dir, PKI_TRUSTED);
+        st = write_ca(a, a->ca, reterr);
+    }
     if (st == ST_OK) {
         st = write_trusted(a, reterr);
     }
@@ -133,11 +152,7 @@ enum status identity_refresh(struct agent *a, struct fault *reterr)
 enum status identity_replace_ca(struct agent *a, struct pki_ca *ca,
                                 struct fault *reterr)
 {
-    struct buf file = {0};
-    pki_ca_write(ca, &file);
+    const enum status st = write_ca(a, ca, reterr);
     pki_ca_free(ca);
-    const enum status st =
-        pki_write(a->dir, PKI_CA, 0600, buf_bytes(&file), reterr);
-    buf_fini(&file);
     return st == ST_OK ? identity_refresh(a, reterr) : st;
 }

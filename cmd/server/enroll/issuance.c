@@ -69,7 +69,10 @@ enum status operation_renew(struct agent *a, struct operation *op)
             "a cluster member cannot request a new certificate from another "
             "member: each member renews its own certificate automatically");
     }
-    const enum status st = issuance_equip(a, op, id);
+    enum status st = presence_check(a, op);
+    if (st == ST_OK) {
+        st = issuance_equip(a, op, id);
+    }
     if (st != ST_OK || !fields_has(&op->response, PKI_CERT, "") ||
         fields_number(&op->machine, "generation") >= generation) {
         return st;

@@ -74,7 +74,7 @@ enum status machine_addresses(struct agent *a, struct buf *to)
     size_t count;
     const enum status st = registry_members(a->registry, &all, &count);
     for (size_t i = 0; i < count; i++) {
-        if (pki_write_enrollment(all[i].peer_url, &members)) {
+        if (pki_write_enrollment(relocation_url(a, &all[i]), &members)) {
             buf_append_byte(&members, ',');
         }
         if (all[i].client_url[0] != '\0') {
@@ -156,7 +156,13 @@ enum status machine_remove(struct agent *a, const char *id)
 
 enum status operation_leave(struct agent *a, struct operation *op)
 {
-    return machine_remove(a, fields_get(&op->request, "id"));
+    const enum status st = presence_check(a, op);
+    if (st == ST_OK && !fields_has(&op->response, "undecided", "")) {
+        return fault_set(&op->why, ST_BUSY,
+                         "another machine with this machine's key may still be "
+                         "running");
+    }
+    return st == ST_OK ? machine_remove(a, fields_get(&op->request, "id")) : st;
 }
 
 enum status operation_machine_list(struct agent *a, struct operation *op)

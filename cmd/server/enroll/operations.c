@@ -31,6 +31,9 @@ static enum status status(struct agent *a, struct operation *op)
     fields_set_number(&op->response, "applied", (int64_t)now.applied);
     fields_set_number(&op->response, "ready",
                       is_root && now.has_leader && !now.is_learner);
+    fields_set_number(&op->response, "started", a->started_ns / 1000000);
+    fields_set_number(&op->response, "settled",
+                      a->is_settled && now.has_leader);
     return st == ST_NOT_FOUND ? ST_OK : st;
 }
 
@@ -45,6 +48,7 @@ static const struct row {
     {"status", MACHINE, false, status},
     {"renew", MACHINE, false, operation_renew},
     {"ca-key", MACHINE, false, operation_ca_key}, /* checks membership */
+    {"locate", MACHINE, false, operation_locate},
     {"leave", MACHINE, true, operation_leave},
     {"token-create", LOCAL, true, operation_token_create},
     {"token-list", LOCAL, true, operation_token_list},

@@ -78,14 +78,13 @@ static struct pki_ca *fetch_from(struct agent *a, const char *address,
     return ca;
 }
 
-enum status reconcile_fetch_ca(struct agent *a, const char *hash,
-                               struct fault *reterr)
+enum status reconcile_fetch_ca(struct agent *a, const char *addresses,
+                               const char *hash, struct fault *reterr)
 {
-    struct buf list = {0};
     struct registry_status now;
     struct pki_ca *ca = NULL;
-    enum status st = pki_read(a->dir, PKI_MEMBERS, &list, reterr);
-    char *rest = st == ST_OK ? (char *)list.data : NULL, *address;
+    enum status st = ST_OK;
+    char *list = strdup(addresses), *rest = list, *address;
     struct buf own = {0};
     (void)pki_write_enrollment(a->options->advertise_peer_urls, &own);
     while (ca == NULL && st != ST_MEMBER_NOT_FOUND &&
@@ -97,7 +96,7 @@ enum status reconcile_fetch_ca(struct agent *a, const char *hash,
         }
     }
     buf_fini(&own);
-    buf_fini(&list);
+    free(list);
     if (ca == NULL) {
         return st == ST_MEMBER_NOT_FOUND ? st : ST_BUSY;
     }
@@ -139,7 +138,12 @@ static enum status follow_ca(struct agent *a, struct fault *reterr)
     struct generations all;
     enum status st = reconcile_generations(a, &all);
     if (st == ST_OK && all.newest > pki_ca_generation(a->ca)) {
-        st = reconcile_fetch_ca(a, all.hash, reterr);
+        struct buf list = {0};
+        st = pki_read(a->dir, PKI_MEMBERS, &list, reterr);
+        if (st == ST_OK) {
+            st = reconcile_fetch_ca(a, fields_text(&list), all.hash, reterr);
+        }
+        buf_fini(&list);
         if (st == ST_BUSY && reterr->text[0] == '\0') {
             st = fault_set(
                 reterr, st,

@@ -5,6 +5,8 @@
 #include <stdlib.h>
 
 #include "lib/base/arena.h"
+#include "lib/base/hmap.h"
+#include "lib/base/text.h"
 
 /* One call runs at a time. registry_stop() abandons the call, so the call must
  * not point into the thread's memory. */
@@ -123,21 +125,25 @@ static void read_status(struct loop_post *p)
     struct admin_status s;
     auth_facts(node_auth(r->node), BYTES_NONE, &facts);
     admin_status(node_admin(r->node), &s);
-    uint64_t version = facts.revision * 31 + s.kv.leader;
+    buf_puts(&r->bytes, node_peer_urls(r->node));
+    node_write_others(r->node, &r->bytes);
+    uint64_t version =
+        hash_bytes(buf_bytes(&r->bytes), facts.revision * 31 + s.kv.leader);
     bool is_unlisted = s.kv.members_count > 0;
     for (size_t i = 0; i < s.kv.members_count; i++) {
         const struct kv_member *m = &s.kv.members[i];
         version = version * 31 + m->id + strlen(m->name) * 2 + m->is_learner;
         is_unlisted &= !m->is_self;
     }
-    r->status =
-        (struct registry_status){.version = version,
-                                 .applied = s.raft_applied,
-                                 .is_unlisted = is_unlisted,
-                                 .has_leader = s.kv.leader != 0 && !is_unlisted,
-                                 .is_leader = s.kv.role == KV_LEADER,
-                                 .is_learner = s.is_learner,
-                                 .is_enabled = facts.enabled};
+    r->status = (struct registry_status){.version = version,
+                                         .applied = s.raft_applied,
+                                         .is_unlisted = is_unlisted,
+                                         .has_leader =
+                                             s.kv.leader != 0 && !is_unlisted &&
+                                             node_reaches(r->node, s.kv.leader),
+                                         .is_leader = s.kv.role == KV_LEADER,
+                                         .is_learner = s.is_learner,
+                                         .is_enabled = facts.enabled};
     finish(r, ST_OK);
 }
 
@@ -218,6 +224,10 @@ static void members_done(struct kv_call *call)
             to->id = m->id;
             to->is_self = m->id == call->header.member_id;
             to->is_learner = m->is_learner;
+            to->is_connected = node_reaches(r->node, m->id);
+            const char *hint = node_hint(r->node, m->id);
+            (void)snprintf(to->hint, sizeof to->hint, "%s",
+                           hint != NULL ? hint : "");
             copy_first(&m->name, 1, to->name, sizeof to->name);
             copy_first(m->peer_urls, m->peer_urls_count, to->peer_url,
                        sizeof to->peer_url);
@@ -241,13 +251,12 @@ enum status registry_change_member(struct registry *r, enum admin_member_op op,
         return ST_STOPPED;
     }
     r->peer_url = keep(r, bytes_of(peer_url));
-    r->members =
-        (struct admin_members){.call.done = members_done,
-                               .op = op,
-                               .id = id,
-                               .peer_urls = &r->peer_url,
-                               .peer_urls_count = op == ADMIN_MEMBER_ADD,
-                               .is_learner = op == ADMIN_MEMBER_ADD};
+    r->members = (struct admin_members){.call.done = members_done,
+                                        .op = op,
+                                        .id = id,
+                                        .peer_urls = &r->peer_url,
+                                        .peer_urls_count = peer_url[0] != '\0',
+                                        .is_learner = op == ADMIN_MEMBER_ADD};
     return run(r, submit_members);
 }
 
@@ -259,6 +268,24 @@ enum status registry_members(struct registry *r,
     *ret = st == ST_OK ? r->list : NULL;
     *ret_count = st == ST_OK ? r->count : 0;
     return st;
+}
+
+static void set_hint(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    node_set_hint(r->node, r->members.id, (const char *)r->peer_url.data);
+    finish(r, ST_OK);
+}
+
+enum status registry_set_hint(struct registry *r, uint64_t id,
+                              const char *peer_url)
+{
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->members.id = id;
+    r->peer_url = keep(r, bytes_of(peer_url));
+    return run(r, set_hint);
 }
 
 /* --- users and roles --- */

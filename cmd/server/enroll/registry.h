@@ -11,6 +11,7 @@
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
 #include "node/node.h"
+#include "node/peer/hints.h"
 
 /* A record's name is a prefix and an ID. README.md lists the fields. */
 #define RECORD_ANY     "keelfs."
@@ -40,7 +41,8 @@ struct registry_status {
     uint64_t applied;
     /* This member has applied its own removal. has_leader is then false. */
     bool is_unlisted;
-    bool has_leader, is_leader, is_learner, is_enabled;
+    bool has_leader; /* and can send to it */
+    bool is_leader, is_learner, is_enabled;
 };
 enum status registry_status(struct registry *r,
                             struct registry_status *ret) MUST_USE;
@@ -56,12 +58,16 @@ enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,
 struct registry_member {
     uint64_t id;
     char name[256], peer_url[300], client_url[300];
-    bool is_self, is_learner;
+    char hint[NODE_HINT_SIZE]; /* "" if the member has none */
+    bool is_self, is_learner, is_connected;
 };
 /* The list is valid until the next call of this function. */
 enum status registry_members(struct registry *r,
                              const struct registry_member **ret,
                              size_t *ret_count) MUST_USE;
+
+enum status registry_set_hint(struct registry *r, uint64_t id,
+                              const char *peer_url) MUST_USE;
 
 /* --- calls that need a quorum --- */
 
@@ -89,7 +95,8 @@ enum status registry_delete(struct registry *r, const char *prefix,
  * not, succeeds. */
 enum status registry_ensure(struct registry *r,
                             const struct auth_spec *spec) MUST_USE;
-/* `op` is ADD (which adds a learner with that URL), REMOVE or PROMOTE. */
+/* `op` is ADD (which adds a learner with that URL), UPDATE, REMOVE or PROMOTE.
+ */
 enum status registry_change_member(struct registry *r, enum admin_member_op op,
                                    uint64_t id, const char *peer_url) MUST_USE;
 

@@ -496,7 +496,8 @@ const struct flag server_flags[] = {
          "Defragment the store at startup if that would free at least this "
          "many megabytes; 0 means never"),
     USED(COUNT, "max-learners", "1", "",
-         "Limit the number of learners (non-voting members) in the cluster"),
+         "Limit the number of learners (non-voting members) in the cluster; "
+         "with --pki-dir, the default is no limit"),
     MOOT(DURATION, "downgrade-check-time", "5s", "",
          "this flag has no effect: keelfs does not support etcd's cluster "
          "downgrade procedure",

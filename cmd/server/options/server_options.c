@@ -125,7 +125,10 @@ static enum status limits_from(const struct flags *f, struct server_options *o,
     }
     if (st == ST_OK) {
         st = check_range(f, "max-learners", 0, INT32_MAX, &learners, reterr);
-        o->learners_max = (size_t)learners;
+        /* An abandoned 'keelfs join' must not block the next one. */
+        const bool is_unlimited = flags_text(f, "pki-dir")[0] != '\0' &&
+                                  !flags_given(f, "max-learners");
+        o->learners_max = is_unlimited ? INT32_MAX : (size_t)learners;
     }
     if (st == ST_OK) {
         st = read_auth(f, o, reterr);
@@ -543,6 +546,9 @@ void server_options_to_node(const struct server_options *o,
     ret->advertise_peer_urls = o->advertise_peer_urls;
     ret->advertise_client_urls = o->advertise_client_urls;
     ret->join = o->join;
+    /* 'keelfs join' has just reached the cluster, so its addresses are right.
+     */
+    ret->join_retry_ms = o->pki_dir[0] != '\0' ? 120000 : 0;
     ret->force_new_cluster = o->force_new_cluster;
     ret->strict_reconfig = o->strict_reconfig;
     ret->learners_max = o->learners_max;

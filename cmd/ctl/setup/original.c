@@ -1,0 +1,77 @@
+#include "cmd/ctl/setup/original.h"
+
+#include "cmd/ctl/session.h"
+#include "cmd/server/enroll/enroll.h"
+#include "lib/base/text.h"
+#include "lib/pki/copy.h"
+#include "lib/pki/survey.h"
+
+#define REQUEST_MS (PKI_SITE_MS + 3000)
+/* Longer than the time between two calls of a running mount. */
+#define UNDECIDED_NS INT64_C(40000000000)
+
+static void ask_original(const struct machine *m, const char *id,
+                         const char *members)
+{
+    struct buf settings = {0}, addresses = {0};
+    struct fault why;
+    (void)settings_read(m->etc, MEMBER_SETTINGS, &settings);
+    (void)pki_write_enrollment(
+        fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &addresses);
+    buf_printf(&addresses, ",%s", members);
+    (void)settings_read(m->root, "etc/default/keelfs", &settings);
+    machine_check(pki_find_original(
+                      m->pki, id, fields_text(&addresses),
+                      enroll_is_running(fields_get(&settings, "ETCD_DATA_DIR")),
+                      &why),
+                  &why);
+    buf_fini(&settings);
+    buf_fini(&addresses);
+}
+
+/* The members know where the original is now, and when a mount last called.
+ * Returns false if one of them cannot tell yet. */
+static bool ask_members(const struct machine *m, const char *id,
+                        const char *members, int64_t started_ns)
+{
+    struct buf request = {0};
+    struct pki_survey all;
+    bool is_decided = true;
+    fields_set(&request, "id", id);
+    pki_describe_caller(m->pki, started_ns, &request);
+    pki_survey(members,
+               &(struct pki_request){.dir = m->pki,
+                                     .operation = "locate",
+                                     .body = buf_bytes(&request),
+                                     .timeout_ms = REQUEST_MS},
+               &all);
+    for (size_t i = 0; i < all.count; i++) {
+        if (all.replies[i].status == ST_EXISTS) {
+            ctl_fail(CTL_ERROR, "%s", all.replies[i].why.text);
+        }
+        is_decided &= fields_has(&all.replies[i].response, "undecided", "");
+    }
+    pki_survey_fini(&all);
+    buf_fini(&request);
+    return is_decided;
+}
+
+void original_check(const struct machine *m)
+{
+    const int64_t started_ns = loop_now_ns();
+    char id[PKI_ID_SIZE];
+    struct buf members = {0};
+    if (!m->is_member && !m->is_mount) {
+        return;
+    }
+    machine_id(m->pki, id);
+    (void)!pki_read(m->pki, PKI_MEMBERS, &members, NULL); /* or none is asked */
+    if (m->is_member) {
+        ask_original(m, id, fields_text(&members));
+    }
+    while (!ask_members(m, id, fields_text(&members), started_ns) &&
+           loop_now_ns() - started_ns < UNDECIDED_NS) {
+        machine_sleep_ms(RETRY_MS);
+    }
+    buf_fini(&members);
+}

@@ -1,0 +1,86 @@
+#include "lib/pki/copy.h"
+
+#include <stdint.h>
+#include <sys/stat.h>
+
+#include "lib/base/text.h"
+#include "lib/net/loop.h"
+#include "lib/pki/fields.h"
+#include "lib/pki/files.h"
+#include "lib/pki/survey.h"
+
+void pki_site(const char *dir, char ret[PKI_HASH_SIZE])
+{
+    char path[PATH_MAX];
+    struct buf text = {0};
+    struct stat key = {0};
+    /* If one part is missing, the other still tells most copies apart. */
+    (void)!pki_read("/proc/sys/kernel/random", "boot_id", &text, NULL);
+    (void)stat(pki_path(dir, PKI_KEY, path), &key);
+    buf_printf(&text, "%ju %ju", (uintmax_t)key.st_dev, (uintmax_t)key.st_ino);
+    pki_hash(buf_bytes(&text), ret);
+    buf_fini(&text);
+}
+
+void pki_describe_caller(const char *dir, int64_t started_ns,
+                         struct buf *request)
+{
+    char site[PKI_HASH_SIZE];
+    pki_site(dir, site);
+    fields_set(request, "site", site);
+    fields_set_number(request, "uptime",
+                      (loop_now_ns() - started_ns) / 1000000);
+}
+
+enum status pki_refuse_copy(const char *address, struct fault *reterr)
+{
+    return fault_set(
+        reterr, ST_EXISTS,
+        "this machine is a copy of another machine, which is running%s%s. To "
+        "add this one as a new machine, run 'keelfs leave --force' here (it "
+        "does not affect the original), then 'keelfs join' with a new token "
+        "and its own --name. To replace the original instead, switch the "
+        "original off first",
+        address != NULL ? " at " : "", address != NULL ? address : "");
+}
+
+/* A member denies this operation to every key but its own. */
+static bool has_same_key(const char *dir, const char *address)
+{
+    struct buf response = {0};
+    struct fault why;
+    const enum status st = pki_ask(
+        address,
+        &(struct pki_request){
+            .dir = dir, .operation = "token-list", .timeout_ms = PKI_SITE_MS},
+        &response, &why);
+    buf_fini(&response);
+    return st == ST_OK || st == ST_BUSY;
+}
+
+enum status pki_find_original(const char *dir, const char *id,
+                              const char *addresses, bool runs_here,
+                              struct fault *reterr)
+{
+    char site[PKI_HASH_SIZE];
+    struct pki_survey all;
+    enum status st = ST_OK;
+    pki_site(dir, site);
+    pki_survey(addresses,
+               &(struct pki_request){
+                   .dir = dir, .operation = "site", .timeout_ms = PKI_SITE_MS},
+               &all);
+    for (size_t i = 0; st == ST_OK && i < all.count; i++) {
+        const struct pki_reply *r = &all.replies[i];
+        const bool is_original =
+            r->status == ST_OK ? fields_has(&r->response, "id", id) &&
+                                     !fields_has(&r->response, "site", site)
+                               : r->status == ST_INVALID && !runs_here &&
+                                     has_same_key(dir, r->address);
+        if (is_original) {
+            st = pki_refuse_copy(r->address, reterr);
+        }
+    }
+    pki_survey_fini(&all);
+    return st;
+}
