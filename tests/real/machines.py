@@ -50,14 +50,23 @@ def cgroups():
     raise tap.Skip("there is no cgroup2 here")
 
 
-class Machine:
-    """`lower` lists folders with a Debian, separated by ':'. `wrap` makes a command run in the test network."""
+def copy_disk(machine, to):
+    """Copies the files of a machine that is shut down."""
+    subprocess.run(["cp", "-a", os.path.join(machine.place, "upper"), to], check=True)
+    return to
 
-    def __init__(self, base, lower, name, wrap):
+
+class Machine:
+    """`lower` lists folders with a Debian, separated by ':'. `wrap` makes a command run in the test network.
+    `disk` is a result of copy_disk()."""
+
+    def __init__(self, base, lower, name, wrap, disk=None):
         self.name, self.lower, self.wrap = name, lower, wrap
         self.place = os.path.join(base, name)
         for part in ("upper", "work", "root"):
             os.makedirs(os.path.join(self.place, part))
+        if disk is not None:
+            os.rename(disk, os.path.join(self.place, "upper"))
         self.group = os.path.join(cgroups(), "keelfs-%d-%s" % (os.getpid(), name))
         self.boot()
         self.put("/etc/hosts", HOSTS)

@@ -56,6 +56,7 @@ real_tests = {
   'ops/deploy': [1200, []],
   'ops/deploy_input': [600, []],
   'ops/deploy_systemd': [900, []], # needs the Debian of packaging/try
+  'ops/move': [600, []], # builds the released commit first
   'ops/login': [300, []],
   'fs/hops': [120, []],
   'fs/loops': [60, []],

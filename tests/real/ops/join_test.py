@@ -440,6 +440,7 @@ def user_commands_cannot_damage_the_records(_):
 @test(limit=120, needs=["openssl"], soak=SLOW)
 def a_removed_member_is_recorded_until_its_ca_is_dropped(_):
     n1, n2, n3 = machines("n1", "n2", "n3")
+    n1.environment["ETCD_MAX_LEARNERS"] = "1"
     tokens = n1.init()
     n2.set_up("join", n1.address, tokens[0])  # it never starts
     contains(n3.set_up("join", n1.address, tokens[1], "--timeout", "0s", status=1), "keelfs machine remove")
@@ -625,6 +626,7 @@ def of_machines_that_race_with_one_token_one_joins(_):
 @test(limit=240, soak=SLOW)
 def a_join_that_has_waited_long_outlasts_a_lost_connection(_):
     n1, n2, n3 = machines("n1", "n2", "n3")
+    n1.environment["ETCD_MAX_LEARNERS"] = "1"
     tokens = n1.init()
     n2.set_up("join", n1.address, tokens[0])  # it never starts, so the next member has to wait
     with ThreadPoolExecutor(1) as pool:

@@ -243,9 +243,9 @@ def run_page(machines, page, ids):
                 machine.run("until grep -qs '^inotify wd' /proc/[0-9]*/fdinfo/*; do sleep 0.05; done")
         if os.environ.get("GUIDE"):
             sys.stderr.write("%s$ %s\n%s\n" % (step.where, command, "\n".join(printed)))
+        tokens += dict.fromkeys(TOKEN.findall("\n".join(printed)))
         if step.hidden:
             continue
-        tokens += dict.fromkeys(TOKEN.findall("\n".join(printed)))
         learn(ids, step.printed, printed)
         if not is_so(step.printed, printed):
             wrong.append("%s: %s$ %s\n  is written to print\n%s\n  and prints\n%s" % (
@@ -310,6 +310,11 @@ def the_backup_and_restore_recipes_work(base):
 @test(limit=300, needs=("ip", "unshare", "curl"), soak="join_test.py covers the same commands")
 def the_secure_cluster_recipes_work(base):
     follow(base, "operations/CLUSTER.md")
+
+
+@test(limit=300, needs=("ip", "unshare"), soak="move_test.py covers the same commands")
+def the_recipes_for_new_addresses_work(base):
+    follow(base, "operations/MACHINES.md")
 
 
 @test(limit=300, needs=("ip", "unshare", "openssl"))

@@ -1,0 +1,271 @@
+#!/usr/bin/env python3
+"""Machines that change: new addresses, copies, abandoned joins and wrong clocks (docs/operations/MACHINES.md)."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+
+import harness  # noqa: F401
+import joined
+import release
+import rig
+import tap
+from joined import machines
+from tap import expect, expect_equal, test
+
+SLOW = "it waits for several members to join"
+COPY = "this machine is a copy of another machine"
+
+
+def contains(text, part):
+    expect(part in text, "%r is not in:\n%s" % (part, text))
+
+
+def eventually(condition, what):
+    return tap.wait_until(condition, 60, what, pause=0.1)
+
+
+def previous_release():
+    try:
+        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+    except release.Unavailable as reason:
+        raise tap.Skip(str(reason)) from None
+
+
+def cluster(*members):
+    tokens = members[0].init("--tokens", str(len(members) - 1))
+    for member, token in zip(members[1:], tokens):
+        member.join(members[0], token)
+
+
+def place(m, host, port=None):
+    """Tells the test where the machine is."""
+    m.port = port or m.port
+    m.address, m.url = "%s:%d" % (host, m.port + 2), "https://%s:%d" % (host, m.port)
+
+
+def move(m, host, *flags, port=None):
+    place(m, host, port)
+    return m.run("move", "--address", host, "--port", str(m.port), *flags)
+
+
+def edit(m, old, new):
+    for name in os.listdir(m.root + "/etc/keelfs"):
+        if name.endswith(".env"):
+            m.write("etc/keelfs/" + name, m.read("etc/keelfs/" + name).replace(old, new))
+
+
+def expect_recorded(*members):
+    """Every member lists these addresses, and has them in its files."""
+    wanted = sorted((m.name, "%s:%d" % (m.url.rsplit(":", 1)[0], m.port + 1), m.url) for m in members)
+    for m in members:
+        eventually(lambda: sorted(tuple(line.split(", ")[2:5]) for line in m.attempt("member", "list").stdout.splitlines())
+                   == wanted, "the new URLs on " + m.name)
+        eventually(lambda: sorted(m.read(m.pki + "/members").split(",")) == sorted(o.address for o in members),
+                   "the list of members on " + m.name)
+
+
+def copy_of(m, name):
+    """Copies a machine's disk, while its service is paused."""
+    copy = joined.Machine(os.path.dirname(m.root), name)
+    running = m.process.poll() is None
+    if running:
+        m.process.send_signal(signal.SIGSTOP)
+    for folder in ("/etc", "/var"):
+        if os.path.exists(m.root + folder):
+            shutil.copytree(m.root + folder, copy.root + folder)
+    if running:
+        m.process.send_signal(signal.SIGCONT)
+    os.mkdir(copy.mount)
+    edit(copy, m.root, copy.root)
+    copy.command = m.command.replace(m.root, copy.root).replace(os.path.realpath(m.binary), copy.binary)
+    return copy
+
+
+def expect_no_start(copy):
+    copy.launch()
+    expect_equal(tap.ended(copy.process, 30), 2, "the exit status of the copy's service\n" + copy.log())
+    contains(copy.log(), COPY)
+    expect_equal(rig.mounts_at(copy.mount), [], "the copy's mounts")
+
+
+def reads(m, name, text):
+    try:
+        return m.read("cluster/" + name) == text
+    except OSError:
+        return False
+
+
+@test(limit=120)
+def all_members_move_at_once_and_the_mount_follows(_):
+    n1, n2, web, n3 = machines("n1", "n2", "web", "n3")
+    cluster(n1, n2)
+    web.join(n1, n1.token("--mount-only"), "--mount-only")
+    contains(web.run("move", status=128), "--member")
+    contains(n1.run("move", "--address", "0.0.0.0", status=128), "is not valid")
+    contains(n1.run("move", "--port", str(n2.port), status=1), "Address already in use")
+    n1.stop()
+    n2.stop()
+    contains(move(n1, "127.0.0.2"), "keelfs move --member " + n1.address)
+    n1.launch()
+    eventually(lambda: "waiting for a leader" in n1.log().split("stopped")[-1], "n1's start")
+    contains(n2.run("move", "--member", n3.address, status=1), "no member of this cluster responds")
+    move(n2, "127.0.0.3", "--member", n1.address, port=joined.three_ports())
+    n2.start()
+    expect_recorded(n1, n2)
+    n2.write("cluster/a", "1")
+    web.run("move", "--member", n2.address)
+    eventually(lambda: reads(web, "a", "1"), "the mount reaching the cluster")
+    contains(n2.attempt("token", "create").stderr, "keelfs join " + n2.address)
+
+
+@test(limit=240, soak=SLOW)
+def five_members_find_each_other_through_one_and_can_swap_addresses(_):
+    members = machines("n1", "n2", "n3", "n4", "n5")
+    cluster(*members)
+    for m in members:
+        m.stop()
+    n1, n2, n3 = members[:3]
+    move(n1, "127.0.0.2")
+    n1.launch()
+    eventually(lambda: "keelfs move --member" in n1.log(), "advice in the log")
+    for m in members[1:]:
+        move(m, "127.0.0.2", "--member", n1.address)
+        m.launch()
+    expect_recorded(*members)
+    for m in (n1, n2, n3):
+        m.stop()
+    for m, port in ((n1, n2.port), (n2, n3.port), (n3, n1.port)):
+        move(m, "127.0.0.2", port=port)
+    for m in (n1, n2, n3):
+        m.launch()
+    expect_recorded(*members)
+    expect_equal(len(n1.run("machine", "list").splitlines()), 5, "machines")
+
+
+@test(limit=240, soak=SLOW)
+def a_member_moves_beside_the_previous_release(_):
+    n1, n2, n3 = machines("n1", "n2", "n3")
+    n1.binary = previous_release()
+    cluster(n1, n2, n3)
+    copy = copy_of(n1, "copy")
+    contains(copy.run("leave", status=1), COPY)
+    expect_no_start(copy)
+    move(n3, "127.0.0.2")
+    n3.stop()
+    n3.start()
+    expect_recorded(n1, n2, n3)
+    for m in (n2, n3):
+        m.run("leave")
+
+    n4, n5 = machines("n4", "n5")
+    n4.binary = n1.binary
+    n4.join(n1, n1.token())
+    n5.join(n1, n1.token())
+    n5.stop()
+    move(n5, "127.0.0.2")
+    n5.launch()
+    advice = eventually(lambda: re.search(r"run 'keelfs (member update .*)'", n5.log()), "advice in the log")
+    n1.run(*advice[1].split())
+    eventually(lambda: n5.url in n1.run("member", "list"), "the member's new client URL")
+
+
+@test(limit=120)
+def a_copy_of_a_member_does_not_act_as_the_original(_):
+    n1, n2 = machines("n1", "n2")
+    cluster(n1, n2)
+    copy = copy_of(n2, "copy")
+    token = n1.token()
+    for words in (["leave"], ["move", "--address", "127.0.0.2"], ["init"], ["join", n1.address, token]):
+        contains(copy.run(*words, status=1), COPY)
+    expect_no_start(copy)
+    edit(copy, "127.0.0.1", "127.0.0.2")
+    expect_no_start(copy)
+    expect_recorded(n1, n2)
+    copy.run("leave", "--force")
+    copy.set_up("join", n1.address, token)
+    expect_equal(len(n1.run("member", "list").splitlines()), 3, "members")
+    n2.write("cluster/a", "1")
+
+
+@test(limit=240, soak=SLOW)
+def a_copy_replaces_an_original_that_is_off_and_then_is_the_original(_):
+    n1, n2, n3 = machines("n1", "n2", "n3")
+    cluster(n1, n2, n3)
+    n3.stop()
+    copy = copy_of(n3, "copy")
+    copy.name = "n3"
+    move(copy, "127.0.0.2")
+    copy.start()
+    expect_recorded(n1, n2, copy)
+    contains(n3.run("leave", status=1), COPY)
+    expect_no_start(n3)
+    copy.write("cluster/a", "1")
+    expect_recorded(n1, n2, copy)
+
+
+@test(limit=120)
+def a_copy_of_a_mount_only_machine_is_refused_only_while_the_original_runs(_):
+    n1, web = machines("n1", "web")
+    n1.init()
+    web.join(n1, n1.token("--mount-only"), "--mount-only")
+    copy = copy_of(web, "copy")
+    contains(copy.run("leave", status=1), COPY)
+    expect_no_start(copy)
+    web.write("cluster/a", "1")
+    if tap.SOAK:  # it waits until the original counts as stopped
+        web.stop(signal.SIGKILL)
+        copy.start()  # to the cluster, this looks like a reboot
+        expect_equal(copy.read("cluster/a"), "1")
+        copy.run("leave")
+
+
+@test(limit=120)
+def an_abandoned_join_blocks_no_later_one(_):
+    n1, gone, n2 = machines("n1", "gone", "n2")
+    tokens = n1.init("--tokens", "3")
+    gone.set_up("join", n1.address, tokens[0])
+    n2.set_up("join", n1.address, tokens[1], "--timeout", "%ds" % (10 * tap.SLOW))
+    shutil.rmtree(n2.root + "/etc")  # the machine is installed again
+    n2.join(n1, tokens[2])
+    expect_equal(sorted(line.split(", ")[1] for line in n1.run("machine", "list").splitlines()), ["gone", "n1", "n2"])
+    if tap.SOAK:  # it waits for the first machine to start
+        again, twin = machines("gone", "n2")
+        again.join(n1, n1.token())
+        contains(twin.set_up("join", n1.address, n1.token(), status=1), "another member has the name")
+        expect_recorded(n1, n2, again)
+
+
+@test(limit=120)
+def a_new_member_waits_for_the_others_at_its_first_start(_):
+    n1, n2 = machines("n1", "n2")
+    token = n1.init()[0]
+    n2.set_up("join", n1.address, token)
+    n1.stop()
+    n2.launch()
+    eventually(lambda: "no member of the cluster responds" in n2.log(), "the first attempt failing")
+    n1.start()
+    n2.wait_until_ready()
+
+
+@test(limit=120, needs=["faketime", "openssl"])
+def a_cluster_from_a_wrong_clock_can_be_administered(_):
+    for when in ("tomorrow", "1970-01-02") if tap.SOAK else ("tomorrow",):
+        n1, n2 = machines("n1", "n2")
+        # The CAs of that release have the clock's dates.
+        subprocess.run(["faketime", when, previous_release(), "init", "--name", "n1", "--address", "127.0.0.1", "--port",
+                        str(n1.port)], env=n1.environment, check=True, capture_output=True)
+        n1.set_up("init")
+        n1.start()
+        n2.join(n1, n1.token())
+        n1.run("ca", "rotate")
+        start, end = subprocess.check_output(["openssl", "x509", "-noout", "-dates", "-in", n1.pki + "/ca.crt"],
+                                             text=True).splitlines()
+        expect(" 1970 " in start and int(end.split()[-2]) >= 2100, "the new CA depends on the clock: " + start + end)
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
