@@ -80,7 +80,6 @@ struct fs_call {
     struct fs_node *locked[2]; /* whose kernel locks it keeps */
     struct fs_node *looks_in;  /* of a LOOKUP that began before its removal */
     bool renames;              /* counted in fs->renames_parked */
-    bool moves_directory;      /* from target.below to other.below */
     bool replaces_file;        /* a rename without flags, onto other.key */
     struct buf data;
     struct buf author; /* of its writes; empty until the first */

@@ -173,7 +173,6 @@ static void looked(struct fs_call *c)
                revision + 1);
     fs_call_if(c, fs_target_below(&c->other), KV_COMPARE_MOD, KV_COMPARE_LESS,
                revision + 1);
-    c->moves_directory = true;
     txn->success = x->ops;
     txn->success_count = x->ops_count;
     fs_call_ask(c, swapped);

@@ -182,7 +182,6 @@ static void move_directory(struct fs_call *c)
     }
     then_move(c, (struct kv_move){
                      .from = from, .to = to, .prefix = true, .whole = true});
-    c->moves_directory = true;
     if (!fs_key_is_marker(buf_bytes(&c->target.key)) &&
         !fs_local_hides(c->fs, buf_bytes(&c->target.key))) {
         then_move(c, (struct kv_move){.from = buf_bytes(&c->target.key),
