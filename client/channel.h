@@ -1,8 +1,7 @@
-/* A connection to one of several endpoints, replaced when it is lost, and the
- * login on it.  The keystore of client.h and the commands both use it.
+/* A channel is a logged-in connection to one of several endpoints, which is
+ * replaced when it is lost. Both client.h and the CLI commands use channels.
  *
- * Threads: all of it belongs to the loop.
- */
+ * Threads: only the event loop may use a channel. */
 #ifndef CLIENT_CHANNEL_H
 #define CLIENT_CHANNEL_H
 
@@ -30,7 +29,7 @@ struct channel_call {
 };
 
 enum channel_state {
-    CHANNEL_WAITING, /* for its back-off, or for channel_connect() */
+    CHANNEL_WAITING, /* waits for the back-off or channel_connect() */
     CHANNEL_OPENING,
     CHANNEL_GREETING, /* connected; waits for channel_accept() */
     CHANNEL_READY
@@ -38,41 +37,47 @@ enum channel_state {
 
 struct channel_conn;
 struct channel {
-    /* Set by the owner; borrowed.  The endpoints are tried in turn. */
+    /* The owner sets the fields from here to on_round. Pointers are borrowed.
+     * The endpoints are tried in turn. */
     char *const *endpoints;
     size_t endpoints_count;
     struct grpc_dialer *dialer;
-    struct grpc_conn_options limits; /* with `tls`; no address or callbacks */
+    /* Options for each connection, including `tls`. The channel supplies the
+     * address and the callbacks. */
+    struct grpc_conn_options limits;
     struct credentials *credentials;
     /* The PRNG that chooses the first endpoint and the back-off.  NULL: the
      * channel connects only in channel_connect(). */
     struct prng *chance;
     /* An attempt to connect has begun.  May be NULL. */
     void (*on_attempt)(struct channel *ch);
-    /* Connected.  The owner calls channel_accept() or channel_next(), now or
-     * after requests of its own. */
+    /* The connection is established. The owner then calls channel_accept() to
+     * use it or channel_next() to reject it, and may send requests first. */
     void (*on_up)(struct channel *ch);
     /* The connection failed or was lost.  ST_INVALID: the endpoint is not a
      * valid address. */
     void (*on_down)(struct channel *ch, enum status st, const char *why);
-    /* The channel is leaving the connection, whose calls may still finish.  May
-     * be NULL. */
+    /* The channel is abandoning its connection. Calls in flight on that
+     * connection may still finish. May be NULL. */
     void (*on_leave)(struct channel *ch);
-    /* Every endpoint has failed once in a row.  May be NULL. */
+    /* A round has ended: all endpoints have failed in succession. May be
+     * NULL. */
     void (*on_round)(struct channel *ch);
 
     enum channel_state state;
     size_t endpoint; /* index of the current endpoint */
     char address[CHANNEL_ADDRESS_SIZE];
-    struct channel_conn *conn; /* NULL while it waits */
+    struct channel_conn *conn; /* NULL in CHANNEL_WAITING */
     struct channel_call login;
-    bool is_logged_in; /* a member that restarts forgets its tokens */
+    /* The last login succeeded. A member that restarts still forgets its
+     * tokens. */
+    bool is_logged_in;
 
     /* Private. */
     void (*on_login)(struct channel *ch);
     struct list draining;
     struct loop_timer *timer;
-    unsigned failures; /* consecutive endpoints that failed */
+    unsigned failures; /* number of endpoints that have failed in a row */
 };
 
 /* Converts an endpoint such as "http://host:port/" or "unix://PATH" to an
@@ -86,44 +91,48 @@ void channel_begin(struct channel *ch, struct loop *l);
 void channel_end(struct channel *ch);
 /* Tries each endpoint once, unless the channel is connected or connecting. */
 void channel_connect(struct channel *ch);
-/* Replaces the endpoints.  Keeps the connection only if `endpoints` points to
- * the current endpoint.  The login remains valid. */
+/* Replaces the list of endpoints. The connection stays open only if `endpoints`
+ * points at the current endpoint's element of the old list. The login remains
+ * valid. */
 void channel_use(struct channel *ch, char *const *endpoints, size_t count);
 void channel_accept(struct channel *ch);
-/* Leaves the connection for the next endpoint. */
+/* Abandons the connection, and tries the next endpoint. */
 void channel_next(struct channel *ch);
-/* Returns how many endpoints this round has not tried yet. */
+/* Returns how many endpoints the current round (see on_round) has not tried. */
 size_t channel_untried(const struct channel *ch);
-/* Closes connections that were left and have no calls. */
+/* Closes the abandoned connections that have no calls in flight. */
 void channel_sweep(struct channel *ch);
 /* A channel is open if its connection accepts new calls.  It is ready if the
  * owner has also called channel_accept(). */
 bool channel_is_open(const struct channel *ch);
 bool channel_is_ready(const struct channel *ch);
-/* Which certificate was refused, if the connection has just failed for that. */
+/* Returns which side's certificate was refused, if that is why the connection
+ * has just failed. */
 enum tls_refusal channel_refusal(const struct channel *ch);
 
-/* grpc_client_start() with the token, on an open channel.  needs_leader: the
- * call ends when its member has no leader. */
+/* Like grpc_client_start(), but also sends the login token. The channel must be
+ * open. With needs_leader, the call fails when the member has no leader. */
 void channel_start(struct channel *ch, struct grpc_client_call *call,
                    const char *path, int64_t timeout_ms, bool needs_leader);
-/* The same for a write, whose author (lib/kv/author.h) is reported to the
- * server, unless it is empty. */
+/* Like channel_start(), for a write. Also sends the write's author
+ * (lib/kv/author.h), unless `author` is empty. */
 void channel_start_as(struct channel *ch, struct grpc_client_call *call,
                       const char *path, int64_t timeout_ms,
                       struct bytes author);
 void channel_ask(struct channel *ch, struct channel_call *q, const char *path,
                  int64_t timeout_ms, struct bytes request);
 
-/* Requests a new token through the call `login`.  Afterwards `is_logged_in` is
- * true if a token was issued or none is needed.  done may be NULL. */
+/* Requests a new token, using ch->login as the call. When done() runs,
+ * ch->is_logged_in is true if a token was issued or none is needed. `done` may
+ * be NULL. */
 void channel_login(struct channel *ch, int64_t timeout_ms,
                    void (*done)(struct channel *ch));
 /* Returns true if the server refused a request, without executing it, for a
  * reason that a new token would fix. */
 bool credentials_are_old(int code, struct bytes text);
-/* The same for a watch that was canceled with that text.  Enabling
- * authentication denies the watches that have no token. */
+/* Returns true if a new token would fix a watch that the server canceled with
+ * this text. That includes "permission denied" for a watch without a token,
+ * which the server sends when authentication is enabled. */
 bool credentials_ended_watch(bool had_token, struct bytes text);
 /* Extracts TEXT from a watch's cancel reason, "rpc error: code = … desc =
  * TEXT". */

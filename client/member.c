@@ -1,6 +1,6 @@
 /* Tracks the member that the channel is connected to.  The client logs in and
  * requests the member's status before it uses the member, polls the status
- * afterwards, and leaves the member if it cannot serve requests. */
+ * afterwards, and switches endpoints if the member cannot serve requests. */
 
 #include "client/internal.h"
 #include "client/message.h"
@@ -9,8 +9,8 @@
 /* The client stays with a member for at least this long, because the others may
  * be no better. */
 #define SUSPECT_MS 500
-/* The polling interval while there is no leader.  It is short, because writes
- * are refused until a status names one. */
+/* The interval for polling the member's status while there is no leader. It is
+ * short, because writes are refused until the status reports a leader. */
 #define LEADERLESS_MS 500
 
 static void set_timer(struct client *c, int64_t ms)
@@ -25,7 +25,7 @@ static void report(const struct client *c, bool up, const char *why)
     }
 }
 
-/* Leaves an endpoint whose login or first status has failed. */
+/* Switches endpoints after the login or the first status request has failed. */
 static void handshake_failed(struct client *c, const struct channel_call *q)
 {
     reach_failed(c, q, q->why);
@@ -77,9 +77,10 @@ static void poll_done(struct client *c)
 
 /* --- the member's status and the member list --- */
 
-/* etcd's grpc-proxy forwards the status of a keelfs member, but drops extension
- * fields from requests and crashes on a move.  It lists itself as the cluster,
- * without a member ID. */
+/* Detects etcd's grpc-proxy, which lists itself as the cluster, without a
+ * member ID. The proxy forwards the status of a keelfs member, but must be
+ * treated as stock etcd: it drops extension fields from requests, and crashes
+ * on a move. */
 static bool is_proxy(const struct kv_member *members, size_t count)
 {
     return count > 0 && members[0].id == 0;
@@ -132,7 +133,8 @@ static void status_received(struct channel_call *q)
     }
     if (ch->state == CHANNEL_READY && c->members_count > 0 &&
         prng_chance(&c->chance, 3, 4)) {
-        poll_done(c); /* members seldom change */
+        /* The member list seldom changes, so skip it this time. */
+        poll_done(c);
     } else if (channel_is_open(ch)) {
         q->done = members_received;
         channel_ask(ch, q, "/etcdserverpb.Cluster/MemberList", HANDSHAKE_MS,
@@ -143,7 +145,8 @@ static void status_received(struct channel_call *q)
 static void poll_status(struct client *c)
 {
     if (!channel_is_open(&c->channel)) {
-        channel_next(&c->channel); /* a protocol error, or no stream IDs */
+        /* The connection had a protocol error, or has run out of stream IDs. */
+        channel_next(&c->channel);
     } else if (c->probe.call.client == NULL) {
         c->probe.done = status_received;
         channel_ask(&c->channel, &c->probe, "/etcdserverpb.Maintenance/Status",
@@ -160,7 +163,8 @@ static void timer_fired(void *arg)
         member_give_up(c);
         return;
     }
-    set_timer(c, c->options.status_ms); /* the response may never come */
+    /* Set the timer first, because the status response may never arrive. */
+    set_timer(c, c->options.status_ms);
     poll_status(c);
 }
 

@@ -76,7 +76,9 @@ void reach_round_failed(struct channel *ch)
 {
     struct client *c = container_of(ch, struct client, channel);
     if (c->failure == CLIENT_UNTRUSTED_SERVER && !c->met_untrusted) {
-        c->refusal = ST_OK; /* that server is gone */
+        /* The server with the untrusted certificate did not respond in this
+         * round. */
+        c->refusal = ST_OK;
     }
     c->met_untrusted = false;
     if (c->refusal == ST_OK) {

@@ -2,10 +2,10 @@
  * endpoints that hang do not each cost a timeout.
  *
  * A scout is a connection that only requests the member's status.  The first
- * goes to the current endpoint, which may just be slow to check a password.
- * More follow at each tick, to the endpoints that this round has not tried.
- * The first endpoint that knows a leader becomes the channel's next one by
- * swapping places, so a round still tries each endpoint once.
+ * scout goes to the current endpoint, which may just be slow to check a
+ * password. Each timer tick sends more, to endpoints that the channel has not
+ * tried in this round. The first endpoint that reports a leader is swapped with
+ * the channel's next one, so a round still tries each endpoint once.
  *
  * Scouts also look for a member to replace one that is stuck (stall.c). */
 
@@ -22,7 +22,7 @@ struct scout {
     struct grpc_conn *conn;
     struct grpc_client_call call;
     bool is_up;
-    bool is_usable; /* according to its last status */
+    bool is_usable; /* its last status showed a member that can serve */
 };
 
 static void tick_in(struct client *c, int64_t ms)
@@ -44,7 +44,9 @@ static void call_ended(struct grpc_client_call *call,
                        const struct grpc_outcome *how)
 {
     struct scout *s = container_of(call, struct scout, call);
-    if (how->code != GRPC_OK) { /* a member may require a login for this */
+    if (how->code != GRPC_OK) {
+        /* An error may only mean that the status requires a login, so the
+         * member still counts as usable. */
         s->is_usable = how->answered && how->code != GRPC_UNAVAILABLE;
     }
     if (s->is_usable) {
@@ -78,7 +80,8 @@ static void connected(void *scout)
 static void disconnected(void *scout, const char *why)
 {
     struct scout *s = scout;
-    (void)why; /* the channel reports it when it tries this endpoint */
+    /* The channel reports the failure when it tries this endpoint itself. */
+    (void)why;
     s->is_up = false;
 }
 
@@ -137,7 +140,8 @@ void scouts_tick(void *client)
             switch_to(c, s->endpoint);
             return;
         }
-        request_status(s); /* an election may have ended */
+        /* Ask again, because a leader may have been elected since. */
+        request_status(s);
     }
     /* The total grows to 1, 5 and 21 scouts, so the second tick covers a
      * cluster of five. */

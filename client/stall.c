@@ -1,10 +1,10 @@
 /* Detects a member that hangs, early enough to retry its requests on another.
  *
- * A slow request alone is no reason to leave: it may be large, and a new
- * connection makes a mirror verify its copy.  So when a request has waited for
- * a fifth of the timeout, the client requests the member's status.  It leaves
- * the member if that does not respond within another fifth, or twice in a row
- * reports no leader.
+ * A slow request alone is no reason to switch members: the request may be
+ * large, and a new connection makes a mirror verify its copy. So when a request
+ * has waited for a fifth of the timeout, the client requests the member's
+ * status. It switches if no status arrives within another fifth, or if two in a
+ * row report no leader.
  *
  * A member whose disk has stalled still responds, and a client that only
  * watches has no request that could be slow.  So the status is also polled
@@ -15,10 +15,12 @@
 #include "client/internal.h"
 #include "client/message.h"
 
-#define INTERVALS       5 /* in the timeout of a request */
+/* The number of checks within one request timeout. */
+#define INTERVALS       5
 #define INTERVAL_MS_MIN 100
 #define STRIKES_MAX     2
-#define SEARCH_NS       (5000 * NS_PER_MS) /* then scouts start over */
+/* The search for a better member restarts after this time. */
+#define SEARCH_NS (5000 * NS_PER_MS)
 
 static int64_t interval_ns(const struct client *c)
 {
@@ -112,7 +114,8 @@ int64_t stall_status_ms(const struct client *c)
 void stall_note_status(struct client *c, uint64_t commit_index)
 {
     const int64_t now_ns = loop_now_ns();
-    const uint64_t applied = c->facts.applied; /* etcd 3.3 reports 0 */
+    /* etcd 3.3 always reports an applied index of 0. */
+    const uint64_t applied = c->facts.applied;
     const bool lags = applied > 0 && applied < commit_index;
     const bool is_stuck = lags && c->stuck_ns != 0 && applied == c->stuck_index;
     if (c->channel.state == CHANNEL_READY &&

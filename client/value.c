@@ -1,5 +1,6 @@
-/* Reads through the service keelfspb.Mount.  A value arrives in chunks, so a
- * member holds at most one chunk for each reader of a large value. */
+/* Reads keys through the gRPC service keelfspb.Mount. A value arrives in
+ * chunks, so a member buffers at most one chunk for each reader of a large
+ * value. */
 
 #include "client/internal.h"
 #include "client/message.h"
@@ -47,8 +48,8 @@ static void write_next(struct client_request *r, struct buf *to)
     wire_add_number(to, EXTENSION_OFFSET, received(&range->result));
 }
 
-/* Extends the request's deadline.  The timer is not moved: it fires early and
- * is then set again. */
+/* Extends the request's deadline after a chunk has arrived. The timer is not
+ * moved: it fires at the old deadline, and is then set again. */
 static void note_progress(struct client_request *r)
 {
     struct client *c = r->client;
@@ -115,7 +116,8 @@ static enum status read_first(struct client_request *r)
     item->attrs = arena_copy(&r->arena, item->attrs);
     item->value.data = value;
     result->items = item;
-    /* After a compaction scan_restart() begins again. */
+    /* The remaining chunks are read at this revision. If it is compacted
+     * meanwhile, scan_restart() restarts the read. */
     r->scan_revision = r->kv->header.revision;
     r->step = &next_step;
     r->is_newest = false;
@@ -130,8 +132,8 @@ static enum status read_whole(struct client_request *r)
     const enum status st = message_read_range(&r->arena, buf_bytes(&r->reply),
                                               &range->spec, &range->result);
     if (st == ST_OK && range->spec.count_bounded && range->result.more) {
-        /* Count like scan.c.  The server's count includes the item that set
-         * `more`. */
+        /* Count only the returned items, as scan.c does. The server also counts
+         * the first item beyond the limit. */
         range->result.count = (int64_t)range->result.items_count;
     }
     return st;

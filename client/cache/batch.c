@@ -1,8 +1,9 @@
-/* Changes wait here until their values have been fetched and saved:
+/* The changes that the mirror receives are collected in batches. A batch is
+ * applied to the mirror after its values have been fetched and saved to disk:
  *
- *   open --the one before is done--> fetching --> saving --> applied
+ *   open --the previous batch is done--> fetching --> saving --> applied
  *
- * So the mirror only ever shows a state that is whole and on the disk. */
+ * So the mirror serves only states that are complete and already on disk. */
 
 #include "client/cache/internal.h"
 #include "client/client.h"
@@ -101,7 +102,9 @@ static bool drop(struct mirror_gate *gate)
         kv_cancel(c->mirror->remote, &f->range.call);
     }
     c->fetches_count = 0;
-    c->is_saved &= c->busy == NULL || !c->busy->is_sent; /* the file is ahead */
+    /* If the dropped batch was already sent to the writer, the file holds a
+     * newer state than the mirror. */
+    c->is_saved &= c->busy == NULL || !c->busy->is_sent;
     batch_free(c->open);
     batch_free(c->busy);
     c->open = c->busy = NULL;
@@ -118,7 +121,7 @@ void cache_batches_init(struct cache *c)
     c->gate.drop = drop;
 }
 
-/* --- what a batch changes --- */
+/* --- the keys that a batch changes --- */
 
 static struct cache_change *add_change(struct cache *c, struct bytes key,
                                        struct kv_item *item)
@@ -161,8 +164,8 @@ static void add_load(struct cache *c)
     }
 }
 
-/* The state fits into cache_max again: fetches the values that the mirror
- * has evicted. */
+/* Adds to the batch each key whose value the mirror has evicted, so that the
+ * value is fetched again. Used when the state fits into cache_max again. */
 static void add_refills(struct cache *c)
 {
     struct cache_batch *b = c->busy;
@@ -238,7 +241,7 @@ static void fetched(struct kv_call *call)
         loop_hook_want(&c->hook);
         if (call->status != ST_OK) {
             cache_on_response(&c->gate, call->status);
-            mirror_on_gap(c->mirror); /* drops the batch, and starts over */
+            mirror_on_gap(c->mirror); /* drops the batch, and retries */
         } else if (!accept_value(c, f)) {
             c->mirror->is_intact = false;
             mirror_on_gap(c->mirror);

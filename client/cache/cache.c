@@ -1,6 +1,6 @@
-/* Reads the saved state at startup, and keeps it equal to the mirror's. A
- * file that cannot be updated is erased, because it would show an older state
- * after a restart. */
+/* Reads the cache file at startup, and keeps it equal to the mirror's state. If
+ * the file cannot be updated, it is erased, because the mount would otherwise
+ * serve an older state after a restart. */
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -130,7 +130,8 @@ void cache_refuse(struct cache *c)
 {
     if (client_reach(c->mirror->options.client, NULL) ==
         CLIENT_UNTRUSTED_SERVER) {
-        return; /* any host can present a bad certificate */
+        /* Any host can present a bad certificate, so keep the cache. */
+        return;
     }
     if (c->options.awaits_renewal != NULL &&
         c->options.awaits_renewal(c->options.arg)) {
@@ -149,7 +150,7 @@ void cache_refuse(struct cache *c)
 
 /* --- reading --- */
 
-/* Takes the first element of a comma-separated list. */
+/* Removes the first element from a comma-separated list, and returns it. */
 static struct bytes next_endpoint(struct bytes *list)
 {
     const uint8_t *comma = memchr(list->data, ',', list->size);

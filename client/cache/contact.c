@@ -1,17 +1,18 @@
-/* Decides when the cluster is unreachable: every endpoint has failed, or no
- * linearizable read has succeeded for MIRROR_UNREACHABLE_MS of trying. */
+/* Decides when the cluster is unreachable: either every endpoint has failed, or
+ * linearizable reads have been tried for MIRROR_UNREACHABLE_MS without
+ * success. */
 
 #include "client/cache/internal.h"
 #include "client/client.h"
 
 #define TICK_NS (250 * NS_PER_MS)
 #define IDLE_NS (5000 * NS_PER_MS)
-/* The client switches endpoints after a timeout, so this is short enough to
- * try a second one. */
+/* The timeout of a probe. The client switches endpoints after a timeout, so
+ * this leaves time to try a second one within MIRROR_UNREACHABLE_MS. */
 #define PROBE_MS 2000
 
-/* Stale mode ends only once the client knows the leader, so that writes work
- * too. */
+/* Marks the cluster as reachable again, but only once the connected member
+ * reports a leader, so that writes work too. */
 static void end_staleness(struct cache *c)
 {
     if (client_reach(c->mirror->options.client, NULL) == CLIENT_CONNECTED) {
@@ -42,7 +43,8 @@ static void probed(struct kv_call *call)
     cache_on_response(&c->gate, call->status);
 }
 
-/* The probe covers the whole range, so it also checks the permission. */
+/* Sends a linearizable read to test the cluster. It covers the mirror's whole
+ * key range, so it also checks the user's permission. */
 static void probe(struct cache *c, int64_t now_ns)
 {
     const struct mirror *m = c->mirror;
@@ -71,8 +73,8 @@ void cache_check_contact(void *cache)
     const bool is_calm = reach == CLIENT_CONNECTED && c->unanswered_ns == 0 &&
                          c->gate.unreachable_since_ns == 0 &&
                          !c->gate.is_refused && list_is_empty(&m->requests);
-    /* Time during which this process was suspended does not count as
-     * trying. */
+    /* Time during which this process was suspended does not count towards
+     * MIRROR_UNREACHABLE_MS. */
     if (c->unanswered_ns != 0 && now_ns - c->ticked_ns > 4 * TICK_NS) {
         c->unanswered_ns += now_ns - c->ticked_ns;
     }
@@ -97,5 +99,6 @@ void cache_check_contact(void *cache)
         }
         mirror_schedule(m);
     }
-    loop_timer_at(c->timer, now_ns + TICK_NS); /* also wakes cache_advance() */
+    /* Each tick also makes the event loop run cache_advance(). */
+    loop_timer_at(c->timer, now_ns + TICK_NS);
 }

@@ -1,6 +1,8 @@
-/* See database.h.  A row's key is the SHA-256 of the store's key, which may be
- * too long for LMDB.  Each row has a checksum, and the head row has the sum of
- * them all, so that a missing or outdated row is noticed too. */
+/* The cache's LMDB file; see database.h.
+ *
+ * A row's key is the SHA-256 of the store's key, because the store's key may be
+ * too long for LMDB. Each row has a checksum. The head row holds the sum of the
+ * other rows' checksums, so a missing or outdated row is detected too. */
 
 #include "client/cache/database.h"
 
@@ -16,7 +18,8 @@
 #include "lib/base/hash/sha256.h"
 
 #define HEAD_KEY bytes_of("head")
-/* Pages may be half empty, and a replacement needs room for two states. */
+/* LMDB's map is this many times size_max: its pages may be half empty, and
+ * CACHE_REPLACE needs space for both the old and the new state. */
 #define MAP_FACTOR 4
 #define MAP_SLACK  (UINT64_C(4) << 20)
 /* The offset of the transaction ID in a meta page of LMDB 0.9. */
@@ -27,7 +30,8 @@ struct database {
     MDB_txn *txn;
     MDB_dbi dbi;
     uint64_t map_size;
-    uint64_t sum; /* of the rows' checksums, each plus 2^32 */
+    /* The sum of the rows' checksums, plus 2^32 for each row. */
+    uint64_t sum;
 };
 
 static MDB_val val_of(struct bytes b)
@@ -58,8 +62,9 @@ static int erase(struct database *d)
                                                       : errno;
 }
 
-/* With a damaged transaction ID, LMDB would silently use the older meta
- * page. */
+/* Checks that the file still exists, and that its two meta pages have
+ * consecutive transaction IDs. If an ID were damaged, LMDB could silently use
+ * the older meta page, and return an outdated state. */
 static int check_file(const struct database *d)
 {
     uint8_t even[8], odd[8];
@@ -146,7 +151,7 @@ static int change_row(struct database *d, struct bytes key, struct bytes record)
     return rc != 0 || record.size == 0 ? rc : put_row(d, key, record);
 }
 
-/* Sets d->sum. */
+/* Reads the head row: its record into *ret, and the stored sum into d->sum. */
 static int get_head(struct database *d, struct bytes *ret)
 {
     MDB_val row;
@@ -178,7 +183,7 @@ static int read_all(struct database *d, struct buf *to)
     write_sized(to, head);
     while (rc == 0 && to->size < d->map_size &&
            (rc = mdb_cursor_get(cursor, &key, &row, MDB_NEXT)) == 0) {
-        /* The lookup also checks the branch pages. */
+        /* Look the row up by key, which also checks LMDB's branch pages. */
         if (get_row(d, bytes_of_val(key), &row) != 0) {
             rc = MDB_CORRUPTED;
         } else if (key.mv_size == SHA256_SIZE) {

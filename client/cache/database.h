@@ -1,9 +1,11 @@
-/* The cache's LMDB file, in a process of its own: LMDB trusts its pages, so a
- * damaged or truncated file can crash whatever maps it.
+/* The child process that accesses the cache's LMDB file. It is a separate
+ * process because LMDB does not validate its pages, so a damaged or truncated
+ * file can crash the process that maps it.
  *
- * Each message on the socket is a u64 size and that many bytes.  A request
- * begins with a cache_op, a response with a cache_outcome.  "Sized" is
- * write_sized(). */
+ * Each message on the socket is a u64 size followed by that many bytes. A
+ * request begins with a cache_op, and a response with a cache_outcome. Below,
+ * "sized" means encoded by write_sized(). record.h defines heads and
+ * records. */
 #ifndef CLIENT_CACHE_DATABASE_H
 #define CLIENT_CACHE_DATABASE_H
 
@@ -13,19 +15,26 @@
 #define CACHE_FILE "cache.mdb"
 
 enum cache_op {
-    CACHE_READ,    /* response: the sized head and records, or nothing */
-    CACHE_UPDATE,  /* the sized head, then pairs of sized key and record; an
-                      empty record deletes.  One synced transaction */
-    CACHE_REPLACE, /* the same, starting from an empty state */
+    /* The response is the sized head and the sized records, or is empty if
+     * there is no file. */
+    CACHE_READ,
+    /* The request is the sized head, then pairs of a sized key and a sized
+     * record; an empty record deletes the key. It is committed as one synced
+     * transaction. */
+    CACHE_UPDATE,
+    /* Like CACHE_UPDATE, but first deletes all rows. */
+    CACHE_REPLACE,
     CACHE_ERASE
 };
 
-/* After a failure the file has been erased, and a text follows. */
+/* CACHE_FAILED is followed by an error message, and the file has been
+ * erased. */
 enum cache_outcome { CACHE_DONE, CACHE_FAILED };
 
 /* Serves requests in the current directory until the socket is closed. */
 void cache_database_serve(int socket, uint64_t size_max);
-/* Blocks.  False: the socket was closed, or has timed out. */
+/* Waits for one message. Returns false if the socket was closed or timed
+ * out. */
 bool cache_receive(int socket, struct buf *ret) MUST_USE;
 
 #endif

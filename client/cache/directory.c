@@ -1,4 +1,5 @@
-/* The directory of a cache: private, and used by one mount at a time. */
+/* Opens a cache's directory, which only its owner may access, and only one
+ * mount may use at a time. */
 
 #include <dirent.h>
 #include <errno.h>
@@ -10,7 +11,8 @@
 
 #include "client/cache/cache.h"
 
-/* The process of a mount ends a moment after umount has returned. */
+/* The lock is retried, because the previous mount's process still holds it for
+ * a moment after umount has returned. */
 #define LOCK_ATTEMPTS 150
 #define LOCK_PAUSE_US 20000
 

@@ -10,7 +10,8 @@
 struct cache_change {
     struct omap_node node;
     struct kv_item *item; /* NULL: deleted */
-    bool is_refill;       /* the mirror has this version, but not its value */
+    /* Only the value is fetched: the mirror already has this version. */
+    bool is_refill;
 };
 
 /* Changes that the mirror has received and not applied yet. */
@@ -19,14 +20,17 @@ struct cache_batch {
     struct kv_event *events;
     size_t events_count, events_capacity;
     struct kv_header header;
-    int64_t progress; /* of the feed, after the events; 0: none */
-    bool is_load;     /* it stands for mirror.difference, and has no events */
+    /* The revision that the feed reported as reached after the events, or 0. */
+    int64_t progress;
+    /* The batch is a completed load: its changes are in mirror.difference, and
+     * it has no events. */
+    bool is_load;
 
     struct omap changes;
-    int64_t revision; /* of the state after the batch */
-    uint64_t size;    /* of that state */
+    int64_t revision; /* the mirror's revision after this batch */
+    uint64_t size;    /* the state's size after this batch */
     struct omap_node *next_fetch;
-    bool is_sent; /* to the writer */
+    bool is_sent; /* the batch was passed to the writer */
 };
 
 struct cache {
@@ -36,44 +40,49 @@ struct cache {
     struct loop_hook hook;
     struct loop_timer *timer;
 
-    /* batch.c */
-    struct cache_batch *open, *busy; /* `open` collects new changes; `busy` is
-                                        being fetched and saved */
+    /* Fields of batch.c. The batch `open` collects new changes, while `busy` is
+     * being fetched and saved. */
+    struct cache_batch *open, *busy;
     struct list fetches;
     size_t fetches_count;
     bool holds_events;
-    uint64_t size;    /* of the mirror's state, as cache_size_of() counts */
+    /* The size of the mirror's state: the sum of cache_size_of(). */
+    uint64_t size;
     bool is_complete; /* the mirror has every value */
 
-    /* cache.c */
+    /* Fields of cache.c. */
     struct cache_writer writer;
     bool is_erasing; /* the writer's last request was to erase */
-    bool may_exist;  /* the file may exist */
-    bool is_saved;   /* the file has the mirror's state */
-    int64_t retry_ns, retry_pause_ns; /* after a failure of the disk */
-    struct fault error;               /* that failure; "": none */
+    bool may_exist;  /* the cache file may exist */
+    bool is_saved;   /* the cache file holds the mirror's state */
+    /* After a failed write: the time of the retry, and the next back-off. */
+    int64_t retry_ns, retry_pause_ns;
+    struct fault error; /* why writing fails; "": no failure */
 
-    /* contact.c */
+    /* Fields of contact.c. */
     struct kv_range probe;
     bool is_probing;
     int64_t probed_ns, ticked_ns;
-    int64_t
-        unanswered_ns;  /* when the first unanswered probe was sent; 0: none */
-    int64_t contact_ns; /* Unix time */
+    /* When the first probe since the last successful read was sent, or 0. */
+    int64_t unanswered_ns;
+    /* Unix time of the last successful read, or of startup. */
+    int64_t contact_ns;
 };
 
 #define CACHE_TOO_LARGE_TEXT                                                   \
     "the prefix has %llu bytes, more than cache_max=%llu, so it is not "       \
     "cached; raise cache_max, or mount a smaller prefix"
 
-/* An item's share of cache_options.size_max.  Attributes do not count: on a
- * plain store they change without an event. */
+/* Returns how many bytes the item counts towards cache_options.size_max.
+ * Attributes are not counted, because with stock etcd they change without an
+ * event. */
 static inline uint64_t cache_size_of(const struct kv_item *item)
 {
     return 128 + item->key.size + item->value_size;
 }
 
-/* The item as the cluster sent it, with the value if the mirror has that. */
+/* Returns the entry as the cluster sent it, with its value if that is
+ * cached. */
 static inline struct kv_item cache_item_of(const struct mirror_entry *e)
 {
     struct kv_item item = mirror_item(e);
@@ -90,14 +99,16 @@ bool cache_advance(void *cache);
 /* --- cache.c --- */
 void cache_log(const struct cache *c, bool is_warning, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* Whether the file must be written even if nothing changes. */
+/* Returns true if the cache file is missing or outdated and may be written now,
+ * so that a write is due even without new changes. */
 bool cache_file_is_due(const struct cache *c);
-/* Starts writing the state after the batch to the file, or erasing the file.
- * Returns false if there is nothing to wait for. */
+/* Starts writing the state that results from batch `b` to the cache file.
+ * Erases the file instead if `b` is NULL or the state may not be written.
+ * Returns true if the caller must wait for the writer. */
 bool cache_save(struct cache *c, const struct cache_batch *b);
 
 /* --- contact.c --- */
 void cache_on_response(struct mirror_gate *gate, enum status st);
-void cache_check_contact(void *cache); /* a timer */
+void cache_check_contact(void *cache); /* timer callback */
 
 #endif

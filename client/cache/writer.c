@@ -19,8 +19,9 @@
     "the mount's helper process for cache_dir died: it was killed, or the "    \
     "cache file is damaged"
 
-/* The process ends with its socket.  It ignores the signals that a service
- * manager sends to a whole unit, and must not run the mount's handlers. */
+/* Runs the child process, which exits when its socket is closed. It ignores the
+ * signals that a service manager sends to a whole unit, and resets the others
+ * so that the mount's signal handlers do not run in it. */
 static _Noreturn void run_child(const struct cache_writer *w, int socket)
 {
     for (int s = 1; s < SIGRTMIN; s++) {
@@ -30,7 +31,7 @@ static _Noreturn void run_child(const struct cache_writer *w, int socket)
     }
     (void)prctl(PR_SET_NAME, "keelfs-cache");
     (void)prctl(PR_SET_DUMPABLE, 0);
-    /* Descriptor 1 keeps the directory locked. */
+    /* The directory stays open as descriptor 1, which keeps it locked. */
     if (fchdir(w->directory) == 0 && dup2(socket, 0) == 0 &&
         dup2(w->directory, 1) == 1 && dup2(1, 2) == 2) {
         closefrom(3);
@@ -132,7 +133,8 @@ static void free_reaper(struct offload *o)
     free(container_of(o, struct reaper, offload));
 }
 
-/* An exiting process may still wait for the disk, to close the file. */
+/* Kills the child process, and reaps it on another thread: its exit may block
+ * on the disk while it closes the cache file. */
 static void abandon_process(struct cache_writer *w)
 {
     struct reaper *r = xcalloc(1, sizeof *r);
@@ -145,9 +147,10 @@ static void abandon_process(struct cache_writer *w)
     offload_release(&r->offload, free_reaper);
 }
 
-/* A new process erases the file before the failure is reported. If that one
- * dies too, the event loop erases it, because the mount must not show a state
- * newer than the file's. */
+/* Handles the death of the child process. The cache file is erased before the
+ * failure is reported, because the mount must not serve a state newer than the
+ * file's. A new child erases it; if that child dies too, the event loop
+ * does. */
 static void crashed(struct cache_writer *w)
 {
     const bool is_second = w->has_crashed;

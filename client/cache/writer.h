@@ -1,5 +1,5 @@
-/* The event loop's side of the process that database.h describes. It handles
- * one request at a time. */
+/* The event loop's interface to the child process that accesses the cache file
+ * (database.h). Only one request may be in progress at a time. */
 #ifndef CLIENT_CACHE_WRITER_H
 #define CLIENT_CACHE_WRITER_H
 
@@ -12,11 +12,12 @@ struct cache_writer {
     struct loop *loop;
     int directory;
     uint64_t size_max;
-    /* `error` is NULL on success. Otherwise the file has been erased. */
+    /* Called when a request ends. `error` is NULL on success; after an error
+     * the cache file has been erased. */
     void (*done)(struct cache_writer *w, const char *error);
 
     bool is_busy; /* read-only */
-    /* Private; zeroed. */
+    /* The remaining fields are private, and must start as zero. */
     pid_t pid; /* 0: there is no process */
     int socket;
     struct loop_poll *poll;
@@ -25,16 +26,18 @@ struct cache_writer {
     bool has_crashed;
 };
 
-/* Blocks, and does not call done().  *ret is the response to CACHE_READ after
- * its first byte.  After a failure the file has been erased. */
+/* Reads the cache file, blocking, and does not call done(). *ret is the
+ * response to CACHE_READ without its cache_outcome byte. After a failure the
+ * file has been erased. */
 enum status cache_writer_read(struct cache_writer *w, struct buf *ret,
                               struct fault *reterr) MUST_USE;
-/* Returns the buffer for the rest of the request. */
+/* Begins a request, and returns the buffer to which its body is appended. */
 struct buf *cache_writer_begin(struct cache_writer *w, enum cache_op op);
-/* False: no process can be started; the file is erased, and done() not called.
- */
+/* Sends the request. If the child process cannot be started, it erases the
+ * cache file and returns false, and done() is not called. */
 bool cache_writer_submit(struct cache_writer *w) MUST_USE;
-/* Blocks until the process has ended.  done() is not called. */
+/* Ends the child process and waits for it, without calling done(). With
+ * `erases`, it then deletes the cache file. */
 void cache_writer_end(struct cache_writer *w, bool erases);
 
 #endif

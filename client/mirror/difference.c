@@ -1,7 +1,7 @@
-/* The differences that a reload finds. The copy changes only when the load
- * is complete. Watchers then get the events that a member's mount gets after a
- * snapshot (store/watch/difference.h): the deletions, then the puts by
- * revision. */
+/* Collects the differences between the copy and the keys that a reload reads,
+ * and applies them when the load is complete. Watchers then get the same events
+ * as a member's own mount gets after a snapshot (store/watch/difference.h):
+ * first the deletions, then the puts in order of revision. */
 
 #include "client/mirror/internal.h"
 #include "lib/kv/locks.h"
@@ -44,7 +44,8 @@ static struct kv_event *add_deletion(struct mirror *m, struct deletions *to,
                                      int64_t now_ns)
 {
     struct arena *a = &m->difference.arena;
-    /* After a restore too, a deletion is newer than the version it removes. */
+    /* A deletion must have a higher revision than the version that it removes,
+     * even if a restore has lowered the cluster's revision. */
     const int64_t revision =
         (m->revision > e->mod_revision ? m->revision : e->mod_revision) + 1;
     to->all = arena_grow(a, to->all, to->count, &to->capacity, sizeof *to->all);
@@ -58,7 +59,9 @@ static struct kv_event *add_deletion(struct mirror *m, struct deletions *to,
     return &to->all[to->count++];
 }
 
-/* Watchers rely on a key's revisions to grow for as long as it exists. */
+/* Returns true if the key must be reported as deleted and created again.
+ * Watchers require a key's revision to increase for as long as the key
+ * exists. */
 static bool is_replaced(const struct mirror_entry *old,
                         const struct kv_item *item)
 {
@@ -79,9 +82,10 @@ static void remove_entry(struct mirror *m, struct deletions *gone,
     event->groups_changed = mirror_remove(&m->keys, e, now_ns);
 }
 
-/* If a directory's marker is gone or has another identity, the directory was
- * removed or moved away. Its changed keys are deleted first, so that a
- * directory that has the name now appears as a new one. */
+/* Finds the directories that were removed or moved away: their marker key is
+ * gone, or has another inode number or create revision. Deletes their changed
+ * keys first, so that watchers see a directory that now has the same name as a
+ * new one. */
 static void remove_replaced_directories(struct mirror *m,
                                         struct deletions *gone, int64_t now_ns)
 {
@@ -140,20 +144,23 @@ void mirror_difference_apply(struct mirror *m)
         qsort(d->items, d->count, sizeof d->items[0], by_revision);
     }
     remove_replaced_directories(m, &gone, now_ns);
-    /* Puts first: a directory that has keys before and after must stay. */
+    /* Apply the puts before the remaining deletions, so that a directory with
+     * keys both before and after the load never becomes empty. */
     for (size_t i = 0; i < d->count; i++) {
         const struct kv_item *item = &d->items[i];
         struct mirror_entry *old = mirror_find(&m->keys, item->key);
         if (old != NULL && old->load == m->load) {
-            puts[i].type = KV_EVENT_DELETE; /* a server has repeated the key */
+            /* The server sent this key twice; the type marks it to be
+             * skipped. */
+            puts[i].type = KV_EVENT_DELETE;
             continue;
         }
         const bool is_new = old == NULL || is_replaced(old, item);
         if (old != NULL && is_new) {
             (void)add_deletion(m, &gone, old, now_ns);
         }
-        /* With stock etcd, attributes exist only here. They survive a
-         * restore, but not the key's recreation. */
+        /* With stock etcd, attributes exist only in the copy. They are kept
+         * after a restore, but dropped if the key was deleted and recreated. */
         if (old != NULL && old->create_revision != item->create_revision) {
             mirror_set_attrs(old, BYTES_NONE);
         }

@@ -1,15 +1,18 @@
-/* Fills the copy: a load in pages, and then a watch from that revision on.
+/* Fills the mirror's copy of the keys. A load reads the keys page by page at
+ * one revision, and then a watch, the feed, delivers all later changes.
  *
  *   load --complete--> watch --missed events, or a gap--> load
  *
- * After a gap the cluster may have been restored, and may have reached the same
- * revisions with other contents.  So the keys are loaded at the copy's own
- * revision: the watch then resumes from a true state in any case, and without a
- * restore it misses no event.  No key is read if a native member confirms the
- * revision's commit time (struct client_stamp).  If the cluster lacks the
- * revision, the newest one is loaded.
+ * During a gap (a reconnection; see client.h) the cluster may have been
+ * restored from a backup, and may have reused revisions for other contents. So
+ * the keys are reloaded at the copy's own revision. The watch then always
+ * resumes from a correct state, and misses no event unless there was a restore.
+ * No key is read if a native member (client_is_native()) confirms that
+ * revision's commit time. If the cluster does not have that revision, its
+ * newest one is loaded.
  *
- * Requests wait until a load is complete and watchers have its difference.
+ * Requests wait until a load is complete and watchers have been notified of the
+ * differences.
  *
  * A native member sends only the copy's keys, without values.  On any other
  * server all keys are watched, so that every revision has an event.  If the
@@ -95,7 +98,8 @@ static struct kv_event removal(struct mirror *m, struct mirror_entry *entry,
                                struct buf *key)
 {
     const struct kv_item was = mirror_item(entry);
-    /* After a restore too, a deletion is newer than the version it removes. */
+    /* A deletion must have a higher revision than the version that it removes,
+     * even if a restore has lowered the cluster's revision. */
     revision = revision > was.mod_revision ? revision : was.mod_revision + 1;
     buf_clear(key);
     buf_append(key, was.key);
@@ -110,8 +114,9 @@ static struct kv_event removal(struct mirror *m, struct mirror_entry *entry,
 
 /* --- moves --- */
 
-/* Stock etcd has no attributes, so a moved key gets those that the copy has
- * for its old name. This mirror's own moves have them from the plan. */
+/* Gives a moved key the attributes that the copy holds for its old name,
+ * because stock etcd stores none. For this mirror's own moves, the plan has
+ * already set them. */
 static void copy_moved_attrs(const struct mirror *m, struct kv_event *e)
 {
     const struct mirror_entry *from =
@@ -126,7 +131,8 @@ static void copy_moved_attrs(const struct mirror *m, struct kv_event *e)
 
 /* --- the watch --- */
 
-/* Caches the values that this mirror has written, which the feed omits. */
+/* Caches the values that this mirror's own transaction has written, because the
+ * events from a native member carry no values. */
 static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
 {
     const bool holds = sent->success_count > 0;
@@ -147,18 +153,21 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
     }
 }
 
-/* The time and inode number that a directory keeps when it moves. If it is
- * removed before a stat has fetched its times, it shows this estimate. */
+/* A directory that may have moved, with the mtime and inode number that it
+ * keeps under its new name. This mtime is an estimate, which is reported if the
+ * directory is removed before a stat has fetched its real times. */
 struct moved_group {
     struct bytes from, to;
-    bool by_marker; /* else it has moved only if `from` is gone afterwards */
+    /* Its marker key moved. Otherwise the directory counts as moved only if no
+     * key is left under `from`. */
+    bool by_marker;
     int64_t mtime_ns;
     uint64_t ino;
 };
 
-/* Adds the directories that may have moved with the key: its own if it is a
- * marker, and the new ones above it. Skips those that the previous move,
- * `before`, has added. */
+/* Appends to `all` the directories that may have moved with the key of event
+ * `e`: the key's own directory if the key is a marker, and its parents that do
+ * not exist yet. Skips those already added for `before`, the previous move. */
 static void add_moved_groups(struct mirror *m, const struct kv_event *e,
                              const struct kv_event *before, struct buf *all)
 {
@@ -194,7 +203,8 @@ static void add_moved_groups(struct mirror *m, const struct kv_event *e,
     }
 }
 
-/* An array of struct moved_group, made before the revision is applied. */
+/* Returns an array of struct moved_group for the directories that the events
+ * may move. Call it before the events are applied to the copy. */
 static struct buf moved_groups(struct mirror *m, const struct kv_event *events,
                                size_t count)
 {
@@ -268,7 +278,9 @@ static void apply_revision(struct mirror *m, const struct kv_event *events,
         } else if (exists != NULL) {
             *to = removal(m, exists, revision,
                           m->plain ? now_ns : e.item.mtime_ns, &unused);
-            to->item.key = e.item.key; /* lives as long as the events */
+            /* Use the event's key, because the next removal overwrites
+             * `unused`. */
+            to->item.key = e.item.key;
             to->moved_to = e.moved_to;
             to->along = e.along;
             applied_count++;
@@ -322,8 +334,8 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
 
 static void report_failure(struct mirror *m, enum status st)
 {
-    /* The success of a watch is not reported, so a denial expires unless a
-     * retry renews it. */
+    /* There is no callback when a watch succeeds. So the denied status expires
+     * by itself, unless a retry is denied again. */
     if (st == ST_DENIED || st == ST_USER_EMPTY) {
         m->denied_until_ns = loop_now_ns() + (RETRY_MS + 2000) * NS_PER_MS;
     }
@@ -400,8 +412,9 @@ static bool loads_locks(const struct mirror *m)
     return m->page_range == m->options.keys_count;
 }
 
-/* Handles one loaded key. The first load stores it at once, unless there is
- * a cache; otherwise it joins the difference if the copy lacks this version. */
+/* Handles one loaded key. The first load stores it in the copy at once, unless
+ * there is a cache. Other loads add it to m->difference, unless the copy
+ * already has this version. */
 static void load_item(struct mirror *m, const struct kv_item *item,
                       int64_t now_ns)
 {
@@ -413,8 +426,9 @@ static void load_item(struct mirror *m, const struct kv_item *item,
         old->load = m->load;
         return;
     }
-    m->is_intact &= loads_locks(
-        m); /* the set of lock records depends on the server's version */
+    /* A differing lock record does not indicate a restore: which lock records a
+     * server sends depends on its version. */
+    m->is_intact &= loads_locks(m);
     if (m->was_loaded || old != NULL || m->gate != NULL) {
         mirror_difference_add(&m->difference, item);
         return;
@@ -461,8 +475,8 @@ static void loaded(struct mirror *m)
     }
 }
 
-/* Checks a response of the load. Returns false if the load does not continue
- * from it. */
+/* Checks the response to a load request. Returns false if the caller must not
+ * use it, because the load has ended or will be restarted. */
 static bool accept_response(struct mirror *m)
 {
     const struct kv_call *call = &m->page.call;
@@ -525,8 +539,8 @@ static void continue_load(struct mirror *m)
     }
 }
 
-/* Continues with the lock records: the other keys are known to be
- * correct. */
+/* Skips to loading the lock records, because the copy's other keys are known to
+ * be correct. */
 static void skip_keys(struct mirror *m)
 {
     m->skips_keys = true;
@@ -534,7 +548,8 @@ static void skip_keys(struct mirror *m)
     continue_load(m);
 }
 
-/* Unless the server confirms the commit time, the keys are compared. */
+/* Handles the check of the last revision's commit time. If the server confirms
+ * the time, the copy is valid. Otherwise all keys are loaded and compared. */
 static void stamp_done(struct kv_call *call)
 {
     struct mirror *m = container_of(call, struct mirror, page.call);
@@ -686,10 +701,12 @@ void mirror_feed_verify(struct mirror *m)
 {
     mirror_feed_stop(m);
     if (m->loads) {
-        kv_cancel(m->remote, &m->page.call); /* its end restarts the load */
-    } else if (m->is_loaded) { /* otherwise a retry is scheduled */
+        /* The canceled request's callback restarts the load. */
+        kv_cancel(m->remote, &m->page.call);
+    } else if (m->is_loaded) { /* else a retry is already scheduled */
         m->is_loaded = false;
-        /* A server that ends every watch must not be read in a tight loop. */
+        /* Delay the reload, so that a server that ends every watch does not
+         * cause a tight loop. */
         retry_at(m, m->loaded_ns + RETRY_MS * NS_PER_MS);
     }
 }

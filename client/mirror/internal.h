@@ -16,7 +16,8 @@
 
 #define NS_PER_MS INT64_C(1000000)
 
-#define MIRROR_VALUES_SIZE_MAX ((size_t)64 << 20) /* cached values */
+/* The limit for the total size of cached values. */
+#define MIRROR_VALUES_SIZE_MAX ((size_t)64 << 20)
 #define MIRROR_REFRESH_NS      (30000 * NS_PER_MS)
 
 /* --- keys.c: the copy --- */
@@ -25,15 +26,18 @@ struct mirror_entry {
     struct omap_node node;
     struct list recent;    /* in mirror_keys.recent, if it has a value */
     struct payload *value; /* NULL: not cached, or empty */
-    int64_t value_base;    /* if not 0, `value` is from this older revision */
+    /* If not 0, `value` is outdated, and belongs to this revision. */
+    int64_t value_base;
     struct payload *attrs;
     int64_t create_revision, mod_revision, version, lease;
     int64_t mtime_ns, written_ns, changed_ns;
     bool attrs_older;
     uint64_t size, ino; /* ino is 0 with stock etcd */
     uint32_t sum;
-    uint32_t load;          /* the last load that saw this key */
-    uint32_t survived_load; /* the last load that found the same file changed */
+    uint32_t load; /* number of the last load that confirmed this entry */
+    /* The number of the last load that found this key modified, but not
+     * recreated. */
+    uint32_t survived_load;
     uint8_t key[];
 };
 
@@ -42,8 +46,8 @@ struct mirror_entry {
 struct mirror_group {
     struct hmap_node node;
     int64_t mtime_ns, written_ns, changed_ns;
-    int64_t revision; /* of the last event that may have changed them */
-    bool exact;       /* they were fetched after that event */
+    int64_t revision; /* of the last event that may have changed the times */
+    bool exact;       /* the times were fetched after that event */
     uint64_t ino;     /* see number_groups(); 0: use the marker's */
     size_t size;
     uint8_t name[];
@@ -67,33 +71,34 @@ static inline bool mirror_is_marker(struct bytes key)
 void mirror_keys_init(struct mirror_keys *k);
 void mirror_keys_fini(struct mirror_keys *k);
 struct mirror_entry *mirror_find(const struct mirror_keys *k, struct bytes key);
-/* Whether any key has this prefix. */
+/* Returns true if any key starts with `beginning`. */
 bool mirror_has_below(const struct mirror_keys *k, struct bytes beginning);
 struct mirror_group *mirror_group_find(const struct mirror_keys *k,
                                        struct bytes name);
 /* Marks the times of all directories above the key as estimates. */
 void mirror_invalidate_times(struct mirror_keys *k, struct bytes key);
 void mirror_invalidate_all_times(struct mirror_keys *k);
-/* Stores a version of a key, without its value. Returns the number of groups
- * that this created (kv_event.groups_changed). */
+/* Stores a version of a key, without its value. Returns the number of
+ * directories that this has created (kv_event.groups_changed). */
 uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
                     int64_t now_ns, bool same_bytes, struct mirror_entry **ret);
 uint32_t mirror_remove(struct mirror_keys *k, struct mirror_entry *e,
                        int64_t now_ns);
 void mirror_keep_value(struct mirror_keys *k, struct mirror_entry *e,
                        struct bytes value);
-/* Caches a value made of the first `shared` bytes of the older value and
- * `rest`. If the checksum is wrong, the entry has no value afterwards. */
+/* Caches the entry's new value, which is the first `shared` bytes of its
+ * outdated value followed by `rest`. If the result has the wrong checksum, the
+ * entry is left without a value. */
 void mirror_extend_value(struct mirror_keys *k, struct mirror_entry *e,
                          uint64_t shared, struct bytes rest);
 void mirror_drop_value(struct mirror_keys *k, struct mirror_entry *e);
 void mirror_set_attrs(struct mirror_entry *e, struct bytes attrs);
-/* Whether the entry is this very version. The revision alone does not show
- * that after a restore. */
+/* Returns true if the entry and the item are the same version of a key. Equal
+ * revisions do not prove that, because a restored cluster reuses revisions. */
 bool mirror_is_version(const struct mirror_entry *e,
                        const struct kv_item *item);
 bool mirror_has_value(const struct mirror_entry *e);
-/* The item has no value. */
+/* Returns the entry as an item, without its value. */
 struct kv_item mirror_item(const struct mirror_entry *e);
 bool mirror_peek(const struct mirror_keys *k, struct bytes key,
                  struct kv_item *ret);
@@ -109,7 +114,7 @@ bool mirror_query(struct mirror_keys *k, struct arena *a,
 struct mirror_change {
     struct bytes key;
     bool exists;
-    bool value_kept, lease_kept; /* the transaction leaves it unchanged */
+    bool value_kept, lease_kept; /* not changed by the transaction */
     bool attrs_kept;
     struct bytes value;
     int64_t lease;
@@ -120,11 +125,13 @@ struct mirror_change {
 struct mirror_level {
     const struct kv_txn_spec *spec;
     bool holds;
-    bool is_independent; /* nested among other writes: either branch is
-                            acceptable */
+    /* This transaction is nested next to other writes, and the server may take
+     * either of its branches. */
+    bool is_independent;
 };
 
-/* The move of a directory.  Both names end in '/'; empty: there is none. */
+/* The move of a directory. Both names end in '/', or are empty if no directory
+ * moves. */
 struct mirror_move {
     struct bytes from, to;
 };
@@ -137,11 +144,12 @@ struct mirror_plan {
     size_t levels_count;
     struct kv_compare *guards;
     size_t guards_count, guards_capacity;
-    bool writes; /* there is something to send */
+    bool writes; /* the plan has writes to send to the server */
     struct kv_keys missing;
-    int64_t *counts; /* of deletions and moves, in order */
+    /* The number of keys that each deletion or move affects, in order. */
+    int64_t *counts;
     size_t counts_count, counts_capacity;
-    struct kv_txn_spec sent; /* what to send */
+    struct kv_txn_spec sent; /* the transaction to send to the server */
 };
 
 /* Plans a transaction for stock etcd, allocating from `a`. ST_NOT_FOUND
@@ -150,11 +158,11 @@ struct mirror_plan {
 enum status mirror_plan(struct mirror_keys *k, struct arena *a,
                         const struct kv_txn_spec *spec,
                         struct mirror_plan *ret) MUST_USE;
-/* Whether the server took the planned branches. */
+/* Returns true if the server took the branches that the plan chose. */
 bool mirror_plan_was_taken(const struct mirror_plan *p,
                            const struct kv_txn_result *response);
-/* Plans a transaction for a keelfs member. The branches are chosen on the
- * copy too, but their operations are sent unchanged. */
+/* Plans a transaction for a keelfs member. As in mirror_plan(), the copy
+ * decides which branches run, but their operations are sent unchanged. */
 enum status mirror_plan_whole(struct mirror_keys *k, struct arena *a,
                               const struct kv_txn_spec *spec,
                               struct mirror_plan *ret) MUST_USE;
@@ -177,27 +185,38 @@ enum mirror_stage {
     REQUEST_WAITING, /* waits for the copy to reach a revision */
     REQUEST_FETCHING,
     REQUEST_SENT,   /* waits for the cluster's response */
-    REQUEST_WRITTEN /* waits for its events */
+    REQUEST_WRITTEN /* committed; waits for its events from the feed */
 };
 
 struct mirror_request {
     struct list link; /* in mirror.requests */
     struct mirror *mirror;
-    struct kv_call *call; /* NULL: completed, but its events are still due */
+    /* NULL if the call has been completed while the write still waits for its
+     * events. */
+    struct kv_call *call;
     const void *maker;
     enum mirror_stage stage;
     bool is_txn;
     bool plain; /* mirror.plain when the transaction was planned */
     bool synced;
-    bool is_recalled; /* its fetch was cancelled for the last known state */
-    bool has_failed;  /* the cluster found a compare of lock records false */
+    /* The fetch was canceled in order to serve the last known state. */
+    bool is_recalled;
+    /* The server rejected the write, which compares a range of lock records. */
+    bool has_failed;
     bool requested_times; /* it has requested directory times */
     bool fetched;         /* it has fetched values before */
-    bool holds;    /* it pauses the feed, so that no event outdates its fetch */
-    bool done;     /* it changed nothing: only its results are missing */
-    int64_t needs; /* the revision that it waits for; while SYNCING, the number
-                      of its sync */
-    uint64_t epoch; /* mirror.epoch when it last ran or synchronized */
+    /* The request has paused the feed, so that no event can make the fetched
+     * values outdated. */
+    bool holds;
+    /* The write succeeded without changing a key, so no events will come; only
+     * its results remain to be built. */
+    bool done;
+    /* The revision that the request waits for. In REQUEST_SYNCING, it is
+     * instead the sync.number of the read that the request waits for. */
+    int64_t needs;
+    /* mirror.epoch when the request last ran, or when its read of the cluster's
+     * revision was sent. */
+    uint64_t epoch;
     int64_t deadline_ns;
     struct arena arena;
     struct mirror_plan plan;
@@ -210,7 +229,7 @@ struct mirror_request {
     } inner;
 };
 
-/* The versions that a reload has found, and that the copy lacks. */
+/* The key versions that a reload has read and that are not in the copy. */
 struct mirror_difference {
     struct arena arena;
     struct kv_item *items;
@@ -219,9 +238,9 @@ struct mirror_difference {
 
 #define MIRROR_UNREACHABLE_MS 5000
 
-/* The interface of a cache (client/cache/). The feed passes its input to the
- * cache, which calls the mirror_apply_...() functions later, in the same
- * order. */
+/* The interface of a cache (client/cache/). The feed passes its events,
+ * progress reports and completed loads to the cache, which later hands them to
+ * the mirror_apply_...() functions in the same order. */
 struct mirror_gate {
     void (*on_events)(struct mirror_gate *gate, const struct kv_event *events,
                       size_t count, struct kv_header header);
@@ -230,10 +249,12 @@ struct mirror_gate {
     /* Discards the input that is not applied yet. Returns true if that
      * included a load. */
     bool (*drop)(struct mirror_gate *gate);
-    /* The outcome of a linearizable read, or a failure of the feed. */
+    /* Reports the result of a linearizable read, or a failure of the feed. */
     void (*on_response)(struct mirror_gate *gate, enum status st);
     int64_t unreachable_since_ns; /* as in kv_status */
-    bool is_refused;              /* the user is refused: no last known state */
+    /* The cluster has refused the user, so the last known state must not be
+     * served. */
+    bool is_refused;
 };
 
 struct mirror {
@@ -244,23 +265,28 @@ struct mirror {
     struct loop *loop;
     struct loop_hook hook;
     struct loop_timer *timer;
-    int64_t timer_ns; /* 0: off */
+    int64_t timer_ns; /* when the timer fires; 0: it is not set */
     bool stopping;
-    bool plain;     /* the server lacks lib/proto/extension.h */
+    bool plain;     /* the server has no keelfs extensions (stock etcd) */
     bool is_native; /* client_is_native(), as of the last load */
     /* The server is not native, and the user may not read all keys. The feed
-     * then covers only the first range, and no lock records. */
+     * then watches only options.keys[0], and no lock records. */
     bool is_narrow;
-    /* Lock records are loaded at the first request for them. */
+    /* Whether lock records have been requested, and whether they are loaded.
+     * They are loaded on first use. */
     bool wants_locks, has_locks;
 
     struct mirror_keys keys;
-    int64_t revision; /* applied to the copy and delivered to watchers */
+    /* The last revision that was applied to the copy and delivered to
+     * watchers. */
+    int64_t revision;
     struct kv_header header;
-    /* Counts gaps. Revisions from an earlier epoch may be of a lost history. */
+    /* The number of gaps (client.h) so far. A revision from an earlier epoch
+     * may no longer be valid, because the cluster may have been restored
+     * since. */
     uint64_t epoch;
 
-    struct list requests; /* all that are in progress */
+    struct list requests; /* all requests in progress */
     struct list finished; /* kv_call.link: calls whose `done` is due */
     struct list watches;  /* kv_watch.link */
     bool is_scheduled;    /* a request may be able to proceed */
@@ -270,24 +296,28 @@ struct mirror {
     struct kv_range page;
     struct buf page_key;
     bool feeds, loads, is_loaded, was_loaded;
-    int64_t denied_until_ns; /* the status reports a denial until then */
-    bool is_intact; /* the copy is a whole state at `revision`, though perhaps
-                       of a lost history */
+    int64_t denied_until_ns; /* kv_status.denied is true until this time */
+    /* The copy is the complete state at `revision`, although a restore may have
+     * discarded that revision since. */
+    bool is_intact;
     struct client_stamp stamp;
     uint64_t page_epoch;
     int64_t loaded_ns; /* when the last load ended */
-    size_t page_range; /* index in options.keys; then the lock records */
-    bool skips_keys;   /* this load reads only lock records */
+    /* The index in options.keys of the range being loaded; keys_count means the
+     * lock records. */
+    size_t page_range;
+    bool skips_keys; /* this load reads only lock records */
     struct mirror_difference difference;
     int64_t page_limit;
     int64_t load_revision;
     uint32_t load;
     int64_t retry_ns; /* 0: no retry is scheduled */
 
-    int64_t times_ns; /* serializable reads fetch no times before this */
+    /* Until this time, serializable reads do not fetch directory times. */
+    int64_t times_ns;
 
-    /* See progress.c. */
-    int64_t same_until; /* the copy is also the state at this revision */
+    /* Fields of progress.c. */
+    int64_t same_until; /* no copied key has changed up to this revision */
     int64_t progress_revision, progress_ns;
     struct kv_range check;
     bool checks;
@@ -311,43 +341,45 @@ static inline bool mirror_is_stale(const struct mirror *m)
     return mirror_has_last_known(m) && m->gate->unreachable_since_ns != 0;
 }
 
-/* Makes the requests run at the end of this loop iteration. */
+/* Schedules the pending requests to run at the end of this loop iteration. */
 void mirror_schedule(struct mirror *m);
 
 /* Wakes the requests that wait for the copy's new revision. */
 void mirror_revision_advanced(struct mirror *m);
-/* This mirror's write that made the revision; NULL if there is none. */
+/* Returns this mirror's write request that created `revision`, or NULL. */
 struct mirror_request *mirror_written(struct mirror *m, int64_t revision);
 /* Completes a write after its events have been delivered. */
 void mirror_finish_write(struct mirror_request *req);
 /* After a load, fails the writes whose events will never arrive. */
 void mirror_end_lost_writes(struct mirror *m);
-/* Starts a verification, because the cluster may have been restored. */
+/* Starts verifying the copy after a gap (client.h), because the cluster may
+ * have been restored from a backup. */
 void mirror_on_gap(void *mirror);
 void mirror_wake_at(struct mirror *m, int64_t at_ns);
 int64_t mirror_wall_ns(void);
 
 /* --- progress.c --- */
-/* Checks with the server whether the copy is current up to this revision. */
+/* Asks the server to confirm that the copy is current up to `revision`. */
 void mirror_request_progress(struct mirror *m, int64_t revision);
 void mirror_on_progress(struct kv_watch *watch, int64_t revision);
 void mirror_apply_progress(struct mirror *m, int64_t revision);
-/* A timer callback. It advances the revision of an idle feed, which could
- * otherwise be compacted before the feed resumes from it. */
+/* A timer callback that advances the revision of an idle feed. Otherwise that
+ * revision could be compacted, and the feed could not resume from it. */
 void mirror_progress_refresh(void *mirror);
 
 /* --- difference.c --- */
 void mirror_difference_clear(struct mirror_difference *d);
 void mirror_difference_add(struct mirror_difference *d,
                            const struct kv_item *item);
-/* Applies the difference to the copy, removes the keys that the load has not
- * seen, and notifies the watchers. */
+/* Applies m->difference to the copy, removes the keys that the load did not
+ * return, and notifies the watchers. */
 void mirror_difference_apply(struct mirror *m);
 
 /* --- moves.c --- */
 /* Sets moved_from, moved_to and along in the events of one revision, where the
- * server has not.  The copy does not have that revision yet.  `own` is the plan
- * of the write that made it; NULL for another client's. */
+ * server has not set them. Call it before the events are applied to the copy.
+ * `own` is the plan of this mirror's write that created the revision, or NULL
+ * if another client created it. */
 void mirror_complete_moves(const struct mirror *m,
                            const struct mirror_plan *own,
                            struct kv_event *events, size_t count);
@@ -355,15 +387,15 @@ void mirror_complete_moves(const struct mirror *m,
 /* --- feed.c --- */
 void mirror_notify(struct mirror *m, const struct kv_event *events,
                    size_t count, const void *maker);
-/* Applies a put to the copy, and returns its event. `c` is the planned
- * change if this mirror wrote it to stock etcd; otherwise NULL. */
+/* Applies a put to the copy, and returns its event. If this mirror sent the put
+ * to stock etcd, `c` is the planned change; otherwise `c` is NULL. */
 struct kv_event mirror_put(struct mirror *m, const struct kv_item *item,
                            const struct mirror_change *c, int64_t now_ns);
 void mirror_apply_events(struct mirror *m, const struct kv_event *events,
                          size_t count, struct kv_header header);
 void mirror_apply_load(struct mirror *m);
-/* Starts a new mirror whose copy the caller has filled with the state at
- * this revision. */
+/* Starts a new mirror from a saved state. The caller has already filled the
+ * copy with the keys as of `revision`. */
 void mirror_resume_from(struct mirror *m, int64_t revision);
 /* Returns kv_range_spec.lock_scope for a request of these keys. */
 struct kv_keys mirror_lock_scope(const struct mirror *m, struct kv_keys keys);

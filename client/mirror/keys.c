@@ -1,11 +1,11 @@
-/* The copy: sorted keys, the times of their directories, and recently used
- * values. */
+/* The mirror's copy: the sorted keys, the times of their directories, and the
+ * recently used values. */
 
 #include "client/mirror/internal.h"
 #include "lib/base/hash/crc32c.h"
 
-/* Limits on the directories that are tracked for one key, which may consist
- * of slashes. */
+/* Limits on the number of parent directories that are tracked for one key, and
+ * on the size of their names. A key could consist entirely of slashes. */
 #define LEVELS_MAX     512u
 #define GROUP_SIZE_MAX 4096u
 
@@ -30,7 +30,8 @@ bool mirror_has_below(const struct mirror_keys *k, struct bytes beginning)
     return node != NULL && bytes_starts_with(node->key, beginning);
 }
 
-/* The next modification time: it grows even if the clock does not. */
+/* Returns the next modification time, which is later than old_ns even if the
+ * clock has not advanced. */
 static int64_t later(int64_t old_ns, int64_t now_ns)
 {
     return now_ns > old_ns ? now_ns : old_ns + (old_ns < INT64_MAX);
@@ -106,9 +107,9 @@ static void group_end(struct mirror_keys *k, struct bytes name)
     }
 }
 
-/* Updates the directories above a key that is being added (`is_added`) or
- * removed, and is not in the copy during the call. Returns how many of them
- * appear or disappear. */
+/* Updates the parent directories of a key that is being added (`is_added`) or
+ * removed. The key must not be in the copy during the call. Returns how many
+ * directories appear or disappear. */
 static uint32_t groups_changed(struct mirror_keys *k, struct bytes key,
                                bool is_added, int64_t now_ns)
 {
@@ -227,10 +228,10 @@ static struct mirror_entry *entry_new(struct mirror_keys *k, struct bytes key)
     return e;
 }
 
-/* Events do not carry the inode number of a directory without a marker. So
- * each of the `made` new directories above the key gets a number here, which it
- * keeps when a marker is added or deleted. A load always gives the same
- * numbers. */
+/* Assigns inode numbers to the `made` new parent directories of the item's key,
+ * because events carry none for a directory without a marker. A directory keeps
+ * its number when a marker is added or deleted. The first load derives the
+ * numbers from the names alone, so they are the same each time. */
 static void number_groups(struct mirror_keys *k, const struct kv_item *item,
                           uint32_t made)
 {
@@ -258,8 +259,9 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
         e = entry_new(k, item->key);
     }
     if (item->ino != 0) { /* a keelfs member sends times and attributes */
-        /* A marker that is loaded late, or replaces another, gives its inode
-         * number to the directory. */
+        /* A directory takes the inode number of its marker if the marker
+         * replaces another one, or is loaded after other keys of the
+         * directory. */
         const bool replaced = (e->ino != 0 || k->loads) &&
                               e->ino != item->ino &&
                               mirror_group_find(k, item->key) != NULL;
@@ -278,7 +280,8 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
         e->create_revision != item->create_revision) {
         mirror_drop_value(k, e);
     } else if (e->value_base == 0) {
-        e->value_base = e->mod_revision; /* the new value may begin with it */
+        /* Keep the old value, because the new one may begin with it. */
+        e->value_base = e->mod_revision;
     }
     e->create_revision = item->create_revision;
     e->mod_revision = item->mod_revision;
@@ -376,8 +379,8 @@ bool mirror_peek(const struct mirror_keys *k, struct bytes key,
     return e != NULL;
 }
 
-/* The group that stands for the key in a grouped range; empty if none
- * does. */
+/* Returns the directory under which a grouped range lists the key, or an empty
+ * name if the key is listed itself. */
 static struct bytes group_of(const struct kv_range_spec *spec, struct bytes key)
 {
     if (!spec->grouped || spec->group_from >= key.size) {
@@ -390,13 +393,13 @@ static struct bytes group_of(const struct kv_range_spec *spec, struct bytes key)
                : (struct bytes){key.data, (size_t)(slash - key.data) + 1};
 }
 
-/* The first key after all keys of the group. */
+/* Returns the first entry that sorts after all keys of the directory. */
 static struct omap_node *first_after(const struct mirror_keys *k,
                                      struct bytes group)
 {
     struct buf end = {0};
     buf_append(&end, group);
-    end.data[end.size - 1]++; /* it is '/', so this cannot overflow */
+    end.data[end.size - 1]++; /* the last byte is '/': no overflow */
     struct omap_node *node = omap_from(&k->entries, buf_bytes(&end));
     buf_fini(&end);
     return node;

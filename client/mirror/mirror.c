@@ -18,11 +18,11 @@
 #include "lib/proto/extension.h"
 
 #define REQUEST_MS 7000
-/* How long a serializable read waits for a directory's times, and how long such
- * reads use the estimate after a failure. */
+/* TIMES_MS is how long a serializable read waits for a directory's times. After
+ * a failed fetch, such reads use the estimated times for TIMES_PAUSE_MS. */
 #define TIMES_MS       1000
 #define TIMES_PAUSE_MS 5000
-#define TICK_MS        200 /* how late a request may end */
+#define TICK_MS        200 /* interval for checking deadlines */
 
 /* A read of the cluster's revision, shared by all requests that were waiting
  * when it was sent. */
@@ -30,7 +30,9 @@ struct sync {
     struct mirror *mirror;
     struct kv_range range;
     uint64_t number, epoch;
-    int64_t known; /* the copy's revision when it was sent; 0: unverified */
+    /* The copy's revision when the read was sent, or 0 if the copy was not
+     * verified then. */
+    int64_t known;
 };
 
 static struct mirror *mirror_of(struct kv *kv)
@@ -92,7 +94,8 @@ static void request_free(struct mirror_request *req)
     free(req);
 }
 
-/* A read that accepts the last known state is retried until its deadline. */
+/* Returns true if the failed request is to be retried. A read that accepts the
+ * last known state (kv_call.last_known) is retried until its deadline. */
 static bool retries(const struct mirror_request *req, enum status st)
 {
     const struct mirror *m = req->mirror;
@@ -103,7 +106,8 @@ static bool retries(const struct mirror_request *req, enum status st)
            mirror_has_last_known(m) && loop_now_ns() < req->deadline_ns;
 }
 
-/* The call's `done` may submit other calls, and free this one. */
+/* Completes and frees the request, unless it is to be retried. The call's
+ * `done` may submit other calls, and may free its own call. */
 static void respond(struct mirror_request *req, enum status st)
 {
     struct kv_call *call = req->call;
@@ -115,11 +119,12 @@ static void respond(struct mirror_request *req, enum status st)
         mirror_schedule(req->mirror);
         return;
     }
-    list_remove(&req->link); /* hides it while `done` runs */
+    list_remove(&req->link); /* `done` must not find it in the list */
     if (call != NULL) {
         call->status = st;
         call->header = req->mirror->header;
-        if (mirror_is_stale(req->mirror)) { /* a load may be half done */
+        if (mirror_is_stale(req->mirror)) {
+            /* m->header may already have the revision of an unfinished load. */
             call->header.revision = req->mirror->revision;
         }
         call->state = NULL;
@@ -128,8 +133,8 @@ static void respond(struct mirror_request *req, enum status st)
     request_free(req);
 }
 
-/* Completes the call at the end of the loop iteration, because `done` must
- * not run inside the owner's own call. The request is not freed. */
+/* Completes the call at the end of the loop iteration, because `done` must not
+ * run while the owner is inside a mirror function. The request is not freed. */
 static void end_soon(struct mirror_request *req, enum status st)
 {
     req->call->status = st;
@@ -192,7 +197,8 @@ static void wait_for(struct mirror_request *req, int64_t revision)
     mirror_schedule(req->mirror);
 }
 
-/* The cluster contradicts the copy, although no gap was seen. */
+/* Reloads the copy, because a response contradicts it although there was no
+ * gap. */
 static void distrust(struct mirror *m)
 {
     m->is_intact = false;
@@ -201,8 +207,8 @@ static void distrust(struct mirror *m)
 
 static void sync(struct mirror_request *req);
 
-/* Whether the error may be due to a change of server or history since the
- * request was sent. */
+/* Returns true if the error may be caused by a switch to another server, or by
+ * a restore, since the request was sent. */
 static bool is_outdated(const struct mirror_request *req, enum status st)
 {
     return req->epoch != req->mirror->epoch &&
@@ -254,8 +260,8 @@ static void fetched(struct kv_call *call)
             distrust(m);
         }
     }
-    /* If the values are not the copy's, wait for the events that explain
-     * that. */
+    /* If the fetched versions may differ from the copy's, wait until the copy
+     * has reached the revision of the response. */
     is_same &= req->holds || keys_single(&req->inner.range.spec.keys);
     wait_for(req, is_same ? 0 : call->header.revision);
 }
@@ -270,8 +276,9 @@ static void send_range(struct mirror_request *req, struct kv_range_spec spec,
     spec.keys = (struct kv_keys){buf_bytes(&req->from), buf_bytes(&req->end)};
     spec.lock_scope = mirror_lock_scope(req->mirror, spec.keys);
     int64_t ms = left_ms(req);
-    if ((spec.group_itself || spec.grouped) &&
-        spec.serializable) { /* the estimate will do */
+    if ((spec.group_itself || spec.grouped) && spec.serializable) {
+        /* Use a short timeout, because the estimated times are an
+         * acceptable fallback. */
         ms = ms / 2 < TIMES_MS ? (ms + 1) / 2 : TIMES_MS;
     }
     req->inner.range = (struct kv_range){
@@ -280,9 +287,10 @@ static void send_range(struct mirror_request *req, struct kv_range_spec spec,
     kv_range(req->mirror->remote, &req->inner.range);
 }
 
-/* Fetches values that are not cached. A native feed carries no values, so a
- * key that changes often could outdate every fetch. From the second attempt on,
- * the feed is therefore paused meanwhile. */
+/* Fetches values that are not cached. Events from a native member carry no
+ * values, so a key that changes often could be outdated again after every
+ * fetch. From the second attempt on, the feed is therefore paused during the
+ * fetch. */
 static void fetch(struct mirror_request *req, struct kv_keys keys,
                   int64_t limit)
 {
@@ -303,8 +311,8 @@ static void fetch(struct mirror_request *req, struct kv_keys keys,
 
 /* --- older revisions, which the cluster serves --- */
 
-/* Copies the items, and gives each directory its current marker's inode
- * number. */
+/* Copies the items, and gives each directory the inode number that its marker
+ * has now. */
 static void copy_items(struct mirror_request *req, struct kv_range_result *r)
 {
     struct kv_item *items =
@@ -354,7 +362,8 @@ static void forward_txn_done(struct kv_call *call)
     txn_of(req)->result = req->inner.txn.result;
     for (size_t i = 0;
          call->status == ST_OK && i < txn_of(req)->result.results_count; i++) {
-        /* The client has allocated the results for this call. */
+        /* The cast is safe: the client allocated these results for this
+         * call. */
         struct kv_op_result *r =
             (struct kv_op_result *)(uintptr_t)&txn_of(req)->result.results[i];
         if (r->type == KV_OP_RANGE) {
@@ -397,7 +406,8 @@ static void forward_txn(struct mirror_request *req)
 
 /* --- the current revision --- */
 
-/* `item`: NULL if the server does not know the times. */
+/* Stores the times of directory `name`, which were fetched at `revision`.
+ * `item` is NULL if the server returned no times. */
 static void accept_times(struct mirror *m, struct bytes name,
                          const struct kv_item *item, int64_t revision)
 {
@@ -406,8 +416,8 @@ static void accept_times(struct mirror *m, struct bytes name,
         return;
     }
     g->exact = true;
-    /* A directory deleted since has no inode number, and only a rough
-     * time. */
+    /* A directory that has been deleted meanwhile is returned without an inode
+     * number and with an inexact time. Keep the estimate then. */
     if (item != NULL && item->mtime_ns != 0 && item->ino != 0) {
         g->mtime_ns = item->mtime_ns;
         g->written_ns = item->written_ns;
@@ -415,7 +425,8 @@ static void accept_times(struct mirror *m, struct bytes name,
     }
 }
 
-/* If the server does not know the times, or refuses, the estimate stays. */
+/* Handles the response to a request for directory times. If the server returns
+ * none, or denies the request, the estimated times stay in use. */
 static void times_done(struct kv_call *call)
 {
     struct mirror_request *req =
@@ -466,10 +477,10 @@ static bool lists_estimate(struct mirror *m, const struct kv_range_spec *page)
     return found;
 }
 
-/* Events do not carry the times of directories.  They are fetched when a read
- * is about one directory alone.  The kernel caches what serializable reads
- * return, so those fetch them for listings too, while a server responds.
- * True: the request waits. */
+/* Fetches the times of directories, which events do not carry, and returns true
+ * if the request must wait for them. They are fetched for a read of a single
+ * directory. Serializable reads also fetch them for listings while a server
+ * responds, because the kernel caches the results of such reads. */
 static bool fetches_times(struct mirror_request *req,
                           const struct kv_range_spec *spec, bool serializable)
 {
@@ -499,8 +510,9 @@ static bool fetches_times(struct mirror_request *req,
     return req->requested_times;
 }
 
-/* Lock records are loaded at the copy's revision, so the copy catches up
- * first: that revision must not be compacted. */
+/* Loads the lock records for the first request that needs them. They are read
+ * at the copy's revision, which must not be compacted, so the copy first
+ * catches up with the cluster. */
 static void load_locks(struct mirror_request *req)
 {
     struct mirror *m = req->mirror;
@@ -527,7 +539,7 @@ static void read_range(struct mirror_request *req)
         respond(req, ST_FUTURE_REVISION);
     } else if ((revision > 0 && revision != m->revision) ||
                (range->spec.authors &&
-                !m->plain)) { /* authors are not copied */
+                !m->plain)) { /* the copy has no authors */
         forward_range(req);
     } else if (fetches_times(req, &range->spec, range->spec.serializable)) {
         return;
@@ -567,14 +579,16 @@ static void written(struct kv_call *call)
     const bool withdrawn =
         st == ST_NO_LEADER && req->epoch != req->mirror->epoch;
     if (taken && changed && call->header.revision <= req->mirror->revision) {
-        respond(req, ST_TIMEOUT); /* a reload has skipped its events */
+        /* The write was committed, but a reload has skipped its events. */
+        respond(req, ST_TIMEOUT);
     } else if (taken && changed) {
         req->needs = call->header.revision;
         req->stage = REQUEST_WRITTEN;
     } else if (req->call == NULL) {
         request_free(req);
     } else if (withdrawn && left_ms(req) > 1) {
-        wait_for(req, 0); /* to be planned again, on the verified copy */
+        /* Plan the write again once the copy is verified. */
+        wait_for(req, 0);
     } else if (st == ST_OK) {
         req->done = taken;
         req->has_failed = !taken && !r->succeeded &&
@@ -582,8 +596,8 @@ static void written(struct kv_call *call)
                           compares_lock_range(&txn_of(req)->spec);
         wait_for(req, call->header.revision);
     } else {
-        /* A move on stock etcd sends the values, which may exceed the
-         * request limit. */
+        /* On stock etcd a move sends the keys' values, which may exceed the
+         * request size limit. Report that as too many operations. */
         respond(req, st == ST_TOO_LARGE && req->plan.counts_count > 0
                          ? ST_TOO_MANY_OPS
                          : st);
@@ -624,12 +638,15 @@ void mirror_finish_write(struct mirror_request *req)
     if (req->call != NULL && req->is_txn &&
         !mirror_plan_results(&m->keys, &req->arena, &req->plan,
                              &txn_of(req)->result, &missing)) {
-        st = ST_TIMEOUT; /* committed, but its reads lack values */
+        /* The write was committed, but the values for its reads are not
+         * cached. */
+        st = ST_TIMEOUT;
     }
     respond(req, st);
 }
 
-/* A request to the cluster may outlive the call that it was made for. */
+/* Returns a copy of the call's author, because the request to the cluster may
+ * outlive the call. */
 static struct bytes author_of(struct mirror_request *req)
 {
     return arena_copy(&req->arena, req->call->author);
@@ -675,7 +692,8 @@ static void run_txn(struct mirror_request *req)
         }
     }
     if (!m->has_locks && compares_locks(&txn->spec)) {
-        respond(req, ST_DENIED); /* the caller has not seen the others' locks */
+        /* Without the lock records, other mounts' locks cannot be checked. */
+        respond(req, ST_DENIED);
         return;
     }
     if (!m->is_native && message_txn_append(&txn->spec) != NULL) {
@@ -696,13 +714,15 @@ static void run_txn(struct mirror_request *req)
     } else if (req->plan.writes) {
         send(req);
     } else if (!req->synced) {
-        sync(req); /* the copy must be current for this result */
+        /* A result without a write is valid only if the copy is current. */
+        sync(req);
     } else if (!mirror_plan_results(&m->keys, &req->arena, &req->plan,
                                     &txn->result, &missing)) {
         fetch(req, missing, 0);
     } else {
         mirror_feed_attrs(m, req);
-        /* Items show the new attributes. */
+        /* Build the results again, so that their items have the new
+         * attributes. */
         must(mirror_plan_results(&m->keys, &req->arena, &req->plan,
                                  &txn->result, &missing));
         respond(req, ST_OK);
@@ -722,7 +742,8 @@ void mirror_on_gap(void *mirror)
     list_each (at, &m->requests) {
         struct mirror_request *req =
             container_of(at, struct mirror_request, link);
-        /* It may carry values and revisions of a lost history. */
+        /* Withdraw a write that is being sent: it may contain values and
+         * revisions that a restore has discarded. */
         if (m->options.client != NULL && req->stage == REQUEST_SENT &&
             req->inner.txn.call.done == written) {
             client_withdraw(&req->inner.txn.call);
@@ -730,7 +751,8 @@ void mirror_on_gap(void *mirror)
     }
     mirror_feed_verify(m);
     if (m->options.client != NULL) {
-        client_suspend_watches(m->options.client); /* until it is verified */
+        /* Watches resume when the copy has been verified. */
+        client_suspend_watches(m->options.client);
     }
     mirror_schedule(m);
 }
@@ -751,7 +773,9 @@ static void sync_done(struct kv_call *call)
         m->gate->on_response(m->gate, st);
     }
     bool more = true;
-    while (more) { /* `done` may do anything to the list */
+    /* Restart the scan after each respond(), because `done` may change the
+     * list. */
+    while (more) {
         more = false;
         list_each (at, &m->requests) {
             struct mirror_request *req =
@@ -774,8 +798,8 @@ static void sync_done(struct kv_call *call)
     free(s);
 }
 
-/* Sends one read of the revision for the requests that have none in
- * flight. */
+/* Sends one read of the cluster's revision, shared by all requests in
+ * REQUEST_SYNCING that have no such read in flight. */
 static void send_syncs(struct mirror *m)
 {
     static uint64_t numbers;
@@ -822,8 +846,8 @@ static void run(struct mirror_request *req)
     if (req->done) {
         mirror_finish_write(req);
     } else if (req->has_failed) {
-        /* The cause may be a lock record that the feed omits, so a retry
-         * would fail too. */
+        /* The compare may have failed on a lock record that the feed omits. A
+         * retry would then fail too, so report the failure. */
         txn_of(req)->result = (struct kv_txn_result){.succeeded = false};
         respond(req, ST_OK);
     } else if (req->is_txn) {
@@ -836,7 +860,8 @@ static void run(struct mirror_request *req)
 static bool is_serializable(const struct mirror_request *req)
 {
     if (req->mirror->gate != NULL && req->mirror->gate->is_refused) {
-        return false; /* the cluster decides */
+        /* After a refusal, every read must be authorized by the cluster. */
+        return false;
     }
     if (!req->is_txn) {
         return range_of(req)->spec.serializable;
@@ -847,8 +872,8 @@ static bool is_serializable(const struct mirror_request *req)
            spec->success[0].range.serializable;
 }
 
-/* Serializable reads do not wait for a verification while there is no
- * leader. */
+/* Returns true if the copy can serve the request now. While there is no leader,
+ * serializable reads do not wait for the copy to be verified. */
 static bool can_run(const struct mirror_request *req)
 {
     const struct mirror *m = req->mirror;
@@ -882,7 +907,8 @@ static bool read_last_known(struct mirror_request *req)
                                &missing);
 }
 
-/* Returns true if the request has been completed. */
+/* Serves a read from the last known state while the cluster is unreachable.
+ * Returns true if the request has been completed. */
 static bool run_stale(struct mirror_request *req)
 {
     if (req->call == NULL || req->stage >= REQUEST_SENT || req->done ||
@@ -901,8 +927,8 @@ static bool run_stale(struct mirror_request *req)
     return true;
 }
 
-/* Runs one request that can proceed. Only one, because its `done` may end
- * others. */
+/* Runs one request that can proceed, and returns false if there is none. It
+ * runs only one, because that request's `done` may end other requests. */
 static bool run_one(struct mirror *m)
 {
     list_each (at, &m->requests) {
@@ -921,7 +947,8 @@ static bool run_one(struct mirror *m)
         }
         if (req->stage == REQUEST_WAITING && req->needs > 0 &&
             req->epoch != m->epoch) {
-            sync(req); /* that revision may be of a lost history */
+            /* A restore may have discarded the revision in req->needs. */
+            sync(req);
         }
         if (req->stage == REQUEST_WAITING && can_run(req)) {
             run(req);
@@ -998,7 +1025,8 @@ static void on_time(void *arg)
         }
     }
     if (any) {
-        mirror_schedule(m); /* the leader may be gone: see can_run() */
+        /* Recheck can_run(), whose result changes when the leader is lost. */
+        mirror_schedule(m);
         mirror_wake_at(m, now_ns + TICK_MS * NS_PER_MS);
     }
     mirror_feed_on_time(m, now_ns);
@@ -1055,8 +1083,8 @@ static void lease_done(struct kv_call *call)
     respond(req, st);
 }
 
-/* A revocation does not wait for its deletions, which the feed delivers
- * later. */
+/* Forwards a lease call. A revocation completes without waiting for the
+ * deletions of the lease's keys, which the feed delivers later. */
 static void lease(struct kv *kv, struct kv_lease *l)
 {
     struct mirror_request *req = request_new(mirror_of(kv), &l->call);
@@ -1117,7 +1145,7 @@ static void status(struct kv *kv, struct kv_status *ret)
     const struct mirror *m = mirror_of(kv);
     kv_status(m->remote, ret);
     ret->header.revision = m->revision;
-    ret->role = KV_ROLE_UNKNOWN; /* a mirror is no member */
+    ret->role = KV_ROLE_UNKNOWN; /* a mirror is not a member */
     ret->plain = m->plain;
     ret->denied = loop_now_ns() < m->denied_until_ns;
     if (!m->is_native) {
@@ -1127,7 +1155,8 @@ static void status(struct kv *kv, struct kv_status *ret)
     if (m->gate != NULL) {
         ret->unreachable_since_ns = m->gate->unreachable_since_ns;
         ret->has_last_known = mirror_has_last_known(m);
-        ret->detection_ms = MIRROR_UNREACHABLE_MS + 2000; /* timers are late */
+        /* The extra 2 s allow for timers that fire late. */
+        ret->detection_ms = MIRROR_UNREACHABLE_MS + 2000;
         ret->writable &= ret->unreachable_since_ns == 0;
         if (ret->header.cluster_id == 0) {
             ret->header.cluster_id = m->header.cluster_id;

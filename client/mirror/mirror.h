@@ -22,14 +22,15 @@
  *    hash of the key and its create revision, and `mtime_ns` is the time at
  *    which this mirror first saw the value.
  *
- * Lock records (lib/kv/locks.h) are copied from the first range request for
- * them on.  A native member (client_is_native()) sends only those of the copy's
- * files.  If the user may not watch them, that request and transactions that
+ * Lock records (lib/kv/locks.h) join the copy when a range request first reads
+ * them. A native member (client_is_native()) sends only the records of files in
+ * the copy. If the user may not watch lock records, requests that read or
  * compare them fail with ST_DENIED.
  *
- * Reads and `first` watches must lie inside the copied ranges.  Reads of older
- * revisions and other watches are forwarded to the cluster.  After a gap those
- * watches wait for the verification, and end with ST_COMPACTED if it fails.
+ * Reads, and watches with kv_watch.first, must lie inside the copied ranges.
+ * Reads of older revisions and other watches are forwarded to the cluster.
+ * After a gap those watches wait for the verification, and end with
+ * ST_COMPACTED if it fails.
  *
  * Threads: only the event loop may use a mirror.
  */
@@ -49,8 +50,8 @@ struct mirror_options {
     size_t keys_count;
     /* The client that implements `remote`; NULL for a store without gaps. */
     struct client *client;
-    /* The feed carries values, so that they can be read without a server.
-     * With a cache it does not, because the cache fetches them. */
+    /* Makes the feed carry values, so that they can be read while no server is
+     * reachable. Ignored with a cache, which fetches the values itself. */
     bool follows_values;
     int64_t request_ms; /* the default timeout */
     /* If not 0, the first load reads this revision if the cluster has it, so
@@ -60,8 +61,8 @@ struct mirror_options {
      * or watch, which is retried. May be NULL. */
     void (*on_state)(void *arg, enum status st);
     void *arg;
-    /* Called after a reload because the cluster lacked the copy's revision,
-     * or had other keys at it. May be NULL. */
+    /* Called after a reload if the cluster no longer had the copy's revision,
+     * or had different keys at that revision. May be NULL. */
     void (*on_history_lost)(int64_t old_revision, int64_t new_revision);
 };
 

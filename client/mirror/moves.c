@@ -1,20 +1,23 @@
-/* Completes the events of moves for servers that do not describe them.
+/* Fills in the move fields of events, for servers that do not set them.
  *
- * Stock etcd has no moves: a put and a deletion of the same value in one
- * revision count as one.  Neither it nor a cluster before data format 3 sets
- * kv_event.along, by which a mount recognizes the move of a directory. */
+ * Stock etcd has no moves, so a put and a deletion of the same value in one
+ * revision are treated as a move. Neither stock etcd nor a cluster before data
+ * format 3 sets kv_event.along, by which a mount recognizes a directory's
+ * move. */
 
 #include "client/mirror/internal.h"
 
-/* Larger revisions of stock etcd are not searched for moves. */
+/* A revision of stock etcd with more events than this is not searched for
+ * moves. */
 #define MOVED_MAX 256
-/* Each check of a directory reads the whole revision. */
+/* The most directories that infer_directory() checks, because each check reads
+ * all events of the revision. */
 #define CHECKS_MAX 32
 
 /* --- keys --- */
 
-/* The index of the first unpaired deletion whose key had the value of the put;
- * `count` if there is none. */
+/* Returns the index of the first unpaired deletion whose key had the same value
+ * as `put`, or `count` if there is none. */
 static size_t source_of(const struct mirror_keys *k,
                         const struct kv_event *events, size_t count,
                         const struct kv_item *put)
@@ -63,8 +66,8 @@ static void pair_by_plan(const struct mirror_plan *plan,
 
 /* --- directories --- */
 
-/* kv_event.along if the event moves a key from the directory `from` to the same
- * path in `to`; otherwise 0. */
+/* Returns the value for kv_event.along if the event moves a key from directory
+ * `from` to the same relative path in `to`. Otherwise returns 0. */
 static uint32_t along_of(const struct kv_event *e, struct bytes from,
                          struct bytes to)
 {
@@ -96,8 +99,9 @@ static bool all_keys_move(const struct mirror_keys *k,
     return true;
 }
 
-/* The directory that another client's revision has moved: the topmost one whose
- * keys all move, either to a new name or with its marker. */
+/* Infers which directory another client's revision has moved. It is the topmost
+ * directory whose keys all move, and whose new name is unused or whose marker
+ * moves too. */
 static struct mirror_move infer_directory(const struct mirror_keys *k,
                                           const struct kv_event *events,
                                           size_t count)
@@ -106,8 +110,9 @@ static struct mirror_move infer_directory(const struct mirror_keys *k,
     for (size_t i = 0; i < count; i++) {
         const struct bytes from = events[i].moved_from;
         const struct bytes to = events[i].item.key;
-        size_t same = 0; /* bytes at the end */
-        /* Only format 3 keeps the time of a moved key, and it sets `along`. */
+        size_t same = 0; /* size of the two names' common suffix */
+        /* Skip a key with written_ns: only data format 3 sets that on a move,
+         * and such a server sets `along` itself. */
         while (events[i].item.written_ns == 0 && same < from.size &&
                same < to.size &&
                from.data[from.size - 1 - same] == to.data[to.size - 1 - same]) {
@@ -146,7 +151,8 @@ void mirror_complete_moves(const struct mirror *m,
         if (e->along == 0) {
             e->along = along_of(e, d.from, d.to);
         }
-        if (e->along == 0) { /* the other half of an exchange */
+        if (e->along == 0) {
+            /* An exchange also moves keys in the opposite direction. */
             e->along = along_of(e, d.to, d.from);
         }
     }

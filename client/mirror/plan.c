@@ -13,7 +13,8 @@
 #include "lib/kv/compare.h"
 #include "lib/kv/prefix.h"
 
-#define MOVES_MAX 60 /* two operations each, of etcd's 128 */
+/* A move takes two operations per key, and etcd allows 128 in a transaction. */
+#define MOVES_MAX 60
 
 struct planning {
     struct mirror_keys *keys;
@@ -53,8 +54,8 @@ static void add_guard(struct planning *p, struct bytes key,
                  .keys = {.key = key}, .target = target, .number = number});
 }
 
-/* Requires that the key has not been created or deleted since the copy saw
- * it. */
+/* Adds a guard that fails if the key has been created or deleted since the
+ * copy's revision. */
 static void guard_create_revision(struct planning *p, struct bytes key)
 {
     const struct mirror_entry *e = mirror_find(p->keys, key);
@@ -63,7 +64,9 @@ static void guard_create_revision(struct planning *p, struct bytes key)
 
 /* --- compares --- */
 
-/* Size and checksum decide equality. Ordering needs the value itself. */
+/* Evaluates a compare of a value. Equality is decided by size and checksum.
+ * Other comparisons need the value, and return ST_NOT_FOUND if it is not
+ * cached. */
 static enum status compare_value(const struct mirror_entry *e,
                                  const struct kv_compare *c, bool *ret)
 {
@@ -135,8 +138,8 @@ const struct mirror_change *mirror_plan_change(const struct mirror_plan *p,
     return changed(p, key);
 }
 
-/* The key's state so far in this transaction. The pointer is valid until the
- * next call. */
+/* Returns the key's state at this point of the transaction. The pointer is
+ * valid until the next call. */
 static struct mirror_change *change_of(struct planning *p, struct bytes key)
 {
     struct mirror_plan *plan = p->plan;
@@ -322,7 +325,9 @@ static enum status move_prefix(struct planning *p, const struct kv_move *m,
         newest = revision > newest ? revision : newest;
         from[count++] = node->key;
     }
-    if (count > 0) { /* no key was added or changed since */
+    /* Require that no key under the prefix was added or changed since the
+     * copy's revision. */
+    if (count > 0) {
         guard(p, (struct kv_compare){.keys = below(p->arena, m->from),
                                      .target = KV_COMPARE_MOD,
                                      .result = KV_COMPARE_LESS,
@@ -425,8 +430,8 @@ static enum status walk(struct planning *p, const struct kv_txn_spec *spec)
 
 /* --- the request --- */
 
-/* Builds the operation for a change. Returns false if the server would store
- * nothing of it. */
+/* Builds the operation for a change. Returns false if the operation would
+ * change nothing on the server. */
 static bool write_change(const struct planning *p,
                          const struct mirror_change *c, struct kv_op *ret)
 {
@@ -453,8 +458,8 @@ static struct kv_op nested(struct arena *a, const struct kv_txn_spec *inside)
     return (struct kv_op){.type = KV_OP_TXN, .txn = txn};
 }
 
-/* Wraps `inside` in the compares of one level, in the branch that was
- * chosen. */
+/* Returns a transaction with the compares of level `l`, whose chosen branch
+ * contains only `inside`. */
 static struct kv_txn_spec wrap(struct arena *a, const struct mirror_level *l,
                                const struct kv_txn_spec *inside)
 {
@@ -472,7 +477,8 @@ static struct kv_txn_spec wrap(struct arena *a, const struct mirror_level *l,
     return txn;
 }
 
-/* Puts come before deletions, as in the events of a member's move. */
+/* Builds plan->sent. Puts come before deletions, the order in which a keelfs
+ * member reports a move. */
 static void write_plan(struct planning *p)
 {
     struct mirror_plan *plan = p->plan;
@@ -525,8 +531,8 @@ bool mirror_plan_was_taken(const struct mirror_plan *p,
 
 /* --- for a keelfs member --- */
 
-/* Such a nested transaction may run among other operations, whichever branch
- * it takes. */
+/* Returns true if both branches contain only puts. Such a transaction may be
+ * nested next to other writes, whichever branch it takes. */
 static bool only_puts(const struct kv_txn_spec *t)
 {
     for (size_t i = 0; i < t->success_count; i++) {
@@ -569,7 +575,8 @@ static enum status copy(struct planning *p, const struct kv_txn_spec *spec,
     for (size_t i = 0; st == ST_OK && i < count; i++) {
         if (from[i].type == KV_OP_TXN && !alone) {
             if (!only_puts(from[i].txn)) {
-                return ST_UNSUPPORTED; /* it could be applied only in part */
+                /* The server could apply the other writes without this one. */
+                return ST_UNSUPPORTED;
             }
             bool likely;
             st = add_level(p, from[i].txn, &likely);

@@ -1,9 +1,9 @@
 /* Finds out whether the copy is current when the feed covers only some keys,
  * and so has no event for most revisions.
  *
- * A native member answers a progress request in the watch stream.  Other
- * servers may answer it too early or never, so there a range request checks
- * that no key is newer than the copy, and that none is missing.
+ * A native member responds to a progress request in the watch stream. Other
+ * servers may respond too early or never. With those, a range request checks
+ * that no key is newer than the copy, and that the number of keys is the same.
  */
 
 #include "client/client.h"
@@ -11,7 +11,8 @@
 
 #define RETRY_NS (200 * NS_PER_MS)
 
-/* The result is valid until the next event. */
+/* Handles the response to check(). If no key has changed, it sets
+ * m->same_until, which stays valid until the next event. */
 static void checked(struct kv_call *call)
 {
     struct mirror *m = container_of(call, struct mirror, check.call);
