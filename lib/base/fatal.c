@@ -13,7 +13,8 @@ void fatal_exit(const char *format, ...)
     va_start(args, format);
     (void)vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    /* If the log is stuck, this write could block and prevent the exit. */
+    /* Print only if the log has drained. If its output is stalled, this write
+     * could block and prevent the exit. */
     if (log_drain()) {
         (void)fprintf(stderr, "%s\n", text);
     }

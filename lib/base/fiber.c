@@ -8,15 +8,17 @@
 #include "lib/base/must.h"
 
 #define STACK_SIZE ((size_t)256 << 10)
-#define GUARD_SIZE ((size_t)64 << 10) /* at least one page everywhere */
+#define GUARD_SIZE ((size_t)64 << 10) /* at least one page on any CPU */
 
 struct fiber {
     ucontext_t own, back;
-    struct fiber *from; /* that resumed it; NULL: the thread's own stack */
+    /* The fiber that resumed this one, or NULL if no fiber was running. */
+    struct fiber *from;
     bool is_running;
     void (*run)(void *arg);
     void *arg;
-    char *stack; /* begins with the guard, because stacks grow down */
+    /* Begins with the guard pages, because stacks grow down. */
+    char *stack;
 };
 
 static _Thread_local struct fiber *current;

@@ -12,7 +12,7 @@ enum status input_read_file(const char *path, const char *what, size_t size_max,
     const int fd = open(path, O_RDONLY | O_CLOEXEC);
     const int error = fd < 0 ? errno : file_read_rest(fd, to, size_max);
     if (fd >= 0) {
-        (void)close(fd); /* nothing was written */
+        (void)close(fd); /* read-only, so no data can be lost */
     }
     if (error != 0) {
         return fault_sys(reterr, error, "cannot read the %s '%s'", what, path);

@@ -15,7 +15,7 @@
 enum status input_read_file(const char *path, const char *what, size_t size_max,
                             struct buf *to, struct fault *reterr) MUST_USE;
 
-/* Replaces *to by the next line, without its LF.
+/* Replaces the contents of *to with the next line, without its LF.
  *
  *   ST_NOT_FOUND  the input ended first; *to has the bytes before the end
  *   ST_TOO_LARGE  the line has more than size_max bytes                    */

@@ -1,5 +1,5 @@
-/* Two buffers: callers fill one while the thread writes the other.  The mutex
- * is never held during a system call that can block. */
+/* The queue has two buffers: callers fill one while the log thread writes the
+ * other. The mutex is never held during a system call that can block. */
 
 #include "lib/base/log_queue.h"
 
@@ -22,15 +22,15 @@
 
 struct batch {
     size_t size;
-    uint64_t dropped; /* the number of lines dropped after these */
+    uint64_t dropped; /* number of lines dropped after those in `lines` */
     bool flushes_stdout;
-    char lines[LOG_QUEUE_SIZE]; /* each ends with a NUL */
+    char lines[LOG_QUEUE_SIZE]; /* each line ends with a NUL */
 };
 
 struct log_queue {
     struct log_output output;
     void (*report_dropped)(const struct log_output *, uint64_t);
-    _Atomic uint64_t written; /* lines */
+    _Atomic uint64_t written; /* number of lines written so far */
 
     pthread_mutex_t mutex;
     pthread_cond_t filled, emptied;
@@ -48,11 +48,13 @@ void log_output_write(const struct log_output *output, const char *line,
         if (done > 0) {
             line += done;
             size -= (size_t)done;
-        } else if (done < 0 && errno == EAGAIN) { /* inherited O_NONBLOCK */
+        } else if (done < 0 && errno == EAGAIN) {
+            /* The descriptor was inherited with O_NONBLOCK, so wait until it is
+             * writable. */
             struct pollfd writable = {.fd = fd, .events = POLLOUT};
             (void)poll(&writable, 1, -1);
         } else if (done == 0 || errno != EINTR) {
-            return; /* there is no other place to report it */
+            return; /* a failure of the log cannot be logged */
         }
     }
 }
@@ -83,15 +85,16 @@ static void write_batch(struct log_queue *q, struct batch *b)
         q->report_dropped(&q->output, b->dropped);
     }
     if (b->flushes_stdout) {
-        (void)fflush(stdout); /* it may have no reader */
+        (void)fflush(stdout); /* fails if stdout has no reader */
     }
     b->size = 0;
     b->dropped = 0;
     b->flushes_stdout = false;
 }
 
-/* Waits for lines.  Returns an empty batch after a second if the output has a
- * tend() callback, which is then due. */
+/* Waits for lines, and returns their batch. If the output has a tend()
+ * callback, it returns an empty batch after one second, so that tend() can
+ * run. */
 static struct batch *next_batch(struct log_queue *q)
 {
     const struct timespec tend_at = in_seconds(1);
@@ -141,8 +144,8 @@ log_queue_start(const struct log_output *output,
     (void)pthread_mutex_init(&q->mutex, NULL);
     (void)pthread_cond_init(&q->filled, NULL);
     (void)pthread_cond_init(&q->emptied, NULL);
-    /* The thread blocks all signals: one delivered to it would be delayed while
-     * it waits for a disk. */
+    /* The thread blocks all signals, because a signal delivered to it would be
+     * delayed while the thread waits for a disk. */
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     const int error = pthread_create(&thread, NULL, thread_main, q);

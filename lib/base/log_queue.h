@@ -1,6 +1,6 @@
-/* The lines that wait for one output of the log, and the thread that writes
- * them.  Private to log.c.  Nothing here allocates after log_queue_start(), so
- * that a fatal signal's handler can log. */
+/* A queue of lines for one log output, and the thread that writes them. Private
+ * to log.c. Nothing here allocates after log_queue_start(), so that the handler
+ * of a fatal signal can log. */
 #ifndef LIB_BASE_LOG_QUEUE_H
 #define LIB_BASE_LOG_QUEUE_H
 
@@ -8,9 +8,9 @@
 
 struct log_queue;
 
-/* The queue's thread calls report_dropped at the position of the missing lines.
- * A queue lasts as long as the process.  Returns NULL if the thread cannot be
- * started. */
+/* Starts a queue, which lasts as long as the process. Its thread calls
+ * report_dropped() at the point in the output where lines were dropped. Returns
+ * NULL if the thread cannot be started. */
 struct log_queue *
 log_queue_start(const struct log_output *output,
                 void (*report_dropped)(const struct log_output *, uint64_t));

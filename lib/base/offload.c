@@ -27,8 +27,8 @@ static void *thread_main(void *arg)
     return NULL;
 }
 
-/* A thread that waits for a processor is not stalled.  Without /proc, every
- * thread counts as asleep. */
+/* Returns true if the thread is blocked, rather than running or waiting for a
+ * CPU. Without /proc, every thread counts as blocked. */
 static bool is_asleep(int thread_id)
 {
     char path[64], text[128] = "";

@@ -1,10 +1,10 @@
-/* Short work that could block, such as a check of a configuration file, for an
- * event loop that wants the result at once but can continue without it.
+/* Runs short work that could block, such as checking a configuration file, for
+ * an event loop that normally uses the result at once but can do without it.
  *
- * The work runs on a thread of its own.  The caller waits while that thread
- * computes, as if it did the work itself, but not once the thread has slept for
- * OFFLOAD_SLEEP_MS.  The caller starts no further work of that kind until this
- * one is done, so a stalled disk or name service delays it only once. */
+ * The work runs on its own thread. The caller waits while that thread uses the
+ * CPU, but stops waiting once it has been blocked for OFFLOAD_SLEEP_MS. The
+ * caller does not start the same work again until it has finished, so a stalled
+ * disk or name service delays the caller only once. */
 #ifndef LIB_BASE_OFFLOAD_H
 #define LIB_BASE_OFFLOAD_H
 
@@ -21,11 +21,12 @@ struct offload {
     _Atomic int thread_id;
 };
 
-/* `o` must not be busy.  Returns whether the work is done.  If no thread can be
- * started, the caller's thread does the work. */
+/* Runs work(o), and returns true if it has finished. `o` must not be busy. If
+ * no thread can be started, the caller's thread does the work. */
 bool offload_run(struct offload *o, void (*work)(struct offload *o));
 bool offload_is_busy(const struct offload *o);
-/* Calls destroy() now, or on the thread when the work is done. */
+/* Calls destroy(o) at once if `o` is idle, and otherwise on the worker thread
+ * when the work has finished. */
 void offload_release(struct offload *o, void (*destroy)(struct offload *o));
 
 #endif

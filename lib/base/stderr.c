@@ -1,5 +1,5 @@
-/* During a capture, descriptor 2 is a file in memory.  A permanent pipe would
- * be simpler, but would lose the last output of a process that crashes. */
+/* During a capture, descriptor 2 refers to a memfd. A permanent pipe would be
+ * simpler, but would lose the last output of a process that crashes. */
 
 #include "lib/base/stderr.h"
 
@@ -16,10 +16,11 @@
 static pthread_mutex_t capturing = PTHREAD_MUTEX_INITIALIZER;
 static int captured = -1;
 
-/* Held while standard error moves between the two descriptors. */
+/* Held while standard error is switched between descriptor 2 and `spare`. */
 static pthread_mutex_t moving = PTHREAD_MUTEX_INITIALIZER;
 static atomic_int current = STDERR_FILENO;
-/* Never closed, because another thread may be about to write to it. */
+/* A duplicate of the real standard error, which is used during a capture. It is
+ * never closed, because another thread may be about to write to it. */
 static atomic_int spare = -1;
 
 void stderr_enable_capture(void)
@@ -50,7 +51,7 @@ void stderr_capture_begin(void)
     if (captured >= 0) {
         (void)pthread_mutex_lock(&moving);
         current = spare;
-        (void)dup2(captured, STDERR_FILENO); /* both are open */
+        (void)dup2(captured, STDERR_FILENO); /* cannot fail: both are open */
         (void)pthread_mutex_unlock(&moving);
     }
 }
@@ -61,7 +62,7 @@ void stderr_capture_end(void)
     ssize_t size = 0;
     if (captured >= 0) {
         (void)pthread_mutex_lock(&moving);
-        (void)dup2(spare, STDERR_FILENO); /* both are open */
+        (void)dup2(spare, STDERR_FILENO); /* cannot fail: both are open */
         current = STDERR_FILENO;
         (void)pthread_mutex_unlock(&moving);
         size = pread(captured, text, sizeof text, 0);

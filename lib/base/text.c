@@ -49,7 +49,7 @@ bool text_add_duration(const char **text, const struct text_unit *units,
     const char *p = *text;
     int64_t whole = 0;
     int64_t fraction = 0;
-    int64_t scale = 1; /* fraction / scale */
+    int64_t scale = 1; /* the fractional part is fraction / scale */
     bool any = false;
     for (; is_digit(*p); p++, any = true) {
         if (__builtin_mul_overflow(whole, 10, &whole) ||
@@ -59,7 +59,7 @@ bool text_add_duration(const char **text, const struct text_unit *units,
     }
     if (*p == '.') {
         for (p++; is_digit(*p); p++, any = true) {
-            if (scale <= 100000000000000) { /* ignore further digits */
+            if (scale <= 100000000000000) { /* else the digit is ignored */
                 fraction = fraction * 10 + (*p - '0');
                 scale *= 10;
             }
@@ -74,7 +74,8 @@ bool text_add_duration(const char **text, const struct text_unit *units,
             continue;
         }
         *text = p + size;
-        /* Less than one unit, so exact to the nanosecond in a double. */
+        /* The fractional part is less than one unit, so a double holds it
+         * exactly to the nanosecond. */
         const double rest = (double)fraction * (double)u->worth / (double)scale;
         return !__builtin_mul_overflow(whole, u->worth, &whole) &&
                !__builtin_add_overflow(*sum, whole, sum) &&
@@ -110,7 +111,9 @@ void buf_puts(struct buf *to, const char *text)
 
 void buf_printf(struct buf *to, const char *format, ...)
 {
-    size_t capacity = 0, size = 127; /* most texts then need only one pass */
+    /* The first guess is large enough for most texts, which then need one
+     * pass. */
+    size_t capacity = 0, size = 127;
     while (size >= capacity) {
         va_list args;
         va_start(args, format);

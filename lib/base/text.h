@@ -12,7 +12,7 @@ int text_hex_digit(uint8_t c);
  * false if it is empty or malformed, or if its value exceeds `max`. */
 bool text_number(struct bytes text, unsigned base, uint64_t max,
                  uint64_t *ret) MUST_USE;
-/* Accepts what Go does: 1 t T true True TRUE, 0 f F false False FALSE. */
+/* Parses Go's booleans: 1 t T true True TRUE, 0 f F false False FALSE. */
 bool text_bool(const char *text, bool *ret) MUST_USE;
 
 /* In a list of units, a name must precede its own prefixes ("ms" before "m").
@@ -21,8 +21,9 @@ struct text_unit {
     const char *name;
     int64_t worth;
 };
-/* Reads one part of a duration such as 1h1.5m: a number and a unit.  Advances
- * *text and adds to *sum.  False: it is malformed, or the sum overflows. */
+/* Parses one number and its unit from a duration such as 1h1.5m, adds it to
+ * *sum, and advances *text. Returns false if the text is malformed or the sum
+ * overflows. */
 bool text_add_duration(const char **text, const struct text_unit *units,
                        int64_t *sum) MUST_USE;
 
@@ -40,7 +41,7 @@ struct bytes text_trim_line(struct bytes line);
  * and otherwise NULL. */
 const char *text_encoding_error(struct bytes start);
 
-/* Neither appends a zero byte. */
+/* These append text without a terminating NUL. */
 void buf_puts(struct buf *to, const char *text);
 void buf_printf(struct buf *to, const char *format, ...)
     __attribute__((format(printf, 2, 3)));

@@ -1,6 +1,7 @@
-/* A histogram of durations whose bucket bounds double.  Row 0 counts durations
- * up to first_ns, row 1 those up to twice that, and so on.  The last row counts
- * all longer ones. */
+/* A histogram of durations, in which each bucket's upper bound is twice the
+ * previous one. counts[0] counts durations up to first_ns, counts[1] those up
+ * to twice that, and so on. The last of the `rows` buckets counts all longer
+ * ones. */
 #ifndef LIB_BASE_TIMES_H
 #define LIB_BASE_TIMES_H
 

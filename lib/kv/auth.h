@@ -22,28 +22,33 @@ struct auth_permission {
 };
 
 enum auth_op {
-    AUTH_ENABLE, /* ST_NO_ROOT_USER, ST_NO_ROOT_ROLE */
+    AUTH_ENABLE, /* errors: ST_NO_ROOT_USER, ST_NO_ROOT_ROLE */
     AUTH_DISABLE,
-    AUTH_USER_ADD,      /* user, secret or no_password; ST_USER_EXISTS */
-    AUTH_USER_DELETE,   /* user */
-    AUTH_USER_PASSWORD, /* user, secret */
-    AUTH_USER_GRANT,    /* user, role */
-    AUTH_USER_REVOKE,   /* user, role; ST_ROLE_NOT_GRANTED */
-    AUTH_ROLE_ADD,      /* role; ST_ROLE_EXISTS */
-    AUTH_ROLE_DELETE,   /* role */
-    AUTH_ROLE_GRANT,    /* role, permission; replaces one for the same range */
-    AUTH_ROLE_REVOKE,   /* role, permission.keys; ST_PERMISSION_NOT_GRANTED */
-    /* user, secret, token.  Checks the password, and then announces to every
-     * member that the token identifies this user.  ST_AUTH_FAILED,
-     * ST_AUTH_NOT_ENABLED */
+    /* Uses `user`, and `secret` or `no_password`. Error: ST_USER_EXISTS. */
+    AUTH_USER_ADD,
+    AUTH_USER_DELETE,   /* uses `user` */
+    AUTH_USER_PASSWORD, /* uses `user` and `secret` */
+    AUTH_USER_GRANT,    /* uses `user` and `role` */
+    /* Uses `user` and `role`. Error: ST_ROLE_NOT_GRANTED. */
+    AUTH_USER_REVOKE,
+    AUTH_ROLE_ADD,    /* uses `role`; error: ST_ROLE_EXISTS */
+    AUTH_ROLE_DELETE, /* uses `role` */
+    /* Uses `role` and `permission`, which replaces any permission of the role
+     * for the same range. */
+    AUTH_ROLE_GRANT,
+    /* Uses `role` and `permission.keys`. Error: ST_PERMISSION_NOT_GRANTED. */
+    AUTH_ROLE_REVOKE,
+    /* Uses `user`, `secret` and `token`. Checks the password, and then
+     * announces to every member that the token identifies this user. Errors:
+     * ST_AUTH_FAILED, ST_AUTH_NOT_ENABLED. */
     AUTH_LOGIN,
 
-    /* These change nothing. */
+    /* The remaining operations are read-only. */
     AUTH_STATUS,
-    AUTH_USER_GET,  /* user; returns its roles */
-    AUTH_USER_LIST, /* names */
-    AUTH_ROLE_GET,  /* role; returns its permissions */
-    AUTH_ROLE_LIST  /* names */
+    AUTH_USER_GET,  /* uses `user`; returns the user's roles */
+    AUTH_USER_LIST, /* returns the names of all users */
+    AUTH_ROLE_GET,  /* uses `role`; returns the role's permissions */
+    AUTH_ROLE_LIST  /* returns the names of all roles */
 };
 #define AUTH_OPS_COUNT (AUTH_ROLE_LIST + 1)
 
@@ -59,9 +64,12 @@ struct auth_spec {
 };
 
 struct auth_result {
-    bool enabled;      /* STATUS */
-    uint64_t revision; /* STATUS, LOGIN: counts changes of users and roles */
-    /* LOGIN: a member that has applied this log index knows the token. */
+    bool enabled; /* set by AUTH_STATUS */
+    /* Set by AUTH_STATUS and AUTH_LOGIN: the auth revision, which counts
+     * changes to users and roles. */
+    uint64_t revision;
+    /* Set by AUTH_LOGIN. A member accepts the token once it has applied this
+     * log index. */
     uint64_t index;
     const struct bytes *names; /* sorted */
     size_t names_count;
@@ -75,25 +83,26 @@ struct auth_call {
     struct auth_result result; /* when status is ST_OK */
 };
 
-/* The local state of authentication and of one user, available without
- * waiting. */
+/* This member's current authentication state, and its data about one user.
+ * auth_facts() returns it without waiting. */
 struct auth_facts {
     bool enabled;
     uint64_t revision;
     uint64_t applied; /* index of the last applied log entry */
     bool is_known;    /* the user exists */
-    bool is_root;     /* has the role root */
+    bool is_root;     /* the user has the role root */
     /* The auth revision at which the user was created, its password was
      * changed, or authentication was disabled, whichever is latest.  Earlier
      * logins are invalid. */
     uint64_t since;
-    struct bytes secret; /* as stored; borrowed until the loop continues */
+    /* The password's hash, borrowed until control returns to the event loop. */
+    struct bytes secret;
 };
 
 struct auth;
 
-/* Is notified of each login when it is applied, whichever member received the
- * request.  The bytes are borrowed. */
+/* A listener is notified of each login when it is applied, whichever member
+ * received the request. `user` and `token` are borrowed. */
 struct auth_listener {
     struct list link; /* private */
     void (*on_login)(struct auth_listener *l, struct bytes user,
@@ -118,7 +127,7 @@ static inline void auth_submit(struct auth *a, struct auth_call *call)
     a->ops->submit(a, call);
 }
 
-/* As kv_cancel(). */
+/* Cancels the call, with the same rules as kv_cancel(). */
 static inline void auth_cancel(struct auth *a, struct auth_call *call)
 {
     a->ops->cancel(a, call);

@@ -1,9 +1,9 @@
 /* The author of a revision (docs/guides/AUTHORS.md), as a record of bytes.
  *
  * A record is a list of fields in the order of their tags, each a tag byte, a
- * size byte and the value.  Every layer puts its own fields before those that
- * it was given: a mount knows the process, the API the client's address, and
- * the member its own name and the store's user.
+ * size byte and the value.  Each layer prepends its fields to the record that
+ * it receives: a mount adds the process, the API adds the client's address, and
+ * the member adds its own name and the authenticated user.
  */
 #ifndef LIB_KV_AUTHOR_H
 #define LIB_KV_AUTHOR_H
@@ -13,8 +13,8 @@
 
 enum kv_author_tag {
     KV_AUTHOR_MEMBER = 1, /* the member that received the request */
-    KV_AUTHOR_USER,       /* the store's user */
-    KV_AUTHOR_CAUSE,      /* why a member or a mount acted by itself */
+    KV_AUTHOR_USER,       /* the authenticated user */
+    KV_AUTHOR_CAUSE,      /* the reason for a write that no user requested */
     /* The client's address, without the port.  The fields after it are reported
      * by the client, and are not verified. */
     KV_AUTHOR_ADDRESS,
@@ -27,11 +27,11 @@ enum kv_author_tag {
 
 #define KV_AUTHOR_FIELD_MAX 64
 #define KV_AUTHOR_SIZE_MAX  ((size_t)8 * (2 + KV_AUTHOR_FIELD_MAX))
-/* The gRPC metadata in which a client reports the fields from KV_AUTHOR_HOST
- * on, as the hexadecimal digits of a record. */
+/* The name of the gRPC metadata in which a client sends its author record, in
+ * hexadecimal. That record has only KV_AUTHOR_HOST and later fields. */
 #define KV_AUTHOR_METADATA "keelfs-author"
 
-/* A record that is being built; only `size` needs to be set to 0. */
+/* An author record that is being built. To initialize it, set `size` to 0. */
 struct kv_author {
     size_t size;
     uint8_t data[KV_AUTHOR_SIZE_MAX];
@@ -42,19 +42,20 @@ static inline struct bytes kv_author_bytes(const struct kv_author *a)
     return (struct bytes){a->data, a->size};
 }
 
-/* Adds a field whose tag is above those in the record.  An empty value adds
- * nothing, and a value that is too long is cut and ends in "...". */
+/* Adds a field, whose tag must be higher than all tags in *a. An empty value
+ * adds nothing. A value that is too long is truncated, and ends in "...". */
 void kv_author_add(struct kv_author *a, enum kv_author_tag tag,
                    struct bytes value);
 /* Adds all fields of a valid record, whose tags must be above those in *a. */
 void kv_author_append(struct kv_author *a, struct bytes record);
 
-/* Whether this is a record, possibly empty, with no tag below `first`. */
+/* Returns true if `record` is a well-formed author record, possibly empty, with
+ * no tag below `first`. */
 bool kv_author_is_valid(struct bytes record, enum kv_author_tag first) MUST_USE;
 
-/* Whether a valid record has this field. */
+/* Returns true if the author record, which must be valid, has this field. */
 bool kv_author_has(struct bytes record, enum kv_author_tag tag);
-/* Whether the record names this user of the store. */
+/* Returns true if the record's KV_AUTHOR_USER field is `user`. */
 bool kv_author_is_user(struct bytes record, struct bytes user);
 
 /* Appends the author as one line of printable ASCII, without a newline:

@@ -12,7 +12,8 @@
 /* These values are stored on disk, and must not change. */
 enum kv_budget_mode { KV_BUDGET_UNSET, KV_BUDGET_ON, KV_BUDGET_OFF };
 
-/* A setting that the change does not set keeps its value. */
+/* A change to the budget's settings. KV_BUDGET_UNSET keeps the current mode,
+ * and sets_min_age == false keeps the current minimum age. */
 struct kv_budget_change {
     enum kv_budget_mode mode;
     bool sets_min_age;
@@ -21,11 +22,17 @@ struct kv_budget_change {
 
 struct kv_history {
     bool budget;
-    bool near_quota;      /* at the reporting member; see kv_quota_warning() */
-    bool live_data_fills; /* with near_quota: compaction would not help */
-    bool ends_alarm;      /* the budget may be about to end the NOSPACE alarm */
-    int64_t min_age_s;    /* the budget keeps younger history */
-    int64_t since_s;      /* Unix time of the oldest revision; 0: unknown */
+    /* The reporting member's store is near its quota; see
+     * kv_quota_warning(). */
+    bool near_quota;
+    /* If near_quota is set: compacting the history would not free enough
+     * space. */
+    bool live_data_fills;
+    /* A compaction by the budget may soon clear the NOSPACE alarm. */
+    bool ends_alarm;
+    /* The budget never compacts history younger than this. */
+    int64_t min_age_s;
+    int64_t since_s; /* Unix time of the oldest revision; 0: unknown */
 };
 
 /* Returns the warning, or NULL if there is none.  The text needs no escaping in

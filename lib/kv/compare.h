@@ -1,4 +1,4 @@
-/* The evaluation of a compare for one key. */
+/* Evaluates a transaction's compare against one key. */
 #ifndef LIB_KV_COMPARE_H
 #define LIB_KV_COMPARE_H
 

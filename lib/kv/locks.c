@@ -1,4 +1,4 @@
-/* The parts of a lock record that the store and the API read. */
+/* Parses the parts of a lock record that the store and the API use. */
 
 #include "lib/kv/locks.h"
 
@@ -113,8 +113,9 @@ bool kv_lock_is_well_formed(struct bytes record)
     return take_word(&record, "name ") && record.size > 0;
 }
 
-/* If an attribute record of format 1 has an inode number, that is its first
- * field: tag 1, size, varint (fs/core/attr_record.c). */
+/* An attribute record begins with its format, 1. If it has an inode number,
+ * that is the first field: tag 1, a size, and a varint
+ * (fs/core/attr_record.c). */
 uint64_t kv_recorded_number(struct bytes attrs, struct bytes *ret_rest)
 {
     struct reader r = {.left = attrs};

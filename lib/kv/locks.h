@@ -1,14 +1,14 @@
-/* What the store, the API and a remote mount know about lock records.  The
- * format is in fs/lock/record.h.
+/* Definitions for lock records that the store, the API and remote mounts share.
+ * The format is in fs/lock/record.h. A lock record contains the name that its
+ * file had when the record was written; the file may have been moved since.
  *
- * A record contains the name that its file had when it was written, and the
- * file may have been moved since.  A mount's scope is the range of keys that it
- * shows.  The mount sees all records of a file while one of them names a key in
- * its scope, and otherwise none.  When that changes, its watch gets a put or a
- * deletion for each of them.
+ * A mount's scope is the range of keys that it shows. A mount receives all lock
+ * records of a file while at least one of them names a key in its scope, and
+ * otherwise none. When that condition changes, the mount's watch gets a put or
+ * a deletion for each of the file's records.
  *
- * The lease of a mount's records is its lock session.  It belongs to the user
- * that it was granted to, and no other key can be attached to it. */
+ * The lease of a mount's lock records is called its lock session. It belongs to
+ * the user that it was granted to, and no other key can be attached to it. */
 #ifndef LIB_KV_LOCKS_H
 #define LIB_KV_LOCKS_H
 
@@ -20,20 +20,21 @@
 
 /* The size of "\0keelfs/locks/FILE/". */
 #define KV_LOCK_FILE_SIZE 31
-/* The largest record of a user whose roles do not cover the lock records.
- * Larger values are stored in chunks. */
+/* The largest lock record that a user may write whose roles do not cover the
+ * lock records' keys. The store would split a larger value into chunks. */
 #define KV_LOCK_RECORD_MAX (((size_t)64 << 10) - 1)
-/* The TTL that a mount requests, and the most that a member raises it to: one
- * and a half times the longest election timeout. */
+/* The TTL that a mount requests for its lock session, and the highest TTL to
+ * which a member may raise it: 1.5 times the longest allowed election
+ * timeout. */
 #define KV_LOCK_TTL_S     10
 #define KV_LOCK_TTL_MAX_S 75
 
-/* Each member's limits for a user without any write permission.  A record or a
- * lease counts as its bytes plus KV_READER_OVERHEAD. */
+/* The limits that each member applies to a user who has no write permission. A
+ * lock record or a lease counts as its size plus KV_READER_OVERHEAD. */
 #define KV_READER_OVERHEAD    256
 #define KV_READER_BYTES_PER_S (32 << 10)
 #define KV_READER_BURST_BYTES (256 << 10)
-#define KV_READER_HELD_BYTES  (1 << 20) /* of lock records */
+#define KV_READER_HELD_BYTES  (1 << 20) /* total size of lock records */
 #define KV_READER_LEASES_MAX  1024
 
 /* Mounts choose the inode numbers of new files between this value and twice
@@ -66,20 +67,22 @@ static inline struct bytes kv_lock_name(struct bytes record)
     return BYTES_NONE;
 }
 
-/* Returns true if the record names a key in the scope. */
+/* Returns true if the file name in the lock record is a key in `scope`. */
 bool kv_lock_is_in(struct bytes record, const struct kv_keys *scope);
-/* Returns true if a mount could have written this record. */
+/* Returns true if the lock record has the syntax and size that mounts write. */
 bool kv_lock_is_well_formed(struct bytes record);
-/* A revision at which the file had the record's name; 0: none is given. */
+/* Returns a revision at which the locked file had the name that is stored in
+ * the lock record, or 0 if the record contains no revision. */
 int64_t kv_lock_revision(struct bytes record);
 /* Parses the key of a lock record.  Returns false for any other key. */
 bool kv_lock_key_read(struct bytes key, uint64_t *ret_file, int64_t *ret_lease);
-/* Returns the range of all records that lock the same file as the record `key`.
- * The range borrows `key` and `end`. */
+/* Given the key of a lock record, returns the range of all lock records of the
+ * same file. The range borrows `key` and `end`. */
 struct kv_keys kv_lock_file_keys(struct bytes key,
                                  uint8_t end[KV_LOCK_FILE_SIZE]);
-/* The inode number in a key's attribute record; 0: it has none.  If there is
- * one, *ret_rest is set to the fields after it; ret_rest may be NULL. */
+/* Returns the inode number in a key's attribute record, or 0 if it has none. If
+ * it has one and ret_rest is not NULL, *ret_rest is set to the remaining
+ * fields. */
 uint64_t kv_recorded_number(struct bytes attrs, struct bytes *ret_rest);
 /* Returns the inode number that identifies a file in lock keys: the one in its
  * attribute record, or else `ino`. */

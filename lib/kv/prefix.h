@@ -1,11 +1,12 @@
-/* Computes kv_keys.end for the range of all keys with a prefix.  It is "\0" if
- * the range has no upper bound. */
+/* Computes kv_keys.end for the range of all keys with a prefix. The end is "\0"
+ * if the range has no upper bound. */
 #ifndef LIB_KV_PREFIX_H
 #define LIB_KV_PREFIX_H
 
 #include "lib/base/arena.h"
 
-/* `to` must hold prefix.size + 1 bytes.  Returns the size of the end. */
+/* Writes the range's end into `to`, which must hold prefix.size + 1 bytes, and
+ * returns its size. */
 static inline size_t prefix_end_write(uint8_t *to, struct bytes prefix)
 {
     size_t size = prefix.size;

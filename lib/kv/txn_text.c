@@ -175,7 +175,7 @@ static const struct {
 
 struct op_line {
     struct bytes words[2]; /* the first two arguments that are not flags */
-    size_t words_count;    /* of all such arguments */
+    size_t words_count;    /* number of arguments that are not flags */
     int64_t numbers[FLAGS_COUNT];   /* values of NUMBER and BOOLEAN flags */
     const char *texts[FLAGS_COUNT]; /* NULL: not given */
 };
@@ -471,7 +471,8 @@ enum status txn_text_line(struct txn_text *t, struct bytes line,
 enum status txn_text_check_unended(struct txn_text *t, struct bytes line,
                                    struct fault *reterr)
 {
-    /* Every transaction ends with an empty line. */
+    /* Every transaction ends with an empty line, so a file with CR line endings
+     * ends in "\r\r". */
     if (line.size >= 2 && memcmp(line.data + line.size - 2, "\r\r", 2) == 0) {
         return reject(
             t, TXN_BAD_LINE, reterr, "cannot read the transaction: ",

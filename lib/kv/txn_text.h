@@ -28,17 +28,17 @@ enum txn_text_mistake {
     TXN_BAD_CHOICE /* unknown sort order, sort target or consistency */
 };
 
-/* The caller initializes it with zeros. */
+/* The parser's state, which the caller initializes with zeros. */
 struct txn_text {
-    enum txn_text_part part; /* that the next line belongs to */
+    enum txn_text_part part; /* the part that the next line belongs to */
     enum txn_text_mistake mistake;
     size_t compares_count, success_count, failure_count;
 
     /* Private. */
     struct kv_compare *compares;
     struct kv_op *success, *failure;
-    struct arena arena; /* owns their keys and values */
-    size_t items_count; /* lines and words so far */
+    struct arena arena; /* owns the keys and values */
+    size_t items_count; /* number of lines and arguments parsed so far */
 };
 
 /* Parses a line without its LF.  A trailing CR and a byte order mark are
@@ -46,8 +46,8 @@ struct txn_text {
  * passed. */
 enum status txn_text_line(struct txn_text *t, struct bytes line,
                           struct fault *reterr) MUST_USE;
-/* Checks the input after the last LF.  Returns ST_INVALID if it shows that the
- * file has the wrong encoding or CR line endings. */
+/* Checks `line`, the input that follows the last LF. Returns ST_INVALID if it
+ * shows that the input has the wrong encoding or CR line endings. */
 enum status txn_text_check_unended(struct txn_text *t, struct bytes line,
                                    struct fault *reterr) MUST_USE;
 /* Returns the parsed transaction, which borrows from t. */

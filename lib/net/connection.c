@@ -7,7 +7,8 @@
 #include "lib/net/loop_internal.h"
 
 #define READ_SIZE ((size_t)64 << 10)
-#define READS_MAX 16 /* then other descriptors get their turn */
+/* Reads in one callback, so that other descriptors do not starve. */
+#define READS_MAX 16
 
 static void close_socket(struct connection *c)
 {
@@ -48,8 +49,9 @@ static void end_by_error(struct connection *c, const char *doing, int error)
     end(c, why.text);
 }
 
-/* Leaves a write error to socket_ready(), which first reads the pending input,
- * because that may be a TLS alert with the reason. */
+/* Sends buffered output. A write error is only recorded: socket_ready() reports
+ * it after reading the pending input, which may be a TLS alert with the
+ * cause. */
 static void flush(struct connection *c)
 {
     if (c->unsent.size > 0 && c->error == 0) {
@@ -89,7 +91,8 @@ static void decrypt(struct connection *c, struct bytes data)
     struct fault why;
     buf_clear(&c->plain);
     c->tls_status = tls_session_receive(c->tls, data, &c->plain, &why);
-    connection_write(c, BYTES_NONE); /* the handshake's bytes, or an alert */
+    /* Send any handshake messages or alert that TLS has produced. */
+    connection_write(c, BYTES_NONE);
     if (c->tls_status == ST_DENIED) {
         c->tls_refusal = tls_session_refusal(c->tls);
     }

@@ -1,6 +1,6 @@
 /* An outgoing byte stream: dialing, TLS, reading and buffered writing.
  *
- * Threads: all of it belongs to the loop.
+ * Threads: only the event loop may use a connection.
  */
 #ifndef LIB_NET_CONNECTION_H
 #define LIB_NET_CONNECTION_H
@@ -15,7 +15,8 @@ enum connection_state {
 };
 
 struct connection;
-/* Callbacks come from the loop only, and may close the connection. */
+/* The callbacks are called only from the event loop, and may close the
+ * connection. */
 struct connection_options {
     const struct peer_address *address;
     const union peer_socket_address *at; /* resolved address, or NULL */
@@ -23,7 +24,8 @@ struct connection_options {
     void (*on_open)(void *arg);
     /* `data` is borrowed.  It is empty if only TLS control messages arrived. */
     void (*on_data)(void *arg, struct bytes data);
-    void (*on_sent)(void *arg); /* `unsent` became empty; may be NULL */
+    /* Called when the `unsent` buffer has become empty. May be NULL. */
+    void (*on_sent)(void *arg);
     /* The last callback.  `why` is NULL if the other side closed the
      * connection. */
     void (*on_end)(void *arg, const char *why);
@@ -36,14 +38,15 @@ struct connection {
     struct buf unsent;
     int first_byte; /* first byte received, before decryption; -1: none */
     int error;      /* errno that ended the connection; 0: none */
-    enum status tls_status; /* TLS error that ended it; ST_OK: none */
+    /* The TLS error that ended the connection, or ST_OK. */
+    enum status tls_status;
     enum tls_refusal tls_refusal;
 
     /* Private. */
     struct connection_options options;
     struct tls_session *tls;
     struct buf plain;
-    struct loop_poll *poll; /* of fd; NULL: no socket */
+    struct loop_poll *poll; /* polls `fd`; NULL: there is no socket */
     int fd;
     bool in_callback, is_closed;
 };
@@ -52,8 +55,8 @@ struct connection *connection_open(struct loop *l,
                                    const struct connection_options *options);
 /* Returns true if the first byte received begins a TLS alert or handshake. */
 bool connection_heard_tls(const struct connection *c);
-/* Buffers the bytes that the socket does not accept at once.  Call it only
- * after on_open(). */
+/* Sends the data, and buffers what the socket does not accept at once. Call it
+ * only after on_open(). */
 void connection_write(struct connection *c, struct bytes data);
 /* Closes and frees the connection without another callback.  Accepts NULL. */
 void connection_close(struct connection *c);

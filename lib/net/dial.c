@@ -7,11 +7,12 @@
 
 #include "lib/net/loop_internal.h"
 
-#define LOOKUPS_MAX 2 /* at a time, among dials that share `lookups` */
+/* The most concurrent lookups among the dials that share dial.lookups. */
+#define LOOKUPS_MAX 2
 
 struct dial_lookup {
     uv_getaddrinfo_t uv;
-    struct dial *dial; /* NULL: the result is not wanted any more */
+    struct dial *dial; /* NULL: the result is to be discarded */
     struct peer_address address;
 };
 
@@ -54,8 +55,8 @@ static void socket_ready(void *arg, int fd)
         connect_next(d);
         return;
     }
-    /* A request must not wait for the acknowledgement of another.  A unix
-     * socket has no such option. */
+    /* Disable Nagle's algorithm, so that a request does not wait for the ACK of
+     * the previous one. The call fails harmlessly on a unix socket. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     loop_poll_stop(d->poll);
     d->poll = NULL;
@@ -126,7 +127,7 @@ static void looked_up(uv_getaddrinfo_t *uv, int error, struct addrinfo *list)
         const size_t count = peer_lookup_result(l->address.host, error, list,
                                                 d->candidates, &d->why);
         d->count = count > 0 ? count : d->count;
-        if (d->state == DIAL_RESOLVING) { /* else it timed out */
+        if (d->state == DIAL_RESOLVING) { /* else the attempt has timed out */
             connect_next(d);
         }
     }
@@ -203,7 +204,7 @@ void dial_start(struct dial *d, const struct peer_address *to)
 void dial_forget(struct dial *d)
 {
     if (d->lookup != NULL) {
-        /* fails if it has started */
+        /* uv_cancel() fails if the lookup is already running. */
         (void)uv_cancel((uv_req_t *)&d->lookup->uv);
         detach_lookup(d);
     }

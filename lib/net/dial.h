@@ -6,7 +6,7 @@
  * instead of starting another.  When a lookup fails, the addresses from the
  * last successful one are tried.
  *
- * Threads: all of it belongs to the loop. */
+ * Threads: only the event loop may use a dial. */
 #ifndef LIB_NET_DIAL_H
 #define LIB_NET_DIAL_H
 
@@ -21,22 +21,22 @@ struct dial {
     void (*done)(struct dial *d, int fd);
     /* Timeouts of the lookup, and of connecting to each address; 0: none. */
     int64_t lookup_ms, connect_ms;
-    /* A count of running lookups that several dials share to limit them; may be
-     * NULL. */
+    /* Points to a count of running lookups, which several dials share to limit
+     * their total. May be NULL. */
     size_t *lookups;
 
     enum dial_state state;
-    int error;        /* errno of the last address; 0: see `why` */
-    struct fault why; /* of a lookup that failed, or a timeout */
-    char tried[PEER_ADDRESS_TEXT_SIZE]; /* the last address; "": none */
+    int error;        /* errno from the last address tried; 0: see `why` */
+    struct fault why; /* describes a failed lookup or a timeout */
+    char tried[PEER_ADDRESS_TEXT_SIZE]; /* the last address tried, or "" */
 
     /* Private. */
     struct loop *loop;
     struct loop_timer *timer;
-    struct dial_lookup *lookup; /* may outlive its attempt */
+    struct dial_lookup *lookup; /* may still run after its attempt timed out */
     union peer_socket_address candidates[PEER_LOOKUP_MAX];
     size_t count, next;
-    struct loop_poll *poll; /* of fd; NULL: no socket */
+    struct loop_poll *poll; /* polls `fd`; NULL: there is no socket */
     int fd;
 };
 
@@ -46,8 +46,8 @@ void dial_fini(struct dial *d);
 void dial_start(struct dial *d, const struct peer_address *to);
 /* Like dial_start(), for an address that is already resolved. */
 void dial_start_at(struct dial *d, const union peer_socket_address *to);
-/* Drops the lookup and the known addresses; an attempt that waits for the
- * lookup ends without done(). */
+/* Discards the running lookup and the cached addresses. An attempt that is
+ * waiting for that lookup ends without calling done(). */
 void dial_forget(struct dial *d);
 /* Returns the cause of the failure, such as "connection refused" or "timed
  * out". */

@@ -58,7 +58,8 @@ static void accept_some(void *arg, int fd)
                 if (l->options.on_exhausted != NULL) {
                     l->options.on_exhausted(l->options.arg, errno);
                 }
-                /* The socket stays readable, so polling it would spin. */
+                /* Pause accepting: the socket stays readable, so polling it
+                 * would be a busy loop. */
                 loop_poll_want(l->poll, false, false);
                 loop_timer_at(l->pause, loop_now_ns() + PAUSE_NS);
             }
@@ -102,7 +103,8 @@ void listeners_close(struct list *all)
         close_socket(l);
         loop_timer_free(l->pause);
         if (l->options.at.any.sa_family == AF_UNIX) {
-            (void)unlink(l->options.at.local.sun_path); /* it may be gone */
+            /* The socket file may already have been removed. */
+            (void)unlink(l->options.at.local.sun_path);
         }
         if (!l->is_accepting) {
             free(l);
@@ -110,8 +112,8 @@ void listeners_close(struct list *all)
     }
 }
 
-/* Detects the socket file of a server that was killed: it refuses
- * connections. */
+/* Returns true if the path is a unix socket that refuses connections, such as
+ * one left by a server that was killed. */
 static bool is_abandoned(const struct sockaddr_un *address)
 {
     struct stat info;
@@ -173,8 +175,9 @@ static int listen_at_any(sa_family_t family, uint16_t port, bool reuse_port,
     return listen_at(&at, reuse_port, ret_port);
 }
 
-/* If this loop listens at 0.0.0.0 on that port, reopens that listener for IPv4
- * only, so that an IPv6 address can use the port. */
+/* A listener at 0.0.0.0 normally occupies its port for IPv6 too. If the loop
+ * has one on `port`, this reopens it for IPv4 only and returns true, so that an
+ * IPv6 address can use the port. */
 static bool release_ipv6(struct loop *loop, uint16_t port)
 {
     list_each (link, &loop->listeners) {

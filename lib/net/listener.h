@@ -1,10 +1,10 @@
 /* A listening socket, TCP or unix, and the connections that it accepts.
  *
  * As in Go, 0.0.0.0 and [::] both mean IPv4 and IPv6, or IPv4 alone on a system
- * without IPv6.  Unlike in Go, 0.0.0.0 also means IPv4 alone where an IPv6
- * address has the same port: such settings worked in keelfs 0.2.0.
+ * without IPv6.  Unlike in Go, 0.0.0.0 means IPv4 alone if another listener has
+ * an IPv6 address with the same port, because keelfs 0.2.0 accepted that.
  *
- * Threads: all of it belongs to the loop.
+ * Threads: only the event loop may use a listener.
  */
 #ifndef LIB_NET_LISTENER_H
 #define LIB_NET_LISTENER_H

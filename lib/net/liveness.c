@@ -4,14 +4,14 @@
 #include <netinet/in.h>
 #include <sys/socket.h>
 
-/* An idle peer is first probed after half a minute, as by etcd. */
+/* As in etcd, the first keepalive probe is sent after 30 idle seconds. */
 #define IDLE_S           30
 #define PROBE_INTERVAL_S 10
-#define PROBES_MAX       127 /* of TCP_KEEPCNT */
+#define PROBES_MAX       127 /* the kernel's limit for TCP_KEEPCNT */
 
 static void set_option(int fd, int level, int name, int value)
 {
-    /* A unix socket refuses it, and does not need it. */
+    /* TCP options fail on a unix socket, which does not need them. */
     (void)setsockopt(fd, level, name, &value, sizeof value);
 }
 
@@ -55,7 +55,8 @@ bool liveness_check(struct liveness *l, int64_t now_ns)
         l->since_ns = now_ns;
     } else if (waited_ms >= l->timeout_ms) {
         const struct linger reset = {.l_onoff = 1};
-        /* If this fails, the kernel discards the queue later. */
+        /* Make close() discard the send queue. If this call fails, the kernel
+         * discards the queue later. */
         (void)setsockopt(l->fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
         return false;
     }

@@ -30,8 +30,9 @@ static inline void liveness_note_sent(struct liveness *l)
     }
 }
 
-/* Call about once a second.  False: the peer has acknowledged nothing for the
- * timeout; the caller closes the socket, which discards the send queue. */
+/* Call it about once a second. Returns false if the peer has acknowledged
+ * nothing for timeout_ms. The caller then closes the socket, which discards the
+ * send queue. */
 bool liveness_check(struct liveness *l, int64_t now_ns);
 
 #endif

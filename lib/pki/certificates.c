@@ -16,7 +16,8 @@
 
 struct pki_ca {
     EVP_PKEY *key;
-    /* Newest first.  The serial number of a trusted one is its generation. */
+    /* The trusted CA certificates and the cross certificates, newest first. A
+     * trusted certificate's serial number is its CA's generation. */
     STACK_OF(X509) * trusted, *cross;
     char hash[PKI_HASH_SIZE];
 };
@@ -68,8 +69,9 @@ static EVP_PKEY *only_p256(EVP_PKEY *key)
     return key;
 }
 
-/* OpenSSL reads keys that it cannot use: a pair whose halves do not match, or
- * the point at infinity. */
+/* Returns the key if it is valid; otherwise frees it and returns NULL. OpenSSL
+ * also parses unusable keys, such as a mismatched pair or the point at
+ * infinity. */
 static EVP_PKEY *only_intact(EVP_PKEY *key, int (*validate)(EVP_PKEY_CTX *))
 {
     EVP_PKEY_CTX *check = key == NULL ? NULL : EVP_PKEY_CTX_new(key, NULL);
@@ -91,7 +93,7 @@ static EVP_PKEY *read_key(struct bytes pem)
     return only_intact(only_p256(key), EVP_PKEY_pairwise_check);
 }
 
-/* Writes whichever is not NULL. */
+/* Appends `key` in PEM, or `cert` if `key` is NULL. */
 static void write_pem(const EVP_PKEY *key, const X509 *cert, struct buf *to)
 {
     BIO *bio = BIO_new(BIO_s_mem());

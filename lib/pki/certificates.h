@@ -30,15 +30,16 @@ bool pki_key_self_sign(struct bytes key, struct buf *to) MUST_USE;
 /* --- the CA --- */
 
 /* The newest CA with its key, the older CAs that are still trusted, and for
- * each recent CA a cross certificate from its predecessor.  Those let a machine
- * that only knows an older CA verify the certificates of the newest. */
+ * each recent CA a cross certificate signed by its predecessor. With the cross
+ * certificates, a machine that trusts only an older CA can verify certificates
+ * that the newest CA has issued. */
 struct pki_ca;
 
-/* previous: NULL for the first. */
+/* Creates a CA that succeeds `previous`, which is NULL for the first CA. */
 struct pki_ca *pki_ca_new(const struct pki_ca *previous, int64_t generation);
 /* Parses the output of pki_ca_write().  Returns NULL for anything else. */
 struct pki_ca *pki_ca_parse(struct bytes pem);
-void pki_ca_free(struct pki_ca *ca); /* NULL is fine */
+void pki_ca_free(struct pki_ca *ca); /* accepts NULL */
 /* Writes the private key and all certificates. */
 void pki_ca_write(const struct pki_ca *ca, struct buf *to);
 void pki_ca_write_trusted(const struct pki_ca *ca, struct buf *to);
@@ -63,18 +64,19 @@ bool pki_trusted_select(struct bytes trusted, const char *hash,
 /* --- certificates --- */
 
 struct pki_subject {
-    const char *name; /* the user */
+    const char *name; /* the user's name, which becomes the common name */
     const char *key;
-    const char *hosts; /* "a,b" for a member; NULL for a client */
+    /* A member's comma-separated hosts, or NULL for a client. */
+    const char *hosts;
     int64_t lifetime_s;
 };
 
-/* Appends the certificate and the cross certificates.  ST_INVALID: the
- * subject's name, key or lifetime is invalid. */
+/* Issues a certificate, and appends it and the cross certificates to `to`.
+ * Returns ST_INVALID if the subject's name, key or lifetime is invalid. */
 enum status pki_issue(const struct pki_ca *ca, const struct pki_subject *s,
                       struct buf *to, struct fault *reterr) MUST_USE;
-/* Whether the newest CA issued this certificate for that subject, and between
- * half and all of the lifetime is left. */
+/* Returns true if the newest CA issued `cert` for the subject `s`, and its
+ * remaining validity is between half and all of s->lifetime_s. */
 bool pki_is_current(const struct pki_ca *ca, const struct pki_subject *s,
                     struct bytes cert);
 bool pki_cert_name(struct bytes cert, char ret[PKI_NAME_SIZE]) MUST_USE;

@@ -7,7 +7,7 @@
 
 #define NUMBER_MAX UINT64_C(999999999999999)
 
-/* The start of the field; NULL if there is none. */
+/* Returns the start of the field called `name`, or NULL if there is none. */
 static char *find(const struct buf *fields, const char *name)
 {
     const size_t name_size = strlen(name);

@@ -84,7 +84,7 @@ enum status pki_write(const char *dir, const char *name, mode_t mode,
         return fault_sys(reterr, errno, "cannot write '%s'", path);
     }
     int error = fill(fd, mode, contents);
-    (void)close(fd); /* it was synced */
+    (void)close(fd); /* fill() has already synced the data */
     if (error == 0 && rename(part, path) != 0) {
         error = errno;
     }

@@ -11,29 +11,37 @@
 #define PKI_KEY     "machine.key"
 #define PKI_CERT    "machine.crt"
 #define PKI_TRUSTED "ca.crt"
-#define PKI_CA      "ca.key" /* members only: the key, then its certificates */
-/* The members' enrollment addresses and client URLs, separated by commas. */
+/* Only members have this file: the CA's private key, then its certificates. */
+#define PKI_CA "ca.key"
+/* These files list the members' enrollment addresses and their client URLs,
+ * respectively, separated by commas. */
 #define PKI_MEMBERS   "members"
 #define PKI_ENDPOINTS "endpoints"
-#define PKI_JOINING   "joining" /* this learner is to promote itself */
-#define PKI_TOKEN     "token."  /* + ID: a token's record, to be registered */
-/* The public half of a new recovery key, to be registered. */
+/* While this file exists, the member is a learner that must promote itself. */
+#define PKI_JOINING "joining"
+/* Followed by a token's ID: a file with the record of a join token that has not
+ * been added to the cluster's registry yet. */
+#define PKI_TOKEN "token."
+/* The public half of a new recovery key that has not been registered in the
+ * cluster yet. */
 #define PKI_RECOVERY "recovery.pub"
-/* During a join: the CA that the token pins, and the self-signed certificate
- * that presents this machine's key. */
+/* Files used during a join: the CA certificate whose hash is in the token, and
+ * a self-signed certificate with which this machine presents its key. */
 #define PKI_PINNED      "pinned.crt"
 #define PKI_SELF_SIGNED "request.crt"
 
 /* Returns `ret`, which is "" if the path is too long. */
 char *pki_path(const char *dir, const char *name, char ret[PATH_MAX]);
 bool pki_exists(const char *dir, const char *name);
-/* Replaces the contents of `ret`, and puts a NUL after them. */
+/* Reads the file into `ret`, replacing its contents, and puts a NUL after
+ * them. */
 enum status pki_read(const char *dir, const char *name, struct buf *ret,
                      struct fault *reterr) MUST_USE;
-/* Atomic and durable.  A file that already has these contents is left alone. */
+/* Writes the file atomically and durably, unless it already has these
+ * contents. */
 enum status pki_write(const char *dir, const char *name, mode_t mode,
                       struct bytes contents, struct fault *reterr) MUST_USE;
-/* A missing file is no error. */
+/* Deletes the file durably. A missing file is not an error. */
 enum status pki_delete(const char *dir, const char *name,
                        struct fault *reterr) MUST_USE;
 

@@ -35,7 +35,7 @@ struct exchange {
     struct loop *loop;
     struct connection *conn;
     struct buf in;
-    struct fault why; /* "": the response is in `in` */
+    struct fault why; /* why the request failed; "": the response is in `in` */
 };
 
 static void opened(void *arg)

@@ -1,7 +1,6 @@
-/* Requests to a member's enrollment port: an HTTP POST over TLS whose bodies
- * are fields (fields.h).  The handshake proves which key the caller has.
- *
- * These functions block, on a loop of their own. */
+/* Requests to a member's enrollment port. Each is an HTTP POST over TLS, and
+ * both bodies have the format of fields.h. The TLS handshake proves that the
+ * caller owns its key. pki_ask() blocks, and runs its own event loop. */
 #ifndef LIB_PKI_REQUEST_H
 #define LIB_PKI_REQUEST_H
 
@@ -20,13 +19,13 @@ struct pki_request {
     char local_host[64]; /* output: the request's source address */
 };
 
-/* address: "host:port".
+/* Sends the request to `address` ("host:port"), and waits for the response.
  *   ST_DENIED            the member refuses the token or the machine
  *   ST_MEMBER_NOT_FOUND  this machine was a member, and was removed
  *   ST_EXISTS            this machine is a copy of another (copy.h)
  *   ST_INVALID           it refuses the request, or a file cannot be used
  *   ST_IO                no member responds
- *   ST_BUSY              the member cannot do it now                        */
+ *   ST_BUSY              the member cannot serve the request now */
 enum status pki_ask(const char *address, struct pki_request *q,
                     struct buf *response, struct fault *reterr) MUST_USE;
 
@@ -35,8 +34,9 @@ int pki_http_status(enum status st);
 
 /* Writes "host:port", with brackets for IPv6. */
 void pki_write_address(const char *host, int64_t port, struct buf *to);
-/* Writes the enrollment address that belongs to a peer URL: the next port.
- * False unless the URL is https://HOST:PORT. */
+/* Writes the enrollment address of the member with this peer URL: the same
+ * host, and the port plus one. Returns false unless the URL is
+ * https://HOST:PORT. */
 bool pki_write_enrollment(const char *peer_url, struct buf *to);
 
 #endif

@@ -1,18 +1,19 @@
-/* Join tokens: keelfs1-KIND-ID-SECRET-CAHASH.  The kind only improves error
- * messages; the cluster goes by its own record of the token. */
+/* Join tokens have the form keelfs1-KIND-ID-SECRET-CAHASH. KIND is used only
+ * for better error messages; the cluster uses the kind in its own record of the
+ * token. */
 #ifndef LIB_PKI_TOKEN_H
 #define LIB_PKI_TOKEN_H
 
 #include "lib/base/buf.h"
 #include "lib/base/must.h"
 
-#define PKI_HASH_SIZE 65 /* with NUL */
-/* The size of the ID that a token shares with the machine it admits, with
- * NUL. */
+#define PKI_HASH_SIZE 65 /* including the NUL */
+/* The size of a token's ID, including the NUL. The machine that joins with the
+ * token gets the same ID. */
 #define PKI_ID_SIZE 13
 
-/* This prefix and the ID form a machine's user name, which is also the name in
- * its certificate. */
+/* A machine's user name is this prefix followed by its ID. It is also the
+ * common name in the machine's certificate. */
 #define PKI_MACHINE_USER "keelfs.machine."
 
 struct pki_token {
@@ -28,7 +29,7 @@ void pki_token_write(const struct pki_token *t, struct buf *to);
 /* White space around the token is ignored. */
 bool pki_token_parse(struct bytes text, struct pki_token *ret) MUST_USE;
 
-/* SHA-256 in hex. */
+/* Writes the SHA-256 of the data in hex. */
 void pki_hash(struct bytes data, char ret[PKI_HASH_SIZE]);
 bool pki_secret_matches(const char *secret, const char *hash);
 

@@ -185,7 +185,8 @@ bool extension_read_author(struct bytes message, struct kv_item *item)
     struct wire_reader r = wire_reader_of(message);
     struct wire_field f;
     while (wire_next(&r, &f)) {
-        /* A later release may know more fields: then there is no author. */
+        /* An author record from a later release may have unknown fields. It is
+         * then ignored. */
         if (f.number == 2 && f.type == WIRE_BYTES &&
             kv_author_is_valid(f.bytes, KV_AUTHOR_MEMBER)) {
             item->author = f.bytes;

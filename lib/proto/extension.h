@@ -17,12 +17,13 @@
  *                                      1003 = 1: keep_lease
  *   RequestOp                          1001, a move
  *       1 from  2 to  3 prefix  4 keep_target  5 exchange  6 whole  7 along
- *                                      1002, a put as in field 2, for JSON: the
- *       gateway of 0.2.0 drops a put's record silently, and refuses this
+ *                                      1002, a put as in field 2, for JSON.
+ *       The gateway of 0.2.0 refuses this field, whereas it would silently
+ *       drop the attributes of a put in field 2
  *   ResponseOp                         1001, the result of a move: 2 moved
  *   RangeRequest                       1020 = 1: a scan; 1021 key_contains
  *       Returns keys without values, in key order, that contain the text (ASCII
- *       case is ignored).  It may stop early; `count` is the keys examined
+ *       case is ignored).  It may stop early; `count` is how many it examined
  *   RangeResponse                      1020: the key at which a scan continues
  *   StatusResponse                     1001 = 1: the server supports the above
  *                                      1002, repeated: a warning, as text
@@ -37,12 +38,14 @@
  *                        1003 = 1: a feed.  The stream's progress requests are
  *                                  about this watcher alone
  *                        1004 = 1: lock records of its keys (lib/kv/locks.h)
- *   WatchResponse        of a feed: 1020 a revision up to which it is complete
+ *   WatchResponse        of a feed: 1020 all events up to this revision are
+ *                        sent
  *                        1021 that revision's commit time
  *   LeaseGrantRequest    1001 = 1: for locks; granted even in a full store
  *   LeaseTimeToLiveResponse  1001 = 1: it was granted for locks; from 0.4.0 on
  *   /keelfspb.Mount/Range, with KV.Range's messages: lock records, a part of
- * one key's value, a page of keys without values, or the revision at a time
+ *       one key's value, a page of keys without values, or the revision at a
+ *       given time
  *       RangeRequest     1003 value_offset  1004 value_base
  *                        1005 group_from + 1  1006 time_ns
  *                        1007, 1008 key and end of lock_scope
@@ -51,9 +54,9 @@
  *       TxnRequest       1004 behind  1005 behind_size, of the put that is the
  *                        first operation of the success branch
  *
- * A lock record lacks its file's name and its author if the name is outside
- * the scope.  A moved_from or moved_to that the user may not read is replaced
- * by "\0keelfs/hidden" followed by the event's own key.
+ * A lock record is sent without its file's name and its author if the name is
+ * outside the mount's scope.  A moved_from or moved_to that the user may not
+ * read is replaced by "\0keelfs/hidden" followed by the event's own key.
  */
 #ifndef LIB_PROTO_EXTENSION_H
 #define LIB_PROTO_EXTENSION_H
@@ -88,17 +91,18 @@
 #define EXTENSION_VALUE_MAX   1021
 #define EXTENSION_BEHIND_MIN  1022
 
-/* Bytes of a value in one response of Mount.Range. */
+/* The most bytes of a value in one response of Mount.Range. */
 #define EXTENSION_PART_MAX (256u << 10)
-#define EXTENSION_PAGE_MAX 4096 /* keys */
+#define EXTENSION_PAGE_MAX 4096 /* the most keys in one response */
 
-/* Of StatusResponse. */
+/* Fields of StatusResponse. */
 #define EXTENSION_BUDGET        1010
 #define EXTENSION_MIN_AGE       1011
 #define EXTENSION_SINCE         1012
 #define EXTENSION_QUOTA_WARNING 1013
 
-/* Append the extras to a RangeResponse and a WatchResponse, respectively. */
+/* These append the extras (see the top of this file) to a RangeResponse and a
+ * WatchResponse, respectively. */
 void extension_add_items(struct buf *b, const struct kv_item *items,
                          size_t count);
 void extension_add_events(struct buf *b, const struct kv_event *events,
@@ -109,8 +113,8 @@ void extension_add_move(struct buf *b, const struct kv_move *move);
 /* Whether the RangeRequest asks for extras. */
 bool extension_is_wanted(struct bytes message) MUST_USE;
 bool extension_wants_authors(struct bytes message) MUST_USE;
-/* Turns `spec` into the range of one group if the RangeRequest asks for that.
- */
+/* If the RangeRequest sets group_itself, changes `spec` to return only the
+ * directory that its key names. */
 void extension_read_group(struct bytes message, struct kv_range_spec *spec);
 /* Whether the RangeRequest is a scan; *ret_text is its key_contains. */
 bool extension_read_scan(struct bytes message, struct bytes *ret_text) MUST_USE;

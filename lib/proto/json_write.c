@@ -1,4 +1,4 @@
-/* Messages as JSON, straight from their bytes. */
+/* Converts encoded protobuf messages to JSON without unpacking them first. */
 
 #include "lib/proto/json_write.h"
 
@@ -8,7 +8,8 @@
 #include "lib/base/text.h"
 #include "lib/proto/wire.h"
 
-#define EXTENSIONS_FROM 1000 /* field numbers; see extension.h */
+/* Field numbers from this one up are keelfs's extensions (extension.h). */
+#define EXTENSIONS_FROM 1000
 
 /* --- numbers --- */
 
@@ -137,7 +138,7 @@ void json_write_members(struct buf *to, enum json_dialect dialect,
 {
     struct wire_reader r = wire_reader_of(message);
     struct wire_field value;
-    /* the field whose array is open */
+    /* The repeated field whose JSON array has not been closed yet. */
     const ProtobufCFieldDescriptor *open = NULL;
     const char *before = "";
     while (wire_next(&r, &value)) {

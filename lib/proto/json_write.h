@@ -1,14 +1,14 @@
-/* Encoded messages of any generated type as JSON, in two dialects.  Both use
- * the names of the .proto file, write `bytes` as base64, and leave out fields
- * that have their default value.
+/* Writes encoded protobuf messages of any generated type as JSON, in one of two
+ * dialects.
  *
- * The gateway's is the mapping that protobuf defines: 64-bit numbers are
- * strings, and enums are names.  Go's is what etcdctl prints of its structures:
- * both are plain numbers, a oneof is a nested object, and keelfs's extensions
- * are left out.
+ * Both dialects use the names of the .proto file, write `bytes` as base64, and
+ * omit fields that have their default value. JSON_GATEWAY is protobuf's
+ * standard mapping: 64-bit numbers are strings, and enums are names. JSON_GO is
+ * what etcdctl prints: 64-bit numbers and enums are plain numbers, a oneof is a
+ * nested object, and keelfs's extensions are omitted.
  *
- * The message must have been encoded by this program: it is well formed, and
- * the elements of a repeated field follow each other. */
+ * The message must have been encoded by this program, so that it is well formed
+ * and the elements of a repeated field are adjacent. */
 #ifndef LIB_PROTO_JSON_WRITE_H
 #define LIB_PROTO_JSON_WRITE_H
 
@@ -26,9 +26,9 @@ void json_write_members(struct buf *to, enum json_dialect dialect,
 void json_write(struct buf *to, const ProtobufCMessageDescriptor *type,
                 struct bytes message);
 
-/* Whether clients read this submessage without checking that it is there.  The
- * commands fill it in when it is missing, so Go's dialect omits it when empty.
- */
+/* Returns true for a submessage that clients read without checking that it is
+ * present. The CLI commands insert an empty one if it is missing, so JSON_GO
+ * omits it when it is empty. */
 bool json_is_implied(const ProtobufCFieldDescriptor *f);
 
 #endif

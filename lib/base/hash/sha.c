@@ -34,7 +34,7 @@ void sha256_end(struct sha256 *s, uint8_t ret[SHA256_SIZE])
     must(SHA256_Final(ret, &s->state) == 1);
 }
 
-/* Not libcrypto's SHA256(), which goes through EVP. */
+/* Avoids libcrypto's SHA256(), which uses EVP (see the top of this file). */
 void sha256(struct bytes of, uint8_t ret[SHA256_SIZE])
 {
     struct sha256 s;

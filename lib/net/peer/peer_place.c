@@ -1,5 +1,5 @@
-/* All lookups of a check run as one job on libuv's thread pool, because they
- * block and cannot be interrupted. */
+/* All name lookups for one certificate run as one job on libuv's thread pool,
+ * because they block and cannot be interrupted. */
 
 #include "lib/net/peer/peer_place.h"
 
@@ -20,7 +20,7 @@ struct peer_place {
     struct loop *loop;
     union peer_socket_address from;
     char address[NI_MAXHOST]; /* `from` as text */
-    struct buf names;         /* hosts of the certificate: "a\0*.b\0" */
+    struct buf names;         /* the certificate's host names: "a\0*.b\0" */
     char certificate[256];
     bool known;
     atomic_bool cancelled;
@@ -89,8 +89,8 @@ static bool has_address(const char *address, const char *name)
     return found;
 }
 
-/* Reads /etc/hosts directly: Go finds the names on all lines for an address,
- * but libc only those on the first. */
+/* Searches /etc/hosts directly. Go, and so etcd, finds the names on every line
+ * for an address, whereas libc returns only the names on the first line. */
 static bool is_in_hosts_file(const struct peer_place *p)
 {
     static const char space[] = " \t\r\n";
@@ -111,7 +111,7 @@ static bool is_in_hosts_file(const struct peer_place *p)
     }
     free(line);
     if (f != NULL) {
-        (void)fclose(f); /* nothing was written */
+        (void)fclose(f); /* read-only, so no data can be lost */
     }
     return found;
 }
@@ -145,7 +145,7 @@ static void run_lookups(uv_work_t *uv)
 
 static void lookups_done(uv_work_t *uv, int status)
 {
-    (void)status; /* it is never cancelled */
+    (void)status; /* the job is never passed to uv_cancel() */
     struct peer_place *p = container_of(uv, struct peer_place, uv);
     if (!p->cancelled) {
         struct fault why;

@@ -4,14 +4,15 @@
 
 #include "lib/net/peer/peer_address.h"
 
-/* As in etcd, a certificate that lists addresses or hosts must list `from`, or
- * a host that resolves to it.  Returns NULL if the certificate passes without a
- * lookup.  Otherwise the names are looked up on libuv's thread pool, and done()
- * is called later unless the check is canceled. */
+/* As in etcd, a certificate that lists addresses or hosts must list the address
+ * `from`, or a host name that resolves to it. peer_place_check() returns NULL
+ * if the certificate passes without a lookup. Otherwise it looks the names up
+ * on libuv's thread pool, and calls done() later unless the check is
+ * canceled. */
 struct peer_place;
 struct peer_place *peer_place_check(
     struct loop *l, struct tls_session *tls, const struct sockaddr *from,
     void (*done)(void *arg, const struct fault *why_not), void *arg);
-void peer_place_cancel(struct peer_place *p); /* NULL is fine */
+void peer_place_cancel(struct peer_place *p); /* accepts NULL */
 
 #endif

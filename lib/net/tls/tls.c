@@ -30,7 +30,8 @@ static bool has_changed(struct tls *t)
         struct stat now = {0};
         const struct stat *before = &t->seen[i];
         if (is_given(path_of(t, i)) && stat(path_of(t, i), &now) != 0) {
-            now = (struct stat){0}; /* it may be being replaced */
+            /* The file may be missing briefly while it is replaced. */
+            now = (struct stat){0};
         }
         any |= now.st_dev != before->st_dev || now.st_ino != before->st_ino ||
                now.st_size != before->st_size ||
@@ -43,13 +44,14 @@ static bool has_changed(struct tls *t)
     return any;
 }
 
-/* Opening or reading a FIFO or a device may block, which is acceptable only at
- * startup. */
+/* Refuses to reload from anything but regular files. Opening or reading a FIFO
+ * or a device may block, which is acceptable only at startup. */
 static enum status check_regular(const struct tls *t, struct fault *reterr)
 {
     const size_t used = t->options.verify ? TLS_FILES : TLS_FILE_CA;
     for (size_t i = 0; i < used; i++) {
-        const mode_t mode = t->seen[i].st_mode; /* 0: none, or missing */
+        /* The mode is 0 if the file is not configured or is missing. */
+        const mode_t mode = t->seen[i].st_mode;
         if (mode != 0 && !S_ISREG(mode)) {
             return fault_set(reterr, ST_INVALID, "'%s' is not a regular file",
                              path_of(t, i));
@@ -90,7 +92,8 @@ struct tls_context *tls_context_acquire(struct tls *t)
 {
     must(pthread_mutex_lock(&t->lock) == 0);
     if (!offload_is_busy(&t->check)) {
-        finish_check(t); /* an earlier check may have finished since */
+        /* Apply the result of an earlier check that has finished meanwhile. */
+        finish_check(t);
         if (offload_run(&t->check, check_files)) {
             finish_check(t);
         }
@@ -140,7 +143,8 @@ void tls_anchor_paths(struct tls *t)
     const char **const paths[TLS_FILES] = {
         &t->options.cert_file, &t->options.key_file, &t->options.ca_file,
         &t->options.crl_file};
-    char *directory = getcwd(NULL, 0); /* NULL: it was removed */
+    /* NULL if the working directory was removed. */
+    char *directory = getcwd(NULL, 0);
     for (size_t i = 0; directory != NULL && i < TLS_FILES; i++) {
         if (*paths[i] != NULL && (*paths[i])[0] != '/') {
             char *path;

@@ -39,19 +39,20 @@ struct tls_options {
      * certificate. */
     bool verify;
     /* If set, a trusted certificate must also have one of these common names,
-     * or one of these host names and addresses ("a,b"). */
+     * or one of these host names and addresses. Each list is
+     * comma-separated. */
     const char *allowed_names, *allowed_hosts;
-    /* Cipher suites for TLS 1.2, "TLS_ECDHE_…,…"; the default is a secure
-     * set. */
+    /* Comma-separated cipher suites for TLS 1.2, such as "TLS_ECDHE_…". The
+     * default is a secure set. */
     const char *ciphers;
     enum tls_version version_min, version_max;
     bool http; /* negotiates h2 or http/1.1 by ALPN */
-    /* tls_session_name() returns the common name of the client's
+    /* If set, tls_session_name() returns the common name of the client's
      * certificate. */
     bool takes_names;
-    /* A server without `verify` accepts any certificate, or none.  The name of
-     * the session is then the public key that the client has proved to own
-     * (SubjectPublicKeyInfo in hex). */
+    /* If set, a server without `verify` accepts any certificate, or none.
+     * tls_session_name() then returns the public key that the client has proved
+     * to own (SubjectPublicKeyInfo in hex). */
     bool takes_keys;
     /* A client verifies this name instead of the host that it connects to. */
     const char *server_name;
@@ -68,10 +69,11 @@ struct tls_options {
  *   ST_UNSUPPORTED  a cipher suite is unknown or unusable */
 enum status tls_new(const struct tls_options *options, struct tls **ret,
                     struct fault *reterr) MUST_USE;
-/* Its sessions may outlive it. NULL is fine. */
+/* Frees the configuration. Its sessions may outlive it. Accepts NULL. */
 void tls_free(struct tls *t);
 /* Makes relative file names absolute, so that renewed files are still found
- * after chdir().  Symbolic links stay unresolved: renewals replace them. */
+ * after chdir(). Symbolic links are not resolved, because a renewal may replace
+ * the link. */
 void tls_anchor_paths(struct tls *t);
 /* Describes this side's certificate for the log: "CN=…, valid until …"; "" if
  * there is none. */
@@ -84,31 +86,33 @@ const char *tls_shown(const struct tls *t);
 enum status tls_check_shown(const struct tls *t, const struct tls *lists,
                             const char *host, struct fault *reterr) MUST_USE;
 /* Returns the number of handshakes in which the other side refused t's
- * certificate for its issuer, its dates or a revocation.  These reasons apply
- * to any use of the certificate. */
+ * certificate because of its issuer, its dates or a revocation. Such a refusal
+ * does not depend on what the certificate was used for. */
 size_t tls_distrust_count(const struct tls *t);
 
-/* Lets the owner end sessions whose certificate was still valid during the
- * handshake. */
+/* Lets the owner end open sessions whose certificate was valid during the
+ * handshake but is no longer trusted. */
 struct tls_gate {
-    /* On a server, decides by the client's common name.  NULL admits all. */
+    /* On a server, returns true if the client with this common name is allowed.
+     * NULL allows all clients. */
     bool (*admits)(void *arg, const char *name);
     void *arg;
-    /* When a CA was last taken out of ca_file (loop_now_ns()).  Older sessions
-     * are stale for a few seconds, and then revoked. */
+    /* When a CA was last removed from ca_file, as loop_now_ns(). Sessions that
+     * began earlier are TLS_STALE for a few seconds, and then TLS_REVOKED. */
     _Atomic int64_t distrust_ns;
 };
 /* Call before the first session.  The gate is borrowed while sessions exist. */
 void tls_set_gate(struct tls *t, const struct tls_gate *gate);
 
 enum tls_standing { TLS_GOOD, TLS_STALE, TLS_REVOKED };
-/* A revoked session receives nothing more. */
+/* Returns whether the gate still allows the session. Once it is TLS_REVOKED,
+ * tls_session_receive() fails. */
 enum tls_standing tls_session_standing(const struct tls_session *s);
 
 /* For a client, `host` is the name or address for which the server's
  * certificate must be valid. */
 struct tls_session *tls_session_new(struct tls *t, const char *host);
-void tls_session_free(struct tls_session *s); /* NULL is fine */
+void tls_session_free(struct tls_session *s); /* accepts NULL */
 
 /* Processes received bytes, and appends the plaintext to *plain.  After an
  * error the session is over, and its remaining output is an alert for the other
@@ -121,8 +125,10 @@ enum status tls_session_receive(struct tls_session *s, struct bytes encrypted,
                                 struct fault *reterr) MUST_USE;
 enum tls_refusal {
     TLS_REFUSED_NONE,
-    TLS_REFUSED_OURS, /* a trusted peer refused our certificate, or wants one */
-    TLS_REFUSED_THEIRS /* refused by us, or not yet verified */
+    /* A trusted peer refused our certificate, or requires one and got none. */
+    TLS_REFUSED_OURS,
+    /* We refused the peer's certificate, or have not verified it yet. */
+    TLS_REFUSED_THEIRS
 };
 /* After ST_DENIED, returns which side's certificate was refused. */
 enum tls_refusal tls_session_refusal(const struct tls_session *s);
@@ -143,8 +149,9 @@ void tls_session_send(struct tls_session *s, struct bytes plain,
 bool tls_session_has_output(const struct tls_session *s);
 /* Queues a close_notify alert. */
 void tls_session_end(struct tls_session *s);
-/* See takes_names and takes_keys.  Returns "" before the session is open, and
- * if the other side has no certificate. */
+/* Returns the other side's common name or public key; see takes_names and
+ * takes_keys. Returns "" before the session is open, and if the other side has
+ * no certificate. */
 const char *tls_session_name(const struct tls_session *s);
 
 /* These examine the other side's certificate.  tls_session_is_for() returns
@@ -158,8 +165,8 @@ void tls_session_certificate(const struct tls_session *s, char *to,
 
 /* --- self-signed certificates --- */
 
-/* Writes a self-signed certificate for these hosts ("a,b") and its key, unless
- * both files exist. */
+/* Writes a self-signed certificate for the comma-separated hosts, and its key,
+ * unless both files exist. */
 enum status tls_make_self_signed(const char *cert_file, const char *key_file,
                                  const char *hosts, int64_t days,
                                  struct fault *reterr) MUST_USE;

@@ -1,13 +1,15 @@
-/* The path from a certificate to a trusted one, by the rules of Go's
- * crypto/x509, which etcd's users have made their certificates for.
+/* Finds a path from a certificate to a trusted one by the rules of Go's
+ * crypto/x509, because etcd's users have made their certificates for those
+ * rules.
  *
- * X509_verify_cert() differs in ways that its options do not reach.  It tries
- * one issuer where several have the same name, demands that key identifiers
- * agree, takes a certificate with its issuer's name for a self-signed one, and
+ * OpenSSL's X509_verify_cert() differs in ways that no option changes. It tries
+ * only one of several issuers with the same name, requires key identifiers to
+ * match, treats a certificate that has its issuer's name as self-signed, and
  * checks key usages that Go ignores.
  *
- * Signatures are verified from the trusted end, so a key that the other side
- * sent is not used before a trusted key has vouched for it. */
+ * Signatures are verified starting at the trusted certificate, so a key that
+ * the other side sent is used only after its own certificate has been
+ * verified. */
 
 #include <openssl/err.h>
 
@@ -17,20 +19,21 @@
 #define ISSUERS_MAX     100 /* tried per verification, as in Go */
 
 #define RSA_BITS_MIN       1024
-#define SECURITY_BITS_MIN  112 /* of other keys */
+#define SECURITY_BITS_MIN  112 /* for keys other than RSA */
 #define SIGNATURE_BITS_MIN 80  /* excludes MD5 and SHA-1 */
 
 struct search {
     const struct tls_context *context;
-    X509_STORE_CTX *store; /* has the trusted and the presented certificates */
+    /* Holds the trusted certificates and those that the peer presented. */
+    X509_STORE_CTX *store;
     X509 *path[PATH_LENGTH_MAX]; /* [0] is the leaf */
     int issuers_left;
     int error; /* the first error other than a missing issuer */
     X509 *culprit;
 };
 
-/* Returns true for X509_V_OK.  Otherwise records the error, if it is the
- * first. */
+/* Returns true if `error` is X509_V_OK. Otherwise records the error and the
+ * certificate, unless an earlier error is recorded. */
 static bool passes(struct search *s, X509 *cert, int error)
 {
     if (error != X509_V_OK && s->culprit == NULL) {
@@ -53,13 +56,15 @@ int tls_check_dates(X509 *cert)
                : X509_V_OK;
 }
 
-/* Serial numbers are unique for one issuer only, so its name must match too. */
+/* A revocation must match both the serial number and the issuer's name, because
+ * serial numbers are unique only per issuer. */
 int tls_check_revoked(const struct tls_context *c, X509 *cert)
 {
     for (int i = 0; i < sk_X509_CRL_num(c->revoked); i++) {
         X509_REVOKED *entry;
+        /* 1 means revoked; 2 means that the revocation was withdrawn. */
         if (X509_CRL_get0_by_cert(sk_X509_CRL_value(c->revoked, i), &entry,
-                                  cert) == 1) { /* 2: removed from the list */
+                                  cert) == 1) {
             return X509_V_ERR_CERT_REVOKED;
         }
     }
@@ -69,7 +74,7 @@ int tls_check_revoked(const struct tls_context *c, X509 *cert)
 int tls_check_usage(X509 *cert, bool of_server)
 {
     const uint32_t wanted = of_server ? XKU_SSL_SERVER : XKU_SSL_CLIENT;
-    /* Without the extension all bits are set. */
+    /* For a certificate without extended key usage, all bits are set. */
     if ((X509_get_extended_key_usage(cert) & (wanted | XKU_ANYEKU)) == 0) {
         return X509_V_ERR_INVALID_PURPOSE;
     }
@@ -137,7 +142,8 @@ static int check_contents(X509 *cert)
     return tls_check_dates(cert);
 }
 
-/* A root often has the serial number of the first certificate that it signs. */
+/* Self-issued roots are exempt from revocation checks, because a root often has
+ * the same serial number as the first certificate that it signed. */
 static bool is_self_issued(X509 *cert)
 {
     return (X509_get_extension_flags(cert) & EXFLAG_SI) != 0;
@@ -150,8 +156,8 @@ static bool is_self_issued(X509 *cert)
 static int check_ca(const struct search *s, X509 *issuer, int length,
                     bool is_trusted)
 {
-    /* 1 means a CA by its basic constraints.  Other nonzero values mean a
-     * legacy root. */
+    /* X509_check_ca() returns 1 for a CA by its basic constraints, and other
+     * nonzero values for legacy roots. */
     const int kind = X509_check_ca(issuer);
     const bool is_old_root =
         is_trusted && (kind != 0 || X509_get_version(issuer) == X509_VERSION_1);
@@ -268,7 +274,8 @@ int tls_check_chain(const struct tls_context *c, X509_STORE_CTX *store,
     }
     ok = ok && (is_trusted_itself(&s, leaf) || find_path(&s, 1));
     (void)ERR_pop_to_mark();
-    if (ok) { /* an error was on a path that is not needed */
+    if (ok) {
+        /* Discard any error from a path that was tried first. */
         X509_free(s.culprit);
         *ret_culprit = NULL;
         return X509_V_OK;

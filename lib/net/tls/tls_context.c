@@ -113,7 +113,8 @@ static enum status load_cas(struct tls_context *c, const struct tls_options *o,
                        SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     SSL_CTX_set_cert_verify_callback(c->ssl, tls_verify, NULL);
     if (!is_given(o->ca_file)) {
-        (void)SSL_CTX_set_default_verify_paths(c->ssl); /* there may be none */
+        /* The system may have no trust store, so ignore a failure. */
+        (void)SSL_CTX_set_default_verify_paths(c->ssl);
         return ST_OK;
     }
     STACK_OF(X509) *all = NULL;
@@ -164,8 +165,8 @@ static enum status set_ciphers(struct tls_context *c, const char *names,
     buf_append_byte(&list, '\0');
     int done = SSL_CTX_set_cipher_list(
         c->ssl, list.size > 1 ? (const char *)list.data : CIPHERS);
-    if (list.size == 1 &&
-        names[0] != '\0') { /* no suite of TLS 1.2 is allowed */
+    if (list.size == 1 && names[0] != '\0') {
+        /* Only TLS 1.3 suites were named, so TLS 1.2 is disabled. */
         must(SSL_CTX_set_min_proto_version(c->ssl, TLS1_3_VERSION));
         done = SSL_CTX_get_max_proto_version(c->ssl) != TLS1_2_VERSION;
     }
@@ -218,8 +219,9 @@ static enum status set_protocol(struct tls_context *c,
                                           SSL_OP_NO_COMPRESSION |
                                           SSL_OP_CIPHER_SERVER_PREFERENCE |
                                           SSL_OP_IGNORE_UNEXPECTED_EOF);
-    /* Go accepts RSA keys of 1024 bits, which level 2 refuses.  tls_chain.c and
-     * the cipher suites keep everything else at that level. */
+    /* Use security level 1, because level 2 refuses the 1024-bit RSA keys that
+     * Go accepts. tls_chain.c and the cipher suites enforce the other rules
+     * of level 2. */
     SSL_CTX_set_security_level(c->ssl, 1);
     (void)SSL_CTX_set_max_cert_list(c->ssl, CHAIN_SIZE_MAX);
     /* Present only the chain in the file, without adding CAs from the trust
@@ -244,7 +246,8 @@ static enum status set_protocol(struct tls_context *c,
     if (o->http && o->is_server) {
         SSL_CTX_set_alpn_select_cb(c->ssl, choose_protocol, NULL);
     } else if (o->http) {
-        must(SSL_CTX_set_alpn_protos(c->ssl, protocols, 3) == 0); /* h2 */
+        /* The first 3 bytes of `protocols` offer only h2. */
+        must(SSL_CTX_set_alpn_protos(c->ssl, protocols, 3) == 0);
     }
     return set_ciphers(c, is_given(o->ciphers) ? o->ciphers : "", reterr);
 }

@@ -19,13 +19,14 @@
 struct file_reader {
     const char *path, *what;
     size_t size_max;
-    const char *labels[3]; /* endings of the PEM labels that are wanted */
+    /* Read only PEM blocks whose label ends in one of these. */
+    const char *labels[3];
     /* Decodes one object into `result` and advances *der.  Returns false if the
      * data is not such an object. */
     bool (*decode)(struct file_reader *r, const uint8_t **der, long size);
     bool first_only;
     void *result;
-    size_t count; /* of objects */
+    size_t count; /* number of objects read */
 };
 
 static enum status refuse(const struct file_reader *r, const char *why,
@@ -42,7 +43,7 @@ static bool wants_more(const struct file_reader *r)
 
 /* --- PEM (RFC 7468) --- */
 
-/* The offset of `word`, or text.size. */
+/* Returns the offset of `word` in the text, or text.size if it is absent. */
 static size_t find(struct bytes text, const char *word)
 {
     const uint8_t *at =
@@ -55,7 +56,7 @@ static bool contains(struct bytes text, const char *word)
     return find(text, word) < text.size;
 }
 
-/* Returns the text before `word`, and continues after it. */
+/* Returns the text before `word`, and advances *text past `word`. */
 static struct bytes take_until(struct bytes *text, const char *word)
 {
     const struct bytes before = {text->data, find(*text, word)};
@@ -65,7 +66,8 @@ static struct bytes take_until(struct bytes *text, const char *word)
     return before;
 }
 
-/* Text that is copied from a web page has no-break spaces. */
+/* Skips white space, byte order marks, and the no-break spaces that appear in
+ * text copied from a web page. */
 static struct bytes skip_space(struct bytes text)
 {
     for (size_t before = SIZE_MAX; text.size > 0 && text.size != before;) {
@@ -78,8 +80,9 @@ static struct bytes skip_space(struct bytes text)
     return text;
 }
 
-/* Moves past the next BEGIN that starts a line or follows a block.  One that is
- * commented out does not count. */
+/* Advances *text past the next "-----BEGIN " that starts a line or directly
+ * follows a block, so a commented-out one is skipped. Returns false if there is
+ * none. */
 static bool find_block(struct bytes *text)
 {
     while ((*text = skip_space(*text)).size > 0) {
@@ -271,8 +274,9 @@ static bool decode_revocations(struct file_reader *r, const uint8_t **der,
     return list != NULL;
 }
 
-/* The known critical extensions only limit a list's scope, or give an entry's
- * issuer or reason.  A listed certificate is revoked regardless. */
+/* Returns true if a critical extension is unknown. The known ones can be
+ * ignored: they only limit a revocation list's scope, or give an entry's issuer
+ * or reason, and a listed certificate is revoked regardless. */
 static bool has_unknown_critical(const STACK_OF(X509_EXTENSION) * extensions)
 {
     for (int at = -1;
@@ -331,7 +335,7 @@ static bool decode_private_key(struct file_reader *r, const uint8_t **der,
     return r->result != NULL;
 }
 
-/* SubjectPublicKeyInfo, a certificate, or PKCS#1. */
+/* Decodes a public key from SubjectPublicKeyInfo, a certificate, or PKCS#1. */
 static bool decode_public_key(struct file_reader *r, const uint8_t **der,
                               long size)
 {

@@ -44,7 +44,8 @@ size_t tls_hosts_of(X509 *cert, bool with_addresses, struct bytes separator,
     return count;
 }
 
-/* Labels of letters, digits, '_' and '-'; none is empty or starts with '-'. */
+/* Returns true if the name consists of dot-separated labels of letters, digits,
+ * '_' and '-', and no label is empty or starts with '-'. */
 static bool is_host_name(struct bytes name)
 {
     uint8_t previous = '.';
@@ -59,7 +60,8 @@ static bool is_host_name(struct bytes name)
     return previous != '.';
 }
 
-/* `host` has no NUL byte, so one in `name` makes them differ. */
+/* Compares without regard to case. strncasecmp() is safe for a `name` with an
+ * embedded NUL, because `host` contains none. */
 static bool is_same_name(struct bytes name, struct bytes host)
 {
     return name.size == host.size && name.size > 0 &&
@@ -67,8 +69,9 @@ static bool is_same_name(struct bytes name, struct bytes host)
                        name.size) == 0;
 }
 
-/* A wildcard is the whole first label and stands for one label.  Anything that
- * is not a well-formed name matches only itself. */
+/* Matches a host against a name from a certificate. A wildcard must be the
+ * whole first label, and matches exactly one label. A malformed name matches
+ * only itself. */
 static bool matches_name(struct bytes pattern, struct bytes host)
 {
     struct bytes bare = host;
@@ -86,7 +89,7 @@ static bool matches_name(struct bytes pattern, struct bytes host)
     return is_same_name(fixed, bare);
 }
 
-/* ::ffff:a.b.c.d is a.b.c.d. */
+/* Converts an IPv4-mapped IPv6 address (::ffff:a.b.c.d) to IPv4. */
 static struct bytes unmapped(struct bytes address)
 {
     static const uint8_t prefix[12] = {[10] = 0xff, [11] = 0xff};

@@ -13,7 +13,8 @@
 
 enum { TLS_FILE_CERT, TLS_FILE_KEY, TLS_FILE_CA, TLS_FILE_CRL, TLS_FILES };
 
-/* A session that a client can resume, which shortens the next handshake. */
+/* A client saves up to this many sessions, one per host, for resumption, which
+ * shortens the next handshake. */
 #define TLS_RESUMED_MAX 16
 struct tls_resumed {
     char host[256];
@@ -26,17 +27,17 @@ struct tls_context {
     atomic_uint users; /* references from the struct tls and its sessions */
     SSL_CTX *ssl;
     STACK_OF(X509_CRL) * revoked; /* NULL: no list */
-    const char *ca_file;          /* NULL: the system's */
+    const char *ca_file;          /* NULL: the system's trust store */
     const char *cert_file;        /* NULL: none */
     const char *crl_file;         /* NULL: none */
-    const char *allowed_names;    /* NULL: all */
-    const char *allowed_hosts;    /* likewise */
+    const char *allowed_names;    /* NULL: any name is allowed */
+    const char *allowed_hosts;    /* NULL: any host is allowed */
     char *texts[5];               /* owns the five strings above */
     bool takes_keys;
     bool is_server, takes_names, has_certificate;
     char description[256];
     struct buf expiries;      /* an array of struct tls_expiry */
-    atomic_size_t distrusted; /* tls_distrust_count() */
+    atomic_size_t distrusted; /* returned by tls_distrust_count() */
     pthread_mutex_t lock;     /* guards the fields below */
     struct tls_resumed resumed[TLS_RESUMED_MAX];
     size_t resumed_next;
@@ -48,10 +49,11 @@ struct tls {
     size_t texts_count;
     pthread_mutex_t lock; /* guards the fields below */
     struct tls_context *context;
-    /* Checks the files for changes.  While it is busy, it owns the next three
-     * fields. */
+    /* The job that checks the files for changes. While it is busy, only its
+     * thread may access the next three fields. */
     struct offload check;
-    struct stat seen[TLS_FILES]; /* the files, before they were last read */
+    /* Each file's stat(), taken just before it was last read. */
+    struct stat seen[TLS_FILES];
     struct tls_context *newer;   /* loaded from changed files, or NULL */
     struct fault refusal;        /* why changed files are unusable, or "" */
     const struct tls_gate *gate; /* NULL: none */
@@ -63,11 +65,13 @@ struct tls_session {
     int64_t began_ns;
     SSL *ssl;
     struct bytes in; /* unread input of tls_session_receive() */
-    struct buf *to;  /* output of tls_session_send(); NULL: use `out` */
+    /* The output buffer during tls_session_send(). While it is NULL, output is
+     * collected in `out`. */
+    struct buf *to;
     struct buf out;
     bool begun, open, ended, failed;
     char host[256];    /* the server name that a client expects */
-    char refused[520]; /* which certificate, and why */
+    char refused[520]; /* describes the certificate that we refused, and why */
     char name[256];
 };
 
@@ -84,7 +88,8 @@ enum status tls_context_load(const struct tls_options *o,
 void tls_context_release(struct tls_context *c);
 
 /* --- tls_expiry.c --- */
-/* Records the certificates of the file `path`, which outlives the context. */
+/* Records the validity dates of `all`, the certificates from the file `path`.
+ * The string `path` must live as long as the context. */
 void tls_expiry_record(struct tls_context *c, const char *path, bool is_ca_file,
                        STACK_OF(X509) * all);
 
@@ -118,11 +123,14 @@ int tls_verify(X509_STORE_CTX *store, void *unused);
 SSL_TICKET_RETURN tls_check_ticket(SSL *ssl, SSL_SESSION *session,
                                    const unsigned char *key_name, size_t size,
                                    SSL_TICKET_STATUS status, void *unused);
-/* Whether the session's gate admits a client of that name. */
+/* Returns true if the session's tls_gate allows a client with this common
+ * name. */
 bool tls_gate_admits(const struct tls_session *s, const char *name);
-/* The common name; "" when there is none, or it is too long. */
+/* Writes the certificate's common name, or "" if it has none or it is too
+ * long. */
 void tls_name_of(X509 *cert, char *to, size_t size);
-/* "'CN=a,O=b' (serial 4F)" */
+/* Writes the certificate's subject and serial number: "'CN=a,O=b' (serial
+ * 4F)". */
 void tls_describe(X509 *cert, char *to, size_t size);
 void tls_time_text(const ASN1_TIME *time, char *to, size_t size);
 

@@ -91,7 +91,8 @@ static enum status write_file(const char *path, mode_t mode, EVP_PKEY *key,
     if (length < 0 || (size_t)length >= sizeof part) {
         return fault_sys(reterr, ENAMETOOLONG, "cannot write '%s'", path);
     }
-    (void)unlink(part); /* a leftover; if it stays, open() fails */
+    /* Remove a leftover temporary file. If that fails, open() fails too. */
+    (void)unlink(part);
     const int fd = open(part, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
     FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
     bool ok = f != NULL;

@@ -16,11 +16,11 @@
 
 #define RECORD_SIZE_MAX 16384 /* plaintext bytes in one record */
 
-/* The grace period in which requests in flight on a stale session can
- * finish. */
+/* How long a session stays TLS_STALE before it is revoked, so that requests in
+ * flight can finish. */
 #define STALE_NS INT64_C(5000000000)
 
-/* Record types, of which one is the first byte that a side sends (RFC 8446,
+/* TLS record types. The first byte from a TLS peer is one of these (RFC 8446,
  * 5.1). */
 #define ALERT     0x15
 #define HANDSHAKE 0x16
@@ -109,7 +109,7 @@ static void resume(struct tls_session *s)
 static void expect_host(struct tls_session *s, const char *host)
 {
     (void)snprintf(s->host, sizeof s->host, "%s", host);
-    /* The server name is no address and has no trailing dot (RFC 6066, 3). */
+    /* The SNI name must not be an IP address or end in a dot (RFC 6066, 3). */
     char name[sizeof s->host];
     struct in_addr address;
     size_t size = strlen(s->host);
@@ -127,7 +127,9 @@ struct tls_session *tls_session_new(struct tls *t, const char *host)
     must(pthread_once(&once, make_method) == 0);
     struct tls_session *s = xcalloc(1, sizeof *s);
     s->gate = t->gate;
-    s->began_ns = loop_now_ns(); /* before the files are checked */
+    /* Take the time before the CA file is checked, so that a concurrent removal
+     * of a CA makes this session stale. */
+    s->began_ns = loop_now_ns();
     s->context = tls_context_acquire(t);
     s->ssl = SSL_new(s->context->ssl);
     BIO *bio = BIO_new(method);
@@ -257,7 +259,8 @@ static enum status check_first(struct tls_session *s, struct fault *reterr)
                            "http:// instead of https://?");
 }
 
-/* Leaves `to` as it is if the key is too large for it. */
+/* Writes the certificate's public key in hex. Leaves `to` unchanged if the key
+ * does not fit. */
 static void key_of(const X509 *cert, char *to, size_t size)
 {
     unsigned char *der = NULL;
@@ -279,8 +282,8 @@ static void opened(struct tls_session *s)
     }
 }
 
-/* A resumed session does not present its certificate again, so its expiry must
- * be checked here. */
+/* The peer does not present its certificate again when it resumes a session, so
+ * the certificate's expiry must be checked separately. */
 static bool resumed_after_expiry(const struct tls_session *s)
 {
     const X509 *cert = SSL_get0_peer_certificate(s->ssl);

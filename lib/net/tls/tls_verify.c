@@ -8,7 +8,8 @@
 #include "lib/base/text.h"
 #include "lib/net/tls/tls_internal.h"
 
-/* A session ticket holds the client's certificate, and at most 64 KiB. */
+/* A client with a larger certificate gets no session ticket, because a ticket
+ * contains the certificate and is limited to 64 KiB. */
 #define TICKET_CERT_SIZE_MAX 60000
 
 /* --- text for messages --- */
@@ -66,7 +67,8 @@ void tls_describe(X509 *cert, char *to, size_t size)
     BN_free(number);
 }
 
-/* `host` and `of_server` say what the certificate was checked for. */
+/* Writes a message for the verification error. `host` and `of_server` are the
+ * host and the role for which the certificate was checked. */
 static void explain_error(const struct tls_context *c, const char *host,
                           bool of_server, int error, X509 *cert, char *to,
                           size_t size)
@@ -145,8 +147,8 @@ static bool has_name(X509 *cert, const char *name)
     return own[0] != '\0' && strcmp(own, name) == 0;
 }
 
-/* Returns true if an element of the list "a,b" matches, or if there is no
- * list. */
+/* Returns true if the certificate matches an element of the comma-separated
+ * list, or if the list is NULL. */
 static bool matches_any(X509 *cert, const char *list,
                         bool (*matches)(X509 *cert, const char *one))
 {
@@ -218,8 +220,8 @@ int tls_verify(X509_STORE_CTX *store, void *unused)
         (void)SSL_set_num_tickets(ssl, 0);
     }
     X509_free(culprit);
-    /* The error selects the alert: send bad_certificate, not
-     * handshake_failure. */
+    /* OpenSSL chooses the alert from this error code. A name that is not
+     * allowed must produce bad_certificate, not handshake_failure. */
     X509_STORE_CTX_set_error(store, error == X509_V_ERR_APPLICATION_VERIFICATION
                                         ? X509_V_ERR_CERT_REJECTED
                                         : error);
