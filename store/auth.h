@@ -1,15 +1,17 @@
 /* Users, roles and permissions in the replicated state, and the authorization
  * of requests. lib/kv/auth.h defines their meaning.
  *
- * Only commands in the log change them. They are stored in one named record,
- * which is flushed with the applied index. A change creates no revision.
+ * Users and roles change only through commands in the log. They are stored in
+ * one named record, which is flushed with the applied index. A change creates
+ * no revision.
  *
  * While authentication is on, each command names its caller
- * (store_encode_caller()). The store authorizes it again when it is applied,
- * because permissions may have changed since it was proposed. A command without
- * a caller comes from a member that had not yet seen authentication enabled: it
- * has no effect, and its outcome is ST_AUTH_OLD_REVISION. A leader's own
- * commands, such as lease expiries, need no caller. */
+ * (store_encode_caller()). The store authorizes the command again when applying
+ * it, because permissions may have changed since it was proposed. A command
+ * without a caller comes from a member that had not yet applied the enabling of
+ * authentication. Such a command has no effect, and its outcome is
+ * ST_AUTH_OLD_REVISION. A leader's own commands, such as lease expiries, need
+ * no caller. */
 #ifndef STORE_AUTH_H
 #define STORE_AUTH_H
 
@@ -45,12 +47,12 @@ enum store_trust store_trust(const struct store *s,
 /* Whether these bytes are a valid `auth` record. */
 bool store_auth_is_valid(struct bytes record);
 
-/* Encodes the caller's identity, which precedes the command. A NULL caller is
- * the member itself. */
+/* Encodes the caller's identity, which precedes the command in a log entry. A
+ * NULL caller means the member itself. */
 void store_encode_caller(const struct kv_caller *caller, struct buf *to);
 /* Encodes a change of users or roles, or a login. spec->secret must already be
  * hashed. For a login, `checked` is the auth revision at which the password was
- * verified; if that revision has changed, the outcome is
+ * verified; if the auth revision has changed since, the outcome is
  * ST_AUTH_OLD_REVISION. */
 void store_encode_auth(const struct store_stamp *stamp,
                        const struct auth_spec *spec, uint64_t checked,
@@ -68,8 +70,9 @@ enum status store_auth_ask(const struct store *s, const struct auth_spec *spec,
  * These functions return ST_OK if the request is allowed, which it always is
  * for a NULL caller (the member itself) and while authentication is off.
  * Otherwise they return ST_USER_EMPTY, ST_AUTH_OLD_REVISION or ST_DENIED.
- * Functions that read leases can also fail with ST_CORRUPT or ST_IO. They use
- * the rules of STORE_GUARDS_FORMAT even while the log has an older format. */
+ * Functions that read leases can also fail with ST_CORRUPT or ST_IO. All
+ * functions check by the rules of data format STORE_GUARDS_FORMAT, even while
+ * the cluster uses an older format. */
 
 enum status store_allows(const struct store *s, const struct kv_caller *caller,
                          enum auth_access access,
@@ -78,12 +81,12 @@ enum status store_allows(const struct store *s, const struct kv_caller *caller,
 enum status store_allows_txn(const struct store *s,
                              const struct kv_caller *caller,
                              const struct kv_txn_spec *txn) MUST_USE;
-/* Checks that access for every key that is attached to the lease. */
+/* Checks that the caller has `access` to every key attached to the lease. */
 enum status store_allows_lease(const struct store *s,
                                const struct kv_caller *caller,
                                enum auth_access access, int64_t id) MUST_USE;
-/* The first requires an authenticated user. The second requires the role root,
- * and can also return ST_USER_NOT_FOUND. */
+/* store_allows_user() requires an authenticated user. store_allows_root()
+ * requires the role root, and can also return ST_USER_NOT_FOUND. */
 enum status store_allows_user(const struct store *s,
                               const struct kv_caller *caller) MUST_USE;
 enum status store_allows_root(const struct store *s,

@@ -9,7 +9,8 @@
 #include "store/command.h"
 #include "store/internal.h"
 
-/* Return a copy of the array with one element inserted, or removed. */
+/* array_with() returns a copy of the array with one element inserted, and
+ * array_without() a copy with one element removed. */
 static void *array_with(struct arena *a, const void *list, size_t count,
                         size_t size, size_t at, const void *element)
 {
@@ -279,7 +280,8 @@ static enum status enable(struct auth_state *a)
 }
 
 /* Sets *ret_same if nothing changed, and *ret_counts if the change increments
- * the auth revision. As in etcd, enabling authentication does not. */
+ * the auth revision. As in etcd, enabling authentication does not increment
+ * it. */
 static enum status change(struct auth_state *a, const struct auth_spec *c,
                           bool *ret_same, bool *ret_counts)
 {

@@ -38,7 +38,7 @@ static bool reaches(const struct auth_span *a, struct bytes key)
     return a->open || bytes_compare(a->to, key) >= 0;
 }
 
-/* Merges the ranges on which the user's roles grant that access. */
+/* Returns the key ranges on which the user's roles grant `access`, merged. */
 static struct auth_spans merge(struct auth_state *a, const struct auth_user *u,
                                enum auth_access access)
 {
@@ -254,8 +254,9 @@ static enum status allows_delete(const struct store *s,
 }
 
 /* A move needs read access to the source, whose values become readable at the
- * target, and write access to both. A move with `along` is part of an exchange,
- * so it needs read and write access to both whole directories. */
+ * target, and write access to both. A move that has kv_move.along set is part
+ * of an exchange of two directories, so it needs read and write access to all
+ * keys of both. */
 static enum status allows_move(const struct auth_context *c,
                                const struct kv_move *m)
 {
@@ -351,8 +352,9 @@ enum status store_allows_auth(const struct store *s,
     if (st == ST_OK || st == ST_AUTH_TOKEN) {
         return st;
     }
-    /* Every user may read its own entry and its own roles. As in etcd, a caller
-     * without a name may read the user "", which does not exist. */
+    /* Every user may query its own account and the roles that it has. As in
+     * etcd, a caller without a name may read the user "", which does not
+     * exist. */
     const struct auth_user *user = find(s, caller->user);
     const bool own =
         (spec->op == AUTH_USER_GET && bytes_equal(spec->user, caller->user)) ||

@@ -16,7 +16,7 @@ struct auth_context {
     enum auth_rules rules;
 };
 
-/* --- auth_check.c: by the user's roles alone --- */
+/* --- auth_check.c: checks that use only the user's roles --- */
 
 enum status auth_allows_keys(const struct auth_context *c,
                              enum auth_access access,
@@ -42,7 +42,7 @@ enum status auth_allows_lease(const struct store *s,
 enum status auth_allows_lock_put(const struct store *s,
                                  const struct auth_context *c,
                                  const struct kv_put *p) MUST_USE;
-/* Whether the user may compare or delete the record. */
+/* Whether the user may compare or delete the lock record at `key`. */
 enum status auth_allows_lock(const struct store *s,
                              const struct auth_context *c,
                              struct bytes key) MUST_USE;

@@ -43,7 +43,7 @@ static bool is_ambiguous(const struct auth_context *c)
              bytes_starts_with(users[at + 1].name, stem)));
 }
 
-/* Whether the author is unknown, or is a client that wrote before
+/* Whether the author of a version is unknown, or is a client that wrote before
  * authentication was enabled. */
 static bool is_anonymous(struct bytes author)
 {
@@ -53,7 +53,8 @@ static bool is_anonymous(struct bytes author)
 
 /* --- records --- */
 
-/* The fields of a lock record's key, with its lease and its current version. */
+/* A lock record: the inode number and lease ID in its key, the lease itself,
+ * and the record's current version. */
 struct lock {
     uint64_t file;
     int64_t lease;
@@ -81,8 +82,8 @@ static enum status allows_name(const struct auth_context *c, struct bytes name)
     return name.size == 0 ? ST_DENIED : auth_allows_key(c, AUTH_READ, name);
 }
 
-/* Returns ST_DENIED unless the key `name` had the inode number `file` at that
- * revision. */
+/* Returns ST_DENIED unless the key `name` had the inode number `file` at
+ * `revision`. */
 static enum status is_file(const struct store *s, struct bytes name,
                            int64_t revision, uint64_t file)
 {
@@ -94,9 +95,10 @@ static enum status is_file(const struct store *s, struct bytes name,
                : ST_DENIED;
 }
 
-/* Returns ST_DENIED unless the name in the record refers to the file. An open
- * file may be locked after it was renamed or removed, so a record may give a
- * revision at which the file had that name. */
+/* Returns ST_DENIED unless the file name in the lock record refers to inode
+ * number `file`. An open file can be locked after it was renamed or removed, so
+ * the record may also state an earlier revision at which the file had that
+ * name. */
 static enum status names_file(const struct store *s, struct bytes record,
                               uint64_t file)
 {
@@ -111,9 +113,10 @@ static enum status names_file(const struct store *s, struct bytes record,
         s, name, seen > n->compact_revision ? seen : n->compact_revision, file);
 }
 
-/* Returns ST_DENIED unless the record belongs to the user. A record belongs to
- * its lease's owner or, without one, to its author. An anonymous record belongs
- * to every user who can still read its file under the recorded name. */
+/* Returns ST_DENIED unless the lock record belongs to the user. A record
+ * belongs to the owner of its lease or, if the owner is unknown, to its author.
+ * If the author is anonymous, it belongs to every user who can still read the
+ * file under the name in the record. */
 static enum status is_own(const struct store *s, const struct auth_context *c,
                           const struct lock *l)
 {
@@ -130,8 +133,9 @@ static enum status is_own(const struct store *s, const struct auth_context *c,
                                    : ST_DENIED;
 }
 
-/* If the new record has another name, that name must refer to the file.
- * Otherwise a user could keep a lock after losing read access to the file. */
+/* Checks a lock record that replaces the existing record `l`. If it has a
+ * different file name, that name must refer to the same file. Otherwise a user
+ * could keep a lock after losing read access to the file. */
 static enum status allows_successor(const struct store *s,
                                     const struct auth_context *c,
                                     const struct lock *l, struct bytes record)
@@ -145,7 +149,8 @@ static enum status allows_successor(const struct store *s,
     return is_plain ? ST_OK : names_file(s, record, l->file);
 }
 
-/* Whether the user may delete the record, or replace it by `successor`. */
+/* Whether the user may delete the lock record or, if `successor` is not empty,
+ * replace it by `successor`. */
 static enum status allows_record(const struct store *s,
                                  const struct auth_context *c, struct bytes key,
                                  struct lock l, struct bytes successor)
@@ -163,7 +168,7 @@ static enum status allows_record(const struct store *s,
     return st;
 }
 
-/* Whether the user may create a record under this lease. */
+/* Whether the user may create a lock record under this lease. */
 static enum status allows_session(const struct store *s,
                                   const struct auth_context *c,
                                   const struct lease_row *row)
@@ -171,8 +176,8 @@ static enum status allows_session(const struct store *s,
     if (c->rules == AUTH_RULES_RELEASED) {
         return ST_OK;
     }
-    /* Before STORE_GUARDS_FORMAT, a lease with this ID and a long TTL could be
-     * granted before the put is applied. */
+    /* The lease does not exist. Before STORE_GUARDS_FORMAT, refuse the put now:
+     * the lease could be granted with a long TTL before the put is applied. */
     if (!row->live) {
         return store_format(s) >= STORE_GUARDS_FORMAT ? ST_OK
                                                       : ST_LEASE_NOT_FOUND;
@@ -208,16 +213,16 @@ enum status auth_allows_lock_put(const struct store *s,
         st = names_file(s, p->value, l.file);
         st = st == ST_OK ? allows_session(s, c, &l.session) : st;
     }
-    /* The user's own lock session holds only the user's records, so its keys
-     * need no check. */
+    /* A lock session (a mount's lease) that the user owns has only this user's
+     * lock records attached, so its keys need no check. */
     return st != ST_OK || (l.session.for_locks &&
                            owner_of(c, &l.session) == OWNER_CALLER)
                ? st
                : auth_allows_lease(s, c, AUTH_WRITE, p->lease);
 }
 
-/* For a missing record, the check uses its lease, so that a refusal does not
- * reveal which files are locked. */
+/* If the lock record does not exist, access to the lease named in its key
+ * decides, so that a refusal does not reveal which files are locked. */
 enum status auth_allows_lock(const struct store *s,
                              const struct auth_context *c, struct bytes key)
 {
@@ -231,8 +236,8 @@ enum status auth_allows_lock(const struct store *s,
                : auth_allows_lease(s, c, AUTH_WRITE, l.lease);
 }
 
-/* A user may compare one record, or all records of the file whose record the
- * transaction puts. */
+/* A transaction may compare either a single lock record, or all lock records of
+ * the file for which its first operation puts a record. */
 enum status auth_allows_lock_compare(const struct store *s,
                                      const struct auth_context *c,
                                      const struct kv_txn_spec *txn,
@@ -254,7 +259,8 @@ enum status auth_allows_lock_compare(const struct store *s,
 
 /* --- leases --- */
 
-/* Checks a key of a lease if the user's roles do not cover that key. */
+/* Checks a key that is attached to a lease but not covered by the user's roles.
+ * It must be a lock record that the user may delete. */
 static enum status allows_leased_lock(const struct store *s,
                                       const struct auth_context *c,
                                       struct bytes key)
@@ -265,9 +271,10 @@ static enum status allows_leased_lock(const struct store *s,
                                    : st;
 }
 
-/* As in etcd, users with write permissions may share an empty lease. A
- * read-only user may not use another user's lease, and another user's lock
- * session needs write access to all lock records. */
+/* Checks the use of a lease that another user owns. As in etcd, any user with a
+ * write permission may use it while it has no keys. A read-only user never may.
+ * If the lease is a lock session, the user needs write access to all lock
+ * records. */
 static enum status allows_sharing(const struct store *s,
                                   const struct auth_context *c, int64_t id)
 {

@@ -51,14 +51,15 @@ struct auth_state {
     size_t roles_count;
 };
 
-/* Decodes a record; an empty record is the state of a new cluster. Returns
- * false if the record is malformed. The caller frees *ret in either case. */
+/* Decodes an `auth` record; an empty record yields the state of a new cluster.
+ * Returns false if the record is malformed. The caller frees *ret in either
+ * case. */
 bool auth_state_read(struct bytes record, struct auth_state *ret);
 void auth_state_write(const struct auth_state *a, struct buf *to);
 void auth_state_free(struct auth_state *a); /* accepts NULL */
 
-/* Each returns the index of the name. If *ret_found is false, it returns the
- * index at which to insert the name. */
+/* These search a sorted array and return the index of `name` or, if *ret_found
+ * is false, the index at which to insert it. */
 size_t auth_find_user(const struct auth_state *a, struct bytes name,
                       bool *ret_found);
 size_t auth_find_role(const struct auth_state *a, struct bytes name,
@@ -75,8 +76,8 @@ static inline bool auth_is_root(const struct auth_user *u)
 
 struct command;
 
-/* Loads s->auth from the store's record. ST_CORRUPT: the record is
- * malformed. */
+/* Loads s->auth from the store's `auth` record. Returns ST_CORRUPT if the
+ * record is malformed. */
 enum status auth_load(struct store *s, struct fault *reterr) MUST_USE;
 /* Authorizes a command that is being applied; see store_allows_txn(). */
 enum status auth_check_command(const struct store *s,

@@ -10,22 +10,23 @@
 #define STORE_BUDGET_FORMAT 3
 
 struct store_budget {
-    enum kv_budget_mode mode; /* UNSET in data of earlier releases and etcd */
+    enum kv_budget_mode mode; /* UNSET in data from older releases or etcd */
     int64_t min_age_s;
-    /* The revision of the budget's last compaction, and the compact revision
-     * that clients had requested until then. */
+    /* `compacted` is the revision of the budget's last compaction. `requested`
+     * is the highest compact revision that clients had requested by then. */
     int64_t compacted, requested;
 };
-/* A record that cannot be read means "off". */
+/* Returns the stored budget. If its record is malformed, the mode is OFF. */
 struct store_budget store_budget(const struct store *s);
 
 /* These values are stored in the log. */
 enum store_budget_op {
     STORE_BUDGET_SET,
     STORE_BUDGET_DEFAULT, /* SET, unless the mode has been set */
-    /* A compaction that was chosen under change.min_age_s. It does nothing
-     * (ST_BUSY) if the budget has since been turned off or given a higher
-     * minimum age, which a lagging proposer may not have seen. */
+    /* Compacts up to `revision`, which the proposer chose using
+     * change.min_age_s. It fails with ST_BUSY if the budget is now off or has a
+     * higher minimum age; a lagging proposer may not have applied that change
+     * yet. */
     STORE_BUDGET_COMPACT
 };
 struct store_budget_command {
@@ -36,7 +37,8 @@ struct store_budget_command {
 void store_encode_budget(const struct store_stamp *stamp,
                          const struct store_budget_command *c, struct buf *to);
 
-/* For apply.c.  ST_OK for COMPACT means that the compaction must follow. */
+/* Called by apply.c. If it returns ST_OK for STORE_BUDGET_COMPACT, the caller
+ * must then perform the compaction. */
 enum status budget_apply(struct store *s,
                          const struct store_budget_command *c) MUST_USE;
 /* Applies a client's compaction of an already compacted revision. Returns ST_OK
@@ -54,8 +56,8 @@ struct store_history_bytes {
     uint64_t rows;   /* old versions and lists of changes: exact */
     uint64_t chunks; /* parts of old large values: an estimate */
 };
-/* Returns false if the size is not yet known; further flushes will measure
- * it. */
+/* Returns false if the size of the history is not yet known; the next flushes
+ * will measure it. */
 bool store_history_bytes(struct store *s, struct store_history_bytes *ret);
 
 /* Returns the free space that store_check_room() requires for the

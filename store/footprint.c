@@ -4,7 +4,7 @@
 #include "store/command.h"
 #include "store/lease.h"
 
-#define LEASE_KEYS_MAX 256 /* a larger lease may affect any read */
+#define LEASE_KEYS_MAX 256 /* revoking more keys may affect any read */
 
 struct visit {
     void (*each)(void *arg, const struct kv_change *change);
@@ -42,7 +42,7 @@ static void visit_ops(struct visit *v, const struct kv_op *ops, size_t count)
         case KV_OP_DELETE_RANGE:
             report(v, op->delete_range.keys, false, true);
             break;
-        case KV_OP_MOVE: /* it also deletes a key at the target */
+        case KV_OP_MOVE: /* a move also deletes any key at its target */
             report(v, moved_keys(v, &op->move, op->move.from),
                    op->move.exchange, true);
             report(v, moved_keys(v, &op->move, op->move.to), true, true);
@@ -64,7 +64,7 @@ static bool visit_lease(const struct visit *v, const struct store *s,
                         int64_t id)
 {
     if (store_is_applying(s)) {
-        return false; /* its rows may be changing */
+        return false; /* the lease's rows may be changing */
     }
     uint8_t bytes[LEASE_NAME_SIZE];
     lease_name_write(bytes, id);

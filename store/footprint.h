@@ -5,9 +5,10 @@
 #include "store/store.h"
 
 /* Calls `each` for every key or range that the command may put or delete, in
- * any branch. For a lease revocation it reports the keys that are attached now;
- * an earlier command that attaches another key counts as deleting that key too.
- * Returns false if the command may change the response to any read. */
+ * any branch. For a lease revocation it reports the keys that are attached to
+ * the lease now. An earlier, unapplied command may attach more keys, so a put
+ * with a lease is reported as deleting its key too. Returns false if the keys
+ * cannot be listed: the command may then change the result of any read. */
 bool store_footprint(const struct store *s, struct bytes command,
                      void (*each)(void *arg, const struct kv_change *change),
                      void *arg);

@@ -152,7 +152,8 @@ enum status store_guard_txn(struct store *s, const struct kv_caller *caller,
 
 /* --- exchanges --- */
 
-/* Adds the number of keys in the range; it may stop counting above `most`. */
+/* Adds the number of keys in the range to *sum. Counting may stop once the
+ * number exceeds `most`. */
 static enum status add_count(const struct store *s, struct kv_keys keys,
                              int64_t most, struct arena *arena, int64_t *sum,
                              struct fault *reterr)
@@ -168,8 +169,9 @@ static enum status add_count(const struct store *s, struct kv_keys keys,
     return st;
 }
 
-/* No two moves name the same key (claims.c), so the directories are exchanged
- * whole if they hold as many keys as the moves cover. */
+/* Checks that the moves exchange two directories completely. No two moves name
+ * the same key (claims.c), so it suffices that the directories hold exactly as
+ * many keys as the moves cover. */
 static enum status check_exchange(const struct store *s,
                                   const struct path *path, struct arena *arena,
                                   struct fault *reterr)

@@ -17,8 +17,8 @@ struct author_count {
     struct bytes record; /* empty if not yet read */
     int64_t change;      /* change of the reference count */
     bool is_new;         /* in a flush: not yet in the table */
-    bool is_unused;      /* in a flush: no row refers to it any more */
-    bool is_indexed;     /* in an import: its ROW_BY_RECORD was seen */
+    bool is_unused;      /* in a flush: no version refers to it now */
+    bool is_indexed;     /* in an import: it has a ROW_BY_RECORD */
 };
 
 struct row_key {
@@ -97,7 +97,8 @@ enum status version_find_author(const struct store *s, struct version *v,
     if (v->author_number == 0) {
         return ST_OK;
     }
-    /* Filling the cache changes nothing that a reader of the store sees. */
+    /* Casting away const is safe: filling the cache changes no read's
+     * result. */
     struct view *view = (struct view *)(uintptr_t)&s->view;
     struct view_author *cached =
         &view->authors[v->author_number % count_of(view->authors)];
@@ -216,7 +217,8 @@ enum status authors_number(struct author_counts *c, const struct tree *t,
                            struct bytes record, uint64_t *ret,
                            struct fault *reterr)
 {
-    /* Successive versions of one author share the bytes (memtable_add). */
+    /* Comparing pointers suffices here: memtable_add() lets successive versions
+     * by one author share the record's bytes. */
     if (c->last == NULL || c->last->record.data != record.data) {
         c->last = count_by_record(c, record);
     }

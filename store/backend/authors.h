@@ -1,18 +1,20 @@
 /* The table of authors (lib/kv/author.h).
  *
- * A version in a memtable holds its author's record. Its row holds only a
- * number, which the flush assigns: numbers belong to one file and are not part
- * of the replicated state. The table counts the rows that refer to each author,
- * and the flush that deletes the last of them deletes the author (store-S18).
+ * In a memtable, a version of a key holds its author's encoded record. In the
+ * LMDB file it holds only an author number, which the flush assigns. The
+ * numbers are local to that file and are not replicated. The table counts the
+ * versions that refer to each author, and the flush that deletes the last such
+ * version deletes the author (store-S18).
  *
- * The rows are in the database `leases`, after the chunks (store/FORMAT.md). */
+ * The table's rows are in the database `leases`, after the chunks
+ * (store/FORMAT.md). */
 #ifndef STORE_BACKEND_AUTHORS_H
 #define STORE_BACKEND_AUTHORS_H
 
 #include "store/internal.h"
 
-/* Replaces the author number of a version that was read from a row by the
- * author's record, which is borrowed from the read transaction. */
+/* For a version that was read from the file, replaces the author number by the
+ * author's record. The record is borrowed from the read transaction. */
 enum status version_find_author(const struct store *s, struct version *v,
                                 struct fault *reterr) MUST_USE;
 
@@ -31,7 +33,8 @@ void author_counts_add(struct author_counts *c, uint64_t number, int change);
 
 /* --- in a flush; `t` is the database `leases` --- */
 
-/* Counts one more row for the record, and returns its number. */
+/* Counts one more reference to the author `record`, and sets *ret to the
+ * author's number. */
 enum status authors_number(struct author_counts *c, const struct tree *t,
                            struct bytes record, uint64_t *ret,
                            struct fault *reterr) MUST_USE;
@@ -42,9 +45,11 @@ enum status authors_write(struct author_counts *c, struct tree *t,
 /* --- in an import, after all versions were counted --- */
 
 bool authors_has_key(struct bytes key);
-/* Whether a row of the table agrees with the versions and the earlier rows. */
+/* Whether a row of the author table is consistent with the counted versions and
+ * with the rows checked before it. */
 bool authors_check_row(struct author_counts *c, const struct row *row) MUST_USE;
-/* Whether both rows were seen for every author that a version refers to. */
+/* Whether every author that a version refers to has both of its rows: the one
+ * keyed by number and the one keyed by record. */
 bool authors_are_complete(const struct author_counts *c) MUST_USE;
 
 #endif

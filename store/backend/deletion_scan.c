@@ -29,7 +29,7 @@ void deletion_scan_begin(const struct store *s, struct store_flush *f)
     }
 }
 
-/* Adds the versions that the revision replaced or deleted. */
+/* Adds to the summary the versions that `revision` replaced or deleted. */
 static enum status add_replaced(const struct store *view, int64_t revision,
                                 struct arena *a, struct deletion_summary *d,
                                 struct fault *reterr)
@@ -91,7 +91,7 @@ enum status deletion_scan_run(struct store_flush *f, struct fault *reterr)
     enum status st =
         deletions_read(&f->records, &d) ? scan_slice(f, &d, reterr) : ST_OK;
     deletions_fini(&d);
-    if (st == ST_CORRUPT) { /* compaction may be what removes the damage */
+    if (st == ST_CORRUPT) { /* continue: compaction may remove the damage */
         f->summarized = f->numbers.compact_revision;
         deletions_reset(&f->records, f->summarized);
         st = ST_OK;
@@ -102,7 +102,7 @@ enum status deletion_scan_run(struct store_flush *f, struct fault *reterr)
 void deletion_scan_end(struct store *s, const struct store_flush *f)
 {
     const struct buf *b = state_records_find(&f->records, DELETIONS_RECORD);
-    if (b != NULL) { /* as in deletions_write(), a failure means no summary */
+    if (b != NULL) { /* if setting it fails, there is just no summary */
         (void)!state_records_set(&s->state.records, DELETIONS_RECORD,
                                  buf_bytes(b));
     }

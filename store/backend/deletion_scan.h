@@ -4,17 +4,18 @@
 
 #include "store/backend/flush.h"
 
-/* Returns the oldest revision whose changes and state may still be read for a
- * watch. It is below the compact revision until the summary has caught up. */
+/* Returns the horizon: the oldest revision whose changes and keys a watch can
+ * still read. It is below the compact revision while some compacted revisions
+ * have yet to be added to the summary. */
 int64_t deletions_horizon(const struct store *s);
 
-/* Sets f->summarized. */
+/* Sets f->summarized to the horizon when a flush begins. */
 void deletion_scan_begin(const struct store *s, struct store_flush *f);
-/* Summarizes one slice of revisions. Runs in the flush's transaction, before
- * garbage collection. */
+/* Adds the deletions of the next batch of revisions to the summary. Runs in the
+ * flush's transaction, before garbage collection. */
 enum status deletion_scan_run(struct store_flush *f,
                               struct fault *reterr) MUST_USE;
-/* Adopts the flush's summary, once the flush is durable. */
+/* Copies the flush's summary to the store, once the flush is durable. */
 void deletion_scan_end(struct store *s, const struct store_flush *f);
 
 #endif

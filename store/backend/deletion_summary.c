@@ -1,4 +1,5 @@
-/* The summary's record, and the merging that keeps it small. */
+/* Encodes the summary of deletions, and merges its intervals to keep it
+ * small. */
 
 #include "store/backend/deletion_summary.h"
 
@@ -7,8 +8,8 @@
 #include "lib/base/array.h"
 #include "lib/base/codec.h"
 
-/* Releases that know only earlier formats collect garbage without updating the
- * summary. */
+/* Releases that support only earlier data formats collect garbage without
+ * updating the summary. */
 #define FORMAT_DELETIONS 4
 
 /* Added keys are merged in batches of this size. */
@@ -119,9 +120,10 @@ struct gap {
     double weight;
 };
 
-/* Views the intervals as a trie in which each node divides its weight equally
- * among its children.  A prefix with many deletions therefore loses its own
- * precision, and not that of other prefixes. */
+/* Assigns each gap a weight; merge() closes the lightest gaps first. The
+ * intervals are treated as a trie in which each node divides its weight equally
+ * among its children. A prefix with many deletions therefore loses precision
+ * itself, without costing other prefixes theirs. */
 static void weigh(struct gap *gaps, size_t count, double weight)
 {
     size_t depth = SIZE_MAX;

@@ -1,14 +1,16 @@
 /* A bounded summary of the deletions that the history budget has compacted.
  *
- * The keys that are live at a revision show when each of them last changed. The
- * summary covers the rest: keys that were deleted before that revision, and
- * versions that were replaced exactly at it. It is a list of key intervals,
- * each with the newest revision of such a change. Merging two intervals loses
- * precision, but never a change.
+ * A watch can resume from a compacted revision if none of its keys has changed
+ * since. For a key that is live at the oldest readable revision, its mod
+ * revision answers that. The summary covers the other cases: keys that were
+ * deleted before the oldest readable revision, and versions that were replaced
+ * exactly at it. It is a list of key intervals, each with the newest revision
+ * of such a change. Merging two intervals may report a change that never
+ * happened, but never hides one.
  *
  * Each member builds its own summary in its flushes, ahead of garbage
- * collection (store-S19). It is a named record, so it is committed with the
- * rows, and snapshots for other members include it. */
+ * collection (store-S19). The summary is a named record of the state, so it is
+ * committed with the keys, and snapshots for other members include it. */
 #ifndef STORE_BACKEND_DELETION_SUMMARY_H
 #define STORE_BACKEND_DELETION_SUMMARY_H
 
@@ -30,7 +32,8 @@ bool deletions_overlap(const struct state_records *r,
                        const struct kv_keys *keys, int64_t revision);
 /* Starts an empty summary at the revision. */
 void deletions_reset(struct state_records *r, int64_t revision);
-/* For a state that was just loaded: resets a summary that cannot be trusted. */
+/* Resets the summary if it is damaged or out of date. Call this after loading
+ * the state. */
 void deletions_validate(struct state *s);
 
 /* --- extending the summary --- */

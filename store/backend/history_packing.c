@@ -1,8 +1,10 @@
-/* All history rows of a key are inserted at one place, and LMDB splits a page
- * in the middle, so their pages stay half empty.  That doubles the cost of an
- * append.  Now and then a key's newest rows are therefore deleted and inserted
- * in two passes: three rows of five leave half-full pages, and the other two
- * fill these to five sixths.  More would split some of them again. */
+/* All history rows of a key are inserted at one position, and LMDB splits a
+ * full page in the middle, so the key's pages stay half empty. That doubles the
+ * space that an append takes. A key's newest rows are therefore periodically
+ * deleted and reinserted in two passes. The first pass inserts three of every
+ * five rows, which leaves half-full pages. The second inserts the other two,
+ * which fills the pages to five sixths. Filling them further would split some
+ * again. */
 
 #include "store/backend/history_packing.h"
 

@@ -27,7 +27,7 @@
 #define PAGE_LEAF   2u
 #define NODE_BIG    1u
 
-/* How much of an overflow value is requested if its first page is not
+/* How many bytes of an overflow value are prefetched if its first page is not
  * resident. */
 #define BIG_BYTES ((size_t)128 << 10)
 
@@ -136,7 +136,8 @@ static bool data_is_resident(const struct file_map *m, const uint8_t *page,
 /* --- moving the cursor --- */
 
 /* Ends the probe at the end of the tree, or at a page that looks damaged.
- * Returns true ("resident"), so that LMDB reads the page and decides. */
+ * Returns true ("resident"), so that LMDB performs the lookup and reports any
+ * error. */
 static bool stop_probe(struct glance *g)
 {
     g->depth = 0;
@@ -212,8 +213,8 @@ static bool move_sideways(struct glance *g, unsigned depth_max, bool forward)
     return stop_probe(g);
 }
 
-/* Read-ahead: the cursor is at the parent of a page that is not resident, and
- * this requests the following sibling pages. */
+/* Prefetches the pages that follow a non-resident page. The cursor must be at
+ * that page's parent. */
 static void read_ahead(struct glance *g)
 {
     const struct file_map *m = g->map;
@@ -231,8 +232,9 @@ static void read_ahead(struct glance *g)
     }
 }
 
-/* Whether the header of the current row is resident. If not, requests that row
- * and the following ones for a scan, and leaves the cursor undefined. */
+/* Whether the header of the current row is resident. If not, prefetches that
+ * row and, for the sake of range scans, the following ones, and leaves the
+ * cursor undefined. */
 static bool row_is_resident(struct glance *g)
 {
     const struct file_map *m = g->map;
@@ -289,8 +291,9 @@ bool glance_seek(struct glance *g, const struct file_map *m, uint64_t root,
     if (exact || before.depth == 0) {
         return true;
     }
-    /* To verify that a key is absent, the reader checks the link between its
-     * neighbors (store-S10), so it needs the previous row too. */
+    /* To verify that a key is absent, the reader checks that the rows before
+     * and after it are linked (store-S10), so the previous row must be resident
+     * too. */
     return move_sideways(&before, before.depth, false) &&
            (before.depth == 0 || row_is_resident(&before));
 }

@@ -1,12 +1,12 @@
 /* Finds out whether the pages that a lookup will read are resident in memory,
- * without touching any page that is not.
+ * without touching a non-resident page.
  *
  * LMDB reads through a memory map, so a page fault blocks the reader until the
  * disk responds. A reader that must not block probes the tree here first
  * (struct store_memory in store.h). The probe visits the same pages as LMDB.
  *
- * The probe never decides a result. It reports a page that looks damaged as
- * resident, and leaves the error to LMDB and the rows' checksums. */
+ * The probe never affects a read's result. If a page looks damaged, the probe
+ * reports it as resident, and LMDB or the rows' checksums detect the error. */
 #ifndef STORE_BACKEND_PAGE_PROBE_H
 #define STORE_BACKEND_PAGE_PROBE_H
 
@@ -16,7 +16,7 @@
 /* Deeper levels of a tree are not probed. */
 #define GLANCE_DEPTH_MAX 10
 
-/* The mapped file, as one read transaction sees it. */
+/* The memory-mapped LMDB file, as of one read transaction. */
 struct file_map {
     struct store_memory *memory; /* NULL if readers may block */
     unsigned ahead;              /* pages to read ahead after a missing one */
@@ -35,11 +35,11 @@ struct glance {
     } levels[GLANCE_DEPTH_MAX];
 };
 
-/* Whether the bytes are resident. Bytes outside the map always are. */
+/* Whether the bytes are resident. Bytes outside the map count as resident. */
 bool file_map_has(const struct file_map *m, struct bytes bytes);
 
-/* Moves to the first row at or after the LMDB key. Returns false if that row is
- * not resident or, for an absent key, if the previous row is not. */
+/* Moves to the first row at or after `key`. Returns false if that row is not
+ * resident. If `key` is absent, the previous row must be resident too. */
 bool glance_seek(struct glance *g, const struct file_map *m, uint64_t root,
                  struct bytes key);
 /* Moves to the next row. Returns false if it is not resident. */

@@ -9,12 +9,14 @@
 /* Size of LMDB's and the store's headers, plus the short key of a row in
  * `leases`. */
 #define ROW_OVERHEAD 52u
-/* A key is surveyed much faster than a version is garbage-collected. */
+/* A flush surveys this many keys for each row that it may garbage-collect,
+ * because surveying is much faster. */
 #define SURVEY_FACTOR 8u
 /* If `leases` takes less than 1/50 of the quota, it is not surveyed. */
 #define NEGLIGIBLE_PART 50u
 
-/* A large row gets whole pages, and other pages are about two thirds full. */
+/* Estimates a row's size in the file. A large row takes whole pages; smaller
+ * rows share pages that are about two thirds full. */
 static uint64_t row_bytes(const struct lmdb_env *e, uint64_t size)
 {
     const uint64_t page = e->page_size;

@@ -1,9 +1,11 @@
 /* Estimates how many of the store's bytes are history (store_history_bytes()).
  *
- * LMDB knows the size of the databases `history` and `events`. The database
- * `leases` also holds the chunks of large values, old and current alike. To
- * separate them, the flushes survey the live keys once, in slices, and from
- * then on adjust the sum for each key that they write. Nothing is stored. */
+ * LMDB reports the size of the databases `history` and `events`. But the chunks
+ * of large values, old and current alike, are all in the database `leases`. To
+ * find the current share, flushes add up the bytes that the live keys have
+ * there. This "survey" visits every key once, a slice per flush, and afterwards
+ * the sum is adjusted for each key that a flush writes. The sum is kept only in
+ * memory. */
 #ifndef STORE_BACKEND_USAGE_H
 #define STORE_BACKEND_USAGE_H
 
@@ -21,8 +23,8 @@ struct survey {
 };
 
 void survey_copy(struct survey *to, const struct survey *from);
-/* Accounts for a flush that replaces the key's live version. Either version may
- * be NULL. */
+/* Adjusts the sum when a flush replaces the key's live version `old` by `now`.
+ * Either may be NULL. */
 void survey_replace(struct store_flush *f, struct bytes key,
                     const struct version *old, const struct version *now);
 /* Surveys one slice of keys. Runs in the flush's transaction, after its keys

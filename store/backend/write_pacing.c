@@ -18,7 +18,7 @@
 
 #define WORK_NS      1000000 /* work time between two sleeps */
 #define SLEEP_NS_MAX 10000000
-#define COPY_SIZE    ((size_t)64 << 10) /* per write, or one larger part */
+#define COPY_SIZE    ((size_t)64 << 10) /* per write; iovecs are not split */
 #define CHUNK_SIZE   ((off_t)128 << 10) /* per sync_file_range() */
 #define CHUNKS_MIN   32                 /* smaller files are synced at once */
 #define CHUNKS_MAX   16384
@@ -59,8 +59,8 @@ static bool may_sleep(void)
     return pace.may_rest != NULL && atomic_load(pace.may_rest);
 }
 
-/* Whether sleeping is forbidden now, in a thread that may sleep at other
- * times. */
+/* Whether the flush is urgent: pace_begin() was given a flag, and that flag now
+ * forbids sleeping. */
 static bool is_urgent(void)
 {
     return pace.may_rest != &never && !may_sleep();
@@ -129,8 +129,9 @@ static int write_chunks(int fd)
     for (off_t at = 0, step; at < file.st_size; at += step) {
         step = is_urgent() ? urgent_size : size;
         if (sync_file_range(fd, at, step, WRITE_CHUNK) != 0) {
-            /* fdatasync() would not report a write error again, so fail now,
-             * unless the call itself is unavailable. */
+            /* The kernel reports a write error only once, so fail now instead
+             * of leaving it to fdatasync(). Ignore the error only if
+             * sync_file_range() is unavailable. */
             return errno == ENOSYS || errno == EPERM ? 0 : -1;
         }
         pace_rest();

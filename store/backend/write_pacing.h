@@ -17,7 +17,8 @@
  * sleeps. */
 void pace_begin(const atomic_bool *may_rest);
 void pace_end(void);
-/* Call this between two units of work. It sleeps if a sleep is due. */
+/* Call this between two units of work. It sleeps if the thread has worked long
+ * enough since its last sleep. */
 void pace_rest(void);
 
 #endif

@@ -203,7 +203,7 @@ struct loading {
     struct bolt_cursor metadata; /* over the bucket "keelfs" */
     struct bolt_item next;
     bool has_next, is_used; /* is_used: `next` has matched a version */
-    int64_t revision;       /* the newest seen */
+    int64_t revision;       /* the newest revision read so far */
     uint64_t bytes;
 };
 
@@ -284,7 +284,7 @@ static enum status next_metadata(struct loading *l, struct fault *reterr)
 }
 
 /* Whether this revision may be missing from the bucket "key". Only a compaction
- * removes rows there. */
+ * removes rows from that bucket. */
 static bool may_be_gone(const struct loading *l, struct bytes revision)
 {
     struct etcd_revision r;
@@ -573,8 +573,9 @@ struct counting {
     uint64_t bytes;
 };
 
-/* Counts live keys. Every row up to the compact revision is a key that was live
- * at that revision, except for tombstones of exactly that revision. */
+/* Updates the count of live keys for one row of the bucket "key". Each row up
+ * to the compact revision stands for one key that was live at that revision,
+ * unless it is a tombstone of exactly that revision. */
 static void count_version(struct counting *c, const struct bolt_item *row)
 {
     struct etcd_revision r;

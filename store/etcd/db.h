@@ -27,7 +27,7 @@ struct etcd_db {
 };
 
 /* Opens the file, and reads everything but the keys and leases.
- *   ST_CORRUPT  it is damaged, or is not a bbolt file
+ *   ST_CORRUPT  the file is damaged, or is not a bbolt file
  *   other       an error of the source */
 enum status etcd_db_open(struct etcd_db *ret, const struct bolt_source *source,
                          struct fault *reterr) MUST_USE;
@@ -39,10 +39,10 @@ struct etcd_db_progress {
 };
 
 struct etcd_db_how {
-    uint64_t index, term;   /* the applied entry of the loaded store */
+    uint64_t index, term;   /* the new store's last applied Raft entry */
     uint64_t bump_revision; /* added to the revision */
     bool mark_compacted;    /* compact up to the bumped revision */
-    bool with_alarms;       /* keep alarms, for the same cluster */
+    bool with_alarms;       /* keep alarms, if the cluster is the same */
     bool with_settings;     /* keep cluster settings that keelfs saved */
     bool shares;            /* as in store_load_start */
     int64_t time_ns;        /* for keys without a saved time */

@@ -14,8 +14,8 @@ enum request {
     LEASE_GRANT = 8,
     LEASE_REVOKE = 9,
     ALARM = 10,
-    /* Requests about users and roles. The named ones in this range are
-     * read-only. */
+    /* Requests about users and roles. The requests listed between AUTH_FIRST
+     * and AUTH_LAST are read-only. */
     AUTH_FIRST = 1000,
     AUTHENTICATE = 1012,
     AUTH_STATUS = 1013,
@@ -84,8 +84,9 @@ static bool may_put(const struct kv_txn_spec *txn)
     return false;
 }
 
-/* During a NOSPACE alarm, etcd refuses a put when it applies it. keelfs refuses
- * it before proposing, so applying would not; drop it here. */
+/* During a NOSPACE alarm, etcd refuses a put at apply time. keelfs checks the
+ * alarm only before proposing, so store_apply() would accept the put. Such a
+ * transaction is therefore dropped here. */
 static void encode_txn(const struct store *s, const struct store_stamp *stamp,
                        const struct kv_txn_spec *txn, struct buf *to)
 {
@@ -202,8 +203,9 @@ static bool needs_auth(uint32_t request, bool auth)
            (auth && request >= PUT && request <= ALARM);
 }
 
-/* Whether this is a request of the v2 API, which etcd logs up to 3.5. Its field
- * 2 is the method; in an InternalRaftRequest that field is no longer used. */
+/* Whether this is a request of the v2 API, which etcd logs up to 3.5. In a v2
+ * request, field 2 is the method; an InternalRaftRequest no longer uses field
+ * 2. */
 static bool is_v2_request(struct bytes data)
 {
     struct wire_reader r = wire_reader_of(data);

@@ -27,7 +27,7 @@ struct etcd_conf_change {
 };
 bool etcd_conf_change_read(struct bytes from, struct etcd_conf_change *ret);
 
-/* Applies the entry as etcd would have, with the same revision (store-E4).
+/* Applies the entry as etcd would have, producing the same revision (store-E4).
  * Returns ST_INVALID if that is impossible, or an error of store_apply(). */
 enum status etcd_entry_apply(const struct etcd_entry *e, struct store *s,
                              bool auth, struct fault *reterr) MUST_USE;

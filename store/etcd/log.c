@@ -45,7 +45,7 @@ struct etcd_log {
     struct file *files;
     size_t files_count;
     struct etcd_log_info info;
-    uint64_t from;        /* the last index that the database has */
+    uint64_t from;        /* the last index applied to etcd's database */
     struct buf snapshots; /* pairs of u64: index, term */
     struct location *locations;
     size_t locations_count, locations_capacity;
@@ -231,7 +231,7 @@ static enum status add_entry(const struct wal_reader *r, struct bytes data)
     if (l->info.last_index != 0 && e.index > l->info.last_index + 1) {
         return bad_record(r, "entries are missing");
     }
-    drop_from(l, e.index); /* it overwrites conflicting entries */
+    drop_from(l, e.index); /* a new entry overwrites conflicting ones */
     note_last(l, e.index, e.term);
     if (e.index <= l->from && !e.is_conf) {
         return ST_OK;
@@ -380,9 +380,10 @@ static bool wal_has_snapshot(const struct etcd_log *l, uint64_t index,
     return false;
 }
 
-/* Reads the members from a .snap file. Its field 1 is the CRC-32C of field 2,
- * whose own field 2 is the metadata {1 ConfState, 2 index, 3 term}. *ret_index
- * is 0 if the file is damaged, or the WAL has no record of it. */
+/* Reads the members from a .snap file. The file's field 1 is the CRC-32C of its
+ * field 2, the snapshot. The snapshot's field 2 is the metadata {1 ConfState, 2
+ * index, 3 term}. *ret_index is 0 if the file is damaged, or if the WAL has no
+ * snapshot record with that index and term. */
 static void decode_snap_file(struct etcd_log *l, struct bytes all,
                              uint64_t *ret_index)
 {
@@ -439,8 +440,8 @@ static enum status read_file(const char *path, struct buf *to,
                       : fault_sys(reterr, error, "cannot read '%s'", path);
 }
 
-/* Reads the newest .snap file of which the WAL has a record. The file names
- * sort by term and index. */
+/* Reads the newest .snap file that has a matching snapshot record in the WAL.
+ * The file names sort by term and index. */
 static enum status read_snaps(struct etcd_log *l, const char *member,
                               uint64_t *ret_index, struct fault *reterr)
 {
@@ -501,7 +502,7 @@ static enum status change_members(struct etcd_log *l, struct bytes data)
         return ST_OK;
     }
     struct etcd_member *m = find_member(l, c.id, c.op != ETCD_CONF_UPDATE);
-    if (m == NULL) { /* etcd logs an update before it finds no such member */
+    if (m == NULL) { /* etcd logs an update even for an unknown member */
         etcd_member_fini(&c.member);
         return ST_OK;
     }

@@ -1,11 +1,13 @@
 /* Reads the WAL of a stopped etcd member (DIR/member/wal), and its member list
  * from the newest snapshot in DIR/member/snap.
  *
- * etcd's database may lack the last entries of the WAL, although they were
- * acknowledged. They are therefore applied after the database is loaded.
+ * The last entries of the WAL may have been acknowledged to clients but not yet
+ * written to etcd's database. They are therefore applied after the database is
+ * loaded.
  *
- * The functions block, and never modify etcd's files. They keep a few bytes in
- * memory for each entry to apply, and one entry at a time. */
+ * The functions block, and never modify etcd's files. They keep in memory the
+ * location of each entry to apply, but the contents of only one entry at a
+ * time. */
 #ifndef STORE_ETCD_LOG_H
 #define STORE_ETCD_LOG_H
 
@@ -23,21 +25,21 @@ struct etcd_log_info {
 
 /* `member` is the path DIR/member. The database has the entries up to `index`.
  *   ST_NOT_FOUND  there is no WAL
- *   ST_CORRUPT    it is damaged, or entries after `index` are missing
+ *   ST_CORRUPT    the WAL is damaged, or entries after `index` are missing
  *   ST_IO, ST_DENIED */
 enum status etcd_log_open(const char *member, uint64_t index,
                           struct etcd_log **ret, struct fault *reterr) MUST_USE;
 void etcd_log_info(const struct etcd_log *l, struct etcd_log_info *ret);
 void etcd_log_free(struct etcd_log *l); /* accepts NULL */
 
-/* Returns the members as of the last entry; the array is borrowed. Names and
- * URLs that the WAL lacks are in the database. */
+/* Returns the members as of the last entry; the array is borrowed. Where a name
+ * or URL is empty, read it from etcd's database. */
 const struct etcd_member *etcd_log_members(const struct etcd_log *l,
                                            size_t *ret_count);
 
 /* Applies all entries after `index` to the store. Set `auth` if authentication
- * is enabled: writes are then refused, because keelfs cannot know which of them
- * etcd would have authorized.
+ * is enabled: an entry that writes is then an error, because keelfs cannot
+ * determine which writes etcd would have authorized.
  *   ST_INVALID  an entry cannot be replayed; *reterr has the remedy
  *   ST_CORRUPT, ST_IO, ST_NO_SPACE */
 enum status etcd_log_apply(const struct etcd_log *l, struct store *s, bool auth,

@@ -55,7 +55,7 @@ static inline bool etcd_revision_read(struct bytes from,
 
 enum metadata_row {
     METADATA_HEADER = 0, /* the key has no further bytes */
-    /* Followed by a key of the bucket "key". The value begins with
+    /* This byte is followed by a key of the bucket "key". The value begins with
      * metadata_sum(). */
     METADATA_VERSION = 1,
     METADATA_GROUP = 2 /* followed by a u64 BE sequence number */

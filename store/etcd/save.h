@@ -26,8 +26,8 @@ enum status etcd_save_begin(struct store *s, bool unflushed, int64_t made_ns,
  *   ST_CORRUPT, ST_IO */
 enum status etcd_save_next(struct etcd_save *s, struct buf *to, bool *ret_done,
                            struct fault *reterr) MUST_USE;
-/* Returns the number of bytes still to come. Before the first chunk this is
- * only a placeholder; it is 0 only after the last chunk. */
+/* Returns the number of bytes still to come. Before the first chunk the size is
+ * unknown, and the result is 1. It is 0 only after the last chunk. */
 uint64_t etcd_save_remaining(const struct etcd_save *s);
 void etcd_save_free(struct etcd_save *s); /* accepts NULL */
 

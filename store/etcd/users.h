@@ -12,9 +12,10 @@ struct etcd_users {
     bool enabled;
     uint64_t revision;
     uint64_t roles_count, users_count;
-    struct buf roles, users; /* encoded as in the record */
+    struct buf roles, users; /* encoded as in the `auth` record */
 };
-/* Each adds one row of its bucket. ST_CORRUPT: the row is malformed. */
+/* These add one row of "authRoles" or "authUsers". They return ST_CORRUPT if
+ * the row is malformed. */
 enum status etcd_users_add_role(struct etcd_users *u, struct bytes row,
                                 struct fault *reterr) MUST_USE;
 enum status etcd_users_add_user(struct etcd_users *u, struct bytes row,

@@ -137,9 +137,9 @@ enum status compacted_run(struct store_flush *f, struct fault *reterr)
     struct fault why = {{0}};
     const enum status st = hash_slice(f, &c, &why);
     if (st == ST_CORRUPT) {
-        /* Either a release that does not hash had begun to collect garbage, or
-         * the store is damaged, which readers will report. Record an empty
-         * range, so that HashKV covers only the remaining versions. */
+        /* Either an older release had begun to collect garbage without hashing
+         * it, or the store is damaged, which readers will report. Record an
+         * empty range, so that HashKV covers only the remaining versions. */
         c = (struct compacted){.from = c.to, .to = c.to, .is_hashed = true};
     } else if (st != ST_OK) {
         *reterr = why;

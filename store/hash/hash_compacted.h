@@ -3,10 +3,11 @@
  * HashKV of a revision covers the versions written since the latest compaction,
  * and the older versions that are still live. A compaction at exactly that
  * revision turns some of those versions into garbage. The hash must be the same
- * before and after, on every member, whenever each collects its garbage. The
- * flushes therefore hash the versions between the two compactions before they
- * collect any, in slices as large as those of the collection. Older live
- * versions remain, and are read when the hash is requested.
+ * before and after the compaction, and on every member, no matter when each
+ * member collects its garbage. Flushes therefore hash the versions between the
+ * previous and the latest compaction before they collect any of them, in slices
+ * of the same size as for garbage collection. Older live versions remain, and
+ * are read when the hash is requested.
  *
  * The result is a named record of the state, so every copy of the state has
  * either the versions or their hash. */
@@ -18,7 +19,7 @@
 struct compacted {
     int64_t from, to; /* the previous and the latest compaction */
     bool is_hashed;   /* the fields below are valid */
-    bool is_all;      /* crc includes older versions; none is live */
+    bool is_all;      /* no key is live; crc covers older versions too */
     uint32_t crc;     /* of the versions in (from, to] */
     uint64_t size;    /* number of bytes hashed */
 };
@@ -31,13 +32,14 @@ struct compacted compacted_read(const struct state_numbers *n,
 /* Records a compaction at `to` that is being applied. `from` is the previous
  * one. */
 void compacted_begin(struct store *s, int64_t from, int64_t to);
-/* Returns how far garbage may be collected: `revision`, or less while the
- * compacted versions are not yet hashed. */
+/* Returns the revision up to which garbage may be collected: `revision`, or a
+ * lower one while the compacted versions are not yet hashed. */
 int64_t compacted_limit(const struct store *s, int64_t revision);
-/* Hashes one slice. Runs in the flush's transaction, before garbage
- * collection. */
+/* Hashes the next slice of the compacted versions. Runs in the flush's
+ * transaction, before garbage collection. */
 enum status compacted_run(struct store_flush *f, struct fault *reterr) MUST_USE;
-/* Adopts the flush's progress, once the flush is durable. */
+/* Copies the flush's hashing progress to the store, once the flush is
+ * durable. */
 void compacted_end(struct store *s, const struct store_flush *f);
 
 #endif

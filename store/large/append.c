@@ -1,24 +1,25 @@
 /* Appends that cost only the appended bytes (format 3).
  *
- * The bytes extend the value's last chunk; older versions refer to a prefix of
- * it. All earlier chunks are reached through one nested list, which is written
- * when a chunk is full. So a version's list has at most two entries at any
- * size, and a read looks up two rows for each full chunk, however many appends
- * there were. */
+ * The appended bytes extend the value's last chunk; older versions refer to a
+ * prefix of that chunk. All earlier chunks are reached through one nested list,
+ * which is written whenever a chunk becomes full. A version's chunk list
+ * therefore has at most two entries, whatever the value's size, and a read
+ * looks up two rows for each full chunk, however many appends there were. */
 
 #include "lib/base/hash/crc32c.h"
 #include "store/apply.h"
 #include "store/large/chunks.h"
 
-/* A flush rewrites the chunk that grew, so it is smaller than other chunks.
- * With the row's overhead it fills whole pages. */
+/* The maximum size of a chunk that grows by appends. It is lower than for other
+ * chunks, because a flush rewrites the whole chunk after an append. With the
+ * row's overhead, this size fills whole pages. */
 #define GROWING_SIZE_MAX (((size_t)64 << 10) - 64)
 
 struct appender {
     struct apply *a;
     struct buf front; /* the entries before the last one */
     size_t front_count;
-    struct piece last; /* its size is 0 if there is none */
+    struct piece last; /* the last entry; its size is 0 if there is none */
     uint64_t size;
     uint32_t crc;
 };

@@ -41,8 +41,8 @@ bool pieces_are_valid(struct bytes list, uint64_t size)
     uint64_t sum = 0;
     while (pieces_read(&r, &p)) {
         if (p.is_list && (sum > 0 || p.size >= size)) {
-            /* A nested list must come first and must not be alone, so nesting
-             * ends. */
+            /* A nested list must be the first entry and cover less than the
+             * whole size, which guarantees that the nesting is finite. */
             return false;
         }
         sum += p.size;
@@ -218,8 +218,9 @@ enum status value_flatten(const struct store *s, struct arena *a,
     return ST_OK;
 }
 
-/* Copies the value's chunks into `to`. If one is not resident (ST_BUSY), it
- * still visits the rest, so that all are requested from the disk at once. */
+/* Copies the value's chunks into `to`. If a chunk is not resident in memory
+ * (ST_BUSY), the loop still visits the rest, so that all missing chunks are
+ * prefetched together. */
 static enum status each_piece(const struct store *s, struct bytes key,
                               struct version v, uint8_t *to,
                               struct fault *reterr)
@@ -266,9 +267,9 @@ enum status pieces_check(const struct store *s, const atomic_bool *stop,
     return st;
 }
 
-/* Substitutes uninitialized bytes for a value that is not resident. The read
- * continues only to request its other values: it ends with ST_BUSY, so no
- * caller sees these bytes. */
+/* Substitutes uninitialized bytes for a value that is not resident in memory.
+ * The read continues only to prefetch its other values. It then fails with
+ * ST_BUSY, so no caller sees these bytes. */
 static void skip_value(struct arena *a, struct version *v)
 {
     v->value = (struct bytes){arena_get(a, v->value_size), v->value_size};
@@ -322,9 +323,10 @@ static void add_piece(struct list_builder *m, const struct piece *p)
     m->list[m->count++] = *p;
 }
 
-/* Turns the `fresh` bytes into chunks, and merges in preceding chunks that are
- * no larger. A value that grows in small steps thus has few chunks, and a byte
- * is rewritten only when the data after it has doubled. */
+/* Turns the `fresh` bytes into chunks. Each preceding chunk that is no larger
+ * than the bytes after it is merged with them. A value that grows in small
+ * steps thus has few chunks, and a byte is rewritten only when the data after
+ * it has doubled. */
 static enum status close_fresh(struct list_builder *m)
 {
     struct apply *a = m->a;

@@ -2,12 +2,13 @@
  * (store-S15). Identifiers call a chunk a "piece".
  *
  * Each chunk is a row, under a number that is never reused. A version's row
- * holds the list instead of the value. If a put says which part of the value is
- * unchanged (store_splice), the new version refers to the old version's chunks,
- * and only the new bytes are written.
+ * holds the list of chunks instead of the value. If a put specifies which part
+ * of the value is unchanged (store_splice), the new version refers to the old
+ * version's chunks, and only the new bytes are written.
  *
  * From format 3 on, an append extends the last chunk, and older versions refer
- * to a prefix of it. A list may also begin with a nested list (append.c).
+ * to a prefix of that chunk. A list may also begin with a nested list
+ * (append.c).
  *
  * Each chunk in the file has a count of the references from versions, nested
  * lists and staged values. A flush updates the counts, and deletes a chunk with
@@ -25,7 +26,7 @@
 struct piece {
     uint64_t id;
     uint64_t size; /* bytes of the value that it covers; at least 1 */
-    uint32_t crc;  /* of those bytes; if is_list, of the list */
+    uint32_t crc;  /* of those bytes or, if is_list, of the encoded list */
     bool is_list;
 };
 
@@ -41,20 +42,21 @@ bool pieces_are_valid(struct bytes list, uint64_t size);
 /* --- reading --- */
 
 /* Returns a chunk's verified bytes. They are borrowed from a memtable or the
- * mapped file, or joined in the arena if the chunk is spread over several. */
+ * mapped file, or joined in the arena if parts of the chunk are in more than
+ * one of these. */
 enum status piece_find(const struct store *s, struct arena *a,
                        const struct piece *p, struct bytes *ret,
                        struct fault *reterr) MUST_USE;
 /* Returns the chunk's current length, including all appends. */
 enum status piece_length(const struct store *s, uint64_t id, size_t *ret,
                          struct fault *reterr) MUST_USE;
-/* Replaces a version's chunk list, which must be verified, by a list in the
- * arena without nested lists. */
+/* Expands the nested lists in a version's chunk list. The caller must have
+ * verified the list's checksum. The new list is allocated in the arena. */
 enum status value_flatten(const struct store *s, struct arena *a,
                           struct bytes key, struct version *v,
                           struct fault *reterr) MUST_USE;
-/* Gives the version its whole, verified value. A chunked value is assembled in
- * the arena. */
+/* Sets v->value to the whole value, with its checksums verified. A chunked
+ * value is assembled in the arena. */
 enum status value_whole(const struct store *s, struct arena *a,
                         struct bytes key, struct version *v,
                         struct fault *reterr) MUST_USE;
@@ -82,7 +84,8 @@ static inline struct bytes piece_head(bool is_list)
 {
     return is_list ? bytes_of("\1") : BYTES_NONE;
 }
-/* Finds a PIECE_DATA row, without checking its value. ST_CORRUPT: missing. */
+/* Finds a PIECE_DATA row, without verifying its value. Returns ST_CORRUPT if
+ * the row is missing. */
 enum status piece_row_find(const struct tree *t, uint64_t id, struct row *ret,
                            struct fault *reterr) MUST_USE;
 
@@ -99,12 +102,12 @@ enum status value_splice(struct apply *a, const struct kv_put *put,
 
 /* A shorter value stays in its version's row, even if it grew by an append. */
 #define APPENDED_SIZE_MIN 64u
-/* A file of this size is stored in chunks at once, so that the first append
- * does not copy it. */
+/* A file of at least this size is stored in chunks from the start, so that the
+ * first append does not copy it. */
 #define FILE_PIECED_MIN 2048u
 
-/* Sets the value of `ret` to the verified value of `prev`, followed by the
- * staged chunks (if not NULL) and `more`. */
+/* Sets the value of `ret` to the concatenation of the value of `prev`, which
+ * must be verified, the chunks of `staged` (if not NULL), and `more`. */
 struct staged;
 enum status value_append(struct apply *a, const struct version *prev,
                          const struct staged *staged, struct bytes more,
@@ -128,8 +131,8 @@ struct staged {
     uint32_t crc;
     struct bytes list; /* its chunk list */
 };
-/* Reads the next staged value. Returns false at the end, or with r->failed set
- * if the record is malformed. */
+/* Reads the next entry of the record `staged`. Returns false at the end, or
+ * with r->failed set if the record is malformed. */
 bool staged_read(struct reader *r, struct staged *ret);
 /* Returns false if there is no such staged value. ret->list is valid until a
  * staged value changes. */

@@ -136,7 +136,8 @@ enum status store_find_splice(const struct store *s, const struct kv_put *put,
     return value_compare(s, put->key, v, put->value, ret, reterr);
 }
 
-/* Returns the mod revision that the transaction requires of the key, or 0. */
+/* Returns the mod revision that the transaction's compares require `key` to
+ * have, or 0 if they require none. */
 static int64_t required_revision(const struct kv_txn_spec *txn,
                                  struct bytes key)
 {

@@ -2,7 +2,7 @@
 
 #include "store/large/chunks.h"
 
-/* Checks the version and replaces its list by one without nested lists. */
+/* Verifies the version's chunk list, and expands its nested lists. */
 static enum status open_list(const struct store *s, struct arena *a,
                              struct bytes key, struct version *v,
                              struct fault *reterr)
@@ -14,7 +14,8 @@ static enum status open_list(const struct store *s, struct arena *a,
     return st == ST_OK ? value_flatten(s, a, key, v, reterr) : st;
 }
 
-/* A chunk grows only at its end, so equal IDs mean equal leading bytes. */
+/* Returns the number of leading bytes that two chunk lists share. A chunk grows
+ * only at its end, so entries with equal IDs start with the same bytes. */
 static uint64_t shared_size(struct bytes one, struct bytes other)
 {
     struct reader r = reader_of(one), q = reader_of(other);

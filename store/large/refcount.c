@@ -84,8 +84,9 @@ enum status counted_forget(struct counted *c, const struct tree *t,
     return st;
 }
 
-/* Writes a new chunk, or appends to the row of an old one.  The checksum is
- * continued, so that damage to the old bytes is still detected. */
+/* Writes a new chunk, or appends to the row of an old one. An append extends
+ * the stored checksum instead of recomputing it, so that damage to the old
+ * bytes is still detected. */
 static enum status put_data(struct tree_writer *w, const struct mem_piece *m,
                             struct fault *reterr)
 {
@@ -261,8 +262,9 @@ static enum status write_counts(struct tree *t, const struct count_change *list,
     return st;
 }
 
-/* A nested list without references releases its entries. The first of them may
- * be another nested list. */
+/* If `p` is a nested list with no references left, drops the references that
+ * its entries hold. Repeats this for the first entry, which may be another
+ * nested list. */
 static enum status release_lists(struct counted *c, const struct tree *t,
                                  struct counted_piece *p, struct fault *reterr)
 {

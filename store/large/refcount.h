@@ -10,10 +10,10 @@ struct counted_piece {
     struct hmap_node node;
     struct counted_piece *next; /* in counted.all */
     struct piece piece;         /* the longest referenced prefix */
-    struct piece row;           /* in an import: what the chunk's row holds */
-    bool released;              /* a list whose entries are no longer counted */
-    int64_t count;              /* references added; negative if removed */
-    unsigned rows;              /* bit set of the enum piece_row rows seen */
+    struct piece row; /* in an import: what the chunk's row contains */
+    bool released;    /* a list whose entries are no longer counted */
+    int64_t count;    /* references added; negative if removed */
+    unsigned rows;    /* rows found, as enum piece_row bits */
 };
 
 /* Zero-initialize it. */
@@ -40,9 +40,9 @@ enum status counted_forget(struct counted *c, const struct tree *t,
                            const struct row *row,
                            struct fault *reterr) MUST_USE;
 
-/* Both run in the flush's transaction. The first writes the new chunks that are
- * referenced. The second runs after all references are counted: it writes the
- * counts, and deletes the unreferenced chunks. */
+/* Both run in the flush's transaction. counted_write_new() writes the new
+ * chunks that are referenced. counted_settle() runs after all references are
+ * counted: it writes the counts, and deletes the unreferenced chunks. */
 enum status counted_write_new(struct store_flush *f,
                               struct fault *reterr) MUST_USE;
 enum status counted_settle(struct store_flush *f,

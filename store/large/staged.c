@@ -1,9 +1,9 @@
 /* Staged values: large values that are uploaded through the log chunk by chunk,
  * before their transaction.
  *
- * The record `staged` has an entry for each: u64 member, varint ID, varint
- * size, u32 checksum, sized chunk list. The most recently extended one is
- * last. */
+ * The record `staged` has an entry for each staged value: u64 member, varint
+ * ID, varint size, u32 checksum, sized chunk list. The most recently extended
+ * value comes last. */
 
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
@@ -60,8 +60,8 @@ bool staged_find(const struct store *s, uint64_t member, uint64_t id,
     return false;
 }
 
-/* Replaces the entry with the member and ID of `now`, or removes it if `now` is
- * empty. */
+/* Stores `now` in place of the entry that has the same member and ID. If
+ * now->size is 0, only removes that entry. */
 static enum status replace(struct store *s, const struct staged *now)
 {
     struct reader r = reader_of(store_record(s, RECORD));

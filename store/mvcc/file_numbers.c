@@ -10,7 +10,7 @@
 
 struct entry {
     struct hmap_node node; /* its hash identifies the number */
-    uint64_t keys;         /* keys with the number; root may reuse one */
+    uint64_t keys;         /* keys with this number; root may duplicate it */
 };
 
 struct file_numbers {
@@ -22,8 +22,9 @@ static bool is_chosen(uint64_t number)
     return number / KV_CHOSEN_NUMBER_MIN == 1;
 }
 
-/* hash_u64() is a permutation, so equal hashes mean equal numbers.  The set's
- * address keeps users from aiming at one bucket, and changes no result. */
+/* hash_u64() is a permutation, so equal hashes mean equal numbers. The set's
+ * address is mixed in so that users cannot choose numbers that collide in one
+ * bucket; it affects no result. */
 static uint64_t hash_of(const struct file_numbers *set, uint64_t number)
 {
     return hash_u64(number ^ hash_u64((uintptr_t)set));
@@ -82,8 +83,9 @@ void file_numbers_change(struct store *s, const struct version *from,
     }
 }
 
-/* Reads at the next revision, so that it includes what a command that is being
- * applied in steps has changed so far. */
+/* Builds the set from all live keys. It reads at the next revision, to include
+ * the changes made so far by a command that is being applied in steps
+ * (steps.h). */
 static enum status load(struct store *s, struct fault *reterr)
 {
     struct file_numbers *set = xcalloc(1, sizeof *set);
@@ -127,7 +129,8 @@ struct filter {
     struct fault *reterr;
 };
 
-/* A removed file can still be locked through an open descriptor. */
+/* Sets *ret if a lock record exists for the inode number. That is possible even
+ * for a removed file, which can be locked through an open descriptor. */
 static enum status is_locked(const struct filter *f, uint64_t number, bool *ret)
 {
     uint8_t key[KV_LOCK_FILE_SIZE], end[KV_LOCK_FILE_SIZE];
@@ -189,8 +192,9 @@ static enum status filter_put(struct filter *f, struct kv_put *put)
     const enum status st =
         number != 0 ? may_claim(f, put->key, number, &keeps) : ST_OK;
     if (st == ST_OK && !keeps) {
-        /* Write the number 0, which means none. If the field were removed, a
-         * duplicate of it would become the first field. */
+        /* Set the inode number, the first attribute field, to 0, which means
+         * none. Removing the field instead would let a duplicate that follows
+         * it take effect. */
         static const uint8_t none[] = {1, 1, 1, 0};
         uint8_t *attrs = arena_get(f->arena, sizeof none + rest.size);
         memcpy(attrs, none, sizeof none);

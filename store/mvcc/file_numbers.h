@@ -15,9 +15,10 @@ void file_numbers_free(struct file_numbers *set); /* accepts NULL */
 void file_numbers_change(struct store *s, const struct version *from,
                          const struct version *to);
 
-/* Replaces *txn by a copy in the arena.  A put there keeps its inode number
- * only if its key has that number already, or if the number is one that mounts
- * choose and no key, lock record or other put of the transaction has it. */
+/* Replaces *txn by a copy in the arena. In the copy, a put keeps its inode
+ * number in only two cases: its key already has that number; or the number is
+ * in the range that mounts choose from, and no key, lock record or other put of
+ * the transaction uses it. */
 enum status file_numbers_filter(struct store *s, struct arena *arena,
                                 const struct kv_txn_spec **txn,
                                 struct fault *reterr) MUST_USE;

@@ -11,7 +11,7 @@ static void prefetch_key(const struct store *s, struct bytes key)
     struct group g;
     bool found;
     if (key.size == 0) {
-        return; /* refused when it is applied */
+        return; /* applying the command will refuse the empty key */
     }
     (void)!find_live(s, key, s->state.numbers.revision, &found, &v, NULL);
     const size_t group = group_of(key);

@@ -3,11 +3,12 @@
  *
  * A command that may touch many keys runs on a fiber. It yields in steps_pass()
  * when it has done enough work, and resumes in a later iteration of the loop.
- * Until it ends, readers see the old state: its versions belong to a revision
- * that does not exist yet, directory and lease rows keep their previous state
- * (memtable.h), and its counters are held in `numbers`. The data that the
- * command reads stays in place: no flush begins, and the end of a running flush
- * is deferred until the command is done. */
+ * Until the command ends, readers see the old state: the command's versions
+ * belong to a revision that does not exist yet, directory and lease rows keep
+ * their previous state (memtable.h), and the updated counters are held back in
+ * steps.numbers. The data that the command reads stays in place: no flush
+ * begins, and the end of a running flush is deferred until the command is
+ * done. */
 #ifndef STORE_MVCC_STEPS_H
 #define STORE_MVCC_STEPS_H
 
@@ -22,8 +23,8 @@ struct steps {
     struct fiber *fiber;
     const struct command *command; /* NULL if none is in progress */
     uint64_t term;
-    struct state_numbers numbers; /* its counters between steps */
-    uint32_t keys_left; /* work until the next yield; spans commands */
+    struct state_numbers numbers; /* the command's counters so far */
+    uint32_t keys_left; /* work until the next yield, across commands */
     bool runs;          /* the fiber is running now */
     bool aborted;
     bool flushed; /* store_flush_end() has been deferred */
@@ -45,7 +46,8 @@ void steps_free(struct store *s);
 
 enum status steps_wait(struct steps *t) MUST_USE;
 /* Accounts for work on `keys` keys, and yields when the step's budget is used
- * up. Does nothing outside the fiber. ST_STOPPED: the command is aborted. */
+ * up. Does nothing outside the fiber. Returns ST_STOPPED if the command was
+ * aborted. */
 static inline enum status steps_pass(const struct store *s, uint64_t keys)
 {
     struct steps *t = s->steps;

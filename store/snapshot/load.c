@@ -16,8 +16,8 @@
 #include "store/large/chunks.h"
 #include "store/lease.h"
 
-/* Chunks are numbered by log index (apply_piece_id), so a load that makes more
- * than this continues with the next index. */
+/* A chunk's ID is derived from the log index (apply_piece_id()). After this
+ * many chunks, a load advances the index to get new IDs. */
 #define CHUNKS_PER_INDEX (1U << 19)
 
 struct store_load {
@@ -61,7 +61,7 @@ enum status store_flush_all(struct store *s, struct fault *reterr)
 {
     s->dirty = true;
     struct store_flush *f = store_flush_begin(s);
-    must(f != NULL); /* it is dirty, and no other flush is running */
+    must(f != NULL); /* the store is dirty, and no other flush is running */
     const enum status st = store_flush_run(f, reterr);
     return st == ST_OK ? store_flush_end(s, f, reterr) : st;
 }
@@ -106,8 +106,8 @@ enum status store_load_lease(struct store_load *l,
     return flush_when_full(s, reterr);
 }
 
-/* Handles keys whose lease does not exist. As in etcd, they stay, but are not
- * attached to any lease. */
+/* Detaches keys from leases that do not exist. As in etcd, the keys themselves
+ * stay. */
 static enum status detach_strays(struct store *s, struct fault *reterr)
 {
     struct lease_scan scan = {0};
@@ -250,7 +250,7 @@ static enum status remove_key(struct apply *a,
 }
 
 /* Stores the value as a running member would have: it shares chunks with the
- * key's previous value, or with the value that was moved here. */
+ * key's previous value, or with the source key's value after a move. */
 static enum status share_value(struct apply *a, struct bytes key,
                                const struct version *prev, struct version *v)
 {
@@ -371,7 +371,7 @@ enum status store_load_group(struct store_load *l, struct bytes name,
     now.written_ns = now.entries == then.entries ? then.written_ns : 0;
     now.changed_ns = now.entries == then.entries ? then.changed_ns : 0;
     if (!now.marker && then.ino != 0) {
-        now.ino = then.ino; /* a marker has its key's inode number */
+        now.ino = then.ino; /* a directory marker has its own inode number */
     }
     memtable_set_group(s->active, name, &now, s->state.numbers.revision);
     return flush_when_full(s, reterr);

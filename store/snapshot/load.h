@@ -3,11 +3,12 @@
  * functions for leases, versions and groups, store_load_end(), store_close().
  *
  * The result depends only on the input, so several members can each build the
- * same state from the same file (store-E1). Memory use is that of the
- * memtables. All input is validated.
+ * same state from the same file (store-E1). The load needs no more memory than
+ * the memtables take. All input is validated.
  *
- * Metadata that etcd lacks (attributes, inode numbers, times) is passed in the
- * store's own encoding, as store_load_version.metadata. scan.h produces it. */
+ * Metadata that etcd does not store (attributes, inode numbers, times) is
+ * passed in the store's own encoding, as store_load_version.metadata. scan.h
+ * produces it. */
 #ifndef STORE_SNAPSHOT_LOAD_H
 #define STORE_SNAPSHOT_LOAD_H
 
@@ -19,8 +20,8 @@ struct store_load_start {
     uint64_t ino_next;      /* above all saved inode numbers; 0 if none */
     int64_t lease_clock_ms; /* 0 if none was saved */
     int64_t time_ns;        /* for versions without metadata */
-    /* Versions share chunks. This may need format 3, and may raise the index
-     * above store_load_end.index. */
+    /* Let versions of large values share chunks. This may need format 3, and
+     * may raise the applied index above store_load_end.index. */
     bool shares;
 };
 /* The store must be empty, and must have no other user until store_load_end().
@@ -52,11 +53,12 @@ struct store_load_version {
     bool tombstone;
     int64_t create_revision, version, lease; /* 0 for a tombstone */
     struct bytes value;
-    /* Empty if unknown. It is ignored if it does not match the other fields. */
+    /* keelfs's metadata, or empty if there is none. It is ignored if it does
+     * not match the other fields. */
     struct bytes metadata;
 };
 /* Adds a version.
- *   ST_CORRUPT  it is out of order or inconsistent
+ *   ST_CORRUPT  the version is out of order or inconsistent
  *   ST_NO_SPACE, ST_IO */
 enum status store_load_version(struct store_load *l,
                                const struct store_load_version *v,

@@ -258,9 +258,9 @@ enum status store_scan_version(struct store_scan *s, bool *ret_found,
 
 /* --- directories --- */
 
-/* Advances past the smallest name in the memtable and the file; the memtable
- * takes precedence. The name stays valid, because it points into one of
- * them. */
+/* Returns the next directory, merging the memtable and the file in name order.
+ * If both have the name, the memtable wins. *ret_name stays valid, because it
+ * points into the memtable or the mapped file. */
 static enum status next_group(struct store_scan *s, bool *ret_live,
                               struct bytes *ret_name, struct fault *reterr)
 {

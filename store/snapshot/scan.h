@@ -30,8 +30,9 @@ struct store_scan_info {
 };
 void store_scan_info(const struct store_scan *s, struct store_scan_info *ret);
 
-/* Calls `add` once for each version, in any order, and possibly for a few that
- * the scan will omit. Only the size of `value` is valid. */
+/* Calls `add` once for each version, in any order, so that the caller can
+ * compute sizes. It may also report a few versions that the scan will omit.
+ * v->value.size is valid, but v->value.data is not. */
 enum status store_scan_measure(const struct store_scan *s,
                                void (*add)(void *arg,
                                            const struct store_load_version *v),

@@ -45,8 +45,8 @@ static void sort(struct older *o)
     }
 }
 
-/* Keeps the older half of the list. The rest of this pass skips newer
- * versions. */
+/* Drops the newer half of the batch. The rest of this pass skips versions that
+ * are at least as new as the dropped ones. */
 static void halve_batch(struct older *o)
 {
     sort(o);

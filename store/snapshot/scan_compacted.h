@@ -1,5 +1,5 @@
-/* Iterates in revision order over the old versions that are still live at a
- * revision, which is how etcd's rows are ordered after a compaction.
+/* Iterates over the old versions that are still live at a given revision. It
+ * returns them in revision order, which is the order of etcd's rows.
  *
  * The store's rows are in key order, so each pass over the keys collects and
  * sorts the next batch of versions. */
@@ -23,12 +23,12 @@ struct kept kept_of(struct bytes key, const struct version *v);
 
 struct older {
     const struct store *s;
-    int64_t at;              /* versions are live at this revision */
-    int64_t until;           /* and were written no later than this one */
+    int64_t at;              /* return versions live at this revision */
+    int64_t until;           /* and written no later than this revision */
     size_t max;              /* batch size; 0 means OLDER_MAX, about 40 MB */
     const atomic_bool *stop; /* cancels the scan when true; may be NULL */
 
-    bool any_live; /* set if any key was live, even a newer one */
+    bool any_live; /* a key is live at `at`, even if written after `until` */
 
     /* The state of the current pass. */
     struct kept *list;

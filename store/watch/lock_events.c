@@ -1,11 +1,12 @@
-/* A watcher sees all lock records of a file, or none (lib/kv/locks.h). */
+/* A watcher receives either all lock records of a file or none
+ * (lib/kv/locks.h). */
 
 #include "store/watch/lock_events.h"
 
 #include "lib/kv/locks.h"
 
-/* The revisions may be compacted, but their rows stay until they are delivered
- * (store-S9). */
+/* Both revisions may already be compacted. They can still be read, because
+ * their rows are kept until their events are delivered (store-S9). */
 enum status lock_change_read(const struct store *s, struct arena *a,
                              struct bytes key, int64_t revision,
                              struct lock_change *ret)

@@ -1,4 +1,5 @@
-/* The lock events of a watcher that has kv_watch.with_locks. */
+/* Produces the events about lock records for watches that set
+ * kv_watch.with_locks. */
 #ifndef STORE_WATCH_LOCK_EVENTS_H
 #define STORE_WATCH_LOCK_EVENTS_H
 
@@ -11,16 +12,18 @@ struct lock_change {
     struct kv_range_result before, after;
 };
 
-/* Reads the change. `key` is a lock record that `revision` has changed. The
- * items are allocated in the arena. */
+/* Reads all lock records of one file, before and after `revision`. `key` is one
+ * of these records, which `revision` changed. The items are allocated in the
+ * arena. */
 enum status lock_change_read(const struct store *s, struct arena *a,
                              struct bytes key, int64_t revision,
                              struct lock_change *ret) MUST_USE;
-/* Whether one of a file's records names a key in the scope. */
+/* Whether the file name in any of these lock records lies in `scope`, the range
+ * of keys that a mount shows. */
 bool lock_records_are_in(const struct kv_range_result *records,
                          const struct kv_keys *scope);
-/* Returns the event that reveals a record to a watcher at that revision, or
- * that hides it from the watcher. */
+/* Returns an event for the lock record at `revision`: a put if the record
+ * becomes visible to the watcher, and otherwise a deletion. */
 struct kv_event lock_event_of(const struct kv_item *record, int64_t revision,
                               bool is_visible);
 

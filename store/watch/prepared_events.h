@@ -2,8 +2,9 @@
  * (steps.h).
  *
  * Building the events takes longer than applying the changes. Once the revision
- * exists, no response may be sent until the `first` watches have its events
- * (store-S14), so building them only then would stall all requests. */
+ * exists, no response may be sent until its events are delivered to the watches
+ * that set kv_watch.first (store-S14), so building the events only at that
+ * point would stall all requests. */
 #ifndef STORE_WATCH_PREPARED_EVENTS_H
 #define STORE_WATCH_PREPARED_EVENTS_H
 
@@ -25,8 +26,9 @@ enum status event_of_change(const struct store *s, struct arena *a,
                             struct change *c, bool bare, struct kv_event *ret,
                             struct fault *reterr) MUST_USE;
 
-/* Prepares s->ready for the revision that the command has just created. It
- * stays NULL if the revision is small, or has no `first` or range watcher. */
+/* Prepares s->ready for the revision that the command has just created.
+ * s->ready stays NULL if the revision is small, or if there is neither a watch
+ * with kv_watch.first nor a watch on a range. */
 void ready_make(struct store *s);
 void ready_free(struct store *s);
 

@@ -9,14 +9,14 @@
 #include "store/budget.h"
 #include "store/internal.h"
 
-/* Limits the keys put at the start revision. A watcher with more is
- * canceled. */
+/* Limits the total size of the watched keys that were put at the start
+ * revision. A watcher that exceeds it is canceled. */
 #define PUT_KEYS_BYTES_MAX ((size_t)64 << 10)
 
 bool resume_is_possible(const struct store *s, const struct watcher *w)
 {
-    /* Mounts use with_locks and `first`, and reload their keys if the watch
-     * ends. */
+    /* Watches that set with_locks or `first` are not resumed: they belong to
+     * mounts, which reload their keys when the watch ends. */
     return w->next_revision < store_compact_revision(s) &&
            w->next_revision > 0 &&
            w->next_revision >= budget_requested_revision(s) && !w->with_locks &&
@@ -38,8 +38,8 @@ static bool is_complete(const struct watcher *w, const struct version *v)
     return !w->prev_kv || (!v->tombstone && (is_new || w->no_puts));
 }
 
-/* Checks a key that is live at the horizon.  If it changed exactly there, the
- * summary has its previous version. */
+/* Checks a key that is live at the horizon. If the key changed exactly at the
+ * horizon, the summary of deletions covers its previous version. */
 static enum status check_live(struct watcher *w, int64_t horizon,
                               struct bytes key, const struct version *v)
 {
@@ -81,8 +81,8 @@ static enum status check_key(const struct store *s, struct watcher *w,
     return st == ST_OK ? check_deletions(s, w) : st;
 }
 
-/* Checks one slice of the live keys. The range is done when next_key is
- * empty. */
+/* Checks one slice of the live keys. Leaves resume.next_key empty once the
+ * whole range is checked. */
 static enum status check_range(struct store *s, struct watcher *w,
                                int64_t horizon)
 {
@@ -149,7 +149,8 @@ static enum status read_puts(struct store *s, struct watcher *w,
     return ST_OK;
 }
 
-/* The changes at the horizon can be read, but not their previous versions. */
+/* Returns ST_COMPACTED if the watcher needs the previous version of a key that
+ * changed at the horizon. Those previous versions can no longer be read. */
 static enum status check_previous(struct store *s, const struct watcher *w,
                                   int64_t horizon)
 {
@@ -167,8 +168,10 @@ static enum status check_previous(struct store *s, const struct watcher *w,
     return st;
 }
 
-/* Keys that were checked early are known to be unchanged only up to the horizon
- * of that time.  The watcher skips to there, and may need another check. */
+/* Checks the watcher's keys, and then advances it past the compacted revisions.
+ * The horizon may move between slices, and the first slice was checked only up
+ * to the horizon at that time. The watcher therefore skips only to that
+ * revision, and may need another check. */
 static enum status skip(struct store *s, struct watcher *w, int64_t horizon,
                         struct changes *ret, int64_t *ret_next)
 {

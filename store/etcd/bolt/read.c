@@ -35,8 +35,8 @@ static bool read_meta(const uint8_t *page, struct bolt_file *ret)
            (ret->page_size & (ret->page_size - 1)) == 0;
 }
 
-/* Reads the meta page at that offset. *ret_good is false if it is missing or
- * invalid. */
+/* Reads the meta page at offset `at`. *ret_good is false if the page is missing
+ * or invalid. */
 static enum status try_meta(const struct bolt_source *source, uint64_t at,
                             bool *ret_good, struct bolt_file *ret,
                             struct fault *reterr)
@@ -153,8 +153,8 @@ static enum status read_page(struct bolt_cursor *c, uint64_t number,
 
 /* --- cursors --- */
 
-/* Returns `size` bytes of the level's page, starting `pos` bytes after the
- * element. Returns false if they lie outside the page. */
+/* Returns `size` bytes of the level's page, starting at offset `element` +
+ * `pos`. Returns false if they lie outside the page. */
 static bool part_of(const struct bolt_level *l, size_t element, uint64_t pos,
                     uint64_t size, struct bytes *ret)
 {

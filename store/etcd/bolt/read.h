@@ -2,7 +2,7 @@
  *
  * A file has buckets, and a bucket has sorted keys with values. Nothing in the
  * file is trusted: every offset, count and key order is checked, and a
- * violation is ST_CORRUPT with the page number (store-B1).
+ * violation returns ST_CORRUPT with the page number (store-B1).
  *
  * A cursor keeps only the pages on the path to its current key in memory. A
  * page with large values can have up to BOLT_PAGE_MAX bytes. Several cursors
@@ -31,7 +31,7 @@ struct bolt_file {
     struct bolt_source source;
     uint32_t page_size;
     uint64_t root;        /* page of the list of buckets */
-    uint64_t pages_count; /* later pages were never used */
+    uint64_t pages_count; /* pages from this number on are unused */
     uint64_t txn;
 };
 

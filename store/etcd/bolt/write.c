@@ -8,7 +8,8 @@
  *
  * bbolt needs two children in every branch page. A full leaf is therefore
  * written only when another row follows, and a full branch page only when two
- * more children follow. The lowest level with no page written is the root. */
+ * more children follow. At the end, the pending page of the lowest level that
+ * has written no page becomes the root. */
 
 #include "store/etcd/bolt/write.h"
 
@@ -164,16 +165,16 @@ static void builder_fini(struct page_builder *f)
 
 /* --- the plan --- */
 
-/* Returns the most file pages that `bytes` of elements can need, if every tree
- * page but the first and last holds at least `fill` bytes. *ret_count is the
- * most tree pages. */
+/* Returns an upper bound on the file pages that `bytes` of elements need, if
+ * every tree page but the first and last holds at least `fill` bytes. One tree
+ * page can span several file pages; *ret_count is the bound on tree pages. */
 static uint64_t pages_for(uint64_t bytes, size_t fill, uint64_t *ret_count)
 {
     *ret_count = bytes / fill + 2;
     return (bytes + *ret_count * BOLT_HEAD_SIZE) / PAGE_SIZE + *ret_count;
 }
 
-/* Returns the most file pages that the tree can need, without its root. */
+/* Returns an upper bound on the tree's file pages, not counting its root. */
 static uint64_t plan_tree(const struct bolt_plan *p, size_t fill)
 {
     uint64_t pages = 0;
@@ -239,8 +240,8 @@ static void small_page(const struct bolt_plan *p, struct page_builder *ret)
     must(ret->count <= BOLT_ELEMENTS_MAX);
 }
 
-/* Adds a bucket to the list. A small bucket that is not inline is appended to
- * `pages`. */
+/* Adds a bucket to the list of buckets. A small bucket that is not inline is
+ * appended to `pages`. */
 static void add_bucket(struct bolt_writer *w, size_t i,
                        const struct bolt_plan *p, struct page_builder *list,
                        struct buf *pages)
@@ -424,7 +425,8 @@ bool bolt_writer_put(struct bolt_writer *w, size_t plan, struct bytes key,
     t->rows_left--;
     t->bytes_left -= size;
     struct page_builder *f = &t->levels[0];
-    /* The first leaf may become the root, so only a single row overfills it. */
+    /* The first leaf may become the root, whose space is fixed, so it may
+     * exceed the fill size only if it has a single row. */
     const uint64_t growth = f->written ? 0 : BOLT_ELEMENT_SIZE + size;
     if (f->count > 0 && builder_size(f) + growth >= w->fill &&
         !close_page(w, t, 0, to)) {

@@ -1,9 +1,9 @@
 /* Writes a bbolt file sequentially, so that it can be streamed (store-B3).
  *
  * The first pages of a file point to everything else, so the layout is planned
- * from an upper bound for each bucket. Unused space is left empty, and bbolt
- * treats it as free pages. Small buckets are passed whole. Large buckets are
- * passed row by row, and may be interleaved.
+ * from an upper bound on each bucket's size. Unused space is left empty, and
+ * bbolt treats it as free pages. Small buckets are passed whole. Large buckets
+ * are passed row by row, and may be interleaved.
  *
  * The writer keeps one page (about 48 KiB, or one row) in memory for each level
  * of each large bucket. */
@@ -32,8 +32,8 @@ struct bolt_plan {
     uint64_t rows_max, bytes_max;
     size_t key_max;
     /* The largest size of a key plus its value, and a lower bound on the number
-     * of rows. A single row must fit in the root, whose size is set in
-     * advance. */
+     * of rows. They determine the space reserved for the root, which holds the
+     * row itself if the bucket has only one. */
     uint64_t row_max, rows_min;
 };
 
