@@ -6,9 +6,9 @@
  *   login   linearizable read -> check the password -> login through the
  *           replica; start again if the users have changed meanwhile
  *
- * A change needs the read because applying it checks the caller's role but not
- * the token, and a lagging member must not propose it for a revoked token. All
- * other calls go straight to the replica. */
+ * A change needs the linearizable read so that a lagging member does not accept
+ * a revoked token: applying the change checks the caller's role, but not the
+ * token. All other calls go straight to the replica. */
 
 #include "node/auth.h"
 
@@ -37,8 +37,7 @@ struct node_auth {
 
 /* The work for one call. It outlives the call if that is canceled. */
 struct work {
-    struct lane_job
-        job; /* its thread uses password, hash, is_right and status */
+    struct lane_job job; /* the worker uses password, hash, is_right, status */
     struct list link;
     struct node_auth *auth;
     struct auth_call *call; /* NULL once the call is canceled */
@@ -89,7 +88,8 @@ static void run(struct lane_job *job)
     struct work *w = container_of(job, struct work, job);
     const struct bytes password = {w->password, w->password_size};
     if (w->is_login) {
-        /* An empty password never matches, even if the user was given one. */
+        /* An empty password never matches, even if the user's password was set
+         * to be empty. */
         w->is_right =
             password_is(password, w->hash, w->cost) && password.size > 0;
     } else {
@@ -185,7 +185,8 @@ static void state_synced(struct kv_call *call)
     }
     store_auth_facts(s, w->call->spec.user, &facts);
     w->inner.result.revision = facts.revision;
-    /* Without a stored hash the check takes just as long, and fails. */
+    /* If the user has no stored hash, the check still runs and fails, so that
+     * it takes the same time. */
     const size_t size = hash.size < sizeof w->hash ? hash.size : 0;
     memset(w->hash, 0, sizeof w->hash);
     if (size > 0) {
@@ -260,7 +261,7 @@ static void abort_work(struct work *w, enum status st)
 {
     struct auth_call *call = w->call;
     w->call = NULL;
-    if (w->inner.call.state != NULL) { /* it borrows the call's memory */
+    if (w->inner.call.state != NULL) { /* `inner` borrows from `call` */
         kv_cancel(node_kv(w->auth->node), &w->inner.call);
     }
     struct node_auth *a = w->auth;

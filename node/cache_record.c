@@ -13,13 +13,15 @@
 #include "lib/base/must.h"
 #include "lib/net/loop.h"
 
-/* The leases' end time, the time of writing, the applied index and a
- * CRC-32C. */
+/* The file holds the end time of the cache leases, the time of writing, the
+ * applied index and a CRC-32C. */
 #define RECORD_SIZE  28
 #define SECOND_NS    INT64_C(1000000000)
 #define LEASE_MAX_NS (3600 * SECOND_NS) /* longer than any flags allow */
 
-/* The next process may run in another time namespace. */
+/* Returns the offset of CLOCK_MONOTONIC in this process's time namespace. The
+ * file stores times without the offset, because the next process may run in
+ * another namespace. */
 static int64_t monotonic_offset_ns(void)
 {
     char text[128] = "";
@@ -117,7 +119,7 @@ static void start(struct cache_record *c)
         c->written_ns = c->writing.until_ns;
     }
     if (lane_run(&c->lane, &c->job, &fault) != ST_OK) {
-        c->has_failed = true; /* nothing is cached until there is a thread */
+        c->has_failed = true; /* no caching until the worker can start */
     }
 }
 

@@ -1,6 +1,7 @@
-/* DIR/store/cache-lease records until when the kernel may serve reads from the
- * caches of this member's mounts. The next process needs that after a crash.
- * The file is never synced, because those caches do not survive a reboot. */
+/* DIR/store/cache-lease records the time until which the kernel may serve reads
+ * from its caches for this member's mounts. After a crash, the next process
+ * must delay writes until that time. The file is never synced, because those
+ * caches do not survive a reboot. */
 #ifndef NODE_CACHE_RECORD_H
 #define NODE_CACHE_RECORD_H
 
@@ -14,15 +15,15 @@ struct cache_record_value {
 
 struct cache_record {
     char path[DATA_DIR_PATH_MAX + 16];
-    int64_t offset_ns; /* of this time namespace's monotonic clock */
+    int64_t offset_ns; /* CLOCK_MONOTONIC offset of the time namespace */
     struct lane lane;
     struct cache_record_value wanted;
     int64_t written_ns; /* the end time in the file is at least this */
 
-    /* The lane's thread owns these while the job runs. */
+    /* The worker thread owns the fields below while the job runs. */
     struct lane_job job;
     struct cache_record_value writing;
-    int fd; /* if is_open */
+    int fd; /* valid if is_open */
     bool is_open, has_failed;
 };
 

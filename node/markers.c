@@ -1,18 +1,18 @@
 /* Updates the data directory's marker files while the member runs. The store
- * thread writes them before its next flush, because the number of undone member
- * additions must be saved before a removal becomes durable. */
+ * thread writes them before its next flush, because replica_undone_adds() must
+ * be saved before the removal of a member becomes durable. */
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/node_internal.h"
 
-/* Returns true if anything is due. */
+/* Fills in n->markers. Returns true if any marker file needs an update. */
 static bool prepare(struct node *n)
 {
     struct markers_job *j = &n->markers;
     j->undone_adds = replica_undone_adds(n->replica);
     j->sets_undone_adds = j->undone_adds != n->undone_adds;
-    /* The repair ends when all the entries that the log lost are durable
+    /* The repair of the WAL ends when all the entries that it lost are durable
      * again. */
     j->ends_mending = n->mending && !replica_has_lost(n->replica);
     j->ends_promoting = n->promoting.wanted && n->promoting.is_voter;

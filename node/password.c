@@ -13,8 +13,9 @@
 #define SALT_AT   7 /* after "$2b$10$" */
 #define SALT_SIZE 22
 
-/* libxcrypt takes a C string.  A password with a NUL byte is replaced by the
- * byte 0xff, which no UTF-8 has, and its salted SHA-256 in hexadecimal. */
+/* Converts the password to the C string that libxcrypt requires. A password
+ * that contains a NUL byte is replaced by the byte 0xff, which never occurs in
+ * UTF-8, followed by the password's salted SHA-256 in hexadecimal. */
 static void key_of(struct bytes password, const char *setting,
                    char ret[PASSWORD_SIZE_MAX + 1])
 {
@@ -42,7 +43,7 @@ static void key_of(struct bytes password, const char *setting,
 }
 
 /* Computes the bcrypt hash. `setting` gives the cost and salt, and may be a
- * whole hash. Returns false if it is invalid. */
+ * whole hash. Returns false if `setting` is invalid. */
 static bool hash(struct bytes password, const char *setting,
                  char ret[PASSWORD_HASH_SIZE])
 {

@@ -17,8 +17,8 @@
 /* Returns ST_IO if the system has no bcrypt or no source of randomness. */
 enum status password_hash(struct bytes password, int cost,
                           char ret[PASSWORD_HASH_SIZE]) MUST_USE;
-/* Returns true if the password matches. With an invalid hash it takes as long
- * as with a valid one of that cost. */
+/* Returns true if the password matches. If `hash` is invalid, the check takes
+ * as long as for a valid hash with the given `cost`. */
 bool password_is(struct bytes password, const char *hash, int cost);
 
 #endif

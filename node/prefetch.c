@@ -23,7 +23,7 @@
     (1000 * INT64_C(1000000)) /* check residency for this long after a fault   \
                                */
 #define BRIEF_CHECK_NS                                                         \
-    (10 * INT64_C(1000000)) /* likewise, if the fault read nothing */
+    (10 * INT64_C(1000000)) /* or this long, if it read no blocks */
 #define SEEN_NS    (1000 * INT64_C(1000000))
 #define SEEN_COUNT ((size_t)1 << 14)
 
@@ -53,8 +53,7 @@ struct fetcher {
     struct buf parts, numbers;
 
     int64_t now_ns, polled_ns, check_until_ns;
-    long faults,
-        blocks; /* the loop's major faults and blocks read, at the last check */
+    long faults, blocks; /* major faults and blocks read, at the last poll */
     struct {
         uint64_t page;
         int64_t until_ns;
@@ -76,7 +75,7 @@ static void queue_page(struct fetcher *f, uint64_t offset)
     if (last != NULL && offset == last->offset + last->size) {
         last->size += f->page;
     } else if (f->parts.size <
-               BYTES_MAX) { /* otherwise the retried read queues it */
+               BYTES_MAX) { /* if full, the retried read queues the page */
         const struct part part = {offset, f->page};
         buf_append(&f->parts,
                    (struct bytes){(const uint8_t *)&part, sizeof part});
@@ -209,8 +208,8 @@ static bool start_threads(struct fetcher *f)
 
 /* The kernel also counts a major fault when the page was resident but briefly
  * locked, which a concurrent flush causes many times a second. So after a fault
- * that read no blocks, residency is checked only briefly; a missing page then
- * extends that time. */
+ * that read no blocks, residency is checked only briefly; finding a
+ * non-resident page extends the checking. */
 void fetcher_turn(struct fetcher *f, int64_t now_ns)
 {
     struct rusage used;

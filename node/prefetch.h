@@ -23,7 +23,8 @@ void fetcher_free(struct fetcher *f);
 
 /* Call this in each loop iteration. */
 void fetcher_turn(struct fetcher *f, int64_t now_ns);
-/* Returns NULL while reads need not check residency. */
+/* Returns the interface through which reads check that pages are resident, or
+ * NULL while no checks are needed. */
 struct store_memory *fetcher_memory(struct fetcher *f);
 /* Loads the pages that were found missing since the last call. Then fetched()
  * is called with `number`, on the event loop and never from inside this

@@ -1,9 +1,10 @@
 /* Decides whether this member participates in read leases, and their duration.
  *
- * Without the flag, a record in the store decides, which the first members of a
- * new cluster write. Snapshots and backups carry it to the members that join or
- * are restored; 0.2.0 keeps it and ignores it. Members need not agree, because
- * leases are granted only while all voters participate. */
+ * Without --read-leases, a named record in the store decides. The first members
+ * of a new cluster write that record, and snapshots and backups carry it to
+ * members that join or are restored. Release 0.2.0 keeps the record but ignores
+ * it. Members need not agree, because leases are granted only while all voters
+ * participate. */
 
 #include <errno.h>
 #include <time.h>
@@ -35,9 +36,9 @@ enum status node_choose_read_leases(struct node *n,
     return st;
 }
 
-/* After a change of the duration, waits until leases of the old duration have
- * expired. As a leader, this member would no longer wait long enough for
- * them. */
+/* If the lease duration has changed since the last start, waits until leases of
+ * the old duration have expired. Otherwise this member, as a leader, might not
+ * wait long enough for them. */
 enum status node_outwait_read_leases(const struct node *n, struct fault *reterr)
 {
     int64_t earlier_ns;

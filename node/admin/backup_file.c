@@ -23,7 +23,7 @@ struct backup_op {
     struct lane_job job;
     atomic_bool stop;
 
-    /* The lane's thread owns these while the job runs. */
+    /* The worker thread owns the fields below while the job runs. */
     char path[PATH_MAX], part[PATH_MAX];
     struct store_backup *backup;
     struct {
@@ -35,7 +35,8 @@ struct backup_op {
 
 /* --- in the child process --- */
 
-/* The lock keeps out a second writer; a file that a crash left is reused. */
+/* Locks PATH.part, to exclude a second writer. A file left by a crash is
+ * unlocked, and so is reused. */
 static enum status lock_part(struct backup_op *b, int fd)
 {
     struct stat opened, named;
@@ -67,7 +68,8 @@ static enum status check_wanted(void)
     return backup_process_is_abandoned() ? ST_STOPPED : ST_OK;
 }
 
-/* Input that ends too early fails the verification. */
+/* Copies the child's input to PATH.part. If the input ends too early, the
+ * verification in save() detects it. */
 static enum status write_part(struct backup_op *b, int fd)
 {
     uint8_t chunk[64 << 10];
@@ -91,7 +93,8 @@ static enum status save(struct backup_op *b, int fd)
 {
     enum status st = write_part(b, fd);
     if (st == ST_OK) {
-        /* Verify what the disk has, not the page cache. */
+        /* Drop the cached pages, so that the verification reads from the
+         * disk. */
         (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
         st = snapshot_file_check(b->part, NULL, &b->result.info,
                                  &b->result.fault);
@@ -124,7 +127,7 @@ static void write_file(void *arg)
     (void)close(fd); /* the file is already synced or removed */
 }
 
-/* --- on the lane's thread --- */
+/* --- on the worker thread --- */
 
 static enum status send_backup(struct backup_op *b, struct backup_process *p)
 {
@@ -166,7 +169,7 @@ static void run(struct lane_job *job)
     }
 }
 
-/* --- on the loop --- */
+/* --- on the event loop --- */
 
 static void end(struct backup_op *b, enum status st)
 {
@@ -222,7 +225,8 @@ void backup_file_save(struct admin *a, struct backup_file *call)
 {
     struct upkeep *u = upkeep_of(a);
     const size_t size = strlen(call->path);
-    /* This text applies to failures that upkeep reports on its own. */
+    /* Preset the message for failures that upkeep.c reports without setting
+     * one. */
     (void)!fault_set(&call->fault, ST_STOPPED,
                      "the snapshot was not saved: the request was canceled, or "
                      "the member is stopping or busy; retry later");

@@ -14,10 +14,10 @@ struct backup_file {
     struct fault fault;             /* on failure */
 };
 
-/* Saves everything that is applied now.  The file is written as PATH.part with
- * mode 0600, synced, read back and verified, and then renamed over `path`.
- * A failure removes PATH.part.  `a` is node_admin(); the call completes on the
- * loop, and admin_cancel() cancels it.
+/* Saves the state that this member has applied so far. The file is written as
+ * PATH.part with mode 0600, synced, read back and verified, and then renamed
+ * over `path`. A failure removes PATH.part. `a` comes from node_admin(). The
+ * call completes on the event loop, and admin_cancel() cancels it.
  *   ST_NO_SPACE  the destination or the member's own disk is full
  *   ST_BUSY      another save is writing PATH.part
  *   ST_NOT_FOUND, ST_DENIED, ST_IO, ST_CORRUPT, ST_INVALID

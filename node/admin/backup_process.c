@@ -18,8 +18,8 @@
 
 static atomic_int abandoned; /* children that have not ended yet */
 
-/* Signals stay blocked: the handlers are the member's, and the child ends with
- * its socket. */
+/* Signals stay blocked in the child, because it has inherited the member's
+ * handlers. The child ends when the parent closes the socket. */
 static _Noreturn void run_child(const struct backup_process *p, int socket)
 {
     (void)prctl(PR_SET_NAME, "keelfs-backup");
@@ -141,6 +141,6 @@ void backup_process_end(struct backup_process *p)
         abandoned++;
         (void)pthread_detach(reaper);
     } else {
-        free(pid); /* it stays a zombie */
+        free(pid); /* the child will remain a zombie */
     }
 }

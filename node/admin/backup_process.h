@@ -1,7 +1,7 @@
 /* A child process for everything that touches the backup disk. A thread that
  * waits for a stalled disk cannot be interrupted and keeps its process from
- * exiting, but a child process can be abandoned. Use it from one thread, which
- * must not be the event loop. */
+ * exiting, but a child process can be abandoned. Call these functions from one
+ * thread, which must not be the event loop. */
 #ifndef NODE_ADMIN_BACKUP_PROCESS_H
 #define NODE_ADMIN_BACKUP_PROCESS_H
 
@@ -19,31 +19,33 @@ struct backup_process {
     /* Runs in the child, on a copy of the memory and with no file open. */
     void (*run)(void *arg);
     void *arg;
-    void *result; /* copied back when run() has returned */
+    void *result; /* copied from the child after run() returns */
     size_t result_size;
-    const atomic_bool *stop; /* ends every wait with ST_STOPPED */
+    const atomic_bool *stop; /* when set, waits end with ST_STOPPED */
 
     /* Private. */
     pid_t pid;
     int socket;
 };
 
-/* ST_TOO_MANY: several earlier children are still waiting for the disk. */
+/* Starts the child. Returns ST_TOO_MANY if several earlier children are still
+ * waiting for the disk. */
 enum status backup_process_start(struct backup_process *p,
                                  struct fault *reterr) MUST_USE;
 /*   ST_TIMEOUT   the child accepted nothing for BACKUP_STALL_S seconds
- *   ST_CANCELED  the child has ended; its result says why */
+ *   ST_CANCELED  the child has ended; its result has the reason */
 enum status backup_process_send(struct backup_process *p, struct bytes data,
                                 struct fault *reterr) MUST_USE;
-/* Closes the child's input and waits for the result, for at most limit_s unless
- * that is 0. */
+/* Closes the child's input and waits for the result, for at most limit_s
+ * seconds; 0 means no limit. */
 enum status backup_process_finish(struct backup_process *p, int limit_s,
                                   struct fault *reterr) MUST_USE;
 /* Call this after every successful start. It waits only briefly for the
  * child. */
 void backup_process_end(struct backup_process *p);
 
-/* In the child: returns true if its result is no longer wanted. */
+/* Called in the child. Returns true if the parent has stopped waiting for the
+ * result. */
 bool backup_process_is_abandoned(void);
 
 #endif

@@ -1,8 +1,9 @@
 /* IDLE -> scan -> IDLE, if the newest backup is recent enough
  *              -> save -> scan -> IDLE
  *
- * A scan finds the newest backup and removes those beyond the limits.
- * No backup is removed to make space for one that is not verified yet. */
+ * A scan finds the newest backup and removes those beyond the limits. An old
+ * backup is never removed to make space for a new one before the new one is
+ * verified. */
 
 #include "node/admin/backup_schedule.h"
 
@@ -29,11 +30,13 @@
 #define RETRY_S       60
 #define TIME_FORM     "%Y%m%dT%H%M%SZ"
 #define NAME_SIZE_MAX 96
-/* Left free on a disk that the member needs itself: a few log segments. */
+/* The space that backups leave free on a disk that also holds the member's
+ * data: enough for a few WAL segments. */
 #define RESERVE_BYTES (UINT64_C(256) << 20)
 /* With a size limit, a tenth of any disk is left free too, up to this much. */
 #define RESERVE_BYTES_MAX (UINT64_C(1) << 30)
-/* The longest wait for the state of the CA after a start. */
+/* After a start, the first backup waits at most this long for
+ * node_note_ca(). */
 #define CA_WAIT_S 60
 
 struct backup_schedule {
@@ -48,17 +51,17 @@ struct backup_schedule {
     int64_t due_ns;  /* of the next scan */
     int64_t last_s;  /* Unix time of the newest backup; 0: none */
     int64_t held_ns; /* no save begins before this time */
-    /* Changes of the CA: so far, when the last save began, and when the last
-     * successful save began. */
+    /* The number of changes of the CA: now, when the last save began, and when
+     * the last successful save began. */
     uint64_t changes, saving_changes, saved_changes;
-    uint64_t store_bytes; /* when the last save began */
+    uint64_t store_bytes; /* the store's size when the last save began */
     bool shares_disk;
     uint64_t failures;
     struct fault error; /* of the last attempt; "" if it succeeded */
     struct backup_file save;
     char path[PATH_MAX + NAME_SIZE_MAX];
 
-    /* The lane's thread owns these during a scan. */
+    /* The worker thread owns the fields below during a scan. */
     struct lane_job job;
     struct {
         int64_t newest_s;
@@ -112,8 +115,9 @@ struct backup_times {
     size_t count, capacity;
 };
 
-/* Also removes the partial files that a crash left.  Backups that are dated in
- * the future (the clock was set back) do not count until their time comes. */
+/* Collects the times of this member's backups, and removes the partial files
+ * that a crash left. A backup dated in the future (the clock was set back) is
+ * ignored until that time. */
 static enum status list_backups(struct backup_schedule *s, DIR *dir,
                                 struct backup_times *to)
 {
@@ -155,9 +159,9 @@ static uint64_t size_of(const struct backup_schedule *s, DIR *dir,
                : 0;
 }
 
-/* Returns the total size that the backups may keep. After a successful save,
- * the limit also leaves space on the disk for the next one, even if the store
- * doubles. */
+/* Returns the limit on the total size of the backups. After a successful save,
+ * the limit also leaves space on the disk for the next backup, even if the
+ * store doubles. */
 static uint64_t size_limit(const struct backup_schedule *s, DIR *dir,
                            const struct backup_times *t)
 {
@@ -173,7 +177,8 @@ static uint64_t size_limit(const struct backup_schedule *s, DIR *dir,
     return available < s->bytes_max ? available : s->bytes_max;
 }
 
-/* The newest backup stays, whatever its size. */
+/* Removes the backups that exceed the count or size limit. The newest backup
+ * stays, whatever its size. */
 static void prune(struct backup_schedule *s, DIR *dir, struct backup_times *t)
 {
     if (t->count == 0) {
@@ -202,7 +207,7 @@ static bool is_on_device(const char *path, dev_t device)
 }
 
 /* Finds the disk's free space, and how much of it a backup must leave. A
- * filesystem that reports no size is taken to have space. */
+ * filesystem that reports no size is assumed to have enough space. */
 static void measure_disk(struct backup_schedule *s, DIR *dir)
 {
     const struct data_dir *data = &s->upkeep->node->dir;
@@ -258,7 +263,7 @@ static void scan_directory(void *arg)
     (void)closedir(dir);
 }
 
-/* --- on the lane's thread --- */
+/* --- on the worker thread --- */
 
 static void scan(struct lane_job *job)
 {
@@ -278,7 +283,7 @@ static void scan(struct lane_job *job)
     }
 }
 
-/* --- on the loop --- */
+/* --- on the event loop --- */
 
 static void idle_for(struct backup_schedule *s, int64_t seconds)
 {
@@ -314,8 +319,9 @@ static void save_done(struct kv_call *call)
     }
 }
 
-/* Fails with the reason to skip a backup. A stale or corrupt replica must not
- * displace good backups. */
+/* Returns an error if the backup should be skipped: the disk is too full, or
+ * this member is stale or corrupt, so that its backup would displace good
+ * ones. */
 static enum status check_member(struct backup_schedule *s, struct fault *reterr)
 {
     struct kv_status status;
@@ -382,7 +388,8 @@ static void scan_done(struct lane_job *job)
                             : s->last_s <= now_s ? s->last_s
                                                  : 0;
     s->last_s = s->found.newest_s > known_s ? s->found.newest_s : known_s;
-    /* Two backups of one second would have the same name. */
+    /* Wait at least a second: two backups made in the same second would have
+     * the same name. */
     const int64_t wait_s = s->last_s - now_s +
                            (s->changes != s->saved_changes ? 1 : s->interval_s);
     struct fault why;

@@ -1,9 +1,9 @@
 /* Scheduled backups: saves compact snapshots in a directory, and keeps the
  * newest N that fit into the size limit.
  *
- * Files are named keelfs-MEMBER-TIME.snapshot, and only this member's are ever
- * removed. The names are the only state, so a restart keeps the schedule. The
- * event loop never accesses the directory. */
+ * Files are named keelfs-MEMBER-TIME.snapshot, and only this member's files are
+ * ever removed. The schedule is derived from the file names alone, so it
+ * survives a restart. The event loop never accesses the directory. */
 #ifndef NODE_ADMIN_BACKUP_SCHEDULE_H
 #define NODE_ADMIN_BACKUP_SCHEDULE_H
 
@@ -16,7 +16,8 @@ struct upkeep;
  * NULL. */
 struct backup_schedule *backup_schedule_new(struct upkeep *u,
                                             const struct node_options *o);
-/* Call this after upkeep has completed every call and joined its threads. */
+/* Call this after the struct upkeep has completed every call and joined its
+ * threads. */
 void backup_schedule_free(struct backup_schedule *s);
 
 void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns);

@@ -82,7 +82,8 @@ static enum status open_db(struct migration *t, struct fault *reterr)
                          "--data-dir is an etcd data directory)",
                          t->db_path);
     }
-    /* etcd holds this lock exclusively while it runs. We hold it shared. */
+    /* etcd holds this lock exclusively while it runs. keelfs takes it
+     * shared. */
     if (flock(t->db_fd, LOCK_SH | LOCK_NB) != 0) {
         return fault_set(reterr, ST_BUSY,
                          "etcd is running with its data in '%s': stop etcd "
@@ -101,8 +102,9 @@ static enum status open_db(struct migration *t, struct fault *reterr)
     return ST_OK;
 }
 
-/* etcd logs a `member add` before it refuses it for a peer URL that is in use.
- * Such a member never starts, and so has no name. */
+/* Whether etcd refused to add this member because its peer URL was in use. etcd
+ * writes a `member add` to its WAL before it makes that check. Such a member
+ * never starts, and so has no name. */
 static bool was_refused(const struct migration *t, const struct etcd_member *m)
 {
     bool taken = false;
@@ -194,12 +196,12 @@ static struct membership *first_members(const struct migration *t, bool alone)
                     sizeof one.client_urls);
         }
         text_of(&from->peer_urls, one.peer_urls, sizeof one.peer_urls);
-        /* A member beyond the size limit is left out, and must be added
-         * again. */
+        /* If the member list is full, this member is left out, and the operator
+         * must add it again. */
         (void)!membership_add_first(m, &one);
     }
-    /* Raft needs the IDs sorted. m->members is sorted, but etcd's log is
-     * not. */
+    /* Raft needs the IDs sorted. m->members is sorted, but the list from etcd's
+     * WAL is not. */
     for (size_t i = 0; i < m->count; i++) {
         const uint64_t id = m->members[i].id;
         if (id == t->self->id) {
@@ -257,7 +259,7 @@ static enum status fill_store(struct migration *t, struct fault *reterr)
 }
 
 /* Moves the WAL and the store into place. The store goes last, because a start
- * without it repeats the migration. */
+ * that finds no store repeats the migration. */
 static enum status move_into_place(const struct migration *t,
                                    struct fault *reterr)
 {
@@ -353,11 +355,12 @@ static void answer(void *arg, struct bytes request, struct buf *to)
 /* The result of one round of requests to the other voters. */
 struct round {
     size_t responses; /* the number of log positions received */
-    bool is_first;    /* this member's log is the most up to date of them */
+    bool is_first;    /* no responder's log is more up to date */
     bool runs;        /* another member has already migrated */
 };
 
-/* Returns true if the responding member's own member list has it as a voter. */
+/* Returns true if `member` is a voter in `record`, the member list that it sent
+ * in its response. */
 static bool has_migrated(struct bytes record, uint64_t member)
 {
     struct membership *m = xcalloc(1, sizeof *m);
@@ -575,7 +578,7 @@ enum status takeover_run(const struct node_options *o,
     }
     free(t->members);
     if (t->db_fd >= 0) {
-        (void)close(t->db_fd); /* it was only read */
+        (void)close(t->db_fd); /* read-only, so no data is lost */
     }
     free(t);
     return st;

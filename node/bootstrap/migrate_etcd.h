@@ -3,10 +3,10 @@
  * are only read.
  *
  * In a cluster, only the member with the most up-to-date log converts its
- * files, so that no acknowledged write is lost. To find it, all voters exchange
- * their last log positions. The others join it as learners under their old IDs,
- * and are promoted once they have its snapshot (promote.c). If a member is gone
- * for good, start one of the others with --force-new-cluster.
+ * files, so that no acknowledged write is lost. To find that member, all voters
+ * exchange their last log positions. The others join it as learners under their
+ * old IDs, and are promoted once they have its snapshot (promote.c). If a
+ * member is gone for good, start one of the others with --force-new-cluster.
  *
  * The migration blocks until the other voters have been started too. */
 #ifndef NODE_BOOTSTRAP_MIGRATE_ETCD_H
@@ -32,7 +32,8 @@ enum status takeover_run(const struct node_options *o,
                          const struct data_dir *dir, struct takeover *ret,
                          struct fault *reterr) MUST_USE;
 
-/* The first byte of a request for a migrating member's last log position. */
+/* The first byte of the request that asks a migrating member for its last log
+ * position. */
 #define TAKEOVER_QUESTION 2u
 
 #endif

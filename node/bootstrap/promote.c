@@ -12,7 +12,7 @@ static void done(struct kv_call *call)
     struct admin_members *m = container_of(call, struct admin_members, call);
     struct promoting *p = container_of(m, struct promoting, call);
     p->is_out = false;
-    p->next_ns = loop_now_ns() + RETRY_NS; /* it may not be in sync yet */
+    p->next_ns = loop_now_ns() + RETRY_NS; /* the learner may still lag */
 }
 
 void node_promote(struct node *n, int64_t now_ns)

@@ -3,7 +3,7 @@
  * The store checks a write when it applies it. An up-to-date leader also checks
  * it before proposing, so that a refused write never reaches the log. A read is
  * checked when it is served. A write that was proposed without a caller, before
- * this member knew that authentication was enabled, has no effect and is
+ * this member had applied the enabling of authentication, has no effect and is
  * proposed again. */
 
 #include "store/auth.h"
@@ -89,8 +89,8 @@ bool replica_may_be_behind(const struct replica *r)
 
 /* Returns true if a request that this member would refuse may be proposed
  * anyway, to be checked against newer state when it is applied. Before
- * STORE_GUARDS_FORMAT, applying does not refuse everything that this member
- * does. */
+ * STORE_GUARDS_FORMAT, the check at apply time is weaker than this member's
+ * own, so some requests must be refused here. */
 static bool log_decides(const struct replica *r, const struct pending *p,
                         enum status refusal)
 {
@@ -110,9 +110,9 @@ static bool log_decides(const struct replica *r, const struct pending *p,
 enum status replica_name_caller(struct replica *r, const struct pending *p)
 {
     if (!store_auth_enabled(r->store)) {
-        /* Mark the member's own writes as internal as soon as authentication
-         * could be enabled. Otherwise those in flight at that moment would be
-         * proposed again, after later writes. */
+        /* Name the member as the caller of its own writes as soon as any user
+         * exists. Otherwise, writes in flight when authentication is enabled
+         * would have no caller, and would be proposed again, out of order. */
         if (p->call->caller == NULL && p->kind != PENDING_MEMBERS &&
             store_has_users(r->store)) {
             store_encode_caller(NULL, &r->command);
@@ -120,7 +120,8 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
         return ST_OK;
     }
     /* Applying an entry refuses a revoked token only for keys and leases. For
-     * other requests it checks just the root role, so check the token here. */
+     * other requests it checks just the root role, so their token is checked
+     * here. */
     if (p->kind != PENDING_TXN && p->kind != PENDING_LEASE &&
         p->kind != PENDING_STAGE && p->kind != PENDING_UNSTAGE &&
         store_auth_is_revoked(r->store, p->call->caller)) {
@@ -145,7 +146,8 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
 bool replica_name_later(struct replica *r, struct pending *p, enum status st)
 {
     const struct kv_caller *caller = p->call->caller;
-    /* A login would fail again: its password must be checked again first. */
+    /* Do not requeue a login: it would fail again unless its password is
+     * checked again first. */
     const bool is_login =
         p->kind == PENDING_AUTH && call_of(p)->spec.op == AUTH_LOGIN;
     if (st != ST_AUTH_OLD_REVISION || is_login ||

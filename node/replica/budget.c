@@ -11,7 +11,7 @@
 #define LEADER_STEP   70
 #define FOLLOWER_STEP 73
 #define UNFLUSHED_MAX                                                          \
-    3 /* percent in memtables that forces a flush, above LEADER_STEP */
+    3 /* above LEADER_STEP, flush if memtables exceed this percentage */
 #define WARN_FROM  80
 #define WARN_RESET 75
 
@@ -21,9 +21,10 @@
 
 #define WARN_EVERY_NS (3600 * SECOND_NS)
 
-/* A leader that finds the cluster empty sets this record. It substitutes for
- * the setting until that is applied, which under 0.3.0 could wait for an absent
- * member. Members need not agree on it, and applying a command never reads
+/* A leader that finds the cluster empty sets this named record. The record
+ * turns the budget on until the command that stores the setting is applied;
+ * under release 0.3.0, that command could be delayed by an absent member.
+ * Members need not agree on the record, and applying a command never reads
  * it. */
 #define NEW_CLUSTER_RECORD "new-cluster"
 
@@ -102,7 +103,7 @@ static void own_done(struct kv_call *call)
     r->submitted = true;
     if (call->status != ST_OK) {
         if (call->status !=
-            ST_COMPACTED) { /* ST_COMPACTED: another member was first */
+            ST_COMPACTED) { /* ST_COMPACTED: another member compacted first */
             b->retry_ns = r->clock.now_ns + r->options.tick_ns;
         }
     } else if (b->command.op == STORE_BUDGET_COMPACT) {
@@ -238,8 +239,9 @@ static bool holds_alarm_up(const struct replica *r,
            stats->used_bytes > replica_alarm_ends_at(stats);
 }
 
-/* Above the threshold, history may keep a third of the space that live data
- * does not need.  On followers it may keep a little more. */
+/* A step is due when usage is above the threshold and history takes more than a
+ * third of the quota that live data leaves free. Followers allow a little more
+ * history. */
 static bool is_step_due(const struct replica *r,
                         const struct store_stats *stats)
 {
@@ -283,7 +285,8 @@ void replica_refuse(struct replica *r, struct pending *p, enum status st)
     }
 }
 
-/* Members clear their alarms within a few ticks. */
+/* Whether garbage collection finished so recently that members may not have
+ * cleared their NOSPACE alarms yet, which takes a few ticks. */
 static bool has_just_settled(const struct replica *r)
 {
     return r->clock.now_ns - r->budget.settled_ns < 10 * r->options.tick_ns;
@@ -320,7 +323,8 @@ static bool live_data_fills(const struct replica *r,
     return r->budget.live_bytes >= percent(stats, WARN_FROM);
 }
 
-/* History that the budget may compact is no reason for a warning. */
+/* Whether to warn that the store is nearly full. History that the budget may
+ * compact does not justify a warning. */
 static bool is_near_quota(const struct replica *r,
                           const struct store_stats *stats)
 {

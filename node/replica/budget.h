@@ -1,12 +1,13 @@
 /* The history budget of one member: when it compacts, and which writes wait.
  *
  * Every member compares its own pages in use with its own quota and proposes
- * compactions itself, so the smallest quota decides and a leader change loses
- * nothing. One step compacts the oldest quarter of the revisions; the next is
- * considered once those are garbage-collected. Steps continue until the history
- * has shrunk to its allowance in bytes, however little each of them frees. A
- * write that does not fit waits while steps can still free space, so a burst of
- * writes does not fail. */
+ * compactions itself, so the member with the smallest quota compacts first, and
+ * no state is lost when the leader changes. One step compacts the oldest
+ * quarter of the revisions; the next step is considered once they are
+ * garbage-collected. Steps continue until the history has shrunk to its
+ * allowance in bytes, however little each of them frees. A write that does not
+ * fit waits while steps can still free space, so a burst of writes does not
+ * fail. */
 #ifndef NODE_REPLICA_BUDGET_H
 #define NODE_REPLICA_BUDGET_H
 
@@ -20,31 +21,31 @@ struct budget {
     struct admin_budget call; /* this member's proposal; in flight if `out` */
     struct store_budget_command command;
     bool out;
-    bool due;         /* a tick has passed */
+    bool due;         /* the budget needs checking again */
     bool flags_set;   /* the member's flags have been applied to the cluster */
     int64_t retry_ns; /* propose nothing before this time */
 
-    /* Measured each tick; 0 while the store is far from full or cannot be
-     * measured. */
+    /* These sizes are measured each tick. They are 0 while the store is far
+     * from full or its history cannot be measured. */
     uint64_t live_bytes, history_bytes; /* both without the memtables */
     uint64_t excess_bytes; /* the estimate's error, measured when there was no
                               history */
 
-    /* The latest compaction whose garbage collection has finished, and when it
-     * did. */
+    /* The revision of the latest compaction whose garbage collection has
+     * finished, and the time when it finished. */
     int64_t settled_revision, settled_ns;
     bool stuck;             /* a step is due, but nothing may be compacted */
-    int64_t stuck_revision; /* the store's revision then */
+    int64_t stuck_revision; /* the store's revision when `stuck` was set */
 
     /* The space that the first write in pending.waiting needs. */
     uint64_t wait_room;
     int64_t wait_revision; /* this round of steps compacts up to here */
     unsigned wait_rounds;
-    bool must_wait; /* from replica_no_room() to replica_refuse() */
+    bool must_wait; /* set by replica_no_room() for replica_refuse() */
     bool exhausted; /* in this loop iteration, refuse writes instead of delaying
                        them */
 
-    int64_t warned_ns; /* the last warning; 0 if none since usage was low */
+    int64_t warned_ns; /* time of the last warning; reset when usage is low */
     int64_t oldest_revision, oldest_ns;
 };
 
@@ -55,8 +56,8 @@ void replica_budget_term_began(struct replica *r, uint64_t term);
 void replica_encode_budget(struct replica *r, const struct store_stamp *stamp,
                            const struct pending *p);
 
-/* The quota or an alarm leaves no space for a write of `room` bytes.  The
- * caller passes that write to replica_refuse() next. */
+/* Call this when the quota or an alarm leaves no space for a write of `room`
+ * bytes, and then pass that write to replica_refuse(). */
 void replica_no_room(struct replica *r, uint64_t room);
 /* Fails a queued write with `st`, unless it should wait for space. */
 void replica_refuse(struct replica *r, struct pending *p, enum status st);

@@ -1,13 +1,14 @@
-/* Followers that are far behind. A leader retains its log for a follower to
- * which it sent a snapshot, and a follower detects that it is behind. */
+/* Handles followers that lag far behind. A leader retains its log for a
+ * follower to which it has sent a snapshot, and a follower detects its own
+ * lag. */
 
 #include "node/replica/replica_internal.h"
 
 /* A follower that acknowledges nothing for this long is not catching up. */
 #define IDLE_NS (30 * INT64_C(1000000000))
 /* The retained log may grow to the size of the store, because up to that size
- * it is cheaper than another snapshot. The limit stays between these multiples
- * of log_keep_bytes. */
+ * sending the log is cheaper than sending another snapshot. The limit stays
+ * between these multiples of log_keep_bytes. */
 #define RETAINED_MIN 4
 #define RETAINED_MAX 16
 
@@ -47,8 +48,9 @@ void replica_note_sending(struct replica *r, struct raft_message *m)
     if (m->type == RAFT_MSG_SNAPSHOT) {
         begin_catch_up(r, m);
     } else if (m->type == RAFT_MSG_HEARTBEAT) {
-        /* A heartbeat's commit field is capped at what the follower has, so use
-         * two fields that Raft ignores in heartbeats, even in older
+        /* Send the leader's real commit index and its last compacted index. A
+         * heartbeat's commit field is capped at the follower's match index, so
+         * use two fields that Raft ignores in heartbeats, even in older
          * releases. */
         m->reject_hint = raft_commit(r->raft);
         m->log_term = raft_memory_storage_first_index(r->log) - 1;
@@ -131,8 +133,9 @@ void replica_tick_lag(struct replica *r)
         l->is_slow |= l->target_age_ns > BEHIND_NS;
         return;
     }
-    /* A slow member counts as caught up only once it reaches a target in time,
-     * or has applied everything committed. */
+    /* A slow member counts as caught up only once it applies l->target, an
+     * earlier commit index, within BEHIND_NS, or has applied everything
+     * committed. */
     l->is_slow = l->target_age_ns > BEHIND_NS && applied < l->committed;
     l->target = l->committed;
     l->target_age_ns = 0;

@@ -7,8 +7,8 @@
 
 #include "lib/base/must.h"
 
-/* Request IDs of one incarnation differ by less than this. Two incarnations
- * almost certainly start farther apart. */
+/* The request IDs of one incarnation of a member differ by less than this. The
+ * random first IDs of two incarnations almost certainly differ by more. */
 #define INCARNATION_SPAN ((uint64_t)1 << 32)
 
 #define WORD_BITS 64u

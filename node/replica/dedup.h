@@ -4,8 +4,8 @@
  *
  * A member numbers its requests consecutively, from a random value at each
  * start (node/replica/pending.h). So the leader keeps a sliding window of bits
- * for each incarnation of a member. IDs older than the window count as
- * accepted, because no request is retried for that long. */
+ * for each incarnation (one run) of a member. IDs older than the window count
+ * as accepted, because no request is retried for that long. */
 #ifndef NODE_REPLICA_DEDUP_H
 #define NODE_REPLICA_DEDUP_H
 

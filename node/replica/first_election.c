@@ -41,7 +41,8 @@ void replica_hasten(struct replica *r)
         r->quiet_ticks = 0;
         return;
     }
-    /* A candidate may only be waiting for a slow disk. */
+    /* Do not restart a campaign in progress: it may just be waiting for a slow
+     * disk. */
     if (++r->quiet_ticks == QUIET_TICKS * (1 + before) &&
         raft_role(r->raft) != RAFT_CANDIDATE) {
         raft_campaign(r->raft);

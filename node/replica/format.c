@@ -1,8 +1,8 @@
 /* Decides which command format the cluster may use.
  *
  * A format takes effect with the first command that is proposed while every
- * member is connected and supports it. From then on the store remembers it, and
- * absent members do not matter. */
+ * member is connected and supports it. From then on the format is recorded in
+ * the store, and stays in effect even while members are disconnected. */
 
 #include "node/replica/members/membership.h"
 #include "node/replica/replica_internal.h"

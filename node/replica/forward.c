@@ -14,7 +14,7 @@
 #define RETRY_BYTES_MAX (4 * 1024 * 1024)        /* per loop iteration */
 
 /* Returns how long the leader has been connected, or a negative value if it is
- * not. */
+ * not connected. */
 static int64_t connected_ms(const struct replica *r, uint64_t leader)
 {
     return r->options.connected_ms == NULL
@@ -65,7 +65,7 @@ void replica_send_again(struct replica *r)
     }
     r->again_due = bytes >= RETRY_BYTES_MAX;
     if (count > 0) {
-        /* If Raft refuses them, a later tick retries. */
+        /* If Raft refuses the proposals, a later tick retries. */
         (void)!raft_propose(r->raft, r->proposals, count);
     }
     for (size_t i = 0; i < count; i++) {

@@ -2,15 +2,15 @@
  *
  * The put carries only the bytes that differ from the key's current value
  * (store_splice). If they are too many for one entry, they are first staged in
- * chunks, one entry each, interleaved with other writes. The transaction waits,
- * and then commits all chunks at one revision. The store, not this file,
- * records the progress.
+ * chunks, one entry each, interleaved with other writes. The transaction is
+ * proposed after the last chunk, and commits all chunks at one revision. The
+ * progress of the staging is recorded in the store, not here.
  *
  * If the key's value has changed by then, or the staged chunks are gone, the
  * transaction has no effect when it is applied, and is rebuilt.
  *
- * A smaller put that only appends also carries only the new bytes
- * (store_find_append).
+ * A put of a smaller value that merely appends to the old value also carries
+ * just the new bytes (store_find_append).
  *
  * The leader discards abandoned chunks, whose member stopped or whose call was
  * canceled. */
@@ -43,9 +43,8 @@ struct large {
     int64_t out_ns;    /* when that chunk was submitted */
     uint64_t served;   /* replica_served() at that time */
     int64_t others_ns; /* when another client was last served */
-    int64_t
-        due_ns; /* from then on, the next chunk may accompany another write */
-    int64_t latest_ns; /* from then on, it is proposed even alone */
+    int64_t due_ns;    /* when the next chunk may join another write */
+    int64_t latest_ns; /* when the next chunk is proposed even alone */
     bool halves;       /* use chunks of half the size */
     bool known;        /* `splice` has been computed */
     struct store_splice splice;
@@ -173,8 +172,9 @@ static bool is_staged(const struct replica *r, struct bytes fresh)
 /* Schedules the next chunk. If other clients are active, pause for as long as
  * the last chunk took; otherwise each of their requests would wait for a chunk.
  * The pause is capped, in case the disk stalled. On a fast disk a chunk takes
- * several times as long as a small write, so chunks are then smaller and rarer,
- * and share a sync with another write. */
+ * several times as long as a small write, so chunks are then made smaller and
+ * less frequent, and are proposed together with another write to share its
+ * sync. */
 static void schedule_next_chunk(struct large *l)
 {
     const struct replica *r = l->r;
@@ -218,10 +218,11 @@ static void chunk_done(struct kv_call *call)
     }
 }
 
-/* A member that may lag cannot tell whether the caller has permission. Before
- * staging anything, it proposes the transaction with chunks that were never
- * staged. An authorized caller gets ST_BUSY, and the transaction is rebuilt
- * (replica_begin_again()); by then this member has applied the permission. */
+/* Finds out whether the caller has permission, which a member that may lag
+ * cannot decide itself. Before anything is staged, the transaction is proposed
+ * with a reference to chunks that do not exist. If the caller is authorized,
+ * applying it fails with ST_BUSY and it is rebuilt (replica_begin_again()). By
+ * then this member has applied the entry that granted the permission. */
 static void probe_permission(struct replica *r, struct large *l,
                              const struct kv_put *put)
 {
@@ -255,7 +256,7 @@ bool replica_stages(struct replica *r, struct pending *p)
             r, &(struct kv_txn_spec){.success = &op, .success_count = 1});
     }
     if (st != ST_OK) {
-        l->known = false; /* if it waits for space, it is checked again */
+        l->known = false; /* check again if the write waits for space */
         replica_refuse(r, p, st);
         return true;
     }
@@ -276,7 +277,7 @@ bool replica_stages(struct replica *r, struct pending *p)
     }
     pending_set_staging(&r->pending, p);
     if (store_is_filling(r->store)) {
-        return true; /* replica_watch_staged() resumes it */
+        return true; /* replica_watch_staged() resumes the staging */
     }
     l->out = true;
     l->out_ns = r->clock.now_ns;
@@ -339,7 +340,8 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
     return st;
 }
 
-/* Returns a copy of the guards of `txn` that wraps `change` instead. */
+/* Copies the guards around `txn` (see guarded_by()), with `change` as the
+ * innermost transaction. Returns the outermost transaction. */
 static const struct kv_txn_spec *copy_guards(struct arena *a,
                                              const struct kv_txn_spec *txn,
                                              const struct kv_txn_spec *change)

@@ -1,19 +1,22 @@
-/* The last known state (lib/kv/kv.h, "Without a quorum"): when the cluster
- * counts as unreachable, and how that state survives a crash.
+/* Supports reads of the last known state while there is no quorum (lib/kv/kv.h,
+ * "Without a quorum"). This file decides when the cluster counts as
+ * unreachable, and makes the last known state survive a crash.
  *
  * Time is counted in ticks, so that a pause of the process is not mistaken for
- * lost contact. It is not enough that Raft knows a leader: a learner never
- * forgets its leader, and a follower may receive without being able to send.
+ * lost contact. A leader ID in Raft's state does not prove contact: a learner
+ * never clears it, and a follower may receive messages without being able to
+ * send any.
  *
  * The WAL has every applied entry, but normally records the commit index only
- * with the next one. A member that restarts alone could then not tell whether
- * its last entries were committed. With replica_options.keeps_last_known an
- * entry is therefore applied only after its commit index is synced. */
+ * with the next entry. A member that restarts without a quorum could then not
+ * determine whether its last entries were committed. With
+ * replica_options.keeps_last_known an entry is therefore applied only after its
+ * commit index is synced. */
 
 #include "node/replica/replica_internal.h"
 
 /* The cluster is unreachable after this many election timeouts without contact.
- * An election begins within two. */
+ * An election begins within two timeouts. */
 #define SILENCE_MAX 3
 /* An isolated leader steps down within this many election timeouts. */
 #define STEP_DOWN_MAX 2
@@ -89,7 +92,7 @@ void replica_tick_contact(struct replica *r, bool was_leader)
     if (r->options.keeps_last_known && r->read_in_flight &&
         !r->read_confirmed) {
         c->unconfirmed_ticks++;
-        r->read_shared = true; /* retried even if all its reads have ended */
+        r->read_shared = true; /* retry the read index even if no read waits */
     }
     if (!c->had_contact && c->failed_count > 0 && replica_has_last_known(r)) {
         c->is_cut_off |= too_many_have_failed(r);
@@ -123,7 +126,8 @@ void replica_contact_status(const struct replica *r, struct kv_status *to)
 
 bool replica_syncs_commit(const struct replica *r)
 {
-    /* A single member commits its whole log when it starts. */
+    /* The member of a single-node cluster commits its whole log when it
+     * starts. */
     if (!r->options.keeps_last_known || replica_is_alone(r)) {
         return false;
     }
@@ -165,7 +169,7 @@ void replica_check_recovery(struct replica *r)
 
 bool replica_has_last_known(const struct replica *r)
 {
-    /* A repaired WAL may lack entries whose effects clients have seen. */
+    /* A repaired WAL may be missing entries whose effects clients have seen. */
     return r->options.keeps_last_known && !r->recovery.in_progress &&
            replica_has_state(r) && !r->recovery.is_mending &&
            store_applied_index(r->store) >= r->recovery.mended_commit;

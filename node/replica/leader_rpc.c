@@ -241,9 +241,9 @@ static void handle_refusal(struct replica *r, uint64_t number, enum status st)
     }
 }
 
-/* Returns true if the leader has found the lease and the response needs nothing
- * from this member's store. A mount requests the TTL to look up
- * .keelfs/leases/ID. */
+/* Returns true if the leader has found the lease, and the response can be built
+ * without this member's store. That covers renewals, and TTL queries without
+ * keys, which a mount makes when it looks up .keelfs/leases/ID. */
 static bool needs_no_store(struct question *q)
 {
     if (q->op == KV_LEASE_KEEPALIVE) {
@@ -270,7 +270,7 @@ bool questions_finish(struct replica *r)
 {
     struct questions *t = &r->questions;
     bool any = false;
-    struct list now; /* done() may cancel any of them */
+    struct list now; /* a done() callback may cancel any of these requests */
     list_init(&now);
     list_splice(&now, &t->answered);
     while (!list_is_empty(&now)) {
@@ -467,7 +467,7 @@ static enum status status_named(struct bytes name)
             return all[i];
         }
     }
-    return ST_UNHEALTHY; /* a status of a later release */
+    return ST_UNHEALTHY; /* an unknown status, from a later release */
 }
 
 static void handle_lease_frame(struct replica *r, uint64_t from,

@@ -1,16 +1,17 @@
 /* Requests to the leader (struct question): lease renewals, TTL queries and
- * membership changes (an "order" in names).
+ * membership changes (called "orders" in identifiers).
  *
  *   local   queued -> forwarded to the leader -> answered -> done
  *                  -> in the leader's own list, if this member leads
  *   remote  in the leader's own list -> response frame
  *
  * A request without a response is resent at once in each new term, until the
- * call's deadline. So a leader may get a request that another has served:
+ * call's deadline. So a leader may receive a request that an earlier leader has
+ * already served:
  *
  * - A lease request is served from the current state, and is also resent after
- *   a timeout. The response is delivered once this member has applied as much
- *   as the leader had.
+ *   a timeout. The response is delivered once the requester has applied as
+ *   many entries as the leader had.
  * - A membership change is validated once per term, when all earlier entries
  *   are applied, and cannot take effect twice. The requester sees success when
  *   it applies the change. A refusal may mean that an earlier leader made the
@@ -39,8 +40,8 @@ struct questions {
     struct list answered;   /* local requests whose response is not due yet */
     struct list replies;    /* unsent responses to other members */
     size_t others_count;    /* other members' requests that wait here */
-    /* The latest refusals of other members' membership requests. They are
-     * repeated if a request is resent in the same term. */
+    /* The latest refusals of other members' membership requests. If such a
+     * request is resent in the same term, it gets the same refusal. */
     struct refusal {
         uint64_t term, from, number;
         enum status why;
@@ -56,7 +57,7 @@ void questions_fini(struct replica *r);
 void question_ask(struct replica *r, struct pending *p);
 struct pending *question_call(struct question *q); /* local requests only */
 /* In each loop iteration, sends the queued requests to the leader. On the
- * leader it moves them to leases.asked and orders. */
+ * leader it moves them to r->leases.asked or r->orders instead. */
 void questions_route(struct replica *r);
 /* Responds to a lease request with the TTLs stored in `q`. This and
  * question_refuse() end the request. */

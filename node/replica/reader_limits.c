@@ -7,11 +7,12 @@
 #include "lib/kv/locks.h"
 
 #define NS_PER_S INT64_C(1000000000)
-/* A lease that is not in the store may still be granted for this long. */
+/* A lease that is not in the store stays in the user's list for this long,
+ * because its grant may be in flight. */
 #define GRANT_NS (10 * NS_PER_S)
 /* Counting a user's records takes time, so it is charged like a write. */
 #define RECOUNT_BYTES 4096
-/* More than the log entry of a mount's unlock takes. */
+/* An upper bound on the size of the log entry for a mount's unlock. */
 #define UNLOCK_BYTES_MAX 1024
 
 struct used_lease {
@@ -22,9 +23,8 @@ struct used_lease {
 struct reader {
     struct omap_node node;
     struct buf name;
-    int64_t paid_ns; /* when the rate limit will have covered all writes */
-    uint64_t
-        held; /* an upper bound on the bytes of the records under `leases` */
+    int64_t paid_ns; /* when all past writes are paid for at the allowed rate */
+    uint64_t held;   /* upper bound on the bytes of the user's lock records */
     struct used_lease *leases;
     size_t leases_count, leases_capacity;
 };
@@ -49,14 +49,15 @@ static void charge(struct reader *r, uint64_t bytes, int64_t now_ns)
 
 /* --- leases --- */
 
-/* Forgets the leases that have ended.  Returns how many are in the store. */
+/* Forgets the leases that have ended. Returns how many of the user's leases are
+ * in the store. */
 static size_t count_leases(struct reader *r, const struct store *s,
                            int64_t now_ns)
 {
     size_t live = 0, kept = 0;
     for (size_t i = 0; i < r->leases_count; i++) {
         struct store_lease lease;
-        bool found = true; /* if the store cannot be read */
+        bool found = true; /* stays true if the store cannot be read */
         (void)!store_lease(s, r->leases[i].id, &found, &lease, NULL);
         live += found ? 1 : 0;
         if (found || now_ns - r->leases[i].used_ns < GRANT_NS) {
@@ -273,7 +274,7 @@ enum status reader_limits_renew(struct reader_limits *l, struct store *s,
         return ST_LOCK_LIMIT;
     }
     if (r->leases_count != known) {
-        r->held = KV_READER_HELD_BYTES; /* its records are yet to be counted */
+        r->held = KV_READER_HELD_BYTES; /* forces a recount of its locks */
     }
     return ST_OK;
 }

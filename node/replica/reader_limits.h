@@ -1,17 +1,17 @@
 /* Limits on what a read-only user adds to the store: lock records and leases
  * (lib/kv/locks.h has the numbers).
  *
- * Each member limits what it proposes, from what it has seen since it started.
- * The limits are no part of the replicated state, and need no data format.  A
- * user can exceed them by the requests that are in flight, which the rate limit
- * bounds. */
+ * Each member applies the limits to the requests that it proposes, counting
+ * only the requests since it started. The counts are not part of the replicated
+ * state, and need no data format. A user can exceed the limits by the requests
+ * that are in flight, whose number the rate limit bounds. */
 #ifndef NODE_REPLICA_READER_LIMITS_H
 #define NODE_REPLICA_READER_LIMITS_H
 
 #include "lib/base/omap.h"
 #include "store/auth.h"
 
-/* A zeroed struct is empty. */
+/* A "reader" is a read-only user. A zeroed struct is empty. */
 struct reader_limits {
     struct omap readers; /* by name */
     size_t sweep_at;     /* idle readers are forgotten at this count */
@@ -19,12 +19,13 @@ struct reader_limits {
 
 void reader_limits_fini(struct reader_limits *l);
 
-/* The longest TTL of a read-only user's lease. A lease that a member has
- * forgotten therefore expires, unless a renewal makes the member count it
- * again. */
+/* The longest TTL of a read-only user's lease. A lease that a restarted member
+ * no longer counts therefore either expires or is renewed, and a renewal makes
+ * the member count it again. */
 #define READER_TTL_MAX_S 3600
 
-/* These count a read-only user's request, and return ST_OK for other callers.
+/* These charge a read-only user's request against the limits. For other callers
+ * they just return ST_OK.
  *   ST_TOO_MANY    the user writes too fast, and may retry
  *   ST_LOCK_LIMIT  the user holds too many locks or leases */
 enum status reader_limits_txn(struct reader_limits *l, struct store *s,

@@ -8,12 +8,13 @@
 #include "node/replica/replica_internal.h"
 
 #define REPORT_NS INT64_C(1000000000)
-/* A flush may sync for seconds on a healthy disk. Until writes wait for it, it
- * may take this many times as long as a WAL save. */
+/* A flush may sync for seconds on a healthy disk. As long as no write waits for
+ * the flush, it counts as stalled only after this many times the limit for a
+ * WAL save. */
 #define FLUSH_FACTOR 5
 
-/* Returns the least time that `ticks` can span: the first may have come at
- * once. */
+/* Returns the shortest time in which this many ticks can occur. The first tick
+ * may have come immediately, so it adds no time. */
 static int64_t at_least_ns(const struct replica *r, uint64_t ticks)
 {
     return ticks > 0 ? (int64_t)(ticks - 1) * r->options.tick_ns : 0;
@@ -40,8 +41,8 @@ static bool has_lasted(const struct replica *r, int64_t ns)
            at_least_ns(r, r->stall.store_ticks) >= flush_ns;
 }
 
-/* The threshold is well below the shortest lease TTL, which is one and a half
- * election timeouts. */
+/* The threshold, a quarter of an election timeout, is well below the shortest
+ * lease TTL, which is one and a half election timeouts. */
 bool replica_disk_is_slow(const struct replica *r)
 {
     const int64_t ns = blocked_ns(r);
@@ -62,7 +63,8 @@ static void report(struct replica *r)
 void replica_tick_stall(struct replica *r)
 {
     struct stall *s = &r->stall;
-    /* Saving a snapshot waits for more than the WAL, so it does not count. */
+    /* Saving a snapshot involves more than a write to the WAL, so its duration
+     * does not count as a stall. */
     const bool waits = s->is_saving || (replica_has_save(r) &&
                                         !replica_next_save_is_snapshot(r));
     s->save_ticks = waits ? s->save_ticks + 1 : 0;

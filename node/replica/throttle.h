@@ -1,15 +1,15 @@
-/* Slows writers down while they outrun the flush.
+/* Slows writers down when they fill the memtable faster than it is flushed.
  *
  * During a flush the next memtable may grow to STORE_FULL_PPM, and then all
  * writers have to stop.  To avoid that, the remaining space is spread over the
  * time that the flush is still expected to take: growth that uses a tenth of
  * the space delays the next proposals by a tenth of the time.
  *
- * If writers outran the previous flush, this one is expected to take as long,
- * and the rate is even from its start.  Otherwise writers are not delayed until
- * the memtable is due for its own flush.  A flush that is overdue by some time
- * is expected to need that time again, so the rate falls but never to zero.
- */
+ * If writers outran the previous flush, the current flush is expected to take
+ * as long as that one did, and writes are paced from its start. Otherwise
+ * writers are not delayed until the new memtable is due for its own flush. A
+ * flush that has overrun its expected duration by some time is expected to need
+ * that much time again, so the write rate falls but never reaches zero. */
 #ifndef NODE_REPLICA_THROTTLE_H
 #define NODE_REPLICA_THROTTLE_H
 
@@ -26,7 +26,7 @@ struct throttle {
                             kept up */
     uint64_t fullness;   /* in ppm, at the last update */
     int64_t admitted_ns; /* when writes were last proposed */
-    int64_t next_ns;     /* when they may be proposed again */
+    int64_t next_ns;     /* when writes may be proposed again */
 };
 
 void throttle_flush_began(struct throttle *t, int64_t now_ns);

@@ -21,8 +21,8 @@ struct restore_members {
 };
 void restore_members_fini(struct restore_members *m);
 
-/* These read the members from the store's record, which may be empty, or from
- * etcd's database. They may return ST_CORRUPT. */
+/* These read the members from the store's membership record, which may be
+ * empty, or from etcd's database. They may return ST_CORRUPT. */
 enum status restore_members_of_record(struct restore_members *m,
                                       struct bytes record,
                                       struct fault *reterr) MUST_USE;
@@ -30,9 +30,10 @@ enum status restore_members_of_db(struct restore_members *m,
                                   const struct etcd_db *db,
                                   struct fault *reterr) MUST_USE;
 
-/* Sets name and cluster.  If the options select none of the snapshot's members
- * and give no name but "default", the result is etcd's default single node.
- *   ST_INVALID  the snapshot has no member of that name, or several */
+/* Sets m->name and m->cluster. If the options select none of the snapshot's
+ * members, and the name is unset or "default", the result is etcd's default
+ * single-node cluster.
+ *   ST_INVALID  no member has the given name, or two members share a name */
 enum status restore_members_choose(struct restore_members *m,
                                    const struct restore_options *o,
                                    struct fault *reterr) MUST_USE;

@@ -15,8 +15,8 @@ struct building {
 };
 
 /* Creates the directory, and removes what an interrupted process left in it.
- * Returns ST_BUSY if another process is using it, or an error of
- * data_dir_open(). */
+ * Returns ST_BUSY if another process is using the directory. It can also fail
+ * as data_dir_open() does. */
 enum status building_begin(struct building *b, const char *path,
                            struct fault *reterr) MUST_USE;
 /* Releases the lock. With `remove` it also deletes what is left of the

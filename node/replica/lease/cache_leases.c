@@ -4,12 +4,12 @@
 #include "node/replica/replica_internal.h"
 #include "store/footprint.h"
 
-/* With more unapplied entries than this, a lease is refused without checking
- * them. */
+/* With more unapplied entries than this, a cache lease is refused without
+ * examining the entries. */
 #define PENDING_MAX       128
 #define PENDING_BYTES_MAX (UINT64_C(1) << 20)
-/* This long after its last lease, a cache is asked to confirm that it is
- * empty. */
+/* This long after its last lease has ended, a cache is revoked completely, so
+ * that it need not be tracked any more. */
 #define IDLE_NS (1000 * INT64_C(1000000))
 
 static int64_t now(const struct replica *r)
@@ -41,10 +41,10 @@ static bool footprint(const struct replica *r, const struct raft_entry *e,
             store_footprint(r->store, command, each, arg));
 }
 
-/* --- the record for the next process --- */
+/* --- the record for a restart (node/cache_record.h) --- */
 
-/* Asks the host to record until_ns. Returns the end time that is recorded so
- * far. */
+/* Asks the replica's owner to record until_ns as the end of the cache leases.
+ * The write is asynchronous; returns the end time that is already recorded. */
 static int64_t record(struct replica *r, int64_t until_ns)
 {
     r->caches.recorded_ns = until_ns;
@@ -97,8 +97,9 @@ static void find_conflict(void *arg, const struct kv_change *change)
                 keys_overlap(&change->keys, &c->unless->keys);
 }
 
-/* Returns true if an unapplied entry may make the change `unless`. Such an
- * entry may be acknowledged already, and causes no second revocation. */
+/* Returns true if an unapplied entry may make the change that `unless`
+ * describes. No lease may then be granted: this member may have acknowledged
+ * the entry already, and does not revoke caches for it a second time. */
 static bool may_be_pending(const struct replica *r,
                            const struct kv_change *unless)
 {
@@ -130,9 +131,10 @@ static bool is_only_voter(const struct replica *r)
            conf.voters[0] == r->options.member_id;
 }
 
-/* Returns the time until which the change `unless` cannot commit without this
- * member. The recorded end time advances in large steps, so that few leases
- * have to write it. */
+/* Returns the end of a new cache lease, or 0 if none can be granted. Until that
+ * time, the change that `unless` describes cannot commit without this member.
+ * The end time in the file (node/cache_record.h) advances in large steps, so
+ * that few leases have to write it. */
 static int64_t lease_end(struct replica *r, const struct kv_change *unless)
 {
     const int64_t now_ns = now(r);
@@ -256,8 +258,8 @@ bool replica_empty_caches(struct replica *r)
 }
 
 /* Only the acknowledgement with the highest index is kept, since it implies the
- * others. One without an index passes: it only reports the term to an earlier
- * leader. */
+ * others. An acknowledgement without an index is not withheld: it only reports
+ * the term to an earlier leader. */
 bool replica_withholds(struct replica *r, struct raft_message *response)
 {
     struct raft_message *ack = &r->caches.ack;

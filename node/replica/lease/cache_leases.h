@@ -1,5 +1,6 @@
-/* Leases of local caches (struct kv_cache in lib/kv/kv.h). README.md has the
- * rules. Times come from replica_options.now_ns. */
+/* Cache leases, which let a local cache such as the kernel's (struct kv_cache
+ * in lib/kv/kv.h) serve linearizable reads for a limited time. README.md has
+ * the rules. Times come from replica_options.now_ns. */
 #ifndef NODE_REPLICA_LEASE_CACHE_LEASES_H
 #define NODE_REPLICA_LEASE_CACHE_LEASES_H
 
@@ -9,12 +10,11 @@
 struct replica;
 
 struct cache_leases {
-    struct list caches; /* the caches that may hold data */
-    size_t revoking;    /* how many of them owe kv_cache_revoked() */
-    int64_t
-        orphaned_ns; /* when the irrevocable leases end; 0 if there are none */
-    uint64_t term;   /* the term in which the leases were granted */
-    uint64_t held_from;      /* the first entry that may not commit; 0: none */
+    struct list caches;  /* the caches that may hold data */
+    size_t revoking;     /* caches that have yet to call kv_cache_revoked() */
+    int64_t orphaned_ns; /* lease end of closed or crashed caches, or 0 */
+    uint64_t term;       /* the term in which the leases were granted */
+    uint64_t held_from;  /* the first entry that may not commit; 0: none */
     struct raft_message ack; /* withheld, unless ack.to is RAFT_NONE */
     int64_t recorded_ns;     /* the last value given to
                                 replica_options.record_caches() */
@@ -32,10 +32,11 @@ int64_t replica_cache_until(struct kv *kv, struct kv_cache *cache,
 void replica_cache_revoked(struct kv *kv, struct kv_cache *cache);
 void replica_cache_close(struct kv *kv, struct kv_cache *cache, bool is_empty);
 
-/* Starts the revocations for a save, before any of it is acknowledged. */
+/* Starts to revoke the cached data that the entries in `save`, a batch for the
+ * WAL, may change. Call it before any of the entries is acknowledged. */
 void replica_revoke_for(struct replica *r, const struct raft_message *save);
-/* Returns true if it has withheld this response to a save. It sends the
- * response once the caches are revoked. */
+/* Returns true if this acknowledgement of saved entries was withheld because a
+ * revocation is in progress. It is sent when the revocation completes. */
 bool replica_withholds(struct replica *r, struct raft_message *response);
 /* Returns true if all caches are empty, and otherwise starts to empty them. */
 bool replica_empty_caches(struct replica *r);

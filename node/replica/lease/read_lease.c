@@ -32,8 +32,8 @@ static struct read_lease_log log_of(const struct raft *r, uint64_t applied)
                                                     : raft_last_index(r)};
 }
 
-/* A follower whose log lost entries must not read: the leader assumes that it
- * has them. */
+/* A follower whose log lost entries must not serve reads under a lease, because
+ * the leader assumes that it still has those entries. */
 static bool may_read(struct read_leases *l, const struct raft *r,
                      const struct read_lease_log *log, int64_t now_ns)
 {
@@ -110,8 +110,8 @@ leader_state(struct read_leases *l, const struct raft *r, uint64_t applied)
     return v;
 }
 
-/* Makes commits wait for the holders first, because the confirmation of
- * leadership that follows relies on that. */
+/* Passes the grantor's outputs to Raft. The order matters: commits must already
+ * wait for the lease holders when the round that confirms leadership begins. */
 static void apply_outputs(struct read_leases *l, struct raft *r)
 {
     struct read_lease_grantor *g = &l->grantor;

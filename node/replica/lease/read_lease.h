@@ -7,8 +7,8 @@
  * must wait for. struct read_leases connects both to one member's Raft.
  *
  * All times come from a clock that keeps running during suspend. The caller
- * must read it after the event that it reports: the arrival of a message, the
- * submission of a read, or an election. */
+ * must read the clock after the event that it reports: the arrival of a
+ * message, the submission of a read, or an election. */
 #ifndef NODE_REPLICA_LEASE_READ_LEASE_H
 #define NODE_REPLICA_LEASE_READ_LEASE_H
 
@@ -20,14 +20,16 @@
  * times as fast as another. */
 #define READ_LEASE_HOLD_NS(lease_ns) ((lease_ns) + (lease_ns) / 10)
 
-/* How long a member that ran with leases of earlier_ns (0: none) must stay away
- * before it runs with another duration: the leader may grant for one lease
- * after this member's last message, and the last grant lasts one more. */
+/* Returns how long a member must wait at startup if its lease duration has
+ * changed from earlier_ns (0 if it had none) to lease_ns. The leader may keep
+ * granting for one lease duration after this member's last message, and the
+ * last grant lasts for one more. */
 int64_t read_lease_change_delay_ns(int64_t earlier_ns, int64_t lease_ns);
 
 enum read_lease_message_type {
-    /* Sent by a follower. IDLE and WANTED also promise that it will wait for
-     * earlier leases if it becomes the leader. */
+    /* Sent by a follower. IDLE and WANTED also promise that, if the follower
+     * becomes the leader, it will wait for earlier leaders' leases to
+     * expire. */
     READ_LEASE_IDLE = 0,   /* it holds no lease */
     READ_LEASE_WANTED = 1, /* it requests or renews a lease */
     READ_LEASE_LEFT = 2,   /* it holds no lease and stops participating */
@@ -70,8 +72,8 @@ struct read_lease_log {
  * state. */
 bool read_lease_covers(const struct read_lease_reader *r,
                        const struct read_lease_log *log, int64_t now_ns);
-/* Like read_lease_covers(), and records the read so that a lease is
- * requested. */
+/* Like read_lease_covers(), but also records the read, so that the next
+ * periodic message requests a lease. */
 bool read_lease_may_read(struct read_lease_reader *r,
                          const struct read_lease_log *log, int64_t now_ns);
 /* Returns the next periodic message to the leader. Call it at least three times
@@ -92,13 +94,13 @@ struct read_lease_report {
     struct read_lease_message m;
     int64_t at_ns;
     bool is_new;     /* not processed yet */
-    int64_t slow_ns; /* it delayed commits, and gets no lease until then */
+    int64_t slow_ns; /* no lease before this time: it delayed commits */
 };
 
 /* A member that may be serving reads under a lease. */
 struct read_lease_hold {
     uint64_t member;      /* RAFT_NONE: the holder is unknown */
-    uint64_t incarnation; /* 0: an earlier leader may have granted it */
+    uint64_t incarnation; /* 0: an earlier leader's possible grant */
     uint64_t number;
     int64_t until_ns;
     enum { HOLD_KEPT, HOLD_ASKED, HOLD_CONFIRMING } state;
@@ -112,7 +114,7 @@ struct read_lease_voter {
 /* The leader's Raft state, as far as the grantor needs it. */
 struct read_lease_leader_state {
     uint64_t term, applied, last;
-    uint64_t committed, quorum; /* quorum: the last index that a quorum has */
+    uint64_t committed, quorum; /* quorum: last index logged by a quorum */
     const struct read_lease_voter *voters; /* without this member */
     size_t voters_count;
     /* The log has no unapplied membership change, so `voters` includes every
@@ -137,8 +139,8 @@ struct read_lease_grantor {
     int64_t own_until_ns;
     uint64_t own_index;
     uint64_t mark; /* the last index at the previous tick */
-    /* An entry that a quorum has but a lease holder lacks; 0 if there is
-     * none. */
+    /* The index of an entry that a quorum has acknowledged but a lease holder
+     * has not; 0 if there is none. */
     uint64_t waits_for;
     int64_t waits_since_ns;
     struct times waits;
@@ -150,8 +152,8 @@ struct read_lease_grantor {
     uint64_t required[RAFT_MEMBERS_MAX];
     size_t required_count;
     bool required_changed;
-    bool
-        wants_round; /* then request a read index, for read_lease_confirmed() */
+    bool wants_round; /* if set, the caller requests a read index and passes it
+                         to read_lease_confirmed() */
 };
 
 void read_lease_grantor_init(struct read_lease_grantor *g, int64_t lease_ns);
@@ -187,8 +189,8 @@ struct read_leases {
     struct read_lease_reader reader;
     struct read_lease_grantor grantor;
     struct read_lease_voter voters[RAFT_MEMBERS_MAX];
-    /* A message that returns the lease, which the host delays until its caches
-     * are empty. There is none if `member` is 0. */
+    /* A message that returns this member's lease, delayed until the member's
+     * caches are empty. deferred.member is 0 if there is no such message. */
     struct read_lease_message deferred;
     /* Sends a message to m->member. It may be lost. */
     void (*send)(void *arg, const struct read_lease_message *m);
@@ -201,9 +203,9 @@ void read_leases_init(struct read_leases *l, int64_t lease_ns, uint64_t seed);
  * state. The call also makes the member request a lease. */
 bool read_leases_may_read(struct read_leases *l, const struct raft *r,
                           uint64_t applied, int64_t now_ns);
-/* Returns for how long no entry can commit unless this member has logged and
- * acknowledged it; 0 or less if there is no such guarantee. The call also makes
- * the member request a lease. */
+/* Returns the remaining time during which no entry can commit without this
+ * member's acknowledgement, or 0 or less if there is no such guarantee. The
+ * call also makes the member request a lease. */
 int64_t read_leases_left_ns(struct read_leases *l, const struct raft *r,
                             uint64_t applied, int64_t now_ns);
 /* Returns true if the member holds a lease, even one that it cannot use now. */
@@ -222,8 +224,8 @@ void read_leases_receive(struct read_leases *l, const struct raft *r,
 bool read_leases_on_read_state(struct read_leases *l,
                                const struct raft_read_state *state);
 /* Before a clean shutdown, ends the leases that this member holds or has
- * granted, so that the others need not wait for them. It must serve no reads
- * afterwards. */
+ * granted, so that the others need not wait for them. The member must serve no
+ * reads afterwards. */
 void read_leases_end(struct read_leases *l, const struct raft *r);
 
 #endif

@@ -5,8 +5,9 @@
  *     u8 type, u64 incarnation, varint number; in a grant also varint term,
  *     varint index; then varint the sender's lease duration in nanoseconds
  *
- * A member with a different duration counts as not participating: it would read
- * for longer, or as a leader wait for less time, than the others assume. */
+ * A member with a different lease duration counts as not participating.
+ * Otherwise it could serve reads for longer, or as a leader wait for less time,
+ * than the other members assume. */
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
@@ -20,7 +21,7 @@ static void send_message(void *arg, const struct read_lease_message *m)
     if (replica_peer_version(r, m->member) == 0) {
         return; /* not connected */
     }
-    if (m->type <= READ_LEASE_LEFT) { /* it supersedes a deferred message */
+    if (m->type <= READ_LEASE_LEFT) { /* m supersedes a deferred message */
         r->read_leases->deferred.member = RAFT_NONE;
     }
     if ((m->type == READ_LEASE_IDLE || m->type == READ_LEASE_LEFT) &&
@@ -138,7 +139,7 @@ void replica_hear_about_reads(struct replica *r, uint64_t from,
         if (type > READ_LEASE_LEFT) {
             return;
         }
-        m.type = READ_LEASE_LEFT; /* overrides what it sent before a restart */
+        m.type = READ_LEASE_LEFT; /* overrides its messages before a restart */
     }
     read_leases_receive(r->read_leases, r->raft, &m, now(r));
 }

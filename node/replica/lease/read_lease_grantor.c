@@ -22,8 +22,8 @@ void read_lease_follow(struct read_lease_grantor *g)
     g->term = 0;
 }
 
-/* A leader knows what is committed, because no other member commits during its
- * lease. */
+/* The leader's commit index is the cluster's latest, because no other member
+ * can commit during the leader's lease. */
 bool read_lease_covers_leading(const struct read_lease_grantor *g,
                                const struct read_lease_log *log, int64_t now_ns)
 {
@@ -49,7 +49,7 @@ static struct read_lease_report *find_report(struct read_lease_grantor *g,
     return i < g->reports_count ? &g->reports[i] : NULL;
 }
 
-/* Returns the record of the follower that has been silent longest. */
+/* Returns the report of the follower that has been silent longest. */
 static struct read_lease_report *oldest(struct read_lease_grantor *g)
 {
     struct read_lease_report *s = g->reports;
@@ -123,10 +123,11 @@ static void begin_term(struct read_lease_grantor *g,
     }
 }
 
-/* A hold ends early in two cases. A member that is no longer a voter has
- * acknowledged that change, or its grant requires the change. A member that has
- * acknowledged anything in this term has dropped the leases of earlier
- * terms. */
+/* Whether commits can stop waiting for this holder. Besides expiry, there are
+ * two cases. A member that is no longer a voter cannot use its lease: it has
+ * acknowledged the membership change, or its grant requires it to apply the
+ * change first. And a member that has acknowledged any entry in this term has
+ * dropped the leases of earlier terms. */
 static bool is_over(const struct read_lease_hold *h,
                     const struct read_lease_leader_state *v, int64_t now_ns)
 {
@@ -239,8 +240,9 @@ static void process_reports(struct read_lease_grantor *g,
     }
 }
 
-/* Any voter may be the next leader, so each must know that it has to wait for
- * earlier leases. */
+/* Whether every voter has recently reported that it participates in read
+ * leases. Any voter may become the next leader, and must then wait for the
+ * leases that this leader granted. */
 static bool all_participate(struct read_lease_grantor *g,
                             const struct read_lease_leader_state *v,
                             int64_t now_ns)
@@ -254,8 +256,9 @@ static bool all_participate(struct read_lease_grantor *g,
     return all;
 }
 
-/* Grants the leases of a confirmed round. It waits until this member has
- * applied the round's index, so that the voters are those at that index. */
+/* Grants the leases of a confirmed round. Granting waits until this member has
+ * applied the round's read index, so that its list of voters is current as of
+ * that index. */
 static void grant_confirmed(struct read_lease_grantor *g,
                             const struct read_lease_leader_state *v,
                             int64_t now_ns)

@@ -15,7 +15,8 @@ void read_lease_reader_init(struct read_lease_reader *r, int64_t lease_ns,
 
 /* An entry that this member has acknowledged may be committed, and its writer
  * notified, before this member learns of the commit. So while any entry is
- * unapplied, reads go to the leader. */
+ * unapplied, the lease is not used, and reads need the leader's
+ * confirmation. */
 bool read_lease_covers(const struct read_lease_reader *r,
                        const struct read_lease_log *log, int64_t now_ns)
 {
@@ -60,8 +61,8 @@ struct read_lease_message read_lease_give_back(struct read_lease_reader *r,
     return next(r, leaves ? READ_LEASE_LEFT : READ_LEASE_IDLE);
 }
 
-/* The lease counts from the request, so it starts before the leader's count
- * does. */
+/* The reader measures the lease from the time when it sent the request, which
+ * is before the leader starts to measure it. */
 void read_lease_granted(struct read_lease_reader *r,
                         const struct read_lease_message *m)
 {
