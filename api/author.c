@@ -1,5 +1,5 @@
-/* Builds the author record of a write from what the API knows about its
- * client. */
+/* Builds the author record of a write from the client's address and the fields
+ * that the client reports about itself. */
 
 #include "api/internal.h"
 #include "lib/base/text.h"

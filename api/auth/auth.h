@@ -1,10 +1,11 @@
 /* Identifies the user of a call from the call's metadata.
  *
- * A client sends a token with each call. A member knows a simple token by its
- * digest once it has applied the login (lib/kv/auth.h). The token ends with the
- * log index of the login, so that a lagging member can wait for it. A JWT is
- * signed and names its user; verified JWTs are cached. Without a token, the
- * common name of the client's certificate is the user. */
+ * A client sends a token with each call. A member accepts a simple token once
+ * it has applied the login, which carries the token's digest (lib/kv/auth.h).
+ * The token's suffix is the log index of the login, so that a lagging member
+ * can wait for that entry. A JWT is signed and names its user; verified JWTs
+ * are cached. Without a token, the common name of the client's certificate is
+ * the user. */
 #ifndef API_AUTH_AUTH_H
 #define API_AUTH_AUTH_H
 
@@ -17,8 +18,8 @@ struct api_call;
 struct api_method;
 struct api_session;
 
-/* The user of a call. A zeroed struct is an anonymous caller. It is valid until
- * the next api_identify() or api_identity_drop(). */
+/* The user of a call. A zeroed struct is an anonymous caller. The contents are
+ * valid until the next api_identify() or api_identity_drop(). */
 struct api_identity {
     struct kv_caller caller;
     /* Owns the user name. NULL if the caller is anonymous. */
@@ -32,8 +33,8 @@ void api_identify(struct api *a, const struct grpc_call *grpc,
 void api_identity_drop(struct api_identity *i);
 bool api_identity_is_certificate(const struct api_identity *i);
 
-/* Buffers the messages of a call whose token this member does not know yet,
- * because it has not applied the login. A zeroed struct is empty. */
+/* Buffers the messages of a call until this member has applied the login that
+ * issued the call's token. A zeroed struct is empty. */
 struct api_early {
     struct list link;
     size_t *held; /* bytes buffered by all calls together */
@@ -43,8 +44,8 @@ struct api_early {
     int64_t since_ns;
     bool *gone; /* set during delivery, to detect that take() ended the call */
 };
-/* Returns true if the message was buffered. take() receives it once the login
- * is applied or the wait times out. */
+/* Returns true if the message was buffered. take() receives the message once
+ * the login is applied or the wait times out. */
 bool api_early_keep(struct api *a, struct api_early *e, struct grpc_call *grpc,
                     struct bytes message,
                     void (*take)(struct grpc_call *grpc, struct bytes message));
@@ -57,7 +58,7 @@ enum api_access {
     API_ACCESS_ALL,
     API_ACCESS_CHECKED,   /* the keystore authorizes the caller for each key */
     API_ACCESS_CONFIRMED, /* like CHECKED, but after a read barrier */
-    API_ACCESS_USER,      /* any user that this member's local state knows */
+    API_ACCESS_USER,      /* any user in this member's local state */
     API_ACCESS_ROOT,      /* users with the root role, after a read barrier */
     /* Like ROOT, but a caller with a certificate needs no barrier: the method
      * acts on this member alone, and operators need it when the quorum is

@@ -20,7 +20,7 @@
 /* Limit for one call's buffered messages. The last message may exceed it. */
 #define EARLY_BYTES_MAX ((size_t)1 << 20)
 /* Limit for all calls together, because any client can forge a token with a
- * future index. */
+ * future log index. */
 #define EARLY_ALL_MAX ((size_t)64 << 20)
 
 struct api_session {
@@ -196,7 +196,8 @@ static struct api_session *verify(struct api_auth *u, struct bytes token,
 }
 
 /* Whether the token's user was deleted, or has a new password, since the login.
- * A JWT may come from a member that is ahead of this one. */
+ * A JWT with a newer auth revision than this member's was issued by a member
+ * that is ahead, and does not count as revoked. */
 static bool is_revoked(struct api_auth *u, const struct api_session *s)
 {
     struct auth_facts facts;

@@ -1,5 +1,5 @@
-/* JSON web tokens (RFC 7519, 7515, 7518, 8037) as etcd signs them: the claims
- * username, revision and exp. */
+/* JSON web tokens (RFC 7519, 7515, 7518, 8037) as etcd signs them, with the
+ * claims username, revision and exp. */
 
 #include <errno.h>
 #include <json-c/json.h>

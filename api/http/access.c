@@ -117,7 +117,8 @@ bool api_http_is_forged(const struct api *a, const struct grpc_http_request *r)
 
 /* --- paths --- */
 
-/* Decodes percent escapes. Returns false if a '%' lacks its two hex digits. */
+/* Decodes percent escapes. Returns false if a '%' is not followed by two hex
+ * digits. */
 static bool decode(struct bytes path, struct buf *to)
 {
     for (size_t i = 0; i < path.size; i++) {

@@ -3,8 +3,9 @@
  * JSON. A stream responds with one object per line, and its requests are read
  * as they arrive.
  *
- * An exchange is freed when its call ends or fails. If the client disconnects
- * first, the call is cancelled. */
+ * A struct exchange pairs one HTTP request with its gRPC call, and is freed
+ * when the call ends or fails. If the client disconnects first, the call is
+ * cancelled. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -294,7 +295,8 @@ static bool deliver_next(struct exchange *x, struct buf *message)
     const enum status st = json_read(&left, x->route->request, message, &fault);
     x->scanner = (struct json_scanner){0};
     x->text_at = text.size - left.size;
-    /* Limits the bytes moved. */
+    /* Dropping the parsed text moves the rest of the body, so do it only when
+     * the rest is no larger than the parsed text. */
     if (x->is_arriving && x->text_at >= left.size) {
         grpc_http_drop_body(x->request, x->text_at);
         x->text_at = 0;
@@ -387,8 +389,8 @@ static void add_metadata(struct grpc_call *c, const struct grpc_http_request *r)
     }
 }
 
-/* Starts the gRPC call. It takes ownership of *take_first, the first request,
- * which is NULL if none has been read. */
+/* Starts the gRPC call. It takes ownership of *take_first, the first request.
+ * take_first is NULL if no request has been read. */
 static void call(struct api *a, struct grpc_http_request *r,
                  const struct route *route, size_t rpc, struct buf *take_first,
                  struct bytes more)

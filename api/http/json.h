@@ -15,8 +15,8 @@
 #include "lib/base/fault.h"
 #include "lib/proto/json_write.h"
 
-/* Limits for one JSON value. They bound its parse tree, which exists only
- * during json_read(), to about 40 MB. */
+/* Limits for one JSON value. They keep its parse tree, which exists only during
+ * json_read(), within about 40 MB. */
 #define JSON_DEPTH_MAX 100
 #define JSON_PARTS_MAX 65536 /* objects, arrays and their elements */
 
@@ -29,7 +29,7 @@ enum status json_read(struct bytes *text,
                       const ProtobufCMessageDescriptor *type, struct buf *to,
                       struct fault *reterr) MUST_USE;
 /* Finds the end of the first value in a growing text, and examines each byte
- * only once. Zero it before each value. */
+ * only once. Zero the scanner before each value. */
 struct json_scanner {
     size_t at, depth;
     bool in_string, escaped;

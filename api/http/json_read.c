@@ -259,7 +259,8 @@ field_of(const ProtobufCMessageDescriptor *type, const char *name)
     return NULL;
 }
 
-/* Identifies a field's slot. All fields of one oneof share a slot. */
+/* Returns a number that identifies the field, to detect duplicates. All fields
+ * of one oneof have the same number. */
 static unsigned slot_of(const ProtobufCFieldDescriptor *f)
 {
     return (f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0 ? f->quantifier_offset

@@ -8,8 +8,8 @@
 
 #define TEXT "text/plain; charset=utf-8"
 
-/* The Content-Security-Policy: only these files run, they contact only this
- * server, and no other page may embed them in a frame. */
+/* The Content-Security-Policy: the page may load only its own files and contact
+ * only this server, and no other page may embed it in a frame. */
 #define POLICY                                                                 \
     "default-src 'none'; script-src 'self'; style-src 'self'; "                \
     "img-src 'self'; connect-src 'self'; base-uri 'none'; "                    \

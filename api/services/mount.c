@@ -10,8 +10,8 @@
 #include "lib/proto/kv_response.h"
 #include "lib/proto/wire.h"
 
-/* Any user who may read a file may write lock records, so the space that they
- * take beyond the quota is limited: this much, plus an eighth of the quota. */
+/* Any user who may read a file may write lock records, so lock records may
+ * exceed the quota only by this many bytes plus an eighth of the quota. */
 #define LOCK_RESERVE_BYTES (UINT64_C(16) << 20)
 
 bool api_has_lock_reserve(struct api *a)
@@ -89,8 +89,8 @@ struct lock_page {
     int64_t limit;
 };
 
-/* Counts the leading records that belong to the same file. Sets *ret_is_in if
- * any of them names a key in the scope. */
+/* Counts the leading lock records that belong to the same file as the first.
+ * Sets *ret_is_in if the file name in any of them lies in the mount's scope. */
 static size_t count_file(const struct kv_item *records, size_t count,
                          const struct kv_keys *scope, bool *ret_is_in)
 {
@@ -140,8 +140,9 @@ static void locks_done(struct kv_call *call)
     free(items);
 }
 
-/* A user who may read the scope may read its lock records. For any other user,
- * the store authorizes the range of all records, and reports any refusal. */
+/* Reads the lock records of the files in a mount's scope, the range of keys
+ * that it shows. Read access to the scope suffices. A user without it needs
+ * read access to all lock records, which the store checks. */
 static void read_locks(struct api_call *c)
 {
     struct kv_range_spec *spec = &c->range.spec;
@@ -158,8 +159,9 @@ static void read_locks(struct api_call *c)
     api_submit_range(c, locks_done);
 }
 
-/* The keystore authorizes only the range. In a listing grouped by directory,
- * the first group can be a directory above the range, so it is checked here. */
+/* The keystore authorizes only the requested range. In a listing grouped by
+ * directory, the first entry can be a parent directory of the range's start,
+ * which lies outside the range, so access to it is checked here. */
 static enum status may_read_first_group(struct api_call *c)
 {
     const struct kv_range_spec *spec = &c->range.spec;

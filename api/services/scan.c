@@ -1,7 +1,8 @@
-/* KV.Range with `scan` (lib/proto/extension.h): lists the keys that contain a
- * text, without their values.  One request examines a bounded number of slices
- * and reports where the next request continues, so its cost does not depend on
- * the size of the range.  The keystore authorizes each slice as a range. */
+/* KV.Range with `scan` (lib/proto/extension.h): lists the keys whose names
+ * contain a given text, without their values. One request examines a bounded
+ * number of slices and reports where the next request continues, so its cost
+ * does not depend on the size of the range. The keystore authorizes each slice
+ * as a range. */
 
 #include <stdlib.h>
 #include <string.h>
@@ -58,7 +59,8 @@ static bool is_full(const struct scan *s)
            s->items.size + s->extras.size >= RESPONSE_MAX;
 }
 
-/* next: the key at which the scan continues; empty at the end of the range. */
+/* `next` is the key at which the scan continues. It is empty at the end of the
+ * range. */
 static void respond(struct api_call *c, struct scan *s, struct bytes next)
 {
     struct buf *b = api_begin(c);

@@ -10,8 +10,8 @@
 
 #define MOVES_MAX 16384 /* per step; each takes about 10 ns */
 #define DROPS_MAX 4096  /* per step; fewer, because they miss the CPU cache */
-/* With a limit, the list is truncated once its excess reaches the size of the
- * result plus SPARE_ITEMS or SPARE_BYTES. The excess in bytes is capped at
+/* With a limit, the items beyond the limit are dropped once they exceed the
+ * size of the result by SPARE_ITEMS or SPARE_BYTES, or once they take
  * SPARE_BYTES_MAX. */
 #define SPARE_ITEMS     2048
 #define SPARE_BYTES     ((uint64_t)8 << 20)
@@ -49,8 +49,9 @@ struct api_sorted {
     size_t count, capacity;
     size_t returned; /* items returned by api_sorted_next() */
 
-    /* The merge in progress. Runs of `width` entries are sorted. Each pair of
-     * runs is merged into `other`, which is filled up to `at`. */
+    /* The state of the merge in progress. `list` consists of sorted runs of
+     * `width` entries. Each pair of runs is merged into `other`, which is
+     * filled up to index `at`. */
     size_t width, at, left, right;
 };
 

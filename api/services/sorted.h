@@ -4,9 +4,9 @@
  *
  * add, step until true, add, ..., step(last) until true, next, next, ...
  *
- * The sort is stable. With a limit, it retains at most twice the result (in
- * items and in bytes) plus two slices or 8 MiB, and never more than 32 MiB
- * beyond the result. */
+ * The sort is stable. With a limit, the sorter retains at most twice the
+ * result's items plus two slices, and at most twice the result's bytes plus 8
+ * MiB. It never retains more than 32 MiB beyond the result. */
 #ifndef API_SERVICES_SORTED_H
 #define API_SERVICES_SORTED_H
 
