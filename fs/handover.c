@@ -40,7 +40,7 @@
 #define MAGIC     0x6f76686bU
 #define HEAD_SIZE 12
 
-#define UNUSED_SLOTS 64 /* of a table that 0.2.0 had */
+#define UNUSED_SLOTS 64 /* slots of a table that only release 0.2.0 used */
 
 /* --- pausing --- */
 
@@ -52,8 +52,9 @@ static bool may_be_saved(const struct fs_call *c)
            !list_is_empty(&c->waiting) && c->raw.size > 0;
 }
 
-/* Whether the inode table has received every revision. The events of a snapshot
- * that is being installed could not be delivered again. */
+/* Whether the inode table has received every revision. A handover must wait for
+ * that, because the events of a snapshot that is being installed could not be
+ * delivered again. */
 static bool is_caught_up(const struct fs *fs)
 {
     struct kv_status status;
@@ -110,7 +111,8 @@ static void carry_own(struct fs_carry *c)
         CARRY(c, fs->looked[i].node);
     }
     for (size_t i = 0; i < UNUSED_SLOTS; i++) {
-        /* A thread ID that cannot exist stands for has_hidden_users. */
+        /* These slots now encode only has_hidden_users, as a thread ID that
+         * cannot exist. */
         uint32_t thread = fs->has_hidden_users ? UINT32_MAX : 0;
         int64_t until_ns = 0;
         CARRY(c, thread);
@@ -136,7 +138,7 @@ struct terms {
     struct buf init, mount_point, prefix;
     uint32_t wants, write_max;
     bool kernel_checks;
-    int64_t revision; /* the last one delivered; 0: there is no watch */
+    int64_t revision; /* the last revision delivered; 0 if there is no watch */
 };
 
 static void carry_terms(struct fs_carry *c, struct terms *t)
@@ -277,8 +279,9 @@ static enum status open_device(struct fs *fs, int fd, struct fault *reterr)
                            fd);
 }
 
-/* Repeats the saved INIT for libfuse. The kernel rejects the reply and keeps
- * the original parameters, so the new ones must be the same. */
+/* Starts the session by passing the saved INIT request to libfuse. The kernel
+ * rejects the second reply and keeps the original parameters, so the newly
+ * negotiated ones must be the same. */
 static enum status begin_session(struct fs *fs, const struct terms *t, int fd,
                                  const struct fs_loader *loader,
                                  struct fault *reterr)

@@ -12,7 +12,8 @@
 
 /* clang-format off */
 #define FS_FILE struct fuse_file_info *file
-/* Whether the request is for .keelfs. One with two operands is if either is. */
+/* Whether the request is for .keelfs. A request with two operands is for
+ * .keelfs if either operand is. */
 #define NODE fs_control_has(id)
 #define NAME fs_control_is_name(id, name)
 
@@ -72,7 +73,8 @@ static op_table of(fuse_req_t req, bool control)
                                                      : of_programs(fs, control);
 }
 
-/* A file that a worker has opened may be closed by another thread. */
+/* Routes FLUSH and RELEASE. A file that a replay worker has opened may be
+ * closed by another thread, so it is recognized by its file handle of 0. */
 static op_table of_file(fuse_req_t req, bool control,
                         const struct fuse_file_info *file)
 {
@@ -89,7 +91,7 @@ static op_table of_file(fuse_req_t req, bool control,
         if (r->operation != NULL) {                                            \
             r->operation arguments;                                            \
         } else if (r != &fs_replay_operations && r != &fs_cache_operations) {  \
-            (void)fuse_reply_err(req, error); /* or aborted */                 \
+            (void)fuse_reply_err(req, error); /* fails if aborted */           \
         } else {                                                               \
             fs_tree_operations.operation arguments;                            \
         }                                                                      \

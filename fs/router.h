@@ -6,8 +6,8 @@
  *   control  .keelfs                       fs/control/control.h
  *   noopen   in place of tree and control  fs/noopen/noopen.h
  *
- * An operation that replay or cache lacks goes to tree. One that control or
- * noopen lacks is refused. */
+ * An operation that is missing from the replay or cache table goes to the tree
+ * table. One that is missing from the control or noopen table is refused. */
 #ifndef FS_ROUTER_H
 #define FS_ROUTER_H
 

@@ -1,4 +1,5 @@
-/* Replies to the pinner and the keeper, and to GETATTR of leased files. */
+/* Replies to the requests of the pinner and keeper threads (threads.h), and to
+ * GETATTR requests for leased files. */
 
 #include <errno.h>
 #include <string.h>
@@ -40,7 +41,8 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     const bool is_job = p->parent != NULL && p->parent->node->id == parent &&
                         strcmp(name, (const char *)p->name.data) == 0;
     if (!is_job || (who != FS_CACHE_KEEPER && p->dropping)) {
-        /* The only error for which every kernel keeps the dentry. */
+        /* ENOMEM is the only error after which every kernel version keeps the
+         * dentry. */
         (void)fuse_reply_err(req, ENOMEM);
         return;
     }
@@ -78,7 +80,8 @@ bool fs_cache_reply_attr(struct fs *fs, fuse_req_t req, struct fs_node *n)
         return false;
     }
     fs_attr_of(fs, n, &attr);
-    (void)fuse_reply_attr(req, &attr, seconds(left_ns)); /* or aborted */
+    /* The reply fails only if the request was aborted. */
+    (void)fuse_reply_attr(req, &attr, seconds(left_ns));
     return true;
 }
 

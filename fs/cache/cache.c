@@ -8,7 +8,7 @@
 #include "fs/notify/replay.h"
 
 #define PINS_MAX      16384
-#define OTHER_FDS     32 /* in the workers' descriptor table */
+#define OTHER_FDS     32 /* descriptors reserved for uses other than pins */
 #define FIRST_TERM_NS 2000000000LL
 
 /* --- from keys to names --- */
@@ -33,8 +33,9 @@ static bool revoke_pin(struct fs_pin *p)
     return fs_pin_revoke(p);
 }
 
-/* Revokes the names of the keys. A directory's marker holds its mode and
- * identity, so all names below it are revoked too. */
+/* Revokes the leases on the names of these keys. A directory's marker holds its
+ * mode and identity, so a change of the marker also revokes all names below the
+ * directory. */
 static bool revoke_keys(struct fs_cache *cache, const struct kv_keys *keys)
 {
     struct bytes directory = BYTES_NONE;
@@ -53,9 +54,9 @@ static bool revoke_keys(struct fs_cache *cache, const struct kv_keys *keys)
     return waits;
 }
 
-/* Revokes the names in the path of the first key. A put turns a file among them
- * into a directory. A deletion may remove a directory, unless a leased file
- * remains below it (a witness). */
+/* Revokes leases on the ancestors of the change's first key. A put turns an
+ * ancestor that is a file into a directory. A deletion may remove an ancestor
+ * directory, unless a leased file (a witness) remains below that directory. */
 static bool revoke_above(struct fs_cache *cache, const struct kv_change *change)
 {
     const struct bytes key = change->keys.key;
@@ -72,7 +73,7 @@ static bool revoke_above(struct fs_cache *cache, const struct kv_change *change)
             waits |= revoke_pin(file);
         }
         if (directory == NULL) {
-            break; /* nothing below it is pinned either */
+            break; /* a directory without a pin has no pins below it */
         }
         if (change->deletes && directory->witnesses == 0) {
             waits |= revoke_pin(directory);

@@ -8,36 +8,43 @@
 
 /* Starts the threads if the options and the store allow leases. */
 void fs_cache_start(struct fs *fs);
-/* Called after the FUSE device was closed, or the cache was drained. */
+/* Stops the threads and frees the cache. The FUSE device must be closed, or the
+ * cache drained, before this call. */
 void fs_cache_stop(struct fs *fs);
 /* Revokes all leases. Returns true once no lease or descriptor is left. The
  * mount is draining, so no new lease is granted. */
 bool fs_cache_drain(struct fs *fs);
-/* The mount has left this namespace: there are no leases from now on. */
+/* Revokes all leases and grants no more. Called when the filesystem was
+ * unmounted in this mount namespace. */
 void fs_cache_unmounted(struct fs *fs);
 
-/* The descriptor to poll for the threads' reports; -1: there are no threads. */
+/* Returns the descriptor that becomes readable when a thread has finished a
+ * job, or -1 if there are no threads. */
 int fs_cache_fd(const struct fs *fs);
 size_t fs_cache_on_readable(struct fs *fs);
 void fs_cache_figures(const struct fs *fs, struct fs_figures *ret);
 
-/* Returns true if it has copied the request, to handle it after a short delay
- * (contention.c). */
+/* Delays a raw FUSE request if it could disturb the grant of a lease
+ * (contention.c). Returns true if the request was copied, to be handled
+ * later. */
 bool fs_cache_holds(struct fs *fs, struct bytes request);
-/* Whether the request comes from the pinner or the keeper. */
+/* Whether the request comes from a pinner or the keeper thread. */
 bool fs_cache_is_own(const struct fs *fs, fuse_req_t req);
 extern const struct fuse_lowlevel_ops fs_cache_operations;
 
 /* Counts a program's LOOKUP of the inode. Repeated look-ups lead to a lease. */
 void fs_cache_note_lookup(const struct fs_call *c, struct fs_node *n);
-/* Answers a GETATTR from the inode table if the file is leased. */
+/* Replies to a GETATTR from the inode table and returns true, if the file is
+ * leased. */
 bool fs_cache_reply_attr(struct fs *fs, fuse_req_t req, struct fs_node *n);
-/* Whether a request may have reached the inode by path without a LOOKUP. */
+/* Whether the kernel may have resolved a path to the inode from its cache,
+ * without sending a LOOKUP. */
 bool fs_cache_hides_lookups(const struct fs *fs, const struct fs_node *n);
 /* Called at an open for writing. Returns true if the call waits until the
  * file's lease is revoked; it then continues with `next`. */
 bool fs_cache_waits(struct fs_call *c, struct fs_node *n, fs_step *next);
-/* Called when the inode has lost its name in the inode table. */
+/* Drops the inode's pin. Called when the inode has lost its name in the inode
+ * table. */
 void fs_cache_unnamed(struct fs_node *n);
 
 extern const struct fs_node_part fs_cache_part;

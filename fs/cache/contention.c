@@ -1,9 +1,10 @@
 /* Helps to grant leases for names that programs look up constantly.
  *
- * A program's LOOKUP that is in flight when the pinner sets the timeout resets
- * that timeout, and a thread in a tight loop nearly always has one in flight.
- * So once a lease was lost that way, the next request of each such thread is
- * delayed until the pinner has retried. This affects only speed. */
+ * A pinner thread grants a lease by setting the dentry's timeout. If a
+ * program's LOOKUP is in flight at that moment, its reply resets the timeout,
+ * and a thread in a tight loop nearly always has a LOOKUP in flight. So once a
+ * lease was lost that way, the next request of each such thread is delayed
+ * until the pinner has retried. This affects only speed. */
 
 #include <linux/fuse.h>
 #include <stdlib.h>
@@ -11,9 +12,12 @@
 
 #include "fs/cache/state.h"
 
-#define HOLD_NS    10000000LL  /* longest delay: the pinner may block */
-#define BACKOFF_NS 100000000LL /* no delays for this long after that */
-#define FILES_MAX  16          /* see provoke_requests() */
+/* The longest delay of a request. A limit is needed because the pinner may
+ * block. */
+#define HOLD_NS 10000000LL
+/* After a delay has reached HOLD_NS, no request is delayed for this long. */
+#define BACKOFF_NS 100000000LL
+#define FILES_MAX  16 /* see provoke_requests() */
 
 struct held {
     struct list link;
@@ -30,9 +34,9 @@ static size_t index_of(const struct fs_contention *c, uint32_t thread)
     return i;
 }
 
-/* A path walk through the directory that ends at a cached file sends no further
- * request that could be delayed. Invalidating the file's attributes forces
- * one. */
+/* Invalidates the attributes of some pinned files below the directory. A path
+ * walk that ends at a cached file would otherwise send no further request, so
+ * its thread could not be delayed. */
 static void provoke_requests(const struct fs_pin *directory)
 {
     struct omap_node *at = omap_next(&directory->by_key);

@@ -7,8 +7,8 @@
 
 struct fs_cache_part {
     struct fs_pin *pin; /* or NULL */
-    int64_t first_ns;   /* when the first of `lookups` came */
-    int64_t quiet_ns;   /* it gets no lease before then */
+    int64_t first_ns;   /* time of the first look-up counted in `lookups` */
+    int64_t quiet_ns;   /* the inode gets no lease before this time */
     int64_t ended_ns;   /* when its last lease ended; 0: it has had none */
     uint8_t lookups;
 };

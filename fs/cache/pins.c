@@ -13,11 +13,13 @@
 #include "fs/cache/state.h"
 #include "fs/core/path.h"
 
-#define IDLE_NS 1000000000LL /* a pin outlives its lease by this */
-/* How long a change waits for pins to be closed, which only orders events. */
+/* How long a pin stays open after its lease has ended. */
+#define IDLE_NS 1000000000LL
+/* The longest time that a change waits for pins to be closed. The wait only
+ * keeps inotify events in order. */
 #define GRACE_NS 100000000LL
-/* How long a change waits for a pinner that got its reply but has not returned.
- */
+/* How long a change waits for a pinner thread whose LOOKUP was answered, but
+ * whose system call has not returned. */
 #define STUCK_NS 1000000000LL
 
 int64_t fs_cache_now_ns(void)
@@ -43,7 +45,8 @@ static void enqueue(struct list *queue, struct fs_pin *p)
     list_push(queue, &p->queued);
 }
 
-/* Threads are waiting for a contended pin, so it goes first. */
+/* Queues the pin for a pinner thread. A contended pin goes to the front,
+ * because requests are delayed until it is leased. */
 static void want_next(struct fs_pin *p)
 {
     struct list *wanted = &p->cache->wanted;
@@ -57,7 +60,7 @@ static void want_next(struct fs_pin *p)
 void fs_pin_invalidate_attr(const struct fs_pin *p)
 {
     if (!p->node->directory) {
-        /* It fails only if the kernel has no such inode. */
+        /* The call fails only if the kernel has no such inode. */
         (void)fuse_lowlevel_notify_inval_inode(p->cache->fs->session,
                                                p->node->id, -1, 0);
     }
@@ -163,7 +166,8 @@ static bool is_finished(const struct fs_pin *p)
     return p->dropping && p->end_ns == 0 && p->fd < 0 && !is_in_use(p);
 }
 
-/* Queues what a pin that is being dropped needs next, and sets its timer. */
+/* Queues the pin for the keeper if it is being dropped, gives jobs to idle
+ * threads, and sets the pin's timer. */
 static void schedule(struct fs_pin *p)
 {
     struct fs_cache *cache = p->cache;
@@ -292,7 +296,8 @@ static struct fs_pin *pin_new(struct fs_cache *cache, struct fs_node *n,
     return p;
 }
 
-/* The pin of the inode, which is open or queued; NULL: it cannot have one. */
+/* Queues the inode and its unpinned ancestors for the pinner threads. Returns
+ * the inode's pin, or NULL if the inode cannot be pinned. */
 static struct fs_pin *request(struct fs_cache *cache, struct fs_node *n)
 {
     struct fs *fs = cache->fs;
@@ -353,7 +358,8 @@ void fs_pin_grant(struct fs_pin *p, int64_t term_ns, int64_t limit_ns)
     schedule(p);
 }
 
-/* The pinner has returned, so the kernel has recorded the timeout. */
+/* Sets the end of a new lease. Called when the pinner's system call has
+ * returned, which proves that the kernel has recorded the timeout. */
 static void confirm(struct fs_pin *p)
 {
     if (!p->granting) {
@@ -361,7 +367,9 @@ static void confirm(struct fs_pin *p)
     }
     p->granting = false;
     set_end(p, fs_cache_now_ns() + p->term_ns + FS_CACHE_TICKS_NS);
-    if (p->end_ns > p->limit_ns) { /* the pinner has used up the margin */
+    if (p->end_ns > p->limit_ns) {
+        /* The pinner was so slow that the lease would outlast the store's
+         * limit. */
         (void)fs_pin_drop(p);
     } else {
         schedule(p);
@@ -386,7 +394,7 @@ bool fs_pin_revoke(struct fs_pin *p)
         p->blocks = true;
         cache->blocking++;
     }
-    if (!cache->owes) { /* later changes do not prolong the first one's wait */
+    if (!cache->owes) { /* later changes do not extend the grace period */
         cache->owes = true;
         cache->grace_ns = fs_cache_now_ns() + GRACE_NS;
         fs_timer_set(cache->fs, &cache->grace, cache->grace_ns);

@@ -16,18 +16,22 @@
 #define MARGIN_NS   (FS_CACHE_TICKS_NS + 30000000LL)
 #define TERM_MIN_NS 20000000LL
 
-/* A name is hot after this many look-ups within one term, or after two that are
- * this far apart: a stat and an open of one visit do not count. */
+/* A name is hot (worth a lease) after HOT_LOOKUPS look-ups within one lease
+ * term, or after two that are HOT_APART_NS apart. So a stat that is directly
+ * followed by an open does not make it hot. */
 #define HOT_LOOKUPS  4
 #define HOT_APART_NS 10000000LL
 
-#define SCANNED_MAX 64 /* queued replays, or handles, that are examined */
-/* A path walk that a lease served may send its request this much later. */
+/* The most queued replays, or handles, that one check examines. */
+#define SCANNED_MAX 64
+/* How long after the end of a lease a request may still arrive whose path the
+ * kernel resolved under that lease. */
 #define WALK_NS 1000000000LL
 
 /* --- safety --- */
 
-/* A cached name skips the check of search permission. */
+/* Whether every user may search the directory. A lease requires that, because
+ * the kernel skips the check of search permission for a cached name. */
 static bool all_may_search(const struct fs *fs, const struct fs_node *directory)
 {
     struct kv_item item;
@@ -39,7 +43,7 @@ static bool all_may_search(const struct fs *fs, const struct fs_node *directory)
     return (attr.st_mode & 0111) == 0111;
 }
 
-/* A queued replay would move or remove the leased dentry. */
+/* Whether a queued replay may move or remove the dentry of this name. */
 static bool awaits_replay(const struct fs_node *parent, const char *name,
                           const struct fs_node *n)
 {
@@ -55,7 +59,9 @@ static bool awaits_replay(const struct fs_node *parent, const char *name,
     return n->directory && n->renamed_ns != 0;
 }
 
-/* Whether stat and fstat could differ, or a handle needs to see an fstat. */
+/* Whether the file is open in a way that rules out a lease: stat and fstat
+ * could return different attributes, or the mount must receive a handle's fstat
+ * as a request. */
 static bool has_special_handle(const struct fs *fs, const struct fs_node *n)
 {
     size_t count = 0;
@@ -86,8 +92,9 @@ static int64_t limit_for(struct fs_cache *cache, int64_t limit_ns,
     return until_ns < limit_ns ? until_ns : limit_ns;
 }
 
-/* Until when the store guarantees that the name is this inode's, with these
- * attributes if it is a file; 0: it does not. */
+/* Returns the time until which the store guarantees that the name refers to
+ * this inode and, for a file, that its attributes are unchanged. Returns 0 if
+ * there is no such guarantee. */
 static int64_t store_limit_ns(struct fs_cache *cache,
                               const struct fs_node *parent,
                               const struct fs_node *n)
@@ -109,7 +116,8 @@ static int64_t store_limit_ns(struct fs_cache *cache,
     limit_ns =
         limit_for(cache, limit_ns,
                   (struct kv_change){{.key = fs_node_key(parent)}, true, true});
-    /* A key below a file's name hides it; a directory ends with its keys. */
+    /* A put below a file's name would turn the file into a directory, and a
+     * deletion below a directory could remove the directory. */
     limit_ns = limit_for(
         cache, limit_ns,
         (struct kv_change){.keys = {buf_bytes(&below), buf_bytes(&end)},
@@ -122,7 +130,8 @@ static int64_t store_limit_ns(struct fs_cache *cache,
 
 /* --- benefit --- */
 
-/* A revocation delays a write, so files that keep changing get no lease. */
+/* Whether the inode has gone unchanged for long enough. Revoking a lease delays
+ * a write, so files that keep changing get no lease. */
 static bool is_quiet(const struct fs *fs, const struct fs_node *n)
 {
     const int64_t quiet_ns = fs->options.kernel_cache_quiet_ms * 1000000;
@@ -137,8 +146,9 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
                          int64_t *ret_limit_ns)
 {
     const struct fs *fs = cache->fs;
-    /* The modes of fifos and sockets are checked by LOOKUP, and so is a watch
-     * on a private directory. */
+    /* A lease suppresses LOOKUP, so it is refused where LOOKUP checks a
+     * permission: for fifos and sockets, and for inotify watches on a directory
+     * that not every user may search. */
     if (fs->phase != FS_PHASE_SERVING || n->state != FS_NODE_STORED ||
         (n->special != 0 && !S_ISLNK(n->special)) || !is_quiet(fs, n) ||
         awaits_replay(parent, name, n) ||
@@ -156,8 +166,9 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
     return term_ns;
 }
 
-/* Counts a look-up.  Leases are never renewed in advance: the look-up that
- * follows an expiry shows that the name is still in use. */
+/* Counts a look-up, and returns whether the name is used often enough for a
+ * lease. Leases are never renewed in advance: the look-up that follows an
+ * expiry shows that the name is still in use. */
 static bool is_hot(const struct fs_cache *cache, struct fs_node *n)
 {
     const int64_t now_ns = cache->fs->now_ns;

@@ -1,4 +1,4 @@
-/* What the files of this folder share. */
+/* Internal state and functions of fs/cache. */
 #ifndef FS_CACHE_STATE_H
 #define FS_CACHE_STATE_H
 
@@ -9,18 +9,19 @@
 /* The kernel rounds a timeout up to a tick, and its clock may lag by one. */
 #define FS_CACHE_TICKS_NS 20000000LL
 
-/* A name that is pinned or leased, or about to be. It is freed only when its
- * own timer fires or a thread reports. */
+/* A pin: an O_PATH descriptor that keeps a name in the kernel's cache, and the
+ * lease on that name. A pin is freed only when its own timer fires or a thread
+ * finishes a job on it. */
 struct fs_pin {
     struct fs_cache *cache;
-    struct fs_node *node;  /* held */
-    struct fs_pin *parent; /* NULL: it is the root */
+    struct fs_node *node;  /* a counted reference */
+    struct fs_pin *parent; /* NULL for the mount's root */
     uint32_t children;
-    uint32_t witnesses; /* files at any depth below with `is_witness` */
+    uint32_t witnesses; /* number of descendants with `is_witness` set */
     struct omap_node by_key;
-    struct buf key, name;  /* the name ends in a NUL */
-    struct list link;      /* in cache->pins */
-    struct list queued;    /* for the pinner, or if `dropping` for the keeper */
+    struct buf key, name; /* the name ends in a NUL */
+    struct list link;     /* in cache->pins */
+    struct list queued;   /* in a pinner queue, or the keeper's if `dropping` */
     struct list contended; /* in cache->contention.pins */
     struct fs_timer timer;
     bool pinning; /* a pinner is working on it */
@@ -30,22 +31,24 @@ struct fs_pin {
      * most until `end_ns`, which is 0 if there is no lease. */
     int64_t valid_ns, end_ns;
     int64_t term_ns;  /* the timeout that the kernel was given */
-    int64_t limit_ns; /* what the store allows */
+    int64_t limit_ns; /* latest end of the lease that the store allows */
     bool granting;    /* the kernel may not have recorded the timeout yet */
-    bool overtaken;   /* a program's LOOKUP has reset it meanwhile */
-    bool is_witness;  /* its key exists, and a deletion would be reported */
+    bool overtaken; /* a program's LOOKUP reset the timeout during the grant */
+    /* The pin is a leased file, which proves that the directories above it
+     * exist. */
+    bool is_witness;
 
-    int64_t idle_ns; /* when it is dropped, if it has no lease or children */
+    int64_t idle_ns; /* when to drop the pin if it has no lease or children */
     bool dropping;   /* its lease is to be revoked, its descriptor closed */
-    bool urgent;     /* a change waits for that */
+    bool urgent;     /* a change in the store waits for the drop */
     bool blocks;     /* counted in cache->blocking */
     bool revoke_failed;
 };
 
 /* Private to contention.c. */
 struct fs_contention {
-    struct list pins;     /* that the pinner must retry */
-    uint32_t threads[64]; /* whose requests are delayed until then */
+    struct list pins;     /* pins whose lease a pinner must retry */
+    uint32_t threads[64]; /* their requests wait until `pins` is empty */
     size_t threads_count;
     struct list held;
     struct fs_timer timer;
@@ -68,19 +71,22 @@ struct fs_cache {
 
     struct fs_contention contention;
 
-    size_t blocking;       /* leases that a change waits for */
+    size_t blocking;       /* number of leases that a change waits for */
     bool owes;             /* the store waits for kv_cache_revoked() */
     struct fs_timer grace; /* ends a change's wait for pins to close */
     int64_t grace_ns;
-    struct list openers; /* calls of fs_cache_waits() */
+    struct list openers; /* calls that wait in fs_cache_waits() */
 
-    int64_t term_ns; /* of the latest lease */
-    bool unmounted;  /* in this namespace: pins would keep the session alive */
+    int64_t term_ns; /* duration of the most recent lease */
+    /* The filesystem was unmounted in this mount namespace. Pins would keep its
+     * session alive. */
+    bool unmounted;
     bool draining;
     uint64_t leases, grants, revocations, timeouts;
 };
 
-/* CLOCK_MONOTONIC.  fs->now_ns is too old after a pause of the process. */
+/* Reads CLOCK_MONOTONIC. fs->now_ns is not used, because it is out of date
+ * after the process was paused. */
 int64_t fs_cache_now_ns(void);
 
 /* --- pins.c --- */
@@ -91,11 +97,14 @@ void fs_pins_fini(struct fs_cache *cache);
 void fs_pin_want(struct fs_cache *cache, struct fs_node *n);
 /* Records that the reply to the pinner's LOOKUP has the timeout `term_ns`. */
 void fs_pin_grant(struct fs_pin *p, int64_t term_ns, int64_t limit_ns);
-/* Also makes the kernel discard replies that are in flight. */
+/* Invalidates a file's attributes in the kernel, including those in replies
+ * that are still in flight. */
 void fs_pin_invalidate_attr(const struct fs_pin *p);
-/* Revokes the lease and closes the pin. Returns true if that is in progress. */
+/* Revokes the lease and closes the pin, asynchronously. Returns false if
+ * nothing is left to wait for. */
 bool fs_pin_drop(struct fs_pin *p);
-/* The same for a change, which waits until kv_cache_revoked() is called. */
+/* Like fs_pin_drop(), on behalf of a change in the store. If it returns true,
+ * the change waits until kv_cache_revoked() is called. */
 bool fs_pin_revoke(struct fs_pin *p);
 void fs_pin_job_done(struct fs_cache *cache, size_t who);
 
@@ -108,15 +117,17 @@ static inline bool fs_pin_is_named(const struct fs_pin *p)
 
 void fs_contention_init(struct fs_cache *cache);
 void fs_contention_fini(struct fs_cache *cache);
-/* The thread has looked up a name whose lease should still be running. */
+/* Starts to delay the thread's requests. Called when the thread has looked up a
+ * name whose lease should still be running. */
 void fs_contention_note(struct fs_pin *p, uint32_t thread);
 void fs_contention_end(struct fs_pin *p);
-/* Handles the held requests if no pin is contended any more. */
+/* Handles the delayed requests if no pin is contended any more. */
 void fs_contention_release(struct fs_cache *cache);
 
 /* --- policy.c --- */
 
-/* Returns how long the kernel may cache the name from now; 0: not at all. */
+/* Returns for how long from now the kernel may cache the name, or 0 if it may
+ * not cache it. */
 int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
                          const char *name, const struct fs_node *n,
                          int64_t *ret_limit_ns);

@@ -22,8 +22,9 @@ static void close_if_open(int fd)
 
 /* --- jobs --- */
 
-/* The path is a link in /proc, which is valid only while the private mount
- * exists. So the device is checked. */
+/* Opens the root of the private mount. Its path is a link in /proc that is
+ * valid only while that mount exists, so the device of the result is
+ * checked. */
 static int open_root(const struct fs_cache_threads *all)
 {
     const int fd = open(all->root, O_PATH | O_CLOEXEC);
@@ -52,7 +53,8 @@ static void pin(struct fs_cache_job *job)
         job->fd = fd;
         return;
     }
-    (void)dup3(fd, job->fd, O_CLOEXEC); /* the keeper may be using the number */
+    /* Keep the descriptor's number, because the keeper may be using it. */
+    (void)dup3(fd, job->fd, O_CLOEXEC);
     (void)close(fd);
 }
 
@@ -80,14 +82,18 @@ static void perform(const struct fs_cache_threads *all,
 
 /* --- the threads --- */
 
-#define NOT_STARTED UINT8_MAX /* a report */
+/* Sent instead of a thread's index if the threads cannot start. */
+#define NOT_STARTED UINT8_MAX
 
 static void report(const struct fs_cache_threads *all, uint8_t byte)
 {
-    (void)!write(all->reports[1], &byte, 1); /* no signal reaches the thread */
+    /* The write cannot be interrupted, because the thread blocks all
+     * signals. */
+    (void)!write(all->reports[1], &byte, 1);
 }
 
-/* Reports once at its start, and ends when the loop closes its pipe. */
+/* A thread's main loop. It writes its index to `reports` at the start and after
+ * each job, and ends when the event loop closes its wakeup pipe. */
 static void *work(void *arg)
 {
     struct fs_cache_thread *t = arg;
@@ -102,8 +108,9 @@ static void *work(void *arg)
     return NULL;
 }
 
-/* A thread that kept the FUSE device open could wait for it forever once the
- * process is killed. */
+/* Gives the calling thread its own descriptor table, with only the pipes and
+ * standard streams. If the threads kept the FUSE device open and the process
+ * was killed, their calls on the mount could block forever. */
 static bool isolate(const struct fs_cache_threads *all)
 {
     unsigned from = STDERR_FILENO + 1;
@@ -158,7 +165,7 @@ static void *keeper_main(void *arg)
     return NULL;
 }
 
-/* --- for the loop --- */
+/* --- called by the event loop --- */
 
 bool fs_cache_threads_start(struct fs_cache_threads *all,
                             struct fs_worker_process *process, const char *root,
@@ -181,7 +188,7 @@ bool fs_cache_threads_start(struct fs_cache_threads *all,
         }
         ok = byte != NOT_STARTED;
     }
-    /* The threads have their own copies now. */
+    /* The threads have their own copies of the pipes' read ends now. */
     for (size_t i = 0; ok && i < FS_CACHE_THREADS; i++) {
         (void)close(all->of[i].wakeups[0]);
     }

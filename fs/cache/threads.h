@@ -1,5 +1,6 @@
-/* The keeper and the pinners: threads that make system calls on the mount. They
- * share a descriptor table that is separate from the process's. */
+/* The keeper and the pinners: threads that make system calls on the mount. A
+ * pinner opens a name to lease it, and the keeper revokes leases. They share a
+ * descriptor table that is separate from the process's. */
 #ifndef FS_CACHE_THREADS_H
 #define FS_CACHE_THREADS_H
 
@@ -17,23 +18,24 @@
 
 enum fs_cache_action {
     FS_CACHE_ROOT,   /* opens the root of the private mount */
-    FS_CACHE_PIN,    /* opens the name, in place of `fd` if there is one */
+    FS_CACHE_PIN,    /* opens `name`, replacing `fd` if that is open */
     FS_CACHE_REVOKE, /* makes the kernel look the name up, then closes `fd` */
     FS_CACHE_CLOSE
 };
 
-/* The thread owns it from fs_cache_thread_run() until its report. */
+/* A job belongs to its thread from fs_cache_thread_run() until the thread
+ * reports that it has finished. */
 struct fs_cache_job {
     enum fs_cache_action action;
     int directory;
     const char *name;
-    int fd; /* -1: none; the result of ROOT and PIN */
+    int fd; /* -1 if none; FS_CACHE_ROOT and FS_CACHE_PIN set it */
 };
 
 struct fs_cache_thread {
     struct fs_cache_threads *all;
     pthread_t thread;
-    uint32_t id; /* as in its FUSE requests */
+    uint32_t id; /* the thread ID that its FUSE requests carry */
     int wakeups[2];
     struct fs_cache_job job;
 };
@@ -42,7 +44,9 @@ struct fs_cache_threads {
     const char *root; /* fs_helpers_private_root() */
     dev_t device;
     int reports[2]; /* a thread writes its index when it has finished a job */
-    bool started, running; /* the keeper; all of them */
+    /* `started`: the keeper thread was created. `running`: all threads are
+     * running. */
+    bool started, running;
     struct fs_cache_thread of[FS_CACHE_THREADS];
 };
 

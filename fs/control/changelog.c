@@ -6,8 +6,8 @@
  * the reader has asked for the file's size, as tail(1) does, the read returns
  * end of file instead.
  *
- * A change has no line if the reader could not search its directory at that
- * revision, or cannot when the line is read. */
+ * A change is left out unless the reader may search the key's directory, both
+ * at the change's revision and when the line is read. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -31,8 +31,9 @@
  * were read, for readers that seek back. */
 #define UNREAD_MAX ((size_t)4 << 20)
 #define RETAINED   ((size_t)1 << 20)
-#define BATCH_MAX  ((size_t)16 << 10) /* bytes filtered for one read */
-#define POLL_NS    10000000LL
+/* The most bytes of lines that are permission-checked for one read. */
+#define BATCH_MAX ((size_t)16 << 10)
+#define POLL_NS   10000000LL
 
 struct fs_log {
     struct kv_watch watch;    /* on the range from `key` to `end` */
@@ -44,19 +45,21 @@ struct fs_log {
     uint32_t opener;          /* thread group of the opening process */
     struct fs_reader reader;  /* the opener's credentials */
     struct fs_filter *filter; /* holds unchecked lines; NULL once stopped */
-    struct fs_vfile *file;    /* its text is the stream from `offset` on */
+    struct fs_vfile *file;    /* file->text holds the log from `offset` on */
     uint64_t offset;
     uint64_t counted; /* bytes counted in fs->logs_bytes */
     int64_t next;     /* the next revision to deliver */
     enum { PAUSED, WATCHING, ENDED } state;
-    enum status why; /* why it has ended */
+    enum status why; /* the error, if `state` is ENDED */
     bool grows;      /* reads return end of file instead of waiting */
-    int64_t until;   /* no end of file before this revision */
+    /* Reads return no end of file until the watch has reached this revision. */
+    int64_t until;
     struct list readers;
     struct fs_timer poll_timer;
 };
 
-/* As in at/, the mode that the file had with this value decides. */
+/* Whether the reader may read this version of the file. As in .keelfs/at, the
+ * mode that the file had at that revision decides. */
 static bool may_read(const struct fs_log *l, const struct kv_item *item)
 {
     struct stat attr;
@@ -101,7 +104,8 @@ static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
         fs_log_line(&e, false, line);
     }
     const struct bytes redacted = bytes_after(buf_bytes(line), full_size);
-    /* A deletion may remove directories too, so check the previous revision. */
+    /* A deletion may remove the key's directories too, so their permissions are
+     * checked at the previous revision. */
     fs_filter_add_change(
         l->filter, e.item.key,
         e.type == KV_EVENT_DELETE ? revision - 1 : revision, revision,
@@ -160,8 +164,8 @@ static void pause_watch(struct fs_log *l)
     }
 }
 
-/* The log of %root watches all keys, but has only those without a leading
- * slash. */
+/* Whether the key belongs in this log. The log of %root watches all keys, but
+ * shows only those without a leading slash. */
 static bool belongs_to(const struct fs_log *l, struct bytes key)
 {
     const bool is_root = l->end.size == 1 && l->end.data[0] == 0;
@@ -267,7 +271,8 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
     buf_clear(&c->target.end);
     if (v->kind == FS_V_LOG_ALL && v->key.size > 0) {
         fs_path_end(v->key, &c->target.end);
-    } else if (v->kind == FS_V_LOG_ALL) { /* %root */
+    } else if (v->kind == FS_V_LOG_ALL) {
+        /* An empty key stands for %root, whose log watches all keys. */
         buf_append_byte(&c->target.below, 0);
         buf_append_byte(&c->target.end, 0);
     }
@@ -275,7 +280,9 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
                                  buf_bytes(&c->target.end)};
     const struct fs_asker who = fs_asker_of(c->req);
     if (!fs_users_may(&who, AUTH_READ, &keys)) {
-        fs_reply_errno(c, EACCES); /* the store does not authorize the watch */
+        /* The watch bypasses the store's authorization, so the check is made
+         * here. */
+        fs_reply_errno(c, EACCES);
         return;
     }
     c->offset = v->number;
@@ -290,8 +297,8 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
 
 /* --- reading --- */
 
-/* Reads that wait without limit must leave a quarter of the calls for other
- * requests. */
+/* Whether three quarters of the mount's call slots are in use. Reads of a log
+ * can wait forever, so they must leave the rest to other requests. */
 static bool calls_are_scarce(const struct fs *fs)
 {
     return fs->calls_count > fs->calls_max - fs->calls_max / 4;
@@ -391,9 +398,9 @@ static struct fs_log *find_followed(struct fs *fs, fuse_ino_t id,
     return found;
 }
 
-/* A process that asks for the size of its open log wants to follow it like a
- * growing file. It then polls the size, perhaps by path, without the handle.
- * All other callers get size 0, as in /proc. */
+/* Returns the size of a log. A process that asks for the size of a log it has
+ * open is assumed to follow it like a growing file, and may do so by path,
+ * without the handle. All other callers get size 0, as in /proc. */
 static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
                         const struct fuse_file_info *file)
 {
@@ -407,7 +414,8 @@ static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
     struct kv_status status;
     kv_status(fs->kv, &status);
     if (l->filter != NULL) {
-        fs_filter_run(l->filter, BATCH_MAX); /* or the size would never grow */
+        /* The size grows only as lines pass the filter. */
+        fs_filter_run(l->filter, BATCH_MAX);
     }
     l->grows = true;
     l->until = status.header.revision;
@@ -464,8 +472,8 @@ void fs_log_carry(struct fs_carry *c, struct fs_vfile *f)
 {
     struct fs_log *l = f->log = c->loads ? log_new(c->fs, f) : f->log;
     if (!c->loads && l->state == WATCHING) {
-        /* Skip to the watched revision: that of the last change may be
-         * compacted by now. */
+        /* Resume after the revision that the watch has reached, because the
+         * revision of the log's last change may be compacted by now. */
         const int64_t watched = kv_watched(l->fs->kv, &l->watch);
         l->next = watched < l->next ? l->next : watched + 1;
     }

@@ -127,7 +127,7 @@ void fs_log_lookup_top(fuse_req_t req, const char *suffix)
                          .key = buf_bytes(&fs->prefix)};
     if (*suffix != '\0' && (!read_number(suffix + 1, &suffix, &v.number) ||
                             *suffix != '\0' || v.number == 0)) {
-        /* Fails only if the request was aborted. */
+        /* The reply fails only if the request was aborted. */
         (void)fuse_reply_err(req, ENOENT);
     } else {
         fs_vnode_reply_entry(req, &v, 0);
@@ -139,7 +139,8 @@ static int errno_of(enum status st)
     return st == ST_FUTURE_REVISION ? EINVAL : status_errno(st);
 }
 
-/* Replies with the root directory at that revision, if the revision exists. */
+/* Replies with the root directory at the requested revision, if that revision
+ * exists. */
 static void root_found(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
@@ -153,7 +154,8 @@ static void root_found(struct fs_call *c)
     if (r->items_count > 0 && r->items[0].group) {
         fs_attr_of_item(c->fs, &r->items[0], &v.attr);
     }
-    /* Uncached: "@-1m" changes with time. */
+    /* The entry is not cached, because a name such as "@-1m" refers to another
+     * revision as time passes. */
     fs_vnode_reply_entry(c->req, &v, 0);
     fs_call_replied(c);
 }
@@ -202,8 +204,9 @@ static void lookup_revision(fuse_req_t req, struct fs *fs, const char *name)
 
 /* --- names below at/REVISION and log/ --- */
 
-/* c->flags is true in log/, and c->offset is the revision. `item` is NULL if
- * the key does not exist. */
+/* Replies with the entry that a lookup has found. c->flags is true for a lookup
+ * in log/, and c->offset is the revision. `item` is NULL if the key does not
+ * exist. */
 static void reply_found(struct fs_call *c, const struct kv_item *item,
                         bool directory)
 {
@@ -221,7 +224,7 @@ static void reply_found(struct fs_call *c, const struct kv_item *item,
         v.attr = fs_vnode_default_attr(c->fs, v.kind);
         v.attr.st_uid = file.st_uid;
         v.attr.st_gid = file.st_gid;
-        /* Readable by the file's readers. */
+        /* Only users who may read the file may read its log. */
         v.attr.st_mode &= file.st_mode | S_IFMT;
     }
     fs_vnode_reply_entry(c->req, &v, log ? 0 : fs_past_cache_s(c->fs));

@@ -18,29 +18,31 @@
 /* --- history.c: names --- */
 
 /* Whether the user is denied all history. A mount of stock etcd keeps only the
- * present modes, so once any file was private, it cannot know which old
- * versions were. */
+ * current modes. So once any file has had a private mode, the mount cannot
+ * determine which old versions were private. */
 bool fs_past_is_closed(const struct fs *fs, bool sees_all);
 int fs_past_may(fuse_req_t req, const struct fs_vnode *v, int mask);
 void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name);
 /* Looks up log/ itself. `suffix` is what follows "log" in the name. */
 void fs_log_lookup_top(fuse_req_t req, const char *suffix);
 
-/* How long the kernel may cache at/.  A remote cluster can be restored from a
- * backup while it is mounted, which gives revisions other contents. */
+/* Returns how long the kernel may cache entries of at/. It is 0 on a remote
+ * mount, whose cluster can be restored from a backup, which changes the
+ * contents of revisions. */
 static inline double fs_past_cache_s(const struct fs *fs)
 {
     return fs->options.original == fs->kv ? FS_CACHE_S : 0;
 }
 
-/* In history_files.c. at/ itself and log/ accept any name, but list none. */
+/* Lists a directory of at/ or log/ (history_files.c). at/ itself and the
+ * directories of log/ appear empty, although names in them can be looked up. */
 void fs_past_readdir(fuse_req_t req, size_t size, off_t offset,
                      const struct fuse_file_info *file, bool plus);
 
 /* --- changelog.c --- */
 
-/* The memory for changes in all open logs. Above it, a log gets new changes
- * only while a read is waiting. */
+/* The memory limit for the changes in all open logs. Above it, a log receives
+ * new changes only while a read is waiting. */
 #define FS_LOGS_BYTES_MAX (UINT64_C(256) << 20)
 
 struct fs_carry;

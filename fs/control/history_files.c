@@ -87,7 +87,7 @@ static void got_xattrs(struct fs_call *c)
         return;
     }
     if (r->items_count > 0) {
-        /* On failure it stays empty. */
+        /* If the attribute record is damaged, `record` stays empty. */
         (void)fs_record_read(r->items[0].attrs, &record);
     }
     fs_xattr_reply_from(c, record.xattrs);
@@ -100,7 +100,7 @@ static void get_xattr(fuse_req_t req, const struct fs_vnode *v,
                       : name == NULL     ? 0
                                          : fs_past_may(req, v, R_OK);
     if (error != 0) {
-        /* Fails only if the request was aborted. */
+        /* The reply fails only if the request was aborted. */
         (void)fuse_reply_err(req, error);
         return;
     }
@@ -142,11 +142,14 @@ static void open_directory(fuse_req_t req, const struct fs_vnode *v,
         return;
     }
     struct fs_listing *l = fs_listing_past(fs, v->key, v->number);
-    /* Others are checked on each read. */
+    /* The kernel may cache the listing only for a user who may read every file.
+     * Other users are checked on each read. */
     file->cache_readdir = fs_sees_all(&who);
     file->keep_cache = fs_past_cache_s(fs) > 0;
     fs_opendir_begin(c, l, file);
-    c->inner = true; /* keys outside its prefix are part of the listing too */
+    /* The listing includes keys outside the directory's prefix, so the request
+     * is sent with the mount's permissions. */
+    c->inner = true;
     struct kv_txn_spec *txn = fs_call_txn(c);
     txn->success_count = fs_listing_ask_beside(l, &c->target.key, c->success);
     for (size_t i = 0; i < txn->success_count; i++) {

@@ -18,14 +18,15 @@ struct line {
     struct list link;
     int64_t revision, tag;
     size_t key_size, text_size, redacted_size;
-    uint8_t bytes[]; /* key, '/', text, redacted text */
+    uint8_t bytes[]; /* the key, '/', the text and the redacted text */
 };
 
 struct fs_filter {
     struct fs *fs;
     const struct fs_reader *reader;
     struct buf *to;
-    void (*progress)(void *arg); /* NULL once freed with a request in flight */
+    /* NULL if the filter was freed while its request was in flight. */
+    void (*progress)(void *arg);
     void *arg;
     struct list lines;
     size_t bytes;
@@ -43,7 +44,7 @@ struct fs_filter {
     struct list waiting;
 };
 
-/* --- readers --- */
+/* --- the reader's credentials --- */
 
 void fs_reader_of(fuse_req_t req, struct fs_reader *ret)
 {
@@ -64,10 +65,10 @@ bool fs_reader_may(const struct fs_reader *r, const struct stat *attr, int want)
     return r->sees_all || fs_credentials_allow(&r->credentials, attr, want);
 }
 
-/* Uses the format of 0.2.0: the IDs, a count, and at most 256 groups. A
- * negative count means that the groups are unknown. Capabilities in a user
- * namespace and further groups are lost, so after a reload the reader may see
- * less, but never more. */
+/* Saves or restores a reader in the handover format of 0.2.0: the uid, the gid,
+ * a count, and at most 256 groups. A negative count means that the groups are
+ * unknown. Further groups and capabilities in a user namespace are lost, so
+ * after a reload the reader may have less access, but never more. */
 void fs_reader_carry(struct fs_carry *c, struct fs_reader *r)
 {
     enum { GROUPS_MAX = 256, UNKNOWN = -1, SEES_ALL = INT_MIN };
@@ -86,7 +87,8 @@ void fs_reader_carry(struct fs_carry *c, struct fs_reader *r)
                        (struct bytes){(uint8_t *)&gid, sizeof gid});
         }
     }
-    if (c->loads) { /* 0.2.0 wrote no groups with sees_all */
+    if (c->loads) {
+        /* Release 0.2.0 wrote a count of 0 for a reader with sees_all. */
         r->sees_all = count == SEES_ALL ||
                       (count == 0 && (who->uid == 0 || who->uid == geteuid()));
         who->has_groups = count >= 0 && count <= GROUPS_MAX;
@@ -163,14 +165,14 @@ static void on_present_checked(void *arg, enum status st,
     }
 }
 
-/* Returns the length of the next directory's prefix on the key's path, or 0 at
- * the end. The last one is the key plus '/': if that directory exists, the key
- * is its %value. */
+/* Returns the length of the next directory's prefix on the key's path, or 0 if
+ * none is left. The last prefix is the key plus '/', because if such a
+ * directory exists, the key is shown inside it as %value. */
 static size_t next_directory(const struct fs_filter *f)
 {
     const struct line *l = first(f);
     const struct bytes path = {l->bytes, l->key_size + 1};
-    /* A key in %root does not begin with the mount's root. */
+    /* A key in %root does not begin with the mount's prefix. */
     const size_t from =
         bytes_starts_with(path, buf_bytes(&f->step)) ? f->step.size : 0;
     const uint8_t *slash = memchr(path.data + from, '/', path.size - from);

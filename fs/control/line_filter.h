@@ -17,7 +17,7 @@ void fs_reader_of(fuse_req_t req, struct fs_reader *ret);
 /* True for a process that may read every file. Also true for a non-root user
  * that runs the mount, who can read the store's data anyway. */
 bool fs_sees_all(const struct fs_asker *who);
-/* want: R_OK, X_OK or both. */
+/* Whether the reader has the access `want`, which is R_OK, X_OK or both. */
 bool fs_reader_may(const struct fs_reader *r, const struct stat *attr,
                    int want);
 struct fs_carry;
@@ -35,15 +35,16 @@ struct fs_filter *fs_filter_new(struct fs *fs, const struct fs_reader *reader,
 /* Drops the waiting lines. Accepts NULL. */
 void fs_filter_free(struct fs_filter *f);
 
-/* Adds a line that reveals a name, and starts checking it. With revision 0, the
- * key must exist now, and the user must also be allowed to list its directory.
- * `tag` must not be 0. */
+/* Adds a line that reveals the name of `key`, and starts checking it. If
+ * `revision` is 0, the key must exist now, and the user must also be allowed to
+ * list its directory. `tag` identifies the line for fs_filter_next(), and must
+ * not be 0. */
 void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
                    int64_t tag, struct bytes line);
-/* Adds the line of a change. The key is checked against the directories at that
- * revision, and against the present permissions (present.h). If only the file
- * itself is denied, `redacted` is output instead. The line waits for
- * fs_filter_run(). */
+/* Adds a line that describes a change of `key`. The user needs access to the
+ * key's directories at `revision`, and under the present permissions
+ * (present.h). If only the file itself is denied, `redacted` is output instead.
+ * The check starts at fs_filter_run(). */
 void fs_filter_add_change(struct fs_filter *f, struct bytes key,
                           int64_t revision, int64_t tag, struct bytes line,
                           struct bytes redacted);
@@ -53,12 +54,13 @@ void fs_filter_run(struct fs_filter *f, size_t size);
 bool fs_filter_is_busy(const struct fs_filter *f);
 /* Returns the tag of the first waiting line, or 0 if there is none. */
 int64_t fs_filter_next(const struct fs_filter *f);
-size_t fs_filter_bytes(const struct fs_filter *f); /* of the waiting lines */
+/* Returns the total size of the waiting lines. */
+size_t fs_filter_bytes(const struct fs_filter *f);
 /* Returns ST_OK, or the error that stopped the output, such as ST_COMPACTED. */
 enum status fs_filter_status(const struct fs_filter *f);
 
-/* Creates a filter for opening a file that lists names. The call owns the
- * filter, and the output goes to c->data. */
+/* Creates a filter for a call that opens a file whose lines name keys. The call
+ * owns the filter, and the output goes to c->data. */
 struct fs_filter *fs_filter_of_call(struct fs_call *c);
 /* Calls `next` when all lines are checked, or replies with an error. */
 void fs_filter_finish(struct fs_call *c, void (*next)(struct fs_call *c));

@@ -49,8 +49,8 @@ void fs_vfile_reply_open(fuse_req_t req, struct fuse_file_info *file,
 {
     struct fs *fs = fuse_req_userdata(req);
     file->fh = f->number;
-    /* Without direct I/O, the kernel would stop reading at the reported size,
-     * 0. */
+    /* These files report size 0, so without direct I/O the kernel would read
+     * nothing from them. */
     file->direct_io = f->type != FS_VFILE_VALUE && f->type != FS_VFILE_LEASES;
     file->nonseekable = f->type == FS_VFILE_STREAM || f->type == FS_VFILE_GRANT;
     if (fuse_reply_open(req, file) != 0) {
@@ -140,7 +140,9 @@ static void carry_leases(struct fs_carry *c, struct fs_vfile *f)
     }
 }
 
-/* When loading, f->type starts as the first type of its pair. */
+/* Saves or restores one open file. The format groups the file types in pairs.
+ * When loading, f->type must be the first type of its pair, and a saved flag
+ * selects the second. */
 static void carry_file(struct fs_carry *c, struct fs_vfile *f)
 {
     const bool stream = f->type / 2 == FS_VFILE_STREAM / 2;
@@ -174,7 +176,7 @@ static void carry_files(struct fs_carry *c, enum fs_vfile_type type)
         count += container_of(at, struct fs_vfile, link)->type / 2 == type / 2;
     }
     count = fs_carry_count(c, count);
-    /* When loading, none has these types yet. */
+    /* This loop only saves: when loading, no file of these types exists yet. */
     list_each (at, &c->fs->controls) {
         struct fs_vfile *f = container_of(at, struct fs_vfile, link);
         if (f->type / 2 == type / 2) {

@@ -24,7 +24,7 @@ struct fs_present {
     struct fs *fs;
     const struct fs_reader *reader;
     void (*done)(void *arg, enum status st, enum fs_verdict verdict);
-    void *arg; /* NULL once freed with a request in flight */
+    void *arg; /* NULL if freed while the request was in flight */
     struct fs_request request;
     enum { PIN, FOLLOW, PROBE, READ } state;
     int64_t then, now;
@@ -34,7 +34,7 @@ struct fs_present {
     int want;
     size_t from, to; /* the component of the path that is being checked */
 
-    struct buf name; /* that component's name at `followed` */
+    struct buf name; /* the component's full name at revision `followed` */
     int64_t followed;
     struct buf parent;    /* the present name of the previous component */
     struct buf searched;  /* a directory that the user can reach and search */
@@ -130,7 +130,9 @@ static void follow(struct fs_present *p)
     struct fs_renames *renames = renames_of(p->fs);
     p->state = FOLLOW;
     switch (fs_renames_follow(renames, &p->name, &p->followed, p->now)) {
-    case FS_RENAMES_UNCOLLECTED: /* first check that it is not compacted */
+    case FS_RENAMES_UNCOLLECTED:
+        /* Before collecting renames, check that revision `followed` is not
+         * compacted. */
         p->state = PROBE;
         set(&p->step, buf_bytes(&p->fs->prefix));
         send_read(p, p->followed);
@@ -161,7 +163,7 @@ static void next_component(struct fs_present *p)
     follow(p);
 }
 
-/* Starts with the mount's root, which is above every path and is never
+/* Starts the check at the mount's root, which is above every path and is never
  * renamed. */
 static void begin(struct fs_present *p)
 {
@@ -177,8 +179,9 @@ static void begin(struct fs_present *p)
 
 /* --- responses --- */
 
-/* For a component that no longer exists, tries its old name within its parent's
- * present name. Returns false if that is the name that was just read. */
+/* For a component that no longer exists, sets p->name to its old name within
+ * its parent's present name. Returns false if that name is the one just
+ * read. */
 static bool try_old_name(struct fs_present *p)
 {
     set(&p->name, p->from == 0 ? BYTES_NONE : buf_bytes(&p->parent));

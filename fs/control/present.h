@@ -1,10 +1,10 @@
 /* Checks whether the present permissions let a user read a file's history
  * (fs-F50).
  *
- * The file and each directory that was above it are followed to their present
- * names (renames.h). The user needs permission for each of them there, and for
- * the directories above those names. If one was deleted, the entry that now has
- * its name decides. */
+ * The file and each directory that was above it are traced through renames to
+ * their present names (renames.h). The user needs permission for each of them
+ * under its present name, and for the directories above that name. If the file
+ * or directory was deleted, the check uses the entry that has its name now. */
 #ifndef FS_CONTROL_PRESENT_H
 #define FS_CONTROL_PRESENT_H
 
@@ -14,8 +14,9 @@
 enum fs_verdict { FS_PERMITTED, FS_FILE_DENIED, FS_DIRECTORY_DENIED };
 
 struct fs_present;
-/* done() is never called from inside an fs_present_*() call, and may free the
- * checker. The verdict is valid only with ST_OK. */
+/* Creates a checker, which reports each result to done(). done() is never
+ * called from inside an fs_present_*() call, and may free the checker. The
+ * verdict is valid only with ST_OK. */
 struct fs_present *fs_present_new(struct fs *fs, const struct fs_reader *reader,
                                   void (*done)(void *arg, enum status st,
                                                enum fs_verdict verdict),
@@ -23,11 +24,12 @@ struct fs_present *fs_present_new(struct fs *fs, const struct fs_reader *reader,
 void fs_present_free(struct fs_present *p); /* accepts NULL */
 
 /* Starts a check; only one may run at a time. `name` is a key or a directory's
- * prefix at that revision (0 for now). `want` is as for access(2). */
+ * prefix as of `revision`, where 0 means the current revision. `want` is as for
+ * access(2). */
 void fs_present_check(struct fs_present *p, struct bytes name,
                       bool is_directory, int64_t revision, int want);
-/* Makes the next check read the present revision again. Until then, checks
- * reuse the same one. */
+/* Makes the next check fetch the store's current revision. Otherwise checks
+ * reuse the revision that was fetched last. */
 void fs_present_refresh(struct fs_present *p);
 
 /* The arguments of a FUSE request that waits for a check. */

@@ -11,9 +11,9 @@
 
 #define BYTES_MAX     ((size_t)64 << 20)
 #define NAME_OVERHEAD 256 /* allocation overhead per name */
-/* Bytes of names followed in one call. */
+/* Limits the work of one fs_renames_follow(), in bytes of names. */
 #define STEP_BYTES_MAX ((size_t)1 << 18)
-#define FAILURE_NS     100000000LL /* until a failed watch is retried */
+#define FAILURE_NS     100000000LL /* delay before a failed watch is retried */
 
 struct rename {
     int64_t revision;
@@ -36,10 +36,13 @@ struct fs_renames {
 
     struct kv_watch watch;
     struct buf end;
-    bool all_keys;       /* all keys are watched, not only the prefix */
-    int64_t after, last; /* covers (after, last]; 0 without a watch */
-    int64_t compacted;   /* compact revision that last ended a watch */
-    int64_t dropped;     /* renames up to here exceeded BYTES_MAX */
+    bool all_keys; /* all keys are watched, not only the prefix */
+    /* The table has the renames of the revisions in (after, last]. Both are 0
+     * if there is no watch. */
+    int64_t after, last;
+    int64_t compacted; /* the compaction revision that last ended a watch */
+    /* Renames up to this revision were dropped, to stay within BYTES_MAX. */
+    int64_t dropped;
     enum status failure;
     int64_t failed_until_ns;
 
@@ -74,7 +77,7 @@ static struct old_name *find(const struct fs_renames *r, struct bytes name,
     return NULL;
 }
 
-/* Returns the name's first rename after that revision, or NULL. */
+/* Returns the name's first rename after `revision`, or NULL. */
 static const struct rename *first_after(const struct old_name *o,
                                         int64_t revision)
 {
@@ -116,7 +119,8 @@ static void add(struct fs_renames *r, struct bytes from, struct bytes to,
     }
     const struct rename one = {e->item.mod_revision, r->targets.size, to.size,
                                is_tree};
-    /* Once per moved directory. */
+    /* Every key of a moved directory has an event; record the rename only
+     * once. */
     if (first_after(o, one.revision - 1) == NULL) {
         buf_append(&o->renames,
                    (struct bytes){(const uint8_t *)&one, sizeof one});
@@ -138,7 +142,8 @@ static void follow_one(const struct fs_renames *r, struct buf *name,
         const struct old_name *o = find(r, (struct bytes){old.data, at}, hash);
         const struct rename *m = o != NULL ? first_after(o, *revision) : NULL;
         while (m != NULL && !m->is_tree && at < old.size) {
-            m = first_after(o, m->revision); /* only its marker moved */
+            /* The directory's marker moved, but not its contents. */
+            m = first_after(o, m->revision);
         }
         if (m != NULL && m->revision <= next.revision) {
             next = *m;
@@ -207,7 +212,8 @@ static void on_end(struct kv_watch *w, enum status why, int64_t compacted)
 {
     struct fs_renames *r = container_of(w, struct fs_renames, watch);
     clear(r);
-    if (why == ST_COMPACTED) { /* or the cluster was restored */
+    if (why == ST_COMPACTED) {
+        /* A restore of the cluster is reported as ST_COMPACTED too. */
         r->compacted = compacted;
         r->dropped = 0;
     } else if (why == ST_DENIED && r->all_keys) {
@@ -235,8 +241,8 @@ enum status fs_renames_collect(struct fs_renames *r, int64_t then, int64_t now)
     if (r->after != 0 && r->after <= then) {
         return ST_OK;
     }
-    /* A restarted watch covers twice the span, so that going back through
-     * history causes few restarts. */
+    /* A restarted watch begins twice as far back as needed, so that a reader
+     * who goes back through history causes few restarts. */
     const int64_t wide =
         later(later(then - (now - then), 1), later(r->compacted, r->dropped));
     const int64_t after = r->after != 0 || r->compacted != 0 ? wide : then;
@@ -261,7 +267,7 @@ static void count_keys(struct fs_renames *r, struct kv_range_spec spec)
     fs_request_prepare(&r->request, FS_REQUEST_RANGE);
     spec.keys = r->watch.keys;
     if (r->all_keys) {
-        spec.keys.key = bytes_of("\1"); /* without lock records */
+        spec.keys.key = bytes_of("\1"); /* start after the lock records */
     }
     spec.serializable = true;
     r->request.range.spec = spec;
@@ -269,9 +275,10 @@ static void count_keys(struct fs_renames *r, struct kv_range_spec spec)
     fs_request_send(&r->request);
 }
 
-/* A remote server does not report this watch's progress, so infer it. No event
- * is outstanding if no key is newer than the last event, and the number of keys
- * is the same as at that event. */
+/* Starts to check whether the watch has reached revision `now`, because a
+ * remote server does not report its progress. No event is outstanding if no key
+ * is newer than the last event, and the number of keys is the same as at that
+ * event. */
 static void compare_states(struct fs_renames *r, int64_t now)
 {
     r->compared = r->last;
@@ -294,7 +301,7 @@ static void counted(struct fs_request *request, enum status st)
     } else if (st != ST_OK) {
         r->compared = 0;
     } else if (r->compared != r->last || result->items_count > 0) {
-        return; /* events have arrived, or will */
+        return; /* the watch has newer events, or is about to */
     } else if (!request->range.spec.count_only) {
         r->count = result->count;
         count_keys(
@@ -310,7 +317,8 @@ static bool has_reached(struct fs_renames *r, int64_t now)
     if (fs->options.original == fs->kv) {
         return kv_watched(fs->kv, &r->watch) >= now;
     }
-    /* The mount's main watch may show that nothing has changed since. */
+    /* The mount's main watch may prove that no key has changed after revision
+     * r->last. */
     if (r->last < now && r->last >= fs->seen_revision && fs->feed != NULL &&
         fs_feed_revision(fs) >= now) {
         r->last = now;

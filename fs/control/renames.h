@@ -12,13 +12,13 @@
 struct fs_renames;
 
 struct fs_renames *fs_renames_new(struct fs *fs);
-/* Stops all requests to the store, when the mount closes. */
+/* Stops all requests to the store. Called when the mount closes. */
 void fs_renames_stop(struct fs_renames *r);
 void fs_renames_free(struct fs_renames *r);
 
-/* Starts to collect the renames after `then`, which must not be compacted.
- * Returns ST_COMPACTED if there are too many, or the error of a watch that has
- * just failed. */
+/* Starts to collect the renames after revision `then`, which must not be
+ * compacted. Returns ST_COMPACTED if there are too many renames, or the error
+ * of a watch that has just failed. */
 enum status fs_renames_collect(struct fs_renames *r, int64_t then,
                                int64_t now) MUST_USE;
 
@@ -27,13 +27,14 @@ enum fs_renames_state {
     FS_RENAMES_PENDING,     /* call again a little later */
     FS_RENAMES_FOLLOWED
 };
-/* Advances `name` and `revision` towards `now`, by a bounded amount of work.
- * `now` is the revision of a response of fs->kv. */
+/* Applies the renames between *revision and `now` to `name`, and advances
+ * *revision. One call does a bounded amount of work. `now` must be a revision
+ * from a response of fs->kv. */
 enum fs_renames_state fs_renames_follow(struct fs_renames *r, struct buf *name,
                                         int64_t *revision, int64_t now);
 
-/* Whether renames of that name can be seen. The mount cannot follow a file that
- * has left its prefix, or whose new name the server hides. */
+/* Whether the watch receives renames of `name`. The mount cannot follow a file
+ * that has left its prefix, or whose new name the server hides. */
 bool fs_renames_sees(const struct fs_renames *r, struct bytes name);
 
 #endif

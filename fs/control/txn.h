@@ -27,7 +27,7 @@ struct fs_txn *fs_txn_new(struct fs *fs);
 struct fs_carry;
 /* Saves or restores the unread response, for a handover. */
 void fs_txn_carry(struct fs_carry *c, struct fs_txn *t);
-/* If a transaction is in flight, frees it when that has ended. */
+/* Frees `t`. If a transaction is in flight, this is deferred until it ends. */
 void fs_txn_free(struct fs_txn *t);
 
 void fs_txn_write(fuse_req_t req, struct fs_txn *t, struct bytes data);

@@ -37,7 +37,7 @@ struct fs_txn {
     size_t depth; /* nesting depth of JSON brackets */
     bool in_string, escaped;
     struct kv_txn_spec spec;
-    void *memory; /* the host's memory for the parsed JSON */
+    void *memory; /* the parsed JSON, allocated by host->read_txn() */
 
     /* The response. */
     struct buf response;
@@ -192,8 +192,8 @@ static enum status read_lines(struct fs_txn *t, struct bytes *data,
     return st;
 }
 
-/* Allows twice the request limit: base64 adds a third, and a compared key
- * appears twice. */
+/* Returns the size limit for a transaction's text. It is twice the request
+ * limit, because base64 adds a third, and a compared key appears twice. */
 static size_t size_max(const struct fs *fs)
 {
     struct kv_status status;
@@ -264,7 +264,7 @@ void fs_txn_write(fuse_req_t req, struct fs_txn *t, struct bytes data)
         error = t->error;
     }
     if (error != 0) {
-        /* Fails only if the request was aborted. */
+        /* The reply fails only if the request was aborted. */
         (void)fuse_reply_err(req, error);
     } else {
         (void)fuse_reply_write(req, size);
@@ -353,8 +353,9 @@ static void done(struct fs_call *c)
         reply(c);
         return;
     }
-    /* On a remote mount, wait until the mirror has the transaction, so that the
-     * files show it once the response can be read. */
+    /* On a remote mount, wait until the local copy of the store has the
+     * transaction, so that the files show its changes once the response can be
+     * read. */
     t->state = RUNNING;
     c->verbatim = false;
     struct kv_range_spec *range = fs_call_range(c);
@@ -365,14 +366,14 @@ static void done(struct fs_call *c)
 
 static bool is_inside(const struct fs *fs, const struct kv_txn_spec *spec);
 
-/* Whether the keys are within the mount's prefix. Its users may not reach other
- * keys. */
+/* Whether the keys are within the mount's prefix. Users of the mount may not
+ * access other keys. */
 static bool keys_inside(const struct fs *fs, const struct kv_keys *keys)
 {
     struct buf end = {.size = 0};
     const struct bytes prefix = buf_bytes(&fs->prefix);
     if (bytes_equal(prefix, bytes_of("/"))) {
-        return true; /* it shows all keys */
+        return true; /* a mount of "/" shows all keys */
     }
     fs_path_end(prefix, &end);
     const bool inside =
@@ -393,7 +394,7 @@ static bool ops_inside(const struct fs *fs, const struct kv_op *ops,
             : op->type == KV_OP_DELETE_RANGE
                 ? op->delete_range.keys
                 : (struct kv_keys){op->put.key, BYTES_NONE};
-        /* Neither syntax has a move. */
+        /* Neither the text nor the JSON syntax can express a move. */
         if (op->type == KV_OP_TXN
                 ? !is_inside(fs, op->txn)
                 : op->type == KV_OP_MOVE || !keys_inside(fs, &keys)) {
@@ -440,7 +441,9 @@ static void run(struct fs_call *c, struct fs_txn *t)
     fs_call_keep(c, r, run_free);
     *fs_call_txn(c) = t->spec;
     c->verbatim = true;
-    c->txn.call.maker = NULL; /* so that this mount gets inotify events too */
+    /* Without an originator, the change raises inotify events on this mount
+     * too. */
+    c->txn.call.maker = NULL;
     fs_call_ask(c, done);
 }
 
@@ -469,7 +472,8 @@ static void continue_call(struct fs_call *c)
 void fs_txn_run(fuse_req_t req, struct fs_txn *t, enum fs_txn_caller caller,
                 size_t size, off_t offset)
 {
-    /* A process that has lost a lock may still read, so it begins as a read. */
+    /* The call begins as FS_CALL_READS, because a process that has lost a lock
+     * may not begin a write, but may still read the response. */
     struct fs_call *c = fs_call_begin(
         t->fs, req, caller == FS_TXN_CLOSES ? FS_CALL_CLOSES : FS_CALL_READS);
     if (c != NULL) {

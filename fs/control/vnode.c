@@ -1,4 +1,5 @@
-/* The kinds of virtual inodes, and the table of those that the kernel knows. */
+/* The kinds of virtual inodes, and the table of the virtual inodes that the
+ * kernel has looked up. */
 
 #include "fs/control/vnode.h"
 
@@ -53,8 +54,8 @@ static uint64_t hash_of(const struct fs_vnode *v)
 
 uint64_t fs_vnode_ino(const struct fs_vnode *v)
 {
-    /* The numbers of real files are below 2^53, so setting bit 61 avoids
-     * them. */
+    /* The inode numbers of real files are below 2^53, so setting bit 61 rules
+     * out a collision with them. */
     return hash_of(v) >> 2 | UINT64_C(1) << 61;
 }
 

@@ -13,26 +13,30 @@
 #include "fs/core/call.h"
 
 enum fs_vkind {
-    /* control.c; numbered from FS_CONTROL_ID_FIRST in this order. */
+    /* Implemented in control.c. Their node IDs count from FS_CONTROL_ID_FIRST,
+     * in this order. */
     FS_V_CONTROL,
     FS_V_STATUS,   /* lines of "name: value" */
-    FS_V_LEADER,   /* its name, its ID in hex, or "none" */
+    FS_V_LEADER,   /* the leader's name, its ID in hex, or "none" */
     FS_V_MEMBERS,  /* lines of "id name [leader] [self] [learner]" */
     FS_V_REVISION, /* this member's revision */
     FS_V_HEALTH,   /* "ok", or a line for each problem */
     FS_V_LOCKS,    /* a line for each lock holder and waiter */
     FS_V_METRICS,  /* the same as /metrics */
     FS_V_TXN,      /* fs/control/txn.h */
-    /* lease_dir.c; the first two are numbered from FS_LEASES_ID_FIRST. */
+    /* Implemented in lease_dir.c. The node IDs of the first two count from
+     * FS_LEASES_ID_FIRST. */
     FS_V_LEASES,
     FS_V_GRANT,
-    /* Its three files have the next IDs, and share its lookup count. */
+    /* A lease's directory. Its three files have the next node IDs, and share
+     * its lookup count. */
     FS_V_LEASE,
     FS_V_TTL,
     FS_V_GRANTED_TTL,
     FS_V_KEYS,
-    /* history.h. The low four bits go into st_ino and the handover state: 1 in
-     * log/, 2 at/ itself, 4 a directory, 8 %all. */
+    /* See history.h. The low four bits are flags: 1 for an entry of log/, 2 for
+     * at/ itself, 4 for a directory, 8 for %all. They are part of st_ino and of
+     * the handover state. */
     FS_V_PAST_FILE = 16,
     FS_V_LOG_FILE = 16 | 1,
     FS_V_AT = 16 | 2,
@@ -46,12 +50,13 @@ struct fs_vnode {
     enum fs_vkind kind;
     int64_t number;   /* lease ID, or revision in at/ and log/ */
     struct bytes key; /* for a directory, its key prefix */
-    struct stat attr; /* with st_mode 0, the kind's defaults apply */
+    struct stat attr; /* if st_mode is 0, the kind's defaults apply */
     fuse_ino_t id;    /* assigned by the table */
 };
 
-/* Each operation replies to the request, except `may` and `size`. If one is
- * NULL, the request is refused or gets a default (control_ops.c). */
+/* The operations of one kind of inode. Each replies to the request, except
+ * `may` and `size`. If one is NULL, the request is refused or gets a default
+ * reply (control_ops.c). */
 struct fs_vnode_ops {
     /* Like access(2): returns 0 or an errno. `may`, `lookup` and `open` are
      * required. */
@@ -79,7 +84,7 @@ struct fs_vkind_row {
     const struct fs_vnode_ops *ops; /* NULL for an unused kind */
     mode_t mode;
     enum fs_vkind parent; /* the kind of directory that contains it */
-    const char *name;     /* its name there; NULL if it has no fixed one */
+    const char *name;     /* its name in `parent`; NULL if not fixed */
 };
 extern const struct fs_vkind_row fs_vkinds[FS_VKINDS];
 
@@ -104,15 +109,16 @@ struct fs_vnodes {
 };
 void fs_vnode_insert(struct fs *fs, struct fs_vnode_slot *s);
 
-/* Returns false if the kernel has forgotten the inode. ret->key is valid until
- * it does. */
+/* Finds an inode by its node ID. Returns false if the kernel has forgotten the
+ * inode. ret->key is valid until the kernel forgets it. */
 bool fs_vnode_find(const struct fs *fs, fuse_ino_t id, struct fs_vnode *ret);
 /* Returns the attributes for an inode that has none of its own. */
 struct stat fs_vnode_default_attr(const struct fs *fs, enum fs_vkind kind);
 /* Returns st_ino for at/ and log/. It differs from that of the present file, or
  * tools such as diff would treat the two as the same file. */
 uint64_t fs_vnode_ino(const struct fs_vnode *v);
-/* Counts a lookup.  The kernel may cache the entry for cache_s seconds. */
+/* Fills in the entry for a reply, and increments the inode's lookup count. The
+ * kernel may cache the entry for cache_s seconds. */
 void fs_vnode_entry(struct fs *fs, const struct fs_vnode *v, double cache_s,
                     struct fuse_entry_param *ret);
 void fs_vnode_reply_entry(fuse_req_t req, const struct fs_vnode *v,
@@ -125,7 +131,8 @@ void fs_vnode_ask(struct fs_call *c, void (*next)(struct fs_call *c));
 
 /* --- open files (open_file.c) --- */
 
-/* The handover state has a section for each consecutive pair of these. */
+/* The handover state has one section for each consecutive pair of these
+ * types. */
 enum fs_vfile_type {
     FS_VFILE_TEXT,
     FS_VFILE_TXN,
@@ -133,7 +140,7 @@ enum fs_vfile_type {
     FS_VFILE_GRANT,  /* a stream that a write replaces */
     FS_VFILE_VALUE,  /* a file in at/; counted in fs->past_bytes */
     FS_VFILE_LOG,
-    FS_VFILE_LEASES /* the directory; `text` is an array of lease IDs */
+    FS_VFILE_LEASES /* leases/ itself; `text` is an array of lease IDs */
 };
 
 struct fs_vfile {
@@ -157,7 +164,7 @@ void fs_vfile_reply_open(fuse_req_t req, struct fuse_file_info *file,
 void fs_vfile_opened(struct fs_call *c, enum fs_vfile_type type,
                      struct bytes text);
 
-/* lease_dir.c: a write to leases/grant. */
+/* Handles a write to leases/grant (lease_dir.c). */
 void fs_grant_write(fuse_req_t req, struct bytes data,
                     const struct fuse_file_info *file);
 

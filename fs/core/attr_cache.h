@@ -13,8 +13,9 @@
 /* Returns the attribute timeout in seconds; 0 makes the kernel send GETATTR. */
 double fs_kept_attr_s(struct fs *fs, struct fs_node *n);
 /* Invalidates the cached attributes. Called when another client has changed the
- * file, and at an open if that change came before the kernel had the inode. The
- * notification takes no lock that a request may hold, and never blocks. */
+ * file, and again at an open if the kernel did not have the inode yet at that
+ * change. The notification takes no lock that a request may hold, and never
+ * blocks. */
 void fs_kept_attr_end(struct fs *fs, struct fs_node *n);
 
 #endif

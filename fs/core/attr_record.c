@@ -65,7 +65,8 @@ static void read_changed(struct bytes field, struct fs_record *ret)
     ret->changed_ns = reader_done(&r) ? ns : 0;
 }
 
-/* The lowest bit is FS_GIVEN_WRITTEN, the others are `raises`. */
+/* Reads the field TAG_CALL: flags, then `version`. The lowest bit of the flags
+ * is FS_GIVEN_WRITTEN, and the others are `raises`. */
 static void read_call(struct bytes field, struct fs_record *ret)
 {
     struct reader r = {.left = field};
@@ -140,7 +141,9 @@ bool fs_record_read(struct bytes from, struct fs_record *ret)
         const struct bytes field = read_sized(&r);
         if (tag == TAG_NUMBER && before.size + 1 < from.size &&
             found.others.size == 0) {
-            continue; /* the store checks only a number that comes first */
+            /* The store validates the inode number only if it is the first
+             * field, so ignore it elsewhere. */
+            continue;
         }
         if (found.others.size > 0) {
             found.others.size += before.size - r.left.size;

@@ -18,15 +18,15 @@ enum fs_given {
     FS_GIVEN_UID = 2,
     FS_GIVEN_GID = 4,
     FS_GIVEN_TIMES = 8,
-    FS_GIVEN_WRITTEN = 16 /* with TIMES: set by a write, not by utimes() */
+    FS_GIVEN_WRITTEN = 16 /* the times were set by a write, not by utimes() */
 };
 
-/* The inotify events of the call that wrote a record, where its revision does
- * not imply them. */
+/* The inotify events to raise for the system call that wrote an attribute
+ * record. They are stored because the revision alone does not imply them. */
 enum fs_raises {
     FS_RAISES_ATTRIB = 1,
-    FS_RAISES_MODIFY = 2, /* it set mtime alone */
-    FS_RAISES_ACCESS = 4, /* it set atime alone */
+    FS_RAISES_MODIFY = 2, /* the call set only mtime */
+    FS_RAISES_ACCESS = 4, /* the call set only atime */
     FS_RAISES_CLOSE_WRITE = 8,
     /* No events but those of the other flags, and CREATE for a new file.
      * Without this flag, a new value implies MODIFY and CLOSE_WRITE. */
@@ -46,10 +46,11 @@ static inline uint32_t fs_write_events(uint32_t raises)
 }
 
 struct fs_record {
-    uint64_t number; /* st_ino, chosen by the mount that created the file; 0:
-                        derived from the key's identity in the store */
-    uint32_t given;  /* bits of enum fs_given */
-    uint32_t mode;   /* permissions, setuid, setgid, sticky: 07777 */
+    /* The st_ino that the creating mount chose. If it is 0, st_ino is derived
+     * from the key's identity in the store. */
+    uint64_t number;
+    uint32_t given; /* bits of enum fs_given */
+    uint32_t mode;  /* permissions, setuid, setgid, sticky: 07777 */
     uint32_t uid, gid;
     uint32_t kind;     /* the file type, such as DT_LNK; 0: a regular file */
     uint32_t kind_sum; /* checksum of the value for which `kind` is valid */
@@ -57,10 +58,11 @@ struct fs_record {
     int64_t mtime_ns, atime_ns; /* Unix time */
     uint32_t sum; /* checksum of the value for which the times are valid, so
                      that any change of the value voids them */
-    int64_t changed_ns;  /* ctime; 0: not known */
-    uint32_t raises;     /* bits of enum fs_raises */
-    int64_t version;     /* the key's version for which those two are valid, as
-                            older writers copy them unchanged; 0: any */
+    int64_t changed_ns; /* ctime; 0: not known */
+    uint32_t raises;    /* bits of enum fs_raises */
+    /* The key's version for which `changed_ns` and `raises` are valid, or 0 for
+     * any. It is needed because older releases copy those fields unchanged. */
+    int64_t version;
     struct bytes xattrs; /* encoded as in xattr_codec.h; borrowed */
     struct bytes others; /* unknown fields, as they were read; borrowed */
 };
@@ -70,7 +72,7 @@ struct fs_record {
 bool fs_record_read(struct bytes from, struct fs_record *ret);
 /* Overwrites the attributes in `r` with those that `more` sets. */
 void fs_record_give(struct fs_record *r, const struct fs_record *more);
-/* Appends the record; nothing when it is empty. */
+/* Appends the encoded record to `to`. An empty record takes no bytes. */
 void fs_record_write(const struct fs_record *r, struct buf *to);
 
 #endif

@@ -26,7 +26,7 @@ void fs_author_of(struct fs *fs, uint32_t uid, uint32_t thread, struct buf *to)
 
 void fs_author_attach(struct fs_call *c)
 {
-    /* The kernel sends RELEASE by itself, with IDs of 0. */
+    /* A RELEASE has no calling process: the kernel sends it with IDs of 0. */
     const bool has_caller = c->kind != FS_CALL_CLOSES || c->who.thread != 0;
     if (has_caller && fs_request_may_write(&c->request)) {
         if (c->author.size == 0) {

@@ -16,9 +16,9 @@ enum fs_cache_policy fs_cache_policy_of(const struct fs *fs)
     if (o->consistency == FS_SERIALIZABLE) {
         return replays ? FS_CACHES_UNTIL_REPLAYED : FS_CACHES_NOTHING;
     }
-    /* The local names of keys=plain also change without a change of a key.
-     * Leases need replays, because only the replay of a rename moves the
-     * kernel's entry. */
+    /* The local names of keys=plain change without a change of any key, so they
+     * cannot be leased. Leases also need replays, because only the replay of a
+     * rename moves the kernel's dentry. */
     return o->kernel_cache && replays && !o->plain_keys &&
                    kv_allows_caches(fs->kv)
                ? FS_CACHES_UNDER_LEASES

@@ -16,7 +16,8 @@ void fs_fence_put(struct fs_fence *f, struct fs_request *r)
                   f->revision, &r->txn.spec);
     r->fence = f;
     if (f->step == FS_FENCE_AUTHORIZES) {
-        /* The store authorizes both branches, and takes the empty one. */
+        /* Without compares the store takes the empty branch, but it still
+         * authorizes both branches. */
         r->txn.spec.compares_count = 0;
     } else if (f->step == FS_FENCE_AS_MOUNT) {
         fs_author_drop_caller(&r->call, &f->author);

@@ -3,9 +3,9 @@
  * A name created in a directory that was just removed or renamed would recreate
  * that directory, or end up in another one that now has its name. So the change
  * is nested in transactions with two compares: that the directory has no key,
- * and that all its keys are newer than what the mount has seen, as they are
- * after a move. The change runs when both compares fail, because the store can
- * stop reading at the first key that fails one. */
+ * and that all its keys were created after the last revision that the mount has
+ * received, as they are after a move. The change runs when both compares fail,
+ * because the store can stop reading at the first key that fails one. */
 #ifndef FS_CORE_GUARD_H
 #define FS_CORE_GUARD_H
 
@@ -19,9 +19,10 @@ struct fs_guard_layer {
 
 struct fs_guard {
     struct buf below, end; /* the directory's key range */
-    uint64_t directory;    /* its inode; 0: the second compare is left out */
+    uint64_t directory;    /* its inode ID, or 0 to omit the second compare */
     struct fs_guard_layer layers[2]; /* the innermost first */
-    /* MISSED: the directory was not there, and nothing was done. */
+    /* FS_GUARD_MISSED means that the directory was gone, so the change did not
+     * run. */
     enum { FS_GUARD_NONE, FS_GUARD_SET, FS_GUARD_MISSED } state;
 };
 

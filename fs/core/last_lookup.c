@@ -1,6 +1,6 @@
-/* Records each thread's last LOOKUP. A request does not show whether it came by
- * path or by descriptor, so one that follows a LOOKUP of its inode is assumed
- * to be by path. */
+/* Records each thread's last LOOKUP. A FUSE request does not show whether the
+ * system call used a path or a descriptor. If it follows a LOOKUP of the same
+ * inode, a path is assumed. */
 
 #include "fs/core/call.h"
 

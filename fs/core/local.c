@@ -54,7 +54,8 @@ bool fs_key_is_directory(const struct fs *fs, struct bytes key)
     return is;
 }
 
-/* An empty file under a held name is local too: its contents follow. */
+/* An empty new file under a key that has a hold (local.h) is local too, because
+ * its contents are about to be written. */
 bool fs_local_takes(const struct fs *fs, struct bytes key, uint64_t size)
 {
     struct kv_item item;
@@ -155,7 +156,8 @@ void fs_local_release(struct fs *fs, struct fs_node *n)
     list_each (at, &fs->local.holds) {
         struct fs_hold *h = container_of(at, struct fs_hold, link);
         if (h->backup == l->item.ino) {
-            /* No editor drops its backup before it has saved. */
+            /* The backup is gone, so commit the rename now: an editor would
+             * have saved the file before removing its backup. */
             fs_hold_schedule(fs, h, fs->now_ns);
         }
     }
@@ -223,7 +225,8 @@ void fs_hold_remove(struct fs *fs, struct fs_hold *h)
     buf_fini(&h->key);
     buf_fini(&h->author);
     free(h);
-    fs_timer_set(fs, &fs->local.due, fs->now_ns); /* calls may wait for it */
+    /* Run the timer now, because calls may be waiting for this hold to end. */
+    fs_timer_set(fs, &fs->local.due, fs->now_ns);
 }
 
 void fs_hold_schedule(struct fs *fs, struct fs_hold *h, int64_t due_ns)
@@ -271,7 +274,8 @@ void fs_local_override(const struct fs *fs, struct bytes key,
     }
 }
 
-/* Replaces the compare by one with a fixed result: no revision is -1. */
+/* Replaces the compare by one whose result is always `holds`. It compares with
+ * -1, which is never a revision. */
 static void decide(struct kv_compare *c, bool holds)
 {
     *c = (struct kv_compare){.keys = {.key = c->keys.key},
@@ -286,7 +290,9 @@ void fs_hold_translate(const struct fs *fs, struct kv_compare *c)
     const struct fs_hold *h = fs_hold_find(fs, c->keys.key);
     if (h != NULL && !compare_holds_absent(c)) {
         decide(c, false);
-    } else if (h != NULL) { /* the key is unchanged, or deleted by now */
+    } else if (h != NULL) {
+        /* The compare holds if the key is unchanged since the hold began, or
+         * was deleted. */
         *c = (struct kv_compare){.keys = c->keys,
                                  .target = KV_COMPARE_MOD,
                                  .result = KV_COMPARE_LESS,

@@ -1,6 +1,6 @@
-/* Local names and holds in the handover state. They are listed by key, in the
- * format of 0.3.0. That release had no inode for some of them, so the loader
- * creates those. */
+/* Saves and restores local names and holds for a handover. They are listed by
+ * key, in the format of 0.3.0. That release had no inode for some local names,
+ * so loading creates the missing inodes. */
 
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"
@@ -68,7 +68,8 @@ void fs_locals_carry(struct fs_carry *c)
     }
     CARRY(c, present);
     if (!present || !fs->options.plain_keys) {
-        c->from.failed |= present; /* the names would be lost */
+        /* Without keys=plain, the saved local names would be lost. */
+        c->from.failed |= present;
         return;
     }
     CARRY(c, fs->local.revision);

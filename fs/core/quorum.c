@@ -8,16 +8,18 @@
 #include "fs/core/target.h"
 
 #define SECOND_NS INT64_C(1000000000)
-#define POLL_NS   (SECOND_NS / 4) /* for a leader, while there is one */
+/* How often the mount checks that there is still a leader. */
+#define POLL_NS (SECOND_NS / 4)
 
-/* How long a call on the mount point waits for the store. The shorter time
- * applies if the store has no leader, or has just failed to respond. */
+/* How long a call on the mount point itself, such as statfs, waits for the
+ * store. The shorter time applies if the store has no leader, or has just
+ * failed to respond. */
 #define BRIEF_WAIT_NS   (SECOND_NS / 2)
 #define BRIEFER_WAIT_NS (SECOND_NS / 10)
 /* Two requests of one system call are less than this far apart. */
 #define SAME_CALL_NS SECOND_NS
 
-/* Notices the loss and the return of a leader, even while no call arrives. */
+/* Detects the loss and the return of a leader, even while no call arrives. */
 static void on_poll(struct fs *fs, struct fs_timer *timer)
 {
     if (!fs->stopping) {

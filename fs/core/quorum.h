@@ -7,8 +7,8 @@
 /* Whether a write that begins now may succeed: there is a leader, or one is
  * expected soon and calls wait for it.  Otherwise writes fail with EROFS. */
 bool fs_is_writable(struct fs *fs);
-/* Starts polling for a leader, so that fs_is_writable() knows how long there
- * has been none even if the store does not report that. */
+/* Starts polling for a leader, so that fs_is_writable() can measure the time
+ * without one even if the store does not report it. */
 void fs_poll_leader(struct fs *fs);
 
 /* Returns the Unix time, in seconds, since which the mount has shown the last
@@ -16,7 +16,7 @@ void fs_poll_leader(struct fs *fs);
 int64_t fs_stale_since_s(const struct fs *fs, const struct kv_status *status);
 /* Whether consistency=available has fallen back to the last known state. */
 bool fs_is_stale(const struct fs *fs);
-/* The same, for consistency=serializable too. */
+/* Like fs_is_stale(), but also for consistency=serializable. */
 bool fs_is_cut_off(const struct fs *fs);
 struct fs_carry;
 void fs_stale_carry(struct fs_carry *c);
@@ -25,8 +25,8 @@ int64_t fs_read_timeout_ms(const struct fs *fs);
 /* The deadline of a call that begins now. */
 int64_t fs_call_deadline_ns(struct fs *fs, enum fs_call_kind kind);
 
-/* Shortens the deadline of a call on the mount point, such as those of df and
- * stat. When it passes, the call continues with `fallback`. */
+/* Shortens the deadline of a call on the mount point itself, such as those of
+ * df and stat. When the deadline passes, the call continues with `fallback`. */
 void fs_call_hurry(struct fs_call *c, fs_fallback *fallback);
 
 #endif

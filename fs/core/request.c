@@ -54,7 +54,7 @@ void fs_request_retry_in(struct fs_request *r, int64_t delay_ns)
     fs_timer_set(r->fs, &r->retry, r->fs->now_ns + delay_ns);
 }
 
-/* Notes for the log which permission was missing. */
+/* Records which permission was missing, for the log. */
 static void note_denial(const struct fs_request *r)
 {
     if (r->type == FS_REQUEST_TXN) {
@@ -97,7 +97,8 @@ static void on_response(struct kv_call *call)
     if (r->ops->waits_for_leader && r->canceled == ST_OK &&
         ((st == ST_NO_LEADER && fs_is_writable(fs)) ||
          st == ST_AUTH_OLD_REVISION)) {
-        fs_request_retry_in(r, FS_ELECTION_LOOK_NS); /* nothing was done */
+        /* A retry is safe, because the store has applied nothing. */
+        fs_request_retry_in(r, FS_ELECTION_LOOK_NS);
         return;
     }
     if (st == ST_DENIED) {
@@ -167,9 +168,10 @@ bool fs_request_cancel(struct fs_request *r, enum status why)
     }
     r->canceled = why;
     if (r->sent) {
-        kv_cancel(r->kv, &r->call); /* the response follows */
+        kv_cancel(r->kv, &r->call); /* on_response() is still called */
     } else if (busy) {
-        /* It spent all its time waiting for a leader. */
+        /* The request was waiting for a retry, so a timeout means that there
+         * was no leader. */
         fs_request_stop(r);
         r->ops->done(r, why == ST_TIMEOUT ? ST_NO_LEADER : why);
     }

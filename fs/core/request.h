@@ -14,16 +14,19 @@
 #include "fs/core/fence.h"
 
 struct fs_request_ops {
-    /* st: the store's status; for a canceled request that failed, the reason
-     * for the cancellation. */
+    /* Called when the request has finished. `st` is the store's status or, if
+     * the request failed after it was canceled, the reason for the
+     * cancellation. */
     void (*done)(struct fs_request *r, enum status st);
     /* The retry timer has fired. */
     void (*retry)(struct fs_request *r);
-    /* The deadline has passed.  NULL: it is canceled with ST_TIMEOUT. */
+    /* Called when the deadline has passed. If this is NULL, the request is
+     * canceled with ST_TIMEOUT. */
     void (*expired)(struct fs_request *r);
     /* Replaces done() once the mount is closed.  May be NULL. */
     void (*abandoned)(struct fs_request *r);
-    /* An election or a change of roles causes a retry, not an error. */
+    /* If set, an election or a change of roles causes a retry instead of an
+     * error. */
     bool waits_for_leader;
 };
 
@@ -31,14 +34,14 @@ enum fs_request_type { FS_REQUEST_RANGE, FS_REQUEST_TXN, FS_REQUEST_LEASE };
 
 struct fs_request {
     union {
-        struct kv_call call; /* the head of each of the others */
+        struct kv_call call; /* the first member of the three structs below */
         struct kv_range range;
         struct kv_txn txn;
         struct kv_lease lease;
     };
     enum fs_request_type type;
     struct kv_caller caller; /* storage for call.caller */
-    struct fs_guard guard;   /* of a transaction */
+    struct fs_guard guard;   /* used only for a transaction */
     struct fs_fence *fence;  /* wraps the transaction in flight; or NULL */
 
     struct fs *fs;
@@ -46,7 +49,7 @@ struct fs_request {
     const struct fs_request_ops *ops;
     bool sent;
     enum status canceled; /* the reason; ST_OK: not canceled */
-    int64_t deadline_ns;  /* 0: only call.timeout_ms limits it */
+    int64_t deadline_ns;  /* if 0, only call.timeout_ms applies */
     uint32_t progress;    /* call.progress when the deadline was set */
     struct fs_timer deadline, retry;
 };
@@ -63,17 +66,17 @@ void fs_request_prepare(struct fs_request *r, enum fs_request_type type);
 void fs_request_send(struct fs_request *r);
 void fs_request_retry_in(struct fs_request *r, int64_t delay_ns);
 
-/* Whether it may make a revision. */
+/* Whether the request may change the store, and so create a revision. */
 bool fs_request_may_write(const struct fs_request *r);
 
-/* Whether it is sent or waits for a retry. */
+/* Whether the request is in flight or waits for a retry. */
 static inline bool fs_request_is_busy(const struct fs_request *r)
 {
     return r->sent || heap_has(&r->retry.node);
 }
 
-/* Returns false if the request was not busy; done() is then not called. A
- * canceled write may still be committed. */
+/* Cancels the request. Returns false if it was not busy; done() is then not
+ * called. A canceled write may still be committed. */
 bool fs_request_cancel(struct fs_request *r, enum status why);
 /* Called when the mount closes. Stops the timers and cancels the request. */
 void fs_request_abandon(struct fs_request *r);

@@ -13,9 +13,10 @@
 #include "lib/base/codec.h"
 #include "lib/base/payload.h"
 
-/* Each change of the state needs a version, and a new field is read only from
- * that version on. All versions are read, and the newest is written. 0.3.0
- * reads up to version 4, so a later one rules out a reload back to it. */
+/* Each change to the format needs a new version, and a new field is read only
+ * from that version on. All versions are read, and the newest is written.
+ * Release 0.3.0 reads up to version 4, so a higher version prevents a reload
+ * back to that release. */
 #define FS_CARRY_VERSION_MIN   2 /* 0.2.0 */
 #define FS_CARRY_WRITTEN_TIMES 3 /* fs_node.written_ns */
 #define FS_CARRY_END_REASONS   3 /* fs_node.state, .last_value; fs_op.raises */
@@ -47,7 +48,9 @@ void fs_carry_bool(struct fs_carry *c, bool *v);
 void fs_carry_buf(struct fs_carry *c, struct buf *b);
 void fs_carry_payload(struct fs_carry *c, struct payload **p);
 void fs_carry_timer(struct fs_carry *c, struct fs_timer *timer);
-void fs_carry_record(struct fs_carry *c, struct fs_record *r); /* its numbers */
+/* Saves or restores an attribute record, without its byte strings, `raises` and
+ * `version`. */
+void fs_carry_record(struct fs_carry *c, struct fs_record *r);
 
 /* Selects one of the functions above by type. Enums count as numbers. */
 #define CARRY(c, what)                                                         \
@@ -62,19 +65,20 @@ void fs_carry_record(struct fs_carry *c, struct fs_record *r); /* its numbers */
         struct fs_timer *: fs_carry_timer,                                     \
         struct fs_record *: fs_carry_record)((c), &(what))
 
-/* The number of elements that follow; 0 if the input is too short for them. */
+/* Saves or restores the number of elements that follow, and returns it. Returns
+ * 0 if the input is too short for that many. */
 size_t fs_carry_count(struct fs_carry *c, size_t count);
 size_t fs_carry_list(struct fs_carry *c, const struct list *l);
 
-/* A reference to an inode, or NULL. Reading finds an inode that is already
- * loaded, and does not hold it. */
+/* Saves or restores a pointer to an inode, which may be NULL. The inode must
+ * have been restored already, and its reference count is not changed. */
 void fs_carry_node(struct fs_carry *c, struct fs_node **n);
-/* The same, but reading holds the inode. */
+/* Like fs_carry_node(), but restoring takes a reference to the inode. */
 void fs_carry_held(struct fs_carry *c, struct fs_node **n);
 
 /* --- the state of each module --- */
 
-void fs_nodes_carry(struct fs_carry *c);       /* inode.c; first */
+void fs_nodes_carry(struct fs_carry *c);       /* inode.c; before the others */
 void fs_handles_carry(struct fs_carry *c);     /* handover_files.c */
 void fs_listings_carry(struct fs_carry *c);    /* listing.c */
 void fs_inheritance_carry(struct fs_carry *c); /* lease_inherit.c */

@@ -7,7 +7,8 @@
 
 /* Fills fs->temp_names from the options. */
 void fs_temp_names_init(struct fs *fs);
-/* Whether the key's last component matches.  False without keys=plain. */
+/* Whether the key's last component matches a pattern for temporary names.
+ * Always false without keys=plain. */
 bool fs_is_temp_name(const struct fs *fs, struct bytes key);
 
 #endif

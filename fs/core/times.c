@@ -5,8 +5,8 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 
-/* A clock that is further ahead than this is assumed to be wrong, and
- * ignored. */
+/* A timestamp that is further ahead of this machine's clock than this is
+ * assumed to be wrong, and ignored. */
 #define SKEW_MAX_NS INT64_C(600000000000)
 
 #define TIMES ((uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN))
@@ -75,13 +75,15 @@ uint32_t fs_times_sum(const struct kv_item *item)
     return crc32c(0, (struct bytes){bytes, sizeof bytes});
 }
 
-/* Whether the last change of the key itself wrote this record. */
+/* Whether the attribute record `r` was written by the key's most recent
+ * change. */
 static bool is_current(const struct kv_item *item, const struct fs_record *r)
 {
     if (item->attrs_older) {
         return false;
     }
-    /* A move gives the key another version. */
+    /* A move changes the key's version, so for a moved key the times are
+     * compared instead. */
     return item->written_ns != 0
                ? item->changed_ns == item->written_ns
                : r->version == 0 || r->version == item->version;
@@ -133,7 +135,7 @@ void fs_times_keep(const struct fs *fs, const struct fs_node *n,
                  : n->version == 0         ? 0
                                            : after(n->version);
     if (n->directory) {
-        return; /* its mtime is not the marker's */
+        return; /* a directory's mtime is not taken from its marker */
     }
     const bool has = (n->record.given & FS_GIVEN_TIMES) != 0;
     r->given = (r->given & ~TIMES) | (has ? n->record.given & TIMES : TIMES);
@@ -156,8 +158,9 @@ void fs_times_merge(const struct fs_node *n, const struct fs_record *pending,
     const int64_t ctime_ns = fs_ctime_of(n);
     r->changed_ns = ctime_ns;
     fs_record_give(r, pending);
-    /* An mtime later than the ctime was set by a program, so it says nothing
-     * about the order of writes. */
+    /* Move the pending write's mtime past that of a write committed meanwhile.
+     * An mtime later than the ctime is ignored: a program set it, so it does
+     * not show the order of writes. */
     if (fs_node_exists(n) && (pending->given & FS_GIVEN_WRITTEN) != 0 &&
         pending->mtime_ns <= mtime_ns && mtime_ns <= ctime_ns) {
         r->mtime_ns = r->atime_ns = after(ctime_ns);

@@ -2,16 +2,16 @@
  *
  * The mount that serves a call reads its clock, and commits that time with the
  * change, in the attribute record. The store's commit time is used for changes
- * that write no record: a put through the API, a rename, a change of a
- * directory's entries. So all mounts compute the same times from the same
+ * that write no attribute record: a put through the API, a rename, a change of
+ * a directory's entries. So all mounts compute the same times from the same
  * item. */
 #ifndef FS_CORE_TIMES_H
 #define FS_CORE_TIMES_H
 
 #include "fs/core/inode.h"
 
-/* Returns the time for a call: this machine's clock, but later than `after_ns`
- * and than every change that the mount has seen. */
+/* Returns the timestamp for a change: this machine's time, but later than
+ * `after_ns` and than every change that the mount has received. */
 int64_t fs_clock_next(struct fs *fs, int64_t after_ns);
 void fs_clock_saw(struct fs *fs, int64_t time_ns);
 
@@ -20,24 +20,28 @@ int64_t fs_ctime_of(const struct fs_node *n);
 
 /* Returns the value that fs_record.sum must have for the times to be valid. */
 uint32_t fs_times_sum(const struct kv_item *item);
-/* Clears the fields of the item's record that belong to an earlier version, and
- * sets changed_ns to the ctime, or to 0 if the ctime is item->mtime_ns. */
+/* Clears the fields of `r`, the item's attribute record, that belong to an
+ * earlier version of the key. Sets r->changed_ns to the ctime, or to 0 if the
+ * ctime is item->mtime_ns. */
 void fs_times_resolve(const struct kv_item *item, struct fs_record *r);
-/* The enum fs_raises of the call that made this version; 0: not known. */
+/* Returns the enum fs_raises bits of the call that wrote this version of the
+ * key, or 0 if they are unknown. */
 uint32_t fs_raises_of(const struct kv_item *item);
 /* The same for a version that this mount sees as a new file or a new value. It
  * may stand for several revisions, if the mount catches up without history. */
 uint32_t fs_raises_of_write(const struct kv_item *item);
 
-/* Prepares `r` as the record of the inode's next version, with the inode's
- * current times. */
+/* Prepares `r` as the attribute record of the inode's next version, with the
+ * inode's current times. */
 void fs_times_keep(const struct fs *fs, const struct fs_node *n,
                    struct fs_record *r);
-/* The same for a change of attributes, which advances the ctime. */
+/* Like fs_times_keep(), but advances the ctime, as a change of attributes
+ * does. */
 void fs_times_change(struct fs *fs, const struct fs_node *n,
                      struct fs_record *r);
-/* Applies unpublished attributes to `r`, the inode's record. A write gets a
- * later mtime if another write was committed since. */
+/* Applies the unpublished attributes `pending` to `r`, the inode's attribute
+ * record. A pending write gets a later mtime if another write was committed
+ * after it. */
 void fs_times_merge(const struct fs_node *n, const struct fs_record *pending,
                     struct fs_record *r);
 

@@ -11,7 +11,7 @@ bool fs_xattrs_next(struct reader *r, struct fs_xattr *ret)
     const uint64_t size = read_varint(r);
     ret->removed = size == 0;
     ret->value = size > r->left.size + 1
-                     ? read_bytes(r, SIZE_MAX) /* which fails */
+                     ? read_bytes(r, SIZE_MAX) /* fails the reader */
                      : read_bytes(r, ret->removed ? 0 : (size_t)size - 1);
     return reader_ok(r);
 }

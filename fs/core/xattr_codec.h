@@ -1,8 +1,9 @@
 /* Encodes a file's set of extended attributes for the attribute record
  * (fs/core/attr_record.h), and lists of changes to such a set.
  *
- * Each entry is the name with its size, a varint, and the value. The varint is
- * the value's size plus 1, or 0 for a removal. This module does no I/O. */
+ * Each entry consists of the length-prefixed name, a varint, and the value. The
+ * varint is the value's size plus 1, or 0 for a removal. This module does no
+ * I/O. */
 #ifndef FS_CORE_XATTR_CODEC_H
 #define FS_CORE_XATTR_CODEC_H
 
@@ -10,8 +11,8 @@
 
 #include "lib/base/codec.h"
 
-/* The limit on the total size of a file's names, with their NULs, and
- * values. */
+/* The limit on the total size of a file's extended attributes: their values,
+ * and their names with a NUL each. */
 #define FS_XATTRS_MAX 65536
 
 struct fs_xattr {
@@ -26,8 +27,9 @@ bool fs_xattrs_find(struct bytes set, struct bytes name, struct fs_xattr *ret);
 /* Appends all names, each ended by a NUL. */
 void fs_xattrs_names(struct bytes set, struct buf *to);
 void fs_xattrs_add(const struct fs_xattr *x, struct buf *to);
-/* The first function appends the set that results from applying `changes`. The
- * second merges two lists of changes, and so keeps the removals. */
+/* fs_xattrs_change() appends the set that results from applying `changes`.
+ * fs_xattrs_change_more() merges two lists of changes, and so keeps the
+ * removals. */
 void fs_xattrs_change(struct bytes set, struct bytes changes, struct buf *to);
 void fs_xattrs_change_more(struct bytes before, struct bytes changes,
                            struct buf *to);

@@ -53,9 +53,10 @@ static int64_t revision_of(const struct fs_handle *h)
 }
 
 /* Handles the response to a fetch. If the handle's revision was compacted, or
- * the file had another name then, the newest revision is tried. Its start is
- * used if that matches the checksum; otherwise all of it is, provided that the
- * handle has not shown any bytes. */
+ * the file had another name then, the newest value is fetched instead. If that
+ * value begins with the expected bytes, by checksum, only those are used.
+ * Otherwise the whole value is used, provided that nothing was read through the
+ * handle. */
 static void fetched(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -63,13 +64,15 @@ static void fetched(struct fs_call *c)
     const struct kv_range_result *r = &c->range.result;
     const enum status st = fs_call_status(c);
     const bool answered = st == ST_OK || st == ST_COMPACTED;
-    /* The file's newest value is at this revision; 0: at the current one. */
+    /* The revision that has the file's newest value; 0 means the current
+     * revision. */
     const int64_t newest =
         fs_node_is_removed(c->node) ? c->node->mod_revision : 0;
     const bool is_newest = range->revision == newest;
     if (!fs_node_shows(c->node, h) || fs_handle_before(h)->size == 0 ||
         (!is_newest && range->revision != revision_of(h))) {
-        c->after(c); /* which fetches again if necessary */
+        /* Restart the operation, which fetches again if necessary. */
+        c->after(c);
         return;
     }
     struct kv_item item = {0};
@@ -108,6 +111,8 @@ void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
     }
     struct kv_range_spec *range = fs_call_read(c, h->node);
     range->revision = revision_of(h);
-    range->serializable = true; /* this mount has seen the revision */
+    /* A serializable read is enough, because this mount has already received
+     * that revision. */
+    range->serializable = true;
     fs_call_ask(c, fetched);
 }

@@ -5,10 +5,11 @@
 #include "fs/core/inode.h"
 
 struct fs_file_part {
-    struct fs_handle *latest; /* the last one to get a value; or NULL */
+    struct fs_handle *latest; /* the handle that last got a value, or NULL */
     uint64_t rewritten; /* fs->uses when this mount last replaced its value */
     bool stale_pages;   /* the kernel has cached pages of another value */
-    /* The lease that a new file gets with its name; or NULL. */
+    /* The lease that a new file inherits from the previous file of that name,
+     * or NULL. */
     struct fs_inheritance *inherited;
 };
 

@@ -5,7 +5,7 @@
  * the descriptors of the processes that may have a copy: those that opened the
  * file, wrote to it or are closing it, and their children since the open. The
  * descriptor being closed has already left its table. A process whose parent
- * has exited is in no list of children. It is found as an ancestor of the
+ * has exited is not among those children. It is found as an ancestor of the
  * closing process, or among the processes that are newer than the open.
  *
  * Descriptions of one file are distinguished by their access mode and offset,
@@ -24,8 +24,8 @@
 #define PROCESSES_MAX   64
 #define DESCRIPTORS_MAX 32
 #define BUDGET          1500 /* roughly in system calls: a few ms */
-#define CHEAP           64   /* for the first attempt to find children */
-#define ORPHANS_BUDGET  300  /* at most, for unrelated processes */
+#define CHEAP           64   /* budget of the first attempt to find children */
+#define ORPHANS_BUDGET  300  /* the most that held_by_orphan() may spend */
 
 struct search {
     const struct fs *fs;
@@ -34,7 +34,9 @@ struct search {
     size_t groups_count;
     struct fs_descriptor found[DESCRIPTORS_MAX];
     size_t found_count;
-    uint32_t newest; /* thread IDs up to this one are checked; 0: unknown */
+    /* Thread IDs up to this one have been checked. It is 0 if the newest ID is
+     * unknown. */
+    uint32_t newest;
     size_t budget;
     bool incomplete; /* a process or its descriptors could not be read */
 };
@@ -94,8 +96,8 @@ static void scan_descriptors(struct search *s, uint32_t group, uint32_t waits)
     }
 }
 
-/* Counts the file's handles that the processes of the search use with the same
- * access mode. */
+/* Counts s->of, and the file's other handles that have the same access mode and
+ * are used by a process in s->groups. */
 static size_t count_handles(const struct search *s)
 {
     size_t count = 0;
@@ -149,8 +151,8 @@ static bool add_newer(struct search *s, size_t limit)
     return true;
 }
 
-/* Finds children by reading the list of each thread of the process. Returns
- * false if that fails or would cost more than `limit`. */
+/* Finds the process's children in /proc/PID/task/TID/children. Returns false if
+ * that fails or would cost more than `limit`. */
 static bool add_children(struct search *s, uint32_t group, size_t limit)
 {
     uint32_t children[PROCESSES_MAX];
@@ -165,8 +167,9 @@ static bool add_children(struct search *s, uint32_t group, size_t limit)
     return count != FS_UNSEEN;
 }
 
-/* Either method may be the cheaper one, so each is first tried with a small
- * budget. `threaded`: the process is known to have several threads. */
+/* Adds the process's children to the search. Either add_newer() or
+ * add_children() may be cheaper, so each is first tried with a small budget.
+ * `threaded` means that the process is known to have several threads. */
 static bool add_forked(struct search *s, uint32_t group, bool threaded)
 {
     const size_t cheap = s->budget < CHEAP ? s->budget : CHEAP;
@@ -175,8 +178,8 @@ static bool add_forked(struct search *s, uint32_t group, bool threaded)
            add_children(s, group, s->budget);
 }
 
-/* Whether the process started between the open and the closing process, judged
- * by its ID, which may have wrapped around. */
+/* Whether the process started after the open and before the process `closer`.
+ * This is judged by process IDs, which may have wrapped around. */
 static bool is_newer(const struct search *s, uint32_t group, uint32_t closer)
 {
     const uint32_t from = s->of->newest;
@@ -195,10 +198,10 @@ static void add_ancestors(struct search *s, uint32_t closer)
     }
 }
 
-/* Searches the newer processes that were in no list of children. Most of them
- * are unrelated, and on a busy machine no close would publish if all had to be
- * checked. So an unfinished search only delays a write that empties the
- * file. */
+/* Searches the processes that started after the open and were not found as
+ * children. Most are unrelated, and on a busy machine no close would publish if
+ * all had to be checked. So an unfinished search counts as FS_HELD_NOT, unless
+ * the write buffer empties the file. */
 static enum fs_held held_by_orphan(struct search *s)
 {
     const struct fs_system *system = &s->fs->system;

@@ -13,8 +13,8 @@
 struct fs_inheritance {
     struct list link; /* in fs->inheritances, oldest first */
     struct buf key;
-    struct buf backup; /* empty: none */
-    int64_t lease;     /* 0: it has expired */
+    struct buf backup; /* key of the backup file; empty if none */
+    int64_t lease;     /* 0 if the lease has expired */
     uint32_t process;
     int64_t until_ns;
 
@@ -49,7 +49,7 @@ void fs_inheritance_fini(struct fs *fs)
     }
 }
 
-/* Also drops the entries that have expired. */
+/* Returns the entry for the key, or NULL. Also drops all expired entries. */
 static struct fs_inheritance *find(struct fs *fs, struct bytes key)
 {
     struct fs_inheritance *found = NULL;

@@ -17,15 +17,15 @@ struct fs_inheritance;
 /* Remembers the lease of the file c->target, which the call is about to remove
  * or to rename to c->other. */
 void fs_inheritance_leave(struct fs_call *c);
-/* Returns what the thread's process remembered for `key`, or NULL. The caller
- * owns the result. */
+/* Removes and returns the lease that fs_inheritance_leave() recorded for `key`
+ * and the thread's process, or returns NULL. The caller owns the result. */
 struct fs_inheritance *fs_inheritance_take(struct fs *fs, struct bytes key,
                                            uint32_t thread);
 /* Gives `b`, which may be NULL, to a new file for its first publication. */
 void fs_inheritance_attach(struct fs_node *n, struct fs_inheritance *b);
-/* Attaches the lease to the new file's put. Returns the number of operations, 0
- * or 1, that it has put in `ret` to detach the lease from the backup. They
- * point into `b`, which must outlive the request. */
+/* Attaches the lease to the new file's put. If the lease must be detached from
+ * a backup, writes an operation for that to `ret` and returns 1; otherwise
+ * returns 0. The operation points into `b`, which must outlive the request. */
 size_t fs_inheritance_give(struct fs_inheritance *b, struct kv_put *put,
                            struct kv_op *ret);
 /* Called when the store reports that the lease has expired. */

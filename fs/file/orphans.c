@@ -10,14 +10,15 @@
 #include "lib/base/must.h"
 #include "lib/base/payload.h"
 
-/* The kernel forgets most removed files sooner: those are never fetched. */
+/* The delay before a removed file's value is fetched. The kernel forgets most
+ * removed files sooner, so those need no fetch. */
 #define DELAY_NS  20000000LL
 #define QUEUE_MAX 4096
 #define BYTES_MAX (UINT64_C(64) << 20)
 
 struct fs_orphans {
     struct fs_request request;
-    struct buf key;   /* of the request */
+    struct buf key;   /* the key that `request` reads */
     uint64_t fetched; /* the inode that the request is for */
     size_t first, count;
     struct {
@@ -88,7 +89,8 @@ void fs_orphan_add(struct fs *fs, struct fs_node *n)
         (fs->options.no_open && (!n->seen || n->last_value != NULL))) {
         return;
     }
-    /* On a noopen mount it may be open, and no handle has the value. */
+    /* On a noopen mount, fetch at once: the file may be open, and no handle
+     * keeps its value. */
     const int64_t delay_ns = fs->options.no_open ? 0 : DELAY_NS;
     if (fs->orphans == NULL) {
         fs->orphans = xcalloc(1, sizeof *fs->orphans);
@@ -110,12 +112,13 @@ static void on_read(struct fs_call *c)
 {
     const enum status st = fs_call_status(c);
     struct kv_item item;
-    if (fs_node_last_item(c->node, &item)) { /* it may have been written */
+    if (fs_node_last_item(c->node, &item)) {
+        /* A local write may have set the last value during the request. */
         c->with_item(c, &item);
     } else if (st == ST_OK && c->range.result.items_count > 0) {
         c->with_item(c, &c->range.result.items[0]);
     } else if (st == ST_OK || st == ST_COMPACTED) {
-        fs_reply_errno(c, ESTALE); /* the kernel walks again */
+        fs_reply_errno(c, ESTALE); /* the kernel repeats the path walk */
     } else {
         fs_reply_status(c, st);
     }

@@ -8,18 +8,20 @@
 
 #include "fs/core/call.h"
 
-/* Called when the file has just lost its name. */
+/* Schedules the fetch of the last value. Called when the file has just lost its
+ * name. */
 void fs_orphan_add(struct fs *fs, struct fs_node *n);
-/* Calls `next` with the last value of c->node, or ends the call. */
+/* Calls `next` with the last value of c->node, or replies with an error. */
 void fs_orphan_read(struct fs_call *c,
                     void (*next)(struct fs_call *c,
                                  const struct kv_item *item));
-/* Whether the call may start writing to c->node: it found the file by name, or
- * the file is open. A write through a bind mount alone is refused, because the
- * caller would assume that the data was stored. */
+/* Whether the call may start writing to the removed file c->node: either the
+ * call found the file by name, or the file is open. A write through a bind
+ * mount alone is refused, because the caller would assume that the data was
+ * stored. */
 bool fs_orphan_takes_writes(const struct fs_call *c);
-/* The first is called when the mount closes, the second after its inodes were
- * freed. */
+/* fs_orphans_stop() is called when the mount closes, and fs_orphans_free()
+ * after its inodes were freed. */
 void fs_orphans_stop(struct fs *fs);
 void fs_orphans_free(struct fs *fs);
 

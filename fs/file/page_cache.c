@@ -30,7 +30,7 @@ void fs_page_cache_share(const struct fs_handle *h)
     }
 }
 
-/* The size of the largest write buffer; 0: there is none. */
+/* Returns the size of the file's largest write buffer, or 0 if it has none. */
 static uint64_t written_size(const struct fs_node *n)
 {
     uint64_t size = 0;
@@ -44,7 +44,8 @@ static uint64_t written_size(const struct fs_node *n)
     return size;
 }
 
-/* Whether a handle shows a committed value, or the thread's next one would. */
+/* Whether any handle of the file shows a committed value rather than a write
+ * buffer, or a new open by the thread would. */
 static bool shows_committed(const struct fs_node *n, uint32_t thread)
 {
     list_each (at, &n->handles) {
@@ -74,12 +75,13 @@ bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread, struct stat *attr)
     return resizes || stale;
 }
 
-/* The kernel hands a reply to its caller, but does not store it, if the inode
- * was invalidated since the request. This notification takes no lock. */
+/* If the inode is invalidated while a request is in flight, the kernel passes
+ * the reply's attributes to the caller but does not cache them. The
+ * invalidation takes no lock. */
 void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n)
 {
     if (fs->mount_point != NULL && written_size(n) > n->size) {
-        /* It fails only if the kernel has no such inode. */
+        /* The call fails only if the kernel has no such inode. */
         (void)fuse_lowlevel_notify_inval_inode(fs->session, n->id, -1, 0);
     }
 }

@@ -12,21 +12,22 @@
 /* Whether the handle's reads go through the page cache (data=pages). The kernel
  * then allows shared mappings, so a handle that can write is never cached. */
 bool fs_handle_is_cached(const struct fs_handle *h);
-/* Called when the handle has a new value. If it is cached, the file's other
- * cached handles move to that value too. */
+/* Called when the handle has a new value. If the handle uses the page cache,
+ * the file's other handles that use it switch to that value too. */
 void fs_page_cache_share(const struct fs_handle *h);
 
-/* Adjusts committed attributes that no program will see, so that the kernel's
- * size covers unpublished writes and stale pages are dropped. The size follows
- * an unpublished truncation only if no handle shows the committed value, and
- * the next open by `thread` would not either. Returns true if the attributes
- * were changed; they must then not be cached. */
+/* Adjusts the committed attributes in a reply that only the kernel will use, so
+ * that the kernel's file size covers unpublished writes and it drops stale
+ * pages. The size reflects an unpublished truncation only if no handle shows
+ * the committed value, and the next open by `thread` would not either. Returns
+ * true if the attributes were changed; they must then not be cached. */
 bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread,
                           struct stat *attr);
-/* Called before a reply with committed attributes that a program does see.
- * Keeps the kernel from shrinking its size below a write buffer's. */
+/* Keeps the kernel from shrinking the file's size below that of a write buffer.
+ * Called before a reply whose committed attributes are passed to a program, and
+ * so cannot be adjusted. */
 void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n);
-/* Whether the kernel has cached pages of another value than the newest. */
+/* Whether the kernel has cached pages of an outdated value. */
 bool fs_page_cache_is_stale(const struct fs_node *n);
 
 #endif

@@ -8,8 +8,8 @@
 
 /* Where the last read ended. */
 enum fs_read_end {
-    FS_READ_INSIDE, /* before the end, or there was none */
-    FS_READ_AT_END, /* exactly at the end, which the program cannot tell */
+    FS_READ_INSIDE, /* before the end of the file, or no read yet */
+    FS_READ_AT_END, /* at the end, but with all requested bytes */
     FS_READ_SHORT   /* at the end, with fewer bytes than were requested */
 };
 
@@ -18,19 +18,23 @@ enum fs_page_reads { FS_PAGES_UNREAD, FS_PAGES_READING, FS_PAGES_READ };
 
 struct fs_reading {
     enum fs_read_end end;
-    bool in_order;     /* this pass began at 0 and has skipped nothing */
+    bool in_order; /* the current pass began at offset 0 and skipped nothing */
     uint64_t read_to;  /* the offset after the last read */
-    int64_t read_ns;   /* when that was; 0: there was none */
-    int64_t waited_ns; /* since when reads have hit the end; or 0 */
-    bool renews;       /* it moves at the next use, as after a lock's grant */
-    /* A stat by name moved it to a value that does not continue at `read_to`.
-     * A handover clears this. */
+    int64_t read_ns;   /* time of the last read; 0 if there was none */
+    int64_t waited_ns; /* when reads began to hit the end of file, or 0 */
+    /* The handle moves to the newest revision at its next use, for example
+     * after a lock was granted. */
+    bool renews;
+    /* A stat by name has moved the handle to a new value, which is not a
+     * continuation of the bytes read so far. A handover clears this flag. */
     bool cut;
 
     /* A handover keeps only whether any pages were read. */
     enum fs_page_reads pages;
-    uint64_t pages_seen; /* a bit for each sampled byte that this pass read */
-    int64_t pages_ns;    /* when the last pages were read */
+    /* One bit for each of a few sample offsets in the file, set once the
+     * current pass has read that offset. */
+    uint64_t pages_seen;
+    int64_t pages_ns; /* when the last pages were read */
 };
 
 struct fs_carry;

@@ -113,10 +113,13 @@ bool fs_writing_takes_bits(const struct fs_writing *w)
 void fs_writing_drop_setid(struct fs_writing *w)
 {
     w->unprivileged = true;
-    w->given.mode = fs_mode_unprivileged(w->given.mode); /* an earlier chmod */
+    /* The write also clears the bits that an unpublished chmod has set. */
+    w->given.mode = fs_mode_unprivileged(w->given.mode);
 }
 
-/* The privileges of the writing process count, not those of the opener. */
+/* Makes the write clear the setuid and setgid bits unless the writer may keep
+ * them. The privileges of the writing process count, not those of the
+ * opener. */
 static void note_privilege(struct fs_handle *h, const struct fs_asker *who)
 {
     struct fs_writing *w = h->writing;
@@ -208,9 +211,9 @@ void fs_writing_drop(struct fs_writing *w, enum status why)
     }
 }
 
-/* The program is looked up for a thread's first write into the buffer.  The
- * open does not count, because a shell opens a file and then executes the
- * program that writes it. */
+/* Records the author and the locks of a write. The program's name is read at a
+ * thread's first write into the buffer, not at the open, because a shell opens
+ * a file and then executes the program that writes it. */
 static void set_writer(struct fs_writing *w, const struct fs_asker *who)
 {
     if (w->wrote == FS_WROTE_NOTHING || w->author_thread != who->thread ||
@@ -222,8 +225,9 @@ static void set_writer(struct fs_writing *w, const struct fs_asker *who)
     w->fs->hooks->note_locks(w->fs, &w->publication.fence, who);
 }
 
-/* As on a local disk, all handles of the writing process show its writes. The
- * buffer starts from the newest value that any of them shows. */
+/* As on a local disk, a process's writes are visible through all its handles of
+ * the file. A new buffer starts from the newest value that any of those handles
+ * shows. */
 struct fs_writing *fs_writing_begin(struct fs_handle *h,
                                     const struct fs_asker *who)
 {
@@ -276,12 +280,14 @@ bool fs_writing_is_dirty(const struct fs_writing *w)
     if (fs_draft_is_dirty(&w->draft)) {
         return true;
     }
-    /* Another client has created the file that this buffer emptied. The
-     * buffer's handles must not move to that client's value. */
+    /* The buffer may have emptied a file that another client has created since.
+     * It then counts as dirty, so that its handles do not move to that client's
+     * value. */
     if (fs_node_exists(n)) {
         return w->draft.fresh;
     }
-    /* A creation that can no longer succeed must still fail. */
+    /* A buffer that creates the file is dirty even if the creation can no
+     * longer succeed, so that the failure is reported. */
     return w->makes &&
            (n->state == FS_NODE_NEW || n->state == FS_NODE_NOT_CREATED ||
             (fs_node_is_lost(n) && n->mod_revision == 0));
@@ -309,7 +315,7 @@ static int64_t due_ns(const struct fs_writing *w)
     return w->last_ns + idle < last ? w->last_ns + idle : last;
 }
 
-/* Whether an open handle of the file shows something else. */
+/* Whether the file has an open handle that does not use this write buffer. */
 static bool has_other_handle(const struct fs_writing *w)
 {
     list_each (at, &w->node->handles) {
@@ -338,8 +344,9 @@ void fs_writing_edited(struct fs_writing *w)
         (fs_writing_is_dirty(w) || w->draft.fresh)) {
         fs_timer_set(fs, &w->due, due_ns(w));
     }
-    /* The kernel's size is right for the handles that show the buffer, and a
-     * refresh could change it between two steps of their lseek(SEEK_END). */
+    /* Refresh the kernel's file size only for other handles. It is already
+     * right for the handles that use this buffer, and a refresh could change it
+     * in the middle of their lseek(SEEK_END). */
     if (has_other_handle(w)) {
         fs_feed_refresh(fs, w->node);
     }
@@ -384,7 +391,8 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
 {
     const bool empties = size == 0 && w->had > 0;
     const bool emptied = w->edits == FS_EDITS_EMPTY;
-    /* The file may have another size than an outdated buffer shows. */
+    /* A truncation to the buffer's size changes no bytes, unless the buffer is
+     * outdated: the file may then have another size. */
     if (size == fs_writing_size(w) && (!empties || emptied) &&
         w->base_revision >= w->node->mod_revision) {
         if (size == 0 && !fs_draft_is_dirty(&w->draft)) {
@@ -403,8 +411,8 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
     fs_writing_edited(w);
 }
 
-/* Whether the buffer adds about as much as one step of the history budget
- * frees. */
+/* Whether the history budget is on and the buffer grows the file by more than a
+ * quarter of the quota, which is about what one automatic compaction frees. */
 static bool displaces_history(const struct fs_writing *w)
 {
     const struct kv_status status = fs_status(w->fs);
@@ -471,7 +479,8 @@ static void carry_handles(struct fs_carry *c, struct fs_writing *w)
     }
 }
 
-/* The format has five flags for the three enums. */
+/* The handover format encodes the enums `edits`, `wrote` and `state` as five
+ * flags. */
 static void carry_state(struct fs_carry *c, struct fs_writing *w)
 {
     bool empties = w->edits == FS_EDITS_EMPTY;
@@ -536,7 +545,8 @@ void fs_attr_defer(struct fs *fs, struct fs_node *n, struct fs_writing *w,
     if ((given.given & FS_GIVEN_WRITTEN) != 0) {
         given.mtime_ns = given.atime_ns = given.changed_ns;
     }
-    given.raises &= FS_RAISES_ATTRIB; /* a publication raises the others */
+    /* The publication itself implies the other inotify events. */
+    given.raises &= FS_RAISES_ATTRIB;
     if (w != NULL) {
         fs_record_give(&w->given, &given);
     }

@@ -3,16 +3,16 @@
  *
  * If the kernel caches names and attributes, only replays update them. Most
  * queued replays need no wait: either the kernel has not cached their names, or
- * invalidating the attributes makes it ask again. The reply to a grant waits
- * only for replays that remove a cached name from an inode that would still
- * serve requests. */
+ * invalidating the attributes makes it send a new request. The reply to a grant
+ * waits only for replays that remove a cached name from an inode that would
+ * still serve requests. */
 
 #include "fs/core/attr.h"
 #include "fs/lock/state.h"
 #include "fs/notify/replay.h"
 
-/* Polling is needed because a replay that is dropped or paused wakes no
- * call. */
+/* The interval at which a waiting grant checks the replay queues. Polling is
+ * needed because a replay that is dropped or paused wakes no call. */
 #define RECHECK_NS 10000000LL
 
 /* An entry of fs_locks.awaited: a replay in a directory's queue. */
@@ -26,8 +26,8 @@ static const struct fs_op *op_at(struct list *at)
     return container_of(at, struct fs_place, turn)->op;
 }
 
-/* For a path through a cached file, the kernel returns ENOTDIR without asking
- * the mount. */
+/* Whether a directory now has the file's name. For a path through a cached
+ * file, the kernel would return ENOTDIR without sending a request. */
 static bool has_become_directory(struct fs *fs, const struct fs_node *n)
 {
     struct buf below = {.size = 0};
@@ -39,8 +39,8 @@ static bool has_become_directory(struct fs *fs, const struct fs_node *n)
     return exists;
 }
 
-/* Invalidates the kernel's cache of the inode. Returns false if only the replay
- * can correct it. */
+/* Invalidates the kernel's cache of the inode. Returns false if that would not
+ * be enough, so that the grant must wait for the replay `op`. */
 static bool correct(struct fs *fs, const struct fs_op *op,
                     const struct fs_node *n)
 {
@@ -59,7 +59,9 @@ static bool correct(struct fs *fs, const struct fs_op *op,
     return true;
 }
 
-/* Handles the replays that were queued since the last grant. */
+/* Invalidates the inodes of the replays that were queued in the directory since
+ * the last grant, and records the newest replay that the grant must wait
+ * for. */
 static void scan(struct fs *fs, const struct fs_node *directory)
 {
     struct fs_locks *s = fs->locks;
@@ -132,7 +134,8 @@ void fs_lock_reply_granted(struct fs_call *c)
         list_each (at, &fs->replay->busy) {
             scan(fs, fs_replay_directory(at));
         }
-        c->kind = FS_CALL_CLOSES; /* this kind ignores signals */
+        /* Signals do not interrupt a call of this kind. */
+        c->kind = FS_CALL_CLOSES;
         fs_timer_stop(fs, &c->request.deadline);
         a->replays = fs->locks->scanned = fs->replay->added;
         a->replays_until_ns = fs->now_ns + fs->options.timeout_ms * 1000000;

@@ -21,7 +21,7 @@ struct fs_grant {
     uint32_t holders[FS_USERS_MAX]; /* holders[0] is `process` */
     size_t holders_count;
     uint64_t locked;   /* the locked inode's ID; 0 after the unlock */
-    uint64_t sequence; /* later writes are made under the lock */
+    uint64_t sequence; /* fs->uses at the grant; the lock covers later writes */
     bool holds;        /* used only in forget_idle() */
 };
 

@@ -53,8 +53,8 @@ static size_t waiters_count(const struct fs *fs)
     return count;
 }
 
-/* Marks the waiters whose owners hold a lock that conflicts with `wanted`.
- * Returns true if the owner of `mine` holds such a lock. */
+/* Marks the waiters in `all` whose owners hold a lock that conflicts with
+ * `wanted`. Returns true if the owner of `mine` holds such a lock. */
 static bool reaches(const struct fs_locked *l, const struct fs_lock *wanted,
                     const struct fs_lock *mine, struct waiter *all,
                     size_t count)
@@ -96,7 +96,7 @@ bool fs_lock_would_deadlock(struct fs_locked *l,
         for (size_t i = 0; i < count && !found; i++) {
             if (all[i].reached && all[i].file != NULL) {
                 found = reaches(all[i].file, all[i].lock, &a->lock, all, count);
-                all[i].file = NULL; /* visited */
+                all[i].file = NULL; /* mark the waiter as visited */
                 more = true;
             }
         }

@@ -2,11 +2,11 @@
  *
  * A lock's holders are the process that took it and the one that opened the
  * file. A process runs under the lock if it is a holder or descends from one,
- * or if it has inherited a descriptor of the locked file: an orphan has no
- * other link to its ancestors. That applies to every kind of lock, because FUSE
- * does not distinguish OFD locks from other fcntl() locks. Processes outside
- * our pid namespace cannot be distinguished, so they run under the locks of all
- * such processes of their user. */
+ * or if it has inherited a descriptor of the locked file: an orphaned process
+ * has no other link to its ancestors. That applies to every kind of lock,
+ * because FUSE does not distinguish OFD locks from other fcntl() locks.
+ * Processes outside our pid namespace cannot be distinguished, so each runs
+ * under the locks of all such processes of the same user. */
 
 #include <stdlib.h>
 
@@ -82,7 +82,8 @@ static bool has_inherited(struct subject *s, const struct fs_lock_table *t)
     if (h == NULL) {
         return false;
     }
-    int64_t opened_ns = h->opened_ns; /* of the oldest handle with a lock */
+    /* Find when the oldest handle that has a lock was opened. */
+    int64_t opened_ns = h->opened_ns;
     list_each (at, &h->node->handles) {
         const struct fs_handle *other =
             container_of(at, struct fs_handle, node_link);
@@ -107,7 +108,9 @@ static bool has_inherited(struct subject *s, const struct fs_lock_table *t)
             ? 0
             : fs->system.descriptors(s->process, &file, &any, 1);
     if (count == FS_UNSEEN) {
-        s->waits = 0; /* skip the other files: they would fail too */
+        /* Skip the remaining files, because the process's descriptors cannot be
+         * read. */
+        s->waits = 0;
     }
     lock->stranger = count == 1 ? lock->stranger : s->process;
     return count == 1;
@@ -173,8 +176,8 @@ static struct noted *noted_of(const struct fs_fence *f, size_t *ret_count)
     return (void *)f->locks.data;
 }
 
-/* Adds the entry, unless it is among the first `count`, which earlier calls
- * added. */
+/* Appends the entry to f->locks, unless an equal one is among the first `count`
+ * entries. */
 static void note(struct fs_fence *f, size_t count, const struct noted *entry)
 {
     const struct noted *all = (const void *)f->locks.data;
@@ -265,8 +268,8 @@ enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f)
             l->create_revision == all[i].revision) {
             held = &all[i];
             f->is_lost |= held->revision == f->refused;
-            /* The lock is gone. It was released, unless a lock was lost
-             * meanwhile. */
+            /* The lock is no longer held. If this mount has lost any lock since
+             * it was noted, assume that it was lost rather than released. */
         } else {
             f->is_lost |= f->losses != locks->losses;
         }

@@ -1,13 +1,15 @@
 /* Grants a file's locks. All pending requests are decided together, in order of
  * arrival.
  *
- * A mount that has the file to itself (`all`) decides without the store.
- * Otherwise the mount commits its decision to its record, on the condition that
- * no other record of the file has changed since it saw them (fs-L4).
+ * Each mount has its own lock record for the file (record.h). A mount whose
+ * record is marked `all` is the only one that uses the file's locks, and
+ * decides without the store. Otherwise the mount commits its decision to its
+ * record, on the condition that no other mount's record of the file has changed
+ * meanwhile (fs-L4).
  *
  * A request that cannot be granted waits. It is recorded as a waiter only if
- * other mounts have records. That makes a mount that had the file to itself
- * record its locks. */
+ * other mounts have records. A recorded waiter prompts a mount with `all` to
+ * write its locks to its record. */
 
 #include <errno.h>
 #include <stdlib.h>
@@ -97,7 +99,7 @@ enum conflict {
     CONFLICT_NONE,
     CONFLICT_LOCAL,   /* with a lock on this mount */
     CONFLICT_REMOTE,  /* with a lock on another mount */
-    CONFLICT_UNKNOWN, /* another mount has the file to itself */
+    CONFLICT_UNKNOWN, /* another mount's locks are not recorded */
     CONFLICT_QUEUED   /* an earlier waiter on another mount goes first */
 };
 
@@ -143,16 +145,17 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
     return false;
 }
 
-/* Whether no record of the file is known. */
+/* Whether no lock record of the file is known, of this mount or another. */
 static bool is_blank(const struct fs_locked *l)
 {
     return l->mod_revision == 0 && list_is_empty(&l->others);
 }
 
-/* A file that was moved into the mount's prefix may have records only under its
- * old name. The server sends those once this mount has a record too, so the
- * mount writes one as a waiter (fs-L6). It does so when taking a lock has
- * failed for no visible reason, and for every F_GETLK. */
+/* Whether the mount must probe for hidden lock records (fs-L6). A file that was
+ * moved into the mount's prefix may have records only under its old name. The
+ * server sends those once this mount has a record too, so the mount writes one
+ * as a waiter. It probes after taking a lock has failed for no visible reason,
+ * and for every F_GETLK. */
 static bool must_probe(const struct fs_locked *l,
                        const struct fs_lock_request *a)
 {
@@ -215,7 +218,7 @@ static void hold(struct fs_locked *l, const struct fs_lock_request *a)
 static void conclude(struct fs_lock_request *a, int error, struct list *over)
 {
     leave(a);
-    a->recorded = false; /* the caller marks the record dirty */
+    a->recorded = false; /* the caller marks the lock record dirty */
     a->error = error;
     list_push(over, &a->call->waiting);
 }
@@ -242,7 +245,7 @@ bool fs_lock_break_deadlock(struct fs *fs)
                 conclude(a, EDEADLK, &over);
                 fs_call_wake(&over);
                 fs_lock_process(l);
-                return true; /* the lists may have changed */
+                return true; /* the iterated lists may have changed */
             }
         }
     }
@@ -259,8 +262,9 @@ static void on_grace_timer(struct fs *fs, struct fs_timer *timer)
     }
 }
 
-/* A linearizable read has returned, so the watch has delivered every record
- * that was committed before the request. */
+/* Queues the lock request again after the linearizable read of confirm(). By
+ * now the watch has delivered every lock record that was committed before the
+ * request. */
 static void confirmed(struct fs_call *c)
 {
     struct fs_lock_request *a = c->kept;
@@ -296,8 +300,8 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
         }
         a->checked = true;
     } else if (conflict == CONFLICT_UNKNOWN) {
-        /* Wait until the mount that has the file to itself records its locks,
-         * or its lease expires. */
+        /* Another mount decides the file's locks alone. Wait until it records
+         * them, or its lease expires. */
         if (!a->recorded) {
             fs_timer_set(l->fs, &a->call->request.deadline,
                          l->fs->now_ns + 2 * FS_LOCK_TTL_S * 1000000000LL);
@@ -331,8 +335,8 @@ static void test(struct fs_locked *l, struct fs_lock_request *a,
     conclude(a, 0, over);
 }
 
-/* Decides requests locally, while this mount has the file to itself. Returns
- * false if the rest must go through the store. */
+/* Decides requests locally, while this mount's lock record is marked `all`.
+ * Returns false if the remaining requests must go through the store. */
 static bool decide(struct fs_locked *l, struct list *over)
 {
     for (bool more = true; more;) {
@@ -371,8 +375,8 @@ static void note_waiter(struct fs_lock_record *r,
     fs_lock_table_add(&r->waits, &w);
 }
 
-/* Decides the requests tentatively, and fills in the new record. Returns false
- * if nothing needs to be written. */
+/* Decides the requests tentatively, and fills in this mount's new lock record
+ * `r`. Returns false if nothing needs to be written. */
 static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
                  struct list *over)
 {
@@ -422,7 +426,8 @@ static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
     }
     r->all = alone && !(l->must_write && r->held.count == 0) &&
              l->fs->now_ns >= l->shared_until_ns;
-    /* l->dirty covers a recorded holder or waiter that has left. */
+    /* l->dirty is set if the stored record lists a holder or waiter that has
+     * left. */
     return writes || l->dirty || *ret_takes || l->must_write ||
            (l->all && !r->all);
 }
@@ -452,7 +457,8 @@ static void propose(struct fs_locked *l, const struct fs_lock_record *r,
     }
     buf_clear(&l->value);
     if (r->held.count == 0 && r->waits.count == 0) {
-        /* A deletion needs no check of other records. */
+        /* Deleting this mount's lock record needs no check of the other mounts'
+         * records. */
         spec.compares_count = 1;
         l->writes_all = false;
         l->change = (struct kv_op){.type = KV_OP_DELETE_RANGE,
@@ -497,19 +503,20 @@ static void share(struct fs_locked *l, struct list *over)
     fs_lock_table_fini(&r.waits);
 }
 
-/* Applies the tentative decisions, now that the record is committed. */
+/* Applies the tentative decisions, now that the lock record is committed. */
 static void take_effect(struct fs_locked *l, int64_t revision,
                         struct list *over)
 {
     const bool there = l->value.size > 0;
     l->all = l->writes_all;
-    l->dirty |= l->unwritten && !l->all; /* unlocked meanwhile */
+    l->dirty |= l->unwritten && !l->all; /* a lock was released meanwhile */
     l->must_write = l->probes = false;
     if (l->value.size > l->accepted_size) {
         l->accepted_size = l->value.size;
     }
     l->mod_revision = there ? revision : 0;
-    if (!there || l->create_revision == 0) { /* the watch may have ended */
+    if (!there || l->create_revision == 0) {
+        /* The watch normally sets create_revision, but it may have ended. */
         l->create_revision = l->mod_revision;
     }
     list_each_safe (at, &l->queue) {
@@ -534,14 +541,15 @@ static void take_effect(struct fs_locked *l, int64_t revision,
     }
 }
 
-/* The store is busy. Retries later, and keeps every request until its
- * deadline. */
+/* Handles a transaction that the store refused as too busy. Schedules a retry,
+ * and keeps every request queued until its deadline. */
 static void slow_down(struct fs_locked *l, struct list *over)
 {
     list_each_safe (at, &l->queue) {
         struct fs_lock_request *a = fs_lock_request_at(at);
         a->in_txn = false;
-        /* An unlock cannot fail, so it has no timer. */
+        /* An unlock cannot fail, so it has no timer. Once its deadline has
+         * passed, it succeeds here. */
         if (a->action == FS_LOCK_UNLOCK &&
             l->fs->now_ns >= a->call->request.deadline_ns) {
             conclude(a, 0, over);
@@ -551,7 +559,7 @@ static void slow_down(struct fs_locked *l, struct list *over)
 }
 
 /* Handles a failed transaction: its outcome is unknown, there is no quorum, or
- * the record was refused. */
+ * the store refused the lock record. */
 static void handle_failure(struct fs_locked *l, enum status st,
                            struct list *over)
 {
@@ -571,7 +579,8 @@ static void handle_failure(struct fs_locked *l, enum status st,
         const bool was = a->in_txn;
         a->in_txn = false;
         if (was && a->action == FS_LOCK_UNLOCK) {
-            /* A retry or the lease's expiry releases it. */
+            /* The unlock succeeds anyway: a retry or the lease's expiry
+             * releases the lock in the store. */
             conclude(a, 0, over);
         } else if (is_limit && (was || (a->recorded && a->revision == 0))) {
             conclude(a, ENOLCK, over);
@@ -593,7 +602,7 @@ static void written(struct fs_request *r, enum status st)
         fs_lock_charge(l);
     }
     if (l->voided) {
-        l->voided = false; /* its lease has been lost */
+        l->voided = false; /* the transaction's lease was lost meanwhile */
     } else if (st == ST_LEASE_NOT_FOUND) {
         fs_lock_session_is_lost(l->fs);
     } else if (st != ST_OK) {
@@ -602,7 +611,8 @@ static void written(struct fs_request *r, enum status st)
     } else if (r->txn.result.succeeded) {
         take_effect(l, r->call.header.revision, &over);
     } else {
-        /* Another mount wrote first; the watch has its record. */
+        /* Another mount wrote first, and the watch has delivered its lock
+         * record. */
         l->dirty = true;
         l->probes = is_blank(l);
         list_each (at, &l->queue) {
@@ -617,7 +627,8 @@ static void written(struct fs_request *r, enum status st)
     }
 }
 
-/* Whether a pending request or the record's state needs the store. */
+/* Whether a store request is needed, for a pending lock request or to update
+ * this mount's lock record. */
 static bool needs_store(const struct fs_locked *l)
 {
     list_each (at, &l->queue) {
@@ -664,7 +675,7 @@ void fs_lock_process(struct fs_locked *l)
     list_init(&over);
     l->process_again = l->depth > 0;
     if (l->request.sent || l->depth > 0) {
-        return; /* it runs again when that has ended */
+        return; /* this function is called again when the file is idle */
     }
     l->depth++;
     const bool is_decided = l->all && !l->must_write && !wants_commit(l) &&

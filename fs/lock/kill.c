@@ -3,10 +3,10 @@
  *
  * Holders are found in /proc. A holder has the file open, and either requested
  * the lock, opened the file for it, or descends from a process that did. If
- * there is no such process, the descriptor was passed on: then every process
- * that has the file open without having opened it is a holder. A process whose
- * descriptors are hidden is a holder only if it opened the file for the lock.
- * The holders' descendants are killed too. */
+ * there is no such process, the descriptor must have been passed to another:
+ * then every process that has the file open without having opened it is a
+ * holder. A process whose descriptors are hidden is a holder only if it opened
+ * the file for the lock. The holders' descendants are killed too. */
 
 #include <signal.h>
 #include <stdlib.h>
@@ -50,7 +50,8 @@ static bool descends(const struct fs *fs, uint32_t id, const struct groups *g)
     return false;
 }
 
-/* Whether the process has the file open: 1, 0 or FS_UNSEEN. */
+/* Returns 1 if the process has the file open, 0 if not, or FS_UNSEEN if its
+ * descriptors are hidden. */
 static size_t has_open(const struct fs *fs, uint32_t id, uint64_t number)
 {
     const struct fs_file file = {.number = number, .device = fs->device};

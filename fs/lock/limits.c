@@ -7,15 +7,17 @@
 #include "fs/core/access/users.h"
 #include "fs/file/handle.h"
 
-/* Delayed requests poll, because a reload waits for them but does not wake
- * them. */
+/* The interval at which rate-limited requests are checked. Polling is needed
+ * because a reload waits for them but does not wake them. */
 #define RECHECK_NS 100000000LL
 
 struct fs_lock_user {
     struct list link; /* in fs_locks.users */
     uint32_t uid;
     size_t requests, reader_requests;
-    int64_t paid_ns; /* its commits have used up its rate until then */
+    /* The rate limit's clock: each commit of the user moves it further into the
+     * future. */
+    int64_t paid_ns;
     struct list delayed;
     struct fs_timer timer;
 };
@@ -35,7 +37,7 @@ bool fs_lock_is_reader(const struct fs_call *c)
     if (a->handle != NULL && fs_handle_writes(a->handle)) {
         return false;
     }
-    /* Not fs_may(), which would log a missing permission. */
+    /* fs_may() is not used here, because it would log a missing permission. */
     const struct kv_caller *caller = fs_users_caller(fs, c->who.uid, &storage);
     fs_attr_for(fs, c->node, &c->who, &attr);
     return fs->options.read_only || !fs_attr_allows(&attr, &c->who, W_OK) ||
@@ -75,7 +77,7 @@ static void user_free(struct fs *fs, struct fs_lock_user *u)
     free(u);
 }
 
-/* Finds or creates the user's entry, and frees idle entries on the way. */
+/* Finds or creates the user's entry. Also frees idle entries. */
 static struct fs_lock_user *user_of(struct fs *fs, uint32_t uid)
 {
     list_each_safe (at, &fs->locks->users) {
@@ -148,7 +150,8 @@ void fs_lock_charge(const struct fs_locked *l)
 
 /* --- sizes --- */
 
-/* The record must fit into one request, with a fifth left for waiters. */
+/* Returns how many ranges may be locked in the file. The lock record must fit
+ * into one store request, with a fifth of the space left for waiters. */
 static size_t ranges_pool(const struct fs_locked *l)
 {
     const uint64_t request = fs_status(l->fs).request_bytes_max;
@@ -158,8 +161,8 @@ static size_t ranges_pool(const struct fs_locked *l)
     return lines < FS_LOCK_RANGES_POOL ? (size_t)lines : FS_LOCK_RANGES_POOL;
 }
 
-/* Returns an upper bound on the bytes that the user's locks as a reader take in
- * the store. */
+/* Returns an upper bound on the bytes that the user's locks take in the store,
+ * counting only files that the user may not write. */
 static size_t reader_bytes(const struct fs *fs, uint32_t uid)
 {
     size_t bytes = 0;
@@ -186,7 +189,9 @@ bool fs_lock_has_room(const struct fs_locked *l,
     if (growth <= 0) {
         return true;
     }
-    const size_t others = (size_t)growth - 1; /* new ranges except the last */
+    /* The limits are checked for the last new range, so the new ranges before
+     * it count as existing. */
+    const size_t others = (size_t)growth - 1;
     size_t own = others;
     for (size_t i = 0; i < held->count; i++) {
         own += held->locks[i].uid == a->lock.uid;

@@ -1,9 +1,9 @@
 /* Limits on the lock requests of each local user.
  *
  * Users share two pools: the mount's pending requests, and each file's ranges.
- * A user may have twice as much of a pool as is still free, so one user cannot
- * empty it. A reader, which is a user who may not write the file, has fixed
- * limits too, because its locks are writes to the store. */
+ * A user may hold at most twice as much of a pool as is still free, so one user
+ * cannot exhaust it. A reader, which is a user who may not write the file, has
+ * fixed limits too, because its locks are writes to the store. */
 #ifndef FS_LOCK_LIMITS_H
 #define FS_LOCK_LIMITS_H
 
@@ -14,23 +14,26 @@
 
 #define FS_LOCK_READER_REQUESTS 256
 #define FS_LOCK_READER_RANGES   512        /* in one file */
-#define FS_LOCK_READER_BYTES    (1U << 20) /* in the records of all files */
+#define FS_LOCK_READER_BYTES    (1U << 20) /* in all lock records together */
 
-/* The rate limit for readers. A commit is charged this much time, and as much
- * again for each FS_LOCK_COMMIT_BYTES of the record. */
+/* The rate limit for readers (users who may not write the file). Each commit is
+ * charged FS_LOCK_COMMIT_NS, and as much again for each FS_LOCK_COMMIT_BYTES of
+ * the lock record. */
 #define FS_LOCK_COMMIT_NS    20000000LL
 #define FS_LOCK_COMMIT_BYTES 512
 #define FS_LOCK_BURST_NS     (500 * FS_LOCK_COMMIT_NS)
 
-/* Whether the caller may not write c->node. */
+/* Whether the caller is a reader, that is, may not write c->node. */
 bool fs_lock_is_reader(const struct fs_call *c);
 
-/* Counts the request, and calls `next` once its user may cause a commit. Beyond
- * the user's limits, the call fails with ENOLCK. */
+/* Counts the request against its user's limits, and calls `next` as soon as the
+ * rate limit allows. If the user has too many requests, the call fails with
+ * ENOLCK. */
 void fs_lock_admit(struct fs_call *c, fs_step *next);
 /* Stops counting a request that has ended, whether or not it was admitted. */
 void fs_lock_dismiss(struct fs_lock_request *a);
-/* Charges the commit of l->value to the file's last user. */
+/* Charges the commit of l->value to the rate limit of the user who made the
+ * file's last request. */
 void fs_lock_charge(const struct fs_locked *l);
 void fs_lock_users_free(struct fs *fs);
 
@@ -38,8 +41,8 @@ void fs_lock_users_free(struct fs *fs);
 bool fs_lock_has_room(const struct fs_locked *l,
                       const struct fs_lock_table *held,
                       const struct fs_lock_request *a);
-/* Whether one more request could give the record a size that the store may
- * refuse. The mount must then commit the request before it takes effect. */
+/* Whether one more request could grow the lock record to a size that the store
+ * may refuse. The mount must then commit the request before it takes effect. */
 bool fs_lock_may_outgrow(const struct fs_locked *l);
 
 #endif

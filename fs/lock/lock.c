@@ -29,7 +29,8 @@ static struct fs_locked *file_of(const struct fs *fs, const struct fs_node *n)
     return fs_locked_find(fs, fs_lock_number(n));
 }
 
-/* Runs when the call ends, which may be early: by a signal or a timeout. */
+/* Frees the lock request when its call ends. A signal or a timeout can end the
+ * call while the request is still queued. */
 static void request_free(void *memory)
 {
     struct fs_lock_request *a = memory;
@@ -46,8 +47,8 @@ static void request_free(void *memory)
         l = fs_locked_find(a->fs, a->number);
     }
     if (l != NULL) {
-        /* Remove the request from the record, including a grant that is in
-         * flight. */
+        /* Remove the request from this mount's lock record, even if its grant
+         * is in flight. */
         l->dirty |= a->recorded || a->in_txn;
         if (!a->fs->stopping) {
             fs_request_retry_in(&l->request, 0);
@@ -70,7 +71,7 @@ static void reply_test(struct fs_call *c)
                           : (off_t)(a->lock.end - a->lock.start + 1);
         reply.l_pid = a->lock.mount == 0 ? (pid_t)a->lock.pid : 0;
     }
-    /* Fails only if the request was aborted. */
+    /* The reply fails only if the request was aborted. */
     (void)fuse_reply_lock(c->req, &reply);
     fs_call_replied(c);
 }
@@ -183,15 +184,17 @@ static void release_locks(struct fs_call *c)
         fs_locked_touch(l);
         l->dirty |= !l->all;
         l->unwritten = true;
-        /* A publication may still be in flight. Commit the record before
-         * granting again, so that the next holder comes after it in the log. */
+        /* After a failed publication, the write may still be in flight. Commit
+         * the lock record before the next grant, so that the grant is ordered
+         * after that write. */
         l->must_write |= c->op.settle.status != ST_OK;
     }
     fs_lock_enqueue(c);
 }
 
-/* The requesting process's writes are published. Now publish those of the
- * file's opener, which is another process if flock(1) locks for its parent. */
+/* Called when the requesting process's writes are published. Publishes the
+ * writes of the file's opener next, which is another process if flock(1) locks
+ * for its parent. */
 static void settled(struct fs_call *c)
 {
     const struct fs_lock_request *a = request_of(c);
@@ -234,7 +237,8 @@ static void made(struct fs_call *c)
                                       unlocks ||
                                           a->lock.kind == FS_LOCK_WHOLE) ||
                (unlocks && fs_lock_table_gives_up(&l->lost, &a->lock, true))) {
-        settle(c); /* this also discards writes under a lost lock */
+        /* This also discards writes that were made under a lost lock. */
+        settle(c);
     } else if (unlocks) {
         fs_reply_errno(c, 0);
     } else {
@@ -259,7 +263,8 @@ static void make(struct fs_call *c)
     }
 }
 
-/* Returns NULL if there are too many calls; it has then replied. */
+/* Begins the call for a lock request. If there are too many calls, replies with
+ * an error and returns NULL. */
 static struct fs_call *begin(fuse_req_t req, const struct fuse_file_info *file,
                              struct fs_lock lock, enum fs_lock_action action,
                              bool sleeps)
@@ -271,7 +276,8 @@ static struct fs_call *begin(fuse_req_t req, const struct fuse_file_info *file,
         return NULL;
     }
     if (sleeps || action == FS_LOCK_UNLOCK) {
-        /* A blocking request may wait forever, and an unlock ends by itself. */
+        /* Neither needs a deadline timer: a blocking request may wait forever,
+         * and an unlock always completes. */
         fs_timer_stop(fs, &c->request.deadline);
     }
     struct fs_lock_request *a = request_new(c, action);
@@ -299,8 +305,9 @@ static struct fs_lock lock_of(const struct flock *f)
                                        : (uint64_t)(f->l_start + f->l_len - 1)};
 }
 
-/* Whether the unlock leaves as many ranges as there are. Other unlocks are
- * bounded by the number of ranges, so they are never delayed or refused. */
+/* Whether the unlock shrinks or splits ranges without reducing their number.
+ * Only such an unlock can be delayed or refused; the others are bounded by the
+ * number of ranges. */
 static bool only_trims(const struct fs_call *c)
 {
     const struct fs_locked *l = file_of(c->fs, c->node);
@@ -368,7 +375,7 @@ static void close_after(fuse_req_t req, const struct fuse_file_info *file,
                         struct fs_lock lock, fs_close_handler *close,
                         bool releases)
 {
-    /* A close is never refused. */
+    /* begin() never returns NULL for a close. */
     struct fs_call *c = begin(req, file, lock, FS_LOCK_UNLOCK, false);
     struct fs_lock_request *a = request_of(c);
     a->thread = releases ? a->opener : a->thread;

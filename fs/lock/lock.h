@@ -15,10 +15,11 @@ struct fs_locks;
 struct fs_locks *fs_locks_new(struct fs *fs);
 /* Starts loading and watching the cluster's lock records. */
 void fs_locks_begin(struct fs *fs);
-/* Continues the call once the records are loaded, or cannot be. */
+/* Continues the call once the lock records are loaded, or loading them was
+ * denied. */
 struct fs_call;
 void fs_locks_await(struct fs_call *c, void (*next)(struct fs_call *c));
-/* Releases all locks. The requests for that may still be in flight on
+/* Releases all locks. The store request that does so may still be in flight on
  * return. */
 void fs_locks_end(struct fs *fs);
 /* Whether no store request for locks is in flight. */
@@ -32,20 +33,21 @@ void fs_setlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
 void fs_flock(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
               int operation);
 
-/* These release the locks that end with this close, after publishing their
- * holders' writes. Then `close` handles the request, immediately if there are
- * no such locks. */
+/* Handle FLUSH and RELEASE. Each publishes the holders' writes, releases the
+ * locks that end with this close, and then passes the request to `close`. If
+ * there are no such locks, `close` is called immediately. */
 typedef void fs_close_handler(fuse_req_t req, struct fs_handle *h);
 void fs_lock_flush(fuse_req_t req, const struct fuse_file_info *file,
                    fs_close_handler *close);
 void fs_lock_release(fuse_req_t req, const struct fuse_file_info *file,
                      fs_close_handler *close);
 
-/* Whether the caller runs under a lost lock. */
+/* Whether the caller holds a lock that was lost, or has inherited one
+ * (fence.c). */
 bool fs_lock_has_lost(struct fs *fs, const struct fs_asker *who);
-/* Adds the locks that the caller runs under to the fence. This must happen now:
- * the caller may exit before its change is sent, and then /proc no longer shows
- * its ancestors. */
+/* Adds the locks that the caller holds or has inherited to the fence. Call it
+ * while the caller waits for the reply: the caller may exit before its change
+ * is sent, and then /proc no longer shows its ancestors. */
 void fs_lock_note(struct fs *fs, struct fs_fence *f,
                   const struct fs_asker *who);
 /* Like fs_lock_note(), for the processes that share the writers' descriptors,
@@ -63,8 +65,9 @@ void fs_coherence_fini(struct fs *fs);
 #define FS_LOCK_TOKEN_NAME "user.keelfs.lock_revision"
 void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size);
 
-/* Whether the handle's user had a lock on the file, and lost it with the lease.
- * Reads and writes then fail with EIO until that lock is released. */
+/* Whether a process that uses the handle had a lock on the file, and lost it
+ * when the mount's lease expired. Reads and writes then fail with EIO until
+ * that lock is released. */
 bool fs_lock_is_lost(const struct fs_handle *h);
 
 #endif

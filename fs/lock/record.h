@@ -1,6 +1,6 @@
 /* Lock records: the locks on one file, as the cluster stores them. Each mount
- * that holds or waits for a lock has one key. The key is attached to the
- * mount's lease, so it disappears with the mount:
+ * that holds or waits for a lock on the file has one key. The key is attached
+ * to the mount's lease, so it disappears with the mount:
  *
  * \0keelfs/locks/FILE/SESSION
  *
@@ -19,11 +19,13 @@
 #define FS_LOCK_LINE_MAX    ((size_t)95) /* bytes for one lock or waiter */
 
 struct fs_lock_record {
-    /* The mount decides alone, and need not record its locks until another
-     * mount waits. */
+    /* No other mount uses the file's locks. This mount grants them without the
+     * store, and need not record them until another mount waits. */
     bool all;
     uint64_t member; /* the member that serves the mount */
-    int64_t seen;    /* for kv_lock_revision(); not parsed here */
+    /* A revision at which the file had `name`, for kv_lock_revision().
+     * fs_lock_record_read() does not set it. */
+    int64_t seen;
     struct fs_lock_table held;
     struct fs_lock_table waits; /* in order of arrival */
     struct bytes name;          /* the file's key; borrowed from the value */
@@ -38,8 +40,8 @@ bool fs_lock_key_parse(struct bytes key, uint64_t *ret_file,
 
 /* Replaces the contents of `ret` by the encoded record. */
 void fs_lock_record_write(const struct fs_lock_record *r, struct buf *ret);
-/* Returns an upper bound on the record's size without waiters, which is too
- * high by at most one line. */
+/* Returns an upper bound on the encoded size of `r` without its waiters. The
+ * bound is too high by at most one line. */
 size_t fs_lock_record_size_max(const struct fs_lock_record *r);
 /* Parses any value, and skips lines that it does not understand. The tables in
  * *ret must be empty, and the caller frees them. */

@@ -2,8 +2,8 @@
  * all lock records.
  *
  * Both start with the first lock request. The lease is renewed as long as the
- * mount has a record. When it expires, other mounts can take its locks. Only
- * the store decides that it has expired: while the store has no quorum, no
+ * mount has a lock record. When it expires, other mounts can take its locks.
+ * Only the store decides that it has expired: while the store has no quorum, no
  * other mount gets the locks either. */
 
 #include <errno.h>
@@ -155,7 +155,7 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
         struct fs_lock_other *o = other_of(l, session);
         if (o != NULL &&
             o->mod_revision - o->is_partial >= item->mod_revision) {
-            return; /* the load has seen it already */
+            return; /* the initial load has already applied this change */
         }
         if (there) {
             learn_other(l, session, item);
@@ -167,7 +167,8 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
     } else if (there) {
         l->mod_revision = item->mod_revision;
         l->create_revision = item->create_revision;
-        /* A write that the mount had given up on was committed after all. */
+        /* Rewrite the lock record if this is not the write in flight: an
+         * earlier write that timed out was committed after all. */
         l->dirty |= !l->request.sent || !has_value(item, buf_bytes(&l->value));
     } else {
         l->mod_revision = l->create_revision = 0;
@@ -189,7 +190,8 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
     }
 }
 
-/* Reads the partial record that changed longest ago. */
+/* Fetches a lock record whose event omitted its large value, starting with the
+ * one that changed longest ago. */
 static void fetch_partial(struct fs_request *r)
 {
     struct fs_locks *s = r->fs->locks;
@@ -225,15 +227,16 @@ static void fetched(struct fs_request *r, enum status st)
     uint64_t session;
     if (found && fs_lock_key_parse(result->items[0].key, &number, &session)) {
         const struct fs_locked *l = fs_locked_find(r->fs, number);
-        if (l != NULL && other_of(l, session) != NULL) { /* else deleted */
+        if (l != NULL && other_of(l, session) != NULL) {
+            /* The lock record was not deleted during the fetch. */
             learn(r->fs, &result->items[0], true);
         }
     }
     fs_request_retry_in(r, found ? 0 : FS_LOCK_RETRY_NS);
 }
 
-/* Without the watch, other mounts' records are unknown until they are loaded
- * again. */
+/* Called when the watch has ended. Other mounts' lock records are then unknown,
+ * so they are loaded again. */
 static void on_end(struct kv_watch *watch, enum status why,
                    int64_t compact_revision)
 {
@@ -244,7 +247,8 @@ static void on_end(struct kv_watch *watch, enum status why,
     fs_timer_set(s->fs, &s->renew, s->fs->now_ns);
 }
 
-/* Fails all pending requests. The next lock request tries again. */
+/* Fails all pending lock requests with `error`. The next lock request tries to
+ * start the session again. */
 static void refuse_all(struct fs *fs, int error)
 {
     struct list over;
@@ -308,8 +312,8 @@ void fs_locks_begin(struct fs *fs)
         s->watches = true;
         kv_watch(fs->kv, &s->watch);
     }
-    /* A serializable read is enough, because taking a lock compares the
-     * records. */
+    /* A serializable read is enough, because the transaction that takes a lock
+     * checks that the lock records are unchanged. */
     fs_request_prepare(&s->load, FS_REQUEST_RANGE);
     s->load.call.timeout_ms = fs->options.timeout_ms;
     s->load.range.spec =
@@ -362,7 +366,8 @@ static bool has_records(const struct fs *fs)
 {
     list_each (at, &fs->locks->all) {
         const struct fs_locked *l = container_of(at, struct fs_locked, link);
-        /* A request may have left a record that is still in flight. */
+        /* A transaction in flight may still create a lock record, even if its
+         * lock request has ended. */
         if (l->mod_revision != 0 || l->request.sent ||
             !list_is_empty(&l->queue)) {
             return true;
@@ -371,9 +376,9 @@ static bool has_records(const struct fs *fs)
     return false;
 }
 
-/* Schedules a write for idle files whose locks this mount has decided alone.
- * The record then shows the holders to other mounts, or is deleted if there are
- * none. */
+/* Schedules a write of the lock record for idle files whose locks this mount
+ * has granted without the store. The record then shows the holders to other
+ * mounts, or is deleted if there are none. */
 static void record_idle_files(struct fs *fs)
 {
     list_each (at, &fs->locks->all) {
@@ -387,10 +392,11 @@ static void record_idle_files(struct fs *fs)
     }
 }
 
-/* With a stalled disk, a mount sees neither the requests of others nor whether
- * its records were removed. Once it holds no lock it lets its lease expire, so
- * that its records block no other mount. A revocation would not be safe: its
- * outcome would be unknown while fs_lock_session_is_valid() still holds. */
+/* Whether to stop renewing the lease. With a stalled disk, a mount receives
+ * neither other mounts' lock requests nor the removal of its own lock records.
+ * Once it holds no lock it lets its lease expire, so that its records block no
+ * other mount. Revoking the lease would not be safe: the outcome would be
+ * unknown while fs_lock_session_is_valid() still returns true. */
 static bool lets_lease_expire(const struct fs *fs)
 {
     list_each (at, &fs->locks->all) {
@@ -408,7 +414,7 @@ static void on_renew(struct fs *fs, struct fs_timer *timer)
     fs_locks_begin(fs);
     record_idle_files(fs);
     if (s->lease.sent) {
-        return; /* its response schedules the next step */
+        return; /* leased() schedules the next renewal */
     }
     if (s->session == 0) {
         if (has_records(fs)) {
@@ -513,7 +519,8 @@ bool fs_lock_session_is_ready(struct fs *fs)
 bool fs_lock_session_is_valid(const struct fs *fs)
 {
     const struct fs_locks *s = fs->locks;
-    /* Once holders are being killed, a new one might be killed too late. */
+    /* With lost_locks=kill, the session counts as invalid once the killing
+     * starts, because a new holder might be killed too late. */
     const int64_t margin_ns = fs->options.kills_holders ? FS_LOCK_KILL_NS : 0;
     return s->session != 0 && s->loaded &&
            fs_lock_clock_ns(fs) < s->renewed_ns + s->lasts_ns - margin_ns;
@@ -594,7 +601,8 @@ void fs_locks_free(struct fs *fs)
 
 /* --- handover --- */
 
-/* Restores each lock's inode, which the handover state lacks. */
+/* Sets each lock's inode from its handle, because the handover state does not
+ * include it. */
 static void find_inodes(struct fs *fs)
 {
     list_each (at, &fs->handles) {
@@ -609,8 +617,9 @@ static void find_inodes(struct fs *fs)
     }
 }
 
-/* The new process reloads the records of other mounts. It also reloads this
- * mount's records, and rewrites those that differ. */
+/* Saves or restores this mount's locks. The new process loads all lock records
+ * from the store again, and rewrites those of this mount that differ from the
+ * restored locks. */
 void fs_locks_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;

@@ -1,12 +1,12 @@
-/* The locks that this mount knows of: its own, and those that other mounts hold
- * and wait for.
+/* This mount's own locks, and the locks that other mounts hold and wait for.
  *
- * The store is authoritative. It has one record for each mount that takes part
- * in a file's locks (fs/lock/record.h), and taking a lock compares that no
- * other record has changed (fs-L4). The mount learns the records from a watch
- * that gets each revision before any response shows it. A mount that is alone
- * with a file has it to itself (`all`), and makes no store request until
- * another mount takes part. */
+ * The store is authoritative. It has one lock record for each mount that holds
+ * or waits for a lock on a file (fs/lock/record.h). The transaction that takes
+ * a lock checks that no other mount's record has changed (fs-L4). A watch
+ * delivers the records of each revision before any response shows that
+ * revision. A mount that is the only one to use a file's locks marks its record
+ * `all`, and then makes no store request until another mount writes a
+ * record. */
 #ifndef FS_LOCK_STATE_H
 #define FS_LOCK_STATE_H
 
@@ -17,19 +17,22 @@
 
 #define FS_LOCK_TTL_S    KV_LOCK_TTL_S
 #define FS_LOCK_RENEW_NS 3000000000LL
-/* How long before the lease can expire lost_locks=kill kills the holders. */
+/* With lost_locks=kill, holders are killed this long before the lease can
+ * expire. */
 #define FS_LOCK_KILL_NS 1500000000LL
 /* The delay before a failed store request is retried. */
 #define FS_LOCK_RETRY_NS 250000000LL
-/* How long a non-blocking flock() waits, because the RELEASE that unlocks
- * arrives after close() has returned. */
+/* How long a non-blocking flock() waits before it fails. The previous holder
+ * may have closed the file already: the RELEASE that unlocks it arrives after
+ * close() has returned. */
 #define FS_LOCK_GRACE_NS 50000000LL
 /* How long a request defers to an earlier waiter on another mount. */
 #define FS_LOCK_DEFER_NS 1000000000LL
-/* How long after another mount's change this mount does not claim `all`. */
+/* After another mount has changed its lock record, this mount does not mark its
+ * own record `all` for this long. */
 #define FS_LOCK_SHARED_NS 2000000000LL
 #define FS_LOCK_IDLE_NS   3000000000LL
-/* The most ancestors of a process that are followed; it guards against
+/* The most ancestors of a process that are examined. The limit guards against
  * cycles. */
 #define FS_LOCK_GENERATIONS_MAX 4096
 /* The delay before a retry after ST_TOO_MANY. */
@@ -40,7 +43,7 @@ enum fs_lock_action {
     FS_LOCK_UNLOCK,
     FS_LOCK_SPLIT, /* an unlock that the store must accept first */
     FS_LOCK_TEST,
-    FS_LOCK_TOKEN /* commits a revision under the held locks */
+    FS_LOCK_TOKEN /* commits a fencing token (token.c) */
 };
 
 /* A lock request. It is c->kept of its call, and ends with that call. */
@@ -56,15 +59,15 @@ struct fs_lock_request {
     struct fs_lock_user *user; /* whose limits it counts against, or NULL */
 
     struct fs_locked *file; /* the file in whose queue it is, or NULL */
-    uint64_t number;        /* the file's number */
+    uint64_t number;        /* fs_lock_number() of the file */
     uint64_t order;         /* order of arrival on this mount */
     bool in_txn;            /* decided by the transaction in flight */
-    bool recorded;          /* it is a waiter in this mount's record */
-    int64_t revision;       /* when it was recorded; 0 if not yet known */
-    bool confirmed;         /* the other records are known to be current */
-    bool checked;           /* it has been checked for a deadlock */
-    int error;              /* the outcome: 0 or an errno */
-    bool found;             /* for F_GETLK: `lock` is a conflicting lock */
+    bool recorded;          /* this mount's lock record lists it as a waiter */
+    int64_t revision;       /* the revision that recorded it; 0 if unknown */
+    bool confirmed; /* other mounts' lock records are known to be current */
+    bool checked;   /* it has been checked for a deadlock */
+    int error;      /* the outcome: 0 or an errno */
+    bool found;     /* for F_GETLK: `lock` is a conflicting lock */
     int64_t defers_until_ns;
     int64_t grace_until_ns; /* when a non-blocking flock() gives up */
     struct fs_timer grace_timer;
@@ -79,14 +82,14 @@ struct fs_lock_request {
     bool releases; /* the close is a RELEASE, not a FLUSH */
 };
 
-/* Another mount's record of a file. */
+/* Another mount's lock record for a file. */
 struct fs_lock_other {
     struct list link;
     uint64_t session;
     struct fs_lock_record record;
     struct buf name;
     int64_t mod_revision;
-    bool is_partial; /* its value is not yet read, so `all` is assumed */
+    bool is_partial; /* the value is not fetched yet, so `all` is assumed */
 };
 
 /* A file on which there are locks. */
@@ -103,27 +106,27 @@ struct fs_locked {
     struct fs_lock_table lost; /* locks that were lost with the lease */
     struct list others;
     struct list queue;  /* calls, in order of arrival */
-    size_t depth;       /* nesting of calls that use it; prevents freeing */
+    size_t depth;       /* number of active callers; prevents freeing */
     bool process_again; /* fs_lock_process() was called while nested */
     struct {
         uint32_t uid;
         bool is_reader;
-    } last; /* the user of the last request, who pays for commits */
+    } last; /* the last requester, whose rate limit is charged for commits */
 
-    /* This mount's record. */
+    /* This mount's lock record. */
     int64_t mod_revision, create_revision; /* 0 if there is no record */
     bool all;                              /* the record is marked `all` */
     bool dirty;                            /* the record must be rewritten */
-    bool unwritten;  /* `own` is newer than the record; fine with `all` */
+    bool unwritten;  /* `own` has unrecorded changes, which `all` allows */
     bool must_write; /* write or delete the record, even with `all` */
     int64_t used_ns, shared_until_ns;
     size_t accepted_size; /* the largest value that the store accepted */
 
-    /* The transaction that changes the record. */
+    /* The transaction that changes the lock record. */
     struct fs_request request; /* a retry calls fs_lock_process() */
     bool writes_all;
     bool voided; /* ignore its outcome: the lease was lost */
-    bool probes; /* the server may be hiding records (fs-L6) */
+    bool probes; /* the server may be hiding lock records (fs-L6) */
     struct kv_compare compares[2];
     struct kv_op change;
     struct buf key, range, range_end, value;
@@ -136,13 +139,15 @@ struct fs_locks {
     struct list changed; /* files scheduled for fs_lock_process() */
     size_t waiters_count;
     struct list users;     /* see fs/lock/limits.c */
-    size_t requests_count; /* of all users */
+    size_t requests_count; /* pending requests of all users */
     size_t killed_count;   /* processes killed by lost_locks=kill */
     uint64_t arrivals;
-    uint64_t grants, losses; /* counters; `grants` starts at 1 */
-    bool may_have_lost;      /* false if no file has lost locks */
-    size_t grants_kept;      /* grants left by the last forget_idle() */
-    struct list places;      /* of interrupted waiters, oldest first */
+    /* How many locks were granted, counting from 1, and how many times locks
+     * were lost. */
+    uint64_t grants, losses;
+    bool may_have_lost; /* false if no file has lost locks */
+    size_t grants_kept; /* grants left by the last forget_idle() */
+    struct list places; /* interrupted waiters' queue positions, oldest first */
     size_t places_count;
 
     /* fs/lock/cached_names.c */
@@ -152,7 +157,7 @@ struct fs_locks {
     /* fs/lock/session.c */
     struct kv_watch watch;
     struct fs_request load, lease;
-    struct fs_request fetch; /* reads a partial record */
+    struct fs_request fetch; /* reads a lock record's omitted value */
     struct buf fetch_key;
     bool watches, loaded;
     struct list awaiting; /* calls that wait for the load */
@@ -173,7 +178,8 @@ static inline uint64_t fs_lock_number(const struct fs_node *n)
                              : n->id;
 }
 
-/* A remote mount of a prefix is sent only some records (lib/kv/locks.h). */
+/* Whether the server sends this mount only some lock records, because it is a
+ * remote mount of a prefix (lib/kv/locks.h). */
 static inline bool fs_locks_are_scoped(const struct fs *fs)
 {
     return fs->options.original != fs->kv && !fs->plain &&
@@ -198,17 +204,18 @@ static inline struct fs_lock_other *fs_lock_other_at(struct list *at)
 
 /* fs/lock/cached_names.c */
 
-/* Replies once the kernel's cache hides no earlier change. The lock is already
- * held, so the call succeeds even if the wait times out. */
+/* Replies to a granted request once the kernel's cache reflects all earlier
+ * changes. The lock is already held, so the call succeeds even if the wait
+ * times out. */
 void fs_lock_reply_granted(struct fs_call *c);
 
 /* fs/lock/coherence.c */
 
-/* Handles a grant on `locked` to `process`, which is a thread ID from a
- * request, or 0 in another pid namespace. The open files of that process, and
- * of those that share the descriptor, show the newest revision from their next
- * use on. An exception is another file that is being read sequentially from its
- * start, which keeps its value. */
+/* Called when `process` was granted a lock on `locked`. `process` is a thread
+ * ID from a request, or 0 in another pid namespace. The open files of that
+ * process, and of processes that share the locked descriptor, show the newest
+ * revision from their next use on. But a file other than `locked` keeps its
+ * value while it is being read sequentially from its start. */
 void fs_coherence_renew(struct fs *fs, struct fs_node *locked,
                         uint32_t process);
 /* Before an unlock, publishes what the holders have written since the grant.
@@ -247,24 +254,25 @@ void fs_lock_other_free(struct fs_lock_other *o);
 void fs_locked_forget_others(struct fs_locked *l);
 
 /* fs/lock/lock.c */
-/* Adds the call to its file's queue. Any lock that the request releases must be
- * released already. */
+/* Adds the call to its file's queue. If the request releases a lock, the caller
+ * must have removed that lock from the file's table already. */
 void fs_lock_enqueue(struct fs_call *c);
-/* Queues a request for a revision that is committed while the file's locks are
- * held. fs_lock_token_made() receives it. */
+/* Queues a request for a fencing token: a revision that is committed while the
+ * file's locks are held. fs_lock_token_made() receives the revision. */
 void fs_lock_enqueue_token(struct fs_call *c);
 
 /* fs/lock/kill.c */
 void fs_lock_kill_holders(struct fs *fs);
 
 /* fs/lock/fence.c */
-/* Whether the change is made under a lock of this holder. */
+/* Whether the fence includes a lock that the process `holder` took, or opened
+ * the file for. */
 bool fs_lock_is_noted(const struct fs_fence *f, uint32_t holder);
 
 /* fs/lock/places.c */
 void fs_lock_keep_place(const struct fs_lock_request *a);
-/* Returns the place that the request had before a signal, or else a new place
- * at the end. */
+/* Returns the queue position that the request had before a signal interrupted
+ * it, or else a new position at the end. */
 uint64_t fs_lock_place_of(const struct fs_lock_request *a);
 void fs_lock_places_carry(struct fs_carry *c);
 void fs_lock_places_free(struct fs_locks *s);

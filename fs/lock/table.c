@@ -53,8 +53,8 @@ static void replace(struct fs_lock_table *t, struct fs_lock lock, bool holds)
 {
     struct fs_lock_table old = *t;
     *t = (struct fs_lock_table){.count = 0};
-    /* Merge the owner's adjacent or overlapping locks of the same mode into
-     * it. */
+    /* Extend `lock` over the owner's adjacent or overlapping locks of the same
+     * mode. */
     for (size_t i = 0; i < old.count; i++) {
         const struct fs_lock *l = &old.locks[i];
         if (holds && fs_lock_same_owner(l, &lock) &&

@@ -1,5 +1,5 @@
-/* The table of locks on one file, and their conflicts. It uses no request,
- * store or clock.
+/* The table of locks on one file, and their conflicts. This module does no I/O
+ * and reads no clock.
  *
  * The rules are the kernel's, including the order in which conflicts are
  * reported (tests/fs/lock/lock_table_test.c compares the two). flock(2) and
@@ -24,22 +24,22 @@ enum fs_lock_kind {
 struct fs_lock {
     enum fs_lock_kind kind;
     bool exclusive;
-    bool is_reader;      /* its user may not write the file */
-    uint32_t uid;        /* that user; FS_LOCK_NO_USER after a reload */
-    uint32_t process;    /* the thread group of `pid`; 0 if not local */
-    uint32_t pid;        /* the thread that requested it */
-    uint32_t opener;     /* the file's opener; 0 if not local */
-    uint64_t mount;      /* the owner's lock session; 0 for this mount */
-    uint64_t owner;      /* the kernel's lock owner ID */
-    uint64_t handle;     /* the file handle of the request */
-    uint64_t inode;      /* that handle's inode */
-    uint32_t stranger;   /* the last process found not to share the handle */
+    bool is_reader;    /* its user may not write the file */
+    uint32_t uid;      /* the requesting user; FS_LOCK_NO_USER after a reload */
+    uint32_t process;  /* the thread group of `pid`; 0 if not local */
+    uint32_t pid;      /* the thread that requested it */
+    uint32_t opener;   /* the file's opener; 0 if not local */
+    uint64_t mount;    /* the owner's lock session; 0 for this mount */
+    uint64_t owner;    /* the kernel's lock owner ID */
+    uint64_t handle;   /* the file handle of the request */
+    uint64_t inode;    /* that handle's inode */
+    uint32_t stranger; /* the last process found not to share the handle */
     uint64_t start, end; /* the first and the last byte */
-    uint64_t arrival;    /* a waiter's revision of arrival; 0 if unknown */
-    uint64_t token;      /* a revision committed under it, or 0 */
+    uint64_t arrival;    /* the revision that recorded a waiter; 0 if unknown */
+    uint64_t token;      /* the fencing token (token.c), or 0 */
 };
 
-/* Zero-initialize it. */
+/* A zeroed struct is an empty table. */
 struct fs_lock_table {
     struct fs_lock *locks; /* grouped by owner, then sorted by start */
     size_t count, capacity;
@@ -61,21 +61,22 @@ const struct fs_lock *fs_lock_table_conflict(const struct fs_lock_table *t,
                                              size_t from);
 /* Appends the lock without merging or checking for conflicts. */
 void fs_lock_table_add(struct fs_lock_table *t, const struct fs_lock *lock);
-/* Whether the owner has a lock of the same mode that covers the range. */
+/* Whether the owner of `wanted` already has a lock of the same mode that covers
+ * its range. */
 bool fs_lock_table_has(const struct fs_lock_table *t,
                        const struct fs_lock *wanted);
 bool fs_lock_table_has_handle(const struct fs_lock_table *t, uint64_t handle);
 /* Sets the lock, replacing its owner's locks in that range. It must not
  * conflict. */
 void fs_lock_table_set(struct fs_lock_table *t, const struct fs_lock *lock);
-/* Removes the owner's locks from the range. */
+/* Removes the locks of the owner of `range` from that range. */
 void fs_lock_table_clear(struct fs_lock_table *t, const struct fs_lock *range);
 /* Returns by how many locks the table grows if the range is set (is_set) or
  * cleared. */
 ptrdiff_t fs_lock_table_growth(const struct fs_lock_table *t,
                                const struct fs_lock *range, bool is_set);
-/* Whether the owner would release anything in that range: any lock if
- * `unlocks`, and otherwise a write lock that is downgraded. */
+/* Whether a request for `range` would release part of its owner's locks: any
+ * lock if `unlocks` is set, and otherwise a write lock that is downgraded. */
 bool fs_lock_table_gives_up(const struct fs_lock_table *t,
                             const struct fs_lock *range, bool unlocks);
 /* Removes all locks that were taken through the handle. */

@@ -1,11 +1,10 @@
 /* A read-only mount of a writable filesystem.
  *
  * The kernel must refuse writers itself, because it would let them change the
- * page cache before it sends a request. Only the mount is read-only, so that
- * workers can replay on a clone (fs/notify/private_mount.h). It has the flag
- * before it is attached, because a later change does not reach other mount
- * namespaces.
- */
+ * page cache before it sends a request. The mount is read-only but the
+ * filesystem is not, so that workers can replay on a writable clone
+ * (fs/notify/private_mount.h). The flag is set before the mount is attached,
+ * because a later change does not reach other mount namespaces. */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -62,7 +61,8 @@ static bool configure(int context, int device, const struct fs_options *o)
            fsconfig(context, FSCONFIG_CMD_CREATE, NULL, NULL, 0) == 0;
 }
 
-/* 0, or the errno. */
+/* Creates the read-only mount and attaches it at the mount point. Returns 0 or
+ * an errno. */
 static int attach(const struct fs *fs, int device)
 {
     const unsigned flags = MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID |
@@ -105,6 +105,7 @@ enum status fs_noopen_mount(struct fs *fs, struct fault *reterr)
         return fault_sys(reterr, error, "cannot mount on '%s' with noopen",
                          fs->mount_point);
     }
-    fs->taken = true; /* libfuse does not know the mount point */
+    /* libfuse did not make the mount, so it cannot unmount it. */
+    fs->taken = true;
     return ST_OK;
 }

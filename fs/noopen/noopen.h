@@ -1,4 +1,5 @@
-/* The read-only mount on which the kernel opens and reads files by itself. */
+/* The noopen mount: a read-only mount on which the kernel opens files and reads
+ * cached data without sending requests. */
 #ifndef FS_NOOPEN_NOOPEN_H
 #define FS_NOOPEN_NOOPEN_H
 

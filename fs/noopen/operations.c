@@ -28,9 +28,9 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 {
     struct fs *fs = userdata;
     fs_tree_operations.init(userdata, conn);
-    /* Without OPEN, an atomic O_TRUNC would empty the kernel's copy without any
-     * request. An inode's value never changes, so its cached pages and link
-     * target stay valid. */
+    /* Without OPEN, an atomic O_TRUNC would empty the kernel's cached copy
+     * without any request. On this mount an inode's value never changes, so its
+     * cached pages and link target stay valid. */
     conn->want &=
         ~(unsigned)(FUSE_CAP_ATOMIC_O_TRUNC | FUSE_CAP_AUTO_INVAL_DATA |
                     FUSE_CAP_READDIRPLUS | FUSE_CAP_READDIRPLUS_AUTO);
@@ -70,13 +70,13 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
 }
 
-/* The kernel never sends the operation again. */
+/* Replies ENOSYS, after which the kernel never sends this operation again. */
 static void never_again(fuse_req_t req, fuse_ino_t id,
                         struct fuse_file_info *file)
 {
     (void)id;
     (void)file;
-    (void)fuse_reply_err(req, ENOSYS); /* or aborted */
+    (void)fuse_reply_err(req, ENOSYS); /* fails only if aborted */
 }
 
 /* Refuses the request and returns true if the inode belongs to .keelfs. */
@@ -86,7 +86,7 @@ static bool lacks_xattrs(fuse_req_t req, fuse_ino_t id)
         fs_control_has(id) ||
         fs_node_is_report(fs_node_of(fuse_req_userdata(req), id));
     if (lacks) {
-        (void)fuse_reply_err(req, EOPNOTSUPP); /* or aborted */
+        (void)fuse_reply_err(req, EOPNOTSUPP); /* fails only if aborted */
     }
     return lacks;
 }

@@ -2,8 +2,8 @@
  *
  * The kernel caches listings and shares them among readers, and any reader may
  * continue at any offset much later. So an offset is the hash of a name, and
- * names are listed in that order. A `struct pass` only caches one directory's
- * names in that order. */
+ * names are listed in hash order. A `struct pass` is only a cache of one
+ * directory's names in hash order. */
 
 #include <errno.h>
 #include <stdlib.h>
@@ -22,7 +22,7 @@
 struct position {
     struct omap_node node;
     uint8_t offset[8]; /* big-endian; the key of the node */
-    size_t entry;      /* in the listing */
+    size_t entry;      /* index in listing->entries */
 };
 
 struct chunk {
@@ -32,11 +32,11 @@ struct chunk {
 
 struct pass {
     struct list link;
-    struct fs_node *directory; /* held */
+    struct fs_node *directory; /* a counted reference */
     struct fs_listing *listing;
     struct omap order;
     struct chunk *chunks;
-    size_t ordered; /* entries of the listing that are in `order` */
+    size_t ordered; /* number of listing entries added to `order` */
 };
 
 static void pass_free(void *arg)
@@ -86,8 +86,9 @@ static const char *name_at(const struct pass *p, const struct position *at)
     return fs_listing_name(p->listing, &p->listing->entries[at->entry]);
 }
 
-/* If a file and a directory have the same name, the directory is inserted later
- * and hides the file. */
+/* Inserts the entry at the hash of its name, or at the next free offset. If a
+ * file and a directory have the same name, the directory is inserted later and
+ * hides the file. */
 static void insert(struct pass *p, struct position *at)
 {
     const char *name = name_at(p, at);
@@ -138,8 +139,8 @@ static bool add_entry(struct fs_call *c, const char *name, uint64_t number,
     return true;
 }
 
-/* After a put, the inode's number can differ from the one in the listing
- * (fs-O1). */
+/* Returns the inode number to list for the entry. A put gives a file a new
+ * inode (fs-O1), whose number can differ from the one in the listing. */
 static uint64_t number_of(struct fs_call *c, const struct fs_listing_entry *e,
                           const char *name)
 {
@@ -176,7 +177,8 @@ static bool add_dots(struct fs_call *c, const struct pass *p)
                       S_IFDIR, p->order.count > 0 ? FS_DOTS : OFFSET_END));
 }
 
-/* The pass must be in the list. It is freed if this reply finishes it. */
+/* Replies with the entries after c->offset. The pass must be in
+ * fs->noopen->passes, and is freed if this reply includes its last entry. */
 static void reply(struct fs_call *c, struct pass *p)
 {
     uint8_t after[8];
@@ -199,7 +201,8 @@ static void reply(struct fs_call *c, struct pass *p)
 
 /* --- reading the names --- */
 
-/* Empty directories are listed until a replay removes them. */
+/* Adds the entries that are not in the directory's key range, such as empty
+ * directories, which are listed until a replay removes them. */
 static void add_extras(struct fs_call *c, struct fs_listing *l)
 {
     struct fs *fs = c->fs;
@@ -243,7 +246,7 @@ static void on_page(struct fs_call *c)
     struct fs_listing *l = p->listing;
     if (fs_node_is_gone(c->node) ||
         !bytes_equal(fs_node_key(c->node), buf_bytes(&l->below))) {
-        begin_pass(c); /* it was removed or renamed meanwhile */
+        begin_pass(c); /* the directory was removed or renamed meanwhile */
         return;
     }
     if (p->chunks == NULL) {
@@ -251,7 +254,9 @@ static void on_page(struct fs_call *c)
     }
     fs_listing_take(l, &c->txn.result.results[0].range);
     while (fs_listing_doubt(l) != NULL) {
-        fs_listing_resolve(l, false); /* insert() decides */
+        /* If a directory has the same name as the file, insert() hides the
+         * file. */
+        fs_listing_resolve(l, false);
     }
     order_new_entries(p);
     while (fs->listings_bytes > FS_LISTINGS_BYTES_MAX &&
@@ -263,7 +268,7 @@ static void on_page(struct fs_call *c)
     } else if (fs->listings_bytes > FS_LISTINGS_BYTES_MAX) {
         fs_reply_errno(c, ENOMEM);
     } else {
-        if (c->request.canceled == ST_OK) { /* the timeout is for each page */
+        if (c->request.canceled == ST_OK) { /* each page gets a new timeout */
             fs_request_start(&c->request,
                              fs->now_ns + fs->options.timeout_ms * 1000000);
         }

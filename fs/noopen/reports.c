@@ -24,9 +24,10 @@ void fs_report_attr(const struct fs *fs, const struct fs_node *n,
 
 static void reply_entry(struct fs *fs, fuse_req_t req, enum fs_vkind kind)
 {
-    if (fs->last_values_bytes >
-        2 * fs->views_max) {               /* values stay below this */
-        (void)fuse_reply_err(req, ENOMEM); /* or aborted */
+    if (fs->last_values_bytes > 2 * fs->views_max) {
+        /* File values alone never reach this limit, so it bounds only the
+         * texts of .keelfs. */
+        (void)fuse_reply_err(req, ENOMEM); /* fails only if aborted */
         return;
     }
     struct buf text = {.size = 0};
@@ -53,7 +54,7 @@ void fs_report_lookup(fuse_req_t req, const char *name)
             return;
         }
     }
-    (void)fuse_reply_err(req, ENOENT); /* or aborted */
+    (void)fuse_reply_err(req, ENOENT); /* fails only if aborted */
 }
 
 void fs_report_list(fuse_req_t req, size_t size, off_t offset)

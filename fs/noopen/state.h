@@ -1,4 +1,4 @@
-/* What the files of this folder share. */
+/* Internal state and functions of fs/noopen. */
 #ifndef FS_NOOPEN_STATE_H
 #define FS_NOOPEN_STATE_H
 
@@ -8,7 +8,8 @@
 #define FS_NOOPEN_VALUES_MAX 4096
 
 struct fs_noopen {
-    /* Inodes whose values were fetched for READ, oldest first: a ring. */
+    /* A ring buffer of the inodes whose values were fetched for READ, oldest
+     * first. */
     struct {
         uint64_t id, size;
     } values[FS_NOOPEN_VALUES_MAX];

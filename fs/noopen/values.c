@@ -1,4 +1,5 @@
-/* READ: fills the page cache from the one value that an inode stands for. */
+/* READ on a noopen mount. It fills the page cache from the inode's value, which
+ * never changes (fs-O1). */
 
 #include <errno.h>
 #include <stdlib.h>
@@ -8,10 +9,12 @@
 #include "fs/noopen/state.h"
 
 #define CACHE_BYTES_MAX (UINT64_C(64) << 20)
-#define CACHE_COUNT_MIN 4 /* kept even beyond that size */
+/* This many values are cached even if they exceed CACHE_BYTES_MAX. */
+#define CACHE_COUNT_MIN 4
 
-/* A replaced value may be compacted and then cannot be fetched again, so it is
- * kept while memory allows. */
+/* Removes the oldest value from the cache. The value of a replaced or removed
+ * file stays with its inode while memory allows, because after a compaction it
+ * could not be fetched again. */
 static void evict_oldest(struct fs *fs)
 {
     struct fs_noopen *s = fs->noopen;
@@ -61,8 +64,9 @@ static void reply_slice(struct fs_call *c)
 
 static void on_value(struct fs_call *c);
 
-/* c->flags counts the attempts. The first reads the current value, which needs
- * no history. Later ones read at the inode's revision. */
+/* Requests the inode's value; c->flags counts the attempts. The first attempt
+ * reads the current value, which needs no history. Later ones read at the
+ * inode's revision. */
 static void fetch(struct fs_call *c)
 {
     struct kv_range_spec *range = fs_call_read(c, c->node);
@@ -71,7 +75,8 @@ static void fetch(struct fs_call *c)
     fs_call_ask(c, on_value);
 }
 
-/* After a restore the same revision can have another value. */
+/* Whether the item is the inode's value. Size and checksum are compared too,
+ * because after a restore the same revision can have another value. */
 static bool is_value_of(const struct fs_node *n, const struct kv_item *item)
 {
     return item != NULL && item->mod_revision == n->mod_revision &&
@@ -93,7 +98,9 @@ static void on_value(struct fs_call *c)
     } else if (st != ST_OK && st != ST_COMPACTED && st != ST_FUTURE_REVISION) {
         fs_reply_status(c, st);
     } else if (requested != n->mod_revision) {
-        fetch(c); /* also if a rename or chmod has given it a new revision */
+        /* Retry at the inode's revision, which a rename or chmod may have
+         * changed. */
+        fetch(c);
     } else {
         fs_node_invalidate(c->fs, n);
         fs_reply_errno(c, ESTALE);
@@ -102,10 +109,11 @@ static void on_value(struct fs_call *c)
 
 struct fetching {
     struct fs *fs;
-    struct fs_node *node; /* held */
+    struct fs_node *node; /* a counted reference */
 };
 
-/* Runs however the fetching call ends. */
+/* Wakes the reads that wait for the value. Runs when the fetching call ends,
+ * even if it fails. */
 static void end_fetching(void *arg)
 {
     struct fetching *f = arg;
@@ -117,7 +125,8 @@ static void end_fetching(void *arg)
     free(f);
 }
 
-/* Readahead sends many requests at once; one of them fetches the value. */
+/* Replies with the requested bytes. Readahead sends many requests at once, so
+ * one fetches the value and the others wait. */
 static void read_value(struct fs_call *c)
 {
     struct fs_node *n = c->node;

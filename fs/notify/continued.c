@@ -1,8 +1,8 @@
 /* Events for the `%+` directories that continue a long name.
  *
- * The store does not know these directories, so no event reports that one has
- * appeared or vanished. Watchers of the parent get the notice of lost events,
- * so that they rescan it. */
+ * These directories exist only in the mount, so no store event reports that one
+ * has appeared or vanished. Watchers of the parent are instead notified of lost
+ * events (fs_replay_lost()), so that they rescan it. */
 
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"

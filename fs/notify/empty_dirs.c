@@ -49,8 +49,8 @@ static bool is_kept(const struct fs_node *n)
     return n->empty.until_ns == FS_SHOWN_ALWAYS;
 }
 
-/* The next directory of the index that is below the prefix: the one after `at`,
- * or the first if `at` is NULL. */
+/* Returns the next directory in the index that is below the prefix: the one
+ * after `at`, or the first if `at` is NULL. */
 static struct fs_node *next_in(const struct omap *index, struct bytes prefix,
                                const struct omap_node *at)
 {
@@ -73,7 +73,8 @@ struct fs_node *fs_linger_next_below(const struct fs *fs, struct bytes prefix,
     return n != NULL || kept ? n : next_in(&fs->empty_dirs[true], prefix, NULL);
 }
 
-/* An empty directory below the prefix that contains no other, or NULL. */
+/* Returns an empty directory below the prefix that has no subdirectory, or
+ * NULL. */
 static struct fs_node *deepest_below(const struct fs *fs, struct bytes prefix)
 {
     struct fs_node *deepest = NULL;
@@ -94,7 +95,8 @@ bool fs_linger_any_below(const struct fs *fs, struct bytes prefix)
 static void end_one(struct fs *fs, struct fs_node *n, bool notifies)
 {
     struct kv_status status;
-    /* A replay would take a continued directory's key for a file's. */
+    /* A `%+` directory gets no replay, because its key does not end in '/' and
+     * would be treated as a file's. */
     struct fs_op *op =
         notifies && !fs_path_is_continued(fs_node_key(n))
             ? fs_op_new(fs, FS_OP_RMDIR, fs_node_key(n), false, n)
@@ -159,7 +161,8 @@ static void show(struct fs *fs, struct fs_node *n)
 static void apply_scan(struct fs *fs, struct fs_look *look)
 {
     bool any = true;
-    /* /proc does not show all holders, but the kernel knows them. */
+    /* With hidden processes, /proc does not show all holders. Make the kernel
+     * drop the name instead; it forgets the inode once no process holds it. */
     for (size_t i = 0; fs->has_hidden_users && i < look->count; i++) {
         struct fs_looked_at *at = &look->at[i];
         if (!at->held && at->node->seen && can_scan(fs)) {
@@ -167,7 +170,7 @@ static void apply_scan(struct fs *fs, struct fs_look *look)
             fs_replay_unlink(fs, at->node);
         }
     }
-    while (any) { /* subdirectories first */
+    while (any) { /* repeat, so that parents follow their subdirectories */
         any = false;
         for (size_t i = 0; i < look->count; i++) {
             struct fs_looked_at *at = &look->at[i];
@@ -212,7 +215,7 @@ static void scan(struct fs *fs)
     struct fs_linger *l = fs->linger;
     int64_t next_ns = INT64_MAX;
     if (l->scanning || fs->stopping) {
-        return; /* the end of the scan calls this again */
+        return; /* fs_linger_looked() starts the next scan */
     }
     list_each (at, &l->nodes) {
         struct fs_node *n = container_of(at, struct fs_node, state_link);
@@ -231,7 +234,8 @@ static void scan(struct fs *fs)
         l->look.device = fs->device;
         fs->replay->crew->look(fs->replay->crew, &l->look);
     } else {
-        apply_scan(fs, &l->look); /* without a worker, none is held */
+        /* Without a worker to scan /proc, no directory counts as held. */
+        apply_scan(fs, &l->look);
         fs_timer_set(fs, &l->alarm, fs->now_ns);
     }
 }

@@ -1,8 +1,8 @@
 /* Directories without a marker that stay after their last key is deleted.
  *
- * A process may hold such a directory: watch it, work in it or have it open.
- * While one does, the mount shows the directory as empty, so that its watchers
- * see the next file that is created in it.
+ * A process may hold such a directory: watch it, have it open, or use it as its
+ * working directory. While one does, the mount shows the directory as empty, so
+ * that its watchers see the next file that is created in it.
  *
  *   last key deleted -> EMPTY -> no holder: removed, with a replay
  *                        |  ^       |
@@ -13,10 +13,10 @@
  * instead, and the directory is removed when the kernel forgets it.
  *
  * A directory that this mount has emptied is kept even without a holder, and so
- * are its parents, because a script may fill it again at any time. Beyond
- * FS_EMPTY_KEPT_MAX the oldest are treated like the others. A directory that is
- * local or contains local names (fs/core/local.h) always stays.
- */
+ * are its parents, because a script may fill it again at any time. If more than
+ * FS_EMPTY_KEPT_MAX are kept, the oldest stay only while they have a holder. A
+ * directory that is local or contains local names (fs/core/local.h) always
+ * stays. */
 #ifndef FS_NOTIFY_EMPTY_DIRS_H
 #define FS_NOTIFY_EMPTY_DIRS_H
 
@@ -27,7 +27,7 @@
 #define FS_EMPTY_KEPT_MAX 4096
 
 struct fs_linger {
-    struct list kept;  /* the kept directories, oldest first */
+    struct list kept;  /* directories kept without a holder, oldest first */
     struct list nodes; /* the other empty directories */
     struct fs_timer alarm;
     bool scanning; /* a worker is searching for holders */
@@ -37,33 +37,36 @@ struct fs_linger {
 void fs_linger_init(struct fs *fs);
 void fs_linger_fini(struct fs *fs);
 
-/* The directory's last key was deleted; `own`: by a call of this mount. Returns
- * whether the directory stays. */
+/* Called when the directory's last key was deleted. `own` means that a call of
+ * this mount deleted it. Returns whether the directory stays. */
 bool fs_linger_begin(struct fs *fs, struct bytes prefix, bool own) MUST_USE;
-/* Keeps a directory that has no key. */
+/* Keeps a directory that has no key, whether or not a process holds it. */
 void fs_linger_keep(struct fs *fs, struct bytes prefix);
 /* Whether a kept directory or a local name is below the prefix, at any depth.
  */
 bool fs_linger_any_below(const struct fs *fs, struct bytes prefix);
-/* Iterates over the empty directories below the prefix, from NULL until NULL.
- */
+/* Iterates over the empty directories below the prefix. Pass NULL as `after` to
+ * get the first; returns NULL after the last. */
 struct fs_node *fs_linger_next_below(const struct fs *fs, struct bytes prefix,
                                      const struct fs_node *after);
 /* Removes the empty directories below the prefix, with replays. */
 void fs_linger_end_below(struct fs *fs, struct bytes prefix);
-/* The kernel has forgotten the empty directory. */
+/* Called when the kernel has forgotten the empty directory. Removes the
+ * directory unless it is kept. */
 void fs_linger_forgotten(struct fs *fs, struct fs_node *n);
-/* Puts an EMPTY directory on its list, and schedules a scan unless it is kept.
- */
+/* Adds an empty directory to the list `kept` or `nodes`. For `nodes`, also
+ * schedules a scan for its holders. */
 void fs_linger_go_on(struct fs *fs, struct fs_node *n);
-/* The directory has a key again. */
+/* Called when the empty directory has a key again. */
 void fs_linger_back(struct fs *fs, struct fs_node *n);
-/* Removes the empty directory and those in it. `notifies`: its own removal is
- * replayed too. */
+/* Removes the empty directory and its subdirectories. The removal of the
+ * subdirectories is always replayed, and that of `n` only if `notifies` is
+ * set. */
 void fs_linger_end(struct fs *fs, struct fs_node *n, bool notifies);
-/* False while a scan for its holders is due. The scan wakes its waiters. */
+/* Returns false if a scan for the directory's holders is due. That scan wakes
+ * the calls in n->waiters. */
 bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n);
-/* The worker has finished the scan. */
+/* Called when the worker has finished the scan for holders. */
 void fs_linger_looked(struct fs *fs);
 
 #endif

@@ -6,13 +6,13 @@
 
 struct fs_notify_part {
     struct fs_op *resting; /* a modification delayed by pace.h, or NULL */
-    uint64_t named_by; /* fs_op.added of the last replay that gives it a name */
-    bool refresh_queued; /* a worker is going to look it up */
+    uint64_t named_by; /* fs_op.added of the last replay that names the inode */
+    bool refresh_queued; /* an FS_OP_STAT for the inode is queued */
 
-    /* Of a directory. */
+    /* The remaining fields are used only for directories. */
     bool events_lost; /* a notice of lost events is queued in it */
-    struct list ops;  /* the replays in it, in order */
-    struct list busy; /* in fs_replay.busy while there are any */
+    struct list ops;  /* the directory's replay queue */
+    struct list busy; /* in fs_replay.busy while `ops` is not empty */
     int64_t unmarked; /* the revision that deleted its marker */
 };
 

@@ -10,8 +10,9 @@ bool fs_needs_invalidation(const struct fs *fs)
     return fs->options.no_open || fs_cache_s(fs) > 0;
 }
 
-/* A name may have appeared or disappeared without a replay. The kernel drops a
- * directory's listing when it sees the new mtime. */
+/* Invalidates the directories on the key's path in which a name may have
+ * appeared or disappeared without a replay. The kernel drops a cached listing
+ * when it gets the directory's new mtime. */
 static void invalidate_listings(struct fs *fs, struct bytes key,
                                 bool only_continued)
 {
@@ -39,7 +40,7 @@ void fs_invalidate_for_event(struct fs *fs, const struct kv_event *e)
         fs_node_invalidate(fs, fs_node_find(fs, true, key));
     }
     if (!fs->options.no_open) {
-        return; /* the kernel keeps no listings */
+        return; /* only a noopen mount has listings to invalidate */
     }
     if (e->type == KV_EVENT_DELETE || e->item.version == 1 ||
         e->moved_from.size > 0) {
@@ -56,8 +57,9 @@ void fs_invalidate_for_event(struct fs *fs, const struct kv_event *e)
     }
 }
 
-/* If the kernel checks modes, it asks for the attributes of each directory in a
- * path, so files below the top level need no notification. */
+/* If the kernel checks modes itself, it requests the attributes of each
+ * directory in a path. Invalidating the directories is then enough for all
+ * files that are not directly in the root. */
 void fs_invalidate_lost(struct fs *fs, struct fs_node *n)
 {
     if (!fs_needs_invalidation(fs) ||
@@ -66,8 +68,8 @@ void fs_invalidate_lost(struct fs *fs, struct fs_node *n)
         return;
     }
     fs_node_invalidate(fs, n);
-    /* The kernel follows a link without checking its attributes, so a worker
-     * requests them. */
+    /* The kernel follows a cached symbolic link without checking its
+     * attributes, so a worker is made to request them. */
     struct fs_op *op =
         fs->options.no_open && S_ISLNK(n->special) && n->seen
             ? fs_op_new(fs, FS_OP_ATTRIB, fs_node_key(n), false, n)
@@ -85,8 +87,9 @@ static bool takes_name_away(enum fs_op_type type)
            type == FS_OP_EXCHANGE;
 }
 
-/* On a writable mount, ending an inode would also fail its open descriptors, or
- * the processes that work in it. */
+/* Whether the inode may be marked as lost. On a writable mount that is allowed
+ * only for a file that is not open, because it would break open descriptors and
+ * working directories. */
 static bool may_lose(const struct fs *fs, const struct fs_node *n)
 {
     return fs->options.no_open ||

@@ -1,5 +1,6 @@
-/* Corrects the kernel's caches of a serializable mount where no replay does.
- * See also fs/noopen/README.md. On other mounts these functions do nothing. */
+/* Invalidates the kernel's caches on a serializable mount, for changes that no
+ * replay covers. See also fs/noopen/README.md. On other mounts these functions
+ * do nothing. */
 #ifndef FS_NOTIFY_INVALIDATION_H
 #define FS_NOTIFY_INVALIDATION_H
 
@@ -12,7 +13,7 @@ bool fs_needs_invalidation(const struct fs *fs);
 void fs_invalidate_for_event(struct fs *fs, const struct kv_event *e);
 /* Called for each named inode when the mount loses its watch. */
 void fs_invalidate_lost(struct fs *fs, struct fs_node *n);
-/* Called when the operation was dropped, or its system call failed. */
+/* Called when a replay was dropped, or its system call failed. */
 void fs_invalidate_for_failure(struct fs *fs, const struct fs_op *op);
 
 #endif

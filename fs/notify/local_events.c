@@ -1,4 +1,5 @@
-/* How the store's events meet local names and holds (fs/core/local.h). */
+/* Reconciles the store's events with local names and holds
+ * (fs/core/local.h). */
 
 #include "fs/core/local.h"
 #include "fs/core/target.h"
@@ -30,8 +31,9 @@ static void release(struct fs *fs, struct fs_node *n)
     fs_node_drop(fs, n);
 }
 
-/* The put that stores a local file counts as its move, even within one name, so
- * that the inode and its handles get the key's identity and revisions. */
+/* Handles the put that gives a local file a key in the store. The event is
+ * turned into a move from `from`, even if the name stays the same, so that the
+ * inode and its handles get the key's identity and revisions. */
 static void store(struct fs *fs, struct fs_node *n, struct kv_event *e,
                   struct bytes from)
 {
@@ -49,7 +51,7 @@ static void store(struct fs *fs, struct fs_node *n, struct kv_event *e,
     release(fs, n);
 }
 
-/* The rename whose put this is, if its source is local; or NULL. */
+/* Returns the call that is renaming a local file to `key`, or NULL. */
 static struct fs_call *rename_to(const struct fs *fs, struct bytes key)
 {
     list_each (at, &fs->calls) {
@@ -68,24 +70,26 @@ static void take_own_put(struct fs *fs, struct kv_event *e)
     struct fs_node *there = fs_local_find(fs, e->item.key);
     struct fs_call *c = rename_to(fs, e->item.key);
     if (c != NULL) {
-        (void)fs_call_key(c, c->node); /* its directory may have moved */
+        /* Refresh the source's key, because its directory may have moved. */
+        (void)fs_call_key(c, c->node);
         store(fs, c->node, e, buf_bytes(&c->target.key));
     }
     if (there != NULL && e->moved_from.size == 0) {
         store(fs, there, e, e->item.key);
     } else if (there != NULL) {
-        release(fs, there); /* a rename replaces it */
+        release(fs, there); /* a rename replaces the local file */
     }
 }
 
-/* A change of a held key ends the hold, and the key shows again. */
+/* Ends a hold because its key has changed in the store. The key becomes visible
+ * on this mount again. */
 static void end_hold(struct fs *fs, struct fs_hold *h, struct kv_event *e)
 {
     struct fs_node *empty = fs_local_find(fs, e->item.key);
     if (empty != NULL) {
         release(fs, empty);
     } else if (fs_node_find(fs, false, e->item.key) == NULL) {
-        e->item.version = 1; /* to watchers here it is a new file */
+        e->item.version = 1; /* for watchers on this mount it is a new file */
     }
     e->attrs_only = false;
     fs_hold_remove(fs, h);
@@ -104,7 +108,8 @@ struct kv_event *fs_revision_filter(struct fs_revision *t)
     free((void *)t->moves); /* the index points into the original events */
     t->moves = NULL;
     t->moves_count = 0;
-    /* A hidden key that moves brings a new file, and the local one stays. */
+    /* If another client moves a key that a local file hides, the local file
+     * stays. So treat the move as a separate deletion and creation. */
     for (struct kv_event *e = events; !t->own && e < events + t->count; e++) {
         struct bytes *other =
             e->type == KV_EVENT_PUT ? &e->moved_from : &e->moved_to;

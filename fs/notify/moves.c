@@ -1,4 +1,4 @@
-/* Reads the move of a directory from the events of its keys. */
+/* Detects the move of a directory from the events of its keys. */
 
 #include <stdlib.h>
 
@@ -7,12 +7,12 @@
 #include "fs/notify/revision.h"
 #include "lib/base/must.h"
 
-/* Each search reads the whole revision.  After this many, the remaining keys
- * count as moved one by one. */
+/* The most searches for a directory move in one revision; each reads all its
+ * events. After that, the remaining keys are treated as moved one by one. */
 #define SEARCHES_MAX 32
 
 struct fs_move {
-    struct bytes from, to; /* empty: there is none */
+    struct bytes from, to; /* directory prefixes; empty if nothing moved */
     bool swaps;
 };
 
@@ -53,7 +53,8 @@ static bool any_moved(const struct fs_revision *t, struct bytes from,
     return false;
 }
 
-/* Whether the key went from the one directory to the same path in the other. */
+/* Whether the key `old` in the directory `from` became `new` at the same
+ * relative path in `to`. */
 static bool went(struct bytes old, struct bytes new, struct bytes from,
                  struct bytes to)
 {
@@ -70,7 +71,8 @@ static bool is_part_of(const struct fs_move *m, const struct kv_event *e)
                               (m->swaps && went(old, new, m->to, m->from)));
 }
 
-/* Whether a file that has an inode stayed in the directory. */
+/* Whether the directory contains a file that is in the inode table and that
+ * this revision did not move. */
 static bool keeps_file(const struct fs_revision *t, struct bytes directory)
 {
     struct kv_item item;
@@ -84,7 +86,8 @@ static bool keeps_file(const struct fs_revision *t, struct bytes directory)
     return false;
 }
 
-/* Whether a subdirectory that has an inode stayed, and is not in `to`. */
+/* Whether a subdirectory of `from` that is in the inode table still exists
+ * there, and has no counterpart in `to`. */
 static bool keeps_directory(const struct fs_revision *t, struct bytes from,
                             struct bytes to)
 {
@@ -104,9 +107,10 @@ static bool keeps_directory(const struct fs_revision *t, struct bytes from,
     return keeps;
 }
 
-/* Whether the revision bears out the move: a transaction can change more, and a
- * member of 0.3.0 does not validate `along`.  Of a directory from outside the
- * prefix, the mount knows nothing and has no inodes. */
+/* Whether the revision really moved the whole directory. This must be checked
+ * because a transaction can contain other changes, and a member of 0.3.0 does
+ * not validate kv_event.along. A move from outside the prefix cannot be checked
+ * and affects no inodes, so it is accepted. */
 static bool is_whole(const struct fs_revision *t, const struct fs_move *m)
 {
     struct kv_item item;
@@ -129,9 +133,9 @@ static bool is_whole(const struct fs_revision *t, const struct fs_move *m)
            !keeps_directory(t, m->to, m->from);
 }
 
-/* Whether the event puts the directory at its new name: it moves the marker, or
- * brings the first key.  Without its marker, a directory from outside the
- * prefix arrives file by file. */
+/* Whether the event creates the directory at its new name: it moves the marker,
+ * or adds the first key. A directory from outside the prefix that has no marker
+ * is treated as arriving file by file. */
 static bool arrives(const struct fs *fs, const struct kv_event *e,
                     const struct fs_move *m)
 {
@@ -141,9 +145,10 @@ static bool arrives(const struct fs *fs, const struct kv_event *e,
                 m->to.size);
 }
 
-/* `along` names the directory.  But another client can move a prefix into an
- * existing directory, or over the mount's root.  Such a directory is not
- * renamed, although a subdirectory may be. */
+/* kv_event.along identifies the moved directory. But another client can move a
+ * prefix into an existing directory, or over the mount's root. That does not
+ * count as a rename of the directory, so its subdirectories are tried in
+ * turn. */
 bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e)
 {
     const struct bytes from = e->moved_from;
@@ -223,8 +228,9 @@ const struct kv_event *fs_revision_move_back(struct fs_revision *t,
     if (!kv_peek(t->fs->kv, e->moved_from, &item)) {
         return NULL;
     }
-    /* While the mount catches up, the store is ahead of the revision, and may
-     * have the old names of any number of moved keys again. */
+    /* Search an index, not all events. While the mount catches up, the store is
+     * ahead of this revision, so any number of moved keys may pass the check
+     * above. */
     if (t->moves == NULL) {
         index_moves(t);
     }

@@ -8,8 +8,8 @@
 #include "fs/file/handle.h"
 #include "fs/notify/replay.h"
 
-/* Whether the open, and any chmod or chown through the handle, would have been
- * allowed on the other client's file. */
+/* Whether the handle's open, and any chmod or chown through the handle, would
+ * have been allowed on the file `theirs` that another client has created. */
 static bool may_continue(const struct fs_handle *h, const struct stat *theirs)
 {
     const int access = h->flags & O_ACCMODE;
@@ -23,8 +23,8 @@ static bool may_continue(const struct fs_handle *h, const struct stat *theirs)
            (!sets || fs_acts_as_owner(&h->opener, theirs));
 }
 
-/* Whether another user's file would show data that the new file's mode hides.
- */
+/* Whether writing to another user's file `theirs` would expose data that the
+ * mode of the new file `ours` keeps private. */
 static bool discloses(const struct stat *ours, const struct stat *theirs)
 {
     const bool same_group = ours->st_gid == theirs->st_gid &&
@@ -57,7 +57,8 @@ bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
     return true;
 }
 
-/* Local watchers saw the file's creation, so its removal is replayed. */
+/* Ends an unpublished new file. Its creation raised an inotify event on this
+ * mount, so its removal is replayed. */
 static void end(struct fs *fs, struct fs_node *n, enum fs_node_state why)
 {
     fs_replay_add(fs, fs_op_on(fs, FS_OP_UNLINK, fs_node_hold(n)));

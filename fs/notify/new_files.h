@@ -9,8 +9,8 @@
  * now has its name. */
 bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
                           const struct kv_item *item);
-/* Ends a new file whose name was taken by a directory created or moved
- * there. */
+/* If an unpublished new file has the name of `directory`, which was just
+ * created or moved there, ends that file. */
 void fs_new_file_end_at(struct fs *fs, struct bytes directory);
 /* Ends the new files below a directory that was removed or replaced. */
 void fs_new_files_end_below(struct fs *fs, struct bytes directory,

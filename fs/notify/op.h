@@ -1,5 +1,5 @@
-/* Building blocks of a replay's operation, for the files that create or change
- * one. */
+/* Helpers for creating and changing a struct fs_op, which describes one
+ * replay. */
 #ifndef FS_NOTIFY_OP_H
 #define FS_NOTIFY_OP_H
 
@@ -12,11 +12,13 @@ static inline bool fs_node_is_seen(const struct fs *fs, const struct fs_node *n)
 }
 
 struct fs_op *fs_op_alloc(void);
-/* Holds `n` in one of the operation's fields, and drops what was there. */
+/* Stores a reference to `n` in a field of an operation, and drops the field's
+ * previous reference. */
 void fs_op_set_node(struct fs *fs, struct fs_node **field, struct fs_node *n);
-/* Whether the worker opens the file for writing. */
+/* Whether the worker opens the file for writing to replay this operation. */
 bool fs_op_opens_for_writing(const struct fs_op *op);
-/* Whether it is one of the two operations of fs_replay_lost(). */
+/* Whether `op` is one of the two operations with which fs_replay_lost() reports
+ * lost events. */
 bool fs_op_is_notice(const struct fs_op *op);
 /* Makes a modification raise the events of another one too. */
 void fs_op_merge(struct fs_op *op, const struct fs_op *other);

@@ -10,11 +10,12 @@
 #include "fs/notify/pace.h"
 #include "lib/base/must.h"
 
-/* Attempts at a rename: see retries(). */
+/* The most attempts to replay a rename; see retries(). */
 #define RENAME_ATTEMPTS 20
 
-/* Moves one end of a rename to the stand-in directory. It is not queued there,
- * because the operation could then wait for a younger one. */
+/* Moves one end of a rename to the stand-in directory (fs-F15). The operation
+ * does not join that directory's queue, where it could have to wait for a
+ * younger one. */
 static void move_to_stand_in(struct fs *fs, struct fs_op *op,
                              struct fs_place *p)
 {
@@ -27,8 +28,8 @@ static void move_to_stand_in(struct fs *fs, struct fs_op *op,
     fs_place_away(fs, op, p);
 }
 
-/* Removes the operation's first or second name, or both. Returns false if
- * nothing is left to replay. */
+/* Replaces the first or second name of a rename or exchange by a name in the
+ * stand-in directory. Returns false if no real name would be left to replay. */
 static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
 {
     if (op->other.in == NULL || (first && second) ||
@@ -49,8 +50,9 @@ static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
     return true;
 }
 
-/* If an overtaken or failed operation was to remove an inode, its own watchers
- * must still learn that. `second`: the new name of a rename was overtaken. */
+/* If an overtaken or failed operation was to remove an inode, replays the
+ * removal in the stand-in directory, so that watchers of that inode are still
+ * notified. `second` means that the new name of a rename was overtaken. */
 static void keep_removal(struct fs *fs, const struct fs_op *op, bool second)
 {
     const bool removes = op->type == FS_OP_UNLINK || op->type == FS_OP_RMDIR ||
@@ -63,8 +65,8 @@ static void keep_removal(struct fs *fs, const struct fs_op *op, bool second)
     }
 }
 
-/* Returns a MODIFY or ATTRIB under the inode's current name, or NULL if it has
- * none. */
+/* Returns a new MODIFY or ATTRIB operation for the inode's current name, or
+ * NULL if the inode has no name. */
 static struct fs_op *change_of(struct fs *fs, struct fs_node *n, bool writes)
 {
     struct fs_op *op = fs_op_on(
@@ -72,7 +74,9 @@ static struct fs_op *change_of(struct fs *fs, struct fs_node *n, bool writes)
     if (op != NULL) {
         struct kv_status status;
         kv_status(fs->kv, &status);
-        op->revision = status.header.revision; /* not older than the rename */
+        /* Use the current revision, so that the local rename does not overtake
+         * this operation too. */
+        op->revision = status.header.revision;
     }
     return op;
 }
@@ -114,15 +118,16 @@ bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t)
         }
         p = fs_name_index_next(p);
     }
-    return p != NULL; /* past the limit, assume that it does */
+    return p != NULL; /* past FS_SEARCH_MAX, assume that an operation does */
 }
 
 void fs_replay_renew(struct fs *fs, const struct fs_target *t)
 {
     struct fs_node *n = fs_node_find(fs, false, buf_bytes(&t->key));
     struct fs_node *directory = fs_node_find(fs, true, buf_bytes(&t->below));
-    if (fs_names_cache_s(fs) >
-        0) { /* the rename may have moved another inode */
+    if (fs_names_cache_s(fs) > 0) {
+        /* With cached names, the local rename may have moved an outdated
+         * inode, so a replay verifies the name. */
         struct fs_op *op = fs_op_alloc();
         op->type = FS_OP_PRUNE;
         fs_op_set_node(fs, &op->node, directory != NULL ? directory : n);
@@ -146,14 +151,17 @@ bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
     }
     bool displaced = false;
     const char *name = (const char *)t->name.data;
-    struct fs_op *follows[2] = {NULL, NULL}; /* a modification; attributes */
+    /* The modification and the change of attributes to replay under the inode's
+     * new name. */
+    struct fs_op *follows[2] = {NULL, NULL};
     for (struct fs_place *p = fs_name_index_first(fs, t); p != NULL;) {
         struct fs_op *op = p->op;
         p = fs_name_index_next(p);
         const bool first = fs_place_is(&op->place, t->parent, name);
         const bool second =
             op->other.in != NULL && fs_place_is(&op->other, t->parent, name);
-        /* The worker may open the name once more: see close_with_name(). */
+        /* An operation that has raised its event is over, unless the worker may
+         * open the name once more; see close_with_name(). */
         const bool over = op->told && !fs_op_opens_for_writing(op) &&
                           op->type != FS_OP_ATTRIB;
         if ((!first && !second) || over || op->revision >= revision ||
@@ -201,8 +209,8 @@ static bool is_out_of_reach(const struct fs *fs, const struct fs_node *d)
  * name, because the kernel does not move it back while it holds the rename's
  * locks. At the next attempt the worker first moves it back. A rename also
  * fails if one of its directories can no longer be opened; then only the other
- * half is replayed. *ret_unmoved is set to a held directory that this replay
- * will no longer move. */
+ * half is replayed. If the replay gives up moving a directory, *ret_unmoved is
+ * set to a reference to that directory. */
 static bool retries(struct fs *fs, struct fs_op *op,
                     struct fs_node **ret_unmoved)
 {
@@ -214,9 +222,10 @@ static bool retries(struct fs *fs, struct fs_op *op,
         fs_replay_lost(fs, op->other.in);
         return false;
     }
-    /* Local calls may have moved the old parent into the directory. Moving a
-     * stand-in instead avoids the cycle. That is not done if names are cached,
-     * because the stand-in would then replace the real directory. */
+    /* After repeated failures, assume that local calls have moved the old
+     * parent into the renamed directory. Moving a placeholder inode instead
+     * avoids that cycle. This is not done if names are cached, because the
+     * placeholder would then replace the real directory. */
     if (op->failures == RENAME_ATTEMPTS / 2 && op->type == FS_OP_RENAME &&
         op->node->directory && fs_names_cache_s(fs) == 0) {
         *ret_unmoved = fs_node_hold(op->node);

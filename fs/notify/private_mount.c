@@ -14,14 +14,14 @@
 #include "fs/proc/procfs.h"
 
 #define CHILD_STACK_SIZE 65536
-#define RETRY_MS         1000 /* if the mount table cannot be read */
+#define RETRY_MS         1000 /* delay if the mount table cannot be read */
 
 struct clone_job {
     const char *mount_point;
-    int fd; /* is replaced by the clone */
+    int fd; /* this descriptor is replaced by the cloned mount */
 };
 
-/* 0, or the errno. */
+/* Clones the mount into job->fd. Returns 0 or an errno. */
 static int clone_mount(void *argument)
 {
     const struct clone_job *job = argument;

@@ -13,9 +13,10 @@
 
 #define FS_PRIVATE_PATH_SIZE 64
 
-/* Clones the mount at `mount_point`, which must be of `device`. Other threads
- * reach it at ret_path for as long as the calling thread lives. That thread
- * needs its own descriptor table. False if the kernel refuses. */
+/* Clones the mount at `mount_point`, whose device must be `device`. Other
+ * threads can use the clone through ret_path for as long as the calling thread
+ * lives. The calling thread needs its own descriptor table. Returns false if
+ * the kernel refuses. */
 bool fs_private_mount_open(const char *mount_point, dev_t device,
                            char ret_path[FS_PRIVATE_PATH_SIZE]);
 /* Clears the read-only flag that the clone has inherited. */

@@ -44,7 +44,8 @@ static void carry_place(struct fs_carry *c, struct fs_op *op,
     CARRY(c, p->name);
 }
 
-/* The kernel still has the old name of a file that the operation moves. */
+/* Records that the kernel still has the old name of a file that the operation
+ * moves. */
 static void note_renamed(const struct fs *fs, const struct fs_op *op,
                          struct fs_node *n)
 {

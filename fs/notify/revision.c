@@ -5,10 +5,10 @@
  *   a key disappears    unlink ... [unlink DIR/%value] rmdir DIR [create DIR]
  *   a key moves         rename; a directory's keys together as one rename
  *
- * The steps in brackets occur if a key has the directory's name. The kernel
- * raises the events of this mount's own calls, so their revisions need replays
- * only for directories that appear or vanish implicitly (fs-F14).
- */
+ * The steps in brackets occur only if a key has the same name as the directory.
+ * The kernel raises the events of this mount's own calls, so their revisions
+ * need replays only for directories that appear or vanish implicitly
+ * (fs-F14). */
 
 #include "fs/notify/revision.h"
 
@@ -67,8 +67,9 @@ static void set_node(struct fs_revision *t, struct fs_op *op,
 
 /* --- directories that appear and vanish --- */
 
-/* Whether another event already reports the directory: that of a local mkdir or
- * rmdir, or the rename of a directory that contains it. */
+/* Whether another inotify event already reports the creation or removal of the
+ * directory `group`: the event of a local mkdir or rmdir, or the rename of a
+ * directory that contains it. */
 static bool is_reported(const struct fs_revision *t, const struct kv_event *e,
                         struct bytes group)
 {
@@ -77,9 +78,9 @@ static bool is_reported(const struct fs_revision *t, const struct kv_event *e,
                                bytes_starts_with(group, t->from)));
 }
 
-/* If a key has the directory's name, its file is shown under that name without
- * the directory, and as %value inside it. Replays the creation or removal of
- * the file in one of those two places. */
+/* A key with the same name as a directory is shown as DIR/%value while the
+ * directory exists, and as the file DIR otherwise. Replays the creation or
+ * removal of DIR/%value if `value` is set, and otherwise of the file DIR. */
 static void replay_own_value(struct fs_revision *t, enum fs_op_type type,
                              struct bytes group, bool value)
 {
@@ -131,9 +132,10 @@ static void directories_made(struct fs_revision *t, const struct kv_event *e)
     }
 }
 
-/* Keeps the directory as EMPTY if it should stay, and returns whether it does.
- * It does not stay if its marker was deleted in the same revision, if it has
- * left the prefix, or if a file has its name now. */
+/* Keeps a directory that has lost its last key as FS_NODE_EMPTY if it should
+ * stay, and returns whether it does. It does not stay if its marker was deleted
+ * in the same revision, if it has left the prefix, or if a file has its name
+ * now. */
 static bool lingers(const struct fs_revision *t, const struct kv_event *e,
                     struct bytes group, const struct fs_node *n)
 {
@@ -149,8 +151,8 @@ static bool lingers(const struct fs_revision *t, const struct kv_event *e,
 }
 
 /* Keeps a directory that contains local names, or a local directory that this
- * mount has emptied. If another client has emptied it, it is no longer local.
- */
+ * mount has emptied, and returns true. A local directory that another client
+ * has emptied stops being local. */
 static bool stays_local(const struct fs_revision *t, const struct kv_event *e,
                         struct bytes group)
 {
@@ -167,7 +169,8 @@ static bool stays_local(const struct fs_revision *t, const struct kv_event *e,
     return false;
 }
 
-/* Whether local names keep the directory, although a file has its name. */
+/* Whether the directory must stay for the sake of local or unpublished files in
+ * it, even though a file now has its name. */
 static bool has_local_files(const struct fs *fs, struct bytes directory)
 {
     const struct fs_node *n = NULL;
@@ -178,7 +181,7 @@ static bool has_local_files(const struct fs *fs, struct bytes directory)
                          fs_has_pending_below(fs, directory));
 }
 
-/* A file takes the name of an empty directory. */
+/* Removes the empty directory, if any, whose name the new file `key` takes. */
 static void end_empty(const struct fs_revision *t, struct bytes key)
 {
     struct buf below = {.size = 0};
@@ -218,7 +221,9 @@ static void directories_removed(struct fs_revision *t, const struct kv_event *e)
             replay(t, fs_op_new(t->fs, FS_OP_RMDIR, group, false, n));
             replay_own_value(t, FS_OP_CREATE, group, false);
         } else if (t->raised && n != NULL && n->stray) {
-            fs_replay_remove_away(t->fs, n); /* the kernel removes its alias */
+            /* The local rmdir removed only the directory's alias in the kernel
+             * (fs-F46). */
+            fs_replay_remove_away(t->fs, n);
         }
         if (n != NULL) {
             fs_node_end(t->fs, n, FS_NODE_REMOVED);
@@ -244,9 +249,10 @@ void fs_local_name_left(struct fs *fs, struct bytes key)
 
 /* --- directories that move --- */
 
-/* An exchange with a file is replayed as one operation too, because the first
- * of two renames would unlink the file under its open descriptors. `there` is
- * the directory that had the new name. */
+/* Queues the replay of a directory's rename or exchange. `there` is the
+ * directory that had the new name. An exchange with a file is one operation
+ * too, because the first of two renames would unlink the file under its open
+ * descriptors. */
 static void replay_directory_move(struct fs_revision *t, struct fs_node *there)
 {
     struct fs *fs = t->fs;
@@ -277,11 +283,14 @@ static void directory_moves(struct fs_revision *t)
     } else {
         fs_new_file_end_at(fs, t->to);
         fs_new_files_end_below(fs, t->to, FS_NODE_NOT_CREATED);
-        if (!fs_local_any_below(fs, t->to)) { /* else the two are merged */
+        if (!fs_local_any_below(fs, t->to)) {
+            /* Without local names, the directories below the new name are
+             * replaced instead of merged. */
             fs_linger_end_below(fs, t->to);
         }
         if (there != NULL) {
-            fs_node_end(fs, there, FS_NODE_REMOVED); /* it was empty */
+            /* The replaced directory was empty. */
+            fs_node_end(fs, there, FS_NODE_REMOVED);
         }
         fs_nodes_move_below(fs, t->from, t->to);
     }
@@ -289,9 +298,12 @@ static void directory_moves(struct fs_revision *t)
         replay_directory_move(t, there);
     }
     if (t->raised && !t->swaps && there != NULL && there->stray) {
-        fs_replay_remove_away(fs, there); /* the kernel replaces its alias */
+        /* The local rename replaced only the directory's alias in the kernel
+         * (fs-F46). */
+        fs_replay_remove_away(fs, there);
     }
-    /* This follows the replay, which may have created the inode. */
+    /* Mark the directories as renamed only now, because queuing the replay may
+     * have created their inodes. */
     for (int i = 0; i < (t->swaps ? 2 : 1); i++) {
         struct fs_node *n = fs_node_find(fs, true, i == 0 ? t->to : t->from);
         if (n != NULL && (!t->raised || n->stray)) {
@@ -301,7 +313,8 @@ static void directory_moves(struct fs_revision *t)
     fs_node_drop(fs, there);
 }
 
-/* Revokes the attributes in the kernel, unless a local call made the change. */
+/* Invalidates the attributes that the kernel has cached, unless a local call
+ * made the change. */
 static void revoke_attributes(const struct fs_revision *t, struct fs_node *n)
 {
     if (!t->raised && n != NULL) {
@@ -309,10 +322,11 @@ static void revoke_attributes(const struct fs_revision *t, struct fs_node *n)
     }
 }
 
-/* The state of a file that the event deletes or replaces. A key from outside
- * the prefix may be half of an exchange, whose other half the mount never sees,
- * and a summary may hide a rename. Writes cannot follow the old file then, so
- * they must fail. */
+/* Returns the final state for a file that the event deletes or replaces. The
+ * file may really have moved: a key from outside the prefix may be half of an
+ * exchange, and a summary event may hide a rename. Writes cannot follow such a
+ * move, so a file that is open for writing becomes FS_NODE_LOST, which makes
+ * them fail. */
 static enum fs_node_state end_by(const struct fs_revision *t,
                                  const struct kv_event *e,
                                  const struct fs_node *n)
@@ -328,9 +342,9 @@ static enum fs_node_state end_by(const struct fs_revision *t,
     return FS_NODE_REMOVED;
 }
 
-/* A directory that arrives from outside the prefix has no inodes yet. Any inode
- * that has one of its keys belongs to the directory that it was exchanged with.
- */
+/* Ends the inodes that are displaced by a directory from outside the prefix.
+ * That directory has no inodes yet, so any inode with one of its keys belongs
+ * to the directory that it was exchanged with. */
 static void end_displaced_below(const struct fs_revision *t)
 {
     for (size_t i = 0; i < t->count && fs_is_outside(t->fs, t->from); i++) {
@@ -358,8 +372,8 @@ void fs_root_refresh(struct fs *fs)
     fs_node_touch(fs, fs->root);
 }
 
-/* Updates a directory's attributes from its marker's record. `was_shown`: the
- * mount showed the directory before this event. */
+/* Updates a directory's attributes after its marker has changed. `was_shown`
+ * means that the mount showed the directory before this event. */
 static void marker_changed(struct fs_revision *t, const struct kv_event *e,
                            bool was_shown)
 {
@@ -394,8 +408,8 @@ static void marker_changed(struct fs_revision *t, const struct kv_event *e,
 
 /* --- files --- */
 
-/* The replay that reports a new value. A link cannot be written, so it is
- * replaced. */
+/* Returns the type of replay that reports a new value. A symbolic link or
+ * special file cannot be written, so it is replaced. */
 static enum fs_op_type modification(const struct fs_revision *t,
                                     const struct kv_item *item)
 {
@@ -407,7 +421,8 @@ static enum fs_op_type modification(const struct fs_revision *t,
                   : FS_OP_ATTRIB;
 }
 
-/* `old` is the inode that had the new name, or NULL. */
+/* Queues the replay of a file's rename or exchange. `old` is the inode that had
+ * the new name, or NULL. */
 static void replay_move(struct fs_revision *t, const struct kv_event *e,
                         struct fs_node *old)
 {
@@ -457,7 +472,8 @@ static void replay_put(struct fs_revision *t, const struct kv_event *e,
 /* Whether this revision renames the file. */
 static bool is_moving(const struct fs_revision *t, const struct fs_node *n)
 {
-    /* The caller holds it once, and t->moved would hold it again. */
+    /* An inode in t->moved has a reference from there and one from the caller,
+     * so with a single reference the search is skipped. */
     for (size_t i = 0; t->moved != NULL && n->holds > 1 && i < t->count; i++) {
         if (t->moved[i] == n) {
             return true;
@@ -466,8 +482,9 @@ static bool is_moving(const struct fs_revision *t, const struct fs_node *n)
     return false;
 }
 
-/* On a noopen mount the kernel's inode keeps its value, and a new value gets a
- * new inode. True: a replay replaces the file, and nothing is left to do. */
+/* On a noopen mount an inode's value never changes, so a new value ends the old
+ * inode and gets a new one (fs-O1). Returns true if that has happened and the
+ * replay is queued; the event then needs no further handling. */
 static bool retires(struct fs_revision *t, const struct kv_event *e,
                     struct fs_node *n)
 {
@@ -517,27 +534,29 @@ static void put(struct fs_revision *t, size_t at)
         return;
     }
     if (fs_node_is_outdated(fs, moved, &e->item)) {
-        fs_node_lose(fs, moved); /* renamed and rewritten at once */
+        fs_node_lose(fs, moved); /* one revision renamed and rewrote the file */
     }
     if (fs_revision_moves_along(t, e)) {
         if (n != NULL) {
             fs_node_update(fs, n, &e->item);
         }
-        directories_made(t, e); /* those above the moved one */
+        directories_made(t, e); /* the parents of the moved directory */
         return;
     }
     end_empty(t, e->item.key);
     directories_made(t, e);
     const bool is_move = e->moved_from.size > 0;
-    /* An unpublished file counts as created after the event, unless a local
-     * rename replaces it. Other local calls can race with its creation, because
-     * a directory and its alias have separate locks in the kernel. */
+    /* An unpublished file with this name counts as created after the event,
+     * unless the event is a local rename that replaces it. Other local calls
+     * can race with the file's creation, because a directory and its alias have
+     * separate locks in the kernel. */
     const bool made_later = n != NULL && n->state == FS_NODE_NEW &&
                             !fs_revision_replaces_here(t, e);
     const bool alike = n == NULL || (n->special == fs_item_special(&e->item) &&
                                      (!made_later || (t->own && !is_move) ||
                                       fs_new_file_may_join(fs, n, &e->item)));
-    /* The file was replaced by a rename, but the event shows only a put. */
+    /* Detect a file that was replaced by a rename although the event shows only
+     * a put: its stored inode number has changed. */
     const bool replaced = !t->own && !is_move && n != NULL &&
                           fs_node_exists(n) && n->ino == fs_ino_of(&e->item) &&
                           fs_item_has_other_number(&e->item, n);
@@ -550,7 +569,8 @@ static void put(struct fs_revision *t, size_t at)
         if ((made_later && alike) || is_moving(t, n)) {
             fs_node_unname(fs, n);
         } else {
-            /* Writes to an unpublished file then have no key to go to. */
+            /* An unpublished file is lost, because its writes no longer have a
+             * key to go to. */
             fs_node_end(fs, n, made_later ? FS_NODE_LOST : end_by(t, e, n));
         }
         n = NULL;
@@ -569,7 +589,8 @@ static void put(struct fs_revision *t, size_t at)
     if (!t->raised && is_move && fs->options.events != FS_EVENTS_WRITE) {
         replay_move(t, e, old);
     } else if (!t->raised) {
-        /* A modification would reach the old inode by its cached name. */
+        /* Replace the old inode first. Otherwise the replay of the put would
+         * reach it through the kernel's cached name. */
         if (old != NULL && old->seen && (replaced || fs_cache_s(fs) > 0)) {
             replay_write(t,
                          fs_op_new(fs, FS_OP_REPLACE, e->item.key,
@@ -581,7 +602,9 @@ static void put(struct fs_revision *t, size_t at)
     fs_node_drop(fs, old);
 }
 
-/* If the directory's last key goes in this revision too, it was removed. */
+/* Notes the deletion of a directory's marker. If this revision deletes the
+ * directory's last key too, the directory is removed instead of staying
+ * empty. */
 static void marker_deleted(const struct fs_revision *t, struct bytes marker)
 {
     struct kv_item item;
@@ -595,9 +618,9 @@ static void marker_deleted(const struct fs_revision *t, struct bytes marker)
     }
 }
 
-/* Records the parent directory's times now. It may be removed next, and a
- * process that holds it must still see them when the store no longer has them.
- */
+/* Updates the parent directory's times right after a deletion. The directory
+ * may be removed next; a process that holds it must still get those times, but
+ * the store then no longer has them. */
 static void entry_deleted(const struct fs_revision *t, const struct kv_event *e)
 {
     const struct bytes group = fs_key_group(e->item.key, e->groups_changed);
@@ -614,7 +637,7 @@ static void deleted(struct fs_revision *t, const struct kv_event *e)
     struct fs *fs = t->fs;
     struct fs_node *n = fs_node_find(fs, false, e->item.key);
     const bool leaves =
-        fs_is_outside(fs, e->moved_to); /* then no put follows */
+        fs_is_outside(fs, e->moved_to); /* if so, there is no put event */
     const bool moved = e->moved_to.size > 0 && !leaves;
     revoke_attributes(t, n);
     const bool reported = t->raised ||
@@ -668,7 +691,8 @@ static bool is_irrelevant(struct fs_revision *t, const struct kv_event *e)
     const struct bytes in = fs_key_group(e->item.key, 0);
     if (e->groups_changed > 0 || in.size == e->item.key.size ||
         (e->moved_from.size > 0 && !fs_revision_moves_along(t, e))) {
-        t->in = BYTES_NONE; /* this event may add inodes */
+        /* Reset the cached result, because this event may add inodes. */
+        t->in = BYTES_NONE;
         return false;
     }
     /* The directory of keys without a slash, %root, has an empty name. */
@@ -689,7 +713,8 @@ void fs_revision_take(struct fs_revision *t)
         if (e->type == KV_EVENT_PUT && e->moved_from.size > 0 &&
             fs_revision_finds_move(t, e)) {
             if (fs_revision_collides(t)) {
-                t->from = t->to = BYTES_NONE; /* its keys move one by one */
+                /* Treat the keys as moved one by one. */
+                t->from = t->to = BYTES_NONE;
                 break;
             }
             t->partner = fs_revision_partner(t);
@@ -731,7 +756,7 @@ void fs_feed_recreated(struct fs *fs, const struct kv_item *created)
     struct kv_item item;
     if (!kv_peek(fs->kv, created->key, &item) ||
         item.create_revision != created->create_revision) {
-        return; /* its removal was reported too */
+        return; /* the key was removed again, and that was reported */
     }
     item.key = created->key;
     struct fs_revision t = {.fs = fs, .revision = item.mod_revision};

@@ -9,17 +9,23 @@ struct fs_revision {
     const struct kv_event *events;
     size_t count;
     int64_t revision;
-    bool own;              /* a call of this mount made it */
-    bool raised;           /* the kernel has raised its inotify events */
-    struct bytes from, to; /* a directory that moved whole, or empty */
-    bool swaps;            /* it was exchanged with another directory */
-    unsigned searches;     /* for a moved directory, so far */
-    const struct kv_event *partner; /* a file exchanged with it, or NULL */
-    /* The puts by moves, sorted by key; NULL until a search needs them. */
+    bool own;    /* a call of this mount made it */
+    bool raised; /* the kernel has already raised its inotify events */
+    /* The old and new prefix of a moved directory; empty if none moved. */
+    struct bytes from, to;
+    bool swaps;        /* `from` and `to` were exchanged */
+    unsigned searches; /* number of searches for a moved directory so far */
+    /* The move of a file that was exchanged with the directory, or NULL. */
+    const struct kv_event *partner;
+    /* The put events that come from moves, sorted by key. NULL until a search
+     * needs them. */
     const struct kv_event **moves;
     size_t moves_count;
-    struct fs_node **moved; /* for each event, the file it moves; held */
-    /* The directory checked last, and whether it may have any inodes. */
+    /* For each event, a reference to the inode of the file that it moves, or
+     * NULL. */
+    struct fs_node **moved;
+    /* A cache for is_irrelevant(): the directory that was checked last, and
+     * whether it may contain any inodes. */
     struct bytes in;
     bool is_known;
 };
@@ -29,8 +35,8 @@ void fs_revision_take(struct fs_revision *t);
 /* Gives the root the attributes of its marker, or the defaults. Other
  * directories also get them from their lookups. */
 void fs_root_refresh(struct fs *fs);
-/* A call has removed or renamed a local name. Updates the keyless directories
- * above it, as the deletion of their last key would. */
+/* Called when a local name was removed or renamed. Updates the directories
+ * above it that contain no key, as the deletion of their last key would. */
 void fs_local_name_left(struct fs *fs, struct bytes key);
 
 /* resync.c: makes the inode table match the store. If the two differed, or if
@@ -39,20 +45,22 @@ void fs_resync(struct fs *fs, bool has_missed);
 
 /* --- continued.c --- */
 
-/* Applies the event to the directories in its path that continue a long name.
- */
+/* Applies the event to the `%+` directories in its path, which continue a long
+ * name. */
 void fs_revision_take_continued(const struct fs_revision *t,
                                 const struct kv_event *e);
 
 /* --- local_events.c --- */
 
-/* Whether the directory's move would replace a local name. */
+/* Whether moving the directory t->from to t->to would replace a local name. */
 bool fs_revision_collides(const struct fs_revision *t);
-/* Ends the holds and local names that the revision supersedes, and replaces its
- * events by those that this mount sees. The caller frees the result. */
+/* Ends the holds and local names that the revision supersedes. Points t->events
+ * to a copy that is adjusted for local names, and returns that copy for the
+ * caller to free. Returns NULL if there are no local names or holds. */
 struct kv_event *fs_revision_filter(struct fs_revision *t);
-/* Makes the directories of local names EMPTY exactly if they have no key. This
- * is needed after the inode table was loaded or has lost its watch. */
+/* Marks each directory that is local or contains local names as FS_NODE_EMPTY
+ * if it has no key, and clears that state if it has one. This is needed after
+ * the inode table was loaded or has lost its watch. */
 void fs_local_keep_directories(struct fs *fs);
 
 /* --- moves.c --- */
@@ -60,23 +68,28 @@ void fs_local_keep_directories(struct fs *fs);
 /* Whether the directory is the mount's root or above it. Such a directory never
  * appears, vanishes or moves. */
 bool fs_holds_root(const struct fs *fs, struct bytes directory);
-/* Whether the other key of a move, if there is one, is outside the prefix. */
+/* Whether `key` is outside the mount's prefix. It is an event's moved_from or
+ * moved_to, so an empty key gives false. */
 bool fs_is_outside(const struct fs *fs, struct bytes key);
-/* The i-th longest prefix of the key that ends in '/'. */
+/* Returns the key's i-th longest prefix that ends in '/', counting from 0. The
+ * result is empty if there is none. */
 struct bytes fs_key_group(struct bytes key, size_t i);
-/* Whether the key moved with a directory. If so, sets from, to and swaps. */
+/* Whether the event's key moved as part of a directory. If so, sets t->from,
+ * t->to and t->swaps. */
 bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e);
-/* Whether the event is part of that directory's move. */
+/* Whether the event is part of the move of the directory t->from to t->to. */
 bool fs_revision_moves_along(const struct fs_revision *t,
                              const struct kv_event *e);
 /* Whether the event comes from a rename on this mount that may replace a file.
  */
 bool fs_revision_replaces_here(const struct fs_revision *t,
                                const struct kv_event *e);
-/* The other half of an exchange, or NULL if the move is not one. */
+/* If the move `e` is half of an exchange, returns the other half; otherwise
+ * NULL. */
 const struct kv_event *fs_revision_move_back(struct fs_revision *t,
                                              const struct kv_event *e);
-/* The move of a file that was exchanged with the directory; NULL: none. */
+/* Returns the move of a file that was exchanged with the moved directory, or
+ * NULL. */
 const struct kv_event *fs_revision_partner(struct fs_revision *t);
 
 #endif

@@ -106,8 +106,8 @@ static void begin(struct fs_feed *feed, int64_t start_revision)
     }
 }
 
-/* The table may have missed changes, so its inodes end. Open files keep their
- * contents, and all other names are looked up again. */
+/* Ends all inodes, because the inode table may have missed changes. Open files
+ * keep their contents, and all other names are looked up again. */
 static void lose_all(struct fs *fs)
 {
     for (struct omap_node *at = omap_from(&fs->nodes_by_key, BYTES_NONE);
@@ -230,7 +230,7 @@ void fs_feed_end(struct fs *fs)
     fs->feed = NULL;
 }
 
-/* --- what this mount did --- */
+/* --- replays of this mount's own changes --- */
 
 void fs_feed_published(struct fs *fs, struct fs_node *n,
                        enum fs_publish_cause cause, bool after_close)

@@ -9,7 +9,8 @@
 
 #include "fs/file/handle.h"
 
-/* Starts the watch after that revision, or at the present one if it is 0. */
+/* Starts the watch after revision `after`, or at the current revision if
+ * `after` is 0. */
 void fs_feed_begin(struct fs *fs, int64_t after);
 /* The last revision delivered, or 0 while there is no watch. */
 int64_t fs_feed_revision(const struct fs *fs);
@@ -35,8 +36,9 @@ void fs_feed_closed(struct fs *fs, struct fs_node *n);
 void fs_feed_recreated(struct fs *fs, const struct kv_item *created);
 /* Reports the removal of a new file that will never be published. */
 void fs_feed_unmade(struct fs *fs, struct fs_node *n);
-/* Refreshes the file's size in the kernel, which may be an unpublished one. The
- * page cache of other readers depends on it. */
+/* Makes the kernel fetch the file's size again, because its cached size may
+ * come from unpublished writes. Other readers that use the page cache depend on
+ * that size. */
 void fs_feed_refresh(struct fs *fs, struct fs_node *n);
 
 #endif

@@ -1,5 +1,7 @@
-/* Commits the renames to a temporary name that no save has followed, one at a
- * time. The commit's event ends the hold (fs/notify/local_events.c). */
+/* Commits delayed renames, one at a time. The rename of a key to a temporary
+ * name is delayed by a hold (fs/core/local.h), and is committed here unless the
+ * old name is written again first. The commit's event ends the hold
+ * (fs/notify/local_events.c). */
 
 #include "fs/core/target.h"
 #include "fs/ops/local_names.h"
@@ -12,7 +14,7 @@ struct fs_delayed_renames {
     struct kv_op ops[2];
     struct buf key, backup_key, author;
     struct fs_local_copy copy;
-    struct list waiters; /* of fs_waits_for_holds() */
+    struct list waiters; /* calls that wait in fs_waits_for_holds() */
 };
 
 struct kv_op fs_local_copy_begin(struct fs_local_copy *copy, struct fs_node *n,
@@ -45,7 +47,9 @@ void fs_local_copy_end(struct fs *fs, struct fs_local_copy *copy, bool stored)
         n->local->copies--;
     }
     if (stored && n->local != NULL) {
-        fs_node_lose(fs, n); /* the event came without its originator */
+        /* The inode is still local, so the put's event was not recognized as
+         * this mount's own. */
+        fs_node_lose(fs, n);
     }
     if (--n->closing == 0) {
         fs_call_wake(&n->waiters);
@@ -53,14 +57,16 @@ void fs_local_copy_end(struct fs *fs, struct fs_local_copy *copy, bool stored)
     fs_node_drop(fs, n);
 }
 
-/* The name is being written: its publication ends the hold. */
+/* Whether a file is open under the hold's key. Publishing that file will end
+ * the hold. */
 static bool is_being_written(struct fs *fs, const struct fs_hold *h)
 {
     const struct fs_node *n = fs_node_find(fs, false, buf_bytes(&h->key));
     return n != NULL && !list_is_empty(&n->handles);
 }
 
-/* The empty file that has taken the name, or else the backup; or NULL. */
+/* Returns the local file to commit for the hold: the empty file that has taken
+ * the key's name, or else the backup. Returns NULL if neither exists. */
 static struct fs_node *file_to_store(const struct fs *fs,
                                      const struct fs_hold *h)
 {
@@ -102,7 +108,9 @@ static void commit(struct fs *fs, const struct fs_hold *h, struct fs_node *n)
         d->ops[txn->success_count++] = (struct kv_op){
             .type = KV_OP_DELETE_RANGE, .delete_range = {.keys = key}};
     }
-    if (txn->success_count == 2) { /* no other writer has the backup's name */
+    if (txn->success_count == 2) {
+        /* Require that no other client has created a key with the backup's
+         * name. */
         d->compares[txn->compares_count++] =
             (struct kv_compare){.keys = to, .target = KV_COMPARE_CREATE};
     }
@@ -138,7 +146,8 @@ static void on_due(struct fs *fs, struct fs_timer *timer)
     }
 }
 
-/* If the store has refused, the key shows again with its old value. */
+/* Handles the response to a delayed rename. If the store has refused it, the
+ * key becomes visible again with its old value. */
 static void committed(struct fs_request *r, enum status st)
 {
     struct fs *fs = r->fs;
@@ -169,7 +178,9 @@ bool fs_waits_for_holds(struct fs_call *c, struct bytes directory,
         struct fs_hold *h = container_of(at, struct fs_hold, link);
         if (bytes_starts_with(buf_bytes(&h->key), directory)) {
             any = true;
-            if (c->resume != next) { /* else a failed commit keeps its pause */
+            if (c->resume != next) {
+                /* Only on the call's first wait, so that a failed commit keeps
+                 * its retry delay. */
                 fs_hold_schedule(fs, h, fs->now_ns);
             }
         }

@@ -24,7 +24,8 @@ bool fs_lease_asks_keys(struct fs_call *c, int64_t id)
     return true;
 }
 
-/* A directory that the store does not know has the default attributes. */
+/* Returns a directory's attributes, or the defaults if it is not in the
+ * store. */
 static struct stat directory_attr(const struct fs *fs, struct bytes name)
 {
     struct kv_item item;
@@ -79,7 +80,8 @@ int fs_lease_refusal(const struct fs_call *c, int ended)
     bool may = !r->for_locks &&
                (r->keys_count > 0 || fs_may(c->fs, c->fs->root, &c->who, W_OK));
     for (size_t i = 0; i < r->keys_count && may; i++) {
-        /* The call's own file was already checked, perhaps at its open. */
+        /* Permission for the call's own file was already checked, perhaps when
+         * it was opened. */
         may = (c->node != NULL &&
                bytes_equal(r->keys[i], fs_node_key(c->node))) ||
               may_change(c, r->keys[i]);

@@ -1,11 +1,10 @@
-/* LINK.
+/* The LINK operation.
  *
  * A key has one path, so hard links fail with EPERM. With links=copy the new
  * name gets a copy instead, in one transaction that checks that the name is
  * free and the file is unchanged. Until either file changes or is removed, both
  * show two links and one inode number. Programs that lock by linking check
- * that.
- */
+ * that. */
 
 #include <errno.h>
 #include <sys/stat.h>
@@ -35,7 +34,8 @@ static void linked(struct fs_call *c)
         }
         return;
     }
-    must(r->results[1].range.items_count == 1); /* put by this transaction */
+    /* The transaction has just put the key. */
+    must(r->results[1].range.items_count == 1);
     struct fs_node *n = fs_node_of_item(fs, &r->results[1].range.items[0]);
     fs_node_pair(c->node, n);
     fs_replay_overtake(fs, &c->target, fs_call_revision(c));
@@ -52,7 +52,8 @@ static void copy(struct fs_call *c, const struct kv_item *item)
 {
     const struct kv_keys to = fs_target_key(&c->target);
     struct fs_record record;
-    (void)fs_record_read(item->attrs, &record); /* else it is empty */
+    /* If the attribute record is damaged, `record` stays empty. */
+    (void)fs_record_read(item->attrs, &record);
     record.number = fs_number_new(c->fs);
     fs_times_change(c->fs, c->node, &record);
     record.version = 1;
@@ -86,7 +87,7 @@ static void source_read(struct fs_call *c)
     const struct kv_range_result *r = &c->range.result;
     if (r->items_count == 0 || !fs_node_exists(n) ||
         r->items[0].mod_revision != n->mod_revision) {
-        read_source(c); /* it has changed meanwhile */
+        read_source(c); /* the file has changed meanwhile */
     } else if (r->items[0].value_size >
                fs_value_size_max(c->fs, buf_bytes(&c->target.key))) {
         fs_reply_errno(c, EPERM);

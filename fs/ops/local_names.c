@@ -19,7 +19,8 @@
 bool fs_local_may_change(struct fs_call *c, struct bytes key)
 {
     const struct kv_keys keys = {.key = key};
-    /* The change overtakes the replays of all revisions so far. */
+    /* A local change counts as newer than all revisions so far, so it overtakes
+     * their queued replays (fs-F24). */
     c->request.call.header = fs_status(c->fs).header;
     return !fs_call_fails(c, fs_users_may(&c->who, AUTH_WRITE, &keys) ? 0
                                                                       : EACCES);
@@ -40,7 +41,8 @@ static bool is_file(struct fs *fs, const struct fs_target *t)
 
 /* --- creation and attributes --- */
 
-/* Encodes the record into c->data. False: the call has ended. */
+/* Encodes `record` into c->data, and checks the caller's permission and
+ * temp_max. Returns false if it has replied with an error. */
 static bool may_put(struct fs_call *c, struct bytes key, uint64_t size,
                     const struct fs_record *record)
 {
@@ -102,7 +104,7 @@ bool fs_local_set_record(struct fs_call *c, struct fs_node *n,
 
 /* --- renames --- */
 
-/* 0, or the errno, for the rename of a file to c->other. */
+/* Returns the errno that prevents renaming a file to c->other, or 0. */
 static int obstacle(const struct fs_call *c)
 {
     const bool directory = is_directory(c->fs, &c->other);
@@ -175,7 +177,7 @@ static void stored(struct fs_call *c)
     struct renaming *r = c->kept;
     const enum status st = fs_call_status(c);
     if (st == ST_LEASE_NOT_FOUND && r->inheritance != NULL) {
-        retry(c); /* without the lease of the name's last file */
+        retry(c); /* retry without the inherited lease, which has expired */
     } else if (st != ST_OK) {
         fs_reply_status(c, st);
     } else if (!c->txn.result.succeeded) {
@@ -186,8 +188,8 @@ static void stored(struct fs_call *c)
     }
 }
 
-/* A local file gets an ordinary name by one put, whose event moves the inode
- * (fs/notify/local_events.c). */
+/* Renames a local file to an ordinary name with one put. The put's event then
+ * moves the inode (fs/notify/local_events.c). */
 static void store(struct fs_call *c, struct fs_node *n, fs_step *again)
 {
     const struct bytes key = buf_bytes(&c->other.key);
@@ -195,7 +197,8 @@ static void store(struct fs_call *c, struct fs_node *n, fs_step *again)
     struct fs_record record;
     if (replaces && fs_record_read(n->local->item.attrs, &record) &&
         record.number == 0) {
-        record.number = n->id; /* other mounts recognize a replacement by it */
+        /* Other mounts detect the replacement by the changed inode number. */
+        record.number = n->id;
         fs_times_keep(c->fs, n, &record);
         if (!fs_local_set_record(c, n, &record)) {
             return;
@@ -248,8 +251,9 @@ static void fetched(struct fs_call *c)
     rename_locally(c, n);
 }
 
-/* Reads the key in a nested transaction, which the caller's locks guard like a
- * change. An older backup that is a key is deleted. */
+/* Reads the value of a key that is being renamed to a temporary name. The read
+ * is nested in a transaction, so that it is fenced by the caller's locks like a
+ * write. If the temporary name is a key in the store, that key is deleted. */
 static void fetch(struct fs_call *c, fs_step *again)
 {
     const struct kv_keys to = fs_target_key(&c->other);
@@ -298,7 +302,9 @@ bool fs_local_renames(struct fs_call *c, fs_step *again)
     } else if (fs_is_temp_name(fs, to) && fs_local_takes(fs, to, n->size)) {
         rename_locally(c, n);
     } else if (fs->plain && n->special != 0) {
-        fs_reply_errno(c, EXDEV); /* others would see an ordinary file */
+        /* Stock etcd cannot store the file type, so other mounts would show a
+         * regular file. */
+        fs_reply_errno(c, EXDEV);
     } else {
         store(c, n, again);
     }

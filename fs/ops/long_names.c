@@ -1,7 +1,7 @@
 /* LOOKUP, MKDIR and RMDIR of the `%+` directories that continue a long name.
  *
- * Such a directory has no marker key. It exists while it holds a key or the
- * kernel knows it, and a new one is kept like an emptied directory. Not every
+ * Such a directory has no marker key. It exists while it holds a key or is in
+ * the inode table, and a new one is kept like an emptied directory. Not every
  * key with its prefix is in it: keys with shorter names belong to its
  * parent. */
 

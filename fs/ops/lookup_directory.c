@@ -4,8 +4,9 @@
  * another, the kernel moves the dentry, but only if it gets the rename mutex
  * and the old parent's lock without waiting. If a replay or another call holds
  * either, the path walk fails with ESTALE and is repeated once. So during the
- * second walk no replay starts, and the reply waits for the locks. Their holder
- * may in turn wait for a lock that this look-up holds. There are two ways out:
+ * second walk no replay starts, and the reply waits for the locks. The holder
+ * of those locks may in turn wait for a lock that this look-up holds. There are
+ * two ways out:
  *
  *   a detour  a symbolic link to the same name. The kernel releases the lock to
  *             read it, and the READLINK reply waits for the replays.
@@ -31,8 +32,9 @@
 #include "fs/notify/replay.h"
 #include "lib/base/payload.h"
 
-/* Older kernels drop a name whose look-up fails, even for users who may access
- * it. A replay restores a directory's name, so that getcwd() keeps working. */
+/* Older kernels drop a cached name whose look-up fails, even if other users may
+ * access it. A replay restores a directory's name, so that getcwd() keeps
+ * working. */
 void fs_lookup_deny(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -42,14 +44,15 @@ void fs_lookup_deny(struct fs_call *c)
             : fs_node_find(fs, true, buf_bytes(&c->target.below));
     if (n != NULL) {
         fs_replay_relink(fs, fs_node_hold(n));
-        fs_node_drop(fs, n); /* frees it if it is otherwise unused */
+        fs_node_drop(fs, n); /* frees the inode if it is otherwise unused */
     }
     fs_reply_errno(c, EACCES);
 }
 
 /* --- detours --- */
 
-/* The state that the thread's next request needs after a detour. */
+/* Returns the lookup state to save for the thread's next request after a
+ * detour. */
 static struct fs_last_lookup after_detour(const struct fs_call *c)
 {
     return (struct fs_last_lookup){.thread = c->who.thread,
@@ -58,7 +61,8 @@ static struct fs_last_lookup after_detour(const struct fs_call *c)
                                    .at_ns = c->fs->now_ns};
 }
 
-/* The link has no key, and its last value is its target. */
+/* Replies with a detour: a symbolic link to the same name. The link has no key,
+ * and its target is kept in last_value. */
 static void reply_detour(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -111,7 +115,7 @@ bool fs_lookup_reads_detour(fuse_req_t req, struct fs_node *link)
 static void retry_lookup(struct fs_call *c, struct fs_node *n)
 {
     fs_request_retry_in(&c->request, FS_SIGHT_NS);
-    fs_node_drop(c->fs, fs_node_hold(n)); /* frees it if it is unused */
+    fs_node_drop(c->fs, fs_node_hold(n)); /* frees the inode if it is unused */
 }
 
 static struct fs_node *alias_of(const struct fs_call *c, struct fs_node *n)
@@ -120,7 +124,8 @@ static struct fs_node *alias_of(const struct fs_call *c, struct fs_node *n)
     return fs_node_alias(c->fs, n, t->alias != 0 ? t->alias : t->parent->id);
 }
 
-/* `does`: FS_DOES_... of the caller. */
+/* Replies with the directory, an alias or a detour, or retries later. `does`
+ * has the FS_DOES_... flags of the caller's system call. */
 static void reply(struct fs_call *c, struct fs_node *n, int does)
 {
     struct fs *fs = c->fs;
@@ -143,13 +148,14 @@ static void reply(struct fs_call *c, struct fs_node *n, int does)
     }
     if (moved == n->id) {
         moved = 0;
-        /* An error is better than a watch that gets no events. */
+        /* If the dentry cannot be moved now, use an alias, except for a new
+         * watch: an error is better than a watch that gets no events. */
         n = contended && (does & FS_DOES_WATCH) == 0 ? alias_of(c, n) : n;
     } else if (n->renamed_ns != 0) {
         moved = n->id;
         moved_ns = fs->now_ns;
         if (fs->replay == NULL || fs->replay->queued == 0) {
-            n->renamed_ns = 0; /* no replay will move it back */
+            n->renamed_ns = 0; /* no replay is left to restore the old name */
         }
     }
     fs_cache_note_lookup(c, n);
@@ -162,8 +168,9 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
 {
     struct fs *fs = c->fs;
     const int64_t began_ns = c->op.lookup.began_ns;
-    /* A replay has moved the directory back during this walk, which holds that
-     * dentry and would find the old `..`. */
+    /* Retry if a replay has moved the directory back to its old name during
+     * this path walk. The walk holds that dentry, and would resolve `..` to the
+     * old parent. */
     const bool moves_back = fs_replay_moved_back(fs, n, began_ns);
     const bool awaits = c->op.lookup.awaits_replays && fs->replay != NULL &&
                         fs->replay->queued > 0;
@@ -171,13 +178,13 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
         retry_lookup(c, n);
         return;
     }
-    /* A watch reveals the names in the directory, and the kernel adds a watch
-     * without a permission check by the mount. */
+    /* An inotify watch reveals the names in the directory. Adding one sends the
+     * mount no request but this LOOKUP, so the permission is checked here. */
     const bool private = !fs->kernel_checks && !fs_may(fs, n, &c->who, X_OK) &&
                          !fs_may(fs, n, &c->who, R_OK);
-    /* Whether the kernel knows the directory by another name, which a failed
-     * walk also proves. If no program has seen it, a replay in any queue may
-     * have given it a name. */
+    /* Whether the kernel has the directory under another name; a failed first
+     * walk also proves that. If no program has looked it up, a replay in any
+     * queue may have given it a name. */
     const bool due = c->op.lookup.moved == n->id ||
                      (n->renamed_ns != 0 &&
                       (c->op.lookup.moved != 0 || !fs_replays(fs) ||
@@ -189,7 +196,8 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
                    ? fs->system.doing(c->who.thread)
                    : 0;
     if (does == FS_OPENS_UNSEEN && c->op.lookup.sights++ < FS_SIGHTS_MAX) {
-        retry_lookup(c, n); /* the thread is not asleep yet */
+        /* /proc shows the thread's system call only once the thread sleeps. */
+        retry_lookup(c, n);
         return;
     }
     does = does == FS_OPENS_UNSEEN ? 0 : does;
@@ -197,7 +205,9 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
         fs_lookup_deny(c);
     } else if (c->target.alias != 0 ? (does & FS_DOES_WATCH) == 0
                                     : due && (does & FS_DOES_NAME) != 0) {
-        /* The kernel would have to move it into an alias, or under a lock. */
+        /* Use an alias, because the kernel would otherwise have to move the
+         * directory into an alias, or while the caller holds the locks that a
+         * move needs. */
         fs_reply_entry(c, alias_of(c, n));
     } else {
         reply(c, n, does);

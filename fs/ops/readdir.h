@@ -1,4 +1,4 @@
-/* The listing loop, for directories of the present and of a past revision. */
+/* READDIR, for current directories and for those of a past revision. */
 #ifndef FS_OPS_READDIR_H
 #define FS_OPS_READDIR_H
 

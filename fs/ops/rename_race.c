@@ -37,7 +37,8 @@ bool fs_rename_takes_lookup(struct fs_call *c, struct fs_node *n)
                         fs->system.is_hidden(c->who.uid, thread));
     const int does = hidden ? FS_DOES_NAME : fs->system.doing(thread);
     if (does == FS_OPENS_UNSEEN && c->op.lookup.sights++ < FS_SIGHTS_MAX) {
-        fs_request_retry_in(&c->request, FS_SIGHT_NS); /* not asleep yet */
+        /* /proc shows the thread's system call only once the thread sleeps. */
+        fs_request_retry_in(&c->request, FS_SIGHT_NS);
         return true;
     }
     if (does != FS_OPENS_UNSEEN && does != FS_DOES_NAME) {
@@ -46,7 +47,8 @@ bool fs_rename_takes_lookup(struct fs_call *c, struct fs_node *n)
     struct fs_node *second = fs_node_ghost(fs, false);
     fs_node_joins(fs, second, n);
     fs_reply_entry(c, second);
-    /* A lookup that only revalidated the name is followed by another. */
+    /* If this lookup only revalidated the name, another follows. It must get a
+     * second inode too. */
     fs_last_lookup_of(fs, thread)->node = n->id;
     fs_last_lookup_of(fs, thread)->renamed_in = 0;
     return true;
@@ -69,8 +71,9 @@ static uint64_t source_of(const struct fs_call *c)
     return hash_bytes(buf_bytes(&c->target.key), 0);
 }
 
-/* The mount has now seen every change from before the call. Their replays are
- * still queued, because the call holds the directories' locks. */
+/* Called when the mount has received every change from before the rename. Fails
+ * with ESTALE if one of them displaced a renamed name. Their replays are still
+ * queued, because the rename holds the directories' locks. */
 static void caught_up(struct fs_call *c)
 {
     if (!fs_replay_displaces(c->fs, &c->target) &&

@@ -69,7 +69,8 @@ void fs_xattr_ignore(fuse_req_t req, fuse_ino_t id)
     }
 }
 
-/* 0, or the errno of the change for a file with the attributes `set`. */
+/* Returns 0 if the change is allowed on a file with the extended attributes
+ * `set`, and otherwise the errno. */
 static int may_change(const struct fs_call *c, struct bytes set)
 {
     const struct change *change = c->kept;
@@ -107,8 +108,8 @@ static void changed(struct fs_call *c)
     }
 }
 
-/* Commits the change by itself, to the file's key or the directory's marker. A
- * missing marker is created. */
+/* Commits the change in a revision of its own, to the file's key or the
+ * directory's marker. A missing marker is created. */
 static void record_read(struct fs_call *c)
 {
     const struct fs_node *n = c->node;
@@ -120,7 +121,8 @@ static void record_read(struct fs_call *c)
     const struct kv_item *item = fs_first(&c->range.result);
     struct fs_record record = {.number = 0};
     if (item != NULL) {
-        (void)fs_record_read(item->attrs, &record); /* else it is empty */
+        /* If the attribute record is damaged, `record` stays empty. */
+        (void)fs_record_read(item->attrs, &record);
     }
     const int error =
         item == NULL && !n->directory ? ESTALE : may_change(c, record.xattrs);
@@ -206,6 +208,6 @@ void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
     memcpy(request->one, one.data, one.size);
     buf_fini(&one);
     fs_call_keep(c, request, free);
-    fs_call_locks(c, n); /* the kernel keeps the inode's lock */
+    fs_call_locks(c, n); /* the kernel holds the inode's lock during the call */
     change(c);
 }

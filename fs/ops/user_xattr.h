@@ -5,20 +5,23 @@
 #include "fs/core/attr.h"
 #include "fs/core/xattr_codec.h"
 
-/* Whether the inode can have such attributes. */
+/* Whether the inode can have `user.*` attributes. */
 bool fs_has_xattrs(const struct fs *fs, const struct fs_node *n);
-/* Appends the file's attributes as the caller sees them. */
+/* Appends the file's encoded extended attributes to `to`, including the
+ * caller's unpublished changes. */
 void fs_xattrs_shown(const struct fs_node *n, const struct fs_asker *who,
                      struct buf *to);
 /* Answers SETXATTR and REMOVEXATTR. */
 void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
                      int flags);
-/* Answers a change that has no effect.  It needs the same permission, because
- * the kernel raises IN_ATTRIB if it succeeds. */
+/* Replies to an attribute change that the mount ignores. It needs the same
+ * permission as a real change, because the kernel raises IN_ATTRIB if it
+ * succeeds. */
 void fs_xattr_ignore(fuse_req_t req, fuse_ino_t id);
 
-/* Defined in xattr.c. The first starts a call that reads one attribute, or all
- * names if `name` is NULL. The second replies to it from an encoded set. */
+/* Defined in xattr.c. fs_xattr_begin() prepares a call that reads one
+ * attribute, or all names if `name` is NULL. fs_xattr_reply_from() replies to
+ * that call from an encoded set. */
 struct fs_call;
 void fs_xattr_begin(struct fs_call *c, const char *name, size_t size);
 void fs_xattr_reply_from(struct fs_call *c, struct bytes set);

@@ -14,7 +14,7 @@ void fs_credentials_fini(struct fs_credentials *c)
     buf_fini(&c->gids);
 }
 
-/* Appends the numbers of a text as uint32_t. */
+/* Parses the decimal numbers in `text`, and appends each as a uint32_t. */
 static void add_numbers(struct buf *to, const char *text)
 {
     for (char *end; text != NULL; text = end) {
@@ -34,10 +34,11 @@ void fs_read_groups(uint32_t thread, struct fs_credentials *c)
     fs_proc_close(&p);
 }
 
-/* Reads the ranges of our IDs that the thread's user namespace maps. A line is
- * "INSIDE OUTSIDE COUNT". OUTSIDE is in our namespace, unless the thread shares
- * that namespace. If the two maps are equal, it does share it, or the
- * difference does not matter. */
+/* Reads which ranges of our IDs are mapped in the thread's user namespace. A
+ * line of the map is "INSIDE OUTSIDE COUNT". OUTSIDE is an ID of our namespace,
+ * unless the thread shares that namespace; then INSIDE is. If the thread's map
+ * equals ours, it is treated as sharing our namespace, which is either true or
+ * makes no difference. */
 static bool read_map(uint32_t thread, const char *name, struct buf *ret,
                      bool *nested)
 {
@@ -83,7 +84,8 @@ bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c)
     if (thread == 0 || syscall(SYS_capget, &head, sets) != 0) {
         return false;
     }
-    uint64_t set = sets[0].effective; /* word 0 has all file capabilities */
+    /* All capabilities that concern files are in the first word. */
+    uint64_t set = sets[0].effective;
     const bool root = c->uid == 0;
     const bool overrides = (set & CAP_TO_MASK(CAP_DAC_OVERRIDE)) != 0;
     /* The request may come with other credentials than the thread's own: for
@@ -92,15 +94,16 @@ bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c)
         if (!read_uids(thread, uids)) {
             set = root ? set : 0;
         } else if (uids[3] != c->uid && root && uids[0] != 0) {
-            c->capabilities = FS_CAPABILITIES_ALL; /* the kernel acts as root */
+            /* The kernel is using root's credentials for this request. */
+            c->capabilities = FS_CAPABILITIES_ALL;
             return true;
         } else if (uids[3] != c->uid) {
             set = root ? sets[0].permitted : 0;
         }
     }
     /* Any user has all capabilities in a new user namespace, so they count only
-     * if the thread's namespace can be inspected. Root's are accepted as the
-     * kernel reports them. */
+     * if the thread's namespace can be inspected. Root's capabilities are
+     * accepted as the kernel reports them. */
     if (set != 0 && !fs_proc_shares_users(thread) &&
         !(read_map(thread, "uid_map", &c->uids, &c->nested) &&
           read_map(thread, "gid_map", &c->gids, &c->nested)) &&

@@ -20,12 +20,14 @@ struct fs_credentials {
 };
 void fs_credentials_fini(struct fs_credentials *c);
 
-/* The thread must be waiting for the reply to a request. Fields that /proc
- * hides stay unchanged, and fs_read_capabilities() then returns false. */
+/* Read the thread's groups or capabilities into *c. The thread must be waiting
+ * for the reply to a request. Fields that /proc hides stay unchanged, and
+ * fs_read_capabilities() then returns false. */
 void fs_read_groups(uint32_t thread, struct fs_credentials *c);
 bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c);
-/* Whether /proc hides the caller's descriptors for certain: it is outside the
- * pid namespace, or is another user and this process may not trace it. */
+/* Whether /proc is certain to hide the caller's descriptors: the caller is
+ * outside our pid namespace, or belongs to another user and this process may
+ * not trace it. */
 bool fs_caller_is_hidden(uint32_t uid, uint32_t thread);
 
 #endif

@@ -1,6 +1,6 @@
-/* Reading the links of a process in execve() blocks while it closes a file, on
- * any mount. The scan therefore waits until execve() is over. If the process
- * hangs there, every directory counts as held. */
+/* Reading the /proc links of a process blocks while that process closes a file
+ * in execve(), on any mount. The scan therefore pauses until execve() is over.
+ * If the process hangs there, every directory counts as held. */
 
 #include "fs/proc/dir_holders.h"
 
@@ -24,8 +24,9 @@ static void found(struct fs_look *look, uint64_t id)
     }
 }
 
-/* Checks one link, and follows it only if its target ends in one of the
- * directories' names. Returns true for an inotify or fanotify descriptor. */
+/* Marks the directory that a link in /proc points to as held. The link is
+ * followed only if its target ends in the name of a directory in `look`.
+ * Returns true if it is an inotify or fanotify descriptor. */
 static bool check_link(struct fs_look *look, dev_t device, int directory,
                        const char *link)
 {
@@ -70,7 +71,8 @@ static void check_process(struct fs_look *look, dev_t device, uint32_t process)
 void fs_holders_look(struct fs_look *look)
 {
     static const struct timespec pause = {.tv_nsec = PAUSE_NS};
-    const long hung = look->hung; /* do not wait for it again */
+    /* Do not wait again for the process that hung in the last scan. */
+    const long hung = look->hung;
     struct fs_proc all = fs_proc_open(0, "");
     unsigned pauses = 0;
     look->hung = 0;

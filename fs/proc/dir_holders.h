@@ -1,5 +1,6 @@
-/* Which directories of a mount are held: as a working directory, a root, an
- * open descriptor, or by a mark of inotify or fanotify. */
+/* Finds out which directories of a mount are held by a process: as its working
+ * directory or root, by an open descriptor, or by an inotify or fanotify
+ * mark. */
 #ifndef FS_PROC_DIR_HOLDERS_H
 #define FS_PROC_DIR_HOLDERS_H
 
@@ -9,7 +10,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#define FS_LOOK_MAX 128 /* directories */
+#define FS_LOOK_MAX 128 /* the most directories in one scan */
 
 struct fs_look {
     dev_t device;
@@ -20,12 +21,13 @@ struct fs_look {
         uint64_t id;
         char name[NAME_MAX + 1];
         bool held; /* the result */
-        /* Set by the loop if the directory got a key meanwhile. */
+        /* Set by the event loop if the directory got a key during the scan. */
         bool outdated;
     } at[FS_LOOK_MAX];
 };
 
-/* Scans all processes, so it must not run on the event loop. */
+/* Sets `held` for the directories in `look`. It scans all processes, so it must
+ * not run on the event loop. */
 void fs_holders_look(struct fs_look *look);
 
 #endif

@@ -49,7 +49,8 @@ static void read_login(struct offload *o)
     fs_proc_close(&file);
 }
 
-/* Returns false, and leaves *ret as it is, while the file's disk is stalled. */
+/* Looks up the user's login name. Returns false, and leaves *ret unchanged,
+ * while the disk of /etc/passwd is stalled. */
 static bool find_login(uint32_t uid, struct fs_identity *ret)
 {
     static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
@@ -101,7 +102,7 @@ void fs_read_identity(uint32_t uid, uint32_t thread, int64_t now_ns,
      * The name cannot be cached, because execve() changes it. */
     struct fs_proc comm =
         fs_proc_reopen(fs_system_real.thread_group(thread), FS_PROC_COMM);
-    if (comm.text.size > 0) { /* it ends with a newline */
+    if (comm.text.size > 0) { /* the name ends with a newline */
         (void)snprintf(ret->program, sizeof ret->program, "%.*s",
                        (int)comm.text.size - 1, (const char *)comm.text.data);
     }

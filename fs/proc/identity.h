@@ -1,4 +1,5 @@
-/* The names of a caller, for the author of a revision. */
+/* The host, login and program names of a caller, for the author of a
+ * revision. */
 #ifndef FS_PROC_IDENTITY_H
 #define FS_PROC_IDENTITY_H
 

@@ -1,6 +1,7 @@
 /* Reads the state, ancestry and descriptors of processes. All of this runs on
  * the event loop, while those processes may be waiting for the loop.
- * fs/proc/procfs.h says which files are safe to read then (fs-F26). */
+ * fs/proc/procfs.h lists the files that can be read without a deadlock
+ * (fs-F26). */
 
 #include <errno.h>
 #include <fcntl.h>
@@ -32,7 +33,8 @@ static bool spend(size_t *budget, size_t cost)
     return budget == NULL;
 }
 
-/* Returns the number in a line of "status", or `unknown`. */
+/* Returns the number in the line of /proc/THREAD/status that begins with
+ * `name`, or `unknown` if there is no such line. */
 static uint64_t status_of(uint32_t thread, const char *name, int base,
                           uint64_t unknown)
 {
@@ -49,14 +51,14 @@ static bool is_in_group(uint32_t thread, uint32_t group)
     return syscall(SYS_tgkill, group, thread, 0) == 0 || errno == EPERM;
 }
 
-/* Reading "status" costs more than all the rest of a request, so try the
- * thread's cached group first. */
+/* Returns the thread's process ID. Reading /proc/THREAD/status costs more than
+ * all the rest of a request, so the cached result is tried first. */
 static uint32_t thread_group(uint32_t thread)
 {
     static _Thread_local struct {
         uint32_t thread, group;
     } seen[256];
-    static _Thread_local uint32_t leaders[16]; /* recent callers */
+    static _Thread_local uint32_t leaders[16]; /* recent main threads */
     const size_t at = thread % count_of(seen);
     if (seen[at].thread == thread && is_in_group(thread, seen[at].group)) {
         return seen[at].group;
@@ -67,7 +69,8 @@ static uint32_t thread_group(uint32_t thread)
     }
     uint32_t group = (uint32_t)status_of(thread, "Tgid:", 10, 0);
     for (size_t i = 0; group == 0 && i < count_of(leaders); i++) {
-        /* For hidepid. */
+        /* With hidepid, "status" cannot be read, so try the processes that
+         * called recently. */
         group = is_in_group(thread, leaders[i]) ? leaders[i] : 0;
     }
     seen[at].thread = thread;
@@ -125,7 +128,8 @@ static struct exit exit_of(uint32_t thread, const char *name)
     return ret;
 }
 
-/* A signal that kills a process without a core dump stays pending. */
+/* Whether a fatal signal is pending. A signal that kills a process without a
+ * core dump stays pending while the process exits. */
 static bool has_deadly_signal(uint32_t thread)
 {
     static const char *const lines[] = {
@@ -215,7 +219,8 @@ static bool is_younger(uint32_t process, int64_t age_ns)
     struct stat found;
     struct timespec now;
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    return !fs_proc_stat(process, "", &found) || /* perhaps it is hidden */
+    /* If the stat fails, the process may be hidden, so it counts as younger. */
+    return !fs_proc_stat(process, "", &found) ||
            (now.tv_sec - found.st_ctim.tv_sec) * 1000000000LL + now.tv_nsec -
                    found.st_ctim.tv_nsec <=
                age_ns + 2 * tick_ns;
@@ -236,7 +241,9 @@ static size_t children_of_thread(uint32_t group, uint32_t thread,
         buf_append(&list, (struct bytes){(const uint8_t *)&id, sizeof id});
         seen = spend(budget, 1);
     }
-    struct stat unused; /* a kernel may lack these files */
+    /* Some kernels have no "children" files, so ENOENT is a failure if the
+     * thread still exists. */
+    struct stat unused;
     seen = seen && !fs_proc_failed(&p, thread) &&
            (p.error != ENOENT || !fs_proc_stat(thread, "", &unused));
     fs_proc_close(&p);
@@ -278,7 +285,7 @@ static size_t children(uint32_t group, int64_t age_ns, uint32_t *ret,
 
 /* --- descriptors --- */
 
-/* Returns the device of the mount with that ID in the process's mount
+/* Returns the device of the mount with the ID `mount` in the process's mount
  * namespace, or 0. */
 static uint64_t device_of(uint32_t group, uint64_t mount)
 {
@@ -360,7 +367,8 @@ static bool scan_descriptors(uint32_t group, const struct fs_file *file,
     return seen;
 }
 
-/* Returns the group's first entry, or NULL if the group was not scanned. */
+/* Returns the first sighting of the process, or NULL if the process was not
+ * scanned. */
 static const struct sighting *sightings_of(const struct buf *seen,
                                            uint32_t group)
 {
@@ -423,8 +431,8 @@ static size_t descriptors(uint32_t group, const struct fs_file *file,
          * meanwhile. */
         const bool follows = file->waits != 0 &&
                              memory_of_caller(file->waits) != FS_MEMORY_EXECVE;
-        /* Without `follows`, the result depends on this file's access mode, so
-         * it is not cached. */
+        /* If the links are not followed, the scan filters by this file's access
+         * mode, so its result is not cached. */
         seen = follows ? seen : &own;
         count = scan_descriptors(group, file, follows, seen) ? 0 : FS_UNSEEN;
     }
@@ -441,9 +449,10 @@ static size_t descriptors(uint32_t group, const struct fs_file *file,
 
 #define SYSCALL_SIZE 256
 
-/* This read cannot block. Only an execve() in the thread's group takes the
- * file's lock, and only after all other threads have exited. A thread whose
- * FUSE request was read cannot exit before the reply, even if it is killed. */
+/* Reads /proc/THREAD/syscall, which cannot block here. Only an execve() in the
+ * thread's process takes that file's lock, and only after all other threads
+ * have exited. A thread whose FUSE request was read cannot exit before the
+ * reply, even if it is killed. */
 static const char *syscall_of(uint32_t thread, char ret[SYSCALL_SIZE])
 {
     struct fs_proc p = fs_proc_open_thread(thread, "syscall");

@@ -38,7 +38,7 @@ static bool is_ours(void)
 
 static const char *path_of(uint32_t id, const char *name, char ret[PATH_SIZE])
 {
-    /* Id 0 prints as "". */
+    /* "%.0u" prints nothing for an ID of 0. */
     (void)snprintf(ret, PATH_SIZE, "/proc/%.0u/%s", id, name);
     return ret;
 }
@@ -108,8 +108,8 @@ static bool fill(struct fs_proc *p, ssize_t (*reader)(int, void *, size_t))
     return !p->ended;
 }
 
-/* An open file in /proc shows its thread's current state, and fails once the
- * thread has ended, even if the ID is reused. */
+/* Keeping the file open is safe: each read shows the thread's current state,
+ * and fails once the thread has ended, even if its ID is reused. */
 struct fs_proc fs_proc_reopen(uint32_t thread, enum fs_proc_file file)
 {
     static const char *const names[FS_PROC_FILES] = {[FS_PROC_COMM] = "comm",
@@ -248,7 +248,7 @@ bool fs_proc_hides(void)
 bool fs_proc_shows_all(void)
 {
     return !fs_proc_hides() &&
-           /* The initial one. */
+           /* This inode number identifies the initial pid namespace. */
            links_to("/proc/self/ns/pid", "pid:[4026531836]");
 }
 

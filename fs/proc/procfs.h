@@ -1,5 +1,5 @@
-/* The only reader of /proc. It reads files record by record, and the numeric
- * entries of directories of processes, threads or descriptors.
+/* All reads of /proc go through this module. It reads files record by record,
+ * and lists the process, thread or descriptor numbers in a directory.
  *
  * Processes may be waiting for the caller, so nothing here sends a request to a
  * mount (fs-F26). A process in execve() holds a lock while it closes files.
@@ -29,15 +29,17 @@ struct fs_proc {
 /* Opens /proc/ID/NAME, or /proc/NAME if `id` is 0. Close the result even after
  * an error. */
 struct fs_proc fs_proc_open(uint32_t id, const char *name);
-/* The same for a thread ID from a FUSE request. Fails with EACCES if the ID is
- * 0, or if /proc belongs to another pid namespace. */
+/* Like fs_proc_open(), for a thread ID from a FUSE request. Fails with EACCES
+ * if the ID is 0, or if /proc belongs to another pid namespace. */
 struct fs_proc fs_proc_open_thread(uint32_t thread, const char *name);
 struct fs_proc fs_proc_open_fdinfo(uint32_t id, uint32_t descriptor);
-/* Files that each write or close needs.  They stay open for the last few
- * threads, because opening one costs several times as much as reading it. */
+/* The /proc files that are read for every write or close. They stay open for
+ * the last few threads, because opening one costs several times as much as
+ * reading it. */
 enum fs_proc_file { FS_PROC_COMM, FS_PROC_STATM, FS_PROC_FD, FS_PROC_FILES };
-/* Like fs_proc_open_thread(), but `text` already has the first chunk. Close it
- * before the next call for the same kind of file. */
+/* Like fs_proc_open_thread(), but reuses a cached descriptor, and has already
+ * read the first chunk into `text`. Close the result before the next call for
+ * the same kind of file. */
 struct fs_proc fs_proc_reopen(uint32_t thread, enum fs_proc_file file);
 void fs_proc_close(struct fs_proc *p);
 bool fs_proc_stat(uint32_t id, const char *name, struct stat *ret);
@@ -81,7 +83,8 @@ bool fs_proc_shows_all(void);
 /* Returns the path's device without a request to its filesystem, or 0 on
  * failure. */
 dev_t fs_device_of(const char *path);
-/* The same, relative to a directory; "" means the directory itself. */
+/* Like fs_device_of(), for a path relative to `directory`; "" means the
+ * directory itself. */
 dev_t fs_device_at(int directory, const char *path);
 
 #endif

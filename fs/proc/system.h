@@ -1,4 +1,5 @@
-/* What the rest of fs/ asks about the processes that call it. */
+/* The interface through which the rest of fs/ inspects the processes that use
+ * the mount. */
 #ifndef FS_PROC_SYSTEM_H
 #define FS_PROC_SYSTEM_H
 
@@ -8,85 +9,99 @@
 #include "fs/proc/credentials.h"
 #include "fs/proc/identity.h"
 
-/* A file as /proc shows it. */
+/* A file to search for among a process's descriptors. */
 struct fs_file {
     uint64_t number; /* its inode number */
-    uint64_t device; /* 0: any */
-    mode_t rights;   /* S_IRUSR, S_IWUSR: how it is open; 0: in any way */
-    uint32_t waits;  /* a thread of the process that waits for us; 0: none */
-    size_t *budget;  /* of system calls, which is used up; NULL: no limit */
-    /* What those who wait were seen to have on this device, for questions that
-     * had all come before the first look; empty at first.  NULL: not kept. */
+    uint64_t device; /* 0 matches any device */
+    mode_t rights;   /* the access mode, from fs_rights_of(); 0 matches any */
+    uint32_t waits; /* a thread of the process that waits for our reply, or 0 */
+    size_t *budget; /* system calls left, counted down; NULL for no limit */
+    /* A cache of the descriptors that waiting processes have on this device. It
+     * starts empty, and is valid only for requests that arrived before its
+     * first use. NULL disables it. */
     struct buf *seen;
 };
 struct fs_descriptor {
-    int flags; /* of the open */
+    int flags; /* as passed to open(2) */
     int64_t offset;
 };
 #define FS_UNSEEN       SIZE_MAX
 #define FS_OPENS_UNSEEN (-1)
-#define FS_FILE_COST    4 /* system calls to read a file of /proc */
+#define FS_FILE_COST    4 /* cost of reading a /proc file, in system calls */
 
 enum {
     FS_DOES_NAME = 1,  /* mkdir, mknod, symlink, link, bind or rename */
-    FS_DOES_WATCH = 2, /* inotify or fanotify */
-    FS_DOES_HOLD = 4   /* opens, enters or watches it, and follows links */
+    FS_DOES_WATCH = 2, /* adds an inotify or fanotify watch */
+    FS_DOES_HOLD = 4   /* open, chdir or a watch that follows symbolic links */
 };
 
-/* What the kernel's numbers stand for outside of it; replaced by tests. */
+/* The mount's access to processes, clocks and the FUSE device. Tests replace
+ * these functions. */
 struct fs_system {
     uint32_t (*thread_group)(uint32_t thread);
     /* Whether the thread is about to die of a signal; false if unknown. */
     bool (*is_dying)(uint32_t thread);
-    /* What follows is asked of living processes, which may wait for the answer
-     * to a request: nothing there may wait for one of them. */
-    /* The thread group that made this one; 0: none, or unknown. */
+    /* The following functions inspect live processes, which may be waiting for
+     * a reply from this mount. So they must never block on such a process. */
+    /* Returns the parent process, or 0 if there is none or it is unknown. */
     uint32_t (*parent)(uint32_t group);
-    /* Those that it has made within that time and that live; how many.
-     * FS_UNSEEN: they cannot be seen, are more than `max`, or would take more
-     * system calls than *budget, which is used up. */
+    /* Stores the process's live children that may be younger than age_ns in
+     * `ret`, and returns their number. Subtracts the system calls used from
+     * *budget. Returns FS_UNSEEN if the children are hidden, are more than
+     * `max`, or exceed the budget. */
     size_t (*children)(uint32_t group, int64_t age_ns, uint32_t *ret,
                        size_t max, size_t *budget);
-    /* fs_process_is_older(), below.  NULL: it is never seen to be. */
+    /* See fs_process_is_older(). If this is NULL, the result is taken as
+     * false. */
     bool (*is_older)(uint32_t group, int64_t age_ns);
-    /* The number of the thread that was made last; 0, or NULL: unknown, or
-     * parent() may not see them all. */
+    /* Returns the ID of the most recently created thread, or 0 if that is
+     * unknown or some threads may be hidden from parent(). May be NULL. */
     uint32_t (*newest)(void);
-    /* Its descriptors of the file; FS_UNSEEN: they cannot be seen, or not
-     * within the budget. */
+    /* Stores the process's descriptors of the file in `ret`, and returns their
+     * number. Returns FS_UNSEEN if they are hidden or the search exceeds the
+     * budget. */
     size_t (*descriptors)(uint32_t group, const struct fs_file *file,
                           struct fs_descriptor *ret, size_t max);
-    /* Whether the thread ends because of a signal. */
+    /* Whether the thread is exiting because of a signal. */
     bool (*was_killed)(uint32_t thread);
-    /* Whether it exits while /proc hides why.  NULL: never. */
+    /* Whether the thread is exiting while /proc hides the reason. If this is
+     * NULL, the result is taken as false. */
     bool (*exits_unseen)(uint32_t thread);
-    /* Whether the thread is in a system call that changes what it names; false
-     * also when that cannot be seen.  Its request must be unanswered. */
+    /* Whether the thread is in a system call that changes the file at its path.
+     * Returns false if that is hidden. The thread must be waiting for a
+     * reply. */
     bool (*is_writing)(uint32_t thread);
-    /* How it opens what it names, as access(2) has it: 0: it does not;
-     * FS_OPENS_UNSEEN: that cannot be seen, perhaps not yet.  NULL: never. */
+    /* Returns the access (R_OK, W_OK) with which the thread's system call opens
+     * its path, or 0 if the call opens nothing. Returns FS_OPENS_UNSEEN if that
+     * cannot be determined, or not yet. If this is NULL, the result is taken as
+     * FS_OPENS_UNSEEN. */
     int (*opens)(uint32_t thread);
-    /* What its system call does with a directory that it names: FS_DOES_...; 0
-     * also if it is hidden; FS_OPENS_UNSEEN if it is not asleep yet.  NULL:
-     * always 0. */
+    /* Returns the FS_DOES_... flags of the thread's system call, 0 if the call
+     * is hidden, or FS_OPENS_UNSEEN if the thread is not asleep yet. If this is
+     * NULL, the result is taken as 0. */
     int (*doing)(uint32_t thread);
-    /* Whether /proc is known to hide its descriptors.  Makes no system call
-     * after the first time.  NULL: never. */
+    /* Whether /proc is known to hide the thread's descriptors. Only the first
+     * use makes a system call. If this is NULL, the result is taken as
+     * false. */
     bool (*is_hidden)(uint32_t uid, uint32_t thread);
-    /* As in fs/proc/credentials.h.  NULL: no groups; root has all. */
+    /* See fs/proc/credentials.h. If these are NULL, callers have no
+     * supplementary groups, and root has all capabilities. */
     void (*groups)(uint32_t thread, struct fs_credentials *c);
     bool (*capabilities)(uint32_t thread, struct fs_credentials *c);
-    /* As in fs/proc/identity.h.  NULL: no names are known. */
+    /* See fs/proc/identity.h. If this is NULL, all names are empty. */
     void (*identity)(uint32_t uid, uint32_t thread, int64_t now_ns,
                      struct fs_identity *ret);
-    /* A clock that goes on while the machine sleeps; NULL: the owner's does. */
+    /* A clock that keeps running while the machine is suspended. If this is
+     * NULL, fs->now_ns is used. */
     int64_t (*awake_ns)(void);
-    /* Unix time, as the machine has it now.  NULL: fs_wall_ns(). */
+    /* Returns the machine's current Unix time. If this is NULL, fs_wall_ns() is
+     * used. */
     int64_t (*wall_ns)(void);
-    /* A random number of this process that users cannot learn.  NULL: 0. */
+    /* Returns a random number, fixed for this process, that users cannot guess.
+     * If this is NULL, 0 is used. */
     uint64_t (*secret)(void);
-    /* The device's packets, in the place of the attached descriptor's; NULL:
-     * the descriptor is read and written. */
+    /* Read and write FUSE messages through `device`. If these are NULL, the
+     * attached descriptor is used. */
     ssize_t (*read)(void *device, void *to, size_t size);
     ssize_t (*write)(void *device, const struct iovec *parts, int count);
     void *device;
@@ -94,16 +109,17 @@ struct fs_system {
 
 /* fs/proc/process.c */
 extern const struct fs_system fs_system_real;
-/* fs_file.rights of what was opened with these flags. */
+/* Converts the flags of open(2) to a value for fs_file.rights. */
 mode_t fs_rights_of(int flags);
 
-/* fs/proc/syscall.c: of what /proc/THREAD/syscall says. */
+/* Compute fs_system.is_writing, .opens and .doing from the text of
+ * /proc/THREAD/syscall (fs/proc/syscall.c). */
 bool fs_syscall_writes(const char *text);
 int fs_syscall_opens(const char *text);
 int fs_syscall_does(const char *text);
 
-/* Whether the process is seen to have run for that long, so that its ID has not
- * been reused since. */
+/* Whether the process is known to have run for at least age_ns, so that its ID
+ * cannot have been reused within that time. */
 bool fs_process_is_older(uint32_t process, int64_t age_ns);
 
 #endif

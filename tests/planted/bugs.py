@@ -472,7 +472,7 @@ BUGS = [
      "fence = BUG ? FS_FENCE_NONE : fs->hooks->check_locks(fs, &p->fence);"),
     ("lock-stays-recorded", "a lock that nobody has is never free",
      "fs/lock/grant.c",
-     "    l->dirty |= l->unwritten && !l->all; /* unlocked meanwhile */",
+     "    l->dirty |= l->unwritten && !l->all; /* a lock was released meanwhile */",
      "    l->dirty |= !BUG && l->unwritten && !l->all;"),
 
     # --- leases ---

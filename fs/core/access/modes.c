@@ -49,7 +49,8 @@ static bool has_for(const struct fs_credentials *c, int capability,
                                is_mapped(c, &c->gids, attr->st_gid));
 }
 
-/* shift: 6 for the owner, 3 for the group, 0 for others. */
+/* Whether the mode grants `want`. `shift` selects the bits: 6 for the owner, 3
+ * for the group, 0 for others. */
 static bool bits_allow(const struct stat *attr, int shift, int want)
 {
     return ((unsigned)want & ~(attr->st_mode >> shift) & 7) == 0;
@@ -122,7 +123,7 @@ bool fs_attr_allows(const struct stat *attr, const struct fs_asker *who,
 {
     struct fs_credentials c = {.uid = who->uid, .gid = who->gid};
     if (mode_allows(&c, attr, want)) {
-        return true; /* groups and capabilities cannot take that away */
+        return true; /* groups and capabilities can only add access */
     }
     c = with_capabilities(who);
     bool allows = overrides(&c, attr, want);
@@ -161,14 +162,17 @@ bool fs_acts_as_owner(const struct fs_asker *who, const struct stat *attr)
         return true;
     }
     struct fs_credentials c = with_capabilities(who);
-    const bool acts = /* here the file's group need not be mapped */
+    /* For this check the file's group need not be mapped in the caller's
+     * namespace. */
+    const bool acts =
         has(&c, CAP_FOWNER) && is_mapped(&c, &c.uids, attr->st_uid);
     fs_credentials_fini(&c);
     return acts;
 }
 
-/* Only root is checked if the file has neither bit yet, so that other users'
- * opens of ordinary files need no read of /proc. */
+/* If the file has neither the setuid nor the setgid bit, CAP_FSETID is checked
+ * only for root. So other users can open ordinary files without a read of
+ * /proc. */
 bool fs_keeps_setid(const struct fs_asker *who, uint32_t mode)
 {
     return (who->uid == 0 || (mode & (S_ISUID | S_ISGID)) != 0) &&

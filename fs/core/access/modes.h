@@ -35,7 +35,7 @@ bool fs_acts_as_owner(const struct fs_asker *who, const struct stat *attr);
 /* Whether the caller's writes preserve the setuid and setgid bits of `mode`. */
 bool fs_keeps_setid(const struct fs_asker *who, uint32_t mode);
 
-/* For checks that outlive the request. */
+/* Copies the caller's credentials, for checks that outlive the request. */
 struct fs_credentials fs_credentials_of(const struct fs_asker *who);
 bool fs_credentials_allow(const struct fs_credentials *c,
                           const struct stat *attr, int want);

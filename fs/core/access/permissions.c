@@ -7,7 +7,7 @@
 #include "lib/base/must.h"
 
 struct fs_span {
-    struct buf key, end; /* as struct kv_keys */
+    struct buf key, end; /* a key range, as in struct kv_keys */
 };
 
 /* Fetches a user's roles, and then the permissions of each role in turn. */

@@ -12,9 +12,9 @@ struct fs_roles_fetch;
 
 struct fs_permissions {
     struct fs_roles_fetch *fetch; /* NULL: none is in flight */
-    struct list waiters;          /* calls that wait for it */
-    enum status status;           /* of the last fetch */
-    uint64_t revision;            /* of the roles; 0: not fetched yet */
+    struct list waiters;          /* calls that wait for `fetch` */
+    enum status status;           /* the result of the last fetch */
+    uint64_t revision;            /* revision of the roles; 0 if not fetched */
     struct fs_span *spans;
     size_t spans_count;
 };

@@ -17,7 +17,9 @@
 
 struct fs_usermap_line {
     uint32_t uid;
-    size_t at, size; /* the store user's name in `names`; size 0: `-` */
+    /* The offset and size of the store user's name in `names`. The size is 0
+     * for `-`. */
+    size_t at, size;
 };
 
 struct fs_usermap {

@@ -121,7 +121,8 @@ void fs_usermap_file_check(struct fs_usermap_file *f, struct fs_usermap *map,
                            struct fault *trouble)
 {
     if (!offload_is_busy(&f->check)) {
-        finish_check(f, map, trouble); /* of a check that finished late */
+        /* Deliver the result of an earlier check that finished late. */
+        finish_check(f, map, trouble);
         if (offload_run(&f->check, check_file)) {
             finish_check(f, map, trouble);
         }

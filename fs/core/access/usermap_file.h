@@ -1,6 +1,6 @@
-/* The file of the option usermap=, which is read again when it changes.  The
- * file and the name service are used off the event loop (lib/base/offload.h).
- */
+/* The file of the option usermap=, which is read again when it changes. Reading
+ * it and resolving user names may block, so both are done off the event loop
+ * (lib/base/offload.h). */
 #ifndef FS_CORE_ACCESS_USERMAP_FILE_H
 #define FS_CORE_ACCESS_USERMAP_FILE_H
 
@@ -8,7 +8,8 @@
 
 struct fs_usermap_file;
 
-/* Blocks. The caller must close *ret even after a failure. */
+/* Opens and parses the file, which may block. The caller must close *ret even
+ * after a failure. */
 enum status fs_usermap_file_open(struct bytes path,
                                  struct fs_usermap_file **ret,
                                  struct fs_usermap *ret_map,

@@ -23,13 +23,14 @@ struct user {
 
 struct fs_users {
     struct auth *auth;
-    struct buf all; /* user=; empty: none */
+    struct buf all; /* the option user=; empty if it is not set */
     struct list known;
 
-    struct fs_usermap_file *file; /* NULL: there is none */
+    struct fs_usermap_file *file; /* NULL without the option usermap= */
     struct fs_usermap map;
     int64_t checked_ns;
-    struct fault trouble; /* the error in the current file; "": none */
+    /* The error in the usermap file, or "" if it is valid. */
+    struct fault trouble;
 
     size_t refusals;
     char refusal[KEY_SHOWN * 4 + 400];
@@ -75,7 +76,8 @@ static struct user *user_of(struct fs *fs, uint32_t uid)
     return name.size > 0 ? known(us, name) : NULL;
 }
 
-/* If the roles change while the request is in flight, the store rejects it with
+/* Fills in the caller for a store request. `revision` is that of the roles; if
+ * they change while the request is in flight, the store rejects it with
  * ST_AUTH_OLD_REVISION. */
 static const struct kv_caller *
 caller_of(const struct user *u, uint64_t revision, struct kv_caller *ret)
@@ -265,8 +267,9 @@ static size_t ranges_of(const struct fs_call *c,
     return t->success_count;
 }
 
-/* Authorizes a request for names. A range that can return several names needs
- * READ for all of it; a single name needs any permission that overlaps. */
+/* Authorizes a request that reads only names. A range that can return several
+ * names needs READ for the whole range. A single name needs any permission on a
+ * key in its range. */
 static bool may_read_names(struct fs_call *c, struct user *u, uint64_t revision,
                            const struct kv_range_spec *const *ranges,
                            size_t count)
