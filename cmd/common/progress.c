@@ -11,8 +11,10 @@
 #define NEXT_S  0.2
 
 static struct {
-    const char *what, *unit; /* `what` is NULL while no task is running */
-    double began_s, shown_s; /* 0 until the task begins, and while hidden */
+    const char *what, *unit; /* `what` is NULL between tasks */
+    /* When the current phase began, and when the line was last drawn. began_s
+     * is 0 before the first update; shown_s is 0 while the line is hidden. */
+    double began_s, shown_s;
     uint64_t done;
 } work;
 

@@ -27,7 +27,8 @@ void progress_end(void);
 /* Returns true if standard error is a terminal. */
 bool progress_is_seen(void);
 
-/* Formats the line, without a newline, as it is `seconds` after the start. */
+/* Formats the progress line, without a newline, for a task that has run for
+ * `seconds`. */
 void progress_text(char *ret, unsigned size, uint64_t done, uint64_t all,
                    double seconds);
 

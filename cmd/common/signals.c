@@ -96,7 +96,7 @@ static void on_kept_signal(int number)
 {
     const int error = errno;
     const uint8_t byte = (uint8_t)number;
-    /* A full pipe already holds many such signals. */
+    /* If the pipe is full, the signal is dropped: many are queued already. */
     (void)!write(state.pipe[1], &byte, 1);
     errno = error;
 }

@@ -16,7 +16,8 @@ static void print_flags(const struct ctl_flag *flags)
     }
 }
 
-/* Offers only the flags that have an effect. */
+/* Prints the flags of a command that parses its own arguments, except those
+ * that are ignored or obsolete. */
 static void print_main_flags(const struct ctl_command *c)
 {
     size_t count;

@@ -25,8 +25,9 @@ _Noreturn void print_unsupported(const struct args *a);
  * Returns false for simple and fields, which the caller prints. The format
  * table ends the process. */
 bool print_encoded(const struct args *a, const ProtobufCMessage *message);
-/* Prints the text for the format simple, and the header for fields. Other
- * formats are handled as in print_encoded(). */
+/* Prints the result of a command: the formatted text in the output format
+ * "simple", or the header in "fields". Other formats are handled as in
+ * print_encoded(). */
 void print_done(const struct args *a, const ProtobufCMessage *message,
                 const Etcdserverpb__ResponseHeader *header, const char *format,
                 ...) __attribute__((format(printf, 4, 5)));

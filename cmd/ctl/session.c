@@ -26,7 +26,8 @@ bool session_interrupted;
 
 /* The connection to one cluster. */
 struct cluster {
-    char *list, *endpoints[ENDPOINTS_MAX]; /* point into `list` or a response */
+    /* The endpoints point into `list`, or into a MemberList response. */
+    char *list, *endpoints[ENDPOINTS_MAX];
     size_t endpoints_count;
     struct channel channel;
     struct credentials credentials;
@@ -44,7 +45,7 @@ static struct {
     struct loop_timer *timer;
     struct grpc_dialer *dialer;
     struct loop_hook hook;
-    int64_t timeout_ms; /* of a request */
+    int64_t timeout_ms; /* time limit for each request */
     const bool *until;
     bool timed_out;
     bool has_event; /* a connection, stream or timer had an event */
@@ -381,8 +382,9 @@ static bool drop_stale_login(int code, const char *why)
 }
 
 /* Connects and logs in, if needed. Returns a gRPC code, which is UNAVAILABLE if
- * a retry may succeed. A refused login ends the process only if it is the
- * first: later, the command may hold a lock or lease. */
+ * a retry may succeed. A failure of the first login ends the process. Later
+ * failures are returned, because the command may hold a lock or lease by
+ * then. */
 static int prepare(char *ret_why, size_t size)
 {
     struct channel *ch = &cluster->channel;
@@ -455,7 +457,8 @@ void *session_try_bytes(const char *path, struct bytes request,
                         const char **ret_why)
 {
     const struct channel_call *q = request_once(path, request);
-    /* The users may change again between the login and the request. */
+    /* Retry in a loop: each change to users or roles makes tokens stale, and
+     * one may happen between the login and the request. */
     for (int i = 0; i < LOGINS_MAX && drop_stale_login(q->code, q->why); i++) {
         if (i > 0) {
             session_wait(NULL, RETRY_MS);

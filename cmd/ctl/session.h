@@ -47,8 +47,8 @@ void session_use_members(void);
 /* Sends all further requests to endpoint i only. */
 void session_use(size_t i);
 
-/* Returns true if the error means that the member is running, but its TLS
- * settings do not match the flags. */
+/* Returns true if the error means that the member is running, but the command's
+ * TLS flags do not match its TLS settings. */
 bool session_lacks_tls(const char *why);
 
 /* Adds a second cluster and selects it. `password` is NULL if it is part of
@@ -81,8 +81,7 @@ void *session_try_bytes(const char *path, struct bytes request,
                         const ProtobufCMessageDescriptor *response_type,
                         const char **ret_why);
 
-/* Returns the header's revision, for callers that depend on it. Ends the
- * process if the header has none. */
+/* Returns the header's revision. Ends the process if the header has none. */
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header);
 
 /* Fetches an HTTP page (http_get.h) from an endpoint of the command line or of
@@ -92,8 +91,9 @@ session_page(const char *endpoint, const char *path, int64_t limit_ms,
              void (*done)(void *arg, struct bytes body, const char *why),
              void *arg);
 
-/* Starts a request without waiting, so that many can be in flight. It uses the
- * connection of an earlier request, and ends the process if that was lost. */
+/* Starts a request without waiting for the response, so that many can be in
+ * flight. It does not connect: an earlier request must have done so. Ends the
+ * process if the connection was lost. */
 void session_start(struct channel_call *q, const char *path, int64_t timeout_ms,
                    const ProtobufCMessage *request);
 
@@ -107,8 +107,8 @@ void session_watch(struct grpc_client_call *call,
                    Etcdserverpb__WatchCreateRequest *create);
 /* Returns NULL if the bytes are not a message of that type. */
 void *session_unpack(const ProtobufCMessageDescriptor *type, struct bytes b);
-/* Returns true if this error would go away after a new login of the command's
- * user. */
+/* Returns true if the error means that the auth token of --user is stale, so
+ * that a new login would cure it. */
 bool session_token_is_stale(int code, struct bytes text);
 /* Logs in again to replace the user's token, if a member can be reached. */
 void session_log_in(void);
@@ -126,9 +126,8 @@ struct stream {
     char why[800];
 };
 void stream_open(struct stream *s, const char *path);
-/* Opens a stream that was lost, however long the outage lasts. A signal
- * ends the wait. After an error that a retry cannot cure, the stream stays
- * closed. */
+/* Reopens a lost stream, and retries for as long as the outage lasts or until a
+ * signal arrives. After a permanent error, the stream stays closed. */
 void stream_reopen(struct stream *s, const char *path);
 /* Opens the stream. On failure, it returns false and sets s->why. With
  * needs_leader, the stream ends when its member has no leader. */

@@ -13,8 +13,8 @@ struct ctl_group {
 extern const struct ctl_group ctl_groups[];
 extern const size_t ctl_groups_count;
 
-/* Finds the command that one or two arguments name, and removes them from argv
- * and *argc. They may follow flags, and may be abbreviated if that is
+/* Finds the command that one or two arguments name, and removes those arguments
+ * from argv and *argc. They may follow flags, and may be abbreviated if that is
  * unambiguous. Returns NULL if there is no such command; *ret_word is then the
  * unknown name, or NULL if none was given. */
 const struct ctl_command *ctl_find(int *argc, char **argv,

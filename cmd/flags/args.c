@@ -69,8 +69,8 @@ size_t ctl_flags_count(const struct ctl_flag *flags)
     return count;
 }
 
-/* Reads the environment variables of the rows from `first` on. The command line
- * takes precedence. */
+/* Reads the environment variables of the flags from index `first` on. The
+ * command line takes precedence. */
 static enum status read_environment(struct flags *f, size_t first,
                                     struct fault *reterr)
 {

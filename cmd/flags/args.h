@@ -1,6 +1,6 @@
-/* Parses the command line of a client command. The command's own flags and the
- * global flags are read as one table of flags.h, in etcdctl's syntax. Global
- * flags may also be set by ETCDCTL_… variables. */
+/* Parses the command line of a client command, in etcdctl's syntax. The
+ * command's own flags and the global flags are merged into one table for
+ * flags.h. Global flags may also be set by ETCDCTL_… variables. */
 #ifndef CMD_FLAGS_ARGS_H
 #define CMD_FLAGS_ARGS_H
 
@@ -27,15 +27,16 @@ struct ctl_flag {
 struct args;
 
 struct ctl_command {
-    const char *name;  /* "lease grant" */
-    const char *words; /* "KEY [END]" */
+    const char *name;  /* such as "lease grant" */
+    const char *words; /* the arguments' synopsis, such as "KEY [END]" */
     const char *help;
     const struct ctl_flag *flags; /* ends with a nameless row; may be NULL */
     int (*run)(const struct args *a); /* returns the exit status */
     /* Replaces `run` in a command that parses its own arguments. */
     int (*main)(int argc, char *const *argv);
-    bool is_exact; /* its name cannot be abbreviated */
-    const struct flag *(*main_flags)(size_t *ret_count); /* for completion */
+    bool is_exact; /* the command's name cannot be abbreviated */
+    /* Returns the flags of `main`, for shell completion. */
+    const struct flag *(*main_flags)(size_t *ret_count);
 };
 
 struct args {
@@ -52,7 +53,8 @@ struct args {
 extern const struct ctl_flag ctl_global_flags[];
 size_t ctl_flags_count(const struct ctl_flag *flags);
 
-/* Fails with ST_INVALID and etcdctl's error message. */
+/* Parses the arguments and the environment. On failure, returns ST_INVALID with
+ * etcdctl's error message. */
 enum status args_read(struct args *a, const struct ctl_command *command,
                       int argc, char *const *argv,
                       struct fault *reterr) MUST_USE;
@@ -63,7 +65,8 @@ void args_fini(struct args *a);
 enum status args_set(struct args *a, const char *name, const char *value,
                      const char *origin, struct fault *reterr) MUST_USE;
 
-/* The flag must exist and be of the matching kind. */
+/* These return a flag's value. The flag must exist and be of the matching
+ * kind. */
 const char *args_text(const struct args *a, const char *name);
 bool args_bool(const struct args *a, const char *name);
 int64_t args_int(const struct args *a, const char *name);

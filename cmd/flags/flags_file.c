@@ -14,9 +14,11 @@
 #define KEY_SIZE_MAX   96
 #define VALUE_SIZE_MAX ((size_t)64 << 10)
 #define DEPTH_MAX      4
-#define MISSPELLED_MAX 2 /* edit distance */
+/* The largest edit distance that counts as a misspelling. */
+#define MISSPELLED_MAX 2
 
-/* libyaml needs quadratic time for nesting, anchors and directives. */
+/* Limits for the input, because libyaml's time is quadratic in the nesting
+ * depth and in the number of anchors and directives. */
 #define FILE_SIZE_MAX ((size_t)256 << 10)
 #define NESTING_MAX   32
 #define EVENTS_MAX    10000
@@ -51,7 +53,8 @@ struct file {
     const char *path;
     yaml_document_t document;
     size_t expanded_size, pairs_left;
-    /* Where each protection's key was misspelled; NULL if it was not. */
+    /* For each entry of `protections`, the file and line of a misspelling of
+     * its key; NULL if there is none. */
     const char *misspelled[count_of(protections)];
 };
 
@@ -239,8 +242,8 @@ static enum status set_items(struct file *f, size_t row,
 static void note_misspelled(struct file *f, const yaml_node_t *node,
                             const char *key, const char *origin)
 {
-    /* Inside a peer section, a key that is written like its flag has "peer-"
-     * twice. */
+    /* Strip every "peer-" prefix. There are two if a key in the peer section is
+     * written like its flag. */
     const char *own = key;
     while (strncmp(own, "peer-", 5) == 0 || strncmp(own, "peer_", 5) == 0) {
         own += 5;
@@ -392,8 +395,8 @@ static enum status read_map(struct file *f, const yaml_node_t *map,
     return st;
 }
 
-/* etcd ignores unknown keys, so a misspelled key is an error only if it would
- * leave a protection disabled. */
+/* Fails if a misspelled key would leave a flag of `protections` unset. Other
+ * unknown keys are ignored, as in etcd. */
 static enum status check_misspelled(const struct file *f, struct fault *reterr)
 {
     for (size_t i = 0; i < count_of(protections); i++) {
@@ -413,7 +416,8 @@ static enum status syntax_error(const struct file *f, struct bytes text,
                                 struct fault *reterr)
 {
     const bool is_encoding = parser->error == YAML_READER_ERROR;
-    /* Always 1 for an encoding error. */
+    /* For an encoding error, libyaml gives only a byte offset, so count the
+     * lines. */
     size_t line = parser->problem_mark.line + 1;
     for (size_t i = 0;
          is_encoding && i < parser->problem_offset && i < text.size; i++) {
@@ -513,8 +517,8 @@ static enum status load(struct file *f, struct bytes text, struct fault *reterr)
     return st;
 }
 
-/* As in etcd, a configuration file overrides the other sources of etcd's flags,
- * so this resets them. */
+/* Resets etcd's flags that the command line or the environment has set. As in
+ * etcd, a configuration file replaces both. */
 static void reset_other_sources(struct flags *f)
 {
     for (size_t i = 0; i < f->count; i++) {

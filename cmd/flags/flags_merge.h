@@ -10,8 +10,9 @@
 
 struct flags_pair {
     const yaml_node_t *key, *value;
-    size_t origin;      /* the mapping that it comes from; 0 is the outermost */
-    bool is_overridden; /* by a pair from another mapping */
+    /* Identifies the mapping that defines the pair; 0 is the outermost. */
+    size_t origin;
+    bool is_overridden; /* a pair from another mapping overrides this one */
 };
 
 /* Appends the mapping's pairs to `to`, with its merges expanded. Each visited

@@ -1,4 +1,5 @@
-/* The layout of help texts. packaging/man.py parses it. */
+/* Lays out help texts. packaging/man.py parses the output, so keep the two in
+ * step. */
 #ifndef CMD_FLAGS_HELP_TEXT_H
 #define CMD_FLAGS_HELP_TEXT_H
 

@@ -1,9 +1,10 @@
-/* Listen addresses that the machine does not have yet.
+/* Handles listen addresses that no network interface has yet.
  *
- * A member with mounts starts without them, because programs need the files
- * even if the network is late.  A mistyped address looks the same, so it is
- * logged, and listed among the member's warnings for as long as it is missing.
- * A member without mounts exits instead, as etcd does. */
+ * A member with mounts starts anyway and keeps trying to listen, because
+ * programs need the files even if the network comes up late. A mistyped address
+ * cannot be told from a late one, so a missing address is logged, and stays
+ * among the member's warnings. A member without mounts exits instead, as etcd
+ * does. */
 #ifndef CMD_SERVER_ADDRESSES_H
 #define CMD_SERVER_ADDRESSES_H
 
@@ -11,7 +12,8 @@
 #include "lib/base/buf.h"
 #include "lib/net/loop.h"
 
-/* Call this before the loop has any listener. */
+/* If the member has mounts, lets its listeners wait for missing addresses. Call
+ * this before the loop has any listener. */
 void addresses_allow_waiting(struct loop *l, const struct server_options *o);
 /* Appends a line for each missing address. */
 void addresses_warnings(const struct loop *l, struct buf *to);

@@ -2,10 +2,11 @@
 #ifndef CMD_SERVER_CAPABILITIES_H
 #define CMD_SERVER_CAPABILITIES_H
 
-/* Keeps only the capabilities needed for mounts, replays, files and ports. It
- * affects this thread, and the threads and children that it starts later. It
- * does nothing without CAP_SYS_PTRACE: /proc then shows the server only those
- * processes whose capabilities are a subset of its own. */
+/* Keeps only the capabilities needed for mounts, inotify replays, files and
+ * ports. This affects the calling thread, and the threads and children that it
+ * starts later. Without CAP_SYS_PTRACE nothing is dropped, because the server
+ * can then inspect in /proc only processes whose capabilities are a subset of
+ * its own. */
 void capabilities_reduce(void);
 
 #endif

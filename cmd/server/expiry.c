@@ -124,13 +124,15 @@ static void add_warning(void *arg, const struct tls_expiry *e)
                    ? "renew it"
                    : "replace the certificate with a new one, or remove the "
                      "certificate from the file if it is no longer needed");
-    /* A path may not be UTF-8, which JSON needs. */
+    /* The warnings also appear in JSON, which needs UTF-8, but a path can hold
+     * any bytes. */
     if (!utf8_is_valid(buf_bytes(&line))) {
         for (size_t i = 0; i < line.size; i++) {
             line.data[i] = line.data[i] < 0x80 ? line.data[i] : '?';
         }
     }
-    if (!contains(r->to, buf_bytes(&line))) { /* one file may have many uses */
+    if (!contains(r->to, buf_bytes(&line))) {
+        /* Skip duplicates: one certificate file may serve several uses. */
         buf_append(r->to, buf_bytes(&line));
         r->ca_warnings += e->kind == TLS_CA;
     }

@@ -7,7 +7,7 @@
 
 struct expiry_set {
     struct {
-        const char *name; /* the label `use` of the metrics */
+        const char *name; /* the value of the metrics' label `use` */
         struct tls *tls;  /* borrowed; NULL if unused */
     } uses[4];
 };

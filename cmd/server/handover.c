@@ -368,13 +368,15 @@ bool handover_give(struct successor *s, const struct handover *h, int timeout_s,
          i++) {
         waits(s);
     }
-    /* After this the new process cannot send SERVED, so both processes agree on
-     * which of them serves the mounts. */
+    /* After this shutdown, the new process cannot send SERVED, so both
+     * processes agree on which of them serves the mounts. */
     (void)shutdown(s->fd, SHUT_RD);
     served = served && receive_message(s->fd, fds, &count) == SERVED;
     if (!served) {
         kill_successor(s);
-        handover_wait(s); /* it may hold the data directory and the ports */
+        /* The new process may hold the data directory and the ports until it
+         * exits. */
+        handover_wait(s);
         handover_release(s);
     }
     return served;

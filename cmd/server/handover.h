@@ -54,33 +54,34 @@ void handover_fini(struct handover *h);
 /* The timeout for each of the new process's two reports. */
 #define HANDOVER_TIMEOUT_S 30
 
-/* The new process. It is not a child of this process, because systemd waits
- * only for a main process that was its own child when MAINPID= named it. */
+/* The new process. It is deliberately not a child of this process: systemd
+ * waits for a main process only if that process was systemd's own child at the
+ * time of the MAINPID= notification. */
 struct successor {
     pid_t pid;
-    int fd;    /* when it is readable, call handover_is_wanted() */
-    int pidfd; /* -1 if it has exited, or before Linux 5.3 */
+    int fd;    /* the socket; when it is readable, call handover_is_wanted() */
+    int pidfd; /* -1 if the process has exited, or before Linux 5.3 */
 };
 
 /* Starts the new process from the same program path, with the same arguments
- * and environment. Returns ST_UNSUPPORTED if
- * this is process 1 of a container, because the container would end with it.
- * The new process gets the three strings from handover_others(),
- * handover_own_urls() and handover_listen_urls(). */
+ * and environment. Returns ST_UNSUPPORTED if this is process 1 of a container,
+ * because the container would end with it. In the new process,
+ * handover_others(), handover_own_urls() and handover_listen_urls() return the
+ * three string arguments. */
 enum status handover_begin(const char *others, const char *own_urls,
                            const char *listen_urls, struct successor *ret,
                            struct fault *reterr) MUST_USE;
-/* Reads the new process's report. Returns true if it is ready for the mounts,
- * and otherwise cancels it. */
+/* Reads the new process's first report. Returns true if that process is ready
+ * for the mounts; otherwise kills it and returns false. */
 bool handover_is_wanted(struct successor *s);
 /* Kills the new process before it has received the mounts. It does not wait for
  * the exit, because the process may be blocked on a mount that this one
  * serves. */
 void handover_cancel(struct successor *s);
 /* Sends the mounts, and calls `waits` every second until the outcome is known.
- * Returns true if the new process serves them. Returns false if it has exited
- * or was killed after timeout_s; the mounts then still belong to this
- * process. */
+ * Returns true if the new process serves the mounts. Returns false if that
+ * process has exited, or was killed after timeout_s; the mounts then still
+ * belong to this process. */
 bool handover_give(struct successor *s, const struct handover *h, int timeout_s,
                    void (*waits)(const struct successor *s));
 /* After handover_give(): waits a limited time for the new process to exit. */
@@ -93,19 +94,19 @@ void handover_release(struct successor *s);
 
 /* Returns true if this process was started for a handover. */
 bool handover_is_offered(void);
-/* Returns the other members, "name=url,…", as the old process knows them. 0.2.0
- * does not send the list; the result is then NULL, or the list that the old
- * process inherited. */
+/* Returns the other members, as "name=url,…", from the old process. An old
+ * process of version 0.2.0 does not send this list; the result is then NULL, or
+ * the list that the old process inherited in an earlier handover. */
 const char *handover_others(void);
-/* Likewise returns the peer URLs at which the other members connect to this
- * one. */
+/* Like handover_others(), but returns the peer URLs at which the other members
+ * connect to this one. */
 const char *handover_own_urls(void);
-/* Likewise returns the old process's --listen-peer-urls. */
+/* Like handover_others(), but returns the old process's --listen-peer-urls. */
 const char *handover_listen_urls(void);
-/* Returns 0 if the old process is unknown. */
+/* Returns the old process's ID, or 0 if it is unknown. */
 pid_t handover_old_process(void);
-/* Closes the descriptors that 0.2.0 passes on by mistake. Call it before
- * opening anything. */
+/* Closes the descriptors that an old process of version 0.2.0 leaks to this
+ * one. Call this before opening anything. */
 void handover_close_inherited(void);
 /* Reports that this process is ready, and waits for the mounts. */
 enum status handover_receive(struct handover *ret,

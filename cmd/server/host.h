@@ -5,7 +5,8 @@
 
 #include "cmd/server/mounts.h"
 
-/* `metrics` and `arg` become the fields of the same names. */
+/* Returns the program's fs_host, with the given `metrics` callback and its
+ * `arg`. */
 struct fs_host host_of(void (*metrics)(void *arg, struct buf *to), void *arg);
 void host_log_metrics(struct buf *to);
 /* Appends the metrics of a process that has mounts but is not a member. */

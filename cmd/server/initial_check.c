@@ -33,7 +33,9 @@ struct initial_check {
     struct admin_hash own;
     struct admin_members members;
     struct kv_call *waiting; /* the local call in flight, or NULL */
-    bool is_freed;           /* the callback of `waiting` frees the check */
+    /* initial_check_free() was called; the callback of `waiting` frees this
+     * struct. */
+    bool is_freed;
     struct grpc_dialer *dialer;
     struct loop_timer *timer;
     struct other others[OTHERS_MAX];
@@ -50,8 +52,8 @@ static void finish(void *arg)
     c->done(c->arg, c->status, &c->fault);
 }
 
-/* Defers done() to a timer, because the owner may close a connection in it,
- * which is not allowed inside that connection's callback. */
+/* Calls done() from a timer. done() may free the check, which closes its
+ * connections, and a connection must not be closed inside its own callback. */
 static void end(struct initial_check *c)
 {
     loop_timer_free(c->timer);
@@ -259,7 +261,8 @@ void initial_check_free(struct initial_check *c)
     grpc_dialer_free(c->dialer);
     loop_timer_free(c->timer);
     if (c->waiting != NULL) {
-        c->is_freed = true; /* the call completes before the member stops */
+        /* The call's callback frees `c`; it runs before the member stops. */
+        c->is_freed = true;
         admin_cancel(c->admin, c->waiting);
     } else {
         free(c);

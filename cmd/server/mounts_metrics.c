@@ -9,7 +9,7 @@
 
 static const struct {
     const char *name, *help;
-    size_t offset; /* of a uint64_t in struct fs_figures */
+    size_t offset; /* offset of the metric's uint64_t in struct fs_figures */
 } rows[] = {
 #define ROW(name, field, help)                                                 \
     {                                                                          \

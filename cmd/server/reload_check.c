@@ -31,8 +31,8 @@ struct bindings {
     size_t count;
 };
 
-/* Returns true if a socket bound to `a` also covers the host of `b`. [::]
- * includes IPv4, but 0.0.0.0 does not include IPv6. */
+/* Returns true if binding to `a` also binds the IP address of `b`; ports are
+ * ignored. [::] includes IPv4, but 0.0.0.0 does not include IPv6. */
 static bool covers(const union peer_socket_address *a,
                    const union peer_socket_address *b)
 {
@@ -62,8 +62,9 @@ static bool clash(const struct binding *one, const struct binding *other)
            (covers(a, b) || covers(b, a));
 }
 
-/* Adds a listener, unless it clashes with another. A duplicate of an address at
- * index `first` or later is the same listener, and is skipped. */
+/* Adds a listen address to `all`, or fails if it conflicts with one that is
+ * there. An exact duplicate of an entry at index `first` or later is the same
+ * listener, and is skipped. */
 static enum status add_binding(struct bindings *all, size_t first,
                                const struct binding *binding,
                                struct fault *reterr)
@@ -122,7 +123,8 @@ static bool read_listener(const char *line, union peer_socket_address *ret,
         strtoul(state, NULL, 16) != TCP_LISTEN) {
         return false;
     }
-    uint32_t words[4] = {0}; /* each is printed in the machine's byte order */
+    /* The kernel prints each word in host byte order. */
+    uint32_t words[4] = {0};
     for (size_t i = 0; i < strlen(host) / 8; i++) {
         char digits[9] = "";
         memcpy(digits, host + 8 * i, 8);
@@ -141,8 +143,9 @@ static bool read_listener(const char *line, union peer_socket_address *ret,
     return true;
 }
 
-/* Returns true if an address that is in use will stay in use after the old
- * process has closed its listeners. Returns false if /proc is unreadable. */
+/* Returns true if a third process holds the address, so that it will stay in
+ * use after the old process has closed its listeners. Returns false if /proc is
+ * unreadable. */
 static bool is_held_by_third(union peer_socket_address wanted)
 {
     static const char *const tables[] = {"/proc/self/net/tcp",
@@ -213,7 +216,8 @@ static enum status check_path(const char *path, struct fault *reterr)
     return st;
 }
 
-/* Fills in place->address. */
+/* Resolves binding->text into binding->address, and checks that the new process
+ * will be able to listen there. */
 static enum status check_address(struct loop *loop, struct binding *binding,
                                  struct fault *reterr)
 {
@@ -229,7 +233,7 @@ static enum status check_address(struct loop *loop, struct binding *binding,
     }
     binding->address = address;
     const int on = 1, is_shared = binding->is_shared;
-    /* Probe with IPv4; IPv6 may be disabled. */
+    /* Test a wildcard address with IPv4, because IPv6 may be disabled. */
     if (peer_address_is_any(&address)) {
         address.v4 = (struct sockaddr_in){
             .sin_family = AF_INET,
@@ -323,9 +327,9 @@ static bool accepts_any(const char *listeners, const char *urls)
     return false;
 }
 
-/* Returns true if the old listeners accepted this member's peer URLs and the
- * new ones do not. With a proxy in between, neither matches, so this cannot be
- * checked. */
+/* Returns true if the old --listen-peer-urls covered this member's peer URLs
+ * and the new ones do not. Behind a proxy, neither list covers them, so the
+ * result is false. */
 static bool drops_peer_urls(const struct server_options *o)
 {
     const char *urls = handover_own_urls(), *old = handover_listen_urls();
@@ -343,8 +347,9 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
             "server, move the data directory there, and start the server",
             o->data_dir);
     }
-    /* A server may run without the default client port, and a single-node
-     * cluster does not listen for peers. */
+    /* Two listeners are not checked below: the default client port, which a
+     * server may run without, and the peer port of a single-node cluster, which
+     * is not opened. */
     const bool has_peers =
         others != NULL ? others[0] != '\0' : o->named_cluster;
     if (has_peers && drops_peer_urls(o)) {
@@ -408,8 +413,8 @@ static enum status check_hosts(const struct server_tls *tls, const char *urls,
     return st;
 }
 
-/* Makes the checks that need no other member: dates, the revocation list and
- * host names. */
+/* Runs the certificate checks that need no other member: validity dates, the
+ * revocation list and host names. */
 static enum status check_files(const struct server_options *o,
                                const struct server_tls *tls, bool connects,
                                struct fault *reterr)
@@ -425,14 +430,14 @@ static enum status check_files(const struct server_options *o,
                : st;
 }
 
-/* Connects to the other members as the new process will, because only they know
- * which certificates they trust. */
+/* Connects to the other members with the new certificate, because only a
+ * handshake shows which certificates they trust. */
 static enum status check_handshakes(const char *name, const char *cluster,
                                     struct tls *connected, struct fault *reterr)
 {
     const struct peer_tls tls = {.there = connected};
     struct join_probe probe = join_probe(name, cluster, &tls);
-    /* retry: one may have stopped mid-handshake. */
+    /* Retry once, because a member may have stopped during the handshake. */
     if (probe.refused > probe.accepted) {
         probe = join_probe(name, cluster, &tls);
     }
@@ -452,10 +457,11 @@ static enum status check_handshakes(const char *name, const char *cluster,
     return ST_OK;
 }
 
-/* The other members cannot be made to connect here, so the peer port's
- * certificate is presented to their peer ports, where the same CAs and
- * revocation lists apply. A refusal only because it is not a client certificate
- * does not count. */
+/* Checks that the other members trust this member's peer server certificate.
+ * They cannot be made to connect here, so the certificate is presented as a
+ * client certificate to their peer ports, which use the same CAs and revocation
+ * lists. A refusal is ignored if its only reason is that the certificate is not
+ * valid for clients. */
 static enum status check_server_certificate(const struct server_options *o,
                                             const char *cluster,
                                             struct fault *reterr)

@@ -1,5 +1,5 @@
-/* What the new process of a reload checks while the old one still serves, in
- * addition to the checks of every start. */
+/* Checks that the new process of a reload makes while the old process still
+ * serves. They come on top of the checks of every start. */
 #ifndef CMD_SERVER_RELOAD_CHECK_H
 #define CMD_SERVER_RELOAD_CHECK_H
 
@@ -11,8 +11,8 @@
 enum status reload_check(const struct server_options *o,
                          struct fault *reterr) MUST_USE;
 
-/* Fails if the peer certificates would cut this member off from the others. A
- * member that is down does not make it fail. */
+/* Fails if the new peer certificates would cut this member off from the others.
+ * Members that are down are ignored. */
 enum status reload_check_certificates(const struct server_options *o,
                                       const struct server_tls *tls,
                                       struct fault *reterr) MUST_USE;

@@ -287,7 +287,7 @@ static enum status open_clients(const struct server_options *o,
                               reterr);
         t.cert_file = cert;
         t.key_file = key;
-        /* As in etcd: no client can be verified. */
+        /* As in etcd, --auto-tls disables the verification of clients. */
         t.verify = t.takes_names = false;
     }
     return st == ST_OK ? open_one(&t, whose, ret, reterr) : st;

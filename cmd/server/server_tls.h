@@ -9,12 +9,12 @@
 
 struct server_options;
 
-/* Built from the flags, whose strings it borrows. */
+/* The TLS options from the flags. The strings are borrowed from the flags. */
 struct server_tls_options {
     struct tls_options clients;
     struct tls_options peers;     /* for this member's peer port */
     struct tls_options connected; /* for connecting to others' peer ports */
-    struct tls_options asking;    /* for connecting to their client ports */
+    struct tls_options asking;    /* for connecting to others' client ports */
     bool clients_auto, peers_auto;
     int64_t self_signed_days;
     bool any_peer_address; /* --peer-skip-client-san-verification */
@@ -37,7 +37,8 @@ enum status server_tls_open(const struct server_options *o,
                             struct server_tls *ret,
                             struct fault *reterr) MUST_USE;
 void server_tls_close(struct server_tls *t);
-/* The result borrows from `t`. */
+/* Returns the certificates whose expiry is monitored. The result borrows from
+ * `t`. */
 struct expiry_set server_tls_expiry(const struct server_tls *t);
 
 /* Lists the files that the flags name, so that the caller can check that none

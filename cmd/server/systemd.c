@@ -26,8 +26,8 @@ struct notify {
     int64_t every_ns;
 };
 
-/* Whether a STATUS= text is set. It is global, because it outlives a struct
- * notify in a reload. */
+/* Whether a STATUS= text is set. This is global, because a reload frees the
+ * struct notify while the text stays set. */
 static bool has_status;
 
 static bool send_line(const struct notify *n, const char *line, int flags)
@@ -41,8 +41,8 @@ static bool send_line(const struct notify *n, const char *line, int flags)
 static void ping_watchdog(void *arg)
 {
     struct notify *n = arg;
-    (void)send_line(n, "WATCHDOG=1",
-                    MSG_DONTWAIT); /* systemd detects a lost ping itself */
+    /* Ignore a failure: systemd detects a lost ping itself. */
+    (void)send_line(n, "WATCHDOG=1", MSG_DONTWAIT);
     loop_timer_at(n->watchdog, loop_now_ns() + n->every_ns);
 }
 
@@ -157,8 +157,9 @@ void notify_successor(pid_t pid)
 {
     char line[64];
     (void)snprintf(line, sizeof line, "MAINPID=%ld", (long)pid);
-    /* The new process's first WATCHDOG=1 was ignored, and its next one is half
-     * a period away. */
+    /* Ping for the new process. systemd ignored its first WATCHDOG=1, since it
+     * was not the main process yet, and its next one is half a watchdog timeout
+     * away. */
     notify_alive();
     if (has_status) {
         send_once("STATUS=");
@@ -190,7 +191,7 @@ void notify_stale(struct notify *n)
 
 void notify_stopping(struct notify *n)
 {
-    /* Systemd sees the exit anyway. */
+    /* Ignore a failure: systemd notices the exit anyway. */
     (void)send_line(n, "STOPPING=1", MSG_DONTWAIT);
 }
 

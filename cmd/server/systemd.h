@@ -15,13 +15,14 @@ struct notify;
  * functions accept NULL. */
 struct notify *notify_new(struct loop *l);
 void notify_ready(struct notify *n);
-/* Reports readiness although the member has not rejoined. The status text says
- * so until notify_ready() or notify_successor(); the package's postinst waits
- * for that text to go. */
+/* Reports that the server is ready although the member has not rejoined its
+ * cluster, and sets a status text that says so. notify_ready() or
+ * notify_successor() clears the text; the package's postinst script waits for
+ * that. */
 void notify_stale(struct notify *n);
 void notify_stopping(struct notify *n);
-/* These two need no struct notify. They report that this process is alive, and
- * that another process is now the service's main process. */
+/* These two need no struct notify. notify_alive() pings the watchdog.
+ * notify_successor() makes `pid` the service's main process. */
 void notify_alive(void);
 void notify_successor(pid_t pid);
 /* Sends any text, with the descriptor unless it is -1. It needs no struct

@@ -26,8 +26,9 @@ static enum status make(const char *path, struct fault *reterr)
                            path);
 }
 
-/* Finds the WAL's current directory; "" if there is none, or if it was moved
- * away. */
+/* Finds the directory that `link` (DATA/wal) leads to. `ret` is "" if the
+ * member has no WAL yet, or if the WAL was moved away; the dangling link is
+ * then removed. */
 static enum status find(const char *link, const char *wanted, char *ret,
                         size_t size, struct fault *reterr)
 {

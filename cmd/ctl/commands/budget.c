@@ -1,4 +1,5 @@
-/* history-budget: shows or changes the cluster's setting. */
+/* `history-budget` shows or changes whether the cluster compacts old revisions
+ * automatically when the store nears its quota. */
 
 #include <stdio.h>
 #include <string.h>
@@ -75,7 +76,8 @@ int ctl_history_budget(const struct args *a)
     if (c.mode != KV_BUDGET_UNSET || c.sets_min_age) {
         set(&c);
     } else {
-        /* A linearizable read, so that the member catches up first. */
+        /* A linearizable read makes the member catch up, so that the status
+         * below has the current setting. */
         (void)session_members(true);
     }
     const Etcdserverpb__StatusResponse *r = request_status();

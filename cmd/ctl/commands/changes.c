@@ -21,7 +21,7 @@ static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
             c.author = (struct bytes){r->authors[i]->record.data,
                                       r->authors[i]->record.len};
         }
-        /* A server before 0.3.0 sends older changes too. */
+        /* A server before 0.3.0 ignores since_ns, so filter here too. */
         if (h->since_ns == 0 || c.time_ns > h->since_ns) {
             array_grow(h->changes, h->count, h->capacity);
             h->changes[h->count++] = c;
@@ -29,10 +29,10 @@ static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
     }
 }
 
-/* Collects the events up to revision `now`. They are complete once a progress
- * notification has reached `now` and the stream has then been idle briefly,
- * because etcd before 3.4.25 may send the notification too early. Returns false
- * if the token became stale first. */
+/* Collects the watch's events up to revision `now`. The list is complete once a
+ * progress notification has reached `now` and the stream has then been idle
+ * briefly; etcd before 3.4.25 may send the notification too early. Returns
+ * false if the stream ended because the auth token was stale. */
 static bool read_all(struct stream *s, struct history *h, int64_t now)
 {
     bool caught_up = false;

@@ -16,9 +16,10 @@ struct change {
 
 struct history {
     /* Set by the caller. */
-    bool no_values;   /* a keelfs member then sends only the sizes */
+    /* Asks a keelfs member to send only the size of each value. */
+    bool no_values;
     bool authors;     /* request the author of each change */
-    int64_t since_ns; /* Unix time; 0 selects all changes */
+    int64_t since_ns; /* skip changes up to this Unix time; 0 skips none */
     size_t enough;    /* stop after at least this many changes; 0: read all */
 
     struct change *changes; /* oldest first; never freed */

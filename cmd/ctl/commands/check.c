@@ -86,7 +86,8 @@ struct writer {
 static struct {
     const char *prefix;
     struct list idle;
-    struct list refused; /* writers whose token was stale */
+    /* Writers whose write was refused for a stale auth token. */
+    struct list refused;
     uint64_t sent, done, failed;
     double sum, squares, slowest;
     char why[256]; /* the last failure's message */

@@ -62,7 +62,9 @@ struct health {
     const char *endpoint, *why;
     char took[32];
     bool healthy;
-    bool is_unknown; /* the TLS flags do not fit a listed member */
+    /* --cluster found the member, but the TLS flags do not match its
+     * settings. */
+    bool is_unknown;
 };
 
 static bool has_error(const Etcdserverpb__StatusResponse *r, const char *text)

@@ -33,7 +33,7 @@ const struct ctl_flag ctl_diff_flags[] = {
     {0},
 };
 
-/* For a command that found nothing: says so if its argument names nothing. */
+/* Prints a warning if none of the selected keys exists or has history. */
 static void warn_if_unknown(const struct selection *s)
 {
     const char *why = selection_why_unknown(s);
@@ -55,8 +55,8 @@ range(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t revision)
 
 /* --- log --- */
 
-/* Appends the time and the author, where they are known, to a line of text or
- * to the members of a JSON object. */
+/* Prints the change's time and author, if they are known, as the end of a line
+ * of text or as further members of a JSON object. */
 static void print_author(const struct change *c, bool json)
 {
     const time_t seconds = (time_t)(c->time_ns / 1000000000);

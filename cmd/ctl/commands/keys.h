@@ -21,7 +21,7 @@ void keys_print_del(const struct args *a,
 ProtobufCBinaryData keys_bytes(const char *text);
 /* Returns the range end that selects all keys with this prefix. */
 ProtobufCBinaryData keys_prefix_end(ProtobufCBinaryData prefix);
-/* Returns "\0", the range end that selects all keys from the first key on. */
+/* Returns "\0", the range end that means "no upper bound". */
 ProtobufCBinaryData keys_open_end(void);
 /* Builds a key range from words[at] and words[at + 1], or from words[at] and
  * the command's --prefix or --from-key. With either flag, an empty key becomes

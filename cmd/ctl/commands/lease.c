@@ -37,8 +37,8 @@ static int64_t id_of(const struct args *a, const char *usage)
     return (int64_t)id;
 }
 
-/* etcd's Go client embeds the header, so its fields are printed at the top
- * level. */
+/* Opens a JSON object with the header's fields at its top level, where etcdctl
+ * prints them, because etcd's Go client embeds the header. */
 static void begin_json(const Etcdserverpb__ResponseHeader *header)
 {
     (void)putchar('{');
@@ -256,7 +256,8 @@ int ctl_lease_keep_alive(const struct args *a)
         ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
     struct stream s;
     int64_t ends_ns = 0; /* when the lease expires unless it is renewed */
-    int logins = 0;      /* attempts before the first renewal */
+    /* Logins tried before the first renewal has succeeded. */
+    int logins = 0;
     const bool once = args_bool(a, "once");
     request.id =
         id_of(a, "lease keep-alive command needs lease ID as argument");

@@ -58,8 +58,8 @@ static void renew(void *arg)
     loop_timer_at(own.timer, loop_now_ns() + own.ttl_s * SECOND_NS / 3);
 }
 
-/* Returns true if the lease has not expired. It reopens the keep-alive stream
- * if that has lost its connection or its token is stale. */
+/* Returns true if the lease has not expired. Also reopens the keep-alive stream
+ * after a lost connection or a stale auth token. */
 static bool check_lease(void)
 {
     Etcdserverpb__LeaseKeepAliveResponse *r;
@@ -184,7 +184,8 @@ static bool wait_for_deletion(const Mvccpb__KeyValue *kv, int64_t from)
     stream_open(&s, SESSION_WATCH);
     stream_watch(&s, &create);
     while (!gone && !session_interrupted) {
-        /* The place in the queue depends on the lease. */
+        /* Keep the lease alive while waiting: if it expires, this client loses
+         * its place in the queue. */
         const bool has_lease = check_lease();
         Etcdserverpb__WatchResponse *r = stream_next(
             &s, &etcdserverpb__watch_response__descriptor, &at_once);
@@ -366,7 +367,9 @@ static void observe(const struct args *a, const char *name)
     static const char path[] = "/v3electionpb.Election/Observe";
     V3electionpb__LeaderRequest request = V3ELECTIONPB__LEADER_REQUEST__INIT;
     struct stream s;
-    int64_t printed = 0; /* a reopened stream repeats the current leader */
+    /* The mod revision of the last leader printed. A reopened stream repeats
+     * the current leader, which must not be printed twice. */
+    int64_t printed = 0;
     request.name = keys_bytes(name);
     for (stream_open(&s, path); !session_interrupted; stream_reopen(&s, path)) {
         stream_send(&s, &request.base);

@@ -76,8 +76,9 @@ static bool is_too_large(const char *why)
            strstr(why, "message larger than max") != NULL;
 }
 
-/* Commits a TxnRequest with `count` operations. Only the destination knows its
- * size limit, so a request that it finds too large is split in halves. */
+/* Commits a TxnRequest with `count` operations. The destination's size limit is
+ * unknown here, so a request that is rejected as too large is split in
+ * halves. */
 static void send_txn(struct bytes txn, size_t count)
 {
     const char *why;
@@ -212,7 +213,8 @@ static int64_t follow(struct stream *s, ProtobufCBinaryData key,
         }
         commit();
         if (r->n_events == 0 && !r->created && r->header->revision >= from) {
-            from = r->header->revision + 1; /* no change up to that revision */
+            /* A progress notification: nothing changed up to its revision. */
+            from = r->header->revision + 1;
         }
         protobuf_c_message_free_unpacked(&r->base, NULL);
     }

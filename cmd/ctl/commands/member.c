@@ -225,8 +225,8 @@ int ctl_member_update(const struct args *a)
     return 0;
 }
 
-/* Shows the learner's applied index against the highest log index of any
- * member. */
+/* Shows the learner's progress: its applied index, out of the highest log index
+ * of any member. */
 static void show_catching_up(uint64_t id)
 {
     uint64_t done = 0, most = 0;
@@ -243,7 +243,7 @@ static void show_catching_up(uint64_t id)
                 all->members[i]->id == id ? p->status->raftappliedindex : done;
         }
     }
-    /* The index is 0 while the learner receives a snapshot. */
+    /* The learner's applied index is 0 while it receives a snapshot. */
     progress_moved(NULL, done, done > 0 ? most : 0);
 }
 

@@ -103,9 +103,10 @@ struct mounting {
     int terminal; /* the original standard error while redirected, else -1 */
     bool loaded, stopping;
     int exit_status;
-    char error[256];    /* why the last connection failed; "" while connected */
-    char endpoint[256]; /* connected, but not logged as usable yet */
-    struct buf outage;  /* the lines logged during the current outage */
+    char error[256]; /* why the last connection failed; "" while connected */
+    /* The new connection's endpoint, until "connected to" is logged. */
+    char endpoint[256];
+    struct buf outage;       /* the lines logged during the current outage */
     enum status load_status; /* result of the last attempt to read the keys */
 };
 
@@ -203,9 +204,9 @@ static void log_cache(bool is_warning, const char *text)
     }
 }
 
-/* Returns true if the cluster refused the certificate, but a renewal may still
- * replace it, as when it expired during an outage. Such a refusal does not mean
- * that the machine has lost its access. */
+/* Returns true if the cluster refused this machine's certificate, but a renewal
+ * may still fix that, for example if the certificate expired during an outage.
+ * Such a refusal does not mean that the machine has lost its access. */
 static bool awaits_renewal(void *arg)
 {
     const struct mounting *m = arg;
@@ -216,8 +217,8 @@ static bool awaits_renewal(void *arg)
            !renewal_is_denied(m->renewal);
 }
 
-/* Only a mount that is still starting exits. A running mount stays, because its
- * credentials can be repaired. */
+/* Called when the cluster refuses access. A mount that is still starting exits.
+ * A running mount stays, because its credentials can be repaired. */
 static void on_refused(void *arg, const char *why)
 {
     struct mounting *m = arg;
@@ -297,8 +298,9 @@ static void on_startup_timeout(void *arg)
     }
 }
 
-/* Redirects the standard descriptors. This must happen before the mount's
- * workers get their copies of them. */
+/* Redirects standard input and output to /dev/null, and standard error to the
+ * log file. This must happen before the mount's workers copy those
+ * descriptors. */
 static void leave_terminal(struct mounting *m)
 {
     if (m->ready < 0) {
@@ -420,7 +422,8 @@ static struct kv_keys keys_of_prefix(struct mounting *m)
     return (struct kv_keys){prefix, buf_bytes(&m->prefix_end)};
 }
 
-/* Without a login, the client certificate names the user. */
+/* Adds the client certificate's subject to the cache's owner. Without --user,
+ * that subject identifies the user. */
 static void add_subject(void *owner, const struct tls_expiry *e)
 {
     if (e->kind == TLS_LEAF) {
@@ -435,9 +438,10 @@ static void begin_cache(struct mounting *m, const struct args *a)
     if (m->user == NULL && m->tls != NULL) {
         tls_expiry_each(m->tls, add_subject, &m->cache_owner);
     }
-    /* With --pki-dir, 0.3.0 saved the mount point in place of the endpoints. A
-     * joined machine's certificate has a random name, which identifies the
-     * cluster better than either. */
+    /* A saved cache is reused only if it lists one of these endpoints. With
+     * --pki-dir, 0.3.0 listed the mount point instead, so add that too. Without
+     * --user the endpoints are not even compared: the random name in a joined
+     * machine's certificate identifies the cluster. */
     const bool has_joined = args_given(a, "pki-dir");
     buf_puts(&m->cache_endpoints, m->options.source);
     if (has_joined) {
@@ -709,7 +713,7 @@ int ctl_mount(const struct args *a)
             stderr);
         return 2;
     }
-    /* The mount would outlive the token. */
+    /* A fixed token would expire while the mount is still running. */
     if (args_given(a, "auth-jwt-token")) {
         (void)fputs(
             "keelfs mount: --auth-jwt-token is not supported: use --user\n",

@@ -8,7 +8,8 @@
 struct mount_options {
     char *cache_dir; /* NULL if not set */
     uint64_t cache_max;
-    struct buf others; /* the filesystem's options; fs_options points into it */
+    /* The remaining options, which struct fs_options points into. */
+    struct buf others;
 };
 
 /* Parses the text. *ret_fs must already hold the defaults. *ret needs

@@ -13,8 +13,8 @@
 
 #define LINKS_MAX 40 /* symbolic links in a row, as in the kernel */
 
-/* Like realpath(), but it leaves the last name as it is, and also the names of
- * directories that no longer exist. */
+/* Like realpath(), but does not resolve the last component, or directories that
+ * no longer exist. */
 static bool make_absolute(const char *path, char ret[PATH_MAX])
 {
     char head[PATH_MAX], real[PATH_MAX];
@@ -42,8 +42,9 @@ static bool make_absolute(const char *path, char ret[PATH_MAX])
     return false;
 }
 
-/* Returns true if the innermost mount above the path is a keelfs mount. The
- * extended attributes alone prove nothing, because `cp -a` copies them. */
+/* Returns true if the innermost mount that contains the path is a keelfs mount.
+ * This reads the mount table, because keelfs's extended attributes prove
+ * nothing: `cp -a` copies them to other filesystems. */
 static bool find_mount_point(const char *path, char ret[PATH_MAX])
 {
     FILE *table = setmntent("/proc/self/mounts", "re");
@@ -90,7 +91,8 @@ static bool read_attribute(const char *path, const char *name, struct buf *to)
     return size >= 0;
 }
 
-/* Descends from the mount point, whose key is `top`, through the names. */
+/* Computes p->key and p->prefix for `names`, a path relative to the mount
+ * point. `top` is the mount point's own key. */
 static bool resolve_names(struct bytes top, char *names, struct mount_path *p)
 {
     const char *name;
@@ -117,7 +119,8 @@ static bool resolve_names(struct bytes top, char *names, struct mount_path *p)
             buf_append_byte(&p->prefix, '/');
         }
     }
-    /* No prefix selects exactly the keys in %root or in a continued name. */
+    /* Reject directories that no key prefix describes exactly: %root, and a
+     * directory that holds the rest of an overlong name. */
     return p->may_be_file ||
            (p->prefix.size > 0 && !fs_path_is_continued(buf_bytes(&p->prefix)));
 }

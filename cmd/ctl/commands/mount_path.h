@@ -1,4 +1,4 @@
-/* Finds the key that a path on one of this machine's keelfs mounts names. */
+/* Translates a path on one of this machine's keelfs mounts into its key. */
 #ifndef CMD_CTL_COMMANDS_MOUNT_PATH_H
 #define CMD_CTL_COMMANDS_MOUNT_PATH_H
 
@@ -10,11 +10,12 @@
 struct mount_path {
     char mount_point[PATH_MAX];
     uint64_t cluster_id; /* 0 if the mount point does not report it */
-    /* The key if the path is a file, and the prefix of the keys in it if it is
-     * a directory. The name rules out at most one of the two. */
+    /* `key` is the path's key if the path is a file. `prefix` starts the keys
+     * inside the path if it is a directory. At least one of may_be_file and
+     * may_be_directory is true. */
     struct buf key, prefix;
     bool may_be_file, may_be_directory;
-    bool is_directory; /* it is one now, or the path ends in a slash */
+    bool is_directory; /* the path is a directory now, or ends in a slash */
 };
 
 /* The path may be relative, and need not exist. A symbolic link at its end is

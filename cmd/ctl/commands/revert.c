@@ -12,7 +12,8 @@
 #include "lib/base/array.h"
 
 #define REVERTS_MAX 64 /* keys in one transaction */
-/* The values of one of several transactions, unless a single one is larger. */
+/* With several transactions, the limit for the total size of the values in
+ * each. A larger value gets a transaction of its own. */
 #define BATCH_BYTES ((size_t)1 << 20)
 /* Unless --command-timeout is given, each request may take this long, because
  * a value can have 256 MiB. */
@@ -31,7 +32,8 @@ const struct ctl_flag ctl_revert_flags[] = {
 /* One operation of a transaction. */
 struct step {
     struct revert_entry *entry;
-    /* Instead of restoring the directory, close it to all users but root. */
+    /* If set, the step does not restore the directory, but temporarily makes it
+     * accessible only to root. */
     bool closes;
 };
 
@@ -42,7 +44,7 @@ struct steps {
 
 enum outcome { COMMITTED, TOO_LARGE, CONFLICT, FAILED };
 
-/* Like the responses, the plan is never freed. */
+/* The plan is never freed, nor are the responses that it points into. */
 static struct revert_plan plan;
 
 static ProtobufCBinaryData data_of(struct bytes b)
@@ -50,7 +52,8 @@ static ProtobufCBinaryData data_of(struct bytes b)
     return (ProtobufCBinaryData){b.size, (uint8_t *)b.data};
 }
 
-/* The request owns its bytes, so that protobuf-c can free all of it. */
+/* Copies bytes for a request. Freeing the request with protobuf-c frees the
+ * copy. */
 static ProtobufCBinaryData copy_of(struct bytes b)
 {
     struct buf copy = {0};
@@ -127,8 +130,9 @@ static void add_operation(Etcdserverpb__TxnRequest *t, struct step step)
     }
 }
 
-/* A member lets only the first large value of a transaction exceed the size of
- * a request, so the largest goes first. */
+/* Builds the transaction for these steps. The largest value goes first, because
+ * a member lets only the first large value of a transaction exceed the request
+ * size limit. */
 static Etcdserverpb__TxnRequest *request_for(const struct step *steps,
                                              size_t count)
 {
@@ -247,17 +251,18 @@ static bool revert_at_once(void)
     return outcome == COMMITTED;
 }
 
-/* Returns true if the directory must be changed before the files in it: it is
- * missing, or would expose their old contents. */
+/* Returns true if the directory must be restored before the files in it: either
+ * it is missing, or its current permissions would expose their old contents. */
 static bool goes_first(const struct revert_entry *e)
 {
     return e->action != REVERT_DELETE &&
            (e->now.kv == NULL || revert_opens(&e->old, &e->now));
 }
 
-/* Orders the changes so that no revision in between exposes the old or the
- * current contents of a private directory. A directory whose two versions each
- * admit users that the other excludes is closed while its files change. */
+/* Orders the changes so that no intermediate revision exposes the old or the
+ * current contents of a private directory. If a directory's old and current
+ * permissions each admit users that the other excludes, only root may enter it
+ * while its files change. */
 static struct steps steps_in_safe_order(void)
 {
     struct steps s = {0};
@@ -283,8 +288,9 @@ static struct steps steps_in_safe_order(void)
     return s;
 }
 
-/* Returns how many of the steps go into the next transaction, which must not
- * change a directory twice. */
+/* Returns how many of the steps go into the next transaction. Steps that close
+ * a directory are never mixed with others, because a transaction must not write
+ * a key twice. */
 static size_t batch_size(const struct step *steps, size_t count_max)
 {
     size_t count = 1, bytes = steps[0].entry->value.size;

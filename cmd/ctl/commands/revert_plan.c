@@ -23,8 +23,8 @@ bool revert_is_marker(struct bytes key)
     return key.size > 0 && key.data[key.size - 1] == '/';
 }
 
-/* Without a stored mode, the mount's default applies. That is unknown here, so
- * the most permissive mode is assumed. */
+/* Returns the stored mode. A key without one has the mount's default mode,
+ * which is unknown here, so the most permissive mode is assumed. */
 static uint32_t mode_of(const struct revert_version *v)
 {
     return (v->record.given & FS_GIVEN_MODE) != 0 ? v->record.mode : 0777;
@@ -46,14 +46,16 @@ bool revert_opens(const struct revert_version *before,
             (is->gid != was->gid && (mode >> 3 & 1) != (mode & 1)));
 }
 
-/* The record gets the current inode number, or a new one, because the old
- * number may now belong to a renamed file. */
+/* The restored attribute record keeps the key's current inode number, or gets a
+ * new one, because the old number may now belong to a renamed file. */
 void revert_record(const struct revert_version *old,
                    const struct revert_version *now, struct buf *to)
 {
     struct fs_record r = old->record;
     r.number = now->record.number;
-    if ((r.given & FS_GIVEN_WRITTEN) != 0) { /* a revert counts as a write */
+    if ((r.given & FS_GIVEN_WRITTEN) != 0) {
+        /* The old times were set by a write. Drop them: the revert is a new
+         * write. */
         r.given &= ~(uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN);
     }
     r.raises = 0;
@@ -109,7 +111,8 @@ static struct revert_version version_of(struct revert_plan *plan,
                  "are too old to report file permissions: upgrade those "
                  "servers, or remove them from --endpoints");
     }
-    if (has_record) { /* a damaged record reads as empty, as on a mount */
+    if (has_record) {
+        /* A damaged attribute record counts as empty, as it does on a mount. */
         (void)fs_record_read(bytes_in(r->extras[i]->attrs), &v.record);
         v.size = r->extras[i]->value_size;
     }
@@ -135,7 +138,7 @@ struct listing {
     Etcdserverpb__RangeRequest request;
     Etcdserverpb__RangeResponse *page;
     size_t at;
-    bool is_used; /* an entry points into the page */
+    bool is_used; /* a plan entry points into `page`, so it must not be freed */
     struct buf next_key;
 };
 
@@ -151,7 +154,8 @@ static struct listing listing_at(const struct selection *s, int64_t revision)
     return l;
 }
 
-/* Returns the listing's current key, which has no `kv` at the end. */
+/* Returns the listing's current key, and fetches the next page if needed. At
+ * the end of the listing, the result's `kv` is NULL. */
 static struct revert_version listing_peek(struct revert_plan *plan,
                                           struct listing *l)
 {
@@ -173,7 +177,8 @@ static struct revert_version listing_peek(struct revert_plan *plan,
 
 /* --- entries --- */
 
-/* Decides the action for a selected key, and reads the value that it needs. */
+/* Sets e->action for a selected key, and reads the old value if it must be
+ * restored. */
 static void decide(const struct revert_plan *plan, struct revert_entry *e)
 {
     const struct revert_version *old = &e->old, *now = &e->now;
@@ -204,7 +209,8 @@ static void decide(const struct revert_plan *plan, struct revert_entry *e)
     }
 }
 
-/* Returns false if the plan does not need the key. */
+/* Adds the entry to the plan. Returns false if it is left out, because the plan
+ * does not need it. */
 static bool add_entry(struct revert_plan *plan, struct revert_entry e)
 {
     if (e.old.kv == NULL && e.now.kv == NULL) {
@@ -289,7 +295,9 @@ static void add_parents(struct revert_plan *plan)
     struct buf path = {0};
     buf_append(&path, s->key);
     if (s->kind == SELECT_KEY && !revert_is_marker(s->key)) {
-        buf_append_byte(&path, '/'); /* the key may be a directory's %value */
+        /* If the key is also a directory, mounts show its value inside that
+         * directory, as the file %value. The directory is then a parent too. */
+        buf_append_byte(&path, '/');
     }
     for (size_t size = 1; size <= path.size; size++) {
         const struct bytes key = {path.data, size};
@@ -321,7 +329,9 @@ struct revert_entry *revert_plan_parent(const struct revert_plan *plan,
     if (revert_is_marker(key)) {
         path.size--;
     } else {
-        buf_append_byte(&path, '/'); /* the key may be a directory's %value */
+        /* If the key is also a directory, mounts show its value inside that
+         * directory, as the file %value. The directory is then a parent too. */
+        buf_append_byte(&path, '/');
     }
     while (found == NULL && *at < path.size) {
         const struct revert_entry wanted = {.key = {path.data, ++*at}};
@@ -334,8 +344,9 @@ struct revert_entry *revert_plan_parent(const struct revert_plan *plan,
     return found;
 }
 
-/* Restores the missing parent directories of a restored key, and checks that
- * they protect it as they did. */
+/* Plans to restore the missing parent directories of a restored key. Ends the
+ * process if the parents would expose the key to more users than at the target
+ * revision. */
 static void check_parents(const struct revert_plan *plan,
                           const struct revert_entry *e)
 {
@@ -377,7 +388,9 @@ void revert_plan_make(struct revert_plan *plan)
     const struct selection *s = &plan->selection;
     bool restores = false, creates = false;
     add_selected(plan);
-    if (s->kind == SELECT_DIRECTORY) { /* its name may be a file's, too */
+    if (s->kind == SELECT_DIRECTORY) {
+        /* The directory's name without the slash may also be the key of a
+         * file. */
         (void)add_single(plan, (struct bytes){s->key.data, s->key.size - 1},
                          true);
     }

@@ -1,8 +1,10 @@
-/* What a revert has to change. Planning only reads from the cluster.
+/* Computes the changes that a revert has to make. Planning only reads from the
+ * cluster.
  *
- * A key is restored with its attribute record (fs/core/attr_record.h), and with
- * the markers of any parent directories that were deleted. Stock etcd has no
- * attribute records. api/ui/restore.js follows the same rules. */
+ * A key is restored with its attribute record (fs/core/attr_record.h), which
+ * holds its mode and owner. Deleted parent directories get back their markers,
+ * the keys that end in '/'. Stock etcd has no attribute records.
+ * api/ui/restore.js follows the same rules. */
 #ifndef CMD_CTL_COMMANDS_REVERT_PLAN_H
 #define CMD_CTL_COMMANDS_REVERT_PLAN_H
 
@@ -11,7 +13,8 @@
 
 /* A key at one revision. */
 struct revert_version {
-    const Mvccpb__KeyValue *kv; /* without its value; NULL: it does not exist */
+    /* The key without its value; NULL if the key does not exist. */
+    const Mvccpb__KeyValue *kv;
     struct fs_record record;
     uint64_t size; /* of the value; 0 if the server does not report it */
 };
@@ -19,18 +22,20 @@ struct revert_version {
 enum revert_action {
     REVERT_NOTHING,
     REVERT_DELETE,
-    REVERT_ATTRIBUTES, /* the value stays */
+    REVERT_ATTRIBUTES, /* restore only the attributes */
     REVERT_PUT
 };
 
-/* A key that changes, or the marker of a directory. */
+/* A key that the revert changes, or a directory's marker key, which may stay
+ * unchanged. */
 struct revert_entry {
     struct bytes key;
     struct revert_version old, now;
     enum revert_action action;
     struct bytes value; /* the old value, for REVERT_PUT */
-    int64_t revision;   /* the mod revision that transactions expect */
-    bool is_selected;   /* false: a parent directory of the selection */
+    /* The mod revision that the key must still have when it is written. */
+    int64_t revision;
+    bool is_selected; /* false for a parent directory of the selected keys */
 };
 
 /* A plan is never freed. It holds all values that it restores, so a compaction
@@ -39,19 +44,21 @@ struct revert_plan {
     /* Set by the caller. */
     struct selection selection;
     int64_t to;
-    size_t changes_max; /* planning stops once there are more changes */
+    size_t changes_max; /* planning stops once changes_count exceeds this */
 
-    int64_t now;                  /* the revision that was read */
+    /* The store's current revision when the plan was made. */
+    int64_t now;
     struct revert_entry *entries; /* sorted by key */
     size_t count, capacity;
-    size_t changes_count; /* of selected keys */
-    /* Whether responses had attribute records. */
+    size_t changes_count; /* the number of selected keys that change */
+    /* Whether any response came with attribute records, and whether any came
+     * without. */
     bool has_records, lacks_records;
     struct buf warnings; /* lines to print after a successful revert */
 };
 
-/* Ends the process if a key would become accessible to users that a directory
- * excluded at the target revision. */
+/* Fills in the plan. Ends the process if a restored key would be exposed to
+ * users who could not enter its directory at revision plan->to. */
 void revert_plan_make(struct revert_plan *plan);
 
 /* Returns the entry of the key's next parent directory, outermost first, or
@@ -61,8 +68,8 @@ struct revert_entry *revert_plan_parent(const struct revert_plan *plan,
 
 bool revert_is_marker(struct bytes key);
 bool revert_is_private(const struct revert_version *directory);
-/* Returns true if a directory that was private admits users afterwards that it
- * excluded before. */
+/* Returns true if the directory's `after` version admits a user that its
+ * `before` version excludes. */
 bool revert_opens(const struct revert_version *before,
                   const struct revert_version *after);
 /* Appends the old attribute record, adapted to the key's current state. */

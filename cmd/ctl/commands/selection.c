@@ -81,7 +81,7 @@ struct selection selection_of(const char *argument,
     static struct mount_path p;
     const struct selection key =
         select_keys(argument, bytes_of(argument), options->of_key);
-    /* An existing key is accepted without touching a mount, which may hang. */
+    /* Look for the key first, because accessing a mount may hang. */
     if (exists(&key, 0) || !mount_path_find(argument, &p) || is_known(&key)) {
         return key;
     }

@@ -20,23 +20,28 @@ struct selection {
     const char *argument;
     enum selection_kind kind;
     struct bytes key;
-    ProtobufCBinaryData from, end; /* the range, as requests state it */
+    ProtobufCBinaryData from, end; /* the key and range_end for requests */
 };
 
 struct selection_options {
-    enum selection_kind of_key;  /* what a key selects: itself, or a prefix */
-    enum selection_kind of_file; /* the same for a file's path */
-    /* A path that was a directory at this revision selects that directory. May
-     * be 0. */
+    /* Whether an argument that is a key selects only that key, or is a
+     * prefix. */
+    enum selection_kind of_key;
+    /* Likewise for an argument that is the path of a file. */
+    enum selection_kind of_file;
+    /* If not 0, a path that was a directory at this revision selects that
+     * directory. */
     int64_t revision;
 };
 
-/* Needs a session. Ends the process if the path belongs to another cluster. */
+/* Resolves the argument. Call session_begin() first. Ends the process if the
+ * argument is a path on a mount of another cluster. */
 struct selection selection_of(const char *argument,
                               const struct selection_options *options);
 
-/* Returns NULL if a selected key exists or has history, and otherwise a message
- * that says so. It may have to search the whole history. */
+/* Returns NULL if a selected key exists or has history. Otherwise returns a
+ * message that the argument has no history. This may search the whole
+ * history. */
 const char *selection_why_unknown(const struct selection *s);
 
 #endif

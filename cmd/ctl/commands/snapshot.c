@@ -73,7 +73,8 @@ static enum status write_all(struct save *s, struct bytes b,
     return ST_OK;
 }
 
-/* Hashes the bytes, but holds back those that may turn out to be the digest. */
+/* Hashes the bytes, but holds back the last SHA256_SIZE of the stream so far,
+ * which may be its trailing digest. */
 static void hash(struct save *s, struct bytes b)
 {
     uint8_t both[2 * SHA256_SIZE];
@@ -125,8 +126,9 @@ static enum status begin_file(struct save *s, struct fault *reterr)
     if (s->fd < 0) {
         return fault_sys(reterr, errno, "cannot create '%s'", part);
     }
-    /* A concurrent save must not write into the file that is about to replace
-     * the previous backup, or has just replaced it. */
+    /* Lock the file, and check that it still has the temporary name. Otherwise
+     * this save could write into a file that a concurrent save is about to
+     * rename to the final name, or has just renamed. */
     struct stat opened, named;
     if ((flock(s->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) ||
         fstat(s->fd, &opened) != 0 || stat(part, &named) != 0 ||
@@ -192,8 +194,9 @@ static enum status rename_into_place(struct save *s, struct fault *reterr)
 
 /* --- the stream --- */
 
-/* A server that does not know the request for a compact snapshot ignores it.
- * docs/internals/FORMATS.md, "Compact snapshots", has the first bytes. */
+/* Checks that a compact snapshot begins with its magic bytes
+ * (docs/internals/FORMATS.md, "Compact snapshots"). An older server ignores the
+ * `compact` field and sends etcd's format. */
 static enum status check_format(const struct save *s, struct bytes blob,
                                 struct fault *reterr)
 {

@@ -100,7 +100,9 @@ static Etcdserverpb__Compare *compare_of(const struct kv_compare *from)
     if (from->target == KV_COMPARE_VALUE) {
         c->value = data_of(from->value);
     } else {
-        c->version = from->number; /* the union's other members are all int64 */
+        /* `version` shares a union with the other numeric targets, all
+         * int64. */
+        c->version = from->number;
     }
     return c;
 }

@@ -88,8 +88,8 @@ static const char *add(const struct args *a)
     }
     w->next = args_int(a, "rev");
     w->request.prev_kv = args_bool(a, "prev-kv");
-    /* Progress notifications advance `next`, so that it does not fall behind a
-     * compaction. */
+    /* Progress notifications advance w->next even without events, so that the
+     * watch does not resume at a compacted revision after a reconnection. */
     w->request.progress_notify = true;
     w->prints_progress = args_bool(a, "progress-notify");
     if (a->words_count > count) {
@@ -178,7 +178,8 @@ static void print_event(const struct args *a, const Mvccpb__Event *e)
     print_kv(a, e->kv, false);
 }
 
-/* Prints the response as Go marshals the etcd client's WatchResponse. */
+/* Prints the response in the JSON form that Go produces for the etcd client's
+ * WatchResponse. */
 static void print_json_response(const Etcdserverpb__WatchResponse *r)
 {
     (void)fputs("{\"Header\":", stdout);
@@ -262,8 +263,9 @@ static void handle_response(const struct args *a,
         w->next = r->events[r->n_events - 1]->kv->mod_revision + 1;
         print_events(a, w, r);
     } else if (!r->created && r->n_events == 0) {
-        /* A response to the `progress` command belongs to no watch. It advances
-         * none, because older servers may report too high a revision in it. */
+        /* This is a progress notification. One that answers the `progress`
+         * command has no watch ID, and must not advance any watch, because
+         * older servers may report too high a revision in it. */
         if (w != NULL && revision >= w->next) {
             w->next = revision + 1;
         }
@@ -284,7 +286,8 @@ static void readable(void *arg, int fd)
     (void)arg;
     (void)fd;
     has_input = true;
-    loop_poll_want(input, false, false); /* until read_line() has read it */
+    /* Stop polling until read_line() has run. */
+    loop_poll_want(input, false, false);
 }
 
 static void command(struct stream *s, char *line)

@@ -18,9 +18,13 @@
 #include "cmd/server/systemd.h"
 #include "lib/base/log.h"
 
-#define CONTACT_S      20 /* the longest time without it during a try */
-#define HEALTH_NS      SECOND_NS
-#define STABLE_PASSES  3 /* of `health`, for a release without a trial */
+/* A machine abandons an unconfirmed release if no new connection to the cluster
+ * succeeds for this long. */
+#define CONTACT_S 20
+#define HEALTH_NS SECOND_NS
+/* A release that is installed without a trial must pass `health` this many
+ * times. */
+#define STABLE_PASSES  3
 #define LAST_REPORT_NS (5 * SECOND_NS)
 
 const struct ctl_flag ctl_agent_run_flags[] = {
@@ -30,13 +34,18 @@ const struct ctl_flag ctl_agent_run_flags[] = {
     {0},
 };
 
-/* One try of one release. */
+/* This machine's attempt to install one release. */
 struct job {
     enum cause cause;
     char attempt[ATTEMPT_ID_SIZE], release[RELEASE_ID_SIZE];
-    char stable_attempt[ATTEMPT_ID_SIZE]; /* when the job began */
-    int64_t switched_ns; /* 0 unless the machine runs the release */
-    uint64_t step;       /* the last at which it was healthy and connected */
+    /* orders.stable_attempt when the job began. */
+    char stable_attempt[ATTEMPT_ID_SIZE];
+    /* When the machine switched to the release; 0 if it does not run the
+     * release. */
+    int64_t switched_ns;
+    /* The last step in which the machine was healthy and reached the
+     * cluster. */
+    uint64_t step;
 };
 
 struct agent {
@@ -119,7 +128,8 @@ static void send_report(struct agent *a)
     }
 }
 
-/* When the machine abandons the release that it is trying. */
+/* Returns the time at which the machine abandons the unconfirmed release,
+ * unless a new connection to the cluster succeeds first. */
 static int64_t contact_deadline_ns(const struct agent *a)
 {
     const int64_t reached_ns = a->contact.reached_ns;
@@ -138,8 +148,8 @@ static void wait_for_event(struct agent *a, int64_t until_ns)
                                           : until_ns);
 }
 
-/* Returns why the job cannot continue, or ST_OK. ST_CANCELED is no failure of
- * the release. */
+/* Returns ST_OK, or the reason why the job cannot continue. ST_CANCELED does
+ * not count as a failure of the release. */
 static enum status check_job(const struct agent *a, struct fault *reterr)
 {
     const struct job *job = &a->job;
@@ -162,7 +172,8 @@ static enum status check_job(const struct agent *a, struct fault *reterr)
 
 /* --- commands --- */
 
-/* With `check_end`, the command is killed as soon as that gives an error. */
+/* Runs a command until it exits or times out. If `check_end` is not NULL, the
+ * command is also killed as soon as check_end() returns an error. */
 static enum status run(struct agent *a, struct command command,
                        enum status (*check_end)(const struct agent *a,
                                                 struct fault *reterr),
@@ -185,7 +196,7 @@ static enum status run(struct agent *a, struct command command,
     return st == ST_OK ? result : st;
 }
 
-/* Only its timeout interrupts a reload. */
+/* Runs the `reload` command. Nothing but its timeout interrupts it. */
 static enum status reload(struct agent *a, struct fault *reterr)
 {
     return run(a,
@@ -223,7 +234,7 @@ static enum status unpack(struct agent *a, struct fault *reterr)
     } else if (st != ST_NOT_FOUND && st != ST_INVALID) {
         log_warn("%s", reterr->text);
         wait_for_event(a, loop_now_ns() + SECOND_NS);
-        st = ST_CANCELED; /* the job begins again */
+        st = ST_CANCELED; /* the job will be retried */
     }
     arena_fini(&arena);
     if (st == ST_OK) {
@@ -265,7 +276,9 @@ static void note_failure(struct local_record *record, const struct job *job,
     record_printable(bytes_of(error), f->error, sizeof f->error);
 }
 
-/* First records what a restarted agent must assume (cmd-D3). */
+/* Switches to the job's release and reloads the service. It first saves the
+ * attempt as failed, so that an agent that crashes from here on rolls back when
+ * it restarts (cmd-D3). */
 static enum status go_live(struct agent *a, struct fault *reterr)
 {
     struct installation *i = &a->installation;
@@ -286,8 +299,9 @@ static enum status go_live(struct agent *a, struct fault *reterr)
     return st == ST_OK && switches ? reload(a, reterr) : st;
 }
 
-/* Repeats `health` until the job ends. A step is acknowledged after a `health`
- * and then a probe, which both began after the agent saw the step (cmd-D2). */
+/* Runs `health` repeatedly until the job ends. The agent acknowledges a step of
+ * the trial only after `health`, and then a probe of the cluster, have
+ * succeeded. Both must have begun after the agent read that step (cmd-D2). */
 static enum status supervise(struct agent *a, struct fault *reterr)
 {
     const struct command health = {.name = "health",
@@ -359,7 +373,8 @@ static enum status restore_link(struct installation *i, struct fault *reterr)
     return installation_switch(i, i->record.confirmed, reterr);
 }
 
-/* Restores the confirmed release. If that fails, it extends the error. */
+/* Rolls back to the confirmed release. If that fails, the reason is appended to
+ * *error. */
 static void go_back(struct agent *a, struct fault *error)
 {
     struct installation *i = &a->installation;
@@ -405,8 +420,7 @@ static void end_job(struct agent *a, enum status st, struct fault *why)
     a->job.switched_ns = 0;
 }
 
-/* --- the one rule: run the trial if it names this machine, else `stable` ---
- */
+/* --- choosing a job: the trial if it names this machine, else `stable` --- */
 
 static void check_trial(struct agent *a)
 {
@@ -416,7 +430,9 @@ static void check_trial(struct agent *a)
     enum status st = check(a, &why);
     if (st == ST_OK) {
         a->checked = trial;
-    } else if (st == ST_NOT_FOUND) { /* the deployer may have just given up */
+    } else if (st == ST_NOT_FOUND) {
+        /* The archive may be missing only because the deployer has just
+         * canceled the trial. */
         st = check_job(a, NULL) == ST_CANCELED ? ST_CANCELED : st;
     }
     end_job(a, st, &why);
@@ -458,7 +474,7 @@ static bool do_next_job(struct agent *a)
     return true;
 }
 
-/* Returns the exit status. */
+/* Installs the stable release, for --once. Returns the exit status. */
 static int run_once(struct agent *a)
 {
     const int64_t until_ns = loop_now_ns() + a->settings.timeout_ms * MS_NS;
@@ -479,9 +495,10 @@ static int run_once(struct agent *a)
     return equal(record->confirmed, RELEASE_ORIGINAL) ? CTL_ERROR : 0;
 }
 
-/* The link is restored before systemd is notified, so that services which start
- * after the agent never read an unconfirmed release. The reload comes after
- * that, because it may wait for such a service. */
+/* Points the link back to the confirmed release before it notifies systemd, so
+ * that services that start after the agent never read an unconfirmed release.
+ * The `reload` command runs after the notification, because it may wait for
+ * such a service. */
 static void start(struct agent *a, const struct args *args)
 {
     struct installation *i = &a->installation;

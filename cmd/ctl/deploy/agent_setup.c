@@ -50,7 +50,7 @@ static void save_connection(const struct args *a, const char *dir)
 {
     static const char *const flags[] = {"cacert",
                                         "cert",
-                                        "key", /* paths */
+                                        "key", /* these three are paths */
                                         "endpoints",
                                         "user",
                                         "password",
@@ -78,8 +78,9 @@ static void save_connection(const struct args *a, const char *dir)
     buf_fini(&text);
 }
 
-/* Lists the machine before its agent starts, so that the next deployment waits
- * for it. With `installed` NULL, this only tests the connection and rights. */
+/* Creates the machine's report key before its agent starts, so that the next
+ * deployment waits for this machine. If `installed` is NULL, nothing is
+ * written: the call only tests the connection and the permissions. */
 static enum status enlist(struct service *c, const struct agent_settings *s,
                           const char *installed, struct fault *reterr)
 {
@@ -96,7 +97,7 @@ static enum status enlist(struct service *c, const struct agent_settings *s,
         memcpy(report.confirmed, installed, sizeof report.confirmed);
         report_write(&report, &text);
     }
-    /* No key has the version -1. */
+    /* No key has version -1, so with that number the put never runs. */
     const struct kv_compare is_absent = {.keys.key = key,
                                          .target = KV_COMPARE_VERSION,
                                          .number = installed != NULL ? 0 : -1};
@@ -117,7 +118,8 @@ static enum status enlist(struct service *c, const struct agent_settings *s,
                : st;
 }
 
-/* New settings for an existing agent may change only how it tries releases. */
+/* Fails if the new settings change an existing agent's directory, state
+ * directory, machine name or `report` setting. */
 static enum status check_change(const char *path, const char *service,
                                 const struct agent_settings *new,
                                 struct fault *reterr)
@@ -137,7 +139,8 @@ static enum status check_change(const char *path, const char *service,
                  : ST_OK;
 }
 
-/* Installs the settings in the file `draft`, if they can work. */
+/* Validates the settings file `draft`, prepares the machine for the agent, and
+ * renames the file to `path`. */
 static enum status add(struct service *c, const char *draft, const char *path,
                        struct fault *reterr)
 {
@@ -207,7 +210,8 @@ int ctl_agent_add(const struct args *a)
     return 0;
 }
 
-/* A machine can be removed while the cluster is down. */
+/* Deletes the machine's report key. A failure is only a warning, so that an
+ * agent can be removed while the cluster is down. */
 static void retire(const struct args *a, const char *machine)
 {
     struct service c;

@@ -8,7 +8,7 @@
 #define LEASE_TTL_S   15
 #define RENEW_MS      3000
 #define RELEASES_KEPT 10
-#define PRUNED_MAX    16 /* in one transaction */
+#define PRUNED_MAX    16 /* old releases deleted by one commit */
 
 enum status attempt_lost(struct fault *reterr)
 {
@@ -49,7 +49,8 @@ static void renew(void *arg)
 
 /* --- writes --- */
 
-/* Runs the operations if `trial` has this attempt's lease. */
+/* Runs the operations only if the key `trial` still has this attempt's
+ * lease. */
 static enum status write_as_holder(struct attempt *t, const struct kv_op *ops,
                                    size_t count, struct fault *reterr)
 {
@@ -66,8 +67,9 @@ static enum status write_as_holder(struct attempt *t, const struct kv_op *ops,
     return st == ST_OK && !r.succeeded ? attempt_lost(reterr) : st;
 }
 
-/* Writes `trial` unless it has changed since this attempt last did. That also
- * keeps a delayed write from undoing a later one. */
+/* Writes the key `trial`, provided that it is unchanged since this attempt's
+ * last write. The condition also keeps a delayed write from undoing a later
+ * one. */
 static enum status write_trial(struct attempt *t, struct fault *reterr)
 {
     struct buf text = {0};
@@ -89,7 +91,8 @@ static enum status write_trial(struct attempt *t, struct fault *reterr)
         t->trial_revision = r.revision;
     } else if (st == ST_OK && r.count == 1 && r.items[0].lease == t->lease &&
                bytes_equal(r.items[0].value, buf_bytes(&text))) {
-        t->trial_revision = r.items[0].mod_revision; /* a retried write */
+        /* The write was retried, and its first try had succeeded. */
+        t->trial_revision = r.items[0].mod_revision;
     } else if (st == ST_OK || st == ST_LEASE_NOT_FOUND) {
         st = attempt_lost(reterr);
     }
@@ -162,8 +165,9 @@ enum status attempt_advance(struct attempt *t, struct bytes machines,
     return write_trial(t, reterr);
 }
 
-/* A commit whose response was lost fails when it is retried, because `trial` is
- * gone. The key `stable` shows whether the first one succeeded. */
+/* Finds out from the key `stable` whether the commit has succeeded. This is
+ * needed after a lost response: the retry then fails, because the first try has
+ * deleted `trial`. */
 static enum status find_commit(struct attempt *t, struct fault *reterr)
 {
     const struct kv_item *item;
@@ -187,7 +191,8 @@ enum status attempt_commit(struct attempt *t, struct fault *reterr)
     size_t stored, kept = 1, count = 3;
     char line[RELEASE_ID_SIZE + 1];
     (void)snprintf(line, sizeof line, "%s\n", t->trial.release);
-    /* The second put gives the archive this deployment's time and author. */
+    /* The second put rewrites the archive's key with its current value, so that
+     * the key records this deployment's time and author. */
     struct kv_op ops[3 + PRUNED_MAX] = {
         {.type = KV_OP_PUT,
          .put = {.key = service_key(c, &t->arena, "", "stable"),
@@ -208,7 +213,8 @@ enum status attempt_commit(struct attempt *t, struct fault *reterr)
         }
     }
     st = write_as_holder(t, ops, count, reterr);
-    if (st == ST_CANCELED) { /* by a signal, which is too late now */
+    if (st == ST_CANCELED) {
+        /* A signal canceled the request, but it is too late to abort: retry. */
         st = write_as_holder(t, ops, count, reterr);
     }
     return st == ST_LEASE_NOT_FOUND ? find_commit(t, reterr)
@@ -229,7 +235,9 @@ bool attempt_end(struct attempt *t)
         kv_cancel(c->kv, &t->renewal.call);
         service_wait(c, NEVER_NS);
     }
-    if (t->owns_archive) { /* this does nothing after a commit */
+    if (t->owns_archive) {
+        /* Delete the unused archive. After a commit `trial` is gone, so this
+         * write has no effect. */
         st = write_as_holder(t, ops, count_of(ops), NULL);
     }
     if (t->lease != 0 && st != ST_NO_LEADER && st != ST_TIMEOUT) {

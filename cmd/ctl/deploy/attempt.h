@@ -1,5 +1,6 @@
-/* The deployer's writes: it holds the key `trial` under a lease, and every
- * write is conditional on that (cmd-D1). */
+/* The deployer's writes to the store. The deployer holds the key `trial` under
+ * a lease, as a lock, and each write succeeds only while it still holds that
+ * key (cmd-D1). */
 #ifndef CMD_CTL_DEPLOY_ATTEMPT_H
 #define CMD_CTL_DEPLOY_ATTEMPT_H
 
@@ -8,7 +9,7 @@
 
 struct attempt {
     struct trial trial;
-    int64_t revision; /* of the commit */
+    int64_t revision; /* the revision at which the release became stable */
     bool is_lost;     /* the lease has expired, or cannot be renewed */
 
     /* Private. */
@@ -18,18 +19,19 @@ struct attempt {
     struct kv_lease renewal;
     struct loop_timer *timer;
     bool is_renewing;
-    bool owns_archive; /* the release was not stored before */
+    /* This attempt was the first to store the release's archive. */
+    bool owns_archive;
     struct arena arena;
 };
 
-/* Creates `trial`. ST_BUSY: another deployer holds it. Call attempt_end() even
- * after a failure. */
+/* Grants a lease and creates the key `trial`. Returns ST_BUSY if another
+ * deployer holds that key. Call attempt_end() even after a failure. */
 enum status attempt_begin(struct attempt *t, struct service *c,
                           const char *release, struct fault *reterr) MUST_USE;
 /* Stores the archive, unless an intact copy is stored already. */
 enum status attempt_upload(struct attempt *t, struct bytes archive,
                            struct fault *reterr) MUST_USE;
-/* Begins the next step, in which these machines run the release. */
+/* Begins the trial's next step, in which `machines` run the release. */
 enum status attempt_advance(struct attempt *t, struct bytes machines,
                             struct fault *reterr) MUST_USE;
 /* Makes the release stable, deletes `trial` and prunes old releases, all in one
@@ -39,7 +41,8 @@ enum status attempt_commit(struct attempt *t, struct fault *reterr) MUST_USE;
  * Returns false if the cluster did not respond. */
 bool attempt_end(struct attempt *t);
 
-/* Returns the error of an attempt whose `trial` is gone. */
+/* Sets and returns the error that means that the attempt no longer holds the
+ * key `trial`. */
 enum status attempt_lost(struct fault *reterr) MUST_USE;
 
 #endif

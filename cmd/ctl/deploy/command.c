@@ -13,7 +13,8 @@
 
 #define PIPE_BYTES 65536
 
-/* The agent's own credentials and its link to systemd are left out. */
+/* Returns the command's environment: `release`, and the agent's variables
+ * except ETCDCTL_* (its credentials) and NOTIFY_SOCKET. */
 static char **make_environment(char *release)
 {
     size_t count = 0, kept = 0;
@@ -32,7 +33,8 @@ static char **make_environment(char *release)
     return all;
 }
 
-/* Runs in the child, and returns the command's working directory. */
+/* Runs in the child. Bind-mounts the new release over the service's directory,
+ * if that is permitted, and returns the command's working directory. */
 static const char *enter_candidate(const struct command *c)
 {
     static const char warning[] =
@@ -105,7 +107,8 @@ enum status command_start(struct command *c, struct loop *loop,
         (void)close(ends[0]);
         return fault_sys(reterr, error, "cannot run %s", c->name);
     }
-    (void)setpgid(c->pid, c->pid); /* the child may not have run yet */
+    /* In case the child has not called setpgid() yet. */
+    (void)setpgid(c->pid, c->pid);
     (void)fcntl(ends[0], F_SETFL, O_NONBLOCK);
     c->output_fd = ends[0];
     c->poll = loop_poll_start(loop, ends[0], read_output, c);
@@ -120,7 +123,7 @@ bool command_has_ended(struct command *c)
     return c->pid == 0;
 }
 
-/* Joins the output's lines. */
+/* Formats the command's output as one line of printable text. */
 static void describe_output(struct command *c, char ret[COMMAND_OUTPUT_MAX + 1])
 {
     for (size_t i = 0; i < c->output_size; i++) {
@@ -140,10 +143,11 @@ enum status command_finish(struct command *c, struct fault *reterr)
     char output[COMMAND_OUTPUT_MAX + 1];
     const bool has_ended = command_has_ended(c);
     if (!has_ended) {
-        /* It may be stuck in the kernel, so nothing waits for it. */
+        /* Do not wait for the exit: the process may be stuck in the kernel. */
         (void)kill(-c->pid, SIGKILL);
     }
-    while (waitpid(-1, NULL, WNOHANG) > 0) { /* those killed earlier */
+    while (waitpid(-1, NULL, WNOHANG) > 0) {
+        /* Reap the commands that were killed earlier. */
     }
     read_output(c, c->output_fd);
     loop_poll_stop(c->poll);

@@ -8,14 +8,17 @@
 #include "lib/base/fault.h"
 #include "lib/net/loop.h"
 
-#define COMMAND_OUTPUT_MAX 360 /* the last bytes are kept for the error */
+/* The error message quotes at most this much of the end of a command's
+ * output. */
+#define COMMAND_OUTPUT_MAX 360
 
 struct command {
     /* Set by the caller. */
     const char *name, *text;
     const char *release; /* becomes $KEELFS_RELEASE */
-    /* For `check`: the command sees `candidate` in place of `directory`, and
-     * runs inside it. Otherwise both are NULL. */
+    /* For `check`, `candidate` is the new release's directory. It is
+     * bind-mounted over the service's `directory`, where the command then runs.
+     * For other commands both are NULL. */
     const char *candidate, *directory;
 
     /* Private. */
@@ -28,10 +31,10 @@ struct command {
 
 enum status command_start(struct command *c, struct loop *loop,
                           struct fault *reterr) MUST_USE;
-/* Call it after each SIGCHLD. */
+/* Reaps the command if it has exited. Call this after each SIGCHLD. */
 bool command_has_ended(struct command *c);
-/* Kills the command's processes unless it has ended, and returns its result.
- * ST_TIMEOUT: it was killed. */
+/* Kills the command's process group if the command is still running, and then
+ * returns ST_TIMEOUT. Otherwise returns the command's result. */
 enum status command_finish(struct command *c, struct fault *reterr) MUST_USE;
 
 #endif

@@ -9,8 +9,9 @@
 #define PROBE_MS   5000
 #define REQUEST_MS 5000
 #define AGAIN_MS   1000
-/* The client asks for its member's status at this interval, if its default
- * request timeout is at least five times as long (client/stall.c). */
+/* How often the client requests its member's status. The client's default
+ * request timeout must be at least five times this, or client/stall.c shortens
+ * the interval. */
 #define STATUS_MS 60000
 
 static void wake(struct contact *c)
@@ -96,7 +97,9 @@ static void read_done(struct kv_call *call)
         c->is_stale = true;
         return;
     }
-    /* Only a restore turns the revision back; otherwise a probe was faster. */
+    /* Ignore a response that is older than what a probe has already read,
+     * except after a reconnection: the cluster may then have been restored to
+     * an older revision. */
     if (c->has_gap || call->header.revision >= c->orders.revision) {
         accept_orders(c, &c->read);
     }
@@ -181,8 +184,8 @@ static void write_done(struct kv_call *call)
     }
 }
 
-/* One write is in flight at a time. It changes nothing if the store has the
- * report already, as after most reconnections. */
+/* Writes the report, with at most one write in flight. The transaction changes
+ * nothing if the store already has this report, as after most reconnections. */
 static void send_report(struct contact *c)
 {
     if (!c->is_unsent || c->is_writing || c->is_closing) {
@@ -223,8 +226,8 @@ bool contact_has_reported(const struct contact *c)
 
 /* --- the connection --- */
 
-/* On a mount-only machine, keelfs-mount.service keeps the list of members
- * current. */
+/* Adds the endpoints from the PKI directory's list of members, which
+ * keelfs-mount.service keeps current on a mount-only machine. */
 static void learn_endpoints(struct contact *c)
 {
     struct machine m;
@@ -250,7 +253,8 @@ static void retry(void *arg)
     send_report(c);
 }
 
-/* The cluster may have been restored from a snapshot meanwhile. */
+/* Called after a reconnection. The cluster may have been restored from a
+ * snapshot meanwhile, so read the keys and write the report again. */
 static void on_gap(void *arg)
 {
     struct contact *c = arg;
@@ -291,7 +295,8 @@ void contact_open(struct contact *c, const struct args *a, const char *machine)
             .range.keys.key = service_key(service, &c->arena, "",
                                           i == 0 ? "stable" : "trial")};
     }
-    /* Reports and releases sort before the watched range. */
+    /* The watch covers the keys from `stable` to `trial`. That excludes
+     * machines/ and releases/, which sort earlier. */
     c->watch.keys.end = service_key(service, &c->arena, "", "trial\1");
     client_on_gap(service->client, on_gap, c);
     reread(c);
@@ -304,7 +309,7 @@ void contact_close(struct contact *c)
     if (c->is_watching) {
         kv_unwatch(c->service.kv, &c->watch);
     }
-    /* Its callbacks use the timers. */
+    /* Free the client first, because its callbacks use the timers. */
     client_free(c->service.client);
     c->service.client = NULL;
     loop_timer_free(c->retry_timer);

@@ -1,21 +1,24 @@
-/* The agent's contact with the cluster. In the background, it keeps a current
- * copy of `stable` and `trial`, delivers the machine's report, and on request
- * tests whether new connections succeed. Each change wakes service_wait().
- */
+/* The agent's connection to the cluster. In the background, it keeps a current
+ * copy of the keys `stable` and `trial`, and writes the machine's report. On
+ * request it also runs probes, which read those keys over a new connection.
+ * Each change wakes service_wait(). */
 #ifndef CMD_CTL_DEPLOY_CONTACT_H
 #define CMD_CTL_DEPLOY_CONTACT_H
 
 #include "cmd/ctl/deploy/records.h"
 #include "cmd/ctl/deploy/service.h"
 
-/* The two keys at one revision. A key that is damaged counts as absent. */
+/* The keys `stable` and `trial` at one revision. A key that cannot be parsed
+ * counts as absent. */
 struct orders {
-    int64_t revision;             /* 0 until they have been read */
-    char stable[RELEASE_ID_SIZE]; /* "" if it is absent */
-    /* Differs for each write of `stable`, and serves as its attempt ID. */
+    int64_t revision;             /* 0 until the keys have been read */
+    char stable[RELEASE_ID_SIZE]; /* a release ID; "" if the key is absent */
+    /* An attempt ID for installing the stable release. It changes with each
+     * write of the key `stable`. */
     char stable_attempt[ATTEMPT_ID_SIZE];
-    struct trial trial; /* zeroed if it is absent; has no `machines` */
-    bool is_named;      /* the trial names this machine */
+    /* Zeroed if the key is absent; `machines` is always empty. */
+    struct trial trial;
+    bool is_named; /* the trial names this machine */
 };
 
 struct contact {
@@ -39,13 +42,16 @@ struct contact {
     struct buf report, sent;
     bool is_writing, is_unsent;
     bool is_outage_logged;
-    enum status logged[2]; /* the last results of reading and writing */
+    /* The status of the last read [0] and write [1], so that a repeated error
+     * is logged once. */
+    enum status logged[2];
 };
 
 void contact_open(struct contact *c, const struct args *a, const char *machine);
 void contact_close(struct contact *c);
 
-/* Makes the store hold this report, retrying as long as necessary. */
+/* Writes the report to the store in the background, and retries until that
+ * succeeds. */
 void contact_report(struct contact *c, const struct report *report);
 bool contact_has_reported(const struct contact *c);
 

@@ -63,7 +63,7 @@ static void check_flags(const struct args *a)
     }
 }
 
-/* Returns ST_INVALID. */
+/* Prints the error, and always returns ST_INVALID. */
 static enum status print_error(const struct fault *why)
 {
     char text[sizeof why->text];
@@ -72,7 +72,8 @@ static enum status print_error(const struct fault *why)
     return ST_INVALID;
 }
 
-/* Gives "" if there is no valid stable release. */
+/* Reads the stable release's ID. `ret` is "" if the key is absent or
+ * damaged. */
 static enum status read_stable(struct service *c, char ret[RELEASE_ID_SIZE],
                                struct fault *reterr)
 {
@@ -86,8 +87,9 @@ static enum status read_stable(struct service *c, char ret[RELEASE_ID_SIZE],
     return st;
 }
 
-/* Prints how the release differs from the stable one. If that is missing or
- * damaged, all files count as new. */
+/* Prints how many files differ from the stable release, and with `prints` also
+ * the differences. If the stable release is missing or damaged, all files count
+ * as new. */
 static enum status announce(struct service *c, const struct release *files,
                             const char *id, bool prints, struct fault *reterr)
 {
@@ -111,7 +113,8 @@ static enum status announce(struct service *c, const struct release *files,
     return st;
 }
 
-/* Prints its errors, and returns what rollout_run() does. */
+/* Deploys the archive, and prints any error. The result is as for
+ * rollout_run(). */
 static enum status deploy(struct service *c, const struct args *a,
                           const struct release *files, struct bytes archive)
 {
@@ -194,8 +197,9 @@ static enum status deploy_stored(struct service *c, const struct args *a)
     return st;
 }
 
-/* Deploys the source unless it is the stable release. Returns ST_BUSY if it
- * should be retried without a change. */
+/* Deploys the files unless they equal the stable release. Returns ST_BUSY if
+ * the deployment could not begin, and should be retried even if the files do
+ * not change. */
 static enum status deploy_change(struct service *c, const struct args *a,
                                  const struct release *files,
                                  struct fault *reterr)
@@ -215,7 +219,8 @@ static enum status deploy_change(struct service *c, const struct args *a,
     return st;
 }
 
-/* Each error is printed once, although the source is read again and again. */
+/* For --follow: deploys the directory whenever it changes. An error that
+ * repeats on each retry is printed only once. */
 static void follow(struct service *c, const struct args *a)
 {
     struct source_watch watch;

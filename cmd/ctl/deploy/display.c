@@ -57,7 +57,7 @@ size_t display_difference(const struct release *old, const struct release *new,
                           bool prints)
 {
     size_t count = 0;
-    /* A first release does not count its top directory. */
+    /* If there is no old release, skip the new one's top directory. */
     for (size_t i = 0, j = old->count == 0; i < old->count || j < new->count;) {
         const int order = i == old->count ? 1
                           : j == new->count
@@ -114,7 +114,8 @@ static enum status print_releases(struct service *c, struct arena *arena,
     for (size_t i = 0; i < count; i++) {
         char size[32];
         print_size(all[i].item->value_size, size);
-        /* A commit writes the archive's key a second time. */
+        /* A commit rewrites the archive's key, so version 1 means that the
+         * release was never deployed. */
         (void)printf("  %.8s  %6s  %s%s\n", all[i].id, size,
                      all[i].item->version > 1 ? "deployed" : "uploaded",
                      inventory_origin(all[i].item, arena));

@@ -5,10 +5,11 @@
 #include "cmd/ctl/deploy/release.h"
 #include "cmd/ctl/deploy/service.h"
 
-/* Returns the number of files that differ. With `prints`, shows each. */
+/* Returns the number of files that differ. If `prints` is true, also prints
+ * each difference. */
 size_t display_difference(const struct release *old, const struct release *new,
                           bool prints);
-/* The output of --status. */
+/* Prints the output of `keelfs deploy --status`. */
 enum status display_status(struct service *c, struct fault *reterr) MUST_USE;
 
 #endif

@@ -53,7 +53,8 @@ static bool is_unpacked(const struct installation *i, const char *release)
            access(installation_path(i, release, path), F_OK) == 0;
 }
 
-/* Without a usable record, the machine keeps what it runs. */
+/* Reads i->record. If the file is missing or names no unpacked release, the
+ * linked release counts as confirmed. */
 static void read_record(struct installation *i)
 {
     struct local_record *r = &i->record;
@@ -104,8 +105,8 @@ static void read_link(struct installation *i)
     }
 }
 
-/* Puts `from` in the directory's place, and the directory at `from`. Returns 0
- * or an errno, which is EINVAL if the filesystem cannot do that. */
+/* Atomically swaps `from` and the service's directory. Returns 0 or an errno,
+ * which is EINVAL if the filesystem lacks RENAME_EXCHANGE. */
 static int exchange(const struct installation *i, const char *from)
 {
     return renameat2(AT_FDCWD, from, AT_FDCWD, i->settings->directory,
@@ -162,7 +163,8 @@ enum status installation_open(struct installation *i,
     name_sibling(settings->directory, "spare", i->spare);
     machine_make_directory(pki_path(settings->state, "releases", i->releases),
                            0755);
-    /* Not the directory itself, which any user could lock. */
+    /* Lock a private file, because any user could lock the state directory
+     * itself. */
     i->lock = open(pki_path(settings->state, "lock", lock),
                    O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (i->lock < 0 || flock(i->lock, LOCK_EX | LOCK_NB) != 0) {
@@ -185,8 +187,9 @@ void installation_close(struct installation *i)
     }
 }
 
-/* Moves the directory to i->original, and leaves a link to it. The link is made
- * at i->original, where it points to itself, so one exchange does both. */
+/* Moves the service's directory to i->original, and leaves a link to it in its
+ * place. To do both atomically, the link is first created at i->original,
+ * pointing to itself, and is then swapped with the directory. */
 static int move_aside(const struct installation *i)
 {
     char earlier[PATH_MAX + 32];
@@ -213,7 +216,8 @@ enum status installation_take_over(struct installation *i, struct fault *reterr)
     const char *directory = i->settings->directory;
     struct stat s;
     if (i->linked[0] != '\0') {
-        if (!is_unpacked(i, i->record.confirmed)) { /* all was deleted */
+        if (!is_unpacked(i, i->record.confirmed)) {
+            /* The confirmed release and the original were both deleted. */
             machine_make_directory(i->original, 0755);
         }
         return ST_OK;
@@ -222,7 +226,8 @@ enum status installation_take_over(struct installation *i, struct fault *reterr)
         return fault_set(reterr, ST_INVALID, "'%s' is not a directory",
                          directory);
     }
-    if (lstat(directory, &s) != 0) { /* it is new, or the link was deleted */
+    if (lstat(directory, &s) != 0) {
+        /* The directory never existed, or the link was deleted. */
         machine_make_directory(i->original, 0755);
         return installation_switch(i, i->record.confirmed, reterr);
     }
@@ -253,7 +258,8 @@ enum status installation_dissolve(struct installation *i, struct fault *reterr)
     tree_remove(AT_FDCWD, i->spare);
     if (i->linked[0] != '\0' &&
         strcmp(i->record.confirmed, RELEASE_ORIGINAL) != 0) {
-        /* A copy, because the state may be on another filesystem. */
+        /* Copy the release instead of renaming it, because the state directory
+         * may be on another filesystem. */
         from = i->spare;
         st = tree_read(installation_path(i, i->record.confirmed, path), &files,
                        reterr);
@@ -273,7 +279,7 @@ enum status installation_dissolve(struct installation *i, struct fault *reterr)
         (void)unlink(from);
     }
     if (st == ST_OK) {
-        (void)rmdir(i->original); /* if it is empty */
+        (void)rmdir(i->original); /* succeeds only if it is empty */
         tree_remove(AT_FDCWD, i->releases);
         (void)unlink(pki_path(i->settings->state, RECORD_FILE, path));
         (void)unlink(pki_path(i->settings->state, "lock", path));
@@ -284,8 +290,9 @@ enum status installation_dissolve(struct installation *i, struct fault *reterr)
 
 /* --- releases --- */
 
-/* No record names a release before it is complete, so a directory that a crash
- * has left half written is only ever deleted. */
+/* A crash may leave the release half written. That is harmless: the state file
+ * names only complete releases, so the partial one is never used, and a later
+ * call deletes it. */
 enum status installation_unpack(struct installation *i, const char *release,
                                 const struct release *files, const char *keep,
                                 struct fault *reterr)

@@ -34,8 +34,9 @@ static void add_machine(struct fleet *f, size_t prefix_size,
     f->count += strlen(m->name) == name.size && record_is_name(m->name);
 }
 
-/* Lists the keys first, and then reads the runs of small values between the
- * large ones, at the same revision. */
+/* Reads the reports without downloading oversized ones. It lists the keys with
+ * their sizes, and then reads each range between two oversized values, all at
+ * the same revision. */
 static enum status read_fleet(struct service *c, struct fleet *f,
                               struct fault *reterr)
 {

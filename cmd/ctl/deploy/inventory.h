@@ -5,15 +5,17 @@
 #include "cmd/ctl/deploy/records.h"
 #include "cmd/ctl/deploy/service.h"
 
-#define INVENTORY_KEYS_MAX 10000 /* of machines, and of releases */
+/* The most machines, and the most releases, that can be listed. */
+#define INVENTORY_KEYS_MAX 10000
 
 struct fleet_machine {
     const char *name;
     struct report report;
-    int64_t revision, time_ns; /* of the report */
+    int64_t revision, time_ns; /* when the report was written */
 };
 
-/* A zeroed struct is an empty fleet. Machines are sorted by name. */
+/* The machines that have an agent for the service, sorted by name. A zeroed
+ * struct is empty. */
 struct fleet {
     struct fleet_machine *machines;
     size_t count;
@@ -21,8 +23,9 @@ struct fleet {
     struct arena arena;
 };
 
-/* Replaces the fleet, unless it fails. A report that is too large is never
- * downloaded, and counts as malformed. */
+/* Reads all machines' reports into *f, which is unchanged after a failure. A
+ * report larger than REPORT_SIZE_MAX is not downloaded, and counts as
+ * malformed. */
 enum status inventory_fleet(struct service *c, struct fleet *f,
                             struct fault *reterr) MUST_USE;
 /* Returns NULL if there is no such machine. */

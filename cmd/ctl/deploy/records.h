@@ -12,17 +12,19 @@
 #define ATTEMPT_ID_SIZE   17
 #define REPORT_ERROR_SIZE 512
 #define REPORT_SIZE_MAX   4096
-/* Stands in place of a release ID for what a directory held before the first
+/* The release ID that stands for the directory's contents before the first
  * deployment. */
 #define RELEASE_ORIGINAL "original"
 
-/* Later steps name machines, or ask them to confirm their health again. */
+/* The first two steps of a trial. Each later step adds machines to the trial,
+ * or makes them confirm their health again. */
 enum { STEP_UPLOAD, STEP_CHECK };
 
 struct trial {
     char attempt[ATTEMPT_ID_SIZE], release[RELEASE_ID_SIZE];
     uint64_t step;
-    struct bytes machines; /* names, each after a space; borrowed */
+    /* The machines' names, each preceded by a space; borrowed. */
+    struct bytes machines;
 };
 
 enum report_state {
@@ -36,18 +38,22 @@ enum report_state {
 
 struct report {
     enum report_state state;
-    char release[RELEASE_ID_SIZE];   /* in the directory now */
-    char confirmed[RELEASE_ID_SIZE]; /* what the machine would go back to */
-    char attempt[ATTEMPT_ID_SIZE];   /* "" if there is none */
-    uint64_t step; /* the last step at which it was healthy and connected */
+    char release[RELEASE_ID_SIZE]; /* the release that the machine runs now */
+    /* The release that a rollback would restore. */
+    char confirmed[RELEASE_ID_SIZE];
+    char attempt[ATTEMPT_ID_SIZE]; /* "" if there is none */
+    /* The last step in which the machine was healthy and reached the
+     * cluster. */
+    uint64_t step;
     char error[REPORT_ERROR_SIZE];
 };
 
 /* Whether the name can be that of a service or a machine. */
 bool record_is_name(const char *name);
-/* Returns the value of the first line with that name, or no bytes. */
+/* Returns the value in the first line "name: value", or BYTES_NONE. */
 struct bytes record_field(struct bytes text, const char *name);
-/* Copies exactly size - 1 lowercase hexadecimal digits, or returns false. */
+/* Copies an ID of exactly size - 1 lowercase hexadecimal digits. Returns false
+ * if the text is anything else. */
 bool record_id(struct bytes text, char *ret, size_t size);
 /* Like record_id() for a release, but also accepts RELEASE_ORIGINAL. */
 bool record_release(struct bytes text, char ret[RELEASE_ID_SIZE]);
@@ -60,7 +66,8 @@ bool trial_parse(struct bytes text, struct trial *ret) MUST_USE;
 void trial_write(const struct trial *t, struct buf *to);
 bool trial_names(const struct trial *t, const char *machine);
 
-/* A text that is no report gives REPORT_MALFORMED and empty fields. */
+/* If the text is not a valid report, *ret gets REPORT_MALFORMED and empty
+ * fields. */
 void report_parse(struct bytes text, struct report *ret);
 void report_write(const struct report *r, struct buf *to);
 const char *report_state_name(enum report_state state);

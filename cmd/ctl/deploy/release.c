@@ -8,7 +8,7 @@
 
 #include "lib/base/array.h"
 
-#define OWNER_SIZE 32 /* of the field in a tar header */
+#define OWNER_SIZE 32 /* size of the user and group fields in a tar header */
 
 void release_fini(struct release *r)
 {
@@ -56,7 +56,7 @@ enum status release_add(struct release *r, const struct release_file *file,
     if (why != NULL) {
         return fault_set(reterr, ST_INVALID, "'%.200s' %s", file->path, why);
     }
-    /* The top directory does not count. */
+    /* The top directory does not count toward RELEASE_FILES_MAX. */
     if (r->count > RELEASE_FILES_MAX ||
         size > RELEASE_BYTES_MAX - r->size_bytes) {
         return fault_set(reterr, ST_TOO_LARGE,
@@ -142,7 +142,8 @@ static bool pack_file(struct archive *a, const struct release_file *f)
     return ok;
 }
 
-/* GNU's format stores names as bytes, whatever the locale. */
+/* This uses the GNU tar format, which stores names as raw bytes in any
+ * locale. */
 enum status release_pack(const struct release *r, struct buf *to,
                          struct fault *reterr)
 {
@@ -167,7 +168,9 @@ static enum status unpack_file(struct archive *a, struct archive_entry *e,
 {
     const char *name = archive_entry_pathname(e);
     const char *target = archive_entry_symlink(e);
-    char path[RELEASE_PATH_MAX + 3]; /* a longer path stays too long */
+    /* Large enough that a path that is truncated to fit still exceeds
+     * RELEASE_PATH_MAX, and is rejected. */
+    char path[RELEASE_PATH_MAX + 3];
     uint8_t *contents = NULL;
     struct release_file f = {
         .path = path,
@@ -218,7 +221,8 @@ enum status release_unpack(struct bytes archive, struct release *ret,
             : archive_failed(a, reterr);
     for (int got; st == ST_OK &&
                   (got = archive_read_next_header(a, &e)) != ARCHIVE_EOF;) {
-        /* Nothing is compressed, so only sparse files could need more. */
+        /* The archive is not compressed, so its files cannot be larger than it
+         * is in total. Sparse files that exceed this limit are rejected. */
         const size_t left =
             archive.size > ret->size_bytes ? archive.size - ret->size_bytes : 0;
         st = got == ARCHIVE_OK ? unpack_file(a, e, left, ret, reterr)

@@ -15,9 +15,11 @@
 
 struct release_file {
     const char *path; /* relative; "" is the top directory */
-    mode_t mode;      /* S_IFREG, S_IFDIR or S_IFLNK, and bits of 0777 */
+    /* S_IFREG, S_IFDIR or S_IFLNK, plus permission bits (0777). */
+    mode_t mode;
     const char *user, *group; /* "" if unknown */
-    struct bytes contents;    /* of a link: its target, followed by a NUL */
+    /* For a symbolic link: its target, followed by a NUL. */
+    struct bytes contents;
 };
 
 /* A zeroed struct is an empty release. */
@@ -33,13 +35,16 @@ void release_fini(struct release *r);
  * file->contents.size bytes to *ret_contents. */
 enum status release_add(struct release *r, const struct release_file *file,
                         uint8_t **ret_contents, struct fault *reterr) MUST_USE;
-/* Sorts the files by path, and verifies cmd-D5. */
+/* Sorts the files by path. Fails if a path occurs twice, or if a file's parent
+ * is not a directory of the release (cmd-D5). */
 enum status release_finish(struct release *r, struct fault *reterr) MUST_USE;
 
-/* Appends the archive. Equal releases give equal bytes. */
+/* Appends the release as a tar archive. Equal releases give identical
+ * archives. */
 enum status release_pack(const struct release *r, struct buf *to,
                          struct fault *reterr) MUST_USE;
-/* Accepts any bytes. The caller finalizes *ret, even after a failure. */
+/* Parses an untrusted tar archive. Call release_fini() on *ret even after a
+ * failure. */
 enum status release_unpack(struct bytes archive, struct release *ret,
                            struct fault *reterr) MUST_USE;
 

@@ -11,15 +11,18 @@
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
 
-#define STAGE_GROWTH    4
-#define REREAD_MS       50 /* the shortest time between two reads of reports */
-#define TIMEOUT_MS      30000 /* of requests; an election must fit into it */
+#define STAGE_GROWTH 4
+#define REREAD_MS    50 /* the shortest time between two reads of reports */
+/* Request timeout; long enough to outlast a leader election. */
+#define TIMEOUT_MS      30000
 #define NAMES_SHOWN_MAX 10
 
-/* What the deployer waits for. */
+/* The state that the deployer waits for the machines to report. GOAL_BACK is a
+ * finished rollback. */
 enum goal { GOAL_CHECKED, GOAL_HEALTHY, GOAL_CONFIRMED, GOAL_BACK };
 
-/* How far a machine is on the way to the goal. */
+/* A machine's progress toward the goal. SILENT means that it has not
+ * responded. */
 enum progress { SILENT, WORKING, DONE, FAILED };
 
 struct participant {
@@ -35,11 +38,13 @@ struct rollout {
     struct fleet fleet;
     struct kv_watch watch;
     bool is_watching, is_fleet_stale;
-    int64_t reread_ns; /* not before this time */
+    int64_t reread_ns; /* the earliest time to read the reports again */
 
-    struct participant *machines; /* in the order of their turns */
-    size_t count, named;          /* the first `named` are in the trial */
-    struct buf names;             /* of those, for the trial */
+    /* The machines, in the order in which they enter the trial. */
+    struct participant *machines;
+    /* The first `named` machines are in the trial. */
+    size_t count, named;
+    struct buf names; /* the names of the machines in the trial */
     struct buf skipped;
     struct arena arena;
 };
@@ -87,7 +92,8 @@ static enum status read_reports(struct rollout *r, struct fault *reterr)
     return st;
 }
 
-/* Waits for the next event or until that time, and updates the reports. */
+/* Waits for the next event or until `until_ns`, and rereads the reports if they
+ * have changed. */
 static enum status wait_for_reports(struct rollout *r, int64_t until_ns,
                                     struct fault *reterr)
 {
@@ -140,7 +146,8 @@ static enum progress progress_of(const struct rollout *r, size_t i,
     unreachable("an unknown goal");
 }
 
-/* Updates each machine's progress, and counts the machines by it. */
+/* Updates each machine's progress toward the goal, and prints new errors.
+ * ret[p] becomes the number of machines with progress p. */
 static void tally(struct rollout *r, enum goal goal, size_t ret[FAILED + 1])
 {
     memset(ret, 0, (FAILED + 1) * sizeof ret[0]);
@@ -170,9 +177,9 @@ static enum status check_trial(const struct rollout *r, size_t failed,
                                 : ST_OK;
 }
 
-/* Waits until no machine is worth waiting for. A silent machine gets
- * --offline-after, and a working one gets --timeout. During the trial, one
- * failure ends the wait. */
+/* Waits until every machine has reached the goal or failed. The time limit is
+ * --timeout while any machine is working, and --offline-after if only silent
+ * ones remain. During the trial, the first failure ends the wait. */
 static enum status await(struct rollout *r, enum goal goal,
                          struct fault *reterr)
 {
@@ -197,7 +204,8 @@ static enum status await(struct rollout *r, enum goal goal,
     return st;
 }
 
-/* Names the machines that await() has given up on, and returns their number. */
+/* Prints `what` for each machine that had not finished when await() returned,
+ * and returns their number. */
 static size_t name_late(const struct rollout *r, const char *what)
 {
     size_t count = 0;
@@ -211,7 +219,8 @@ static size_t name_late(const struct rollout *r, const char *what)
     return count;
 }
 
-/* Watches for failures until that time, or until *until is true. */
+/* Waits until `until_ns` or until *until is true. Returns an error as soon as a
+ * machine fails. */
 static enum status observe(struct rollout *r, int64_t until_ns,
                            const bool *until, struct fault *reterr)
 {
@@ -302,7 +311,8 @@ static enum status check_everywhere(struct rollout *r, struct fault *reterr)
     return st;
 }
 
-/* Begins a step, and waits until every named machine is healthy in it. */
+/* Begins the next step, and waits until every machine in the trial has reported
+ * that it is healthy in this step. */
 static enum status verify(struct rollout *r, struct fault *reterr)
 {
     enum status st = attempt_advance(&r->attempt, buf_bytes(&r->names), reterr);
@@ -317,7 +327,7 @@ static enum status verify(struct rollout *r, struct fault *reterr)
 
 struct prompt {
     struct loop *loop;
-    char first; /* of the answer */
+    char first; /* the first character of the user's answer */
     bool is_answered;
 };
 
@@ -340,7 +350,8 @@ static enum status ask_to_continue(struct rollout *r, struct fault *reterr)
     const int flags = fcntl(STDIN_FILENO, F_GETFL);
     if (loop_can_poll(STDIN_FILENO)) {
         poll = loop_poll_start(p.loop, STDIN_FILENO, read_answer, &p);
-        /* Polling sets O_NONBLOCK, which a terminal shares with the shell. */
+        /* loop_poll_start() sets O_NONBLOCK. Undo that, because the shell
+         * shares the terminal's flags. */
         (void)fcntl(STDIN_FILENO, F_SETFL, flags);
     }
     while (poll == NULL && !p.is_answered) {
@@ -379,7 +390,8 @@ static enum status run_stage(struct rollout *r, size_t size,
     if (st == ST_OK && asks) {
         st = ask_to_continue(r, reterr);
     }
-    /* A machine that was cut off during the pause could not report that. */
+    /* Verify again: a machine that lost its connection during the pause could
+     * not report a failure. */
     return st == ST_OK && (wait_ms > 0 || asks) ? verify(r, reterr) : st;
 }
 

@@ -5,10 +5,11 @@
 
 #include "cmd/ctl/deploy/service.h"
 
-/* `a` has the flags of `keelfs deploy`. Returns ST_OK only if every machine has
- * confirmed the release or, with --dry-run, has checked it. Any other status
- * has been explained on standard error. ST_BUSY means that the deployment could
- * not begin, and that a retry may succeed. */
+/* Deploys the release. `a` holds the flags of `keelfs deploy`. Returns ST_OK
+ * only if every machine has confirmed the release or, with --dry-run, has
+ * checked it. For any other status, the reason has been printed to standard
+ * error. ST_BUSY means that the deployment could not begin, and that a retry
+ * may succeed. */
 enum status rollout_run(struct service *c, const struct args *a,
                         const char *release, struct bytes archive) MUST_USE;
 

@@ -12,7 +12,7 @@
 #include "lib/base/json.h"
 #include "lib/base/text.h"
 
-/* Leaves room for the names that the agent appends. */
+/* Well below PATH_MAX, because the agent appends names to these paths. */
 #define SETTING_PATH_MAX 1024
 
 #define KEY(name_, kind_, normal_)                                             \
@@ -71,7 +71,8 @@ static bool others_can_write(const char *path, const struct stat *s)
             (statvfs(path, &fs) != 0 || (fs.f_flag & ST_RDONLY) == 0));
 }
 
-/* Checks the file and each directory in its absolute path. */
+/* Fails if another user or a deployment could change the settings file, or any
+ * directory above it. `file` is an absolute path. */
 static enum status check_trust(const struct agent_settings *s, const char *file,
                                struct fault *reterr)
 {
@@ -189,7 +190,8 @@ static const char *copy_path(struct agent_settings *s, const char *text)
     return arena_text(&s->arena, path);
 }
 
-/* The name that the machine joined with, or else its host name. */
+/* Returns the name under which the machine joined the cluster, or else its host
+ * name. */
 static const char *default_machine(struct agent_settings *s,
                                    const struct machine *m)
 {
@@ -217,7 +219,8 @@ enum status agent_settings_read(const char *path, const char *service,
                    state);
     flags_init(&f, keys, count_of(keys));
     enum status st = flags_read_file(&f, path, reterr);
-    /* A misspelled `check` must not turn the check off. */
+    /* Unknown keys are errors, so that a misspelled `check` does not silently
+     * disable the check. */
     if (st == ST_OK && f.notes_count > 0) {
         st = fault_set(reterr, ST_INVALID,
                        "%s; the agent does not start with such settings",

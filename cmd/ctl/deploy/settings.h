@@ -1,4 +1,5 @@
-/* An agent's settings file, which is the only source of its commands. */
+/* An agent's settings file. The agent runs only shell commands from this file,
+ * never from the store. */
 #ifndef CMD_CTL_DEPLOY_SETTINGS_H
 #define CMD_CTL_DEPLOY_SETTINGS_H
 
@@ -12,7 +13,7 @@ struct agent_settings {
     const char *directory, *state; /* absolute, without a trailing slash */
     const char *check, *reload, *health; /* "" if there is none */
     const char *machine;
-    int64_t timeout_ms; /* of each command */
+    int64_t timeout_ms; /* time limit for each command */
     bool reports;
     struct arena arena;
 };
@@ -20,8 +21,8 @@ struct agent_settings {
 /* Returns /etc/keelfs/agent/NAME + suffix, below $KEELFS_ROOT. */
 const char *agent_settings_path(const char *service, const char *suffix,
                                 char ret[PATH_MAX]);
-/* Refuses a file that another user or a deployer could change. The caller
- * finalizes ret->arena, even after a failure. */
+/* Reads and validates the settings. Fails if another user or a deployment could
+ * change the file. Call arena_fini() on ret->arena even after a failure. */
 enum status agent_settings_read(const char *path, const char *service,
                                 struct agent_settings *ret,
                                 struct fault *reterr) MUST_USE;

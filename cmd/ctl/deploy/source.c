@@ -23,7 +23,8 @@ enum status source_read(const char *path, struct release *ret,
     char real[PATH_MAX], mount[PATH_MAX];
     struct buf revision = {0}, past = {0};
     *ret = (struct release){0};
-    /* The lookups are linearizable, so the revision is current afterwards. */
+    /* On a keelfs mount, realpath()'s lookups are linearizable, so the revision
+     * that is read below includes all earlier writes. */
     if (realpath(path, real) == NULL || !tree_is_on_keelfs(real, mount)) {
         return tree_read(path, ret, reterr);
     }
@@ -104,8 +105,8 @@ void source_watch_retry(struct source_watch *w)
     }
 }
 
-/* Watches the release's directories, and the parent for a source that is
- * replaced as a whole. */
+/* Watches each directory of the source. Also watches its parent, to notice when
+ * the whole source is replaced. */
 static enum status add_watches(struct source_watch *w, const struct release *r,
                                struct fault *reterr)
 {
@@ -150,7 +151,8 @@ enum status source_watch_next(struct source_watch *w, struct release *ret,
         if (st != ST_OK || (w->newest == newest && w->due_ns == NEVER_NS)) {
             return st;
         }
-        /* It changed while it was read, or a directory was not yet watched. */
+        /* The source changed while it was read, or has a directory that was not
+         * watched yet. Read it again. */
         release_fini(ret);
         w->due_ns = loop_now_ns() + (newest > 0 ? QUIET_NS : 0);
     }

@@ -1,12 +1,13 @@
-/* The directory that `keelfs deploy` reads, and for --follow, its changes. */
+/* Reads the source directory of `keelfs deploy` and, for --follow, watches it
+ * for changes. */
 #ifndef CMD_CTL_DEPLOY_SOURCE_H
 #define CMD_CTL_DEPLOY_SOURCE_H
 
 #include "cmd/ctl/deploy/release.h"
 #include "cmd/ctl/deploy/service.h"
 
-/* Reads the directory; on a keelfs mount, as it was at one revision. The caller
- * finalizes *ret, even after a failure. */
+/* Reads the directory into *ret. On a keelfs mount, all files are read at one
+ * revision. Call release_fini() on *ret even after a failure. */
 enum status source_read(const char *path, struct release *ret,
                         struct fault *reterr) MUST_USE;
 
@@ -15,8 +16,11 @@ struct source_watch {
     char *path;
     struct loop_poll *poll;
     int fd;
-    int parent, newest; /* inotify's watch descriptors */
-    int64_t due_ns;     /* when to read the source; NEVER_NS: it is unchanged */
+    /* inotify watch descriptors: the parent directory's, and the highest so
+     * far. */
+    int parent, newest;
+    /* When to read the source next; NEVER_NS if it has not changed. */
+    int64_t due_ns;
 };
 
 void source_watch_begin(struct source_watch *w, struct service *c,
@@ -26,8 +30,8 @@ void source_watch_end(struct source_watch *w);
  * first call does not wait. ST_CANCELED: a termination signal has arrived. */
 enum status source_watch_next(struct source_watch *w, struct release *ret,
                               struct fault *reterr) MUST_USE;
-/* Makes the next call read the source after a pause, even if it is unchanged.
- */
+/* Makes the next source_watch_next() read the source after a pause, even if it
+ * has not changed. */
 void source_watch_retry(struct source_watch *w);
 
 #endif

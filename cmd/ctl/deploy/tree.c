@@ -146,12 +146,13 @@ static int create_file(int top, const struct release_file *f)
         error = size < 0 ? errno : 0;
         rest = bytes_after(rest, size < 0 ? 0 : (size_t)size);
     }
-    /* Starting all writes early makes the later syncs cheap. */
+    /* Start writeback now, so that the fsync() in finish_file() is fast. */
     (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     return close(fd) != 0 && error == 0 ? errno : error;
 }
 
-/* An owner that is unknown here, or that the agent may not set, is left. */
+/* Sets the file's owner, group and mode, and syncs it. A user or group that is
+ * unknown on this machine, or that the agent may not set, is skipped. */
 static int finish_file(int top, const struct release_file *f)
 {
     const char *path = f->path[0] != '\0' ? f->path : ".";
@@ -166,7 +167,8 @@ static int finish_file(int top, const struct release_file *f)
     if (S_ISLNK(f->mode)) {
         return 0;
     }
-    /* Without root, the agent could not remove a read-only directory. */
+    /* An agent that is not root keeps full access to directories, or it could
+     * not delete them later. */
     const mode_t own = S_ISDIR(f->mode) && geteuid() != 0 ? 0700 : 0;
     const int fd = openat(top, path, READ_FLAGS);
     if (fd < 0) {
@@ -242,7 +244,7 @@ int tree_sync_parent(const char *path)
 
 /* --- mounts --- */
 
-/* mountinfo writes a space as \040. */
+/* Decodes mountinfo's octal escapes, such as \040 for a space. */
 static void unescape(const char *from, char to[PATH_MAX])
 {
     size_t size = 0;

@@ -16,7 +16,7 @@
 
 /* How long to retry a busy member, as during an election. */
 #define BUSY_NS    INT64_C(15000000000)
-#define AGENTS_MAX 16 /* services of one token */
+#define AGENTS_MAX 16 /* the most services that one token can cover */
 
 const struct buf *admin_request(const char *operation,
                                 const struct buf *request)
@@ -75,8 +75,9 @@ const struct ctl_flag ctl_token_create_flags[] = {
     {0},
 };
 
-/* A token that is only for agents admits a read-only mount of the first
- * service's keys. That mount's service renews the machine's certificate. */
+/* Adds the services of --agent to the request. Without --mount-only, the token
+ * also admits a read-only mount of the first service's keys, because
+ * keelfs-mount.service is what renews the machine's certificate. */
 static void describe_agents(const struct args *a, struct buf *request)
 {
     struct buf list = {0}, prefix = {0};
@@ -202,8 +203,9 @@ const struct ctl_flag ctl_cert_issue_flags[] = {
 #define CLIENT_KEY  "client.key"
 #define CLIENT_CERT "client.crt"
 
-/* A renewal keeps the private key. The files then match at every moment, and
- * the key keeps the owner and mode that its client needs. */
+/* Checks that `dir` has this user's certificate, and reads its private key. A
+ * renewal reuses the key, so that key and certificate match at every moment,
+ * and the key file keeps its owner and mode. */
 static void read_key_to_renew(const char *user, const char *dir,
                               struct buf *ret_key)
 {
@@ -290,8 +292,8 @@ const struct ctl_flag ctl_ca_rotate_flags[] = {
     {0},
 };
 
-/* Polls until the response's field, which lists the machines that are still
- * awaited, is empty or the timeout expires. */
+/* Repeats the request "rotate-finish" until the response's `field`, a list of
+ * machines that are not ready, is empty, or until the timeout expires. */
 static const struct buf *wait_for(const struct buf *request, const char *field,
                                   int64_t timeout_ms)
 {

@@ -45,7 +45,8 @@ void defaults_apply(struct args *a)
     const char *endpoints = is_mount && a->words_count > 0
                                 ? a->words[0]
                                 : args_text(a, "endpoints");
-    /* Endpoints with other TLS settings may belong to another cluster. */
+    /* Explicit endpoints without TLS, or with TLS flags of their own, may
+     * belong to another cluster. The defaults do not apply to them. */
     const bool is_other =
         has_endpoints &&
         (!tls_is_in(endpoints) || strstr(endpoints, "http://") != NULL ||

@@ -379,7 +379,8 @@ void install_finish(const struct install *i, const struct buf *grant,
     machine_write(m->pki, PKI_TRUSTED, 0644, fields_get(grant, PKI_TRUSTED));
     machine_write(m->pki, PKI_CERT, 0644, fields_get(grant, PKI_CERT));
     machine_write(m->pki, PKI_MEMBERS, 0644, fields_get(grant, PKI_MEMBERS));
-    if (!is_first) { /* left by an attempt to create a cluster */
+    if (!is_first) {
+        /* Delete the recovery key that a failed `keelfs init` may have left. */
         machine_delete(m->pki, PKI_RECOVERY);
     }
     if (i->is_member) {
@@ -387,7 +388,8 @@ void install_finish(const struct install *i, const struct buf *grant,
         machine_write(m->pki, PKI_JOINING, 0644, "");
         member_settings(i, grant, is_first, &text);
     } else {
-        /* Left by an attempt to join as a member. */
+        /* Delete the CA that a failed attempt to join as a member may have
+         * left. */
         machine_delete(m->pki, PKI_CA);
         machine_write(m->pki, PKI_ENDPOINTS, 0644,
                       fields_get(grant, PKI_ENDPOINTS));
@@ -452,8 +454,9 @@ static void fail_to(const char *verb, const char *unit)
              verb, unit, unit);
 }
 
-/* Reaps `systemctl start`, which exits when the service is ready or has failed,
- * and then sets *start to 0. */
+/* Returns true once `systemctl start` has exited, which means that the service
+ * is ready, and then sets *start to 0. Ends the process if the start has
+ * failed. */
 static bool has_started(pid_t *start, const char *unit)
 {
     int status = -1;
@@ -467,7 +470,7 @@ static bool has_started(pid_t *start, const char *unit)
     return *start == 0;
 }
 
-/* Ends only `systemctl start`; the service itself keeps trying. */
+/* Kills only the `systemctl start` process; the service keeps starting. */
 static void stop_waiting(pid_t start)
 {
     if (start != 0) {

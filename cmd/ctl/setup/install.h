@@ -32,7 +32,7 @@ struct install {
     struct machine machine;
     bool is_member, starts;
     char name[HOST_NAME_MAX + 1], mount[PATH_MAX];
-    char backup_dir[PATH_MAX]; /* "": no backups */
+    char backup_dir[PATH_MAX]; /* "" means no backups */
     const char *host;          /* "" until it is detected */
     const char *mount_options;
     int64_t port;
@@ -40,11 +40,13 @@ struct install {
 
 /* Reads and checks the flags. */
 void install_open(struct install *i, const struct args *a, bool is_member);
-/* Refuses a machine that has data or settings of another cluster.  Makes the
- * PKI directory and the machine's key, or keeps those of an earlier attempt. */
+/* Fails if the machine has data or settings of another cluster. Otherwise
+ * creates the PKI directory and the machine's key, or reuses those of an
+ * earlier attempt. */
 void install_begin(const struct install *i, struct buf *ret_key);
-/* The two steps with which install_begin() ends. The first checks the mount
- * point, the backup directory and the service. */
+/* The last two steps of install_begin(). install_check() checks the mount
+ * point, the backup directory and the systemd unit. install_key() creates or
+ * reads the machine's key. */
 void install_check(const struct install *i);
 void install_key(const struct install *i, struct buf *ret_key);
 /* Returns NULL if the port can be bound, or else the reason. */
@@ -55,8 +57,9 @@ void install_check_ports(const struct install *i);
  * to the operation "join". An existing member.env is kept. */
 void install_finish(const struct install *i, const struct buf *grant,
                     bool is_first);
-/* Starts the service and waits until it is ready, or prints how to start it.
- * Progress is measured against the member at `contact`, unless that is NULL. */
+/* Starts the service and waits until it is ready, or prints how to start it. If
+ * `contact` is another member's address, the progress line compares this
+ * member's applied index with that member's. */
 void install_start(const struct install *i, const char *contact);
 
 #endif

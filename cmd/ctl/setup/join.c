@@ -78,7 +78,8 @@ static void request_with_retries(const struct args *a, const char *address,
 {
     const int64_t began_ns = loop_now_ns(), busy_ms = args_ms(a, "timeout");
     struct fault why, shown = {""};
-    int64_t absent_ns = 0; /* since when no response comes; or 0 */
+    /* When the member stopped responding; 0 while it responds. */
+    int64_t absent_ns = 0;
     enum status st;
     q->timeout_ms = REQUEST_MS;
     while ((st = pki_ask(address, q, response, &why)) == ST_BUSY ||
@@ -143,7 +144,8 @@ static void describe(const struct install *i, const struct args *a,
     fields_set_number(to, "peer-port", i->port + 1);
 }
 
-/* An earlier attempt with this token may have registered another address. */
+/* Fails if the cluster has registered another peer URL for this member, which
+ * an earlier attempt with the same token may have done. */
 static void check_grant(const struct install *i, const struct buf *grant)
 {
     struct buf url = {0};

@@ -172,7 +172,7 @@ static void delete_files(const struct machine *m)
         (void)closedir(dir);
     }
     machine_delete(m->pki, UNFINISHED);
-    (void)rmdir(m->pki); /* unless the administrator keeps files there */
+    (void)rmdir(m->pki); /* fails if the administrator has other files there */
 }
 
 /* Gives the services their local directories back. */

@@ -67,7 +67,8 @@ void machine_make_directory(const char *path, mode_t mode)
 {
     char part[PATH_MAX];
     const size_t size = strlen(path);
-    const mode_t mask = umask(0); /* the service may run as another user */
+    /* Ignore the umask: the service may run as another user. */
+    const mode_t mask = umask(0);
     for (size_t end = 1; end <= size; end++) {
         if (path[end] != '/' && end < size) {
             continue;

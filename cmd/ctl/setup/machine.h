@@ -1,5 +1,6 @@
-/* This machine as `keelfs init` or `join` sets it up: its paths, settings and
- * service.  All paths are below $KEELFS_ROOT.  Failures end the process. */
+/* The paths, settings and systemd service that `keelfs init` or `keelfs join`
+ * sets up on this machine. All paths are below $KEELFS_ROOT. Failures end the
+ * process. */
 #ifndef CMD_CTL_SETUP_MACHINE_H
 #define CMD_CTL_SETUP_MACHINE_H
 
@@ -34,7 +35,8 @@ void machine_write(const char *dir, const char *name, mode_t mode,
                    const char *text);
 void machine_delete(const char *dir, const char *name);
 void machine_make_directory(const char *path, mode_t mode);
-bool machine_is_empty(const char *dir); /* also true if it is missing */
+/* Returns true if the directory is empty or missing. */
+bool machine_is_empty(const char *dir);
 void machine_sleep_ms(int64_t ms);
 
 /* Reads NAME=VALUE lines as fields. Returns false if the file cannot be

@@ -11,8 +11,8 @@ struct pki_recovery_key recovery_key_parse(const char *text,
 /* The path "-" is standard input. */
 struct pki_recovery_key recovery_key_read(const char *path);
 
-/* Creates the key of a cluster that has not started yet, and leaves its public
- * half for the server to import. */
+/* Creates the recovery key of a cluster that has not started yet. Writes the
+ * public key to a file, which the server imports when it starts. */
 struct pki_recovery_key recovery_key_install(const struct machine *m);
 void recovery_key_print(const struct pki_recovery_key *key);
 

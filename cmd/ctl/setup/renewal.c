@@ -71,7 +71,8 @@ static bool is_stopped(struct renewal *r)
     return stopped;
 }
 
-/* Tries the members in turn. `r` is NULL before the thread has started. */
+/* Asks the members in turn to renew the certificate. `r` is NULL before the
+ * thread has started. */
 static enum status renew(const char *dir, struct renewal *r,
                          struct buf *response, struct fault *reterr)
 {

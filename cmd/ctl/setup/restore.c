@@ -32,7 +32,8 @@ const struct ctl_flag ctl_restore_flags[] = {
     {0},
 };
 
-/* Returns false if the user has no key. */
+/* Reads the recovery key from a file or a prompt. Returns false if the user
+ * gives none. */
 static bool read_key(const struct args *a, const struct machine *m,
                      struct pki_recovery_key *ret)
 {
@@ -54,7 +55,8 @@ static bool read_key(const struct args *a, const struct machine *m,
     return has_key;
 }
 
-/* A machine that has a member's settings keeps them. */
+/* Fills in *i from the existing member.env, whose settings a restore keeps.
+ * Fails if a flag conflicts with them. */
 static void use_settings(struct install *i, const struct args *a,
                          char ret_host[NI_MAXHOST])
 {
@@ -89,8 +91,9 @@ static void use_settings(struct install *i, const struct args *a,
     (void)snprintf(ret_host, NI_MAXHOST, "%s", url.host);
     i->host = ret_host;
     i->port = port;
-    /* Only missing default directories are created. The server checks the rest.
-     */
+    /* install_check() creates the mount point and the backup directory. Skip a
+     * path that member.env does not use, and a mount point that exists; the
+     * server checks those itself. */
     if (!fields_has(&all, "KEELFS_MOUNT", i->mount) ||
         access(i->mount, F_OK) == 0 || errno != ENOENT) {
         i->mount[0] = '\0';
@@ -126,7 +129,7 @@ static void check_machine(struct install *i, const struct args *a,
     }
 }
 
-/* --- what the administrator needs to know --- */
+/* --- reporting the result --- */
 
 static void print_ca(const struct restoration *r)
 {
@@ -193,8 +196,9 @@ static void print_result(const struct install *i, const struct restoration *r)
 
 /* --- the command --- */
 
-/* In kept settings, the member list and state must describe the new cluster, or
- * the server would wait to join the old members. */
+/* Rewrites the initial cluster and its state in the existing member.env to
+ * describe the new cluster. Otherwise the server would wait to join the old
+ * members. */
 static void update_settings(const struct machine *m,
                             const struct restoration *r)
 {

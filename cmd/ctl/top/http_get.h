@@ -1,8 +1,8 @@
 /* Fetches a page, such as /metrics, from a member over HTTP.
  *
- * As for gRPC, all addresses of a host name are tried.
+ * Like a gRPC connection, it tries all addresses of a host name.
  *
- * Threads: the event loop's only. */
+ * Threads: use it only on the event loop's thread. */
 #ifndef CMD_CTL_TOP_HTTP_GET_H
 #define CMD_CTL_TOP_HTTP_GET_H
 
@@ -14,7 +14,8 @@ struct page;
 struct page_options {
     const char *address; /* as in grpc_conn_options */
     const char *path;    /* "/metrics" */
-    /* For https://; created without tls_options.http. Borrowed. */
+    /* Needed for an https:// address. It must have been created without
+     * tls_options.http, so that HTTP/2 is not negotiated. Borrowed. */
     struct tls *tls;
     int64_t limit_ms;
     /* Called once, after page_get() has returned; the page is then freed.

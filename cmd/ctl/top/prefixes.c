@@ -75,7 +75,8 @@ static struct bytes field(struct bytes message, uint32_t number)
     return BYTES_NONE;
 }
 
-/* Handles a canceled watch. It is retried only if a new token may help. */
+/* Handles the server's cancellation of the watch. The watch is retried only if
+ * a new auth token may help. */
 static void refuse(struct bytes reason)
 {
     if (watched.has_user &&
@@ -96,8 +97,8 @@ static void on_message(struct grpc_client_call *call, struct bytes message)
     (void)call;
     watched.why[0] = '\0';
     while (wire_next(&r, &f)) {
-        if (f.number == 11 && f.type == WIRE_BYTES) { /* events */
-            count(field(field(f.bytes, 2), 1));       /* kv, key */
+        if (f.number == 11 && f.type == WIRE_BYTES) { /* WatchResponse.events */
+            count(field(field(f.bytes, 2), 1));       /* Event.kv.key */
         } else if (f.number == 4 && f.value != 0) {
             refuse(channel_reason(field(message, 6)));
             return;

@@ -154,7 +154,8 @@ static void status_ended(struct channel_call *call)
         return;
     }
     if (p->seen.member != p->seen.status->header->member_id) {
-        read_page(BYTES_NONE, p->counters); /* another member's counters */
+        /* Another member now answers at this endpoint: reset the counters. */
+        read_page(BYTES_NONE, p->counters);
     }
     p->seen.why = NULL;
     p->seen.member = p->seen.status->header->member_id;
@@ -320,7 +321,8 @@ void rounds_begin(Etcdserverpb__MemberListResponse *members)
 
 static void poll_targets(bool only_refused, bool *ret_over)
 {
-    rounds.over = NULL; /* until all requests have been sent */
+    /* Do not report completion until all requests are sent. */
+    rounds.over = NULL;
     for (size_t i = 0; i < rounds.count; i++) {
         if (!only_refused || rounds.targets[i]->refused) {
             poll_target(rounds.targets[i]);

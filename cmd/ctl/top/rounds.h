@@ -1,9 +1,9 @@
 /* Polls all members concurrently, in rounds, so that a member that does not
  * respond delays no other.
  *
- * It polls the endpoints of the command line and those in the cluster's member
- * list; two of them may lead to the same member. A process has one set of
- * rounds, which needs session_begin(). */
+ * The endpoints come from the command line and from the cluster's member list;
+ * two of them may lead to the same member. The state is global. Call
+ * session_begin() first. */
 #ifndef CMD_CTL_TOP_ROUNDS_H
 #define CMD_CTL_TOP_ROUNDS_H
 
@@ -44,10 +44,11 @@ void round_retry(bool *ret_over);
 /* Stops waiting for responses. */
 void round_end(void);
 
-/* The list is valid until the next round. */
+/* Returns the cluster's member list, which is valid until the next round. */
 const Etcdserverpb__MemberListResponse *round_members(void);
-/* Returns the endpoint at which the member responded, or else one at which it
- * should have. Returns NULL if the member has no endpoint. */
+/* Returns the result of the endpoint at which the member responded or, if it
+ * did not, of an endpoint that failed. Returns NULL if the member has no
+ * endpoint. */
 const struct round_result *round_result_of(const Etcdserverpb__Member *m);
 /* Returns a channel to a member that responded in this round, or NULL. */
 struct channel *round_channel(void);

@@ -110,7 +110,7 @@ static struct winsize screen_size(void)
 {
     struct winsize size = {0};
     (void)ioctl(STDOUT_FILENO, TIOCGWINSZ, &size);
-    /* unknown, as on a serial line. */
+    /* The size is unknown, as on a serial line. */
     if (size.ws_row == 0 || size.ws_col == 0) {
         size = (struct winsize){.ws_row = 24, .ws_col = 80};
     }

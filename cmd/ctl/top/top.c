@@ -44,8 +44,9 @@ struct cluster_summary {
     double metrics[ROUND_METRICS];
 };
 
-/* Every member applies all writes, so the cluster's write rates are the
- * maximum. Each serves its own clients, so reads and events are summed. */
+/* Adds one member's rates to the cluster's. Every member applies all writes, so
+ * write rates are combined by taking the maximum. Each member serves its own
+ * clients, so reads and events are summed. */
 static void add_metrics(struct cluster_summary *v, const double *more)
 {
     v->metrics[ROUND_PUTS] = fmax(v->metrics[ROUND_PUTS], more[ROUND_PUTS]);
@@ -189,8 +190,8 @@ static void add_storage(struct table *t, const Etcdserverpb__Member *m)
     add_size(t, is_up ? quota_of(p) : 0);
 }
 
-/* Replaces the middle of a text that is too wide with "..": the names of
- * members tend to differ at either end. */
+/* Appends the text. If it is too wide, its middle is replaced with "..",
+ * because members' names tend to differ at the start or the end. */
 static void add_shortened(struct buf *line, const char *text, size_t width)
 {
     const size_t size = strlen(text);
@@ -466,7 +467,7 @@ static void print_json_report(const struct busy *b)
 /* --- the main loop --- */
 
 static bool quits;      /* the user has asked to quit */
-static bool round_over; /* all have responded, or the user quits */
+static bool round_over; /* all members have responded, or the user has quit */
 
 static void on_key(char key)
 {

@@ -12,7 +12,7 @@
 #define TEXT "text/plain; charset=utf-8"
 
 #define METRICS_MS 10000
-#define STARTS_MAX 3 /* of one call, each with a new token */
+#define STARTS_MAX 3 /* attempts for one call, each with a new auth token */
 
 struct route {
     const char *path, *rpc;
@@ -42,10 +42,10 @@ static const struct route routes[] = {
 };
 
 struct exchange {
-    struct list link; /* in relay.waiting, or alone */
+    struct list link; /* in relay.waiting, or unlinked */
     struct grpc_http_request *request;
     const struct route *route; /* NULL for /metrics */
-    struct page *page;         /* of /metrics */
+    struct page *page;         /* the fetch of /metrics; else NULL */
     struct grpc_client_call call;
     struct buf body, response; /* JSON */
     bool needs_leader;
@@ -57,7 +57,7 @@ bool relay_has_work;
 
 static struct {
     struct channel channel;
-    struct list waiting; /* for a connection or a login */
+    struct list waiting; /* exchanges that wait for a connection or a login */
     size_t exchanges_count;
     bool needs_login;
 } relay;
@@ -75,7 +75,8 @@ static void exchange_free(struct exchange *x)
     relay.exchanges_count--;
 }
 
-/* Ends the exchange with a status and `response`. */
+/* Sends x->response with this HTTP status, or ends the response if it is
+ * streaming. Frees the exchange. */
 static void respond(struct exchange *x, int status, const char *type)
 {
     grpc_http_set_state(x->request, NULL);
@@ -87,7 +88,8 @@ static void respond(struct exchange *x, int status, const char *type)
     exchange_free(x);
 }
 
-/* The page takes an error that is not JSON for a member that is down. */
+/* Responds in plain text, because the web page interprets an error that is not
+ * JSON as a member that is down. */
 static void respond_unreachable(struct exchange *x)
 {
     buf_clear(&x->response);
@@ -111,7 +113,9 @@ static void respond_error(struct exchange *x, int code, struct bytes text)
     respond(x, 400, JSON);
 }
 
-/* Encodes the message again, because json_write() trusts its input. */
+/* Appends the message to x->response as JSON. Returns false if it is malformed.
+ * It is unpacked and packed again first, because json_write() does not validate
+ * its input. */
 static bool add_json(struct exchange *x, struct bytes message)
 {
     struct buf packed = {0};
@@ -183,7 +187,8 @@ static void on_metrics(void *arg, struct bytes body, const char *why)
 
 /* --- requests --- */
 
-/* The body holds one JSON object, or several for a watch. */
+/* Starts the gRPC call. The request's body holds one JSON object, or several
+ * for a watch. */
 static void start(struct exchange *x)
 {
     struct bytes left = buf_bytes(&x->body);

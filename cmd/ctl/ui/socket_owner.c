@@ -6,11 +6,12 @@
 #include <string.h>
 #include <sys/socket.h>
 
-/* Columns of /proc/net/tcp (proc(5)), counted from the state. */
+/* Columns of /proc/net/tcp (proc(5)), numbered from the column "st" as 0. */
 enum { COLUMN_UID = 4, COLUMN_INODE = 6, COLUMNS };
 
-/* A socket that its process has closed stays in the table for a while, with
- * inode 0, and often with the ID of root in place of its owner's. */
+/* Reads the socket's owner from the columns. Returns false for a socket that
+ * its process has closed: that stays in the table for a while, with inode 0 and
+ * often with root's UID in place of its owner's. */
 static bool read_owner(char *columns, uid_t *ret)
 {
     const char *column[COLUMNS];

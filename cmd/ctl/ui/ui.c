@@ -49,9 +49,9 @@ static struct {
     enum ui_state state;
     char link_hash[PKI_HASH_SIZE], token_hash[PKI_HASH_SIZE];
     int64_t ttl_ns, deadline_ns;
-    uid_t login_uid; /* the user behind sudo or su; otherwise the caller */
+    uid_t login_uid; /* the user who ran sudo or su; otherwise getuid() */
     bool has_reported_user, has_reported_reuse;
-    char user[PKI_NAME_SIZE]; /* in the store; "" if unknown */
+    char user[PKI_NAME_SIZE]; /* the keelfs user's name; "" if unknown */
 } ui;
 
 /* --- who may connect --- */
@@ -62,7 +62,7 @@ static uid_t find_login_uid(void)
     const char *id = getenv("SUDO_UID");
     FILE *file = fopen("/proc/self/loginuid", "re");
     if (file != NULL) {
-        /* Unlike SUDO_UID, this survives su and nested sudo. */
+        /* Unlike SUDO_UID, loginuid survives su and nested sudo. */
         if (fgets(text, sizeof text, file) != NULL &&
             strtoul(text, NULL, 10) != (uid_t)-1 &&
             (id == NULL || strcmp(id, "0") == 0)) {
@@ -83,7 +83,8 @@ static bool admits(void *arg, int fd)
     if (uid == 0 || uid == getuid() || uid == ui.login_uid) {
         return true;
     }
-    if (!ui.has_reported_user) { /* once, so that it cannot fill the terminal */
+    if (!ui.has_reported_user) {
+        /* Report only once, so that another user cannot flood the terminal. */
         ui.has_reported_user = true;
         (void)fprintf(stderr,
                       "Refused a connection from the local user with ID %u. "
@@ -191,7 +192,8 @@ static void on_writable(void *arg, struct grpc_http_request *r)
 
 /* --- the command --- */
 
-/* The page uses the name to look up which keys it may read. */
+/* Sets ui.user from --user or the client certificate. The web page uses the
+ * name to look up which keys it may read. */
 static void find_user(const struct args *a)
 {
     const char *user = args_text(a, "user"), *cert = args_text(a, "cert");
@@ -206,7 +208,8 @@ static void find_user(const struct args *a)
     buf_fini(&pem);
 }
 
-/* Makes the page's first request, so that an error appears in the terminal. */
+/* Sends the same request that the web page sends first, so that a failure is
+ * reported in the terminal. */
 static void check_access(void)
 {
     Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
@@ -230,7 +233,8 @@ static struct grpc_server *listen_on(int64_t port, uint16_t *ret_port)
     char address[32];
     grpc_limits_default(&limits);
     limits.admits = admits;
-    limits.http_body_max = (size_t)16 << 20; /* the member has its own limit */
+    /* This limit is generous, because the member enforces its own. */
+    limits.http_body_max = (size_t)16 << 20;
     struct grpc_server *server =
         grpc_server_new(session_loop(), &limits, NULL, 0, &http);
     (void)snprintf(address, sizeof address, "127.0.0.1:%" PRId64, port);
@@ -240,8 +244,9 @@ static struct grpc_server *listen_on(int64_t port, uint16_t *ret_port)
     return server;
 }
 
-/* The link and the tunnel name 127.0.0.1: with "localhost", another user could
- * receive the link at the same port of ::1. */
+/* Prints the link and the SSH tunnel command. Both use 127.0.0.1, because
+ * "localhost" may resolve to ::1, where another user could listen on the same
+ * port and receive the link. */
 static void print_link(unsigned port, int64_t ttl_s)
 {
     const struct pki_token link = pki_token_new(false);

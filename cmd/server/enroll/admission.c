@@ -1,11 +1,12 @@
 /* Join tokens, and the admission of the machines that use them.
  *
- * A machine's key claims a token by creating the machine's record. The join is
- * complete once the role is granted, the learner is added and the token is
- * deleted.
+ * A machine claims a token by creating its machine record (registry.h), which
+ * holds its public key. The record is named after the token's ID, so only one
+ * machine can create it. The join is complete once the machine has its role, a
+ * new member is added as a learner, and the token is deleted.
  *
- * The record has the token's ID, so only one machine can create it. That
- * machine can retry its request after any step. */
+ * The machine that has claimed the token can retry its request after any
+ * step. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -240,7 +241,8 @@ static enum status add_member(struct agent *a, struct operation *op,
                : st;
 }
 
-/* Lets the machine read each service's keys, and write its own report. */
+/* For each service in the machine's field "agents", lets the role read
+ * /deploy/SERVICE/ and write the machine's own report there. */
 static enum status grant_agents(struct agent *a, const struct buf *machine,
                                 struct bytes role)
 {
@@ -254,7 +256,8 @@ static enum status grant_agents(struct agent *a, const struct buf *machine,
         struct auth_spec grant = {.op = AUTH_ROLE_GRANT,
                                   .role = role,
                                   .permission.access = AUTH_READ};
-        /* A grant for the same keys would replace the mount's permission. */
+        /* Skip the grant if the machine mounts this very prefix: it would
+         * replace the mount's permission, which may allow writes. */
         if (!fields_has(machine, "prefix", fields_text(&key))) {
             grant.permission.keys = (struct kv_keys){
                 buf_bytes(&key), prefix_end(&scratch, buf_bytes(&key))};
@@ -413,7 +416,8 @@ enum status operation_token_create(struct agent *a, struct operation *op)
     buf_fini(&address);
     buf_fini(&ids);
     buf_fini(&record);
-    return st == ST_USER_EXISTS ? ST_OK : st; /* a retried request */
+    /* ST_USER_EXISTS means that the request was retried. */
+    return st == ST_USER_EXISTS ? ST_OK : st;
 }
 
 enum status operation_token_list(struct agent *a, struct operation *op)

@@ -1,5 +1,5 @@
-/* The state of the enrollment thread, and the functions that its files share.
- * Each of them may block. */
+/* The state of the enrollment thread, and the functions that the files of this
+ * folder share. All of these functions may block. */
 #ifndef CMD_SERVER_ENROLL_AGENT_H
 #define CMD_SERVER_ENROLL_AGENT_H
 
@@ -26,14 +26,15 @@ struct agent {
     int64_t settle_ns, advise_ns; /* the earliest time for the next attempt */
     struct buf contacts;          /* addresses that other members reported */
 
-    /* A hash of the CA records at the last recovery_report(). */
+    /* A hash of the newest CA's record and the oldest CA's generation, as of
+     * the last recovery_report(). It detects changes. */
     char recovery_version[PKI_HASH_SIZE];
 };
 
 /* --- identity.c: this member's files --- */
 
-/* Reads the files, and rewrites the CA list and the certificate if they are out
- * of date. */
+/* Reads this member's key and CA from a->dir. Rewrites the list of trusted CAs
+ * and the member's certificate if they are out of date. */
 enum status identity_refresh(struct agent *a, struct fault *reterr) MUST_USE;
 /* Stores and frees `ca`, and then calls identity_refresh(). */
 enum status identity_replace_ca(struct agent *a, struct pki_ca *ca,
@@ -49,25 +50,29 @@ enum status machine_member(struct agent *a, const struct buf *record,
  * another machine. Needs a quorum. */
 enum status machine_own_member(struct agent *a, const struct buf *record,
                                struct registry_member *ret) MUST_USE;
-/* Sets the fields "members" and "endpoints". */
+/* Sets the fields "members" and "endpoints" to the members' enrollment
+ * addresses and client URLs. */
 enum status machine_addresses(struct agent *a, struct buf *to) MUST_USE;
-/* Removes a machine with its member and its token. The machine need not
- * exist. */
+/* Removes a machine's record, its join token and, if it is a member, its
+ * membership. The machine need not exist. */
 enum status machine_remove(struct agent *a, const char *id) MUST_USE;
 
 /* --- reconcile.c --- */
 
 struct generations {
-    int64_t oldest, newest;   /* 0 if there are no CA records */
+    /* CA generations in the registry; 0 if it has no CA. */
+    int64_t oldest, newest;
     char hash[PKI_HASH_SIZE]; /* of the newest CA */
 };
 enum status reconcile_generations(struct agent *a,
                                   struct generations *ret) MUST_USE;
-/* `recovery` is the public half of the recovery key; "" if there is none. */
+/* Creates the CA's record in the registry. `recovery` is the public half of the
+ * recovery key, or "" if there is none. */
 enum status reconcile_publish_ca(struct agent *a, const struct pki_ca *ca,
                                  const char *recovery) MUST_USE;
-/* Makes this member's files and its record agree with the registry.  The fault
- * is set only for errors in files, and for a CA that cannot be fetched. */
+/* Brings this member's PKI files and its machine record up to date with the
+ * cluster. *reterr is set only for a file error, or if the newest CA cannot be
+ * fetched. */
 enum status reconcile_self(struct agent *a, struct fault *reterr) MUST_USE;
 /* Deletes expired tokens, and the records of removed members that are no longer
  * needed. */
@@ -96,17 +101,19 @@ enum status relocation_announce(struct agent *a, struct buf *ret_responders,
 
 /* --- recovery.c --- */
 
-/* Writes a CA's record. Returns false if the record has no encrypted copy of
- * the CA, because the key is "" or invalid. */
+/* Appends the fields of a CA's record, including a copy of the CA that is
+ * encrypted to `public_key`. Returns false, and omits the copy, if that key is
+ * "" or invalid. */
 bool recovery_describe_ca(const struct pki_ca *ca, const char *public_key,
                           struct buf *to);
-/* Publishes the next CA with the previous CA's recovery key, and then calls
- * identity_replace_ca(). Frees `ca`. */
+/* Creates the record of the new CA `ca`, encrypted to the same recovery key as
+ * the previous CA, and then calls identity_replace_ca(). Frees `ca`. */
 enum status recovery_rotate(struct agent *a, struct pki_ca *ca,
                             struct fault *reterr) MUST_USE;
 /* Registers the recovery key that `init` or `restore` has left in a file. */
 enum status recovery_import(struct agent *a, struct fault *reterr) MUST_USE;
-/* Reports the state of the CA to the member's scheduled backups. */
+/* Tells the backup scheduler whether the store holds an encrypted copy of the
+ * CA, and whether the CA's record has changed. */
 enum status recovery_report(struct agent *a) MUST_USE;
 
 /* --- the operations of the enrollment port --- */
@@ -116,8 +123,9 @@ struct operation {
     char key[PKI_KEY_SIZE]; /* the caller's public key; "" if none */
     int64_t received_ns;
     struct buf request, response;
-    struct buf machine; /* the caller's record, if the operation needs one */
-    struct fault why;   /* if empty, the status's text is sent */
+    /* The caller's machine record, if the operation needs it. */
+    struct buf machine;
+    struct fault why; /* the error to send; if empty, status_text() is sent */
 };
 
 /* operations.c: checks the caller's access, and runs the operation. */
@@ -142,7 +150,8 @@ OPERATION(issue);
 OPERATION(ca_key);
 OPERATION(rotate_begin);
 OPERATION(rotate_finish);
-/* recovery.c: sets the key if the request has one; returns the previous key. */
+/* recovery.c: sets the recovery key's public half if the request has one, and
+ * responds with the previous one. */
 OPERATION(recovery_key);
 
 /* presence.c: asks the member at that URL who it is. Returns ST_OK if it is the

@@ -1,5 +1,6 @@
-/* The enrollment port and its thread.  The loop reads requests and sends
- * responses; the thread runs them one at a time, between its periodic work. */
+/* The enrollment port and its thread. The event loop reads requests and sends
+ * responses. The thread executes the requests one at a time, and does its
+ * periodic maintenance between them. */
 
 #include "cmd/server/enroll/enroll.h"
 
@@ -17,7 +18,8 @@
 
 #define SECOND_NS INT64_C(1000000000)
 #define TICK_NS   (SECOND_NS / 2)
-#define CHECK_NS  (60 * SECOND_NS) /* between checks of unchanged files */
+/* The longest time between checks of the PKI files. */
+#define CHECK_NS (60 * SECOND_NS)
 /* While there is no leader, the time between requests to the other members for
  * their addresses and a newer CA. */
 #define FETCH_NS (3 * SECOND_NS)
@@ -51,7 +53,8 @@ struct enroll {
 
     /* These fields belong to the thread. */
     struct agent agent;
-    uint64_t version; /* the last one reconciled; 0 if none */
+    /* The registry_status.version that was last reconciled; 0 if none. */
+    uint64_t version;
     struct timespec dir_changed;
     int64_t check_ns, fetch_ns, warned_ns;
     int64_t clock_s; /* the wall clock minus the monotonic one */
@@ -149,7 +152,8 @@ static void maintain(struct enroll *e)
     if (fetches) {
         contact_others(e, &why);
     }
-    /* jitter, because fetching blocks serving. */
+    /* Add jitter: this thread serves no requests while it fetches, so two
+     * members that fetch at the same time would block each other. */
     if (fetches || now.has_leader) {
         e->fetch_ns = loop_now_ns() + FETCH_NS + loop_now_ns() % 1000 * 1000000;
     }
@@ -336,9 +340,9 @@ static enum status open_port(struct enroll *e, const struct server_options *o,
 
 /* --- access to the client and peer ports --- */
 
-/* Admits only known users, even while authentication is disabled. A member that
- * has no data yet admits everyone, because it knows no users and no
- * removals. */
+/* Admits only certificates that name an existing user, even while
+ * authentication is disabled. A member that has no data yet admits every name,
+ * because its user list is still empty. */
 static bool admits_client(void *arg, const char *name)
 {
     const struct enroll *e = arg;
@@ -376,8 +380,9 @@ static void set_gates(struct enroll *e, struct server_tls *t)
 
 /* --- startup and shutdown --- */
 
-/* The first member's settings always say "new cluster". Without its data, it
- * would start a second, empty cluster with the same CA. */
+/* Returns true if this is the first member of a cluster that has other members,
+ * and its data is missing. Its settings still say "new cluster", so it would
+ * start a second, empty cluster with the same CA. */
 static bool has_lost_data(const struct server_options *o)
 {
     struct buf members = {0};

@@ -1,5 +1,6 @@
-/* What a member with --pki-dir does in addition: it renews its certificate,
- * serves the enrollment port, and refuses removed machines. */
+/* The extra duties of a member that runs with --pki-dir: it renews its own
+ * certificate, serves the enrollment port (for `keelfs join` and certificate
+ * requests), and refuses connections from removed machines. */
 #ifndef CMD_SERVER_ENROLL_ENROLL_H
 #define CMD_SERVER_ENROLL_ENROLL_H
 
@@ -28,7 +29,7 @@ enum status enroll_start(struct loop *loop, struct node *node,
 void enroll_stop(struct enroll *e);
 void enroll_free(struct enroll *e);
 
-/* Whether a server runs with that data directory. */
+/* Returns true if a running server uses this data directory. */
 bool enroll_is_running(const char *data_dir);
 
 #endif

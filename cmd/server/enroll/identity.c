@@ -1,5 +1,6 @@
-/* This member's CA and certificate. The other files are derived from ca.key, so
- * the next refresh repairs a crash between two writes. */
+/* Maintains this member's CA and certificate files. All are derived from
+ * ca.key, so if a crash comes between two writes, the next identity_refresh()
+ * repairs them. */
 
 #include <stdio.h>
 

@@ -29,7 +29,8 @@ static enum status add_cert(const struct agent *a, const struct pki_subject *s,
     return st;
 }
 
-/* Everything in the certificate comes from the record. */
+/* The certificate's contents come from the machine's record, never from the
+ * request. */
 enum status issuance_equip(struct agent *a, struct operation *op,
                            const char *id)
 {
@@ -77,7 +78,8 @@ enum status operation_renew(struct agent *a, struct operation *op)
         fields_number(&op->machine, "generation") >= generation) {
         return st;
     }
-    /* The machine has installed a certificate from the new CA. */
+    /* The request included a current certificate, so record that the machine
+     * now uses the new CA. */
     fields_set_number(&op->machine, "generation", generation);
     return registry_update(a->registry, RECORD_MACHINE, id, &op->machine);
 }
@@ -106,7 +108,8 @@ enum status operation_issue(struct agent *a, struct operation *op)
         st = add_cert(a, &subject, op);
     }
     add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
-    /* An earlier certificate of this CA may outlast the new one. */
+    /* Record the latest expiry of the user's certificates from this CA: an
+     * earlier one may outlast the new one. */
     int64_t expires = pki_now_s() + subject.lifetime_s;
     if (registry_get(a->registry, RECORD_CLIENT, subject.name, &record, NULL) ==
             ST_OK &&
@@ -129,9 +132,10 @@ enum status operation_issue(struct agent *a, struct operation *op)
 
 /* --- CA rotation --- */
 
-/* Sends the CA's key to another member. It needs no quorum, because the quorum
- * may depend on the caller. That is safe: a member that has applied its CA's
- * record has also applied every removal that preceded that CA. */
+/* Sends the CA's private key to another member. This needs no quorum, because a
+ * quorum may be impossible until the caller has the key. The membership check
+ * is still safe: once this member has applied the record of its CA, it has also
+ * applied every removal from before that CA was created. */
 enum status operation_ca_key(struct agent *a, struct operation *op)
 {
     struct buf record = {0}, id = {0};
@@ -157,8 +161,8 @@ enum status operation_ca_key(struct agent *a, struct operation *op)
     return st;
 }
 
-/* Sets *ret if a member was removed after that CA was created, and so may have
- * its key. */
+/* Sets *ret to true if a member was removed after the CA of this generation was
+ * created. That member may have the CA's private key. */
 static enum status is_exposed(struct agent *a, int64_t generation, bool *ret)
 {
     struct buf ids = {0}, record = {0};
@@ -170,7 +174,8 @@ static enum status is_exposed(struct agent *a, int64_t generation, bool *ret)
     registry_each (id, &ids) {
         if (st == ST_OK) {
             st = registry_get(a->registry, RECORD_REMOVED, id, &record, NULL);
-            st = st == ST_NOT_FOUND ? ST_OK : st; /* purged meanwhile */
+            /* A removal record may have been purged since it was listed. */
+            st = st == ST_NOT_FOUND ? ST_OK : st;
             *ret |= fields_number(&record, "generation") >= generation;
         }
     }
@@ -194,8 +199,9 @@ static enum status make_ca(struct agent *a, struct operation *op,
                : st;
 }
 
-/* Resumes an unfinished rotation, unless the new CA's key is lost or exposed.
- * Otherwise it creates a new CA. */
+/* Resumes an unfinished CA rotation. Creates a new CA instead if no rotation is
+ * unfinished, if this member lacks the newest CA's key, or if a removed member
+ * may have that key. */
 enum status operation_rotate_begin(struct agent *a, struct operation *op)
 {
     struct generations all = {0};
@@ -208,7 +214,8 @@ enum status operation_rotate_begin(struct agent *a, struct operation *op)
     if (st == ST_OK) {
         st = is_exposed(a, all.newest, &exposed);
     }
-    /* A restore can bring back the record of a CA that no member trusts. */
+    /* Also require that this member still trusts an older CA, because a restore
+     * can bring back the record of a CA that has been retired. */
     const bool is_unfinished =
         all.oldest < all.newest && pki_ca_oldest(a->ca) < all.newest;
     if (st == ST_OK && (!is_unfinished || exposed ||
@@ -219,8 +226,9 @@ enum status operation_rotate_begin(struct agent *a, struct operation *op)
     return st;
 }
 
-/* Sets "machines" and "clients" to those that still use an old CA, and
- * "trusting" to the members that use the new one and still trust an old one. */
+/* Sets the fields "machines" and "clients" to the machines and users whose
+ * certificates are from an older CA than `generation`. Sets "trusting" to the
+ * members that use the new CA, but still trust an older one. */
 static enum status list_pending(struct agent *a, int64_t generation,
                                 struct buf *to)
 {

@@ -14,10 +14,10 @@ static bool has_member_id(const struct buf *record, uint64_t id)
     return fields_has(record, "member", text);
 }
 
-/* Matches by member ID first. A record has no ID before the member's first
- * start or if it runs 0.3.0, and a restore changes the IDs. The match then
- * falls back to the URL, which is unique, and finally to the name, unless
- * several members share it. */
+/* Matches by member ID first. That can fail: a machine record has no member ID
+ * before the member's first start or if the member runs 0.3.0, and a restore
+ * changes the IDs. The next choice is the peer URL, which is unique. The last
+ * is the name, unless several members share it. */
 enum status machine_member(struct agent *a, const struct buf *record,
                            struct registry_member *ret)
 {
@@ -90,9 +90,9 @@ enum status machine_addresses(struct agent *a, struct buf *to)
     return st;
 }
 
-/* Records the removal. The peer port cannot refuse unknown machines, because a
- * lagging member does not know the newest ones. It refuses only those that have
- * this record. */
+/* Creates a removal record, which makes the peer ports refuse the machine. They
+ * cannot simply refuse all unknown machines, because a lagging member has no
+ * records of the newest ones. */
 static enum status mark_removed(struct agent *a, const char *id)
 {
     struct generations all;
@@ -133,15 +133,16 @@ enum status machine_remove(struct agent *a, const char *id)
 {
     struct buf record = {0};
     struct registry_member member = {.id = 0};
-    /* The token is deleted first, or it could admit a second machine. */
+    /* Delete the token first. Once the machine's record is gone, the token
+     * could admit a second machine. */
     enum status st = registry_delete(a->registry, RECORD_TOKEN, id);
     if (st == ST_OK) {
         st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
     }
     if (st == ST_OK) {
         st = machine_own_member(a, &record, &member);
-        /* After a restore, another machine's record can have this member's
-         * name. */
+        /* Do not remove this member in place of another machine, whose record
+         * can have this member's name after a restore. */
         if (st == ST_OK && (!member.is_self || strcmp(id, a->id) == 0)) {
             st = registry_change_member(a->registry, ADMIN_MEMBER_REMOVE,
                                         member.id, "");

@@ -20,7 +20,7 @@ struct probe {
 
 struct probes {
     struct loop *loop;
-    struct buf seen; /* addresses, separated by commas */
+    struct buf seen; /* the addresses already tried, separated by commas */
     struct probe list[PROBES_MAX];
     size_t count, ended;
     const struct peer_address *answered;
@@ -80,12 +80,13 @@ static void start_all(struct probes *all, const char *peer_urls,
                       const char *pki_dir)
 {
     struct buf list = {0}, enrollment = {0};
-    (void)!pki_read(pki_dir, PKI_MEMBERS, &list, NULL); /* it may be missing */
+    /* The file may be missing. */
+    (void)!pki_read(pki_dir, PKI_MEMBERS, &list, NULL);
     buf_printf(&list, ",%s", peer_urls);
     (void)fields_text(&list);
     char *rest = (char *)list.data, *address;
     while ((address = strsep(&rest, ",\n")) != NULL) {
-        /* An address has no scheme unless it uses TLS. */
+        /* peer_address_parse() expects a scheme only for TLS. */
         start(all, address + (strncmp(address, "http://", 7) == 0 ? 7 : 0));
         buf_clear(&enrollment);
         if (pki_write_enrollment(address, &enrollment)) {

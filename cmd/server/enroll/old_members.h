@@ -1,13 +1,15 @@
-/* Checks that a cluster is gone before it is restored. Blocks. */
+/* Checks, before a restore, that no member of the old cluster is still running.
+ * The check blocks. */
 #ifndef CMD_SERVER_ENROLL_OLD_MEMBERS_H
 #define CMD_SERVER_ENROLL_OLD_MEMBERS_H
 
 #include "lib/base/fault.h"
 #include "lib/base/must.h"
 
-/* Returns ST_BUSY if a connection is accepted at one of the peer URLs, at
- * their enrollment ports, or by a member that `pki_dir` lists. Nothing is sent,
- * so the check also finds a member that hangs or has another CA by now. */
+/* Tries to connect to the peer URLs, to their enrollment ports, and to the
+ * members listed in `pki_dir`. Returns ST_BUSY if any connection is accepted.
+ * No data is sent, so the check also finds a member that hangs or now has
+ * another CA. */
 enum status old_members_check(const char *peer_urls, const char *pki_dir,
                               struct fault *reterr) MUST_USE;
 

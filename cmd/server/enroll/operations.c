@@ -4,8 +4,11 @@
 
 enum access {
     ANYONE,
-    MACHINE, /* the key of the machine that the request's "id" names */
-    LOCAL    /* this member's own key, which only root can read */
+    /* The caller must have the key of the machine that the request's field "id"
+     * names. */
+    MACHINE,
+    /* The caller must have this member's own key, which only root can read. */
+    LOCAL
 };
 
 static enum status trusted(struct agent *a, struct operation *op)
@@ -108,7 +111,8 @@ static enum status admit(struct agent *a, struct operation *op,
         (row->run == status && is_local)) {
         return st;
     }
-    /* Without authentication any client could write records. */
+    /* While authentication is disabled, any client could forge the registry's
+     * records. */
     if (!now.is_enabled) {
         return fault_set(
             &op->why, ST_BUSY,

@@ -42,14 +42,16 @@ enum status reconcile_publish_ca(struct agent *a, const struct pki_ca *ca,
                                  const char *recovery)
 {
     struct buf record = {0};
-    (void)recovery_describe_ca(ca, recovery, &record); /* the key is optional */
+    /* The recovery key is optional. */
+    (void)recovery_describe_ca(ca, recovery, &record);
     const enum status st = registry_create(
         a->registry, RECORD_CA, fields_get(&record, "generation"), &record);
     buf_fini(&record);
     return st;
 }
 
-/* Returns NULL unless that member has the wanted CA. */
+/* Requests a newer CA from the member at `address`. Returns NULL if it has
+ * none, or if `hash` is given and does not match. */
 static struct pki_ca *fetch_from(struct agent *a, const char *address,
                                  const char *hash, enum status *ret,
                                  struct fault *reterr)
@@ -64,7 +66,9 @@ static struct pki_ca *fetch_from(struct agent *a, const char *address,
                                          .body = buf_bytes(&request),
                                          .timeout_ms = FETCH_MS},
                    &response, &why);
-    if (*ret == ST_DENIED) { /* as for a removed member without a record */
+    if (*ret == ST_DENIED) {
+        /* Keep the reason: this member may have been removed, and its removal
+         * record purged. */
         *reterr = why;
     }
     struct pki_ca *ca = pki_ca_parse(bytes_of(fields_get(&response, PKI_CA)));
@@ -105,9 +109,9 @@ enum status reconcile_fetch_ca(struct agent *a, const char *addresses,
     return identity_replace_ca(a, ca, reterr);
 }
 
-/* Creates the record of this member's CA if it is missing. `is_new` means that
- * the store has no record of this machine: it is empty, or was restored from a
- * snapshot, perhaps of a cluster with other CAs. */
+/* Creates the registry's record of this member's CA if it is missing. `is_new`
+ * means that the store has no record of this machine. The store is then empty,
+ * or was restored from a snapshot, perhaps of a cluster with other CAs. */
 static enum status publish_own_ca(struct agent *a, bool is_new)
 {
     struct generations all;
@@ -186,9 +190,9 @@ static void describe_self(const struct agent *a,
     fields_set_number(to, "oldest", pki_ca_oldest(a->ca));
 }
 
-/* Creates the root user and this member's record, and enables authentication.
- * This member's role is granted last, because it marks the other steps as
- * done. */
+/* Creates the root user and this member's machine record, and enables
+ * authentication. This member gets the root role last, because having that role
+ * shows that the other steps are done. */
 static enum status secure_cluster(struct agent *a, const struct buf *record)
 {
     char name[RECORD_NAME_SIZE];
@@ -301,8 +305,9 @@ enum status reconcile_self(struct agent *a, struct fault *reterr)
             registry_get(a->registry, RECORD_MACHINE, a->id, &stored, &is_root);
         is_new = st == ST_NOT_FOUND;
     }
-    /* The member list is read after the record, because a removal changes the
-     * membership before it deletes the record. */
+    /* Read the member list after the machine record. A removal changes the
+     * membership before it deletes the record, so a removed member cannot
+     * mistake itself for a new one. */
     if (st == ST_OK || is_new) {
         st = find_self(a, &self);
     }
@@ -325,7 +330,8 @@ enum status reconcile_self(struct agent *a, struct fault *reterr)
     if (st == ST_OK) {
         st = promote(a, &self, reterr);
     }
-    /* The record must name the CA in use, even if that is not the newest. */
+    /* Update this member's record even if follow_ca() fails: the record must
+     * name the CA in use, which may not be the newest. */
     const enum status followed = st == ST_OK ? follow_ca(a, reterr) : st;
     describe_self(a, &self, &wanted);
     if (st == ST_OK && !bytes_equal(buf_bytes(&stored), buf_bytes(&wanted))) {
@@ -358,8 +364,9 @@ static bool is_gone(struct agent *a, const char *id, struct buf *record)
     return st == ST_NOT_FOUND || (st == ST_OK && member.is_self);
 }
 
-/* A removed member can sign certificates with every CA that it has seen, so its
- * record stays until no member trusts any of them. */
+/* Deletes the removal records that are no longer needed. A removed member can
+ * sign certificates with every CA whose key it had, so its removal record stays
+ * until no member trusts any of those CAs. */
 static enum status purge_removed(struct agent *a)
 {
     struct buf ids = {0}, record = {0};
@@ -387,7 +394,8 @@ static enum status purge_removed(struct agent *a)
     }
     buf_fini(&ids);
     buf_fini(&record);
-    /* A machine that was removed meanwhile triggers another pass. */
+    /* ST_NOT_FOUND means that a machine was removed meanwhile, which triggers
+     * another pass anyway. */
     return st == ST_NOT_FOUND ? ST_OK : st;
 }
 

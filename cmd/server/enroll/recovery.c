@@ -1,5 +1,6 @@
-/* Keeps a copy of the CA, encrypted to the recovery key, in that CA's record
- * (cmd-E9). Every snapshot of the store therefore includes it. */
+/* Keeps a copy of each CA, encrypted to the recovery key, in the registry's
+ * record of that CA (cmd-E9). Every snapshot of the store therefore includes
+ * the copy. */
 
 #include "lib/pki/recovery.h"
 
@@ -58,7 +59,8 @@ static enum status seal(struct agent *a, const char *public_key,
                              fields_get(&record, "generation"), &record);
     }
     buf_fini(&record);
-    /* A concurrent rotation may have read the previous key. */
+    /* Check again: a concurrent rotation may have encrypted a newer CA to the
+     * previous recovery key. */
     return st == ST_OK ? check_newest(a) : st;
 }
 
@@ -68,8 +70,8 @@ enum status recovery_rotate(struct agent *a, struct pki_ca *ca,
     const int64_t previous = pki_ca_generation(ca) - 1;
     struct buf before = {0}, after = {0};
     enum status st = read_record(a, previous, &before);
-    /* The record comes first: if two members rotate at once, only one can
-     * create it. */
+    /* Create the CA's record before writing the CA to disk: if two members
+     * rotate at once, only one can create the record. */
     if (st == ST_OK || st == ST_NOT_FOUND) {
         st = reconcile_publish_ca(a, ca, fields_get(&before, "recovery"));
     }
@@ -99,7 +101,8 @@ static enum status read_newest(struct agent *a, struct generations *ret_all,
                : st;
 }
 
-/* The file never replaces a key, so an old copy of it does no harm. */
+/* The key file is imported only if the cluster has no recovery key, so a stale
+ * copy of the file does no harm. */
 enum status recovery_import(struct agent *a, struct fault *reterr)
 {
     struct generations all;

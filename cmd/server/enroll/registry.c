@@ -8,8 +8,9 @@
 #include "lib/base/hmap.h"
 #include "lib/base/text.h"
 
-/* One call runs at a time. registry_stop() abandons the call, so the call must
- * not point into the thread's memory. */
+/* Holds the arguments and results of the one call in flight. They are copied
+ * here because registry_stop() lets the calling thread return while the loop
+ * may still use them. */
 struct registry {
     struct loop *loop;
     struct node *node;

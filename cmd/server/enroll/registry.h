@@ -1,10 +1,10 @@
-/* The replicated records of machines, tokens and CAs, for the enrollment
- * thread. Each function does its work on the event loop, and blocks the calling
- * thread until that is done.
+/* The registry holds the replicated records of machines, tokens and CAs. The
+ * enrollment thread calls these functions; each does its work on the event
+ * loop, and blocks until that is done.
  *
- * A record is a user of the store that has fields (lib/pki/fields.h) in place
- * of a password hash. As a result, only root can change it, it has no history,
- * every kind of snapshot includes it, and creating it is atomic. */
+ * A record is stored as an auth user whose password hash is replaced by fields
+ * (lib/pki/fields.h). As a result, only root can change a record, it has no
+ * history, every kind of snapshot includes it, and creating it is atomic. */
 #ifndef CMD_SERVER_ENROLL_REGISTRY_H
 #define CMD_SERVER_ENROLL_REGISTRY_H
 
@@ -22,7 +22,7 @@
 #define RECORD_CLIENT  "keelfs.client."
 
 #define RECORD_NAME_SIZE 128
-/* Returns `ret`. */
+/* Writes prefix + id to `ret`, and returns `ret`. */
 char *record_name(const char *prefix, const char *id,
                   char ret[RECORD_NAME_SIZE]);
 
@@ -34,10 +34,11 @@ struct registry *registry_new(struct loop *loop, struct node *node);
 void registry_stop(struct registry *r);
 void registry_free(struct registry *r);
 
-/* --- this member's state, which may lag --- */
+/* --- reads of this member's local state, which may lag the leader's --- */
 
 struct registry_status {
-    uint64_t version; /* changes with users, roles, members and the leader */
+    /* Changes whenever users, roles, members or the leader change. */
+    uint64_t version;
     uint64_t applied;
     /* This member has applied its own removal. has_leader is then false. */
     bool is_unlisted;
@@ -47,11 +48,13 @@ struct registry_status {
 enum status registry_status(struct registry *r,
                             struct registry_status *ret) MUST_USE;
 
-/* Returns ST_NOT_FOUND if there is no such record. ret_is_root may be NULL. */
+/* Reads a record's fields, or returns ST_NOT_FOUND. *ret_is_root is whether the
+ * record's user has the root role; the pointer may be NULL. */
 enum status registry_get(struct registry *r, const char *prefix, const char *id,
                          struct buf *ret, bool *ret_is_root) MUST_USE;
 
-/* Calls node_note_ca(). */
+/* Passes the state of the CA to the backup scheduler, through
+ * node_note_ca(). */
 enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,
                              bool is_changed) MUST_USE;
 
@@ -61,7 +64,7 @@ struct registry_member {
     char hint[NODE_HINT_SIZE]; /* "" if the member has none */
     bool is_self, is_learner, is_connected;
 };
-/* The list is valid until the next call of this function. */
+/* Lists the members. The list is valid until the next call of this function. */
 enum status registry_members(struct registry *r,
                              const struct registry_member **ret,
                              size_t *ret_count) MUST_USE;

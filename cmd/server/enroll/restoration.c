@@ -16,11 +16,13 @@ struct review {
     struct restoration *restoration;
     struct pki_ca *local; /* from pki_dir; NULL if it has none */
     struct buf newest;    /* the record of the backup's newest CA, if any */
-    int64_t oldest;       /* the oldest generation that the backup trusts */
+    /* The generation of the oldest CA that the backup trusts. */
+    int64_t oldest;
     struct buf peer_urls; /* of the old members, separated by commas */
 };
 
-/* Returns false if the user is not a record with that prefix. */
+/* Copies the fields of the record that this auth user holds (registry.h).
+ * Returns false if the user's name does not start with `prefix`. */
 static bool read_record(const struct auth_user *u, const char *prefix,
                         struct buf *ret)
 {
@@ -81,8 +83,9 @@ static enum status unseal(struct review *v, struct fault *reterr)
                            r->file);
 }
 
-/* A CA on this machine that is newer than the backup's wins even over the
- * recovery key, because the other machines already trust it. */
+/* Chooses the restored cluster's CA. If this machine has a newer CA than the
+ * backup, that CA is used even if a recovery key is given, because the other
+ * machines already trust it. */
 static enum status choose_ca(struct review *v, struct fault *reterr)
 {
     struct restoration *r = v->restoration;
@@ -202,7 +205,7 @@ enum status restoration_run(struct restoration *r, struct fault *reterr)
     struct review v = {.restoration = r};
     struct restore_result result = {0};
     struct buf cluster = {0};
-    /* A random token gives the cluster and its member new IDs. */
+    /* A random cluster token gives the cluster and its member new IDs. */
     const struct pki_token random = pki_token_new(true);
     buf_printf(&cluster, "%s=%s", r->name, r->peer_url);
     const struct restore_options options = {

@@ -1,20 +1,24 @@
 /* The part of `keelfs restore` that reads the backup: it builds the data
- * directory of a single-node cluster, and chooses the cluster's CA. Blocks. */
+ * directory of a single-node cluster, and chooses the cluster's CA. These
+ * functions block. */
 #ifndef CMD_SERVER_ENROLL_RESTORATION_H
 #define CMD_SERVER_ENROLL_RESTORATION_H
 
 #include "lib/pki/recovery.h"
 
 enum restoration_source {
-    RESTORATION_BACKUP, /* the backup's newest CA, decrypted with the key */
-    RESTORATION_SAME,   /* the same CA, from this machine's files */
-    RESTORATION_OTHER,  /* another CA, from this machine's files */
+    /* The backup's newest CA, decrypted with the recovery key. */
+    RESTORATION_BACKUP,
+    /* The backup's newest CA, found in this machine's files. */
+    RESTORATION_SAME,
+    RESTORATION_OTHER, /* a different CA, found in this machine's files */
     RESTORATION_NEW
 };
 
 struct restoration {
     const char *file, *data_dir, *name, *peer_url;
-    const char *pki_dir; /* its CA and its list of members are used, if any */
+    /* May hold a CA and a member list from the old cluster. */
+    const char *pki_dir;
     const struct pki_recovery_key *key; /* may be NULL */
     uint64_t bump_revision;
     bool ignores_old_members;
@@ -32,7 +36,8 @@ struct restoration {
 /* Returns ST_EXISTS if the directory has data. */
 enum status restoration_check_directory(const char *data_dir,
                                         struct fault *reterr) MUST_USE;
-/* A failure leaves no data directory. */
+/* Restores the backup and fills in the results. A failure leaves no data
+ * directory. */
 enum status restoration_run(struct restoration *r,
                             struct fault *reterr) MUST_USE;
 

@@ -9,7 +9,7 @@
 #include "lib/base/must.h"
 
 #define MEGABYTE      (INT64_C(1) << 20)
-#define MEGABYTES     100 /* the default maxsize */
+#define MEGABYTES     100 /* the default for "maxsize" */
 #define MEGABYTES_MAX (1 << 20)
 
 static enum log_level level_of(const char *name)
