@@ -158,6 +158,22 @@ def a_restart_of_a_remote_mount_is_invisible(base):
         survive_a_restart(service)
 
 
+@test(limit=60)
+def a_chmod_of_unpublished_writes_raises_attrib_after_a_restart(base):
+    with Service(member(base, "publish_idle=0,publish_max=1h", mounts=("a", "b"))) as service:
+        service.node.start()
+        here, there = service.node.mounts
+        put(here + "/f", b"old")
+        watcher = Watcher()
+        watcher.add(there, "b", MASKS["ATTRIB"] | MASKS["CLOSE_WRITE"])
+        fd = os.open(here + "/f", os.O_WRONLY)
+        os.write(fd, b"new")
+        os.fchmod(fd, 0o600)
+        service.restart(SIGTERM)
+        os.close(fd)
+        expect_events(watcher, "b: ATTRIB f")
+
+
 def survive_a_crash(service):
     root = service.node.mounts[0]
     for name in ("read", "edited", "log", "synced", "lock", "guarded"):
