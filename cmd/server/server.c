@@ -45,6 +45,7 @@
 #include "cmd/server/restart.h"
 #include "cmd/server/systemd.h"
 #include "cmd/server/wal_dir.h"
+#include "node/isolation.h"
 
 #define SECOND_NS INT64_C(1000000000)
 
@@ -379,6 +380,9 @@ static void metrics(void *arg, struct buf *to)
 static void warnings(void *arg, struct buf *to)
 {
     const struct server *s = arg;
+    if (s->node != NULL) {
+        node_explain_isolation(s->node, to);
+    }
     if (s->clients != NULL) {
         clients_warnings(s->clients, to);
     }

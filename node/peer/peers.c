@@ -37,6 +37,9 @@ struct warned {
 struct peers {
     struct warned warned[WARNED_MAX];
     size_t warned_next;
+    /* The last time that a certificate ended a connection to a member. */
+    struct fault refusal;
+    int64_t refusal_until_ns;
     struct peers_options options;
     uint64_t member_id;
     struct peer_hub *hub;
@@ -173,6 +176,12 @@ static void on_event(void *arg, enum peer_event what, uint64_t member,
                      const struct fault *why)
 {
     struct peers *p = arg;
+    /* Anyone can connect to this member, so only its own connections count. */
+    if (what == PEER_EVENT_REJECTED && member != 0 &&
+        strstr(why->text, "certificate") != NULL) {
+        p->refusal = *why;
+        p->refusal_until_ns = loop_now_ns() + WARNED_NS;
+    }
     switch (what) {
     case PEER_EVENT_REMOVED:
         log_warn("member %llx: %s", (unsigned long long)member, why->text);
@@ -367,6 +376,11 @@ bool peers_link(const struct peers *p, uint64_t member, struct admin_link *ret)
                                .losses = s.losses,
                                .round_trips = s.round_trips};
     return true;
+}
+
+const char *peers_tls_refusal(const struct peers *p)
+{
+    return loop_now_ns() < p->refusal_until_ns ? p->refusal.text : NULL;
 }
 
 void peers_free(struct peers *p)

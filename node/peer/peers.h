@@ -57,6 +57,9 @@ void peers_remove(struct peers *p, uint64_t member);
 int64_t peers_connected_ms(const struct peers *p, uint64_t member);
 /* False: there is no such peer. */
 bool peers_link(const struct peers *p, uint64_t member, struct admin_link *ret);
+/* Returns the reason if a certificate has recently made a connection to a
+ * member fail, and NULL otherwise. */
+const char *peers_tls_refusal(const struct peers *p);
 /* The protocol version (lib/net/peer/peer.h) of the connection to it; 0: none.
  */
 unsigned peers_version(const struct peers *p, uint64_t member);

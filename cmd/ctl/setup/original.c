@@ -30,13 +30,14 @@ static void ask_original(const struct machine *m, const char *id,
 }
 
 /* The members know where the original is now, and when a mount last called.
- * Returns false if one of them cannot tell yet. */
-static bool ask_members(const struct machine *m, const char *id,
-                        const char *members, int64_t started_ns)
+ * Returns ST_EXISTS on a copy, and ST_BUSY if one of them cannot tell yet. */
+static enum status ask_members(const struct machine *m, const char *id,
+                               const char *members, int64_t started_ns,
+                               struct fault *reterr)
 {
     struct buf request = {0};
     struct pki_survey all;
-    bool is_decided = true;
+    enum status st = ST_OK;
     fields_set(&request, "id", id);
     pki_describe_caller(m->pki, started_ns, &request);
     pki_survey(members,
@@ -45,22 +46,36 @@ static bool ask_members(const struct machine *m, const char *id,
                                      .body = buf_bytes(&request),
                                      .timeout_ms = REQUEST_MS},
                &all);
-    for (size_t i = 0; i < all.count; i++) {
+    for (size_t i = 0; st != ST_EXISTS && i < all.count; i++) {
         if (all.replies[i].status == ST_EXISTS) {
-            ctl_fail(CTL_ERROR, "%s", all.replies[i].why.text);
+            st = fault_set(reterr, ST_EXISTS, "%s", all.replies[i].why.text);
+        } else if (!fields_has(&all.replies[i].response, "undecided", "")) {
+            st = ST_BUSY;
         }
-        is_decided &= fields_has(&all.replies[i].response, "undecided", "");
     }
     pki_survey_fini(&all);
     buf_fini(&request);
-    return is_decided;
+    return st;
+}
+
+bool original_is_running(const struct machine *m, const char *id,
+                         const char *members, int64_t wait_ns,
+                         struct fault *reterr)
+{
+    const int64_t started_ns = loop_now_ns();
+    enum status st;
+    while ((st = ask_members(m, id, members, started_ns, reterr)) == ST_BUSY &&
+           loop_now_ns() - started_ns < wait_ns) {
+        machine_sleep_ms(RETRY_MS);
+    }
+    return st == ST_EXISTS;
 }
 
 void original_check(const struct machine *m)
 {
-    const int64_t started_ns = loop_now_ns();
     char id[PKI_ID_SIZE];
     struct buf members = {0};
+    struct fault why;
     if (!m->is_member && !m->is_mount) {
         return;
     }
@@ -69,9 +84,8 @@ void original_check(const struct machine *m)
     if (m->is_member) {
         ask_original(m, id, fields_text(&members));
     }
-    while (!ask_members(m, id, fields_text(&members), started_ns) &&
-           loop_now_ns() - started_ns < UNDECIDED_NS) {
-        machine_sleep_ms(RETRY_MS);
+    if (original_is_running(m, id, fields_text(&members), UNDECIDED_NS, &why)) {
+        ctl_fail(CTL_ERROR, "%s", why.text);
     }
     buf_fini(&members);
 }

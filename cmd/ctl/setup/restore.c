@@ -176,11 +176,11 @@ static void print_result(const struct install *i, const struct restoration *r)
     print_ca(r);
     if (!r->has_old_address) {
         (void)printf("Mount-only machines know only the old members' "
-                     "addresses. Join a member at one of\nthose, or write %s%s"
-                     "%s:%" PRId64 " to %s/%s on each of them.\n",
+                     "addresses. Join a member at one of\nthose, or run this "
+                     "on each of them:\n  keelfs move --member %s%s%s:%" PRId64
+                     "\n",
                      strchr(i->host, ':') != NULL ? "[" : "", i->host,
-                     strchr(i->host, ':') != NULL ? "]" : "", i->port + 2,
-                     r->pki_dir, PKI_MEMBERS);
+                     strchr(i->host, ':') != NULL ? "]" : "", i->port + 2);
     }
     (void)printf(
         "\nEverything after the backup is undone, including:\n%s"

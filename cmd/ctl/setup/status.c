@@ -10,14 +10,18 @@
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/original.h"
 #include "cmd/server/status/overview.h"
 #include "lib/base/text.h"
+#include "lib/pki/copy.h"
 
 /* The exit status if nothing could be checked. The others are severities. */
 #define STATUS_UNKNOWN 3
 /* Without --all, the table has at most this many mount-only machines. */
 #define MOUNT_ROWS_MAX 8
 #define LINE_WIDTH     80
+/* Longer than the time between a mount's calls in a small cluster. */
+#define ORIGINAL_WAIT_NS INT64_C(4000000000)
 
 const struct ctl_flag ctl_status_flags[] = {
     {"all", 0, CTL_BOOL, "false",
@@ -47,10 +51,11 @@ static void *read_health(void *arg)
 }
 
 /* Returns 0 or an error number. */
-static int await_health(int64_t timeout_ms)
+static int await_health(const char *mount, int64_t timeout_ms)
 {
     struct timespec until;
     pthread_t thread;
+    (void)snprintf(health.mount, sizeof health.mount, "%s", mount);
     must(clock_gettime(CLOCK_REALTIME, &until) == 0);
     until.tv_sec += (timeout_ms + 999) / 1000;
     int error = pthread_create(&thread, NULL, read_health, NULL);
@@ -61,22 +66,96 @@ static int await_health(int64_t timeout_ms)
     return error != 0 ? error : health.error;
 }
 
-/* The members cannot see whether a mount-only machine's mount works. */
-static void check_mount(const char *mount, int64_t timeout_ms,
-                        struct overview *o)
+/* Returns NULL if no report has this machine. */
+static struct machine_row *own_row(const struct overview *o)
 {
-    (void)snprintf(health.mount, sizeof health.mount, "%s", mount);
-    const int error = await_health(timeout_ms);
-    if (error != 0) {
-        overview_add_problem(
-            o, SEVERITY_CRITICAL, "mount_not_running",
-            "this machine's mount at %s does not work: %s\nsystemctl restart "
-            "keelfs-mount",
-            mount, error == ENOENT ? "it is not mounted" : strerror(error));
-        for (size_t i = 0; i < o->machines_count; i++) {
-            if (o->machines[i].is_self) {
-                o->machines[i].state = MACHINE_DOWN;
+    for (size_t i = 0; i < o->machines_count; i++) {
+        if (o->machines[i].is_self) {
+            return &o->machines[i];
+        }
+    }
+    return NULL;
+}
+
+static void add_copy(struct overview *o, struct machine_row *original)
+{
+    original->is_self = false;
+    overview_add_problem(
+        o, SEVERITY_CRITICAL, "copy",
+        "this machine is a copy of %s, which is running\nkeelfs leave --force "
+        "(it does not affect the original); then 'keelfs join' with a new "
+        "token and its own --name",
+        original->name);
+}
+
+static void add_dead_mount(struct overview *o, const char *mount, int error,
+                           const char *unit)
+{
+    overview_add_problem(
+        o, SEVERITY_CRITICAL, "mount_not_running",
+        "this machine's mount at %s does not work: %s\nsystemctl restart %s",
+        mount, error == ENOENT ? "it is not mounted" : strerror(error), unit);
+}
+
+/* The report under this member's ID may come from its original, and says
+ * nothing about mounts. A configuration file would replace KEELFS_MOUNT. */
+static void check_member(const struct machine *m, const struct buf *settings,
+                         int64_t timeout_ms, struct overview *o)
+{
+    struct machine_row *self = own_row(o);
+    struct fault why;
+    if (self == NULL || self->report.size == 0) {
+        return;
+    }
+    if (pki_find_original(m->pki, o->id, self->address, true, &why) ==
+        ST_EXISTS) {
+        add_copy(o, self);
+    } else if (self->state == MACHINE_UP && o->state == CLUSTER_QUORUM &&
+               fields_has(settings, "ETCD_CONFIG_FILE", "")) {
+        char *rest = arena_text(&o->arena,
+                                bytes_of(fields_get(settings, "KEELFS_MOUNT")));
+        const char *mount;
+        int error = 0;
+        while (error == 0 && (mount = strsep(&rest, ":")) != NULL) {
+            if (mount[0] != '\0' &&
+                (error = await_health(mount, timeout_ms)) != 0) {
+                add_dead_mount(o, mount, error, "keelfs");
             }
+        }
+    }
+}
+
+/* Asks only the members that have just responded. */
+static bool is_copy_of_mount(const struct machine *m, const struct overview *o)
+{
+    struct buf members = {0};
+    struct fault why;
+    for (size_t i = 0; i < o->machines_count; i++) {
+        if (o->machines[i].report.size > 0) {
+            buf_printf(&members, "%s,", o->machines[i].address);
+        }
+    }
+    const bool is_copy = original_is_running(m, o->id, fields_text(&members),
+                                             ORIGINAL_WAIT_NS, &why);
+    buf_fini(&members);
+    return is_copy;
+}
+
+/* The members cannot see whether a mount-only machine's mount works. */
+static void check_mount(const struct machine *m, const char *mount,
+                        int64_t timeout_ms, struct overview *o)
+{
+    struct machine_row *self = own_row(o);
+    const int error = await_health(mount, timeout_ms);
+    if (error != 0 && self != NULL && self->state == MACHINE_UP &&
+        is_copy_of_mount(m, o)) {
+        add_copy(o, self);
+        return;
+    }
+    if (error != 0) {
+        add_dead_mount(o, mount, error, "keelfs-mount");
+        if (self != NULL) {
+            self->state = MACHINE_DOWN;
         }
         return;
     }
@@ -123,8 +202,11 @@ static void collect(const struct args *a, struct overview *ret)
     overview_collect(m.pki,
                      fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"),
                      timeout_ms, ret);
-    if (!m.is_member && ret->state != CLUSTER_REFUSES) {
-        check_mount(fields_get(&settings, "KEELFS_MOUNT"), timeout_ms, ret);
+    if (m.is_member) {
+        (void)settings_read(m.root, "etc/default/keelfs", &settings);
+        check_member(&m, &settings, timeout_ms, ret);
+    } else if (ret->state != CLUSTER_REFUSES) {
+        check_mount(&m, fields_get(&settings, "KEELFS_MOUNT"), timeout_ms, ret);
     }
     buf_fini(&settings);
 }

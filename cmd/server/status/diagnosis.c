@@ -116,7 +116,13 @@ static void diagnose_absence(struct overview *o, const struct machine_row *m)
                        "remove %s",
                        pki_is_id(m->id) ? "machine" : "member", m->id);
     }
-    if (is_certificate_failure(m)) {
+    if (strstr(m->failure, "not signed by a CA") != NULL) {
+        warning(o, "certificate_refused",
+                "no TLS connection to %s: %s\nafter a restore, copy "
+                "/etc/keelfs/pki/ca.crt from the restored member to each "
+                "mount-only machine; otherwise, on %s: journalctl -u keelfs",
+                m->name, m->failure, m->name);
+    } else if (is_certificate_failure(m)) {
         warning(o, "certificate_refused",
                 "no TLS connection to %s: %s\non both machines, check the "
                 "clock: timedatectl; then on %s: systemctl restart keelfs",

@@ -321,9 +321,9 @@ def a_mount_follows_a_restore_to_an_older_ca_and_another_address(_):
     backup = save(n1, "saved", "--compact")
     n1.run("ca", "rotate")
     destroy(n1)
-    contains(restore(new, backup, "--recovery-key-file", key), "write %s to" % new.address)
+    contains(restore(new, backup, "--recovery-key-file", key), "keelfs move --member " + new.address)
     shutil.copy(new.pki + "/ca.crt", web.pki)
-    web.write(web.pki + "/members", new.address + "\n")
+    web.run("move", "--member", new.address)
     writes(web, new, "1")
 
 

@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import json
 import os
+import shutil
 import signal
 import subprocess
 import time
@@ -179,6 +180,73 @@ def a_full_store_is_named_on_members_and_mounts(_):
     for machine in (n1, web):
         await_status(machine, ["store_full"])
         await_health(machine, "alarm NOSPACE")
+
+
+def copy_settings(original, copy):
+    shutil.copytree(original.root + "/etc", copy.root + "/etc")
+    for name in os.listdir(copy.root + "/etc/keelfs"):
+        if name.endswith(".env"):
+            copy.write("etc/keelfs/" + name, original.read("etc/keelfs/" + name).replace(original.root, copy.root))
+
+
+@test(limit=120)
+def a_copy_is_named_and_its_original_is_not(_):
+    n1, web, n1_copy, web_copy = machines("n1", "web", "n1-copy", "web-copy")
+    n1.init()
+    mount_only(web, n1)
+    for original, copy in ((n1, n1_copy), (web, web_copy)):
+        copy_settings(original, copy)
+        found = await_status(copy, ["copy"], 15)
+        contains(found["problems"][0]["fix"], "keelfs leave --force")
+        expect(not any(m["self"] for m in found["machines"]), "the copy takes the original's row for its own")
+        copy.run("leave", "--force")
+        await_status(original, [])
+
+
+@test(limit=120)
+def a_member_reports_its_missing_mount(_):
+    n1, = machines("n1")
+    n1.init()
+    rig.unmount(n1.mount)
+    found = await_status(n1, ["mount_not_running"], 5, n1="up")
+    expect_equal(found["problems"][0]["fix"], "systemctl restart keelfs")
+    n1.stop()
+    n1.start()
+    await_status(n1, [])
+    os.makedirs(n1.root + "/etc/default", exist_ok=True)
+    n1.write("etc/default/keelfs", "KEELFS_MOUNT=\n")
+    rig.unmount(n1.mount)
+    expect_equal(problems(status(n1)), [], "the problems of a member that is set to have no mount")
+
+
+@test(limit=120)
+def a_failed_backup_is_named_until_one_succeeds(_):
+    n1, = machines("n1")
+    n1.environment["KEELFS_BACKUP_INTERVAL"] = "1s"
+    n1.set_up("init", "--address", "127.0.0.1")
+    shutil.rmtree(n1.root + "/var/backups")
+    n1.start()
+    contains(await_status(n1, ["backup_failed"])["problems"][0]["text"], n1.root + "/var/backups/keelfs")
+    os.mkdir(n1.root + "/var/backups")
+    tap.wait_until(lambda: status(n1)["backup_age_seconds"] is not None, 40, "a backup", pause=0.3)
+    await_status(n1, [])
+
+
+@test(limit=120, soak="it waits for elections and for a failure to be forgotten")
+def a_refused_certificate_is_named_as_the_cause(_):
+    n1, n2, stranger = machines("n1", "n2", "stranger")
+    n2.join(n1, n1.init()[0])
+    n2.stop()
+    stranger.set_up("init", "--address", "127.0.0.1")
+    shutil.copytree(stranger.pki, n2.pki, dirs_exist_ok=True)
+    n2.launch()
+    tap.wait_until(lambda: rig.mounts_at(n2.mount), 40, "the mount", pause=0.1)
+    for member in (n1, n2):
+        await_health(member, "no leader, because TLS")
+    fixes = {p["code"]: p["fix"] for p in status(n1)["problems"]}
+    contains(fixes["certificate_refused"], "ca.crt")
+    n2.stop()
+    await_health(n1, "no leader is known")
 
 
 @test(limit=240, soak="each browser test takes seconds of CPU")
