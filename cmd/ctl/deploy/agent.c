@@ -222,8 +222,37 @@ static void begin_job(struct agent *a, enum cause cause)
     a->installation.record.failures[cause] = (struct failure){.error = ""};
 }
 
+static void save(struct agent *a)
+{
+    struct fault why;
+    if (installation_save(&a->installation, &a->installation.record, &why) !=
+        ST_OK) {
+        log_warn("%s", why.text);
+    }
+}
+
+/* The machine runs the job's release already. If someone has changed its files,
+ * they count as another release, which stays until the machine's turn comes. */
+static enum status notice_changes(struct agent *a, const struct release *files,
+                                  struct fault *reterr)
+{
+    struct installation *i = &a->installation;
+    struct failure *f = &i->record.failures[FOR_STABLE];
+    const enum status st = installation_keep_changes(i, files, reterr);
+    if (!equal(a->job.release, i->record.confirmed)) {
+        memcpy(f->attempt, a->job.stable_attempt, sizeof f->attempt);
+        (void)snprintf(f->error, sizeof f->error,
+                       "the files of release %.8s were changed on this machine",
+                       a->job.release);
+        log_warn("%s", f->error);
+        save(a);
+    }
+    return st;
+}
+
 static enum status unpack(struct agent *a, struct fault *reterr)
 {
+    struct installation *i = &a->installation;
     struct arena arena = {0};
     struct release files = {0};
     struct bytes archive;
@@ -237,9 +266,12 @@ static enum status unpack(struct agent *a, struct fault *reterr)
         st = ST_CANCELED; /* the job will be retried */
     }
     arena_fini(&arena);
-    if (st == ST_OK) {
-        st = installation_unpack(&a->installation, a->job.release, &files,
-                                 a->checked.release, reterr);
+    if (st == ST_OK && equal(a->job.release, i->linked)) {
+        st = notice_changes(a, &files, reterr);
+    }
+    if (st == ST_OK && !equal(a->job.release, i->linked)) {
+        st = installation_unpack(i, a->job.release, &files, a->checked.release,
+                                 reterr);
     }
     release_fini(&files);
     return st;
@@ -247,7 +279,7 @@ static enum status unpack(struct agent *a, struct fault *reterr)
 
 static enum status check(struct agent *a, struct fault *reterr)
 {
-    const struct installation *i = &a->installation;
+    struct installation *i = &a->installation;
     const char *release = a->job.release;
     char path[PATH_MAX];
     log_info("checking release %.8s", release);
@@ -255,10 +287,14 @@ static enum status check(struct agent *a, struct fault *reterr)
     if (!has_trial(a) || a->job.cause == FOR_TRIAL) {
         a->checked = (struct trial){0};
     }
-    const bool is_unpacked = equal(release, i->record.confirmed) ||
-                             equal(release, i->linked) ||
-                             equal(release, a->checked.release);
-    const enum status st = is_unpacked ? ST_OK : unpack(a, reterr);
+    /* The confirmed and the linked release differ only if a switch failed. */
+    const bool keeps_files =
+        equal(release, i->record.confirmed) != equal(release, i->linked) ||
+        equal(release, a->checked.release);
+    enum status st = installation_verify(i, reterr);
+    if (st == ST_OK && !keeps_files) {
+        st = unpack(a, reterr);
+    }
     const struct command command = {.name = "check",
                                     .text = a->settings.check,
                                     .release = release,
@@ -389,15 +425,6 @@ static void go_back(struct agent *a, struct fault *error)
         (void)snprintf(error->text, sizeof error->text,
                        "%.240s%swhile going back: %.240s", first.text,
                        first.text[0] != '\0' ? "; " : "", why.text);
-    }
-}
-
-static void save(struct agent *a)
-{
-    struct fault why;
-    if (installation_save(&a->installation, &a->installation.record, &why) !=
-        ST_OK) {
-        log_warn("%s", why.text);
     }
 }
 

@@ -109,10 +109,10 @@ static enum status name_holder(struct attempt *t, struct fault *reterr)
     if (st != ST_OK) {
         return st;
     }
+    const char *origin = item != NULL ? inventory_origin(item, &t->arena) : "";
     return fault_set(
-        reterr, ST_BUSY,
-        "another deployment of '%s' is in progress, last advanced%s: %s",
-        service, item != NULL ? inventory_origin(item, &t->arena) : " just now",
+        reterr, ST_BUSY, "another deployment of '%s' is in progress%s%s: %s",
+        service, origin[0] != '\0' ? ", last advanced" : "", origin,
         item != NULL && item->lease == 0
             ? "its key `trial` has no lease, so delete that key"
             : "wait until it ends");

@@ -1,6 +1,7 @@
 #include "cmd/ctl/deploy/command.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -138,6 +139,19 @@ static void describe_output(struct command *c, char ret[COMMAND_OUTPUT_MAX + 1])
                      COMMAND_OUTPUT_MAX + 1);
 }
 
+/* A process that the command has left running would die of SIGPIPE when it
+ * prints. Another process reads its output, because it may outlive the agent.
+ */
+static void discard_later_output(int fd)
+{
+    struct pollfd end = {.fd = fd, .events = POLLIN};
+    if (poll(&end, 1, 0) >= 0 && (end.revents & POLLHUP) == 0 &&
+        fcntl(fd, F_SETFL, 0) == 0 && fork() == 0) {
+        run_child(&(struct command){.text = "exec cat <&1 >/dev/null 2>&1"}, fd,
+                  (char *const[]){NULL});
+    }
+}
+
 enum status command_finish(struct command *c, struct fault *reterr)
 {
     char output[COMMAND_OUTPUT_MAX + 1];
@@ -151,6 +165,9 @@ enum status command_finish(struct command *c, struct fault *reterr)
     }
     read_output(c, c->output_fd);
     loop_poll_stop(c->poll);
+    if (has_ended) {
+        discard_later_output(c->output_fd);
+    }
     (void)close(c->output_fd);
     describe_output(c, output);
     if (!has_ended) {

@@ -61,6 +61,9 @@ static void check_flags(const struct args *a)
         ctl_fail(CTL_BAD_ARGS,
                  "--timeout and --offline-after must be positive");
     }
+    if (args_ms(a, "wait") < 0) {
+        ctl_fail(CTL_BAD_ARGS, "--wait must not be negative");
+    }
 }
 
 /* Prints the error, and always returns ST_INVALID. */
@@ -146,7 +149,7 @@ static enum status deploy_directory(struct service *c, const struct args *a)
     struct release files;
     struct buf archive = {0};
     struct fault why;
-    enum status st = source_read(a->words[1], &files, &why);
+    enum status st = source_read(c, a->words[1], &files, &why);
     if (st == ST_OK) {
         st = release_pack(&files, &archive, &why);
     }

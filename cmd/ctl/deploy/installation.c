@@ -11,6 +11,7 @@
 #include "cmd/ctl/setup/machine.h"
 #include "lib/base/text.h"
 #include "lib/net/loop.h"
+#include "lib/pki/token.h"
 
 #define RECORD_FILE "record"
 
@@ -115,6 +116,14 @@ static int exchange(const struct installation *i, const char *from)
                : errno;
 }
 
+static enum status link_lost(const struct installation *i, struct fault *reterr)
+{
+    return fault_set(reterr, ST_INVALID,
+                     "'%s' is no longer the agent's link to a release: restart "
+                     "the agent",
+                     i->settings->directory);
+}
+
 enum status installation_switch(struct installation *i, const char *release,
                                 struct fault *reterr)
 {
@@ -123,9 +132,7 @@ enum status installation_switch(struct installation *i, const char *release,
     struct stat s;
     int error = 0;
     if (lstat(directory, &s) == 0 && !S_ISLNK(s.st_mode)) {
-        return fault_set(
-            reterr, ST_INVALID,
-            "'%s' is no longer the agent's link: restart the agent", directory);
+        return link_lost(i, reterr);
     }
     if (!points_to(i->spare, installation_path(i, release, target))) {
         tree_remove(AT_FDCWD, i->spare);
@@ -141,6 +148,22 @@ enum status installation_switch(struct installation *i, const char *release,
     return error == 0 ? ST_OK
                       : fault_sys(reterr, error, "cannot switch the link '%s'",
                                   directory);
+}
+
+enum status installation_verify(struct installation *i, struct fault *reterr)
+{
+    const char *directory = i->settings->directory;
+    char target[PATH_MAX];
+    struct stat s;
+    if (!is_unpacked(i, i->linked)) {
+        return link_lost(i, reterr);
+    }
+    if (lstat(directory, &s) != 0) {
+        return installation_switch(i, i->linked, reterr);
+    }
+    return points_to(directory, installation_path(i, i->linked, target))
+               ? ST_OK
+               : link_lost(i, reterr);
 }
 
 /* --- opening and taking over --- */
@@ -311,4 +334,53 @@ enum status installation_unpack(struct installation *i, const char *release,
         (void)closedir(dir);
     }
     return tree_write(files, installation_path(i, release, path), reterr);
+}
+
+/* Owners and the modes of directories depend on what the agent may set. */
+static bool has_same_files(const struct release *a, const struct release *b)
+{
+    bool is_same = a->count == b->count;
+    for (size_t n = 0; is_same && n < a->count; n++) {
+        const struct release_file *x = &a->files[n], *y = &b->files[n];
+        is_same =
+            strcmp(x->path, y->path) == 0 &&
+            (x->mode == y->mode || (S_ISDIR(x->mode) && S_ISDIR(y->mode))) &&
+            bytes_equal(x->contents, y->contents);
+    }
+    return is_same;
+}
+
+static enum status confirm_copy(struct installation *i,
+                                const struct release *files,
+                                struct fault *reterr)
+{
+    struct local_record record = i->record;
+    struct buf archive = {0};
+    enum status st = release_pack(files, &archive, reterr);
+    pki_hash(buf_bytes(&archive), record.confirmed);
+    buf_fini(&archive);
+    if (st == ST_OK) {
+        st = installation_unpack(i, record.confirmed, files, "", reterr);
+    }
+    if (st == ST_OK) {
+        st = installation_save(i, &record, reterr);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    i->record = record;
+    return installation_switch(i, record.confirmed, reterr);
+}
+
+enum status installation_keep_changes(struct installation *i,
+                                      const struct release *files,
+                                      struct fault *reterr)
+{
+    struct release found;
+    enum status st = tree_read(i->settings->directory, &found, reterr);
+    if (st == ST_OK && !has_same_files(files, &found)) {
+        st = confirm_copy(i, &found, reterr);
+    }
+    release_fini(&found);
+    return st;
 }

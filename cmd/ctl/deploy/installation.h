@@ -59,6 +59,16 @@ const char *installation_path(const struct installation *i, const char *release,
 enum status installation_unpack(struct installation *i, const char *release,
                                 const struct release *files, const char *keep,
                                 struct fault *reterr) MUST_USE;
+/* Fails if someone has replaced the link or deleted its target. It restores a
+ * link that is only missing. */
+enum status installation_verify(struct installation *i,
+                                struct fault *reterr) MUST_USE;
+/* `files` is the confirmed release, which must be linked. If the directory
+ * differs from it, a copy of the directory becomes the confirmed release, with
+ * an ID of its own. */
+enum status installation_keep_changes(struct installation *i,
+                                      const struct release *files,
+                                      struct fault *reterr) MUST_USE;
 /* Points the link to a release, atomically and durably. Switching back to the
  * previous release needs no free disk space. */
 enum status installation_switch(struct installation *i, const char *release,

@@ -81,11 +81,15 @@ static int by_path(const void *a, const void *b)
                   ((const struct release_file *)b)->path);
 }
 
+enum status release_require_files(const struct release *r, struct fault *reterr)
+{
+    return r->count < 2
+               ? fault_set(reterr, ST_INVALID, "the release has no files")
+               : ST_OK;
+}
+
 enum status release_finish(struct release *r, struct fault *reterr)
 {
-    if (r->count < 2) {
-        return fault_set(reterr, ST_INVALID, "the release has no files");
-    }
     qsort(r->files, r->count, sizeof r->files[0], by_path);
     for (size_t i = 0; i < r->count; i++) {
         const char *path = r->files[i].path, *slash = strrchr(path, '/');
@@ -229,5 +233,8 @@ enum status release_unpack(struct bytes archive, struct release *ret,
                                : archive_failed(a, reterr);
     }
     (void)archive_read_free(a);
+    if (st == ST_OK) {
+        st = release_require_files(ret, reterr);
+    }
     return st == ST_OK ? release_finish(ret, reterr) : st;
 }

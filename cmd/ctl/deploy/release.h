@@ -35,6 +35,9 @@ void release_fini(struct release *r);
  * file->contents.size bytes to *ret_contents. */
 enum status release_add(struct release *r, const struct release_file *file,
                         uint8_t **ret_contents, struct fault *reterr) MUST_USE;
+/* Fails if the release has nothing but its top directory. */
+enum status release_require_files(const struct release *r,
+                                  struct fault *reterr) MUST_USE;
 /* Sorts the files by path. Fails if a path occurs twice, or if a file's parent
  * is not a directory of the release (cmd-D5). */
 enum status release_finish(struct release *r, struct fault *reterr) MUST_USE;

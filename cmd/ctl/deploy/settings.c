@@ -159,7 +159,8 @@ static enum status check(const struct agent_settings *s, const char *file,
     }
     if (s->timeout_ms <= 0) {
         return fault_set(reterr, ST_INVALID,
-                         "the setting 'timeout' must be positive");
+                         "the setting 'timeout' must be a positive time with a "
+                         "unit, such as 30s");
     }
     enum status st = check_directory("directory", s->directory, reterr);
     if (st == ST_OK) {

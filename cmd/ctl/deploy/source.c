@@ -17,8 +17,19 @@
     (IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | IN_CREATE | IN_DELETE |          \
      IN_MOVE | IN_DELETE_SELF | IN_MOVE_SELF | IN_ONLYDIR)
 
-enum status source_read(const char *path, struct release *ret,
-                        struct fault *reterr)
+/* Each release of such a source would contain all earlier ones. */
+static bool contains_deployments(const char *path, const char *mount,
+                                 const char *service)
+{
+    char above[PATH_MAX], keys[PATH_MAX];
+    const size_t size = strlen(path);
+    (void)pki_path(pki_path(mount, "deploy", above), service, keys);
+    return strncmp(keys, path, size) == 0 &&
+           (keys[size] == '/' || keys[size] == '\0') && access(keys, F_OK) == 0;
+}
+
+static enum status read_files(const char *service, const char *path,
+                              struct release *ret, struct fault *reterr)
 {
     char real[PATH_MAX], mount[PATH_MAX];
     struct buf revision = {0}, past = {0};
@@ -36,6 +47,12 @@ enum status source_read(const char *path, struct release *ret,
                          "bind mount: give its path on the keelfs mount itself",
                          path);
     }
+    if (contains_deployments(real, mount, service)) {
+        return fault_set(reterr, ST_INVALID,
+                         "'%s' contains the deployments of '%s': keep the "
+                         "draft in another directory",
+                         path, service);
+    }
     if (strncmp(real + size, "/.keelfs/at/", 12) == 0) {
         return tree_read(real, ret, reterr);
     }
@@ -49,6 +66,13 @@ enum status source_read(const char *path, struct release *ret,
     buf_fini(&revision);
     buf_fini(&past);
     return st;
+}
+
+enum status source_read(const struct service *c, const char *path,
+                        struct release *ret, struct fault *reterr)
+{
+    const enum status st = read_files(c->name, path, ret, reterr);
+    return st == ST_OK ? release_require_files(ret, reterr) : st;
 }
 
 /* --- changes --- */
@@ -143,7 +167,7 @@ enum status source_watch_next(struct source_watch *w, struct release *ret,
         }
         const int newest = w->newest;
         w->due_ns = NEVER_NS;
-        enum status st = source_read(w->path, ret, reterr);
+        enum status st = source_read(w->service, w->path, ret, reterr);
         if (st == ST_OK) {
             st = add_watches(w, ret, reterr);
         }

@@ -8,8 +8,8 @@
 
 /* Reads the directory into *ret. On a keelfs mount, all files are read at one
  * revision. Call release_fini() on *ret even after a failure. */
-enum status source_read(const char *path, struct release *ret,
-                        struct fault *reterr) MUST_USE;
+enum status source_read(const struct service *c, const char *path,
+                        struct release *ret, struct fault *reterr) MUST_USE;
 
 struct source_watch {
     struct service *service;

@@ -72,8 +72,10 @@ def a_bad_source_or_flag_is_refused(base):
         for name, error in (("empty", "has no files"), ("missing", "No such file"), ("source-fifo", "not a regular file"),
                             ("source-large", "--max-value-bytes"), ("source-huge", "256 MiB"), ("source-deep", "64 names")):
             s.launch(s.base / name).ends(1, error)
+        for name in ("", "deploy", "deploy/app"):
+            s.launch(s.mount / name).ends(1, "contains the deployments")
         s.launch(s.source("one"), "--first", "z").ends(1, "the machine 'z' has no agent")
-        for words in ((), (base, "--status"), (base, "--follow", "--confirm"), (base, base)):
+        for words in ((), (base, "--status"), (base, "--follow", "--confirm"), (base, base), (base, "--wait", "-1s")):
             s.launch(*words).ends(128)
         expect_equal((s.releases(), s.versions()), ([], ["original"]))
         os.rmdir(s.source("deep") / "/".join("d" * 65))
@@ -163,7 +165,7 @@ def settings_that_others_could_change_are_refused(base):
             refused(text)
         for key, value, text in (("directory", "conf", "absolute path"), ("state", "%s/s" % a.directory, "inside the other"),
                                  ("state", "%s/s" % s.mount, "on a keelfs mount"), ("machine", "a/b", "not a valid name"),
-                                 ("chek", "true", "unknown setting")):
+                                 ("chek", "true", "unknown setting"), ("timeout", 5, "with a unit")):
             before = dict(a.settings)
             a.configure(**{key: value})
             refused(text)

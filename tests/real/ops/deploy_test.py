@@ -127,6 +127,60 @@ def a_draft_on_the_mount_is_read_at_one_revision(base):
             expect_equal(len({(a.directory / name).read_text() for name in names}), 1, "different values in a release")
 
 
+@test(limit=90)
+def deploying_the_same_release_again_replaces_local_changes(base):
+    with Site(base) as s:
+        a, b = s.start("a", "b")
+        one = s.deploy("one")
+        (b.directory / "version").write_text("edited\n")
+        s.launch(s.source("one"), "--dry-run").ends(0)
+        s.reports(b, "state: failed", "were changed on this machine")
+        expect_equal(s.versions(), ["one", "edited"], "the files after a dry run")
+        deployer = s.paused(s.source("one"), "--first", "b")
+        expect_equal(s.versions(), ["one", "one"], "the files during the trial")
+        deployer.answer("n")
+        deployer.ends(1)
+        expect_equal(s.versions(), ["one", "edited"], "the files after the rollback")
+        s.deploy("one")
+        expect_equal((a.events("reload"), b.events("reload")), (["one"], ["one", "one", "edited", "one"]))
+        for change in (lambda: (b.directory / "extra").touch(), (b.directory / "version").unlink,
+                       lambda: (b.directory / "version").chmod(0o600), b.directory.unlink):
+            change()
+            s.launch("--release", one).ends(0)
+            expect_equal([(f.name, f.stat().st_mode) for f in b.directory.iterdir()],
+                         [("version", (s.source("one") / "version").stat().st_mode)])
+
+
+@test(limit=90)
+def a_machine_whose_link_was_replaced_fails_the_check(base):
+    with Site(base) as s:
+        a, b = s.start("a", "b")
+        s.deploy("one")
+        for damage in (lambda: (b.directory.unlink(), b.directory.mkdir()),
+                       lambda: subprocess.run(["rm", "-r", b.home / "state"], check=True)):
+            damage()
+            for version in ("one", "two"):
+                s.launch(s.source(version)).ends(1, "b: ", "restart the agent", "no machine was changed")
+            b.stop()
+            b.start()
+            s.reports(b, "state: idle")
+            s.deploy("one")
+            expect_equal(s.versions(), ["one", "one"])
+
+
+@test(limit=60)
+def a_process_that_reload_leaves_running_can_still_print(base):
+    with Site(base) as s:
+        os.mkfifo(base + "/go")
+        a = s.agent("a", commands=(), report=False,
+                    reload="cd %s; (timeout %d cat go && head -c 1000000 /dev/zero; echo $? >status) &" % (base, 60 * tap.SLOW))
+        s.deploy("one", "--skip-offline")
+        expect_equal(a.once().returncode, 0, "the agent's exit status")
+        (s.base / "go").write_text("")
+        status = s.base / "status"
+        expect_equal(tap.wait_until(lambda: status.exists() and status.read_text(), 30, "the process ending"), "0\n")
+
+
 @test(limit=60)
 def an_agent_without_reports_only_follows_stable(base):
     with Site(base) as s:
