@@ -32,7 +32,8 @@ __attribute__((constructor)) static void be_successor(void)
     if (strcmp(part, "serves") == 0 && h.count == 2 && m != NULL &&
         m->state.size == STATE_SIZE && m->state.data[STATE_SIZE - 1] == 7 &&
         write(m->fd, "here", 4) == 4) {
-        _exit(handover_done() && !handover_is_offered() ? 0 : 4);
+        int link = -1;
+        _exit(handover_done(&link) && !handover_is_offered() ? 0 : 4);
     }
     while (strcmp(part, "hangs") == 0) {
         (void)pause();
