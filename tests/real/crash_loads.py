@@ -277,6 +277,13 @@ class FileModel:
         other.state, other.old, other.revision = self.state.after(operation), self.old, self.revision + 1
         return other
 
+    def outcomes(self, operation):
+        """A close after fsync makes a second revision, but succeeds even if the disk refuses that one."""
+        states = [self.after(operation)]
+        if operation[0] == "sync":
+            states.append(states[0].after(operation))
+        return states
+
     def view(self):
         short = {path: v if v is None else crash_model.digest(v) for path, v in self.state.values.items()}
         return {"revision": self.revision, "files": short, "old": self.old}

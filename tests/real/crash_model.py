@@ -95,6 +95,9 @@ class Model:
                 found[key] = last[-1]
         return found
 
+    def outcomes(self, operation):
+        return [self.after(operation)]
+
     def view(self):
         shown = {"revision": self.revision, "now": self.at(LATEST),
                  "leases": {lease: (ttl, self.keys_of(lease)) for lease, ttl in self.leases.items()}}
@@ -131,7 +134,7 @@ class Record:
         """The states that fit."""
         states = [model]
         for operation, _, ended in self.done:
-            after = [state.after(operation) for state in states]
+            after = [outcome for state in states for outcome in state.outcomes(operation)]
             states = after if ended is not None else states + after
         return states
 

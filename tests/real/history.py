@@ -59,6 +59,11 @@ def perform(root, operation):
         os.rmdir(path)
 
 
+def revisions_of(operation):
+    """A close after fsync makes a revision of its own, which raises CLOSE_WRITE (guarantee E3)."""
+    return 2 if operation[0] == "sync" else 1
+
+
 class State:
     """Paths to values; a directory's value is None.  versions: how often a key
     was written in this life, None where the contract does not say."""
@@ -76,7 +81,8 @@ class State:
     def apply(self, operation):
         kind, path = operation[0], operation[1]
         if kind in ("put", "sync"):
-            self._write(path, operation[2])
+            for _ in range(revisions_of(operation)):
+                self._write(path, operation[2])
         elif kind == "excl":
             self._write(path, b"")
         elif kind == "append":
@@ -152,8 +158,15 @@ class Report:
         self.state = state
         self.pending = None
         self.acknowledged = 0
+        self.last = None  # the last acknowledged operation
+        self.revision_count = 0  # of the acknowledged operations
         self.revisions = {}  # path -> mod_revision seen after its last change
         self.error = None
+
+    def last_synced(self, happened):
+        """The file whose close may have ended with the member: a close does not fail when its own revision does."""
+        last = self.pending if happened else self.last
+        return last[1] if last is not None and last[0] == "sync" else None
 
 
 def write_until_gone(roots, folder, state, seed, most=1 << 30):
@@ -178,6 +191,8 @@ def write_until_gone(roots, folder, state, seed, most=1 << 30):
         report.pending = None
         report.state.apply(operation)
         report.acknowledged += 1
+        report.last = operation
+        report.revision_count += revisions_of(operation)
         for path in operation[1:3]:
             report.revisions.pop(path, None)
         path = operation[1]
@@ -264,8 +279,10 @@ def check_folder(root, report):
     for name in state.files():
         version = state.versions.get(name)
         if version is not None:
-            tap.expect_equal(calls.attribute(os.path.join(path, name), "version"), str(version),
-                             "version of %s/%s" % (report.folder, name))
+            actual = int(calls.attribute(os.path.join(path, name), "version"))
+            if name == report.last_synced(happened) and actual == version - 1:
+                state.versions[name] = version = actual
+            tap.expect_equal(actual, version, "version of %s/%s" % (report.folder, name))
         if name in report.revisions and not (happened and name in report.pending[1:3]):
             tap.expect_equal(int(calls.attribute(os.path.join(path, name), "mod_revision")),
                              report.revisions[name], "mod_revision of %s/%s" % (report.folder, name))
@@ -273,20 +290,21 @@ def check_folder(root, report):
 
 
 def check(root, reports, revision_before):
-    """All folders, and the count of revisions: one for each operation that took
+    """All folders, and the count of revisions: those of the operations that took
     place, none more.  Returns (states, revision)."""
-    states, took_place = {}, 0
+    states, took_place, last_closes = {}, 0, 0
     for report in reports:
         state, happened = check_folder(root, report)
         # Versions after a pending change are known again from the store.
         states[report.folder] = state
-        took_place += report.acknowledged + happened
+        took_place += report.revision_count + (revisions_of(report.pending) if happened else 0)
+        last_closes += report.last_synced(happened) is not None
     revision = calls.revision(root)
     # A pending write of the value that was there already cannot be told apart.
     doubtful = sum(1 for r in reports if r.pending is not None and
                    r.state.after(r.pending).values == r.state.values)
-    tap.expect(revision_before + took_place - doubtful <= revision <= revision_before + took_place,
-               "revision %d, wanted %d + %d operations" % (revision, revision_before, took_place))
+    tap.expect(revision_before + took_place - doubtful - last_closes <= revision <= revision_before + took_place,
+               "revision %d, wanted %d + %d" % (revision, revision_before, took_place))
     revisions = []
     for folder in states:
         for name in states[folder].files():
