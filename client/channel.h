@@ -13,8 +13,9 @@
 
 /* Several channels may share one set of credentials. */
 struct credentials {
-    char *user, *password; /* NULL: none */
-    struct buf token;      /* sent with each call; empty: none */
+    char *user, *password; /* NULL if no login is configured */
+    /* The login token that is sent with each call, or empty. */
+    struct buf token;
 };
 
 /* A call with one request and one response. */
@@ -69,11 +70,11 @@ struct channel {
     char address[CHANNEL_ADDRESS_SIZE];
     struct channel_conn *conn; /* NULL in CHANNEL_WAITING */
     struct channel_call login;
-    /* The last login succeeded. A member that restarts still forgets its
-     * tokens. */
+    /* The last login succeeded. The token may be invalid even so, because a
+     * member forgets its tokens when it restarts. */
     bool is_logged_in;
 
-    /* Private. */
+    /* The remaining fields are private to the channel. */
     void (*on_login)(struct channel *ch);
     struct list draining;
     struct loop_timer *timer;
@@ -91,9 +92,9 @@ void channel_begin(struct channel *ch, struct loop *l);
 void channel_end(struct channel *ch);
 /* Tries each endpoint once, unless the channel is connected or connecting. */
 void channel_connect(struct channel *ch);
-/* Replaces the list of endpoints. The connection stays open only if `endpoints`
- * points at the current endpoint's element of the old list. The login remains
- * valid. */
+/* Replaces the list of endpoints; the login remains valid. The connection is
+ * closed, unless `endpoints` points into the old list, at the endpoint that is
+ * connected. */
 void channel_use(struct channel *ch, char *const *endpoints, size_t count);
 void channel_accept(struct channel *ch);
 /* Abandons the connection, and tries the next endpoint. */

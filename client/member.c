@@ -133,7 +133,7 @@ static void status_received(struct channel_call *q)
     }
     if (ch->state == CHANNEL_READY && c->members_count > 0 &&
         prng_chance(&c->chance, 3, 4)) {
-        /* The member list seldom changes, so skip it this time. */
+        /* The member list seldom changes, so this poll does not request it. */
         poll_done(c);
     } else if (channel_is_open(ch)) {
         q->done = members_received;

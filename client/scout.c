@@ -143,8 +143,8 @@ void scouts_tick(void *client)
         /* Ask again, because a leader may have been elected since. */
         request_status(s);
     }
-    /* The total grows to 1, 5 and 21 scouts, so the second tick covers a
-     * cluster of five. */
+    /* Each timer tick raises the number of probing connections: to 1, 5 and
+     * then 21. The second tick thus covers a cluster of five members. */
     const size_t wanted = 4 * c->scouting.count + 1;
     while (c->scouting.count < wanted && c->scouting.count < SCOUTS_MAX &&
            c->scouting.count <= channel_untried(&c->channel)) {

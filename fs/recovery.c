@@ -29,16 +29,20 @@
 #define VERIFY_RETRY_NS 500000000LL
 #define STRAYS_MAX      (UINT64_C(4) * FS_HELPERS)
 
-/* The start of FS_JOURNAL_PROGRESS. It has no padding, for memcmp(). */
+/* The fixed first part of the record FS_JOURNAL_PROGRESS. It has no padding, so
+ * memcmp() can compare it. */
 struct progress {
-    int64_t revision; /* that the inode table has */
-    int64_t
-        answered; /* the calls that made revisions up to this have replies */
-    /* A commit time shows whether a store has the same history. */
+    int64_t revision; /* the revision that the inode table has reached */
+    /* Every local call that made a revision up to this one has its reply. */
+    int64_t answered;
+    /* A revision and its commit time. A store that has another time for this
+     * revision has a different history. */
     int64_t stamp_revision, stamp_ns;
     uint64_t cluster_id;
-    uint64_t has_hidden_users, lost_modes; /* as in struct fs */
-    uint64_t lease_place, past_place;      /* of the inode numbers in .keelfs */
+    /* Copies of the fields of struct fs with the same names. */
+    uint64_t has_hidden_users, lost_modes;
+    /* The counters from which inode numbers in .keelfs are assigned. */
+    uint64_t lease_place, past_place;
 };
 
 struct fs_recovery {
@@ -47,12 +51,14 @@ struct fs_recovery {
     struct progress progress, saved;
     bool has_terms;
 
-    /* Until a read from a quorum has confirmed the store's history. */
+    /* The linearizable read which confirms that the store's history matches the
+     * journal. */
     struct fs_request verify;
     struct progress expected;
     const char *mismatch;
 
-    /* The replay workers of killed processes that have yet to exit. */
+    /* The thread IDs of replay workers that belong to a killed process and have
+     * not exited yet. */
     uint32_t strays[STRAYS_MAX];
     size_t strays_count;
 };
@@ -86,7 +92,8 @@ static void carry_progress(struct fs_carry *c, struct progress *p)
 
 /* --- writing --- */
 
-/* Each returns without writing anything if the object needs no record. */
+/* Encodes an object's journal record. Writes nothing if the object needs no
+ * record. */
 static void save_object(struct fs_carry *c, enum fs_journal_kind kind,
                         struct fs_journal_entry *e)
 {
@@ -202,7 +209,8 @@ static void touch_all(struct fs *fs)
 
 enum status fs_keep_journal(struct fs *fs, int fd, struct fault *reterr)
 {
-    /* From now on each reply passes through fs/session.c. */
+    /* From now on replies go through fs/session.c, which commits the journal
+     * before each one. */
     enum status st =
         fs_session_attach(fs, fuse_session_fd(fs->session), reterr);
     if (st == ST_OK) {
@@ -288,7 +296,8 @@ void fs_recovery_free(struct fs *fs)
 
 /* --- whether it is the same store --- */
 
-/* `newest` is the cluster's revision, or INT64_MAX if that is not known. */
+/* Checks whether the store's history differs from the one in the journal.
+ * `newest` is the cluster's revision, or INT64_MAX if that is not known. */
 static const char *find_mismatch(struct fs *fs, int64_t newest)
 {
     const struct progress *p = &fs->recovery->expected;
@@ -303,7 +312,9 @@ static const char *find_mismatch(struct fs *fs, int64_t newest)
                : NULL;
 }
 
-/* A member may start behind the inode table, so only a quorum can tell. */
+/* Sends a linearizable read to check the store's history. The local store
+ * cannot decide that, because a restarted member may still be older than the
+ * inode table. */
 static void verify_send(struct fs_request *request)
 {
     struct fs *fs = request->fs;
@@ -370,7 +381,8 @@ enum status fs_journal_describe(int fd, struct fs_waiting *ret,
     return st;
 }
 
-/* Thread IDs may have been reused since the crash. */
+/* Whether the thread is still a worker of the killed process. Its ID may have
+ * been reused since the crash. */
 static bool is_stray(struct fs *fs, uint32_t thread)
 {
     for (size_t i = 0; fs->replay != NULL && i < FS_HELPERS; i++) {
@@ -407,7 +419,8 @@ static void load_progress(struct fs_carry *c)
     }
 }
 
-/* Calls `load` for each record of the kind. A failure fails c->from. */
+/* Calls `load` for each record of the kind. Sets c->from.failed if a record
+ * cannot be loaded. */
 static void load_each(struct fs_carry *c, const struct fs_journal *j,
                       enum fs_journal_kind kind,
                       void (*load)(struct fs_carry *c))
@@ -511,7 +524,8 @@ static enum status take_over(struct kv *kv, struct fs_journal *j,
         if (!first_record(j, FS_JOURNAL_TERMS, &state)) {
             return damaged(reterr);
         }
-        (void)read_sized(&state); /* as in fs_journal_describe() */
+        /* Skip the two fields that fs_journal_describe() reads. */
+        (void)read_sized(&state);
         (void)read_sized(&state);
     }
     const int fd = s.has_requests ? fcntl(from->requests, F_DUPFD_CLOEXEC, 3)
@@ -524,7 +538,8 @@ static enum status take_over(struct kv *kv, struct fs_journal *j,
         kv, fd, state.left, options, now_ns,
         &(struct fs_loader){.load = load, .arg = &s}, ret, NULL);
     fs_journal_load_end(j);
-    /* The texts of a handover would advise a restart. */
+    /* Replace the error messages of a handover, whose advice to restart does
+     * not apply here. */
     return st == ST_OK        ? ST_OK
            : st == ST_CORRUPT ? damaged(reterr)
            : st == ST_UNSUPPORTED
@@ -564,7 +579,8 @@ enum status fs_recover(struct kv *kv, const struct fs_stored *from,
 
 /* --- requests that belong to the dead process --- */
 
-/* Whether the request has a handle number at this offset that nothing has. */
+/* Whether the request has, at this offset, the number of a handle that no
+ * longer exists. */
 static bool is_lost_at(const struct fs *fs, struct bytes body, size_t offset)
 {
     uint64_t number = 0;
@@ -592,7 +608,8 @@ static bool has_lost_handle(const struct fs *fs, uint32_t opcode,
     case FUSE_SETLKW:
     case FUSE_FALLOCATE:
         return is_lost_at(fs, body, 0);
-    case FUSE_GETATTR: /* the kernel leaves the number 0 if there is none */
+    /* For GETATTR, the handle number is 0 if the call has no handle. */
+    case FUSE_GETATTR:
         return is_lost_at(fs, body, offsetof(struct fuse_getattr_in, fh));
     case FUSE_SETATTR:
         return is_lost_at(fs, body, offsetof(struct fuse_setattr_in, fh));
@@ -613,15 +630,16 @@ bool fs_recovery_refuses(struct fs *fs, struct bytes request)
         return false;
     }
     memcpy(&in, request.data, sizeof in);
-    /* A killed worker still makes the call that it had begun, and that would
-     * change the store like any program's. */
+    /* Refuse requests from the workers of a killed process. Such a worker
+     * completes the system call that it had begun, which would otherwise change
+     * the store as a program's call does. */
     if ((r == NULL || !fs_groups_have(r->strays, r->strays_count, in.pid)) &&
         !has_lost_handle(fs, in.opcode, bytes_after(request, sizeof in))) {
         return false;
     }
     const struct fuse_out_header out = {
         .len = sizeof out, .error = -EIO, .unique = in.unique};
-    /* It fails only if the request was aborted. */
+    /* The reply fails only if the request was aborted. */
     (void)!write(fuse_session_fd(fs->session), &out, sizeof out);
     return true;
 }

@@ -5,7 +5,8 @@
 
 #include "fs/core/internal.h"
 
-/* Commits what has changed. It precedes each reply to the kernel. */
+/* Commits the changed objects to the journal. Called before each reply to the
+ * kernel. */
 void fs_recovery_commit(struct fs *fs);
 /* Replies to a request that no handler may see: one for a handle that a crash
  * has lost, or from a worker of a killed process. Returns false for others. */

@@ -91,11 +91,14 @@ static op_table of_file(fuse_req_t req, bool control,
         if (r->operation != NULL) {                                            \
             r->operation arguments;                                            \
         } else if (r != &fs_replay_operations && r != &fs_cache_operations) {  \
-            (void)fuse_reply_err(req, error); /* fails if aborted */           \
-        } else {                                                               \
-            fs_tree_operations.operation arguments;                            \
-        }                                                                      \
-    }
+/* The reply fails only if the request was aborted. */
+(void)fuse_reply_err(req, error);
+}
+else
+{
+    fs_tree_operations.operation arguments;
+}
+}
 FS_OPERATIONS(ROUTE)
 
 static void init(void *userdata, struct fuse_conn_info *conn)

@@ -16,7 +16,8 @@
 struct fetch {
     struct list link;
     struct kv_range range;
-    struct cache *cache; /* NULL: its batch was dropped */
+    /* NULL if the batch that started this fetch was dropped. */
+    struct cache *cache;
     struct kv_item *item;
     uint8_t key[];
 };

@@ -30,7 +30,8 @@ struct database {
     MDB_txn *txn;
     MDB_dbi dbi;
     uint64_t map_size;
-    /* The sum of the rows' checksums, plus 2^32 for each row. */
+    /* The sum of the rows' checksums. Each row also adds 2^32, so that the sum
+     * depends on the number of rows. */
     uint64_t sum;
 };
 

@@ -9,7 +9,7 @@
 /* The last version of one key in a batch. */
 struct cache_change {
     struct omap_node node;
-    struct kv_item *item; /* NULL: deleted */
+    struct kv_item *item; /* NULL if the key was deleted */
     /* Only the value is fetched: the mirror already has this version. */
     bool is_refill;
 };
@@ -20,10 +20,11 @@ struct cache_batch {
     struct kv_event *events;
     size_t events_count, events_capacity;
     struct kv_header header;
-    /* The revision that the feed reported as reached after the events, or 0. */
+    /* The revision of the watch's progress notification after these events, or
+     * 0 if there was none. */
     int64_t progress;
-    /* The batch is a completed load: its changes are in mirror.difference, and
-     * it has no events. */
+    /* The batch comes from reading all keys again, not from the watch. Its
+     * changes are then in mirror.difference, and it has no events. */
     bool is_load;
 
     struct omap changes;
@@ -50,7 +51,7 @@ struct cache {
     uint64_t size;
     bool is_complete; /* the mirror has every value */
 
-    /* Fields of cache.c. */
+    /* The following fields are maintained by cache.c. */
     struct cache_writer writer;
     bool is_erasing; /* the writer's last request was to erase */
     bool may_exist;  /* the cache file may exist */
@@ -59,7 +60,7 @@ struct cache {
     int64_t retry_ns, retry_pause_ns;
     struct fault error; /* why writing fails; "": no failure */
 
-    /* Fields of contact.c. */
+    /* The following fields are maintained by contact.c. */
     struct kv_range probe;
     bool is_probing;
     int64_t probed_ns, ticked_ns;

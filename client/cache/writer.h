@@ -16,7 +16,8 @@ struct cache_writer {
      * the cache file has been erased. */
     void (*done)(struct cache_writer *w, const char *error);
 
-    bool is_busy; /* read-only */
+    /* A request is in progress. Callers must not change this field. */
+    bool is_busy;
     /* The remaining fields are private, and must start as zero. */
     pid_t pid; /* 0: there is no process */
     int socket;

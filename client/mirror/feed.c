@@ -158,8 +158,8 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
  * directory is removed before a stat has fetched its real times. */
 struct moved_group {
     struct bytes from, to;
-    /* Its marker key moved. Otherwise the directory counts as moved only if no
-     * key is left under `from`. */
+    /* True if the directory's marker key moved. If false, the directory counts
+     * as moved only if no key is left under `from`. */
     bool by_marker;
     int64_t mtime_ns;
     uint64_t ino;
@@ -278,8 +278,8 @@ static void apply_revision(struct mirror *m, const struct kv_event *events,
         } else if (exists != NULL) {
             *to = removal(m, exists, revision,
                           m->plain ? now_ns : e.item.mtime_ns, &unused);
-            /* Use the event's key, because the next removal overwrites
-             * `unused`. */
+            /* Point to the event's copy of the key. The copy in the variable
+             * `unused` is overwritten by the next removal. */
             to->item.key = e.item.key;
             to->moved_to = e.moved_to;
             to->along = e.along;
@@ -334,8 +334,9 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
 
 static void report_failure(struct mirror *m, enum status st)
 {
-    /* There is no callback when a watch succeeds. So the denied status expires
-     * by itself, unless a retry is denied again. */
+    /* No callback reports that a watch has started, so nothing could clear the
+     * "denied" status. It therefore has an expiry time, which each denied retry
+     * extends. */
     if (st == ST_DENIED || st == ST_USER_EMPTY) {
         m->denied_until_ns = loop_now_ns() + (RETRY_MS + 2000) * NS_PER_MS;
     }
@@ -703,10 +704,11 @@ void mirror_feed_verify(struct mirror *m)
     if (m->loads) {
         /* The canceled request's callback restarts the load. */
         kv_cancel(m->remote, &m->page.call);
-    } else if (m->is_loaded) { /* else a retry is already scheduled */
+    } else if (m->is_loaded) {
         m->is_loaded = false;
         /* Delay the reload, so that a server that ends every watch does not
-         * cause a tight loop. */
+         * cause a tight loop. A mirror that was not loaded has already
+         * scheduled its retry. */
         retry_at(m, m->loaded_ns + RETRY_MS * NS_PER_MS);
     }
 }

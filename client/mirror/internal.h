@@ -24,8 +24,11 @@
 
 struct mirror_entry {
     struct omap_node node;
-    struct list recent;    /* in mirror_keys.recent, if it has a value */
-    struct payload *value; /* NULL: not cached, or empty */
+    /* Links the entry into the LRU list mirror_keys.recent while its value is
+     * cached. */
+    struct list recent;
+    /* NULL if the value is empty or is not cached. */
+    struct payload *value;
     /* If not 0, `value` is outdated, and belongs to this revision. */
     int64_t value_base;
     struct payload *attrs;
@@ -46,9 +49,14 @@ struct mirror_entry {
 struct mirror_group {
     struct hmap_node node;
     int64_t mtime_ns, written_ns, changed_ns;
-    int64_t revision; /* of the last event that may have changed the times */
-    bool exact;       /* the times were fetched after that event */
-    uint64_t ino;     /* see number_groups(); 0: use the marker's */
+    /* The revision of the last event that may have changed the times. */
+    int64_t revision;
+    /* The times were fetched from a member after `revision`, so they are not
+     * estimates. */
+    bool exact;
+    /* The inode number that number_groups() assigned, or 0 if the directory
+     * uses that of its marker key. */
+    uint64_t ino;
     size_t size;
     uint8_t name[];
 };
@@ -58,9 +66,10 @@ struct mirror_keys {
     struct hmap groups;
     struct list recent; /* entries with a value, least recently used first */
     size_t recent_size;
-    bool keeps_all;   /* values are never evicted */
-    bool loads;       /* the first load is in progress */
-    int64_t revision; /* of the change that is being made to the copy */
+    bool keeps_all; /* values are never evicted */
+    bool loads;     /* the first load is in progress */
+    /* The revision of the change that is being applied to the keys. */
+    int64_t revision;
 };
 
 static inline bool mirror_is_marker(struct bytes key)
@@ -114,7 +123,9 @@ bool mirror_query(struct mirror_keys *k, struct arena *a,
 struct mirror_change {
     struct bytes key;
     bool exists;
-    bool value_kept, lease_kept; /* not changed by the transaction */
+    /* Whether the transaction leaves the key's value, and its lease,
+     * unchanged. */
+    bool value_kept, lease_kept;
     bool attrs_kept;
     struct bytes value;
     int64_t lease;
@@ -125,8 +136,8 @@ struct mirror_change {
 struct mirror_level {
     const struct kv_txn_spec *spec;
     bool holds;
-    /* This transaction is nested next to other writes, and the server may take
-     * either of its branches. */
+    /* This nested transaction has sibling writes that do not depend on it, so
+     * the server may take either of its branches. */
     bool is_independent;
 };
 
@@ -197,14 +208,18 @@ struct mirror_request {
     const void *maker;
     enum mirror_stage stage;
     bool is_txn;
-    bool plain; /* mirror.plain when the transaction was planned */
+    /* Whether the transaction was planned for stock etcd (mirror.plain at that
+     * time). */
+    bool plain;
     bool synced;
     /* The fetch was canceled in order to serve the last known state. */
     bool is_recalled;
     /* The server rejected the write, which compares a range of lock records. */
     bool has_failed;
-    bool requested_times; /* it has requested directory times */
-    bool fetched;         /* it has fetched values before */
+    /* The request has already asked the server for directory times. */
+    bool requested_times;
+    /* The request has already fetched values at least once. */
+    bool fetched;
     /* The request has paused the feed, so that no event can make the fetched
      * values outdated. */
     bool holds;
@@ -214,8 +229,9 @@ struct mirror_request {
     /* The revision that the request waits for. In REQUEST_SYNCING, it is
      * instead the sync.number of the read that the request waits for. */
     int64_t needs;
-    /* mirror.epoch when the request last ran, or when its read of the cluster's
-     * revision was sent. */
+    /* The value of mirror.epoch when the request last ran or asked for the
+     * cluster's revision. If it differs now, the client has reconnected
+     * since. */
     uint64_t epoch;
     int64_t deadline_ns;
     struct arena arena;
@@ -251,14 +267,15 @@ struct mirror_gate {
     bool (*drop)(struct mirror_gate *gate);
     /* Reports the result of a linearizable read, or a failure of the feed. */
     void (*on_response)(struct mirror_gate *gate, enum status st);
-    int64_t unreachable_since_ns; /* as in kv_status */
+    /* Reported as kv_status.unreachable_since_ns. */
+    int64_t unreachable_since_ns;
     /* The cluster has refused the user, so the last known state must not be
      * served. */
     bool is_refused;
 };
 
 struct mirror {
-    struct mirror_gate *gate; /* NULL: none */
+    struct mirror_gate *gate; /* NULL if the mirror has no cache */
     struct kv kv;
     struct kv *remote;
     struct mirror_options options;
@@ -267,10 +284,12 @@ struct mirror {
     struct loop_timer *timer;
     int64_t timer_ns; /* when the timer fires; 0: it is not set */
     bool stopping;
-    bool plain;     /* the server has no keelfs extensions (stock etcd) */
-    bool is_native; /* client_is_native(), as of the last load */
-    /* The server is not native, and the user may not read all keys. The feed
-     * then watches only options.keys[0], and no lock records. */
+    bool plain; /* the server has no keelfs extensions (stock etcd) */
+    /* Whether client_is_native() was true when the keys were last loaded. */
+    bool is_native;
+    /* The mirror would have to watch all keys (see `is_native`), but the user
+     * may not read them all. It then watches only options.keys[0], and no lock
+     * records. */
     bool is_narrow;
     /* Whether lock records have been requested, and whether they are loaded.
      * They are loaded on first use. */
@@ -287,11 +306,14 @@ struct mirror {
     uint64_t epoch;
 
     struct list requests; /* all requests in progress */
-    struct list finished; /* kv_call.link: calls whose `done` is due */
-    struct list watches;  /* kv_watch.link */
-    bool is_scheduled;    /* a request may be able to proceed */
+    /* The finished calls whose `done` callback has not run yet, linked by
+     * kv_call.link. */
+    struct list finished;
+    /* The mirror's watchers, linked by kv_watch.link. */
+    struct list watches;
+    bool is_scheduled; /* a request may be able to proceed */
 
-    /* The feed; see feed.c. */
+    /* The watch that keeps the copy up to date; see feed.c. */
     struct kv_watch feed;
     struct kv_range page;
     struct buf page_key;
@@ -311,12 +333,13 @@ struct mirror {
     int64_t page_limit;
     int64_t load_revision;
     uint32_t load;
-    int64_t retry_ns; /* 0: no retry is scheduled */
+    /* When a failed load or watch is retried, or 0 if no retry is scheduled. */
+    int64_t retry_ns;
 
     /* Until this time, serializable reads do not fetch directory times. */
     int64_t times_ns;
 
-    /* Fields of progress.c. */
+    /* The following fields are maintained by progress.c. */
     int64_t same_until; /* no copied key has changed up to this revision */
     int64_t progress_revision, progress_ns;
     struct kv_range check;

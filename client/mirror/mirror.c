@@ -119,12 +119,14 @@ static void respond(struct mirror_request *req, enum status st)
         mirror_schedule(req->mirror);
         return;
     }
-    list_remove(&req->link); /* `done` must not find it in the list */
+    /* Unlink the request first, so that the `done` callback cannot find it. */
+    list_remove(&req->link);
     if (call != NULL) {
         call->status = st;
         call->header = req->mirror->header;
         if (mirror_is_stale(req->mirror)) {
-            /* m->header may already have the revision of an unfinished load. */
+            /* Report the copy's revision. m->header is not used, because it may
+             * already have the revision of an unfinished load. */
             call->header.revision = req->mirror->revision;
         }
         call->state = NULL;
@@ -197,8 +199,8 @@ static void wait_for(struct mirror_request *req, int64_t revision)
     mirror_schedule(req->mirror);
 }
 
-/* Reloads the copy, because a response contradicts it although there was no
- * gap. */
+/* Reads all keys again, because a response contradicts the local copy although
+ * the client has not reconnected. */
 static void distrust(struct mirror *m)
 {
     m->is_intact = false;
@@ -842,7 +844,8 @@ static void sync(struct mirror_request *req)
 static void run(struct mirror_request *req)
 {
     req->epoch = req->mirror->epoch;
-    hold_events(req, false); /* the feed resumes after this hook */
+    /* Event delivery resumes after this loop hook has returned. */
+    hold_events(req, false);
     if (req->done) {
         mirror_finish_write(req);
     } else if (req->has_failed) {

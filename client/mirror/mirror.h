@@ -48,7 +48,8 @@ struct mirror_options {
      * feed watches all keys. Borrowed until mirror_free(). */
     const struct kv_keys *keys;
     size_t keys_count;
-    /* The client that implements `remote`; NULL for a store without gaps. */
+    /* The client that implements the keystore `remote`, or NULL if that
+     * keystore never reconnects. */
     struct client *client;
     /* Makes the feed carry values, so that they can be read while no server is
      * reachable. Ignored with a cache, which fetches the values itself. */
@@ -76,7 +77,8 @@ struct mirror *mirror_new(struct loop *l, struct kv *remote,
 void mirror_stop(struct mirror *m);
 void mirror_free(struct mirror *m);
 
-/* Cancels first_revision, because a later one is about to be shown. */
+/* Makes the first load ignore mirror_options.first_revision, because the mount
+ * is about to show a later revision. */
 void mirror_skip_first_revision(struct mirror *m);
 
 struct kv *mirror_kv(struct mirror *m);

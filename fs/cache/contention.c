@@ -17,7 +17,8 @@
 #define HOLD_NS 10000000LL
 /* After a delay has reached HOLD_NS, no request is delayed for this long. */
 #define BACKOFF_NS 100000000LL
-#define FILES_MAX  16 /* see provoke_requests() */
+/* The most files whose attributes provoke_requests() invalidates. */
+#define FILES_MAX 16
 
 struct held {
     struct list link;

@@ -166,8 +166,8 @@ static bool is_finished(const struct fs_pin *p)
     return p->dropping && p->end_ns == 0 && p->fd < 0 && !is_in_use(p);
 }
 
-/* Queues the pin for the keeper if it is being dropped, gives jobs to idle
- * threads, and sets the pin's timer. */
+/* Advances a pin after a change: queues it for the keeper thread if it is to be
+ * closed, gives jobs to idle threads, and sets the pin's timer. */
 static void schedule(struct fs_pin *p)
 {
     struct fs_cache *cache = p->cache;
@@ -368,8 +368,8 @@ static void confirm(struct fs_pin *p)
     p->granting = false;
     set_end(p, fs_cache_now_ns() + p->term_ns + FS_CACHE_TICKS_NS);
     if (p->end_ns > p->limit_ns) {
-        /* The pinner was so slow that the lease would outlast the store's
-         * limit. */
+        /* The pinner thread was so slow that the kernel would cache the name
+         * for longer than the store allows. */
         (void)fs_pin_drop(p);
     } else {
         schedule(p);

@@ -21,11 +21,15 @@ struct fs_pin {
     struct omap_node by_key;
     struct buf key, name; /* the name ends in a NUL */
     struct list link;     /* in cache->pins */
-    struct list queued;   /* in a pinner queue, or the keeper's if `dropping` */
+    /* Links the pin into a queue of the pinner threads or, if `dropping` is
+     * set, of the keeper thread. */
+    struct list queued;
     struct list contended; /* in cache->contention.pins */
     struct fs_timer timer;
-    bool pinning; /* a pinner is working on it */
-    int fd;       /* in the threads' descriptor table; -1: none */
+    /* A pinner thread is opening the name. */
+    bool pinning;
+    /* The O_PATH descriptor in the threads' own descriptor table, or -1. */
+    int fd;
 
     /* The lease. The kernel keeps the name at least until `valid_ns` and at
      * most until `end_ns`, which is 0 if there is no lease. */
@@ -41,14 +45,17 @@ struct fs_pin {
     int64_t idle_ns; /* when to drop the pin if it has no lease or children */
     bool dropping;   /* its lease is to be revoked, its descriptor closed */
     bool urgent;     /* a change in the store waits for the drop */
-    bool blocks;     /* counted in cache->blocking */
+    /* A change waits for this lease, so it is counted in cache->blocking. */
+    bool blocks;
     bool revoke_failed;
 };
 
 /* Private to contention.c. */
 struct fs_contention {
-    struct list pins;     /* pins whose lease a pinner must retry */
-    uint32_t threads[64]; /* their requests wait until `pins` is empty */
+    struct list pins; /* pins whose lease a pinner must retry */
+    /* The IDs of the threads whose requests are delayed until `pins` is
+     * empty. */
+    uint32_t threads[64];
     size_t threads_count;
     struct list held;
     struct fs_timer timer;
@@ -67,7 +74,8 @@ struct fs_cache {
     struct list pins;
     size_t pins_count, pins_max;
     struct omap by_key; /* the pins whose inodes still have their names */
-    struct list wanted, urgent, unused; /* the queues of the threads */
+    /* The queues of pins that wait for a pinner thread or the keeper thread. */
+    struct list wanted, urgent, unused;
 
     struct fs_contention contention;
 

@@ -41,7 +41,8 @@ struct fs_cache_thread {
 };
 
 struct fs_cache_threads {
-    const char *root; /* fs_helpers_private_root() */
+    /* The path of the private mount, from fs_helpers_private_root(). */
+    const char *root;
     dev_t device;
     int reports[2]; /* a thread writes its index when it has finished a job */
     /* `started`: the keeper thread was created. `running`: all threads are

@@ -36,16 +36,20 @@
 #define POLL_NS   10000000LL
 
 struct fs_log {
-    struct kv_watch watch;    /* on the range from `key` to `end` */
-    struct kv_watch sentinel; /* see pause_watch() */
+    struct kv_watch watch; /* on the range from `key` to `end` */
+    /* A second watch, which detects a restore of the cluster while `watch` is
+     * paused. */
+    struct kv_watch sentinel;
     bool has_sentinel;
     struct buf key, end;
     struct fs *fs;
     fuse_ino_t id;
-    uint32_t opener;          /* thread group of the opening process */
-    struct fs_reader reader;  /* the opener's credentials */
-    struct fs_filter *filter; /* holds unchecked lines; NULL once stopped */
-    struct fs_vfile *file;    /* file->text holds the log from `offset` on */
+    uint32_t opener;         /* thread group of the opening process */
+    struct fs_reader reader; /* the opener's credentials */
+    /* Holds the lines that await their permission check. NULL once the log has
+     * stopped. */
+    struct fs_filter *filter;
+    struct fs_vfile *file; /* file->text holds the log from `offset` on */
     uint64_t offset;
     uint64_t counted; /* bytes counted in fs->logs_bytes */
     int64_t next;     /* the next revision to deliver */
@@ -414,7 +418,8 @@ static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
     struct kv_status status;
     kv_status(fs->kv, &status);
     if (l->filter != NULL) {
-        /* The size grows only as lines pass the filter. */
+        /* Check more lines first, because the size counts only lines that have
+         * passed the permission check. */
         fs_filter_run(l->filter, BATCH_MAX);
     }
     l->grows = true;

@@ -33,8 +33,11 @@ struct fs_filter {
     size_t wanted; /* bytes still to output; 0 if idle */
     enum status status;
 
-    /* The walk from the mount's root down to the first line's key. */
-    struct buf step; /* a directory's marker, and finally the key */
+    /* The state of the permission check, which walks from the mount's root down
+     * to the key of the first waiting line. */
+    /* The key being read: each directory's marker in turn, and finally the
+     * line's key. */
+    struct buf step;
     bool at_key;
     struct fs_request request;
     struct fs_present *present;

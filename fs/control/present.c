@@ -24,7 +24,9 @@ struct fs_present {
     struct fs *fs;
     const struct fs_reader *reader;
     void (*done)(void *arg, enum status st, enum fs_verdict verdict);
-    void *arg; /* NULL if freed while the request was in flight */
+    /* The callback's argument, or NULL if the checker was freed while its
+     * request was in flight. */
+    void *arg;
     struct fs_request request;
     enum { PIN, FOLLOW, PROBE, READ } state;
     int64_t then, now;

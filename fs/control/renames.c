@@ -17,8 +17,9 @@
 
 struct rename {
     int64_t revision;
-    size_t to_at, to_size; /* in fs_renames.targets */
-    bool is_tree;          /* everything below the name moved too */
+    /* The offset and size of the new name in fs_renames.targets. */
+    size_t to_at, to_size;
+    bool is_tree; /* everything below the name moved too */
 };
 
 struct old_name {
@@ -46,7 +47,7 @@ struct fs_renames {
     enum status failure;
     int64_t failed_until_ns;
 
-    /* See compare_states(). */
+    /* The request with which compare_states() checks the watch's progress. */
     struct fs_request request;
     int64_t polled, compared, compared_with, count;
 };
@@ -301,7 +302,8 @@ static void counted(struct fs_request *request, enum status st)
     } else if (st != ST_OK) {
         r->compared = 0;
     } else if (r->compared != r->last || result->items_count > 0) {
-        return; /* the watch has newer events, or is about to */
+        /* The watch has delivered newer events, or will deliver them soon. */
+        return;
     } else if (!request->range.spec.count_only) {
         r->count = result->count;
         count_keys(

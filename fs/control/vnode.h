@@ -23,7 +23,7 @@ enum fs_vkind {
     FS_V_HEALTH,   /* "ok", or a line for each problem */
     FS_V_LOCKS,    /* a line for each lock holder and waiter */
     FS_V_METRICS,  /* the same as /metrics */
-    FS_V_TXN,      /* fs/control/txn.h */
+    FS_V_TXN,      /* runs transactions; see txn.h */
     /* Implemented in lease_dir.c. The node IDs of the first two count from
      * FS_LEASES_ID_FIRST. */
     FS_V_LEASES,
@@ -101,7 +101,8 @@ struct fs_vnodes {
     struct hmap by_id, by_identity;
     struct fs_vnode_range {
         fuse_ino_t first;
-        uint64_t step; /* an ID is first + place * step */
+        /* The distance between node IDs: slot i has the ID first + i * step. */
+        uint64_t step;
         uint64_t place_last;
         struct list slots;
     } leases, past;
@@ -137,8 +138,9 @@ enum fs_vfile_type {
     FS_VFILE_TEXT,
     FS_VFILE_TXN,
     FS_VFILE_STREAM, /* read sequentially; offsets are ignored */
-    FS_VFILE_GRANT,  /* a stream that a write replaces */
-    FS_VFILE_VALUE,  /* a file in at/; counted in fs->past_bytes */
+    /* Like FS_VFILE_STREAM, but a write replaces its text (leases/grant). */
+    FS_VFILE_GRANT,
+    FS_VFILE_VALUE, /* a file in at/; counted in fs->past_bytes */
     FS_VFILE_LOG,
     FS_VFILE_LEASES /* leases/ itself; `text` is an array of lease IDs */
 };

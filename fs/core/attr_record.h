@@ -28,15 +28,17 @@ enum fs_raises {
     FS_RAISES_MODIFY = 2, /* the call set only mtime */
     FS_RAISES_ACCESS = 4, /* the call set only atime */
     FS_RAISES_CLOSE_WRITE = 8,
-    /* No events but those of the other flags, and CREATE for a new file.
-     * Without this flag, a new value implies MODIFY and CLOSE_WRITE. */
+    /* Raise only the events that the other flags select, plus CREATE for a new
+     * file. Without this flag, a new value also raises MODIFY and
+     * CLOSE_WRITE. */
     FS_RAISES_NOTHING = 16,
     FS_RAISES_ALL = 31,
 
     FS_RAISES_ONLY_CLOSE = FS_RAISES_NOTHING | FS_RAISES_CLOSE_WRITE
 };
 
-/* The events of a write that has these flags. */
+/* Returns the inotify events to raise for a write with these FS_RAISES_...
+ * flags. */
 static inline uint32_t fs_write_events(uint32_t raises)
 {
     return (raises & FS_RAISES_NOTHING) != 0

@@ -13,12 +13,14 @@ struct fs_request;
 
 /* A zeroed struct is an empty fence. */
 struct fs_fence {
-    /* Filled in by fs_hooks.note_locks. */
+    /* The locks under which the change is made, as recorded by
+     * fs_hooks.note_locks. */
     struct buf locks;
-    uint32_t thread; /* the last thread whose locks were noted */
+    /* The last thread whose locks were added to `locks`. */
+    uint32_t thread;
     uint32_t process;
-    /* fs_locks.grants and fs_locks.losses when the locks were noted. `grants`
-     * is 0 if they never were. */
+    /* The mount's counts of granted and lost locks (struct fs_locks) when
+     * `locks` was last filled in. `grants` is 0 if it was never filled in. */
     uint64_t grants;
     uint64_t losses;
     bool is_lost;
@@ -27,7 +29,8 @@ struct fs_fence {
      * fs_hooks.check_locks. */
     struct buf key;
     int64_t revision;
-    int64_t refused; /* `revision` of the last record found missing */
+    /* The revision of the last lock record that a transaction found missing. */
+    int64_t refused;
 
     /* A store user may not be allowed to read the lock record. The mount then
      * sends the change twice: as the user, only to have it authorized, and as

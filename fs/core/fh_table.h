@@ -10,7 +10,8 @@
 uint64_t fs_opened_add(struct fs *fs, void *thing);
 /* Adds an object under an unused number that the kernel already has. */
 void fs_opened_put(struct fs *fs, uint64_t number, void *thing);
-void fs_opened_remove(struct fs *fs, uint64_t number); /* accepts 0 */
+/* Releases a handle number. Does nothing if the number is 0. */
+void fs_opened_remove(struct fs *fs, uint64_t number);
 void fs_opened_fini(struct fs *fs);
 
 /* Returns NULL for 0, the number of an open that needs no state, and for a

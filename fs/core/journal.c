@@ -1,8 +1,9 @@
-/* The layout of the journal: a head, and then slots of fixed size classes.
+/* The journal consists of a header, followed by slots in fixed size classes.
  *
- * A record is never changed in place. Its successor goes to another slot, and
- * both name the commit at which that takes effect. Numbers are in the machine's
- * byte order, because the journal never leaves its memory. */
+ * A record is never changed in place. Its new version goes to another slot, and
+ * both slots store the number of the commit at which the new version replaces
+ * the old. Numbers are in native byte order, because the journal never leaves
+ * this machine. */
 
 #include "fs/core/journal.h"
 
@@ -16,24 +17,33 @@
 
 #include "lib/base/hash/crc32c.h"
 
-#define MAGIC         0x6c6e726aU
-#define LAYOUT        1
-#define FIRST_BYTES   65536
-#define SMALL_CLASSES 16 /* in steps of 32 bytes; the others double */
-#define PUNCHED_CLASS 26 /* from 1 MiB on, an unused slot takes no memory */
+#define MAGIC       0x6c6e726aU
+#define LAYOUT      1
+#define FIRST_BYTES 65536
+/* The first size classes grow in steps of 32 bytes. Each later class is twice
+ * as large as the previous one. */
+#define SMALL_CLASSES 16
+/* From this size class on (1 MiB), the memory of an unused slot is returned to
+ * the kernel. */
+#define PUNCHED_CLASS 26
 #define LOAD_ATTEMPTS 5
 
 struct head {
     uint32_t magic, layout;
     uint64_t committed; /* the number of the last commit */
     uint64_t used;      /* the offset after the last slot */
-    uint32_t writers;   /* processes so far */
-    uint32_t loads;     /* that have begun since one ended */
+    /* The number of processes that have written to the journal. */
+    uint32_t writers;
+    /* The number of attempts to load the journal since one last finished. */
+    uint32_t loads;
 };
 
 struct slot {
-    uint64_t first, end; /* the commits that have it; end 0: all from first */
-    uint64_t size;       /* of the record, which follows */
+    /* The record is valid from commit `first` until before commit `end`. `end`
+     * is 0 if it has not been replaced or removed. */
+    uint64_t first, end;
+    /* The size of the record that follows this header. */
+    uint64_t size;
     uint32_t sum;
     uint8_t size_class, kind;
 };
@@ -55,8 +65,9 @@ static uint64_t class_size(unsigned size_class)
                : UINT64_C(1024) << (size_class - SMALL_CLASSES);
 }
 
-/* A kill can come between any two stores, so the compiler must keep their
- * order. The next process starts too late to see a processor's reordering. */
+/* A compiler barrier. The process can be killed between any two writes to the
+ * journal, so they must stay in order. No CPU barrier is needed, because the
+ * next process reads the journal much later. */
 static void keep_order(void)
 {
     atomic_signal_fence(memory_order_seq_cst);
@@ -175,7 +186,8 @@ static void push(struct buf *offsets, uint64_t offset)
     memcpy(buf_extend(offsets, sizeof offset), &offset, sizeof offset);
 }
 
-/* Returns 0 if there is none. */
+/* Removes and returns the last offset in the list, or returns 0 if the list is
+ * empty. */
 static uint64_t pop(struct buf *offsets)
 {
     uint64_t offset = 0;
@@ -208,7 +220,8 @@ uint32_t fs_journal_begin(struct fs_journal *j, bool keeps)
 {
     for (uint64_t at = sizeof(struct head); at < head_of(j)->used;
          at += class_size(slot_at(j, at)->size_class)) {
-        /* This also undoes what a killed process had not committed. */
+        /* Free the slots without a committed record. That includes slots that a
+         * killed process wrote but did not commit. */
         if (!is_live(j, slot_at(j, at))) {
             release(j, at);
         } else if (keeps) {

@@ -10,14 +10,17 @@
 #include "fs/core/internal.h"
 #include "lib/base/codec.h"
 
-/* The numbers are stored. Records are loaded in this order. */
+/* The kinds of records, in the order in which they are loaded. The values are
+ * stored in the journal, so they must not change. */
 enum fs_journal_kind {
-    FS_JOURNAL_TERMS,    /* what the mount is, and what the kernel was told */
+    /* The mount's identity, and the parameters negotiated with the kernel. */
+    FS_JOURNAL_TERMS,
     FS_JOURNAL_STATE,    /* the whole handover state, after a clean stop */
     FS_JOURNAL_PROGRESS, /* the revision, and other counters */
     FS_JOURNAL_NODE,
     FS_JOURNAL_LOCAL, /* a local name, with its value (fs/core/local.h) */
-    FS_JOURNAL_HOLDS, /* all of them */
+    /* One record with all delayed renames (struct fs_hold). */
+    FS_JOURNAL_HOLDS,
     FS_JOURNAL_HANDLE,
     FS_JOURNAL_LISTING,
     FS_JOURNAL_LOCKS,
@@ -31,25 +34,29 @@ struct fs_journal {
     struct list changed[FS_JOURNAL_KINDS];
 
     /* Private to journal.c. */
-    int fd; /* borrowed */
+    int fd; /* the memfd, which the caller owns */
     uint8_t *map;
     size_t size;
     struct buf unused[FS_JOURNAL_CLASSES]; /* offsets of slots, by size class */
-    struct buf ending; /* those that become unused with the next commit */
+    /* The offsets of the slots that the next commit frees. */
+    struct buf ending;
 };
 
-/* Maps the memfd, and formats it if it is empty. It changes nothing else.
- *   ST_UNSUPPORTED  another version's layout;  ST_CORRUPT, ST_IO */
+/* Maps the memfd, and formats it if it is empty. Existing records are not
+ * changed. Returns ST_UNSUPPORTED if the journal has another version's layout,
+ * ST_CORRUPT if it is damaged, or ST_IO. */
 enum status fs_journal_open(int fd, struct fs_journal **ret,
                             struct fault *reterr) MUST_USE;
 void fs_journal_close(struct fs_journal *j); /* accepts NULL */
 
-/* Iterates over the committed records of a kind; *cursor starts as 0. The
- * reader of a damaged record has failed. */
+/* Iterates over the committed records of a kind; set *cursor to 0 before the
+ * first call. For a damaged record, the returned reader has its `failed` flag
+ * set. */
 bool fs_journal_next(const struct fs_journal *j, enum fs_journal_kind kind,
                      uint64_t *cursor, struct reader *ret);
-/* Brackets the loading of the records. A journal that has ended several
- * processes in between is refused, or it would end all later ones too. */
+/* Call these before and after loading the records. If several processes in a
+ * row have died while loading, the journal is refused, because it would crash
+ * every later process too. */
 void fs_journal_load_begin(struct fs_journal *j);
 void fs_journal_load_end(struct fs_journal *j);
 
@@ -63,7 +70,8 @@ void fs_journal_put(struct fs_journal *j, enum fs_journal_kind kind,
 void fs_journal_commit(struct fs_journal *j);
 bool fs_journal_is_valid(const struct fs_journal *j);
 
-/* The object has changed, or is about to. */
+/* Marks the object's record as outdated, so that the next commit saves it
+ * again. */
 static inline void fs_journal_touch(struct fs *fs, enum fs_journal_kind kind,
                                     struct fs_journal_entry *e)
 {
@@ -72,7 +80,7 @@ static inline void fs_journal_touch(struct fs *fs, enum fs_journal_kind kind,
     }
 }
 
-/* The object is about to be freed. */
+/* Removes the object's record. Call it before freeing the object. */
 static inline void fs_journal_forget(struct fs *fs, struct fs_journal_entry *e)
 {
     if (fs->journal != NULL) {

@@ -54,8 +54,8 @@ bool fs_key_is_directory(const struct fs *fs, struct bytes key)
     return is;
 }
 
-/* An empty new file under a key that has a hold (local.h) is local too, because
- * its contents are about to be written. */
+/* An empty new file also stays local if the key's rename to a backup name is
+ * being delayed (local.h), because an editor is about to write its contents. */
 bool fs_local_takes(const struct fs *fs, struct bytes key, uint64_t size)
 {
     struct kv_item item;
@@ -291,8 +291,8 @@ void fs_hold_translate(const struct fs *fs, struct kv_compare *c)
     if (h != NULL && !compare_holds_absent(c)) {
         decide(c, false);
     } else if (h != NULL) {
-        /* The compare holds if the key is unchanged since the hold began, or
-         * was deleted. */
+        /* Make the compare succeed if the key was deleted, or is unchanged
+         * since its rename was delayed. */
         *c = (struct kv_compare){.keys = c->keys,
                                  .target = KV_COMPARE_MOD,
                                  .result = KV_COMPARE_LESS,

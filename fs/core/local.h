@@ -28,11 +28,14 @@
 struct fs_local {
     struct omap_node by_key;
     struct fs_journal_entry journal;
-    struct fs_node *node; /* held */
-    struct kv_item item;  /* borrows from the inode and from the next two */
+    struct fs_node *node; /* a counted reference */
+    /* Points into the inode and into the next two fields, and owns no
+     * memory. */
+    struct kv_item item;
     struct payload *value;
     struct buf attrs;
-    uint64_t cost; /* counted against temp_max */
+    /* The bytes that count against the mount option temp_max. */
+    uint64_t cost;
     /* The number of puts of this file in flight. Changes to the file must wait
      * for them. */
     uint32_t copies;
@@ -93,14 +96,14 @@ void fs_locals_fini(struct fs *fs);
  * will not record. See fs_past_is_closed(). */
 void fs_note_lost_mode(struct fs *fs, const struct kv_item *item);
 
-/* The journal's record of the holds is outdated. */
+/* Marks the journal's record of the delayed renames as outdated. */
 static inline void fs_holds_touch(struct fs *fs)
 {
     fs_journal_touch(fs, FS_JOURNAL_HOLDS, &fs->local.journal);
 }
 
 struct fs_hold *fs_hold_find(const struct fs *fs, struct bytes key);
-/* Adds a hold, which the caller fills in. */
+/* Adds an empty entry for a delayed rename, which the caller fills in. */
 struct fs_hold *fs_hold_add(struct fs *fs);
 void fs_hold_remove(struct fs *fs, struct fs_hold *h);
 /* Sets the time at which the hold's delayed rename is committed. */

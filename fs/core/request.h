@@ -42,15 +42,20 @@ struct fs_request {
     enum fs_request_type type;
     struct kv_caller caller; /* storage for call.caller */
     struct fs_guard guard;   /* used only for a transaction */
-    struct fs_fence *fence;  /* wraps the transaction in flight; or NULL */
+    /* The lock check that was added to the transaction in flight, or NULL. */
+    struct fs_fence *fence;
 
     struct fs *fs;
-    struct kv *kv; /* fs->kv, unless the owner changes it while idle */
+    /* The keystore that receives the request: fs->kv, unless the owner has set
+     * another between requests. */
+    struct kv *kv;
     const struct fs_request_ops *ops;
     bool sent;
-    enum status canceled; /* the reason; ST_OK: not canceled */
-    int64_t deadline_ns;  /* if 0, only call.timeout_ms applies */
-    uint32_t progress;    /* call.progress when the deadline was set */
+    /* Why the request was canceled, or ST_OK if it was not. */
+    enum status canceled;
+    int64_t deadline_ns; /* if 0, only call.timeout_ms applies */
+    /* The value of call.progress when the deadline was set. */
+    uint32_t progress;
     struct fs_timer deadline, retry;
 };
 

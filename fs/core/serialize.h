@@ -17,21 +17,27 @@
  * from that version on. All versions are read, and the newest is written.
  * Release 0.3.0 reads up to version 4, so a higher version prevents a reload
  * back to that release. */
-#define FS_CARRY_VERSION_MIN   2 /* 0.2.0 */
-#define FS_CARRY_WRITTEN_TIMES 3 /* fs_node.written_ns */
-#define FS_CARRY_END_REASONS   3 /* fs_node.state, .last_value; fs_op.raises */
-#define FS_CARRY_LOCAL_NAMES   4 /* fs/core/local.h */
-#define FS_CARRY_STALE         4 /* fs.stale_since_s */
-#define FS_CARRY_VERSION_MAX   4
+#define FS_CARRY_VERSION_MIN 2 /* written by release 0.2.0 */
+/* The version that added fs_node.written_ns. */
+#define FS_CARRY_WRITTEN_TIMES 3
+/* The version that added fs_node.state, fs_node.last_value and fs_op.raises. */
+#define FS_CARRY_END_REASONS 3
+/* The version that added local names (fs/core/local.h). */
+#define FS_CARRY_LOCAL_NAMES 4
+/* The version that added fs.stale_since_s. */
+#define FS_CARRY_STALE       4
+#define FS_CARRY_VERSION_MAX 4
 
 struct fs_carry {
     struct fs *fs;
     uint32_t version;
     bool loads;
-    bool is_journal;    /* one object at a time */
-    struct buf ops;     /* struct fs_op *: those that are loaded so far */
-    struct buf *to;     /* writing */
-    struct reader from; /* reading */
+    /* The data is one object's journal record, not a whole handover state. */
+    bool is_journal;
+    /* The replays that are loaded so far, as an array of struct fs_op *. */
+    struct buf ops;
+    struct buf *to;     /* the output, when saving */
+    struct reader from; /* the input, when loading */
 
     /* A payload with several references is written once. */
     struct hmap payloads_seen;
@@ -78,19 +84,22 @@ void fs_carry_held(struct fs_carry *c, struct fs_node **n);
 
 /* --- the state of each module --- */
 
-void fs_nodes_carry(struct fs_carry *c);       /* inode.c; before the others */
-void fs_handles_carry(struct fs_carry *c);     /* handover_files.c */
-void fs_listings_carry(struct fs_carry *c);    /* listing.c */
-void fs_inheritance_carry(struct fs_carry *c); /* lease_inherit.c */
-void fs_coherence_carry(struct fs_carry *c);   /* coherence.c */
-void fs_locks_carry(struct fs_carry *c);       /* session.c */
-void fs_ops_carry(struct fs_carry *c);         /* replay_handover.c */
-void fs_control_carry(struct fs_carry *c);     /* open_file.c */
-void fs_locals_carry(struct fs_carry *c);      /* local_handover.c */
+/* Each of these saves or restores the state of one module. The inodes must come
+ * first, because the other modules refer to them. */
+void fs_nodes_carry(struct fs_carry *c);
+void fs_handles_carry(struct fs_carry *c);
+void fs_listings_carry(struct fs_carry *c);
+void fs_inheritance_carry(struct fs_carry *c);
+void fs_coherence_carry(struct fs_carry *c);
+void fs_locks_carry(struct fs_carry *c);
+void fs_ops_carry(struct fs_carry *c);
+void fs_control_carry(struct fs_carry *c);
+void fs_locals_carry(struct fs_carry *c);
 
 /* --- records of the journal (fs/recovery.c) --- */
 
-/* An object that needs no record saves nothing. */
+/* These functions save and load the journal record of a single object. They
+ * write nothing if the object needs no record. */
 struct fs_handle;
 struct fs_listing;
 struct fs_local;
@@ -98,7 +107,8 @@ struct fs_locked;
 struct fs_op;
 void fs_node_save(struct fs_carry *c, struct fs_node *n);
 void fs_node_load(struct fs_carry *c);
-/* Reads the same record again, once all inodes are loaded. */
+/* Reads an inode's journal record a second time, once all inodes are loaded, to
+ * restore its references to other inodes. */
 void fs_node_load_references(struct fs_carry *c);
 void fs_local_save(struct fs_carry *c, const struct fs_local *l);
 void fs_local_load(struct fs_carry *c);

@@ -5,8 +5,9 @@
 #include "fs/core/path.h"
 
 /* docs/reference/MOUNT-OPTIONS.md has the same list. */
+/* Editors' backups; many other programs. */
 static const char defaults[] =
-    "*~:*.tmp:"                       /* backups, and many programs */
+    "*~:*.tmp:"
     ".*.sw?:.*.swpx:4913:"            /* vim; nano's lock file */
     ".#*:#*#:tmp??????:"              /* emacs */
     "sed??????:XX??????:.*.??????:"   /* sed, perl, rsync */

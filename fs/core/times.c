@@ -118,7 +118,8 @@ uint32_t fs_raises_of_write(const struct kv_item *item)
     if (item->version == 1 && item->value_size == 0) {
         return raises;
     }
-    /* A change without events does not say whether the file is open. */
+    /* Report "unknown" for a change that raises no events, because it does not
+     * show whether a writer still has the file open. */
     return raises == FS_RAISES_NOTHING ? 0 : raises | FS_RAISES_MODIFY;
 }
 

@@ -27,8 +27,9 @@ void fs_times_resolve(const struct kv_item *item, struct fs_record *r);
 /* Returns the enum fs_raises bits of the call that wrote this version of the
  * key, or 0 if they are unknown. */
 uint32_t fs_raises_of(const struct kv_item *item);
-/* The same for a version that this mount sees as a new file or a new value. It
- * may stand for several revisions, if the mount catches up without history. */
+/* Like fs_raises_of(), for a version that this mount sees as a new file or a
+ * new value. That version may stand for several revisions, if the mount has
+ * caught up without the history. */
 uint32_t fs_raises_of_write(const struct kv_item *item);
 
 /* Prepares `r` as the attribute record of the inode's next version, with the

@@ -11,7 +11,8 @@ bool fs_xattrs_next(struct reader *r, struct fs_xattr *ret)
     const uint64_t size = read_varint(r);
     ret->removed = size == 0;
     ret->value = size > r->left.size + 1
-                     ? read_bytes(r, SIZE_MAX) /* fails the reader */
+                     /* An impossible size marks the reader as failed. */
+                     ? read_bytes(r, SIZE_MAX)
                      : read_bytes(r, ret->removed ? 0 : (size_t)size - 1);
     return reader_ok(r);
 }

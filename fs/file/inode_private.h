@@ -6,8 +6,10 @@
 
 struct fs_file_part {
     struct fs_handle *latest; /* the handle that last got a value, or NULL */
-    uint64_t rewritten; /* fs->uses when this mount last replaced its value */
-    bool stale_pages;   /* the kernel has cached pages of another value */
+    /* The value of the counter fs->uses when this mount last replaced the
+     * file's value. */
+    uint64_t rewritten;
+    bool stale_pages; /* the kernel has cached pages of another value */
     /* The lease that a new file inherits from the previous file of that name,
      * or NULL. */
     struct fs_inheritance *inherited;

@@ -49,8 +49,9 @@ struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread)
     }
     const struct fs_system *system = &first->fs->system;
     if (thread == 0) {
-        /* The caller is unknown. Guess only if the file was empty, so that a
-         * wrong guess cannot damage a value. */
+        /* The calling process is unknown. Assume that it owns the first write
+         * buffer only if the file was empty, so that a wrong guess cannot
+         * damage a value. */
         return first->had == 0 && has_user(first, 0) ? first : NULL;
     }
     uint32_t group = system->thread_group(thread);
@@ -519,7 +520,8 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
     CARRY(c, w->base_revision);
     CARRY(c, w->rebased);
     CARRY(c, w->had);
-    /* In this field 0.3.0 writes 0, and 0.2.0 wrote something else. */
+    /* Release 0.3.0 writes 0 in this field, and 0.2.0 used it for another
+     * purpose. */
     CARRY(c, w->given.raises);
     if (c->version == FS_CARRY_VERSION_MIN) {
         w->given.raises = 0;

@@ -134,7 +134,7 @@ void fs_lock_reply_granted(struct fs_call *c)
         list_each (at, &fs->replay->busy) {
             scan(fs, fs_replay_directory(at));
         }
-        /* Signals do not interrupt a call of this kind. */
+        /* Treat the call like a close, so that no signal interrupts it. */
         c->kind = FS_CALL_CLOSES;
         fs_timer_stop(fs, &c->request.deadline);
         a->replays = fs->locks->scanned = fs->replay->added;

@@ -13,16 +13,21 @@
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
 
-#define IDLE_GRANTS_MAX 1024 /* new grants between cleanups */
+/* Idle grants are freed after this many new grants. */
+#define IDLE_GRANTS_MAX 1024
 
 struct fs_grant {
     struct list link;
-    uint32_t process;               /* thread group */
+    /* The ID of the process that requested the lock. */
+    uint32_t process;
     uint32_t holders[FS_USERS_MAX]; /* holders[0] is `process` */
     size_t holders_count;
-    uint64_t locked;   /* the locked inode's ID; 0 after the unlock */
-    uint64_t sequence; /* fs->uses at the grant; the lock covers later writes */
-    bool holds;        /* used only in forget_idle() */
+    uint64_t locked; /* the locked inode's ID; 0 after the unlock */
+    /* The value of the counter fs->uses at the grant. The lock covers the
+     * writes with a higher count. */
+    uint64_t sequence;
+    /* A temporary mark of forget_idle(): the lock is still held. */
+    bool holds;
 };
 
 static struct fs_grant *find(const struct fs *fs, uint32_t process)

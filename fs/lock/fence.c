@@ -13,22 +13,26 @@
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
 
-#define DESCRIPTORS_BUDGET 512 /* system calls */
+/* The most system calls spent on reading a process's descriptors. */
+#define DESCRIPTORS_BUDGET 512
 
-/* An entry of fs_fence.locks. */
+/* One lock under which a change is made; an element of fs_fence.locks. */
 struct noted {
     uint64_t file;
-    int64_t revision;         /* create revision of the lock record */
-    uint32_t process, opener; /* the holders */
+    int64_t revision; /* create revision of the lock record */
+    /* The process that took the lock, and the one that opened the file. */
+    uint32_t process, opener;
 };
 
 /* A process that is being checked, with cached results from /proc. */
 struct subject {
     struct fs *fs;
     uint32_t uid, process;
-    uint32_t waits;       /* its thread that waits for our reply, or 0 */
-    struct buf lineage;   /* the process and its ancestors; read lazily */
-    struct buf sightings; /* the cache for fs_file.seen */
+    /* The thread of this process that waits for a FUSE reply, or 0. */
+    uint32_t waits;
+    struct buf lineage; /* the process and its ancestors; read lazily */
+    /* Caches the process's descriptors between searches (fs_file.seen). */
+    struct buf sightings;
 };
 
 static void subject_fini(struct subject *s)
@@ -269,7 +273,8 @@ enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f)
             held = &all[i];
             f->is_lost |= held->revision == f->refused;
             /* The lock is no longer held. If this mount has lost any lock since
-             * it was noted, assume that it was lost rather than released. */
+             * this one was added to the fence, assume that it was lost rather
+             * than released. */
         } else {
             f->is_lost |= f->losses != locks->losses;
         }

@@ -335,8 +335,9 @@ static void test(struct fs_locked *l, struct fs_lock_request *a,
     conclude(a, 0, over);
 }
 
-/* Decides requests locally, while this mount's lock record is marked `all`.
- * Returns false if the remaining requests must go through the store. */
+/* Decides lock requests without the store, which is allowed while no other
+ * mount uses the file's locks (l->all). Returns false if the remaining requests
+ * must go through the store. */
 static bool decide(struct fs_locked *l, struct list *over)
 {
     for (bool more = true; more;) {

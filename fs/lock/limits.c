@@ -15,8 +15,8 @@ struct fs_lock_user {
     struct list link; /* in fs_locks.users */
     uint32_t uid;
     size_t requests, reader_requests;
-    /* The rate limit's clock: each commit of the user moves it further into the
-     * future. */
+    /* The time until which the user's rate limit is used up. Each commit for
+     * the user moves it further into the future. */
     int64_t paid_ns;
     struct list delayed;
     struct fs_timer timer;
@@ -189,8 +189,8 @@ bool fs_lock_has_room(const struct fs_locked *l,
     if (growth <= 0) {
         return true;
     }
-    /* The limits are checked for the last new range, so the new ranges before
-     * it count as existing. */
+    /* The limits are checked as if only the last new range were being added, so
+     * count the other new ranges as already locked. */
     const size_t others = (size_t)growth - 1;
     size_t own = others;
     for (size_t i = 0; i < held->count; i++) {

@@ -9,12 +9,16 @@
 
 #include "fs/lock/state.h"
 
-#define FS_LOCK_REQUESTS_POOL 3072 /* three quarters of FS_CALLS_MAX */
+/* The most pending lock requests of a mount: three quarters of FS_CALLS_MAX. */
+#define FS_LOCK_REQUESTS_POOL 3072
 #define FS_LOCK_RANGES_POOL   12288
 
 #define FS_LOCK_READER_REQUESTS 256
-#define FS_LOCK_READER_RANGES   512        /* in one file */
-#define FS_LOCK_READER_BYTES    (1U << 20) /* in all lock records together */
+/* The most ranges that a user without write permission may lock in one file. */
+#define FS_LOCK_READER_RANGES 512
+/* The most bytes that the locks of a user without write permission may take in
+ * all lock records together. */
+#define FS_LOCK_READER_BYTES (1U << 20)
 
 /* The rate limit for readers (users who may not write the file). Each commit is
  * charged FS_LOCK_COMMIT_NS, and as much again for each FS_LOCK_COMMIT_BYTES of

@@ -81,7 +81,8 @@ static void concluded(struct fs_call *c)
     const struct fs_lock_request a = *request_of(c);
     if (a.close != NULL && (a.releases || c->op.settle.status == ST_OK)) {
         const fuse_req_t req = c->req;
-        fs_call_replied(c); /* a.close() replies */
+        /* The close handler sends the reply. */
+        fs_call_replied(c);
         a.close(req, a.handle);
     } else if (a.close != NULL ||
                (a.error == 0 &&
@@ -224,7 +225,8 @@ static void made(struct fs_call *c)
     struct fs_locked *l = file_of(c->fs, c->node);
     const bool unlocks = a->action == FS_LOCK_UNLOCK;
     if (a->handle->node->state == FS_NODE_NEW && c->outcome != ST_OK) {
-        /* EAGAIN would mean that the file is locked. */
+        /* Do not report overload as EAGAIN, which would tell the program that
+         * the file is locked. */
         c->outcome == ST_TOO_MANY ? fs_reply_errno(c, ENOLCK)
                                   : fs_reply_status(c, c->outcome);
     } else if (!unlocks && fs_lock_is_lost(a->handle)) {
@@ -276,7 +278,7 @@ static struct fs_call *begin(fuse_req_t req, const struct fuse_file_info *file,
         return NULL;
     }
     if (sleeps || action == FS_LOCK_UNLOCK) {
-        /* Neither needs a deadline timer: a blocking request may wait forever,
+        /* Stop the deadline timer: a blocking lock request may wait forever,
          * and an unlock always completes. */
         fs_timer_stop(fs, &c->request.deadline);
     }

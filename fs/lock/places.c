@@ -8,7 +8,8 @@
 #include "fs/lock/limits.h"
 
 #define PLACE_NS 10000000000LL /* how long a place is kept */
-#define CARRIED  64            /* fixed number of places in a handover */
+/* The number of queue positions that a handover saves. */
+#define CARRIED 64
 
 struct place {
     struct list link;

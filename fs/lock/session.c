@@ -473,7 +473,8 @@ static void leased(struct fs_request *request, enum status st)
         }
         schedule_all(fs);
     } else if (s->lease.lease.op == KV_LEASE_REVOKE) {
-        fs_lock_session_is_lost(fs); /* no lock was held */
+        /* No lock was held, so no program is affected. */
+        fs_lock_session_is_lost(fs);
         return;
     } else if (r->ttl_s > 0) {
         s->renewed_ns = s->leases_ns;
@@ -672,7 +673,8 @@ void fs_locked_save(struct fs_carry *c, struct fs_locked *l)
     }
 }
 
-/* A lock whose handle was being released would otherwise never end. */
+/* Drops the restored locks whose handles no longer exist. No RELEASE will
+ * arrive for them, so they would otherwise be held forever. */
 static void drop_released(const struct fs *fs, struct fs_lock_table *t)
 {
     for (size_t i = 0; i < t->count;) {
@@ -696,7 +698,8 @@ void fs_locked_load(struct fs_carry *c)
     c->fs->locks->may_have_lost = true;
 }
 
-/* The dead process's records stay until its lease expires. */
+/* The crashed process's lock records stay in the store until its lease
+ * expires. */
 void fs_locks_lose_loaded(struct fs *fs)
 {
     find_inodes(fs);

@@ -28,8 +28,8 @@
 #define FS_LOCK_GRACE_NS 50000000LL
 /* How long a request defers to an earlier waiter on another mount. */
 #define FS_LOCK_DEFER_NS 1000000000LL
-/* After another mount has changed its lock record, this mount does not mark its
- * own record `all` for this long. */
+/* After another mount has changed its lock record, this mount waits this long
+ * before it grants the file's locks without the store again. */
 #define FS_LOCK_SHARED_NS 2000000000LL
 #define FS_LOCK_IDLE_NS   3000000000LL
 /* The most ancestors of a process that are examined. The limit guards against
@@ -46,33 +46,43 @@ enum fs_lock_action {
     FS_LOCK_TOKEN /* commits a fencing token (token.c) */
 };
 
-/* A lock request. It is c->kept of its call, and ends with that call. */
+/* A lock request. Its call owns it (fs_call.kept) and frees it when the call
+ * ends. */
 struct fs_lock_request {
     struct fs *fs;
     struct fs_call *call;
     struct fs_handle *handle;
     struct fs_lock lock;
     enum fs_lock_action action;
-    bool sleeps;               /* it blocks until it is granted */
-    uint32_t thread;           /* the caller; 0 in another pid namespace */
-    uint32_t opener;           /* the process that opened the file */
-    struct fs_lock_user *user; /* whose limits it counts against, or NULL */
+    /* The request blocks until it is granted. */
+    bool sleeps;
+    /* The calling thread, or 0 if it is in another pid namespace. */
+    uint32_t thread;
+    uint32_t opener; /* the process that opened the file */
+    /* The user whose limits the request counts against, or NULL. */
+    struct fs_lock_user *user;
 
-    struct fs_locked *file; /* the file in whose queue it is, or NULL */
-    uint64_t number;        /* fs_lock_number() of the file */
-    uint64_t order;         /* order of arrival on this mount */
-    bool in_txn;            /* decided by the transaction in flight */
-    bool recorded;          /* this mount's lock record lists it as a waiter */
-    int64_t revision;       /* the revision that recorded it; 0 if unknown */
+    /* The file in whose queue the request waits, or NULL. */
+    struct fs_locked *file;
+    uint64_t number; /* fs_lock_number() of the file */
+    uint64_t order;  /* order of arrival on this mount */
+    bool in_txn;     /* decided by the transaction in flight */
+    bool recorded;   /* this mount's lock record lists it as a waiter */
+    /* The revision that added the request to the lock record, or 0 if that is
+     * unknown. */
+    int64_t revision;
     bool confirmed; /* other mounts' lock records are known to be current */
-    bool checked;   /* it has been checked for a deadlock */
-    int error;      /* the outcome: 0 or an errno */
-    bool found;     /* for F_GETLK: `lock` is a conflicting lock */
+    /* The request has been checked for a deadlock. */
+    bool checked;
+    int error;  /* the outcome: 0 or an errno */
+    bool found; /* for F_GETLK: `lock` is a conflicting lock */
     int64_t defers_until_ns;
     int64_t grace_until_ns; /* when a non-blocking flock() gives up */
     struct fs_timer grace_timer;
 
-    /* After the grant, the reply waits for replays up to this number. */
+    /* After the grant, the reply waits until the kernel has been told of
+     * earlier remote changes. This is the sequence number (fs_op.added) of the
+     * last replay to wait for. */
     uint64_t replays;
     int64_t replays_until_ns;
     struct fs_timer recheck;
@@ -89,18 +99,21 @@ struct fs_lock_other {
     struct fs_lock_record record;
     struct buf name;
     int64_t mod_revision;
-    bool is_partial; /* the value is not fetched yet, so `all` is assumed */
+    /* The record's value is not fetched yet. Until it is, assume that the other
+     * mount may hold any lock on the file. */
+    bool is_partial;
 };
 
 /* A file on which there are locks. */
 struct fs_locked {
     struct hmap_node by_number;
     struct fs_journal_entry journal;
-    struct list link, changed_link; /* in fs_locks */
+    /* Links for the lists fs_locks.all and fs_locks.changed. */
+    struct list link, changed_link;
     struct fs *fs;
     uint64_t number; /* the file's st_ino */
     struct buf name; /* its key when it was last locked */
-    int64_t seen;    /* a revision at which it had that key */
+    int64_t seen;    /* a revision at which the file's key was `name` */
 
     struct fs_lock_table own;  /* locks held on this mount */
     struct fs_lock_table lost; /* locks that were lost with the lease */
@@ -115,17 +128,25 @@ struct fs_locked {
 
     /* This mount's lock record. */
     int64_t mod_revision, create_revision; /* 0 if there is no record */
-    bool all;                              /* the record is marked `all` */
-    bool dirty;                            /* the record must be rewritten */
-    bool unwritten;  /* `own` has unrecorded changes, which `all` allows */
-    bool must_write; /* write or delete the record, even with `all` */
+    /* The record says that no other mount uses the file's locks, so this mount
+     * grants them without the store. */
+    bool all;
+    bool dirty; /* the record must be rewritten */
+    /* `own` has changes that were made without the store, and are not in the
+     * record. */
+    bool unwritten;
+    /* The record must be written or deleted, even if the mount could grant
+     * locks without the store. */
+    bool must_write;
     int64_t used_ns, shared_until_ns;
     size_t accepted_size; /* the largest value that the store accepted */
 
     /* The transaction that changes the lock record. */
     struct fs_request request; /* a retry calls fs_lock_process() */
     bool writes_all;
-    bool voided; /* ignore its outcome: the lease was lost */
+    /* Ignore the transaction's outcome, because the lease was lost
+     * meanwhile. */
+    bool voided;
     bool probes; /* the server may be hiding lock records (fs-L6) */
     struct kv_compare compares[2];
     struct kv_op change;
@@ -138,7 +159,8 @@ struct fs_locks {
     struct list all;     /* the same files, as a list */
     struct list changed; /* files scheduled for fs_lock_process() */
     size_t waiters_count;
-    struct list users;     /* see fs/lock/limits.c */
+    /* The usage of each local user, for the limits of fs/lock/limits.c. */
+    struct list users;
     size_t requests_count; /* pending requests of all users */
     size_t killed_count;   /* processes killed by lost_locks=kill */
     uint64_t arrivals;
@@ -146,23 +168,28 @@ struct fs_locks {
      * were lost. */
     uint64_t grants, losses;
     bool may_have_lost; /* false if no file has lost locks */
-    size_t grants_kept; /* grants left by the last forget_idle() */
+    /* The number of grants that remained after idle ones were last freed. */
+    size_t grants_kept;
     struct list places; /* interrupted waiters' queue positions, oldest first */
     size_t places_count;
 
-    /* fs/lock/cached_names.c */
-    uint64_t scanned; /* replays up to this number were scanned */
+    /* The following fields are maintained by cached_names.c. */
+    /* The sequence number (fs_op.added) of the last replay that was checked for
+     * a grant. */
+    uint64_t scanned;
     struct buf awaited;
 
-    /* fs/lock/session.c */
+    /* The following fields are maintained by session.c. */
     struct kv_watch watch;
     struct fs_request load, lease;
-    struct fs_request fetch; /* reads a lock record's omitted value */
+    /* Fetches a lock record whose value was too large for its watch event. */
+    struct fs_request fetch;
     struct buf fetch_key;
     bool watches, loaded;
-    struct list awaiting; /* calls that wait for the load */
-    int64_t leases_ns;    /* when the lease request was sent */
-    uint64_t session;     /* the lease ID, or 0 */
+    /* Calls that wait until the lock records are loaded. */
+    struct list awaiting;
+    int64_t leases_ns; /* when the lease request was sent */
+    uint64_t session;  /* the lease ID, or 0 */
     int64_t renewed_ns;
     int64_t lasts_ns;
     struct fs_timer renew, process_timer, deadlock_timer;
@@ -186,7 +213,8 @@ static inline bool fs_locks_are_scoped(const struct fs *fs)
            !bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"));
 }
 
-/* Its locks have changed, so its record in the journal is outdated. */
+/* Marks the file's journal record as outdated. Call it when the file's locks
+ * change. */
 static inline void fs_locked_touch(struct fs_locked *l)
 {
     fs_journal_touch(l->fs, FS_JOURNAL_LOCKS, &l->journal);
@@ -202,14 +230,14 @@ static inline struct fs_lock_other *fs_lock_other_at(struct list *at)
     return container_of(at, struct fs_lock_other, link);
 }
 
-/* fs/lock/cached_names.c */
+/* --- Defined in cached_names.c --- */
 
 /* Replies to a granted request once the kernel's cache reflects all earlier
  * changes. The lock is already held, so the call succeeds even if the wait
  * times out. */
 void fs_lock_reply_granted(struct fs_call *c);
 
-/* fs/lock/coherence.c */
+/* --- Defined in coherence.c --- */
 
 /* Called when `process` was granted a lock on `locked`. `process` is a thread
  * ID from a request, or 0 in another pid namespace. The open files of that
@@ -224,14 +252,14 @@ void fs_coherence_renew(struct fs *fs, struct fs_node *locked,
  * c->op.settle.status, unless the call has ended early. */
 void fs_coherence_settle(struct fs_call *c, uint32_t process, fs_step *next);
 
-/* fs/lock/deadlock.c */
+/* --- Defined in deadlock.c --- */
 
 /* Whether the holders of conflicting locks wait, directly or indirectly, for a
  * lock of this request's owner. */
 bool fs_lock_would_deadlock(struct fs_locked *l,
                             const struct fs_lock_request *a);
 
-/* fs/lock/grant.c */
+/* --- Defined in grant.c --- */
 
 /* Returns the file with that number, and creates it if it is unknown. */
 struct fs_locked *fs_locked_of(struct fs *fs, uint64_t number);
@@ -253,7 +281,7 @@ bool fs_lock_break_deadlock(struct fs *fs);
 void fs_lock_other_free(struct fs_lock_other *o);
 void fs_locked_forget_others(struct fs_locked *l);
 
-/* fs/lock/lock.c */
+/* --- Defined in lock.c --- */
 /* Adds the call to its file's queue. If the request releases a lock, the caller
  * must have removed that lock from the file's table already. */
 void fs_lock_enqueue(struct fs_call *c);
@@ -261,15 +289,15 @@ void fs_lock_enqueue(struct fs_call *c);
  * file's locks are held. fs_lock_token_made() receives the revision. */
 void fs_lock_enqueue_token(struct fs_call *c);
 
-/* fs/lock/kill.c */
+/* --- Defined in kill.c --- */
 void fs_lock_kill_holders(struct fs *fs);
 
-/* fs/lock/fence.c */
+/* --- Defined in fence.c --- */
 /* Whether the fence includes a lock that the process `holder` took, or opened
  * the file for. */
 bool fs_lock_is_noted(const struct fs_fence *f, uint32_t holder);
 
-/* fs/lock/places.c */
+/* --- Defined in places.c --- */
 void fs_lock_keep_place(const struct fs_lock_request *a);
 /* Returns the queue position that the request had before a signal interrupted
  * it, or else a new position at the end. */
@@ -277,10 +305,10 @@ uint64_t fs_lock_place_of(const struct fs_lock_request *a);
 void fs_lock_places_carry(struct fs_carry *c);
 void fs_lock_places_free(struct fs_locks *s);
 
-/* fs/lock/token.c */
+/* --- Defined in token.c --- */
 void fs_lock_token_made(struct fs_call *c, int64_t revision);
 
-/* fs/lock/session.c */
+/* --- Defined in session.c --- */
 
 /* Whether the session is ready for lock requests. If not, starts it; all files
  * are processed once it is ready. */

@@ -24,16 +24,18 @@ enum fs_lock_kind {
 struct fs_lock {
     enum fs_lock_kind kind;
     bool exclusive;
-    bool is_reader;    /* its user may not write the file */
-    uint32_t uid;      /* the requesting user; FS_LOCK_NO_USER after a reload */
-    uint32_t process;  /* the thread group of `pid`; 0 if not local */
-    uint32_t pid;      /* the thread that requested it */
-    uint32_t opener;   /* the file's opener; 0 if not local */
-    uint64_t mount;    /* the owner's lock session; 0 for this mount */
-    uint64_t owner;    /* the kernel's lock owner ID */
-    uint64_t handle;   /* the file handle of the request */
-    uint64_t inode;    /* that handle's inode */
-    uint32_t stranger; /* the last process found not to share the handle */
+    bool is_reader; /* its user may not write the file */
+    uint32_t uid;   /* the requesting user; FS_LOCK_NO_USER after a reload */
+    /* The process that thread `pid` belongs to; 0 for another mount's lock. */
+    uint32_t process;
+    uint32_t pid; /* the thread that requested it */
+    /* The process that opened the file; 0 for another mount's lock. */
+    uint32_t opener;
+    uint64_t mount;      /* the owner's lock session; 0 for this mount */
+    uint64_t owner;      /* the kernel's lock owner ID */
+    uint64_t handle;     /* the file handle of the request */
+    uint64_t inode;      /* the ID of the locked inode */
+    uint32_t stranger;   /* the last process found not to share the handle */
     uint64_t start, end; /* the first and the last byte */
     uint64_t arrival;    /* the revision that recorded a waiter; 0 if unknown */
     uint64_t token;      /* the fencing token (token.c), or 0 */

@@ -76,7 +76,8 @@ static void never_again(fuse_req_t req, fuse_ino_t id,
 {
     (void)id;
     (void)file;
-    (void)fuse_reply_err(req, ENOSYS); /* fails only if aborted */
+    /* The reply fails only if the request was aborted. */
+    (void)fuse_reply_err(req, ENOSYS);
 }
 
 /* Refuses the request and returns true if the inode belongs to .keelfs. */
@@ -86,7 +87,8 @@ static bool lacks_xattrs(fuse_req_t req, fuse_ino_t id)
         fs_control_has(id) ||
         fs_node_is_report(fs_node_of(fuse_req_userdata(req), id));
     if (lacks) {
-        (void)fuse_reply_err(req, EOPNOTSUPP); /* fails only if aborted */
+        /* The reply fails only if the request was aborted. */
+        (void)fuse_reply_err(req, EOPNOTSUPP);
     }
     return lacks;
 }

@@ -17,12 +17,14 @@
 #include "lib/base/codec.h"
 
 #define PASSES_MAX 32
-#define OFFSET_END INT64_MAX /* follows the last name */
+/* The directory offset after the last name. */
+#define OFFSET_END INT64_MAX
 
 struct position {
     struct omap_node node;
-    uint8_t offset[8]; /* big-endian; the key of the node */
-    size_t entry;      /* index in listing->entries */
+    /* The directory offset, which is the sort key and therefore big-endian. */
+    uint8_t offset[8];
+    size_t entry; /* index in listing->entries */
 };
 
 struct chunk {

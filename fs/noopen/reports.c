@@ -27,7 +27,8 @@ static void reply_entry(struct fs *fs, fuse_req_t req, enum fs_vkind kind)
     if (fs->last_values_bytes > 2 * fs->views_max) {
         /* File values alone never reach this limit, so it bounds only the
          * texts of .keelfs. */
-        (void)fuse_reply_err(req, ENOMEM); /* fails only if aborted */
+        /* The reply fails only if the request was aborted. */
+        (void)fuse_reply_err(req, ENOMEM);
         return;
     }
     struct buf text = {.size = 0};
@@ -54,7 +55,8 @@ void fs_report_lookup(fuse_req_t req, const char *name)
             return;
         }
     }
-    (void)fuse_reply_err(req, ENOENT); /* fails only if aborted */
+    /* The reply fails only if the request was aborted. */
+    (void)fuse_reply_err(req, ENOENT);
 }
 
 void fs_report_list(fuse_req_t req, size_t size, off_t offset)

@@ -20,11 +20,11 @@ struct fs_noopen {
     size_t passes_count;
 };
 
-/* values.c */
+/* --- Defined in values.c --- */
 void fs_noopen_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
                     struct fuse_file_info *file);
 
-/* passes.c */
+/* --- Defined in passes.c --- */
 void fs_noopen_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
                        struct fuse_file_info *file);
 void fs_noopen_drop_passes(struct fs *fs);

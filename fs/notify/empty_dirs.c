@@ -130,7 +130,8 @@ void fs_linger_forgotten(struct fs *fs, struct fs_node *n)
 {
     if (!is_kept(n) && n->local == NULL &&
         !fs_linger_any_below(fs, fs_node_key(n))) {
-        fs_linger_end(fs, n, true); /* no process holds it */
+        /* No process uses the directory, so remove it. */
+        fs_linger_end(fs, n, true);
     }
 }
 
@@ -297,7 +298,8 @@ bool fs_linger_begin(struct fs *fs, struct bytes prefix, bool own)
 void fs_linger_go_on(struct fs *fs, struct fs_node *n)
 {
     if (n->local != NULL) {
-        return; /* temp_max limits local directories instead */
+        /* Local directories are limited by the option temp_max instead. */
+        return;
     }
     if (is_kept(n)) {
         list_push(&fs->linger->kept, &n->state_link);

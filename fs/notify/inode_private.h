@@ -5,8 +5,12 @@
 #include "fs/core/inode.h"
 
 struct fs_notify_part {
-    struct fs_op *resting; /* a modification delayed by pace.h, or NULL */
-    uint64_t named_by; /* fs_op.added of the last replay that names the inode */
+    /* A replay of a modification that the rate limit (pace.h) is delaying, or
+     * NULL. */
+    struct fs_op *resting;
+    /* The sequence number (fs_op.added) of the last replay that gives the inode
+     * a name. */
+    uint64_t named_by;
     bool refresh_queued; /* an FS_OP_STAT for the inode is queued */
 
     /* The remaining fields are used only for directories. */

@@ -13,9 +13,9 @@
 /* The most attempts to replay a rename; see retries(). */
 #define RENAME_ATTEMPTS 20
 
-/* Moves one end of a rename to the stand-in directory (fs-F15). The operation
- * does not join that directory's queue, where it could have to wait for a
- * younger one. */
+/* Redirects one end of a replayed rename to the hidden stand-in directory
+ * (fs-F15). The replay does not join that directory's queue, because it could
+ * have to wait for a newer replay there. */
 static void move_to_stand_in(struct fs *fs, struct fs_op *op,
                              struct fs_place *p)
 {
@@ -37,7 +37,7 @@ static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
         return false;
     }
     move_to_stand_in(fs, op, first ? &op->place : &op->other);
-    /* The inode that had the overtaken name has moved or was removed. */
+    /* The inode whose name a local call has changed was moved or removed. */
     if (second) {
         fs_op_set_node(fs, &op->node, fs_node_ghost(fs, op->node->directory));
     }
@@ -91,7 +91,8 @@ struct fs_op *fs_op_follow(struct fs *fs, const struct fs_op *op)
     }
     struct fs_op *next = change_of(fs, op->node, writes);
     if (next != NULL && (!writes || next->type == FS_OP_MODIFY)) {
-        /* A creation cannot follow, so it becomes a modification. */
+        /* A creation cannot be replayed under the new name, which exists
+         * already, so replay a modification instead. */
         next->raises =
             op->raises | (op->type == FS_OP_CREATE ? FS_RAISES_MODIFY : 0);
     }
@@ -118,7 +119,9 @@ bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t)
         }
         p = fs_name_index_next(p);
     }
-    return p != NULL; /* past FS_SEARCH_MAX, assume that an operation does */
+    /* If the search stopped at FS_SEARCH_MAX, assume that such an operation is
+     * queued. */
+    return p != NULL;
 }
 
 void fs_replay_renew(struct fs *fs, const struct fs_target *t)

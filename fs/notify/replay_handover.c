@@ -84,7 +84,8 @@ void fs_op_save(struct fs_carry *c, struct fs_op *op)
 void fs_op_load(struct fs_carry *c)
 {
     struct fs_op *op = fs_op_alloc();
-    op->added = c->ops.size; /* the order of a handover's operations */
+    /* A handover saves replays in order, so number them as they are loaded. */
+    op->added = c->ops.size;
     carry_op(c, op);
     memcpy(buf_extend(&c->ops, sizeof op), (void *)&op, sizeof op);
 }
@@ -101,9 +102,9 @@ void fs_ops_touch(struct fs *fs)
 
 static void requeue(struct fs *fs, struct fs_op *op)
 {
-    /* A crash came while it ran. Its events may have been raised: repeating a
-     * modification is harmless, but repeating a move is not, nor anything that
-     * a local call has overtaken. */
+    /* The process crashed during this replay, so its events may have been
+     * raised. Repeating a modification is harmless. A move must not be
+     * repeated, nor a replay whose name a local call has changed since. */
     if ((op->told && op->other.in != NULL) || fs_op_is_overtaken(op)) {
         fs_replay_lost(fs, op->place.in);
         fs_replay_lost(fs, op->other.in);

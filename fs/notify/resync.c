@@ -14,7 +14,8 @@
 
 static void take(struct fs *fs, struct kv_event event)
 {
-    struct buf key = {.size = 0}; /* the event may change the inode's name */
+    /* A copy of the key, because the event may change the inode's name. */
+    struct buf key = {.size = 0};
     buf_append(&key, event.item.key);
     event.item.key = buf_bytes(&key);
     fs_revision_take(
@@ -33,12 +34,15 @@ static void take_deletion(struct fs *fs, const struct fs_node *n)
                                .summary = true});
 }
 
-/* These two return whether the store differs from the inode. */
+/* This function and the next update one inode from the store, and return true
+ * if it was outdated. */
 static bool resync_file(struct fs *fs, struct fs_node *n)
 {
     struct kv_item item;
     if (fs_key_is_marker(fs_node_key(n))) {
-        return false; /* kv_peek() would describe the directory */
+        /* A directory has this name, so kv_peek() would not describe the
+         * file. */
+        return false;
     }
     if (!kv_peek(fs->kv, fs_node_key(n), &item)) {
         take_deletion(fs, n);
@@ -81,7 +85,7 @@ void fs_resync(struct fs *fs, bool has_missed)
          at = omap_next(at)) {
         all[count++] = fs_node_hold(container_of(at, struct fs_node, by_key));
     }
-    /* Backwards, so that a directory comes after everything in it. */
+    /* Iterate backwards, so that a directory is handled after its contents. */
     for (size_t i = count; i > 0; i--) {
         struct fs_node *n = all[i - 1];
         if (fs_node_exists(n) && n->state != FS_NODE_LOCAL) {

@@ -37,7 +37,7 @@ static void replay(struct fs_revision *t, struct fs_op *op)
     }
 }
 
-/* The same for an operation that reports this value as a new one. */
+/* Queues the replay that reports a file's new value. */
 static void replay_write(struct fs_revision *t, struct fs_op *op,
                          const struct kv_item *item)
 {
@@ -430,7 +430,8 @@ static void replay_move(struct fs_revision *t, const struct kv_event *e,
     const struct kv_event *back = fs_revision_move_back(t, e);
     const bool exchange = back != NULL;
     if ((exchange && back < e) || e == t->partner) {
-        return; /* another event's replay reports both halves */
+        /* Another event's replay reports both halves of the exchange. */
+        return;
     }
     struct fs_node *moved = fs_node_hold(fs_node_of_item(fs, &e->item));
     const struct fs_move_end from = {e->moved_from, is_value(t, e->moved_from)};
@@ -472,8 +473,8 @@ static void replay_put(struct fs_revision *t, const struct kv_event *e,
 /* Whether this revision renames the file. */
 static bool is_moving(const struct fs_revision *t, const struct fs_node *n)
 {
-    /* An inode in t->moved has a reference from there and one from the caller,
-     * so with a single reference the search is skipped. */
+    /* Skip the search if the inode has only the caller's reference, because an
+     * inode in t->moved has a second one. */
     for (size_t i = 0; t->moved != NULL && n->holds > 1 && i < t->count; i++) {
         if (t->moved[i] == n) {
             return true;
@@ -636,8 +637,8 @@ static void deleted(struct fs_revision *t, const struct kv_event *e)
 {
     struct fs *fs = t->fs;
     struct fs_node *n = fs_node_find(fs, false, e->item.key);
-    const bool leaves =
-        fs_is_outside(fs, e->moved_to); /* if so, there is no put event */
+    /* A key that moves out of the mount's prefix has no put event. */
+    const bool leaves = fs_is_outside(fs, e->moved_to);
     const bool moved = e->moved_to.size > 0 && !leaves;
     revoke_attributes(t, n);
     const bool reported = t->raised ||

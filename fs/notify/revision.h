@@ -9,7 +9,7 @@ struct fs_revision {
     const struct kv_event *events;
     size_t count;
     int64_t revision;
-    bool own;    /* a call of this mount made it */
+    bool own;    /* a call on this mount made the revision */
     bool raised; /* the kernel has already raised its inotify events */
     /* The old and new prefix of a moved directory; empty if none moved. */
     struct bytes from, to;

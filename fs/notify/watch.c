@@ -21,11 +21,17 @@ struct fs_feed {
     struct kv_watch watch;
     struct buf end;
     bool watching;
-    bool is_deferred; /* until a remote mount's copy of the keys is loaded */
-    bool is_taking;   /* the table is between two revisions */
-    bool has_raised;  /* a revision in this loop iteration was a local call's */
-    int64_t revision; /* the table has at least this one */
-    const char *trouble; /* why the watch ended; NULL: it did not */
+    /* The watch starts only once the remote mount has loaded its copy of the
+     * keys. */
+    bool is_deferred;
+    /* A revision is being applied, so the inode table has only part of it. */
+    bool is_taking;
+    /* A local call made one of the revisions of this loop iteration. */
+    bool has_raised;
+    /* The inode table includes all changes up to this revision. */
+    int64_t revision;
+    /* Why the watch ended, or NULL if it has not ended. */
+    const char *trouble;
     struct fs_timer retry;
 };
 
@@ -180,8 +186,9 @@ void fs_feed_resume(struct fs *fs)
     if (is_member && after + 1 >= status.compact_revision) {
         begin(feed, after + 1);
     } else if (!feed->is_deferred) {
-        /* A remote mount's copy begins at `after` if the cluster still has that
-         * revision, although perhaps from another history. */
+        /* A remote mount loads its keys at revision `after` if the cluster
+         * still has that revision. After a restore, that revision may have
+         * other contents. */
         fs->plain = status.plain;
         begin(feed, 0);
         fs_resync(fs, status.header.revision > after);
@@ -208,8 +215,8 @@ int64_t fs_feed_revision(const struct fs *fs)
     if (!feed->watching) {
         return feed->is_deferred ? feed->revision : 0;
     }
-    /* After a crash, the store is behind the table until it has replayed its
-     * log. */
+    /* After a crash, the store is older than the inode table until it has
+     * replayed its WAL. */
     const int64_t watched = kv_watched(fs->kv, &feed->watch);
     const int64_t first = feed->watch.start_revision;
     return watched >= first ? watched : first - 1;

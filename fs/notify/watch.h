@@ -16,11 +16,11 @@ void fs_feed_begin(struct fs *fs, int64_t after);
 int64_t fs_feed_revision(const struct fs *fs);
 /* Begins the watch if fs_feed_begin() had to defer that. */
 void fs_feed_resume(struct fs *fs);
-/* Notes and returns the table's revision. Call it outside the store's
- * callbacks. */
+/* Records and returns the revision that the inode table has reached. Do not
+ * call it from a callback of the store. */
 int64_t fs_feed_settle(struct fs *fs);
-/* Returns false while the table is between two revisions. It may be called at
- * any time. */
+/* Returns false while a revision is only partly applied to the inode table. It
+ * may be called at any time. */
 bool fs_feed_is_settled(const struct fs *fs, int64_t *ret_revision);
 void fs_feed_end(struct fs *fs);
 

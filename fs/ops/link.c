@@ -124,7 +124,8 @@ void fs_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
     struct fs_node *n = fs_node_of(fs, id);
     if (!fs->options.copies_links || n == NULL || n->directory ||
         (n->special != 0 && !S_ISLNK(n->special))) {
-        (void)fuse_reply_err(req, EPERM); /* fails only if aborted */
+        /* The reply fails only if the request was aborted. */
+        (void)fuse_reply_err(req, EPERM);
         return;
     }
     struct fs_call *c = fs_names_begin(req, parent, name);

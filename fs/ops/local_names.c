@@ -135,7 +135,8 @@ static void rename_locally(struct fs_call *c, struct fs_node *n)
 struct renaming {
     struct fs *fs;
     struct fs_local_copy copy;
-    struct fs_inheritance *inheritance; /* or NULL */
+    /* The lease that the new name inherits, or NULL. */
+    struct fs_inheritance *inheritance;
     struct kv_op ops[2];
     struct kv_txn_spec nested;
 };

@@ -24,7 +24,7 @@
 
 /* The requested change. */
 struct change {
-    int flags; /* of setxattr(2) */
+    int flags; /* the flags argument of setxattr(2) */
     size_t size;
     uint8_t one[]; /* encoded as in fs/core/xattr_codec.h */
 };

@@ -17,10 +17,12 @@ struct fs_look {
     long hung; /* the process that hung in execve() in the last scan, or 0 */
     size_t count;
     struct fs_looked_at {
-        struct fs_node *node; /* a reference that the worker does not use */
+        /* A counted reference to the directory. The scanning thread must not
+         * use it. */
+        struct fs_node *node;
         uint64_t id;
         char name[NAME_MAX + 1];
-        bool held; /* the result */
+        bool held; /* set by the scan if a process uses the directory */
         /* Set by the event loop if the directory got a key during the scan. */
         bool outdated;
     } at[FS_LOOK_MAX];

@@ -21,7 +21,7 @@
 #include "lib/base/must.h"
 
 #ifndef PIDFD_THREAD
-#define PIDFD_THREAD O_EXCL /* Linux 6.9 */
+#define PIDFD_THREAD O_EXCL /* available since Linux 6.9 */
 #endif
 
 static bool spend(size_t *budget, size_t cost)
@@ -92,7 +92,8 @@ static uint32_t parent(uint32_t group)
 
 static uint32_t newest(void)
 {
-    static _Thread_local struct fs_proc last; /* stays open */
+    /* The file stays open between calls. */
+    static _Thread_local struct fs_proc last;
     char text[16] = "";
     if (last.fd == 0) {
         last = fs_proc_hides() ? (struct fs_proc){.fd = -1}
@@ -303,7 +304,7 @@ static uint64_t device_of(uint32_t group, uint64_t mount)
 /* A descriptor that may refer to a file on the mount's device. */
 struct sighting {
     uint32_t group;
-    int descriptor;  /* -1 ends the group's entries */
+    int descriptor;  /* -1 marks the end of one process's entries */
     uint64_t number; /* the file's inode number; 0 if not read */
 };
 

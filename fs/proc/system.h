@@ -30,7 +30,8 @@ struct fs_descriptor {
 #define FS_FILE_COST    4 /* cost of reading a /proc file, in system calls */
 
 enum {
-    FS_DOES_NAME = 1,  /* mkdir, mknod, symlink, link, bind or rename */
+    /* The call creates a name: mkdir, mknod, symlink, link, bind or rename. */
+    FS_DOES_NAME = 1,
     FS_DOES_WATCH = 2, /* adds an inotify or fanotify watch */
     FS_DOES_HOLD = 4   /* open, chdir or a watch that follows symbolic links */
 };
@@ -107,7 +108,7 @@ struct fs_system {
     void *device;
 };
 
-/* fs/proc/process.c */
+/* The implementation that reads /proc, in fs/proc/process.c. */
 extern const struct fs_system fs_system_real;
 /* Converts the flags of open(2) to a value for fs_file.rights. */
 mode_t fs_rights_of(int flags);

@@ -1,5 +1,7 @@
-/* The C library keeps its state per thread. The child's first thread therefore
- * borrows that of a thread here, its sponsor, which only waits for it. */
+/* The child process shares this process's memory, but its first thread has no
+ * thread-local storage of its own, which the C library needs. It borrows that
+ * of a thread in this process, the sponsor, which does nothing but wait for the
+ * child. */
 
 #include "fs/proc/worker_process.h"
 
@@ -51,7 +53,8 @@ static int child_main(void *arg)
         case COMMAND_THREAD:
             p->error = pthread_create(p->thread, NULL, p->run, p->arg);
             break;
-        case COMMAND_SEAL: /* where this fails, no worker has started either */
+        /* On a system where this command fails, no worker can have started. */
+        case COMMAND_SEAL:
             (void)close_range(0, ~0U, CLOSE_RANGE_UNSHARE);
             break;
         case COMMAND_EXIT:
@@ -75,7 +78,8 @@ static void *sponsor_main(void *arg)
         (void)sem_post(&p->done);
         return NULL;
     }
-    /* waitpid() would change the state that the child has borrowed. */
+    /* Use the raw system call, because waitpid() would change the thread-local
+     * storage that the child is using. */
     while (syscall(SYS_wait4, child, &status, __WCLONE, NULL) < 0) {
     }
     if (status != 0) { /* a worker crashed, and may hold a lock of malloc */

@@ -14,16 +14,17 @@
 
 struct fs_worker_process;
 
-/* Returns NULL if it cannot be started. */
+/* Starts the child process. Returns NULL if that fails. */
 struct fs_worker_process *fs_worker_process_new(void);
-/* pthread_create() in that process. The thread shares this process's
- * descriptors, and must unshare them. pthread_join() works on it as usual. */
+/* Like pthread_create(), but starts the thread in the child process. The thread
+ * shares the parent's descriptors, and must unshare them. pthread_join() works
+ * on it as usual. */
 int fs_worker_process_thread(struct fs_worker_process *p, pthread_t *ret,
                              void *(*run)(void *arg), void *arg);
-/* No more threads follow. The child gives up this process's descriptors, so
- * that none of them outlives this process. */
+/* Call this after starting the last thread. The child then stops sharing the
+ * parent's descriptors, so that they are closed when the parent exits. */
 void fs_worker_process_seal(struct fs_worker_process *p);
-/* Call it after all its threads were joined. */
+/* Ends the child process. All of its threads must have been joined. */
 void fs_worker_process_free(struct fs_worker_process *p);
 
 #endif

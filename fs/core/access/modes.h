@@ -17,7 +17,7 @@
 /* The caller of a request. */
 struct fs_asker {
     const struct fs *fs;
-    fuse_req_t req; /* NULL after the reply */
+    fuse_req_t req; /* NULL once the request is answered */
     uint32_t uid, gid, thread;
 };
 struct fs_asker fs_asker_of(fuse_req_t req);

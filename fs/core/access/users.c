@@ -12,7 +12,8 @@
 #include "fs/core/path.h"
 #include "lib/base/must.h"
 
-#define CHECK_NS  1000000000LL /* between checks of the usermap file */
+/* The interval between checks of the usermap file for changes. */
+#define CHECK_NS  1000000000LL
 #define KEY_SHOWN 200
 
 struct user {

@@ -35,8 +35,9 @@ const struct kv_caller *fs_users_caller(struct fs *fs, uint32_t uid,
 bool fs_users_may(const struct fs_asker *who, enum auth_access access,
                   const struct kv_keys *keys);
 bool fs_users_may_list(const struct fs_asker *who, struct bytes directory);
-/* The store's part of fs_may(): whether the caller's roles allow reading or
- * writing the file, or listing the directory. */
+/* Whether the caller's roles in the store allow reading or writing the file, or
+ * listing the directory. fs_may() calls this in addition to checking the
+ * mode. */
 bool fs_users_may_use(const struct fs_node *n, const struct fs_asker *who,
                       int want);
 
