@@ -35,9 +35,12 @@ struct node_auth {
     size_t works_count;
 };
 
-/* The work for one call. It outlives the call if that is canceled. */
+/* The state of one call in progress. If the call is canceled, this struct
+ * outlives it. */
 struct work {
-    struct lane_job job; /* the worker uses password, hash, is_right, status */
+    /* While this job runs, the worker thread uses the fields password, hash,
+     * is_right and status. */
+    struct lane_job job;
     struct list link;
     struct node_auth *auth;
     struct auth_call *call; /* NULL once the call is canceled */
@@ -162,8 +165,8 @@ static void start_password_job(struct work *w)
     }
 }
 
-/* The linearizable read has finished, so the store has every change from before
- * the call. */
+/* Called when the linearizable read has finished. The store now has every
+ * change that was committed before the call began. */
 static void state_synced(struct kv_call *call)
 {
     struct work *w = container_of(call, struct work, inner.call);
@@ -261,7 +264,8 @@ static void abort_work(struct work *w, enum status st)
 {
     struct auth_call *call = w->call;
     w->call = NULL;
-    if (w->inner.call.state != NULL) { /* `inner` borrows from `call` */
+    /* Cancel the replica's call too, because it points into `call`. */
+    if (w->inner.call.state != NULL) {
         kv_cancel(node_kv(w->auth->node), &w->inner.call);
     }
     struct node_auth *a = w->auth;
@@ -282,8 +286,8 @@ static void cancel(struct auth *base, struct auth_call *call)
         }
     }
     if (call->call.state != NULL) {
-        kv_cancel(node_kv(a->node),
-                  &call->call); /* the call is in the replica */
+        /* This call was passed straight to the replica, so cancel it there. */
+        kv_cancel(node_kv(a->node), &call->call);
     }
 }
 

@@ -15,9 +15,10 @@
 
 /* The file holds the end time of the cache leases, the time of writing, the
  * applied index and a CRC-32C. */
-#define RECORD_SIZE  28
-#define SECOND_NS    INT64_C(1000000000)
-#define LEASE_MAX_NS (3600 * SECOND_NS) /* longer than any flags allow */
+#define RECORD_SIZE 28
+#define SECOND_NS   INT64_C(1000000000)
+/* An upper bound on a cache lease's duration, whatever the flags are. */
+#define LEASE_MAX_NS (3600 * SECOND_NS)
 
 /* Returns the offset of CLOCK_MONOTONIC in this process's time namespace. The
  * file stores times without the offset, because the next process may run in
@@ -31,7 +32,8 @@ static int64_t monotonic_offset_ns(void)
     }
     const ssize_t size = read(fd, text, sizeof text - 1);
     (void)close(fd);
-    char *at = size > 0 ? strchr(text, ' ') : NULL; /* "monotonic S NS" */
+    /* The text has the form "monotonic SECONDS NANOSECONDS". */
+    char *at = size > 0 ? strchr(text, ' ') : NULL;
     if (at == NULL) {
         return 0;
     }
@@ -60,7 +62,9 @@ void cache_record_read(struct cache_record *c, const struct data_dir *d,
     (void)close(fd);
     if (size != sizeof record ||
         get_u32(record + 24) != crc32c(0, (struct bytes){record, 24})) {
-        return; /* only a machine crash tears the record */
+        /* Ignore a torn record. Only a crash of the machine causes one, and
+         * that also empties the kernel's caches. */
+        return;
     }
     const uint64_t until = get_u64(record), written = get_u64(record + 8);
     const uint64_t now = (uint64_t)(loop_now_ns() - c->offset_ns);
@@ -119,7 +123,8 @@ static void start(struct cache_record *c)
         c->written_ns = c->writing.until_ns;
     }
     if (lane_run(&c->lane, &c->job, &fault) != ST_OK) {
-        c->has_failed = true; /* no caching until the worker can start */
+        /* Caching stays off until the worker thread can be started. */
+        c->has_failed = true;
     }
 }
 

@@ -18,7 +18,8 @@ struct cache_record {
     int64_t offset_ns; /* CLOCK_MONOTONIC offset of the time namespace */
     struct lane lane;
     struct cache_record_value wanted;
-    int64_t written_ns; /* the end time in the file is at least this */
+    /* A lower bound on the end time that the file holds. */
+    int64_t written_ns;
 
     /* The worker thread owns the fields below while the job runs. */
     struct lane_job job;
@@ -31,7 +32,8 @@ void cache_record_init(struct cache_record *c, struct loop *loop);
 /* Reads the values for replica_options.cached_until_ns and cached_index. */
 void cache_record_read(struct cache_record *c, const struct data_dir *d,
                        int64_t *ret_until_ns, uint64_t *ret_index);
-/* Implements replica_options.record_caches. */
+/* Records the end time of the cache leases, asynchronously. This is the
+ * callback for replica_options.record_caches. */
 int64_t cache_record_write(struct cache_record *c, int64_t until_ns,
                            uint64_t index);
 /* Waits until the last value is written. */

@@ -16,7 +16,9 @@ void node_explain_isolation(struct node *n, struct buf *to)
     }
     buf_puts(to, "no leader, because TLS connections to other members fail: "
                  "check the members' clocks and certificates (");
-    for (; *why != '\0'; why++) { /* it quotes another machine's certificate */
+    /* Replace unprintable bytes, because the text quotes another machine's
+     * certificate. */
+    for (; *why != '\0'; why++) {
         buf_append_byte(to, *why >= ' ' && *why <= '~' ? (uint8_t)*why : '?');
     }
     buf_puts(to, ")\n");

@@ -1,6 +1,7 @@
-/* Updates the data directory's marker files while the member runs. The store
- * thread writes them before its next flush, because replica_undone_adds() must
- * be saved before the removal of a member becomes durable. */
+/* Updates the small files that record this member's state in the data directory
+ * ("marker files", see data_dir.h). The store thread writes them before its
+ * next flush, because the count from replica_undone_adds() must be on disk
+ * before the removal of a member becomes durable. */
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
@@ -26,7 +27,9 @@ static void run(struct worker_job *job)
     struct fault fault;
     if (j->sets_undone_adds &&
         data_dir_set_undone_adds(dir, j->undone_adds, &fault) != ST_OK) {
-        log_warn("%s", fault.text); /* replica_has_not_joined() may be wrong */
+        /* This is not fatal: after a restart, replica_has_not_joined() may just
+         * give a wrong result. */
+        log_warn("%s", fault.text);
     }
     if (j->ends_promoting && data_dir_end_promoting(dir, &fault) != ST_OK) {
         log_warn("%s", fault.text); /* the next start tries again */

@@ -13,19 +13,20 @@
 #include "lib/base/must.h"
 #include "node/worker.h"
 
-#define THREADS   4
-#define CHUNK     ((size_t)64 << 10)
-#define BYTES_MAX ((size_t)1 << 20) /* of queued struct parts */
-#define PAGES_MAX 256u              /* per mincore() call */
-#define FAULT_POLL_NS                                                          \
-    (10 * INT64_C(1000000)) /* between checks for major faults */
-#define CHECK_NS                                                               \
-    (1000 * INT64_C(1000000)) /* check residency for this long after a fault   \
-                               */
-#define BRIEF_CHECK_NS                                                         \
-    (10 * INT64_C(1000000)) /* or this long, if it read no blocks */
-#define SEEN_NS    (1000 * INT64_C(1000000))
-#define SEEN_COUNT ((size_t)1 << 14)
+#define THREADS 4
+#define CHUNK   ((size_t)64 << 10)
+/* The limit on the memory for the queue of byte ranges to load. */
+#define BYTES_MAX ((size_t)1 << 20)
+#define PAGES_MAX 256u /* pages checked by one mincore() call */
+/* The time between two polls of the count of major page faults. */
+#define FAULT_POLL_NS (10 * INT64_C(1000000))
+/* After a major fault, reads check for this long that their pages are
+ * resident. */
+#define CHECK_NS (1000 * INT64_C(1000000))
+/* Replaces CHECK_NS if the fault read no blocks from the disk. */
+#define BRIEF_CHECK_NS (10 * INT64_C(1000000))
+#define SEEN_NS        (1000 * INT64_C(1000000))
+#define SEEN_COUNT     ((size_t)1 << 14)
 
 /* A byte range of the file. */
 struct part {
@@ -49,7 +50,7 @@ struct fetcher {
 
     struct prefetch_job jobs[THREADS];
     bool has_threads;
-    int fd; /* the file for the queued parts; -1 if none are queued */
+    int fd; /* the file to load `parts` from; -1 if none are queued */
     struct buf parts, numbers;
 
     int64_t now_ns, polled_ns, check_until_ns;
@@ -74,8 +75,9 @@ static void queue_page(struct fetcher *f, uint64_t offset)
     }
     if (last != NULL && offset == last->offset + last->size) {
         last->size += f->page;
-    } else if (f->parts.size <
-               BYTES_MAX) { /* if full, the retried read queues the page */
+    } else if (f->parts.size < BYTES_MAX) {
+        /* A page that does not fit into the queue is queued later, when the
+         * read is retried. */
         const struct part part = {offset, f->page};
         buf_append(&f->parts,
                    (struct bytes){(const uint8_t *)&part, sizeof part});
@@ -123,8 +125,8 @@ static void read_parts(struct worker_job *job)
     const struct part *parts = (const struct part *)(void *)r->parts.data;
     const size_t count = r->parts.size / sizeof *parts;
     uint8_t chunk[CHUNK];
-    for (size_t i = 0; i < count && count > 1;
-         i++) { /* queue all parts at the disk first */
+    /* Start readahead for all ranges before waiting for the first one. */
+    for (size_t i = 0; i < count && count > 1; i++) {
         (void)posix_fadvise(r->fd, (off_t)parts[i].offset, (off_t)parts[i].size,
                             POSIX_FADV_WILLNEED);
     }
@@ -139,12 +141,12 @@ static void read_parts(struct worker_job *job)
     }
     /* Close on this thread: dropping the last reference to a large deleted file
      * is slow. */
-    (void)close(r->fd); /* it was only read */
+    (void)close(r->fd); /* read-only, so no data is lost */
 }
 
 static void parts_read(struct worker_job *job);
 
-/* Gives all queued parts to an idle thread, if there is one. */
+/* Passes all queued byte ranges to an idle worker thread, if there is one. */
 static void start(struct fetcher *f)
 {
     for (size_t i = 0; i < THREADS && f->numbers.size > 0; i++) {
@@ -267,7 +269,7 @@ void fetcher_free(struct fetcher *f)
         buf_fini(&r->numbers);
     }
     if (f->fd >= 0) {
-        (void)close(f->fd); /* it was only read */
+        (void)close(f->fd); /* read-only, so no data is lost */
     }
     buf_fini(&f->parts);
     buf_fini(&f->numbers);

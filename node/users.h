@@ -1,4 +1,5 @@
-/* The users that this member has applied, without waiting for a quorum. */
+/* Lists users from this member's applied state, without waiting for a
+ * quorum. */
 #ifndef NODE_USERS_H
 #define NODE_USERS_H
 
@@ -6,7 +7,8 @@
 
 struct node;
 
-/* Appends each user name that has the prefix: without it, and with a NUL. */
+/* Appends each user name that begins with `prefix`. The prefix is stripped, and
+ * a NUL follows each name. */
 void node_list_users(const struct node *n, const char *prefix, struct buf *to);
 
 #endif

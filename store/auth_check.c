@@ -326,7 +326,7 @@ static enum status check_txn_by(const struct store *s, enum auth_rules rules,
     const enum status st = check(s, caller, &c);
     if (st == ST_USER_EMPTY && txn->compares_count == 0 &&
         txn->success_count == 0 && txn->failure_count == 0) {
-        return ST_OK; /* the transaction is empty */
+        return ST_OK; /* an empty transaction needs no user */
     }
     c.rules = rules;
     return st == ST_OK && c.user != NULL ? allows_txn(s, &c, txn) : st;
@@ -378,8 +378,9 @@ enum status auth_check_command(const struct store *s, const struct command *c)
         return ST_OK;
     }
     const struct kv_caller *caller = command_caller(c);
-    /* A leader's own commands need no authorization. Neither do staged chunks,
-     * which are invisible until a transaction refers to them. */
+    /* A leader's own commands, such as lease checkpoints, need no
+     * authorization. Neither do the staged chunks of a large value, which are
+     * invisible until a transaction refers to them. */
     if (c->type == COMMAND_LEASE_CHECKPOINT ||
         (c->type == COMMAND_LEASE_REVOKE && c->lease_term != 0) ||
         c->type == COMMAND_STAGE || c->type == COMMAND_UNSTAGE) {

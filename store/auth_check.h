@@ -5,7 +5,8 @@
 #include "store/auth_state.h"
 
 enum auth_rules {
-    AUTH_RULES_RELEASED, /* for entries from before STORE_GUARDS_FORMAT */
+    /* The rules for entries in data formats before STORE_GUARDS_FORMAT. */
+    AUTH_RULES_RELEASED,
     AUTH_RULES_GUARDED
 };
 
@@ -31,7 +32,7 @@ bool auth_is_read_only(const struct auth_context *c);
 
 /* --- auth_locks.c --- */
 
-/* As store_allows_lease(). */
+/* Checks that the user has `access` to every key attached to the lease. */
 enum status auth_allows_lease(const struct store *s,
                               const struct auth_context *c,
                               enum auth_access access, int64_t id) MUST_USE;

@@ -13,8 +13,9 @@
 /* --- owners --- */
 
 enum owner {
-    OWNER_UNKNOWN, /* no such lease, or it was granted in an earlier format or
-                      without authentication */
+    /* The lease does not exist, or was granted in an earlier data format or
+     * without authentication. */
+    OWNER_UNKNOWN,
     OWNER_CALLER,
     OWNER_OTHER
 };
@@ -176,8 +177,9 @@ static enum status allows_session(const struct store *s,
     if (c->rules == AUTH_RULES_RELEASED) {
         return ST_OK;
     }
-    /* The lease does not exist. Before STORE_GUARDS_FORMAT, refuse the put now:
-     * the lease could be granted with a long TTL before the put is applied. */
+    /* The lease does not exist. In data formats before STORE_GUARDS_FORMAT,
+     * refuse the put now: the lease could be granted with a long TTL before the
+     * put is applied. */
     if (!row->live) {
         return store_format(s) >= STORE_GUARDS_FORMAT ? ST_OK
                                                       : ST_LEASE_NOT_FOUND;

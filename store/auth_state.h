@@ -41,7 +41,7 @@ struct auth_role {
 };
 
 struct auth_state {
-    struct arena arena; /* holds everything below */
+    struct arena arena; /* owns the memory that the fields below point to */
     bool enabled;
     uint64_t revision; /* the auth revision; starts at 1 */
     uint64_t ended;    /* auth revision of the last AUTH_DISABLE */

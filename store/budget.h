@@ -22,7 +22,7 @@ struct store_budget store_budget(const struct store *s);
 /* These values are stored in the log. */
 enum store_budget_op {
     STORE_BUDGET_SET,
-    STORE_BUDGET_DEFAULT, /* SET, unless the mode has been set */
+    STORE_BUDGET_DEFAULT, /* like SET, but only if the mode is still unset */
     /* Compacts up to `revision`, which the proposer chose using
      * change.min_age_s. It fails with ST_BUSY if the budget is now off or has a
      * higher minimum age; a lagging proposer may not have applied that change
@@ -32,7 +32,7 @@ enum store_budget_op {
 struct store_budget_command {
     enum store_budget_op op;
     struct kv_budget_change change;
-    int64_t revision; /* COMPACT */
+    int64_t revision; /* used only by STORE_BUDGET_COMPACT */
 };
 void store_encode_budget(const struct store_stamp *stamp,
                          const struct store_budget_command *c, struct buf *to);
@@ -53,8 +53,8 @@ int64_t budget_requested_revision(const struct store *s);
 /* The bytes in the file that compacting all history would free. Memtables are
  * not included. */
 struct store_history_bytes {
-    uint64_t rows;   /* old versions and lists of changes: exact */
-    uint64_t chunks; /* parts of old large values: an estimate */
+    uint64_t rows;   /* exact size of old versions and lists of changes */
+    uint64_t chunks; /* estimated size of the chunks of old large values */
 };
 /* Returns false if the size of the history is not yet known; the next flushes
  * will measure it. */

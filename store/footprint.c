@@ -4,7 +4,8 @@
 #include "store/command.h"
 #include "store/lease.h"
 
-#define LEASE_KEYS_MAX 256 /* revoking more keys may affect any read */
+/* Revoking a lease with more keys than this counts as changing every key. */
+#define LEASE_KEYS_MAX 256
 
 struct visit {
     void (*each)(void *arg, const struct kv_change *change);
@@ -64,7 +65,9 @@ static bool visit_lease(const struct visit *v, const struct store *s,
                         int64_t id)
 {
     if (store_is_applying(s)) {
-        return false; /* the lease's rows may be changing */
+        /* The command that is being applied may be changing the lease's
+         * keys. */
+        return false;
     }
     uint8_t bytes[LEASE_NAME_SIZE];
     lease_name_write(bytes, id);

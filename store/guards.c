@@ -69,8 +69,9 @@ static enum status check_along(const struct kv_move *m)
                : ST_INVALID;
 }
 
-/* A lock session from an earlier release or format can be recognized only by
- * its lock records. */
+/* Whether lock records are attached to the lease. That is the only way to
+ * recognize a mount's lease for locks if an earlier release or data format
+ * granted it. */
 static enum status has_lock_records(const struct store *s, int64_t id,
                                     bool *ret, struct fault *reterr)
 {

@@ -42,7 +42,9 @@ struct api_early {
     void (*take)(struct grpc_call *grpc, struct bytes message);
     struct buf messages;
     int64_t since_ns;
-    bool *gone; /* set during delivery, to detect that take() ended the call */
+    /* During delivery, points to a flag that reports whether take() has ended
+     * the call. */
+    bool *gone;
 };
 /* Returns true if the message was buffered. take() receives the message once
  * the login is applied or the wait times out. */
@@ -57,19 +59,20 @@ enum api_access {
     API_ACCESS_NOBODY, /* the default: every caller is refused */
     API_ACCESS_ALL,
     API_ACCESS_CHECKED,   /* the keystore authorizes the caller for each key */
-    API_ACCESS_CONFIRMED, /* like CHECKED, but after a read barrier */
+    API_ACCESS_CONFIRMED, /* like CHECKED, but after a linearizable read */
     API_ACCESS_USER,      /* any user in this member's local state */
-    API_ACCESS_ROOT,      /* users with the root role, after a read barrier */
-    /* Like ROOT, but a caller with a certificate needs no barrier: the method
-     * acts on this member alone, and operators need it when the quorum is
-     * lost. */
+    API_ACCESS_ROOT, /* users with the root role, after a linearizable read */
+    /* Like ROOT, but a caller with a certificate needs no linearizable read:
+     * the method acts on this member alone, and operators need it when the
+     * quorum is lost. */
     API_ACCESS_ROOT_LOCAL
 };
 /* Checks the caller's access to the method. If access is refused, it fails the
  * call and returns false. */
 bool api_auth_admit(struct api_call *c);
-/* Returns true if an admitted call must wait for a read barrier, and then be
- * admitted again, before it may run. */
+/* Returns true if a call that passed api_auth_admit() must wait for a
+ * linearizable read (a "read barrier"), and then pass that check again, before
+ * it may run. */
 bool api_auth_needs_barrier(const struct api_call *c);
 
 /* Like api_auth_admit(), for a stream. */

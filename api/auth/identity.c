@@ -29,9 +29,9 @@ struct api_session {
     size_t refs;
     uint8_t digest[SHA256_SIZE];
     bool is_token;     /* false if the name comes from a certificate */
-    uint64_t since;    /* simple token: auth_facts.since at the login */
-    uint64_t revision; /* JWT: its revision claim; 0 for a simple token */
-    int64_t until_s;   /* JWT: expiry, in Unix time */
+    uint64_t since;    /* for a simple token: auth_facts.since at the login */
+    uint64_t revision; /* a JWT's revision claim; 0 for a simple token */
+    int64_t until_s;   /* a JWT's expiry, in Unix time */
     int64_t used_ns;
     size_t name_size;
     uint8_t name[];
@@ -128,7 +128,7 @@ static void on_login(struct auth_listener *l, struct bytes user,
     struct api_auth *u = container_of(l, struct api_auth, listener);
     struct auth_facts facts;
     if (token.size != SHA256_SIZE) {
-        return; /* a later version's token format */
+        return; /* ignore a token in the format of a later release */
     }
     auth_facts(u->auth, user, &facts);
     struct api_session *s = session_new(user);

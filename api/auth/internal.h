@@ -10,10 +10,11 @@ struct api_auth {
     struct auth_listener listener;
     const struct jwt *jwt; /* NULL if simple tokens are used */
     int64_t ttl_ns;        /* TTL of simple tokens */
-    const char *reserved;  /* see api_auth_options */
+    const char *reserved;  /* prefix of user names reserved for keelfs */
     struct hmap sessions;  /* by the token's digest */
     struct list by_use;
-    struct list early; /* struct api_early */
+    /* The calls that wait for their login to be applied (struct api_early). */
+    struct list early;
     size_t early_size; /* total size of the messages in `early` */
     struct loop_timer *retry_timer;
 };

@@ -27,7 +27,7 @@ static const struct method {
     const char *name;
     enum kind kind;
     const char *digest; /* NULL if the algorithm has a built-in digest */
-    int size;           /* EC only: size in bytes of each of r and s */
+    int size; /* for ECDSA: bytes in each of the signature's r and s */
 } methods[] = {
     {"RS256", KIND_RSA, "SHA256", 0},  {"RS384", KIND_RSA, "SHA384", 0},
     {"RS512", KIND_RSA, "SHA512", 0},  {"PS256", KIND_PSS, "SHA256", 0},

@@ -127,8 +127,8 @@ struct exchange {
     bool all_delivered;
     bool streaming; /* part of the response has been sent */
     struct buf response;
-    unsigned
-        use_count; /* Number of running functions that use this exchange. */
+    /* The number of running functions that use this exchange. */
+    unsigned use_count;
 };
 
 /* --- lifetime --- */
@@ -338,7 +338,9 @@ static void feed(struct exchange *x)
     }
     buf_fini(&message);
     if (x->all_delivered) {
-        buf_fini(&x->text); /* the response may stream for a long time */
+        /* Free the requests now, because the response may stream for a long
+         * time. */
+        buf_fini(&x->text);
     }
 }
 

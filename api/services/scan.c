@@ -12,13 +12,14 @@
 #include "lib/proto/kv_response.h"
 #include "lib/proto/wire.h"
 
-#define SLICES_MAX   32
-#define RESPONSE_MAX (512 << 10) /* bytes; the last key may exceed it */
+#define SLICES_MAX 32
+/* The limit on a response's bytes. The last key may exceed it. */
+#define RESPONSE_MAX (512 << 10)
 
 struct scan {
     struct api_slices slices;
-    struct buf text, key;     /* in lower case */
-    struct buf items, extras; /* encoded */
+    struct buf text, key; /* the search text and current key, in lower case */
+    struct buf items, extras; /* the encoded keys and their metadata */
     int64_t limit, matches, examined;
     unsigned slices_read;
 };

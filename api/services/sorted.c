@@ -8,8 +8,10 @@
 #include "lib/base/list.h"
 #include "lib/base/must.h"
 
-#define MOVES_MAX 16384 /* per step; each takes about 10 ns */
-#define DROPS_MAX 4096  /* per step; fewer, because they miss the CPU cache */
+#define MOVES_MAX 16384 /* entries merged per step; each takes about 10 ns */
+/* The entries dropped per step. This is less than MOVES_MAX, because each drop
+ * misses the CPU cache. */
+#define DROPS_MAX 4096
 /* With a limit, the items beyond the limit are dropped once they exceed the
  * size of the result by SPARE_ITEMS or SPARE_BYTES, or once they take
  * SPARE_BYTES_MAX. */
@@ -36,8 +38,8 @@ struct entry {
 struct api_sorted {
     enum kv_sort_target target;
     bool descending, keys_only;
-    bool truncating; /* The list is too long: it is being sorted and truncated.
-                      */
+    /* True while the list is being sorted and cut down to the limit. */
+    bool truncating;
     bool truncated;
     size_t limit; /* 0 means no limit */
     int64_t seen;

@@ -5,7 +5,7 @@
 #include "lib/base/bytes.h"
 
 struct ui_file {
-    const char *name; /* below /ui/; "" is the page itself */
+    const char *name; /* the path below /ui/; "" is the page itself */
     const char *type; /* Content-Type */
     const char *etag; /* a hash of the data, in quotes */
     struct bytes data;

@@ -17,7 +17,8 @@ struct fiber {
     bool is_running;
     void (*run)(void *arg);
     void *arg;
-    /* Begins with the guard pages, because stacks grow down. */
+    /* The stack's memory. It begins with the guard pages, because stacks grow
+     * down. */
     char *stack;
 };
 

@@ -22,7 +22,8 @@ bool utf8_is_valid(struct bytes b)
 static void put_text(struct buf *to, struct bytes text, bool go)
 {
     buf_append_byte(to, '"');
-    /* Where the bytes begin that need no escaping and are not appended yet. */
+    /* The start of the current run of bytes that need no escaping and are not
+     * appended yet. */
     size_t plain = 0;
     for (size_t i = 0, size; i < text.size; i += size) {
         const uint8_t c = text.data[i];

@@ -33,7 +33,7 @@ static bool is_asleep(int thread_id)
 {
     char path[64], text[128] = "";
     if (thread_id == 0) {
-        return false; /* it has not run yet */
+        return false; /* the thread has not started running yet */
     }
     (void)snprintf(path, sizeof path, "/proc/self/task/%d/stat", thread_id);
     const int fd = open(path, O_RDONLY | O_CLOEXEC);

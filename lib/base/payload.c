@@ -1,4 +1,4 @@
-/* Payloads that share a block of memory. */
+/* Allocates several small payloads (payload.h) from one block of memory. */
 
 #include "lib/base/payload.h"
 

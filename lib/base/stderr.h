@@ -4,7 +4,8 @@
 #ifndef LIB_BASE_STDERR_H
 #define LIB_BASE_STDERR_H
 
-/* Until this is called, captures do nothing. */
+/* Until this is called, stderr_capture_begin() and stderr_capture_end() do
+ * nothing. */
 void stderr_enable_capture(void);
 
 /* Call these before and after running a child process and waiting for it.

@@ -59,7 +59,7 @@ bool text_add_duration(const char **text, const struct text_unit *units,
     }
     if (*p == '.') {
         for (p++; is_digit(*p); p++, any = true) {
-            if (scale <= 100000000000000) { /* else the digit is ignored */
+            if (scale <= 100000000000000) { /* further digits are ignored */
                 fraction = fraction * 10 + (*p - '0');
                 scale *= 10;
             }
@@ -111,8 +111,7 @@ void buf_puts(struct buf *to, const char *text)
 
 void buf_printf(struct buf *to, const char *format, ...)
 {
-    /* The first guess is large enough for most texts, which then need one
-     * pass. */
+    /* The initial size fits most texts, which are then formatted only once. */
     size_t capacity = 0, size = 127;
     while (size >= capacity) {
         va_list args;

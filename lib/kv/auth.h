@@ -59,7 +59,7 @@ struct auth_spec {
     struct bytes secret; /* a password; only its bcrypt hash is stored */
     bool is_hashed;      /* `secret` is already a bcrypt hash */
     bool no_password;    /* the user authenticates only by certificate */
-    struct bytes token;  /* a digest; the token itself is never replicated */
+    struct bytes token;  /* the token's digest; the token is never replicated */
     struct auth_permission permission;
 };
 
@@ -80,7 +80,7 @@ struct auth_result {
 struct auth_call {
     struct kv_call call;
     struct auth_spec spec;
-    struct auth_result result; /* when status is ST_OK */
+    struct auth_result result; /* valid if the status is ST_OK */
 };
 
 /* This member's current authentication state, and its data about one user.

@@ -28,7 +28,7 @@ struct kv_history {
     /* If near_quota is set: compacting the history would not free enough
      * space. */
     bool live_data_fills;
-    /* A compaction by the budget may soon clear the NOSPACE alarm. */
+    /* True if an automatic compaction may soon clear the NOSPACE alarm. */
     bool ends_alarm;
     /* The budget never compacts history younger than this. */
     int64_t min_age_s;

@@ -20,8 +20,8 @@
 
 /* The size of "\0keelfs/locks/FILE/". */
 #define KV_LOCK_FILE_SIZE 31
-/* The largest lock record that a user may write whose roles do not cover the
- * lock records' keys. The store would split a larger value into chunks. */
+/* The size limit for a lock record from a user whose roles do not cover the
+ * keys of lock records. The store would split a larger value into chunks. */
 #define KV_LOCK_RECORD_MAX (((size_t)64 << 10) - 1)
 /* The TTL that a mount requests for its lock session, and the highest TTL to
  * which a member may raise it: 1.5 times the longest allowed election

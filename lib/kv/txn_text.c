@@ -75,8 +75,8 @@ static size_t target_of(const char *name, size_t size)
 static enum status read_compare(struct txn_text *t, const char *line,
                                 struct fault *reterr)
 {
-    static const char results[] =
-        "=><!"; /* in the order of kv_compare_result */
+    /* The operators, in the order of enum kv_compare_result. */
+    static const char results[] = "=><!";
     struct buf key = {0}, operand = {0};
     const char *why;
     const char *at = line + strspn(line, " \t");
@@ -177,7 +177,7 @@ struct op_line {
     struct bytes words[2]; /* the first two arguments that are not flags */
     size_t words_count;    /* number of arguments that are not flags */
     int64_t numbers[FLAGS_COUNT];   /* values of NUMBER and BOOLEAN flags */
-    const char *texts[FLAGS_COUNT]; /* NULL: not given */
+    const char *texts[FLAGS_COUNT]; /* each flag's value; NULL if not given */
 };
 
 static bool read_bool(const char *text, int64_t *ret)

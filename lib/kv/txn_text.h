@@ -34,7 +34,7 @@ struct txn_text {
     enum txn_text_mistake mistake;
     size_t compares_count, success_count, failure_count;
 
-    /* Private. */
+    /* The fields below are private to the parser. */
     struct kv_compare *compares;
     struct kv_op *success, *failure;
     struct arena arena; /* owns the keys and values */

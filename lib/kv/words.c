@@ -52,7 +52,7 @@ static char *copy(const char *from, size_t size)
 
 int words_split(const char *line, char ***ret, size_t **ret_sizes)
 {
-    /* The most arguments result from a line such as "a b c". */
+    /* Allocate for the worst case: one-letter arguments, as in "a b c". */
     const size_t words_max = strlen(line) / 2 + 1;
     char **words = (char **)xcalloc(words_max, sizeof words[0]);
     size_t *sizes = xcalloc(words_max, sizeof sizes[0]);

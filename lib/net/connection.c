@@ -7,7 +7,8 @@
 #include "lib/net/loop_internal.h"
 
 #define READ_SIZE ((size_t)64 << 10)
-/* Reads in one callback, so that other descriptors do not starve. */
+/* The limit on reads in one callback, so that other descriptors do not
+ * starve. */
 #define READS_MAX 16
 
 static void close_socket(struct connection *c)
@@ -26,7 +27,8 @@ void connection_close(struct connection *c)
     }
     close_socket(c);
     c->is_closed = true;
-    if (!c->in_callback) { /* else socket_ready() frees it */
+    /* During a callback, socket_ready() frees the connection afterwards. */
+    if (!c->in_callback) {
         dial_fini(&c->dial);
         tls_session_free(c->tls);
         buf_fini(&c->unsent);

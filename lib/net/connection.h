@@ -20,7 +20,7 @@ struct connection;
 struct connection_options {
     const struct peer_address *address;
     const union peer_socket_address *at; /* resolved address, or NULL */
-    struct tls *tls;                     /* NULL: none */
+    struct tls *tls;                     /* NULL for a connection without TLS */
     void (*on_open)(void *arg);
     /* `data` is borrowed.  It is empty if only TLS control messages arrived. */
     void (*on_data)(void *arg, struct bytes data);
@@ -42,7 +42,7 @@ struct connection {
     enum status tls_status;
     enum tls_refusal tls_refusal;
 
-    /* Private. */
+    /* The fields below are private to connection.c. */
     struct connection_options options;
     struct tls_session *tls;
     struct buf plain;

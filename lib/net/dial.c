@@ -127,7 +127,8 @@ static void looked_up(uv_getaddrinfo_t *uv, int error, struct addrinfo *list)
         const size_t count = peer_lookup_result(l->address.host, error, list,
                                                 d->candidates, &d->why);
         d->count = count > 0 ? count : d->count;
-        if (d->state == DIAL_RESOLVING) { /* else the attempt has timed out */
+        /* In any other state, the attempt has already timed out. */
+        if (d->state == DIAL_RESOLVING) {
             connect_next(d);
         }
     }

@@ -30,10 +30,12 @@ struct dial {
     struct fault why; /* describes a failed lookup or a timeout */
     char tried[PEER_ADDRESS_TEXT_SIZE]; /* the last address tried, or "" */
 
-    /* Private. */
+    /* The fields below are private to dial.c. */
     struct loop *loop;
     struct loop_timer *timer;
-    struct dial_lookup *lookup; /* may still run after its attempt timed out */
+    /* The name lookup, which may keep running after its attempt has timed
+     * out. */
+    struct dial_lookup *lookup;
     union peer_socket_address candidates[PEER_LOOKUP_MAX];
     size_t count, next;
     struct loop_poll *poll; /* polls `fd`; NULL: there is no socket */

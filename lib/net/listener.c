@@ -10,8 +10,8 @@
 #include "lib/net/loop_internal.h"
 
 #define BACKLOG 1024
-/* Connections accepted in one callback, so that other descriptors do not
- * starve. */
+/* The limit on connections accepted in one callback, so that other descriptors
+ * do not starve. */
 #define ACCEPTS_MAX 64
 #define PAUSE_NS    INT64_C(1000000000)
 /* How long a start waits for a name to resolve, and how often a listener that
@@ -23,7 +23,7 @@
 struct waiting {
     struct loop *loop;
     struct peer_address address;
-    struct lookup *lookup; /* NULL: none is running */
+    struct lookup *lookup; /* the running name lookup, or NULL */
     struct loop_timer *retry;
     struct fault why;
 };
@@ -33,9 +33,9 @@ struct listener {
     uint16_t port;
     struct listener_options options;
     int fd;
-    struct loop_poll *poll; /* NULL: closed */
+    struct loop_poll *poll; /* polls the socket; NULL if it is closed */
     struct loop_timer *pause;
-    struct waiting *waiting; /* NULL once it listens */
+    struct waiting *waiting; /* NULL once the listener has its socket */
     bool is_accepting;
 };
 
@@ -289,7 +289,8 @@ static void retry(void *arg)
             stop_waiting(l);
             return;
         }
-        (void)cannot_listen(&w->address, errno, &w->why); /* only the text */
+        /* This call only sets the message in w->why. */
+        (void)cannot_listen(&w->address, errno, &w->why);
     }
     if (strcmp(before.text, w->why.text) != 0) {
         w->loop->report_listener(w->address.text, w->why.text);
@@ -305,11 +306,13 @@ enum status listener_open_address(struct loop *loop,
 {
     struct listener_options o = *options;
     struct waiting w = {.loop = loop, .address = *address};
-    /* A path does not appear by itself, and port 0 must be known at once. */
+    /* Two kinds of listener never wait for their address: a unix socket, whose
+     * path will not become usable by itself, and port 0, because the caller
+     * needs the chosen port at once. */
     const bool may_wait = loop->report_listener != NULL &&
                           address->path[0] == '\0' &&
                           strtol(address->port, NULL, 10) != 0;
-    /* "localhost" needs no name server. */
+    /* Resolve "localhost" synchronously, because it needs no name server. */
     const bool blocks = !may_wait || strcmp(address->host, "localhost") == 0;
     const enum status st =
         blocks ? peer_address_lookup(loop, address, &o.at, reterr) : ST_OK;
@@ -323,7 +326,8 @@ enum status listener_open_address(struct loop *loop,
         if (error != EADDRNOTAVAIL || !may_wait) {
             return error == 0 ? ST_OK : cannot_listen(address, error, reterr);
         }
-        (void)cannot_listen(address, error, &w.why); /* only the text */
+        /* This call only sets the message in w.why. */
+        (void)cannot_listen(address, error, &w.why);
     }
     struct listener *l = add_listener(loop, &o, all);
     w.retry = loop_timer_new(loop, retry, l);

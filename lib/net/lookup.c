@@ -11,7 +11,7 @@
 #include "lib/base/must.h"
 
 struct lookup {
-    atomic_int references; /* the owner's and the thread's */
+    atomic_int references; /* one for the owner and one for the thread */
     struct peer_address address;
     sem_t ended; /* posted after the fields below are set */
     enum status status;

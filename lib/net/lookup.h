@@ -1,6 +1,6 @@
-/* peer_address_lookup() in a thread of its own.  Unlike with libuv's lookups,
- * the caller can wait for a limited time without running its loop, and can free
- * the loop while a name server does not respond. */
+/* Runs peer_address_lookup() in a thread of its own. Unlike with libuv's
+ * lookups, the caller can wait for a limited time without running its loop, and
+ * can free the loop while a name server does not respond. */
 #ifndef LIB_NET_LOOKUP_H
 #define LIB_NET_LOOKUP_H
 
@@ -9,7 +9,8 @@
 struct lookup;
 
 struct lookup *lookup_start(const struct peer_address *address);
-/* Returns true once, when the lookup has ended. */
+/* Waits a limited time for the lookup, and returns true if it has ended. It
+ * returns true only once. */
 bool lookup_wait(struct lookup *l, int64_t wait_ms);
 /* Call this only after lookup_wait() has returned true. */
 enum status lookup_result(const struct lookup *l,

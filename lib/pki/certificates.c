@@ -254,7 +254,8 @@ static int64_t generation_of(const X509 *cert)
     return ok && number > 0 && number <= INT32_MAX ? number : 0;
 }
 
-/* The dates hold however wrong the clock is now. */
+/* Sets a validity period so wide that the CA is valid even if this machine's
+ * clock is wrong now. */
 static void set_ca_dates(X509 *cert)
 {
     const int64_t end_s = pki_now_s() + CA_LIFETIME_S;
@@ -377,7 +378,8 @@ bool pki_ca_redate(struct pki_ca *ca)
             return false;
         }
     }
-    /* The original stays first, because tokens and records have its hash. */
+    /* The original certificate stays ahead of its copy in the list, because
+     * join tokens and the registry's records contain its hash. */
     X509 *copy = X509_dup(newest(ca));
     must(copy != NULL);
     set_ca_dates(copy);
@@ -404,7 +406,7 @@ int64_t pki_trusted_generation(struct bytes trusted)
 bool pki_trusted_select(struct bytes trusted, const char *hash, struct buf *to)
 {
     STACK_OF(X509) *all = read_certs(trusted);
-    EVP_PKEY *key = NULL; /* of that CA, once it is found */
+    EVP_PKEY *key = NULL; /* the key of the CA with this hash, once found */
     for (int i = 0; i < sk_X509_num(all); i++) {
         char own[PKI_HASH_SIZE];
         X509 *cert = sk_X509_value(all, i);

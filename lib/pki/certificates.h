@@ -54,9 +54,10 @@ bool pki_ca_redate(struct pki_ca *ca);
 /* Stops trusting the generations before this one, except the newest. */
 void pki_ca_retire(struct pki_ca *ca, int64_t generation);
 
-/* Both take a list of trusted CAs in PEM.  The first returns the newest
- * generation, or 0.  The second appends the CA that has this hash, with its
- * redated copies, and returns false if there is none. */
+/* Both functions take a list of trusted CAs in PEM. pki_trusted_generation()
+ * returns the newest generation, or 0. The other appends the CA certificate
+ * that has this hash, and the copies that pki_ca_redate() made of it; it
+ * returns false if there is no such CA. */
 int64_t pki_trusted_generation(struct bytes trusted);
 bool pki_trusted_select(struct bytes trusted, const char *hash,
                         struct buf *to) MUST_USE;

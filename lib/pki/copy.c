@@ -14,7 +14,8 @@ void pki_site(const char *dir, char ret[PKI_HASH_SIZE])
     char path[PATH_MAX];
     struct buf text = {0};
     struct stat key = {0};
-    /* If one part is missing, the other still tells most copies apart. */
+    /* Errors are ignored: either the boot ID or the key file's inode alone
+     * still distinguishes most copies. */
     (void)!pki_read("/proc/sys/kernel/random", "boot_id", &text, NULL);
     (void)stat(pki_path(dir, PKI_KEY, path), &key);
     buf_printf(&text, "%ju %ju", (uintmax_t)key.st_dev, (uintmax_t)key.st_ino);
@@ -44,7 +45,8 @@ enum status pki_refuse_copy(const char *address, struct fault *reterr)
         address != NULL ? " at " : "", address != NULL ? address : "");
 }
 
-/* A member denies this operation to every key but its own. */
+/* Whether the member has the same key as this machine. The test is an operation
+ * that a member allows only to a caller with its own key. */
 static bool has_same_key(const char *dir, const char *address)
 {
     struct buf response = {0};

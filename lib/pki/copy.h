@@ -1,4 +1,5 @@
-/* Tells a machine from a copy of it, such as a cloned virtual machine.
+/* Distinguishes a machine from a copy of it, such as a cloned virtual
+ * machine.
  *
  * Both have the same key, but a different *site*: a hash of the kernel's boot
  * ID and of the key file's device and inode number.  A reboot changes the site
@@ -11,11 +12,12 @@
 #include "lib/base/fault.h"
 #include "lib/pki/token.h"
 
-#define PKI_SITE_MS 2000 /* the timeout of the operation "site" */
+#define PKI_SITE_MS 2000 /* timeout for asking a member for its site */
 
 void pki_site(const char *dir, char ret[PKI_HASH_SIZE]);
 
-/* Sets the request's fields "site", and "uptime" in milliseconds. */
+/* Adds two fields to the request: "site", the hash described above, and
+ * "uptime", in milliseconds. */
 void pki_describe_caller(const char *dir, int64_t started_ns,
                          struct buf *request);
 
@@ -23,10 +25,11 @@ void pki_describe_caller(const char *dir, int64_t started_ns,
  * `address` is the original's, or NULL if it is not known. */
 enum status pki_refuse_copy(const char *address, struct fault *reterr) MUST_USE;
 
-/* Returns ST_EXISTS if the member `id`, whose files are in `dir`, answers from
- * another site at one of these enrollment addresses, and ST_OK otherwise.  A
- * server of 0.3.0 reports no site, and is taken for the original unless
- * `runs_here`.  It blocks. */
+/* Checks whether this machine is a copy of the member `id`, whose files are in
+ * `dir`. Returns ST_EXISTS if that member responds at one of these enrollment
+ * addresses with a different site, and ST_OK otherwise. A server of 0.3.0
+ * reports no site, and counts as the original unless `runs_here` is set. The
+ * call blocks. */
 enum status pki_find_original(const char *dir, const char *id,
                               const char *addresses, bool runs_here,
                               struct fault *reterr) MUST_USE;

@@ -10,7 +10,8 @@
 
 #define PREFIX_SIZE (sizeof PKI_RECOVERY_PREFIX - 1)
 
-/* Frees `der`, which an i2d function has returned with `size`. */
+/* Writes `der` in hex, and frees it. `der` and `size` are the results of one of
+ * OpenSSL's i2d functions. */
 static bool write_hex(unsigned char *der, int size, char ret[PKI_KEY_SIZE])
 {
     const bool ok =
@@ -57,7 +58,8 @@ struct pki_recovery_key pki_recovery_key_new(void)
     unsigned char *der = NULL;
     EVP_PKEY *key = EVP_EC_gen("P-256");
     must(key != NULL && write_public_key(key, made.public_key));
-    /* The public half can be derived, and would double the line's length. */
+    /* Omit the public key. It can be derived from the private key, and would
+     * double the length of the recovery key's text. */
     must(EVP_PKEY_set_int_param(key, OSSL_PKEY_PARAM_EC_INCLUDE_PUBLIC, 0) ==
          1);
     const int size = i2d_PrivateKey(key, &der);
@@ -90,7 +92,8 @@ bool pki_recovery_key_parse(struct bytes text, struct pki_recovery_key *ret)
 
 /* --- the CA --- */
 
-/* CMS takes a recipient's key from a certificate, and needs no other part. */
+/* CMS accepts a recipient's key only inside a certificate, but needs no other
+ * part of that certificate. */
 static bool add_recipient(CMS_ContentInfo *cms, const char *public_key)
 {
     EVP_PKEY *key = read_hex(public_key, d2i_PUBKEY);
@@ -136,7 +139,7 @@ bool pki_ca_seal(const struct pki_ca *ca, const char *public_key,
 struct pki_ca *pki_ca_unseal(struct bytes sealed,
                              const struct pki_recovery_key *key)
 {
-    char no_password[] = ""; /* keeps OpenSSL from prompting for one */
+    char no_password[] = ""; /* keeps OpenSSL from prompting */
     if (sealed.size == 0 || sealed.size > INT_MAX) {
         return NULL;
     }

@@ -20,10 +20,12 @@ struct pki_recovery_key pki_recovery_key_new(void);
 bool pki_recovery_key_parse(struct bytes text,
                             struct pki_recovery_key *ret) MUST_USE;
 
-/* Returns false if the public key is invalid. */
+/* Encrypts the CA to a recovery key's public half. Returns false if that key is
+ * invalid. */
 bool pki_ca_seal(const struct pki_ca *ca, const char *public_key,
                  struct buf *to) MUST_USE;
-/* Returns NULL if the data is damaged, or was sealed to another key. */
+/* Decrypts the CA. Returns NULL if the data is damaged, or was encrypted to
+ * another key. */
 struct pki_ca *pki_ca_unseal(struct bytes sealed,
                              const struct pki_recovery_key *key);
 

@@ -6,7 +6,8 @@
 
 #include "lib/base/must.h"
 
-/* An old and a new address for each member of the largest cluster. */
+/* This allows an old and a new address for each member of the largest
+ * cluster. */
 #define ADDRESSES_MAX 128
 
 struct job {

@@ -7,7 +7,7 @@
 
 struct pki_reply {
     const char *address;
-    enum status status; /* as from pki_ask() */
+    enum status status; /* the result of pki_ask() */
     struct buf response;
     struct fault why;
 };
@@ -15,7 +15,7 @@ struct pki_reply {
 struct pki_survey {
     struct pki_reply *replies;
     size_t count;
-    char *addresses; /* holds the replies' addresses */
+    char *addresses; /* the memory that the replies' addresses point into */
 };
 
 /* `addresses` is "host:port,…"; repeated and empty entries are skipped. */

@@ -66,28 +66,28 @@
 #include "lib/kv/types.h"
 
 #define EXTENSION            1001
-#define EXTENSION_ATTRS      1002 /* of PutRequest, RequestOp */
-#define EXTENSION_GROUP      1002 /* of RangeRequest */
-#define EXTENSION_WARNING    1002 /* of StatusResponse */
+#define EXTENSION_ATTRS      1002 /* a field of PutRequest and RequestOp */
+#define EXTENSION_GROUP      1002 /* a field of RangeRequest */
+#define EXTENSION_WARNING    1002 /* a field of StatusResponse */
 #define EXTENSION_KEEP_LEASE 1003
 #define EXTENSION_AUTHORS    1010
-#define EXTENSION_SCAN       1020 /* of RangeRequest, RangeResponse */
+#define EXTENSION_SCAN       1020 /* in RangeRequest and RangeResponse */
 #define EXTENSION_CONTAINS   1021
 
-#define EXTENSION_BEHIND      1004 /* of TxnRequest */
+#define EXTENSION_BEHIND      1004 /* a field of TxnRequest */
 #define EXTENSION_BEHIND_SIZE 1005
-#define EXTENSION_OFFSET      1003 /* of RangeRequest, RangeResponse */
+#define EXTENSION_OFFSET      1003 /* in RangeRequest and RangeResponse */
 #define EXTENSION_BASE        1004
 #define EXTENSION_GROUP_FROM  1005
 #define EXTENSION_TIME        1006
 #define EXTENSION_SCOPE       1007
 #define EXTENSION_SCOPE_END   1008
-#define EXTENSION_STAMP       1020 /* of WatchResponse */
+#define EXTENSION_STAMP       1020 /* a field of WatchResponse */
 #define EXTENSION_STAMP_TIME  1021
-#define EXTENSION_NO_VALUES   1002 /* of WatchCreateRequest */
+#define EXTENSION_NO_VALUES   1002 /* a field of WatchCreateRequest */
 #define EXTENSION_FEED        1003
 #define EXTENSION_LOCKS       1004
-#define EXTENSION_REQUEST_MAX 1020 /* of StatusResponse */
+#define EXTENSION_REQUEST_MAX 1020 /* a field of StatusResponse */
 #define EXTENSION_VALUE_MAX   1021
 #define EXTENSION_BEHIND_MIN  1022
 
@@ -110,13 +110,14 @@ void extension_add_events(struct buf *b, const struct kv_event *events,
 void extension_add_author(struct buf *b, const struct kv_item *item);
 void extension_add_move(struct buf *b, const struct kv_move *move);
 
-/* Whether the RangeRequest asks for extras. */
+/* Whether the RangeRequest asks for keelfs's extra metadata of each key. */
 bool extension_is_wanted(struct bytes message) MUST_USE;
 bool extension_wants_authors(struct bytes message) MUST_USE;
 /* If the RangeRequest sets group_itself, changes `spec` to return only the
  * directory that its key names. */
 void extension_read_group(struct bytes message, struct kv_range_spec *spec);
-/* Whether the RangeRequest is a scan; *ret_text is its key_contains. */
+/* Whether the RangeRequest is a scan, a search for keys that contain a text.
+ * *ret_text is set to that text. */
 bool extension_read_scan(struct bytes message, struct bytes *ret_text) MUST_USE;
 /* Reads the extension fields of a Mount.Range request into `spec`. */
 void extension_read_mount(struct bytes message, struct kv_range_spec *spec);

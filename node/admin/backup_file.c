@@ -142,8 +142,8 @@ static enum status send_backup(struct backup_op *b, struct backup_process *p)
         }
     }
     buf_fini(&chunk);
-    store_backup_free(
-        b->backup); /* lets LMDB reuse the read transaction's pages */
+    /* End the read transaction now, so that LMDB can reuse its pages. */
+    store_backup_free(b->backup);
     b->backup = NULL;
     return st;
 }

@@ -8,10 +8,10 @@
 
 struct backup_file {
     struct kv_call call;
-    const char *path; /* copied */
+    const char *path; /* the destination; the string is copied */
 
-    struct snapshot_file_info info; /* on success */
-    struct fault fault;             /* on failure */
+    struct snapshot_file_info info; /* describes the file, on success */
+    struct fault fault;             /* the error message, on failure */
 };
 
 /* Saves the state that this member has applied so far. The file is written as

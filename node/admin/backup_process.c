@@ -12,11 +12,12 @@
 
 #include "lib/base/must.h"
 
-#define POLL_MS       50  /* between two checks of `stop` */
-#define CLEANUP_MS    250 /* for a child to remove its partial file */
+#define POLL_MS       50  /* time between two checks of the `stop` flag */
+#define CLEANUP_MS    250 /* time for a child to remove its partial file */
 #define ABANDONED_MAX 4
 
-static atomic_int abandoned; /* children that have not ended yet */
+/* The number of abandoned children that have not exited yet. */
+static atomic_int abandoned;
 
 /* Signals stay blocked in the child, because it has inherited the member's
  * handlers. The child ends when the parent closes the socket. */

@@ -11,9 +11,9 @@
 #include "lib/base/bytes.h"
 #include "lib/base/fault.h"
 
-#define BACKUP_PROCESS_INPUT                                                   \
-    0 /* the child reads the sent data from this descriptor */
-#define BACKUP_STALL_S 60
+/* The descriptor from which the child reads the data that the parent sends. */
+#define BACKUP_PROCESS_INPUT 0
+#define BACKUP_STALL_S       60
 
 struct backup_process {
     /* Runs in the child, on a copy of the memory and with no file open. */
@@ -23,7 +23,7 @@ struct backup_process {
     size_t result_size;
     const atomic_bool *stop; /* when set, waits end with ST_STOPPED */
 
-    /* Private. */
+    /* The fields below are private to backup_process.c. */
     pid_t pid;
     int socket;
 };
@@ -32,8 +32,9 @@ struct backup_process {
  * waiting for the disk. */
 enum status backup_process_start(struct backup_process *p,
                                  struct fault *reterr) MUST_USE;
-/*   ST_TIMEOUT   the child accepted nothing for BACKUP_STALL_S seconds
- *   ST_CANCELED  the child has ended; its result has the reason */
+/* Sends data to the child. Returns ST_TIMEOUT if the child accepts nothing for
+ * BACKUP_STALL_S seconds, and ST_CANCELED if the child has ended; its result
+ * then has the reason. */
 enum status backup_process_send(struct backup_process *p, struct bytes data,
                                 struct fault *reterr) MUST_USE;
 /* Closes the child's input and waits for the result, for at most limit_s

@@ -36,7 +36,7 @@ struct migration {
     struct etcd_db db;
     struct etcd_log *log;
     struct etcd_log_info info;
-    struct etcd_member *members; /* with names and URLs */
+    struct etcd_member *members; /* the members of etcd's cluster */
     size_t count;
     const struct etcd_member *self;
     struct building building;
@@ -196,8 +196,8 @@ static struct membership *first_members(const struct migration *t, bool alone)
                     sizeof one.client_urls);
         }
         text_of(&from->peer_urls, one.peer_urls, sizeof one.peer_urls);
-        /* If the member list is full, this member is left out, and the operator
-         * must add it again. */
+        /* If the member list is full, `one` is left out, and the operator must
+         * add that member again. */
         (void)!membership_add_first(m, &one);
     }
     /* Raft needs the IDs sorted. m->members is sorted, but the list from etcd's
@@ -355,7 +355,7 @@ static void answer(void *arg, struct bytes request, struct buf *to)
 /* The result of one round of requests to the other voters. */
 struct round {
     size_t responses; /* the number of log positions received */
-    bool is_first;    /* no responder's log is more up to date */
+    bool is_first;    /* no member that responded has a more up-to-date log */
     bool runs;        /* another member has already migrated */
 };
 
@@ -502,8 +502,8 @@ static enum status prepare_to_join(const struct migration *t,
 
 /* --- the migration --- */
 
-/* Sets *ret if the directory already has a keelfs member. A store without an
- * identity does not count. */
+/* Sets *ret to whether the directory already has a keelfs member. A store that
+ * has no member ID yet does not count. */
 static enum status was_migrated(const struct data_dir *dir, bool *ret,
                                 struct fault *reterr)
 {

@@ -17,10 +17,11 @@
 #include "node/node.h"
 
 struct takeover {
-    bool joins; /* another member converted its files, and this one must join it
-                 */
-    struct buf others, own; /* for joining: initial_cluster and
-                               advertise_peer_urls, NUL-terminated */
+    /* True if another member converted its files, and this one must join it. */
+    bool joins;
+    /* The values of initial_cluster and advertise_peer_urls with which this
+     * member joins, NUL-terminated. */
+    struct buf others, own;
 };
 void takeover_fini(struct takeover *t); /* accepts a zeroed struct */
 

@@ -11,7 +11,7 @@
 #include "lib/net/peer/peer_ask.h"
 #include "node/worker.h"
 
-#define LIMIT_MS 2000 /* for each address */
+#define LIMIT_MS 2000 /* timeout of a request to one address */
 
 struct probe {
     struct loop *loop;
@@ -94,7 +94,8 @@ static void on_message(void *arg, uint64_t from, enum peer_stream stream,
     (void)arg;
     (void)from;
     (void)stream;
-    (void)frame; /* may_join() refuses every peer */
+    /* No message ever arrives, because may_join() refuses every peer. */
+    (void)frame;
 }
 
 static enum status may_join(void *arg, uint64_t from, const char *addresses,

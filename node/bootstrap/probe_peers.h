@@ -16,7 +16,7 @@
 
 struct asked {
     const char *addresses; /* "host:port,…"; borrowed */
-    struct buf answer;     /* the caller frees it */
+    struct buf answer;     /* the member's response; the caller frees it */
     enum status status;    /* the result of peer_ask() */
     struct fault fault;
 };

@@ -12,7 +12,8 @@ static void done(struct kv_call *call)
     struct admin_members *m = container_of(call, struct admin_members, call);
     struct promoting *p = container_of(m, struct promoting, call);
     p->is_out = false;
-    p->next_ns = loop_now_ns() + RETRY_NS; /* the learner may still lag */
+    /* Schedule a retry: the promotion fails while the learner still lags. */
+    p->next_ns = loop_now_ns() + RETRY_NS;
 }
 
 void node_promote(struct node *n, int64_t now_ns)

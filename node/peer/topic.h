@@ -27,8 +27,8 @@ enum topic {
 
     TOPIC_NEW = 128,         /* newer types start here */
     TOPIC_READ_LEASES = 128, /* read_lease_frames.c */
-    TOPIC_DISK_FULL = 129,   /* no body; links.c */
-    TOPIC_NONE = 256         /* a raft message, or nothing */
+    TOPIC_DISK_FULL = 129,   /* has no body; handled in links.c */
+    TOPIC_NONE = 256         /* a Raft message, or no known type */
 };
 
 /* Urgent messages share the stream of Raft's messages. All others use the bulk

@@ -66,7 +66,9 @@ enum status replica_allows(const struct replica *r, const struct pending *p)
     case PENDING_COMPACT:
     case PENDING_BUDGET:
     case PENDING_MOVE:
-    case PENDING_STAGE: /* large_values.c has checked its transaction */
+    case PENDING_STAGE:
+    /* This is a chunk of a large value. large_values.c has already authorized
+     * the transaction that it belongs to. */
     case PENDING_UNSTAGE:
         break;
     case PENDING_MEMBERS:
@@ -88,9 +90,9 @@ bool replica_may_be_behind(const struct replica *r)
 }
 
 /* Returns true if a request that this member would refuse may be proposed
- * anyway, to be checked against newer state when it is applied. Before
- * STORE_GUARDS_FORMAT, the check at apply time is weaker than this member's
- * own, so some requests must be refused here. */
+ * anyway, to be checked against newer state when it is applied. In data formats
+ * before STORE_GUARDS_FORMAT, the check at apply time is weaker than this
+ * member's own, so some requests must be refused here. */
 static bool log_decides(const struct replica *r, const struct pending *p,
                         enum status refusal)
 {
@@ -129,8 +131,9 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
     }
     const enum status st = replica_allows(r, p);
     if (st != ST_OK && !log_decides(r, p, st)) {
-        /* A mount treats a missing lease as the loss of its locks, so a member
-         * that may lag asks for a retry instead. */
+        /* A lagging member may not have applied the lease's grant yet. It
+         * returns a retryable error instead of "not found", which a mount would
+         * take for the loss of its locks. */
         return st == ST_LEASE_NOT_FOUND && replica_may_be_behind(r)
                    ? ST_TOO_MANY
                    : st;

@@ -10,10 +10,11 @@
  * so that usually only one member compacts. */
 #define LEADER_STEP   70
 #define FOLLOWER_STEP 73
-#define UNFLUSHED_MAX                                                          \
-    3 /* above LEADER_STEP, flush if memtables exceed this percentage */
-#define WARN_FROM  80
-#define WARN_RESET 75
+/* While usage is above LEADER_STEP, the memtables are flushed once they exceed
+ * this percentage of the quota. */
+#define UNFLUSHED_MAX 3
+#define WARN_FROM     80
+#define WARN_RESET    75
 
 /* A waiting write is refused after all history has been compacted this many
  * times for it, because members with a larger quota may keep adding history. */
@@ -102,8 +103,8 @@ static void own_done(struct kv_call *call)
     b->due = true;
     r->submitted = true;
     if (call->status != ST_OK) {
-        if (call->status !=
-            ST_COMPACTED) { /* ST_COMPACTED: another member compacted first */
+        /* ST_COMPACTED is no error here: another member has compacted first. */
+        if (call->status != ST_COMPACTED) {
             b->retry_ns = r->clock.now_ns + r->options.tick_ns;
         }
     } else if (b->command.op == STORE_BUDGET_COMPACT) {
@@ -168,7 +169,8 @@ static int64_t next_step(const struct replica *r, int64_t limit)
     int64_t to = oldest + (store_revision(r->store) - oldest + 3) / 4;
     to = to < limit ? to : limit;
     if (age_s > 0 && to > oldest) {
-        struct fault fault; /* a read of that revision will report the error */
+        /* An error is ignored here, because reads of the revision report it. */
+        struct fault fault;
         int64_t aged;
         if (store_revision_at(r->store, r->clock.wall_ns - age_s * SECOND_NS,
                               &aged, &fault) != ST_OK) {
@@ -215,7 +217,8 @@ static void measure(struct replica *r, const struct store_stats *stats)
         return;
     }
     const bool is_known = store_history_bytes(r->store, &history);
-    /* Only a flush shows how much of a memtable is history. */
+    /* The history in a memtable can be measured only after it is flushed, so
+     * request a flush. */
     if ((!is_known || stats->memtable_bytes > percent(stats, UNFLUSHED_MAX)) &&
         !r->disk_full && !store_is_flushing(r->store)) {
         r->flush_wanted = true;
@@ -239,9 +242,9 @@ static bool holds_alarm_up(const struct replica *r,
            stats->used_bytes > replica_alarm_ends_at(stats);
 }
 
-/* A step is due when usage is above the threshold and history takes more than a
- * third of the quota that live data leaves free. Followers allow a little more
- * history. */
+/* A compaction step is due when usage is above the threshold and history takes
+ * more than a third of the quota that live data leaves free. Followers allow a
+ * little more history. */
 static bool is_step_due(const struct replica *r,
                         const struct store_stats *stats)
 {
@@ -355,7 +358,8 @@ struct kv_history replica_history(struct replica *r,
 {
     struct budget *b = &r->budget;
     const int64_t compacted = store_compact_revision(r->store);
-    const int64_t oldest = compacted > 2 ? compacted : 2; /* the first write */
+    /* Revision 1 is the empty store; the first write creates revision 2. */
+    const int64_t oldest = compacted > 2 ? compacted : 2;
     if (b->oldest_revision != oldest && oldest <= store_revision(r->store)) {
         b->oldest_revision = oldest;
         b->oldest_ns = store_revision_time_ns(r->store, oldest);

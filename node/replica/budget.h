@@ -18,32 +18,41 @@ struct replica;
 struct pending;
 
 struct budget {
-    struct admin_budget call; /* this member's proposal; in flight if `out` */
+    /* This member's proposal to Raft. It is in flight while `out` is set. */
+    struct admin_budget call;
     struct store_budget_command command;
     bool out;
-    bool due;         /* the budget needs checking again */
-    bool flags_set;   /* the member's flags have been applied to the cluster */
+    bool due; /* the budget needs checking again */
+    /* True once this member's command-line flags for the budget have been
+     * applied to the cluster's setting. */
+    bool flags_set;
     int64_t retry_ns; /* propose nothing before this time */
 
     /* These sizes are measured each tick. They are 0 while the store is far
      * from full or its history cannot be measured. */
-    uint64_t live_bytes, history_bytes; /* both without the memtables */
-    uint64_t excess_bytes; /* the estimate's error, measured when there was no
-                              history */
+    uint64_t live_bytes, history_bytes; /* neither counts the memtables */
+    /* The amount by which the history is overestimated, measured when the store
+     * had no history. */
+    uint64_t excess_bytes;
 
     /* The revision of the latest compaction whose garbage collection has
      * finished, and the time when it finished. */
     int64_t settled_revision, settled_ns;
-    bool stuck;             /* a step is due, but nothing may be compacted */
+    bool stuck; /* a compaction is due, but no revision may be compacted */
     int64_t stuck_revision; /* the store's revision when `stuck` was set */
 
     /* The space that the first write in pending.waiting needs. */
     uint64_t wait_room;
-    int64_t wait_revision; /* this round of steps compacts up to here */
+    /* The revision up to which history is being compacted for the waiting
+     * write. */
+    int64_t wait_revision;
     unsigned wait_rounds;
-    bool must_wait; /* set by replica_no_room() for replica_refuse() */
-    bool exhausted; /* in this loop iteration, refuse writes instead of delaying
-                       them */
+    /* Set by replica_no_room(), so that replica_refuse() delays the write
+     * instead of failing it. */
+    bool must_wait;
+    /* If set, writes that do not fit are refused instead of delayed in this
+     * loop iteration. */
+    bool exhausted;
 
     int64_t warned_ns; /* time of the last warning; reset when usage is low */
     int64_t oldest_revision, oldest_ns;

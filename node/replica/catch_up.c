@@ -81,7 +81,9 @@ static bool update_catch_up(const struct replica *r, struct catch_up *c)
     }
     if (p.match > c->index || p.state == RAFT_SENDING_SNAPSHOT) {
         c->index = p.match > c->index ? p.match : c->index;
-        c->moved_ns = r->clock.now_ns; /* a transfer has its own timeout */
+        /* Sending a snapshot counts as progress, because the transfer has its
+         * own timeout. */
+        c->moved_ns = r->clock.now_ns;
     }
     const bool transfer_failed = p.next <= c->index;
     return !transfer_failed && p.match < raft_commit(r->raft) &&
@@ -119,7 +121,8 @@ void replica_note_received(struct replica *r, const struct raft_message *m)
     }
 }
 
-/* Counts ticks, so that a pause of the process is not mistaken for lag. */
+/* Updates whether this member lags. Time is counted in ticks, so that a pause
+ * of the process is not mistaken for lag. */
 void replica_tick_lag(struct replica *r)
 {
     struct lag *l = &r->lag;

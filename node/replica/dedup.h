@@ -13,9 +13,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define DEDUP_WINDOW_SIZE ((uint64_t)1 << 20) /* request IDs */
-#define DEDUP_WINDOWS_MAX                                                      \
-    64 /* beyond this, the least recently used one is dropped */
+#define DEDUP_WINDOW_SIZE ((uint64_t)1 << 20) /* request IDs in one window */
+/* The limit on the number of windows. Beyond it, the least recently used window
+ * is dropped. */
+#define DEDUP_WINDOWS_MAX 64
 
 struct dedup_window;
 

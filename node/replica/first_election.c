@@ -8,8 +8,9 @@
 
 #include "node/replica/replica_internal.h"
 
-#define QUIET_TICKS                                                            \
-    2 /* ticks before the first campaign, and between campaigns */
+/* The ticks without a heartbeat before the first member campaigns, and between
+ * the campaigns of successive members. */
+#define QUIET_TICKS 2
 
 /* Returns the number of reachable voters, including this one. *ret_before is
  * the number of them with a lower ID. */

@@ -10,8 +10,10 @@
 #include "node/replica/members/membership.h"
 #include "node/replica/replica_internal.h"
 
-#define RETRY_NS        (500 * INT64_C(1000000)) /* the same as for reads */
-#define RETRY_BYTES_MAX (4 * 1024 * 1024)        /* per loop iteration */
+/* A proposal is resent after this time, as a read index request is. */
+#define RETRY_NS        (500 * INT64_C(1000000))
+#define RETRY_BYTES_MAX (4 * 1024 * 1024) /* bytes resent per loop iteration   \
+                                           */
 
 /* Returns how long the leader has been connected, or a negative value if it is
  * not connected. */

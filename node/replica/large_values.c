@@ -37,16 +37,22 @@ struct large {
     struct list link; /* in r->larges */
     struct replica *r;
     struct pending *of;
-    uint64_t ticket;     /* the transaction's request ID */
-    struct kv_call call; /* the current chunk's call; in flight if `out` */
+    uint64_t ticket; /* the transaction's request ID */
+    /* The call that proposes the current chunk. It is in flight while `out` is
+     * set. */
+    struct kv_call call;
     bool out;
-    int64_t out_ns;    /* when that chunk was submitted */
-    uint64_t served;   /* replica_served() at that time */
+    int64_t out_ns;    /* when the current chunk was submitted */
+    uint64_t served;   /* the value of replica_served() at out_ns */
     int64_t others_ns; /* when another client was last served */
-    int64_t due_ns;    /* when the next chunk may join another write */
-    int64_t latest_ns; /* when the next chunk is proposed even alone */
-    bool halves;       /* use chunks of half the size */
-    bool known;        /* `splice` has been computed */
+    /* From this time on, the next chunk may be proposed together with another
+     * write. */
+    int64_t due_ns;
+    /* At this time the next chunk is proposed even if there is no other
+     * write. */
+    int64_t latest_ns;
+    bool halves; /* use chunks of half the size */
+    bool known;  /* `splice` has been computed */
     struct store_splice splice;
 };
 
@@ -79,8 +85,9 @@ static size_t large_put_index(const struct replica *r,
     return i;
 }
 
-/* If `txn` is a guard (fs/core/guard.h), returns the transaction that it wraps
- * as the only operation of its failure branch. Otherwise returns NULL. */
+/* A mount may wrap its transaction in a "guard" (fs/core/guard.h): an outer
+ * transaction whose only operation, in the failure branch, is the wrapped one.
+ * If `txn` is a guard, returns the wrapped transaction, and otherwise NULL. */
 static const struct kv_txn_spec *guarded_by(const struct kv_txn_spec *txn)
 {
     return txn->success_count == 0 && txn->failure_count == 1 &&
@@ -142,8 +149,9 @@ static struct large *begin(struct replica *r, struct pending *p)
     return l;
 }
 
-/* Computes the splice by comparing with the stored value, unless the put
- * already names its base. */
+/* Finds the part of the new value that differs from the stored value (the
+ * "splice"). No comparison is needed if the put already names the version that
+ * it is based on. */
 static enum status compute_splice(struct replica *r, struct large *l,
                                   const struct kv_put *put)
 {
@@ -256,7 +264,8 @@ bool replica_stages(struct replica *r, struct pending *p)
             r, &(struct kv_txn_spec){.success = &op, .success_count = 1});
     }
     if (st != ST_OK) {
-        l->known = false; /* check again if the write waits for space */
+        /* If the write waits for space, its retry must repeat these checks. */
+        l->known = false;
         replica_refuse(r, p, st);
         return true;
     }
@@ -277,7 +286,9 @@ bool replica_stages(struct replica *r, struct pending *p)
     }
     pending_set_staging(&r->pending, p);
     if (store_is_filling(r->store)) {
-        return true; /* replica_watch_staged() resumes the staging */
+        /* The memtable is too full for the next chunk. replica_watch_staged()
+         * submits that chunk later. */
+        return true;
     }
     l->out = true;
     l->out_ns = r->clock.now_ns;
@@ -299,7 +310,9 @@ enum status replica_encode_piece(struct replica *r,
     const struct bytes fresh = fresh_of(l, large_put(r, &txn_of(l->of)->spec));
     const uint64_t at = store_staged(r->store, s->member, s->staged);
     if (at >= fresh.size) {
-        return ST_BUSY; /* a chunk that timed out was applied after all */
+        /* Nothing is left to stage: a chunk whose call timed out was applied
+         * after all. */
+        return ST_BUSY;
     }
     struct bytes more = bytes_after(fresh, (size_t)at);
     const uint64_t most = l->halves ? (r->options.piece_bytes_max + 1) / 2
@@ -316,8 +329,9 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
                           const struct kv_txn_spec *txn)
 {
     struct fault fault;
-    /* A staged value has taken its space already, and refusing it now would
-     * leave the store full until the staging is dropped. */
+    /* Skip the quota check for a value whose chunks are staged, because they
+     * already occupy their space. Refusing it now would leave the store full
+     * until those chunks are discarded. */
     const struct large *l = large_of(r, p);
     const bool has_room =
         p->call->essential ||

@@ -74,7 +74,9 @@ static bool too_many_have_failed(const struct replica *r)
 void replica_note_leader_contact(struct replica *r)
 {
     if (r->contact.silent_ticks >= r->options.election_ticks) {
-        r->contact.unconfirmed_ticks = 0; /* there was no leader to ask */
+        /* Restart this count, because there was no leader that could have
+         * confirmed a read. */
+        r->contact.unconfirmed_ticks = 0;
     }
     r->contact.silent_ticks = 0;
     r->contact.had_contact = true;
@@ -92,7 +94,8 @@ void replica_tick_contact(struct replica *r, bool was_leader)
     if (r->options.keeps_last_known && r->read_in_flight &&
         !r->read_confirmed) {
         c->unconfirmed_ticks++;
-        r->read_shared = true; /* retry the read index even if no read waits */
+        /* Request the read index again, even if no read is waiting. */
+        r->read_shared = true;
     }
     if (!c->had_contact && c->failed_count > 0 && replica_has_last_known(r)) {
         c->is_cut_off |= too_many_have_failed(r);
@@ -126,8 +129,8 @@ void replica_contact_status(const struct replica *r, struct kv_status *to)
 
 bool replica_syncs_commit(const struct replica *r)
 {
-    /* The member of a single-node cluster commits its whole log when it
-     * starts. */
+    /* A single-node cluster needs no synced commit index, because its member
+     * commits its whole log when it starts. */
     if (!r->options.keeps_last_known || replica_is_alone(r)) {
         return false;
     }
@@ -135,7 +138,8 @@ bool replica_syncs_commit(const struct replica *r)
     if (r->options.log_stats != NULL) {
         r->options.log_stats(r->options.host, &log);
     }
-    return !log.is_full; /* the remaining space is reserved for entries */
+    /* On a full disk, the WAL's remaining space is reserved for entries. */
+    return !log.is_full;
 }
 
 bool replica_may_apply(const struct replica *r, const struct raft_message *m)

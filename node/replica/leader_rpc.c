@@ -22,8 +22,8 @@
 #include "node/replica/replica_internal.h"
 
 #define FRAME_REQUESTS_MAX 4096
-#define OTHERS_MAX         65536 /* other members' requests waiting here */
-#define CHANGES_MAX        64    /* membership requests waiting here */
+#define OTHERS_MAX         65536 /* limit on other members' waiting requests */
+#define CHANGES_MAX        64    /* limit on waiting membership requests */
 #define RETRY_NS           (500 * INT64_C(1000000))
 
 enum { REQUESTS = 1, RESPONSES = 2 };
@@ -88,7 +88,8 @@ static void requeue_all(struct replica *r)
 void questions_fini(struct replica *r)
 {
     struct list *link;
-    requeue_all(r); /* only other members' requests are left */
+    /* This frees other members' requests. No local ones are left by now. */
+    requeue_all(r);
     while ((link = list_pop(&r->questions.replies)) != NULL) {
         struct replies *replies = container_of(link, struct replies, link);
         buf_fini(&replies->body);
@@ -176,7 +177,8 @@ void questions_route(struct replica *r)
     }
     if (r->clock.now_ns >= t->order_again_ns && leader != RAFT_NONE &&
         !replica_leads(r) && replica_peer_version(r, leader) != 0) {
-        list_splice(&t->queued, &t->ordered); /* the leader drops duplicates */
+        /* Resending is safe, because the leader drops duplicates. */
+        list_splice(&t->queued, &t->ordered);
     }
     if (list_is_empty(&t->queued) || leader == RAFT_NONE) {
         return;
@@ -233,8 +235,9 @@ static void handle_responses(struct replica *r, struct reader *in)
 static void handle_refusal(struct replica *r, uint64_t number, enum status st)
 {
     struct question *q = find(r, number, PENDING_MEMBERS);
-    if (q != NULL &&
-        st != ST_NO_LEADER) { /* ST_NO_LEADER: retry with the next leader */
+    /* ST_NO_LEADER does not end the request, which is retried with the next
+     * leader. */
+    if (q != NULL && st != ST_NO_LEADER) {
         q->refused = st;
         q->counts_at = replica_confirm(r);
         set_answered(r, q);
@@ -270,7 +273,9 @@ bool questions_finish(struct replica *r)
 {
     struct questions *t = &r->questions;
     bool any = false;
-    struct list now; /* a done() callback may cancel any of these requests */
+    /* Work on a separate list, because a done() callback may cancel any of the
+     * requests. */
+    struct list now;
     list_init(&now);
     list_splice(&now, &t->answered);
     while (!list_is_empty(&now)) {
@@ -322,7 +327,9 @@ static void handle_lease_requests(struct replica *r, uint64_t from,
 static void send_refusal(struct replica *r, uint64_t to, uint64_t number,
                          enum status st)
 {
-    if (to == r->options.member_id) { /* tests/sim makes such requests */
+    /* Only the simulator (tests/sim) sends a member a request in its own
+     * name. */
+    if (to == r->options.member_id) {
         handle_refusal(r, number, st);
         return;
     }

@@ -25,7 +25,7 @@
 #include "node/replica/pending.h"
 #include "node/replica/replica.h"
 
-/* The second byte of a TOPIC_ORDERS frame. */
+/* The kind of a membership frame (TOPIC_ORDERS), stored in its second byte. */
 enum order_frame { ORDER_ASKED = 1, ORDER_REFUSED = 2 };
 
 #define QUESTIONS_REFUSALS_MAX 64
@@ -37,16 +37,17 @@ struct questions {
     struct list ordered; /* local membership requests made in `term` */
     uint64_t term;
     int64_t order_again_ns; /* when to resend `ordered` to a remote leader */
-    struct list answered;   /* local requests whose response is not due yet */
-    struct list replies;    /* unsent responses to other members */
-    size_t others_count;    /* other members' requests that wait here */
+    /* Local requests that have a response, which may not be delivered yet. */
+    struct list answered;
+    struct list replies; /* unsent responses to other members */
+    size_t others_count; /* other members' requests that wait here */
     /* The latest refusals of other members' membership requests. If such a
      * request is resent in the same term, it gets the same refusal. */
     struct refusal {
         uint64_t term, from, number;
         enum status why;
     } refusals[QUESTIONS_REFUSALS_MAX];
-    size_t refusals_count; /* the total so far */
+    size_t refusals_count; /* refusals recorded so far, even overwritten ones */
 };
 
 void questions_init(struct questions *t);
@@ -55,7 +56,8 @@ void questions_fini(struct replica *r);
 
 /* Queues p->question for the leader. */
 void question_ask(struct replica *r, struct pending *p);
-struct pending *question_call(struct question *q); /* local requests only */
+/* Returns the call that made the request, which must be this member's own. */
+struct pending *question_call(struct question *q);
 /* In each loop iteration, sends the queued requests to the leader. On the
  * leader it moves them to r->leases.asked or r->orders instead. */
 void questions_route(struct replica *r);

@@ -10,7 +10,8 @@
 /* A lease that is not in the store stays in the user's list for this long,
  * because its grant may be in flight. */
 #define GRANT_NS (10 * NS_PER_S)
-/* Counting a user's records takes time, so it is charged like a write. */
+/* Recounting a user's lock records takes time, so the rate limit treats it like
+ * a write of this size. */
 #define RECOUNT_BYTES 4096
 /* An upper bound on the size of the log entry for a mount's unlock. */
 #define UNLOCK_BYTES_MAX 1024
@@ -23,8 +24,10 @@ struct used_lease {
 struct reader {
     struct omap_node node;
     struct buf name;
-    int64_t paid_ns; /* when all past writes are paid for at the allowed rate */
-    uint64_t held;   /* upper bound on the bytes of the user's lock records */
+    /* For the rate limit: the time at which the user's past writes would have
+     * finished at the allowed rate. */
+    int64_t paid_ns;
+    uint64_t held; /* upper bound on the bytes of the user's lock records */
     struct used_lease *leases;
     size_t leases_count, leases_capacity;
 };
@@ -159,7 +162,9 @@ static uint64_t count_records(const struct reader *r, struct store *s)
         store_results_clear(results);
         if (store_lease_keys(s, r->leases[i].id, results, &keys, &count,
                              NULL) != ST_OK) {
-            continue; /* applying the request will report the damage */
+            /* Skip the damaged record. The error is reported when the request
+             * is applied. */
+            continue;
         }
         for (size_t j = 0;
              j < count && bytes <= KV_READER_HELD_BYTES && kv_is_lock(keys[j]);
@@ -274,7 +279,9 @@ enum status reader_limits_renew(struct reader_limits *l, struct store *s,
         return ST_LOCK_LIMIT;
     }
     if (r->leases_count != known) {
-        r->held = KV_READER_HELD_BYTES; /* forces a recount of its locks */
+        /* The lease is new to this member, and may have lock records. Assume
+         * the maximum, which forces a recount. */
+        r->held = KV_READER_HELD_BYTES;
     }
     return ST_OK;
 }

@@ -13,8 +13,9 @@
 
 /* A "reader" is a read-only user. A zeroed struct is empty. */
 struct reader_limits {
-    struct omap readers; /* by name */
-    size_t sweep_at;     /* idle readers are forgotten at this count */
+    struct omap readers; /* the read-only users, by name */
+    /* When the map reaches this size, idle users are removed from it. */
+    size_t sweep_at;
 };
 
 void reader_limits_fini(struct reader_limits *l);
@@ -34,7 +35,8 @@ enum status reader_limits_txn(struct reader_limits *l, struct store *s,
 enum status reader_limits_grant(struct reader_limits *l, struct store *s,
                                 const struct kv_caller *caller, int64_t id,
                                 int64_t now_ns) MUST_USE;
-/* Never returns ST_TOO_MANY. */
+/* Counts a renewed lease against the user's limit. A renewal is not
+ * rate-limited, so this never returns ST_TOO_MANY. */
 enum status reader_limits_renew(struct reader_limits *l, struct store *s,
                                 const struct kv_caller *caller, int64_t id,
                                 int64_t now_ns) MUST_USE;

@@ -24,7 +24,7 @@ struct throttle {
     int64_t began_ns;
     int64_t expected_ns; /* the expected flush duration; 0 if the last flush
                             kept up */
-    uint64_t fullness;   /* in ppm, at the last update */
+    uint64_t fullness; /* the memtable's fullness at the last update, in ppm */
     int64_t admitted_ns; /* when writes were last proposed */
     int64_t next_ns;     /* when writes may be proposed again */
 };

@@ -15,7 +15,7 @@ struct restore_members {
         struct buf name, peer_urls; /* NUL-terminated */
     } found[IDENTITY_MEMBERS_MAX];
     size_t count;
-    struct buf list; /* "name=url,…" of `found` */
+    struct buf list; /* the members in `found`, as "name=url,…" */
 
     const char *name, *cluster; /* set by restore_members_choose() */
 };

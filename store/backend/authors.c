@@ -6,26 +6,30 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/kv/author.h"
 
-#define ROW_BY_NUMBER 3 /* head: reference count; value: author */
-#define ROW_BY_RECORD 4 /* head: the author's number */
+/* A row keyed by author number. Its head is the reference count, and its value
+ * is the author's record. */
+#define ROW_BY_NUMBER 3
+/* A row keyed by the author's record. Its head is the author's number. */
+#define ROW_BY_RECORD 4
 #define PREFIX_SIZE   9U
 
 struct author_count {
     struct hmap_node number_node, record_node;
     struct author_count *next;
     uint64_t number;
-    struct bytes record; /* empty if not yet read */
+    struct bytes record; /* the encoded author; empty if not yet read */
     int64_t change;      /* change of the reference count */
-    bool is_new;         /* in a flush: not yet in the table */
-    bool is_unused;      /* in a flush: no version refers to it now */
-    bool is_indexed;     /* in an import: it has a ROW_BY_RECORD */
+    bool is_new;         /* in a flush: the author is not in the table yet */
+    bool is_unused;      /* in a flush: no version refers to the author now */
+    bool is_indexed;     /* in an import: the author has a ROW_BY_RECORD */
 };
 
 struct row_key {
     uint8_t data[PREFIX_SIZE + KV_AUTHOR_SIZE_MAX];
 };
 
-/* The number is inverted, so that one seek finds the highest number. */
+/* Builds the key of a ROW_BY_NUMBER. The number is inverted so that the highest
+ * sorts first, where one seek finds it. */
 static struct bytes key_of_number(struct row_key *k, uint64_t number)
 {
     put_u64_be(k->data, 0);
@@ -206,7 +210,9 @@ static enum status look_up(struct author_counts *c, const struct tree *t,
         return tree_corrupt(t, key_of_record(&k, record),
                             "an author's ID is wrong", reterr);
     }
-    a->record = record; /* the frozen memtable outlives the flush */
+    /* No copy is needed: the record lies in the frozen memtable, which outlives
+     * the flush. */
+    a->record = record;
     a->is_new = !found;
     hmap_insert(&c->by_record, &a->record_node, hash_bytes(record, 0));
     c->last = a;

@@ -21,7 +21,8 @@ void deletion_scan_begin(const struct store *s, struct store_flush *f)
 {
     struct deletion_span span;
     f->summarized = deletions_horizon(s);
-    /* No watch resumes from before a client's compaction. */
+    /* Restart the summary if a client has compacted beyond it, because no watch
+     * may resume from before a client's compaction. */
     if (deletions_span(&f->records, &span)
             ? span.until < f->summarized
             : f->summarized < f->numbers.compact_revision) {
@@ -91,7 +92,9 @@ enum status deletion_scan_run(struct store_flush *f, struct fault *reterr)
     enum status st =
         deletions_read(&f->records, &d) ? scan_slice(f, &d, reterr) : ST_OK;
     deletions_fini(&d);
-    if (st == ST_CORRUPT) { /* continue: compaction may remove the damage */
+    /* On damage, restart the summary instead of failing the flush, because
+     * garbage collection may remove the damaged rows. */
+    if (st == ST_CORRUPT) {
         f->summarized = f->numbers.compact_revision;
         deletions_reset(&f->records, f->summarized);
         st = ST_OK;
@@ -102,7 +105,8 @@ enum status deletion_scan_run(struct store_flush *f, struct fault *reterr)
 void deletion_scan_end(struct store *s, const struct store_flush *f)
 {
     const struct buf *b = state_records_find(&f->records, DELETIONS_RECORD);
-    if (b != NULL) { /* if setting it fails, there is just no summary */
+    if (b != NULL) {
+        /* A failure is harmless: the store then has no summary. */
         (void)!state_records_set(&s->state.records, DELETIONS_RECORD,
                                  buf_bytes(b));
     }

@@ -1,4 +1,5 @@
-/* The part of a flush that extends the summary of compacted deletions. */
+/* The step of a flush that adds compacted deletions to their summary
+ * (deletion_summary.h), which watches need in order to resume. */
 #ifndef STORE_BACKEND_DELETION_SCAN_H
 #define STORE_BACKEND_DELETION_SCAN_H
 
@@ -9,7 +10,8 @@
  * have yet to be added to the summary. */
 int64_t deletions_horizon(const struct store *s);
 
-/* Sets f->summarized to the horizon when a flush begins. */
+/* Call this when a flush begins. It sets f->summarized to
+ * deletions_horizon(). */
 void deletion_scan_begin(const struct store *s, struct store_flush *f);
 /* Adds the deletions of the next batch of revisions to the summary. Runs in the
  * flush's transaction, before garbage collection. */

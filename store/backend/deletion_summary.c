@@ -115,8 +115,8 @@ void deletions_validate(struct state *s)
 
 /* The keys between two neighboring intervals. */
 struct gap {
-    size_t position; /* of the interval before it */
-    size_t shared;   /* size of the neighbors' common prefix */
+    size_t position; /* index of the interval before the gap */
+    size_t shared;   /* size of the two intervals' common key prefix */
     double weight;
 };
 

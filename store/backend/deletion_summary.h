@@ -39,7 +39,7 @@ void deletions_validate(struct state *s);
 /* --- extending the summary --- */
 
 struct deletion_interval {
-    struct bytes first, last; /* inclusive */
+    struct bytes first, last; /* the interval's keys, both inclusive */
     int64_t revision;
 };
 

@@ -10,7 +10,7 @@
 
 #include "store/backend/record.h"
 
-#define PERIOD         64  /* versions of a key between two packings */
+#define PERIOD         64  /* a key is repacked once in this many versions */
 #define OLDER_ROWS     256 /* rows repacked in addition to the new ones */
 #define VALUE_SIZE_MAX 256
 

@@ -1,4 +1,5 @@
-/* Repacks the pages of `history` for files that grow by appends. */
+/* Repacks the pages of the LMDB database `history`, to save space for files
+ * that grow by appends. */
 #ifndef STORE_BACKEND_HISTORY_PACKING_H
 #define STORE_BACKEND_HISTORY_PACKING_H
 

@@ -50,7 +50,8 @@ static bool is_resident(const struct file_map *m, const uint8_t *at,
 bool file_map_has(const struct file_map *m, struct bytes bytes)
 {
     if (m->memory == NULL || m->base == NULL || bytes.size < m->page_size / 4) {
-        return true; /* small values were probed with their row */
+        /* A small value lies in its row's page, which was already probed. */
+        return true;
     }
     const uint64_t offset = (uintptr_t)bytes.data - (uintptr_t)m->base;
     const uint64_t end = m->pages * m->page_size;

@@ -20,7 +20,7 @@
 struct file_map {
     struct store_memory *memory; /* NULL if readers may block */
     unsigned ahead;              /* pages to read ahead after a missing one */
-    const uint8_t *base;         /* NULL if unknown */
+    const uint8_t *base;         /* the start of the mapping; NULL if unknown */
     uint64_t pages;              /* number of pages */
     size_t page_size;
 };

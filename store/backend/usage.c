@@ -9,10 +9,11 @@
 /* Size of LMDB's and the store's headers, plus the short key of a row in
  * `leases`. */
 #define ROW_OVERHEAD 52u
-/* A flush surveys this many keys for each row that it may garbage-collect,
- * because surveying is much faster. */
+/* For each row that a flush may garbage-collect, it measures the size of this
+ * many keys, because measuring is much faster. */
 #define SURVEY_FACTOR 8u
-/* If `leases` takes less than 1/50 of the quota, it is not surveyed. */
+/* The database `leases` is not measured while it takes less than 1/50 of the
+ * quota. */
 #define NEGLIGIBLE_PART 50u
 
 /* Estimates a row's size in the file. A large row takes whole pages; smaller
@@ -29,7 +30,8 @@ static uint64_t list_bytes(const struct lmdb_env *e, struct bytes list)
     struct reader r = reader_of(list);
     struct piece p;
     uint64_t sum = 0;
-    /* One row for the chunk, and one for its reference count. */
+    /* Each chunk takes two rows: one for its data, and one for its reference
+     * count. */
     while (pieces_read(&r, &p)) {
         sum += row_bytes(e, p.size) + row_bytes(e, 0);
     }

@@ -18,8 +18,11 @@ struct store_flush;
 
 struct survey {
     enum { SURVEY_OFF, SURVEY_RUNNING, SURVEY_DONE } phase;
-    struct buf next;     /* RUNNING: the first key that is not yet counted */
-    uint64_t live_bytes; /* bytes in `leases` of the counted keys */
+    /* While the survey runs: the first key that is not counted yet. */
+    struct buf next;
+    /* The bytes that the keys counted so far occupy in the database
+     * `leases`. */
+    uint64_t live_bytes;
 };
 
 void survey_copy(struct survey *to, const struct survey *from);

@@ -18,10 +18,11 @@
 
 #define WORK_NS      1000000 /* work time between two sleeps */
 #define SLEEP_NS_MAX 10000000
-#define COPY_SIZE    ((size_t)64 << 10) /* per write; iovecs are not split */
-#define CHUNK_SIZE   ((off_t)128 << 10) /* per sync_file_range() */
-#define CHUNKS_MIN   32                 /* smaller files are synced at once */
-#define CHUNKS_MAX   16384
+/* A write call takes whole iovecs until it has this many bytes. */
+#define COPY_SIZE  ((size_t)64 << 10)
+#define CHUNK_SIZE ((off_t)128 << 10) /* bytes per sync_file_range() call */
+#define CHUNKS_MIN 32 /* a file with fewer chunks is synced in one call */
+#define CHUNKS_MAX 16384
 /* Limits for larger chunks, used when the thread may not sleep. */
 #define URGENT_SIZE_MIN ((off_t)1 << 20)
 #define URGENT_CHUNKS   512

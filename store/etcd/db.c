@@ -200,7 +200,7 @@ struct loading {
     struct store_load *load;
     struct metadata_header head;
 
-    struct bolt_cursor metadata; /* over the bucket "keelfs" */
+    struct bolt_cursor metadata; /* a cursor over the bucket "keelfs" */
     struct bolt_item next;
     bool has_next, is_used; /* is_used: `next` has matched a version */
     int64_t revision;       /* the newest revision read so far */
@@ -216,7 +216,8 @@ static void report_progress(struct loading *l, const struct bolt_item *row)
     }
 }
 
-/* leasepb.Lease: 1 ID, 2 TTL, 3 remaining TTL at the last checkpoint. */
+/* Loads one leasepb.Lease. Its protobuf fields are 1: ID, 2: TTL, and 3: the
+ * remaining TTL at the last checkpoint. */
 static enum status on_lease(void *arg, const struct bolt_item *row,
                             struct fault *reterr)
 {
@@ -338,7 +339,9 @@ static enum status on_version(void *arg, const struct bolt_item *row,
     report_progress(l, row);
     l->revision = r.main;
     if (row->value.size == 0) {
-        return ST_OK; /* a marker of 'restore --bump-revision' */
+        /* An empty row holds no key: 'restore --bump-revision' writes it only
+         * to raise the revision. */
+        return ST_OK;
     }
     struct store_load_version v = {
         .mod_revision = r.main, .sub = r.sub, .tombstone = r.tombstone};
@@ -382,7 +385,7 @@ static enum status load_rest(struct loading *l, struct fault *reterr)
     return st;
 }
 
-/* AlarmMember: 1 member, 2 type. */
+/* Loads one AlarmMember. Its protobuf fields are 1: member ID, and 2: type. */
 static enum status on_alarm(void *arg, const struct bolt_item *row,
                             struct fault *reterr)
 {

@@ -44,8 +44,8 @@ struct etcd_db_how {
     bool mark_compacted;    /* compact up to the bumped revision */
     bool with_alarms;       /* keep alarms, if the cluster is the same */
     bool with_settings;     /* keep cluster settings that keelfs saved */
-    bool shares;            /* as in store_load_start */
-    int64_t time_ns;        /* for keys without a saved time */
+    bool shares;            /* let versions of large values share chunks */
+    int64_t time_ns;        /* the time given to keys that have no saved time */
     struct etcd_db_progress progress;
 };
 

@@ -125,14 +125,15 @@ static enum status encode_small(const struct store *s, uint32_t request,
     if (st != ST_OK) {
         return st;
     }
-    if (request == LEASE_GRANT) { /* TTL, id */
+    if (request == LEASE_GRANT) { /* n[0] is the TTL, n[1] the ID */
         if (!store_has_alarm(s, 0, ADMIN_ALARM_NOSPACE)) {
             store_encode_lease_grant(stamp, (int64_t)n[1],
                                      (int64_t)n[0] < 1 ? 1 : (int64_t)n[0], to);
         }
     } else if (request == LEASE_REVOKE) {
         store_encode_lease_revoke(stamp, (int64_t)n[0], 0, to);
-    } else if (n[0] != 0) { /* action, member, type */
+    } else if (n[0] != 0) {
+        /* This is an alarm request: n[] holds its action, member and type. */
         const struct store_alarm_change change = {
             .clear = n[0] != ALARM_RAISE,
             .alarm = {.member = n[1], .type = (enum admin_alarm_type)n[2]}};
@@ -184,7 +185,7 @@ static enum status encode(const struct store *s, uint32_t request,
     case ALARM:
         return encode_small(s, request, &stamp, body, to);
     default:
-        return ST_OK; /* it changes no keys, leases or alarms */
+        return ST_OK; /* the request changes no keys, leases or alarms */
     }
 }
 
@@ -252,7 +253,8 @@ enum status etcd_entry_apply(const struct etcd_entry *e, struct store *s,
                        (unsigned long long)e->index, why.text);
     }
     if (st == ST_OK && outcome.status == ST_DUPLICATE_KEY) {
-        /* etcd accepts some transactions with duplicate keys. */
+        /* etcd accepts some transactions that change a key twice, but keelfs
+         * does not. */
         st = fault_set(
             reterr, ST_INVALID,
             "entry %llu of etcd's WAL changes a key twice in one transaction, "

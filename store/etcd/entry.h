@@ -7,14 +7,14 @@
 
 struct etcd_entry {
     uint64_t index, term;
-    bool is_conf;      /* a membership change */
+    bool is_conf;      /* the entry is a membership change */
     struct bytes data; /* borrowed */
 };
 bool etcd_entry_read(struct bytes from, struct etcd_entry *ret);
 
 /* The values are those of etcd's ConfChangeType. */
 enum etcd_conf_op {
-    ETCD_CONF_ADD, /* or promote */
+    ETCD_CONF_ADD, /* adds a voter, or promotes a learner */
     ETCD_CONF_REMOVE,
     ETCD_CONF_UPDATE,
     ETCD_CONF_ADD_LEARNER,

@@ -45,8 +45,9 @@ struct etcd_log {
     struct file *files;
     size_t files_count;
     struct etcd_log_info info;
-    uint64_t from;        /* the last index applied to etcd's database */
-    struct buf snapshots; /* pairs of u64: index, term */
+    uint64_t from; /* the last index applied to etcd's database */
+    /* The WAL's snapshot records, as pairs of u64: index and term. */
+    struct buf snapshots;
     struct location *locations;
     size_t locations_count, locations_capacity;
     struct etcd_member *members;
@@ -141,10 +142,10 @@ struct wal_reader {
     struct etcd_log *l;
     size_t file;
     uint64_t next; /* file offset of the next frame */
-    uint32_t crc;  /* of the previous record */
+    uint32_t crc;  /* the checksum of the previous record */
     bool any;
     struct buf bytes; /* the current record */
-    uint64_t at;      /* its file offset */
+    uint64_t at;      /* the current record's file offset */
     struct fault *reterr;
 };
 
@@ -355,7 +356,8 @@ static struct etcd_member *find_member(struct etcd_log *l, uint64_t id,
     return &l->members[l->members_count++];
 }
 
-/* ConfState: 1 voters, 2 learners. */
+/* Parses a ConfState, whose protobuf field 1 lists the voters, and field 2 the
+ * learners. */
 static void read_conf_state(struct etcd_log *l, struct bytes conf)
 {
     struct wire_reader w = wire_reader_of(conf);

@@ -176,7 +176,7 @@ static void read_list(struct json *j, struct buf *to)
     buf_clear(to);
     if (take(j, 'n')) {
         j->left = bytes_after(j->left, j->left.size < 3 ? j->left.size : 3);
-        return; /* null */
+        return; /* JSON's null counts as an empty list */
     }
     expect(j, '[');
     while (!j->failed && !take(j, ']')) {

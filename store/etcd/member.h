@@ -5,7 +5,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/must.h"
 
-/* Zero-initialize it. */
+/* Initialize this struct with zeros. */
 struct etcd_member {
     uint64_t id;
     bool is_learner;

@@ -110,7 +110,7 @@ static inline bool metadata_header_read(struct bytes from,
     ret->keys_count = read_u64(&r);
     return reader_ok(&r) && format == METADATA_FORMAT &&
            ret->lease_clock_ms >= 0 &&
-           /* Deadlines must not overflow. */
+           /* Bound the lease clock, so that lease deadlines cannot overflow. */
            ret->lease_clock_ms <= INT64_MAX / 2;
 }
 

@@ -19,8 +19,8 @@
 #define CHUNK_BYTES  ((size_t)256 << 10)
 #define LEASES_SLICE 1024u
 
-/* Sorted by name, as bbolt requires. The value is the index of the bucket's
- * plan. */
+/* The buckets, sorted by name as bbolt requires. Each value is also an index
+ * into the plans that are passed to bolt_writer_new(). */
 enum bucket {
     ALARM,
     AUTH,

@@ -13,8 +13,8 @@ static enum status bad(const char *what, struct fault *reterr)
     return fault_set(reterr, ST_CORRUPT, "%s in it cannot be read", what);
 }
 
-/* authpb.Permission: 1 type (the values of enum auth_access), 2 key, 3 range
- * end. */
+/* Converts one authpb.Permission. Its protobuf fields are 1: type (with the
+ * values of enum auth_access), 2: key, and 3: range end. */
 static bool add_permission(struct bytes from, struct buf *to)
 {
     struct wire_reader r = wire_reader_of(from);
@@ -57,7 +57,8 @@ enum status etcd_users_add_role(struct etcd_users *u, struct bytes row,
     return good && !r.failed ? ST_OK : bad("a role", reterr);
 }
 
-/* authpb.User: 1 name, 2 password hash, 3 roles, 4 options {1 no password}. */
+/* The row is an authpb.User. Its protobuf fields are 1: name, 2: password hash,
+ * 3: roles, and 4: options, whose field 1 means "no password". */
 enum status etcd_users_add_user(struct etcd_users *u, struct bytes row,
                                 struct fault *reterr)
 {
@@ -86,7 +87,9 @@ enum status etcd_users_add_user(struct etcd_users *u, struct bytes row,
     write_sized(&u->users, name);
     write_u8(&u->users, no_password);
     write_sized(&u->users, secret);
-    write_varint(&u->users, 1); /* `since`; etcd's tokens are not valid here */
+    /* Write auth_user.since. The first auth revision will do, because etcd's
+     * tokens are not valid here anyway. */
+    write_varint(&u->users, 1);
     write_varint(&u->users, count);
     buf_append(&u->users, buf_bytes(&roles));
     u->users_count++;
@@ -99,7 +102,8 @@ void etcd_users_record(const struct etcd_users *u, struct buf *to)
     write_u8(to, RECORD_FORMAT);
     write_u8(to, u->enabled);
     write_varint(to, u->revision > 0 ? u->revision : 1);
-    write_varint(to, 0); /* `ended`: never disabled */
+    /* Write auth_state.ended: authentication was never disabled. */
+    write_varint(to, 0);
     write_varint(to, u->roles_count);
     buf_append(to, buf_bytes(&u->roles));
     write_varint(to, u->users_count);

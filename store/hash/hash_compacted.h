@@ -17,11 +17,13 @@
 #include "store/backend/flush.h"
 
 struct compacted {
-    int64_t from, to; /* the previous and the latest compaction */
+    int64_t from, to; /* revisions of the previous and latest compaction */
     bool is_hashed;   /* the fields below are valid */
-    bool is_all;      /* no key is live; crc covers older versions too */
-    uint32_t crc;     /* of the versions in (from, to] */
-    uint64_t size;    /* number of bytes hashed */
+    /* True if no key is live at `to`. `crc` then also covers the versions up to
+     * `from`. */
+    bool is_all;
+    uint32_t crc;  /* checksum of the versions in (from, to] */
+    uint64_t size; /* number of bytes hashed */
 };
 
 /* Returns the record of the latest compaction; `to` is 0 if there is no valid

@@ -1,4 +1,5 @@
-/* Appends that cost only the appended bytes (format 3).
+/* Appends to a value without storing its old bytes again (from data format 3
+ * on).
  *
  * The appended bytes extend the value's last chunk; older versions refer to a
  * prefix of that chunk. All earlier chunks are reached through one nested list,
@@ -17,7 +18,7 @@
 
 struct appender {
     struct apply *a;
-    struct buf front; /* the entries before the last one */
+    struct buf front; /* the chunk list without its last entry */
     size_t front_count;
     struct piece last; /* the last entry; its size is 0 if there is none */
     uint64_t size;

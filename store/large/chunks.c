@@ -182,7 +182,7 @@ enum status value_flatten(const struct store *s, struct arena *a,
                           struct fault *reterr)
 {
     struct rest {
-        struct bytes entries; /* after the nested list */
+        struct bytes entries; /* the entries that follow the nested list */
         const struct rest *next;
     };
     const struct rest *rests = NULL;

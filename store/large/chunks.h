@@ -25,8 +25,10 @@
 
 struct piece {
     uint64_t id;
-    uint64_t size; /* bytes of the value that it covers; at least 1 */
-    uint32_t crc;  /* of those bytes or, if is_list, of the encoded list */
+    uint64_t size; /* bytes of the value that this entry covers; never 0 */
+    /* The checksum of the covered bytes or, if is_list is set, of the encoded
+     * list. */
+    uint32_t crc;
     bool is_list;
 };
 
@@ -92,15 +94,17 @@ enum status piece_row_find(const struct tree *t, uint64_t id, struct row *ret,
 /* --- building a value while a command is applied --- */
 
 struct apply;
-/* Builds the value of a put with a validated splice, and sets the value fields
- * of `ret`. `prev` is the key's live version, or NULL. */
+/* Builds the value of a put that reuses parts of the old value (store_splice),
+ * and sets the value fields of `ret`. The splice must have been validated.
+ * `prev` is the key's live version, or NULL. */
 enum status value_splice(struct apply *a, const struct kv_put *put,
                          const struct version *prev,
                          struct version *ret) MUST_USE;
 
 /* --- append.c (format 3) --- */
 
-/* A shorter value stays in its version's row, even if it grew by an append. */
+/* A value shorter than this is stored in its version's row instead of in
+ * chunks, even if it grew by an append. */
 #define APPENDED_SIZE_MIN 64u
 /* A file of at least this size is stored in chunks from the start, so that the
  * first append does not copy it. */
@@ -129,7 +133,7 @@ struct staged {
     uint64_t member, id;
     uint64_t size;
     uint32_t crc;
-    struct bytes list; /* its chunk list */
+    struct bytes list; /* the value's encoded list of chunks */
 };
 /* Reads the next entry of the record `staged`. Returns false at the end, or
  * with r->failed set if the record is malformed. */

@@ -79,7 +79,8 @@ static void compare(const struct parts *stored, struct bytes value,
             break;
         }
     }
-    uint64_t unmatched = 0; /* stored bytes after the common head */
+    /* Size of the stored value after the common prefix. */
+    uint64_t unmatched = 0;
     for (size_t i = 0; i < stored->count; i++) {
         unmatched += stored->list[i].size;
     }

@@ -137,7 +137,8 @@ static struct mem_piece *pieces_to_write(struct store_flush *f,
     struct mem_piece *list = xmalloc(count * sizeof *list);
     *ret_count = 0;
     *ret_valid = true;
-    /* Newest first, so a list comes before the new chunks that it refers to. */
+    /* Visit the newest chunks first, so that a nested list comes before the new
+     * chunks that it refers to. */
     for (const struct mem_piece *m = memtable_pieces(f->frozen); m != NULL;
          m = m->next) {
         struct counted_piece *p = counted_find(f->counted, m->id);
@@ -162,7 +163,7 @@ enum status counted_write_new(struct store_flush *f, struct fault *reterr)
     for (const struct mem_naming *n = memtable_namings(f->frozen); n != NULL;
          n = n->next) {
         const bool ok = counted_add(f->counted, n->list, n->count);
-        must(ok); /* this process encoded the list */
+        must(ok); /* cannot fail: this process encoded the list */
     }
     if (memtable_pieces(f->frozen) == NULL) {
         return ST_OK;

@@ -8,15 +8,17 @@
 
 struct counted_piece {
     struct hmap_node node;
-    struct counted_piece *next; /* in counted.all */
-    struct piece piece;         /* the longest referenced prefix */
+    struct counted_piece *next; /* the next entry in the list counted.all */
+    struct piece piece;         /* the longest prefix of the chunk in use */
     struct piece row; /* in an import: what the chunk's row contains */
-    bool released;    /* a list whose entries are no longer counted */
-    int64_t count;    /* references added; negative if removed */
-    unsigned rows;    /* rows found, as enum piece_row bits */
+    /* True for a nested list whose references to its entries have been
+     * dropped. */
+    bool released;
+    int64_t count; /* references added; negative if removed */
+    unsigned rows; /* the chunk's rows found so far (enum piece_row bits) */
 };
 
-/* Zero-initialize it. */
+/* The reference counts of a set of chunks. A zeroed struct is empty. */
 struct counted {
     struct hmap by_id;
     struct counted_piece *all;

@@ -88,7 +88,7 @@ void staged_remove(struct store *s, uint64_t member, uint64_t id)
         memtable_add_naming(s->active, old.list, -1);
         const enum status st =
             replace(s, &(struct staged){.member = member, .id = id});
-        must(st == ST_OK); /* the record only shrinks */
+        must(st == ST_OK); /* cannot fail: the record only shrinks */
     }
 }
 

@@ -9,8 +9,12 @@
 /* --- the set --- */
 
 struct entry {
-    struct hmap_node node; /* its hash identifies the number */
-    uint64_t keys;         /* keys with this number; root may duplicate it */
+    /* The inode number is not stored, because node.hash determines it
+     * uniquely. */
+    struct hmap_node node;
+    /* The count of keys with this inode number. The user root may give several
+     * keys the same number. */
+    uint64_t keys;
 };
 
 struct file_numbers {
@@ -115,7 +119,7 @@ static enum status load(struct store *s, struct fault *reterr)
 
 /* --- transactions --- */
 
-/* A number that a put of the transaction gives to its key. */
+/* An inode number that a put of the transaction gives to its key. */
 struct claim {
     const struct claim *next;
     uint64_t number;
@@ -168,7 +172,9 @@ static enum status may_claim(struct filter *f, struct bytes key,
     }
     for (const struct claim *c = f->claims; c != NULL; c = c->next) {
         if (c->number == number) {
-            *ret = bytes_equal(c->key, key); /* same key in the other branch */
+            /* Two puts may use the number only for the same key, as the two
+             * branches of a transaction do. */
+            *ret = bytes_equal(c->key, key);
             return ST_OK;
         }
     }

@@ -42,7 +42,8 @@ enum status store_revision_at(const struct store *s, int64_t time_ns,
 {
     const int64_t compacted = s->state.numbers.compact_revision;
     struct arena a = {0};
-    int64_t low = compacted > 0 ? compacted : 1; /* 1 is the empty store */
+    /* Revision 1 is the empty store. */
+    int64_t low = compacted > 0 ? compacted : 1;
     int64_t high = s->state.numbers.revision;
     int64_t at = INT64_MIN;
     enum status st = low > 1 ? time_of(s, low, &a, &at, reterr) : ST_OK;

@@ -112,7 +112,8 @@ void steps_free(struct store *s)
     if (t == NULL) {
         return;
     }
-    if (t->command != NULL) { /* let it free its memory and cursors */
+    /* Resume the aborted command, so that it frees its memory and cursors. */
+    if (t->command != NULL) {
         t->aborted = true;
         must(steps_go_on(s));
     }

@@ -23,9 +23,12 @@ struct steps {
     struct fiber *fiber;
     const struct command *command; /* NULL if none is in progress */
     uint64_t term;
-    struct state_numbers numbers; /* the command's counters so far */
-    uint32_t keys_left; /* work until the next yield, across commands */
-    bool runs;          /* the fiber is running now */
+    /* The store's counters, as the command has changed them so far. */
+    struct state_numbers numbers;
+    /* How many more keys may be processed before the next yield. The count
+     * carries over to the next command. */
+    uint32_t keys_left;
+    bool runs; /* the fiber is running now */
     bool aborted;
     bool flushed; /* store_flush_end() has been deferred */
 

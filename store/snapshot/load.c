@@ -22,10 +22,10 @@
 
 struct store_load {
     struct store *s;
-    int64_t revision; /* of the latest version */
-    uint64_t sub;     /* its position within the revision */
+    int64_t revision; /* the revision of the last version loaded */
+    uint64_t sub;     /* that version's position within its revision */
     bool any;
-    uint32_t pieces; /* chunks numbered under the current index */
+    uint32_t pieces; /* chunk IDs used under the current log index */
     struct store_load_start start;
 };
 
@@ -113,7 +113,7 @@ static enum status detach_strays(struct store *s, struct fault *reterr)
     struct lease_scan scan = {0};
     struct lease_row row;
     struct bytes name;
-    struct buf strays = {0}; /* sized names */
+    struct buf strays = {0}; /* row names, each preceded by its size */
     uint8_t lease[LEASE_NAME_SIZE] = {0};
     bool found = true;
     enum status st = lease_scan_open(&scan, s, BYTES_NONE, reterr);
@@ -237,7 +237,9 @@ static enum status remove_key(struct apply *a,
 {
     uint32_t changed = 0;
     if (prev == NULL) {
-        return ST_OK; /* the deleted version was compacted */
+        /* There is nothing to delete: the key's earlier versions were
+         * compacted. */
+        return ST_OK;
     }
     const enum status st = groups_remove(a, from->key, &changed);
     if (!has_metadata) {
@@ -371,7 +373,9 @@ enum status store_load_group(struct store_load *l, struct bytes name,
     now.written_ns = now.entries == then.entries ? then.written_ns : 0;
     now.changed_ns = now.entries == then.entries ? then.changed_ns : 0;
     if (!now.marker && then.ino != 0) {
-        now.ino = then.ino; /* a directory marker has its own inode number */
+        /* Restore the saved inode number. A directory that has a marker key
+         * gets its number from that key instead. */
+        now.ino = then.ino;
     }
     memtable_set_group(s->active, name, &now, s->state.numbers.revision);
     return flush_when_full(s, reterr);
@@ -398,7 +402,9 @@ enum status store_load_end(struct store_load *l,
     }
     n->revision = revision > n->revision ? revision : n->revision;
     n->compact_revision = end->compact_revision;
-    if (n->compact_revision > 0) { /* the file has no older deletions */
+    /* The file has no deletions from before the compact revision, so the
+     * summary of deletions starts there. */
+    if (n->compact_revision > 0) {
         deletions_reset(&l->s->state.records, n->compact_revision);
     }
     const uint64_t numbered = n->index + (l->pieces > 0);

@@ -17,11 +17,11 @@
 struct store_load;
 
 struct store_load_start {
-    uint64_t ino_next;      /* above all saved inode numbers; 0 if none */
+    uint64_t ino_next; /* greater than all saved inode numbers; 0 if none */
     int64_t lease_clock_ms; /* 0 if none was saved */
-    int64_t time_ns;        /* for versions without metadata */
-    /* Let versions of large values share chunks. This may need format 3, and
-     * may raise the applied index above store_load_end.index. */
+    int64_t time_ns; /* the time given to versions that have no metadata */
+    /* If set, the versions of a large value share chunks. This may need data
+     * format 3, and may raise the applied index above store_load_end.index. */
     bool shares;
 };
 /* The store must be empty, and must have no other user until store_load_end().
@@ -73,7 +73,9 @@ enum status store_load_group(struct store_load *l, struct bytes name,
 
 struct store_load_end {
     uint64_t index, term;
-    int64_t revision, compact_revision; /* `revision` is a minimum */
+    /* The store gets `revision`, or that of its last version if that is
+     * higher. */
+    int64_t revision, compact_revision;
 };
 /* Finishes the load. Everything is durable when it returns. */
 enum status store_load_end(struct store_load *l,

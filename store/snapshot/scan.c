@@ -20,7 +20,7 @@ struct store_scan {
     struct older older;
     bool older_done;
 
-    struct arena arena; /* holds `changes` */
+    struct arena arena; /* owns the memory of `changes` */
     struct changes changes;
     size_t next_change;
     int64_t next; /* the first revision after `changes` */
@@ -28,7 +28,7 @@ struct store_scan {
     struct arena value; /* holds an assembled chunked value */
 
     struct tree_cursor groups;
-    const struct mem_group *mem_group; /* the next one in the memtable */
+    const struct mem_group *mem_group; /* the memtable's next directory */
     bool groups_open;
     struct buf metadata;
 };

@@ -14,7 +14,9 @@
  * iterator. */
 struct kept {
     int64_t mod_revision, create_revision, version, lease;
-    struct bytes key, value; /* not yet verified; possibly a chunk list */
+    /* The value's checksum is not verified yet, and it may be a list of
+     * chunks. */
+    struct bytes key, value;
     uint64_t value_size;
     uint32_t sub, value_crc, whole_crc;
     bool pieced;
@@ -24,7 +26,7 @@ struct kept kept_of(struct bytes key, const struct version *v);
 struct older {
     const struct store *s;
     int64_t at;              /* return versions live at this revision */
-    int64_t until;           /* and written no later than this revision */
+    int64_t until;           /* skip versions written after this revision */
     size_t max;              /* batch size; 0 means OLDER_MAX, about 40 MB */
     const atomic_bool *stop; /* cancels the scan when true; may be NULL */
 
@@ -41,6 +43,6 @@ struct older {
 /* *ret is valid until the next call, and NULL at the end. */
 enum status older_next(struct older *o, const struct kept **ret,
                        struct fault *reterr) MUST_USE;
-void older_fini(struct older *o); /* accepts a zeroed one */
+void older_fini(struct older *o); /* accepts a zeroed struct */
 
 #endif

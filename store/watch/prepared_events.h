@@ -13,10 +13,10 @@
 
 struct ready {
     int64_t revision;
-    struct kv_event *events; /* without `prev` */
+    struct kv_event *events; /* their `prev` fields are not set */
     size_t count;
     struct bytes least, greatest; /* the smallest and largest key */
-    bool whole;                   /* false if chunked values may be omitted */
+    bool whole; /* false if the events may lack their large values */
     struct arena arena;
 };
 

@@ -33,13 +33,15 @@ void resume_reset(struct watcher *w)
 /* Whether the event can be delivered although its previous version is gone. */
 static bool is_complete(const struct watcher *w, const struct version *v)
 {
-    /* A move may replace a key. */
+    /* A key that a move created may have replaced another, so it does not count
+     * as new. */
     const bool is_new = v->version == 1 && !v->moved;
     return !w->prev_kv || (!v->tombstone && (is_new || w->no_puts));
 }
 
-/* Checks a key that is live at the horizon. If the key changed exactly at the
- * horizon, the summary of deletions covers its previous version. */
+/* Checks a key that is live at the horizon, the oldest readable revision. If
+ * the key changed exactly at that revision, the summary of deletions covers its
+ * previous version. */
 static enum status check_live(struct watcher *w, int64_t horizon,
                               struct bytes key, const struct version *v)
 {
@@ -92,7 +94,8 @@ static enum status check_range(struct store *s, struct watcher *w,
     struct merge m = {0};
     struct bytes key;
     bool found = !w->no_puts;
-    /* Check this in every slice: the horizon may have moved past a deletion. */
+    /* Check for deletions again with each slice of keys, because more revisions
+     * may have been compacted since the last slice. */
     enum status st = check_deletions(s, w);
     if (st == ST_OK) {
         st = merge_open_on(&m, s, horizon, &rest, &s->hub.arena, NULL);
@@ -140,7 +143,9 @@ static enum status read_puts(struct store *s, struct watcher *w,
             return st;
         }
         if (!found || c->version.mod_revision != w->next_revision) {
-            return ST_COMPACTED; /* the horizon has moved past a later change */
+            /* The key changed again later, and that revision has been compacted
+             * meanwhile. */
+            return ST_COMPACTED;
         }
     }
     if (ret->count > 1) {
@@ -150,7 +155,8 @@ static enum status read_puts(struct store *s, struct watcher *w,
 }
 
 /* Returns ST_COMPACTED if the watcher needs the previous version of a key that
- * changed at the horizon. Those previous versions can no longer be read. */
+ * changed at the horizon, the oldest readable revision. Those previous versions
+ * can no longer be read. */
 static enum status check_previous(struct store *s, const struct watcher *w,
                                   int64_t horizon)
 {
@@ -169,9 +175,9 @@ static enum status check_previous(struct store *s, const struct watcher *w,
 }
 
 /* Checks the watcher's keys, and then advances it past the compacted revisions.
- * The horizon may move between slices, and the first slice was checked only up
- * to the horizon at that time. The watcher therefore skips only to that
- * revision, and may need another check. */
+ * The horizon (the oldest readable revision) may move between slices, and the
+ * first slice was checked only up to the horizon at that time. The watcher
+ * therefore skips only to that revision, and may need another check. */
 static enum status skip(struct store *s, struct watcher *w, int64_t horizon,
                         struct changes *ret, int64_t *ret_next)
 {

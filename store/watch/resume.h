@@ -16,7 +16,8 @@
 #include "store/watch/events.h"
 #include "store/watch/watcher.h"
 
-/* Whether the watcher's next revision is compacted, but only by the budget. */
+/* Whether the watcher's next revision was compacted by the history budget, but
+ * not by a client. */
 bool resume_is_possible(const struct store *s, const struct watcher *w);
 
 /* Discards the progress that resume_step() has made for this watcher. */

@@ -143,7 +143,7 @@ void tls_anchor_paths(struct tls *t)
     const char **const paths[TLS_FILES] = {
         &t->options.cert_file, &t->options.key_file, &t->options.ca_file,
         &t->options.crl_file};
-    /* NULL if the working directory was removed. */
+    /* getcwd() returns NULL if the working directory was removed. */
     char *directory = getcwd(NULL, 0);
     for (size_t i = 0; directory != NULL && i < TLS_FILES; i++) {
         if (*paths[i] != NULL && (*paths[i])[0] != '/') {

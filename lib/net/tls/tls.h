@@ -35,8 +35,8 @@ struct tls_options {
     /* The trusted CAs.  The default is the system's trust store. */
     const char *ca_file;
     const char *crl_file; /* revocation lists */
-    /* A server requires a client certificate; a client verifies the server's
-     * certificate. */
+    /* If set, a server requires a client certificate, and a client verifies the
+     * server's certificate. */
     bool verify;
     /* If set, a trusted certificate must also have one of these common names,
      * or one of these host names and addresses. Each list is

@@ -16,7 +16,7 @@
 #include "lib/net/tls/tls_internal.h"
 
 #define PATH_LENGTH_MAX 16
-#define ISSUERS_MAX     100 /* tried per verification, as in Go */
+#define ISSUERS_MAX     100 /* issuers tried per verification, as in Go */
 
 #define RSA_BITS_MIN       1024
 #define SECURITY_BITS_MIN  112 /* for keys other than RSA */
@@ -110,7 +110,8 @@ static bool is_processed(X509_EXTENSION *extension)
     case NID_subject_alt_name:
         return has_known_name(extension);
     case NID_certificate_policies: {
-        /* No policy is required, so any is valid (RFC 5280, 6.1.5). */
+        /* keelfs requires no particular certificate policy, so every policy is
+         * acceptable (RFC 5280, 6.1.5). */
         CERTIFICATEPOLICIES *policies = X509V3_EXT_d2i(extension);
         const bool is_valid = policies != NULL;
         CERTIFICATEPOLICIES_free(policies);

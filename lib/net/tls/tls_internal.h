@@ -18,7 +18,7 @@ enum { TLS_FILE_CERT, TLS_FILE_KEY, TLS_FILE_CA, TLS_FILE_CRL, TLS_FILES };
 #define TLS_RESUMED_MAX 16
 struct tls_resumed {
     char host[256];
-    SSL_SESSION *session; /* NULL: none */
+    SSL_SESSION *session; /* NULL if no session is saved */
 };
 
 /* The loaded files, from which sessions are created.  It is replaced as a whole
@@ -26,10 +26,10 @@ struct tls_resumed {
 struct tls_context {
     atomic_uint users; /* references from the struct tls and its sessions */
     SSL_CTX *ssl;
-    STACK_OF(X509_CRL) * revoked; /* NULL: no list */
+    STACK_OF(X509_CRL) * revoked; /* the revocation lists, or NULL */
     const char *ca_file;          /* NULL: the system's trust store */
-    const char *cert_file;        /* NULL: none */
-    const char *crl_file;         /* NULL: none */
+    const char *cert_file;        /* NULL if this side has no certificate */
+    const char *crl_file;         /* NULL if there are no revocation lists */
     const char *allowed_names;    /* NULL: any name is allowed */
     const char *allowed_hosts;    /* NULL: any host is allowed */
     char *texts[5];               /* owns the five strings above */
@@ -56,12 +56,12 @@ struct tls {
     struct stat seen[TLS_FILES];
     struct tls_context *newer;   /* loaded from changed files, or NULL */
     struct fault refusal;        /* why changed files are unusable, or "" */
-    const struct tls_gate *gate; /* NULL: none */
+    const struct tls_gate *gate; /* set by tls_set_gate(), or NULL */
 };
 
 struct tls_session {
     struct tls_context *context;
-    const struct tls_gate *gate; /* NULL: none */
+    const struct tls_gate *gate; /* may revoke the session; can be NULL */
     int64_t began_ns;
     SSL *ssl;
     struct bytes in; /* unread input of tls_session_receive() */

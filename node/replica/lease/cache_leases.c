@@ -30,7 +30,8 @@ static void hold_commits_from(struct replica *r, uint64_t index)
     }
 }
 
-/* Like store_footprint(), for any Raft entry. */
+/* Reports the keys that a Raft entry of any type may change, as
+ * store_footprint() does for a command. */
 static bool footprint(const struct replica *r, const struct raft_entry *e,
                       void (*each)(void *arg, const struct kv_change *change),
                       void *arg)
@@ -192,7 +193,9 @@ static void forget(struct replica *r, struct kv_cache *cache)
     cache->until_ns = 0;
     cache->revoking_all = false;
     if (list_is_empty(&c->caches) && c->orphaned_ns == 0) {
-        (void)record(r, 0); /* a failure only makes the next start wait */
+        /* Record that no lease is left. If that fails, the next start merely
+         * waits longer than it must. */
+        (void)record(r, 0);
     }
 }
 
@@ -334,8 +337,9 @@ void replica_tick_caches(struct replica *r)
     const int64_t now_ns = now(r);
     if (c->recorded_ns > now_ns &&
         c->recorded_index < store_applied_index(r->store)) {
-        (void)record(
-            r, c->recorded_ns); /* a restart need not hold these entries back */
+        /* Record the newer applied index, so that a restarted member need not
+         * delay the entries up to it. */
+        (void)record(r, c->recorded_ns);
     }
     list_each_safe (link, &c->caches) {
         struct kv_cache *cache = container_of(link, struct kv_cache, link);

@@ -10,14 +10,20 @@
 struct replica;
 
 struct cache_leases {
-    struct list caches;  /* the caches that may hold data */
-    size_t revoking;     /* caches that have yet to call kv_cache_revoked() */
-    int64_t orphaned_ns; /* lease end of closed or crashed caches, or 0 */
-    uint64_t term;       /* the term in which the leases were granted */
-    uint64_t held_from;  /* the first entry that may not commit; 0: none */
-    struct raft_message ack; /* withheld, unless ack.to is RAFT_NONE */
-    int64_t recorded_ns;     /* the last value given to
-                                replica_options.record_caches() */
+    struct list caches; /* the caches that may hold data */
+    size_t revoking;    /* caches that have yet to call kv_cache_revoked() */
+    /* The end time of the leases of caches that were closed or whose process
+     * crashed; 0 if there are none. */
+    int64_t orphaned_ns;
+    uint64_t term; /* the term in which the leases were granted */
+    /* The first log index that must not commit until the caches are revoked; 0
+     * if there is none. */
+    uint64_t held_from;
+    /* The acknowledgement that is being withheld from the leader. ack.to is
+     * RAFT_NONE if there is none. */
+    struct raft_message ack;
+    /* The last end time that was passed to replica_options.record_caches(). */
+    int64_t recorded_ns;
     uint64_t recorded_index;
 };
 

@@ -53,7 +53,9 @@ int64_t read_leases_left_ns(struct read_leases *l, const struct raft *r,
                             uint64_t applied, int64_t now_ns)
 {
     struct read_lease_log log = log_of(r, applied);
-    log.last = applied; /* the caller checks the unapplied entries */
+    /* Ignore the unapplied entries here, because the caller checks them
+     * itself. */
+    log.last = applied;
     if (!may_read(l, r, &log, now_ns)) {
         return 0;
     }
@@ -100,7 +102,8 @@ leader_state(struct read_leases *l, const struct raft *r, uint64_t applied)
         if (!p.is_voter || p.id == s.id) {
             continue;
         }
-        if (v.voters_count == RAFT_MEMBERS_MAX) { /* in a joint configuration */
+        /* Only a joint configuration can have more voters than fit. */
+        if (v.voters_count == RAFT_MEMBERS_MAX) {
             v.settled = false;
             break;
         }

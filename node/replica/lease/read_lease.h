@@ -30,9 +30,10 @@ enum read_lease_message_type {
     /* Sent by a follower. IDLE and WANTED also promise that, if the follower
      * becomes the leader, it will wait for earlier leaders' leases to
      * expire. */
-    READ_LEASE_IDLE = 0,   /* it holds no lease */
-    READ_LEASE_WANTED = 1, /* it requests or renews a lease */
-    READ_LEASE_LEFT = 2,   /* it holds no lease and stops participating */
+    READ_LEASE_IDLE = 0,   /* the follower holds no lease */
+    READ_LEASE_WANTED = 1, /* the follower requests or renews a lease */
+    /* The follower holds no lease, and stops participating in read leases. */
+    READ_LEASE_LEFT = 2,
     /* Sent by a leader. */
     READ_LEASE_GRANTED = 3,
     READ_LEASE_ENDED = 4 /* the follower must return its lease */
@@ -41,8 +42,8 @@ enum read_lease_message_type {
 struct read_lease_message {
     enum read_lease_message_type type;
     uint64_t member;      /* the recipient when sending, otherwise the sender */
-    uint64_t incarnation; /* of the reader; changes at each start */
-    uint64_t number;      /* the reader's sequence number; a leader echoes it */
+    uint64_t incarnation; /* identifies one run of the follower's process */
+    uint64_t number; /* the follower's sequence number; echoed in replies */
     uint64_t term, index; /* in a grant: the leader's term and commit index */
 };
 
@@ -56,7 +57,7 @@ struct read_lease_reader {
     bool has_read;    /* a read was attempted since asked_ns */
     unsigned idle;    /* periodic messages since the last read */
     int64_t until_ns;
-    uint64_t term, index; /* of the lease */
+    uint64_t term, index; /* the term and index in the lease's grant */
 };
 
 void read_lease_reader_init(struct read_lease_reader *r, int64_t lease_ns,
@@ -65,7 +66,7 @@ void read_lease_reader_init(struct read_lease_reader *r, int64_t lease_ns,
 /* The state of this member's log. */
 struct read_lease_log {
     uint64_t term;       /* the member's current term */
-    uint64_t conf_index; /* the last applied membership change */
+    uint64_t conf_index; /* index of the last applied membership change */
     uint64_t applied, last;
 };
 /* Returns true if a read submitted before now_ns may be served from the applied
@@ -93,14 +94,17 @@ void read_lease_granted(struct read_lease_reader *r,
 struct read_lease_report {
     struct read_lease_message m;
     int64_t at_ns;
-    bool is_new;     /* not processed yet */
-    int64_t slow_ns; /* no lease before this time: it delayed commits */
+    bool is_new; /* the message has not been processed yet */
+    /* The follower has delayed commits, and gets no lease before this time. */
+    int64_t slow_ns;
 };
 
 /* A member that may be serving reads under a lease. */
 struct read_lease_hold {
-    uint64_t member;      /* RAFT_NONE: the holder is unknown */
-    uint64_t incarnation; /* 0: an earlier leader's possible grant */
+    uint64_t member; /* RAFT_NONE: the holder is unknown */
+    /* Identifies the run of the holder's process. It is 0 for a lease that an
+     * earlier leader may have granted. */
+    uint64_t incarnation;
     uint64_t number;
     int64_t until_ns;
     enum { HOLD_KEPT, HOLD_ASKED, HOLD_CONFIRMING } state;
@@ -114,11 +118,12 @@ struct read_lease_voter {
 /* The leader's Raft state, as far as the grantor needs it. */
 struct read_lease_leader_state {
     uint64_t term, applied, last;
-    uint64_t committed, quorum; /* quorum: last index logged by a quorum */
-    const struct read_lease_voter *voters; /* without this member */
+    /* The commit index, and the last index that a quorum has in its logs. */
+    uint64_t committed, quorum;
+    const struct read_lease_voter *voters; /* all voters except this member */
     size_t voters_count;
-    /* The log has no unapplied membership change, so `voters` includes every
-     * member to which an earlier leader can have granted a lease. */
+    /* True if the log has no unapplied membership change, so `voters` includes
+     * every member to which an earlier leader can have granted a lease. */
     bool settled;
     bool is_voter; /* false if this leader has been removed */
 };
@@ -138,7 +143,7 @@ struct read_lease_grantor {
     bool has_read, wants_own;
     int64_t own_until_ns;
     uint64_t own_index;
-    uint64_t mark; /* the last index at the previous tick */
+    uint64_t mark; /* the log's last index at the previous tick */
     /* The index of an entry that a quorum has acknowledged but a lease holder
      * has not; 0 if there is none. */
     uint64_t waits_for;
@@ -152,8 +157,9 @@ struct read_lease_grantor {
     uint64_t required[RAFT_MEMBERS_MAX];
     size_t required_count;
     bool required_changed;
-    bool wants_round; /* if set, the caller requests a read index and passes it
-                         to read_lease_confirmed() */
+    /* If set, the caller requests a read index from Raft and passes it to
+     * read_lease_confirmed(). */
+    bool wants_round;
 };
 
 void read_lease_grantor_init(struct read_lease_grantor *g, int64_t lease_ns);
@@ -220,7 +226,8 @@ void read_leases_turn(struct read_leases *l, struct raft *r, uint64_t applied,
 /* Handles a message from m->member. */
 void read_leases_receive(struct read_leases *l, const struct raft *r,
                          const struct read_lease_message *m, int64_t now_ns);
-/* Returns false if the read index was not requested for read leases. */
+/* Handles a read index that Raft has confirmed. Returns false if it was not
+ * requested for read leases. */
 bool read_leases_on_read_state(struct read_leases *l,
                                const struct raft_read_state *state);
 /* Before a clean shutdown, ends the leases that this member holds or has

@@ -19,9 +19,10 @@ static void send_message(void *arg, const struct read_lease_message *m)
     struct replica *r = arg;
     struct buf frame = {0};
     if (replica_peer_version(r, m->member) == 0) {
-        return; /* not connected */
+        return; /* the recipient is not connected */
     }
-    if (m->type <= READ_LEASE_LEFT) { /* m supersedes a deferred message */
+    /* A follower's new message supersedes the one that it has deferred. */
+    if (m->type <= READ_LEASE_LEFT) {
         r->read_leases->deferred.member = RAFT_NONE;
     }
     if ((m->type == READ_LEASE_IDLE || m->type == READ_LEASE_LEFT) &&
@@ -139,7 +140,9 @@ void replica_hear_about_reads(struct replica *r, uint64_t from,
         if (type > READ_LEASE_LEFT) {
             return;
         }
-        m.type = READ_LEASE_LEFT; /* overrides its messages before a restart */
+        /* Treat the sender as not participating. This overrides what it sent
+         * before it restarted with another duration. */
+        m.type = READ_LEASE_LEFT;
     }
     read_leases_receive(r->read_leases, r->raft, &m, now(r));
 }

@@ -64,7 +64,7 @@ void read_lease_receive(struct read_lease_grantor *g,
 {
     struct read_lease_report *s = find_report(g, m->member);
     if (m->incarnation == 0) {
-        return; /* no reader has that incarnation */
+        return; /* a valid message never has incarnation 0 */
     }
     if (s == NULL) {
         s = g->reports_count < RAFT_MEMBERS_MAX
@@ -268,7 +268,9 @@ static void grant_confirmed(struct read_lease_grantor *g,
     }
     const bool grants = v->settled && all_participate(g, v, now_ns);
     g->confirming = g->confirmed = false;
-    if (grants && v->is_voter) { /* the next leader waits only for voters */
+    /* The leader takes a lease for itself only if it is a voter, because the
+     * next leader waits only for the leases of voters. */
+    if (grants && v->is_voter) {
         g->own_until_ns = g->round_ns + g->lease_ns;
         g->own_index = g->confirmed_index;
     }

@@ -2,8 +2,9 @@
 
 #include "node/replica/lease/read_lease.h"
 
-#define IDLE_MESSAGES                                                          \
-    3 /* messages without a read, after which no lease is requested */
+/* A follower stops requesting a lease after this many periodic messages without
+ * a read. */
+#define IDLE_MESSAGES 3
 
 void read_lease_reader_init(struct read_lease_reader *r, int64_t lease_ns,
                             uint64_t incarnation)

@@ -9,8 +9,8 @@
 #define BOLT_VERSION      2u
 #define BOLT_HEAD_SIZE    16u
 #define BOLT_ELEMENT_SIZE 16u
-#define BOLT_META_SIZE    64u /* follows the page header */
-#define BOLT_BUCKET_SIZE  16u /* a bucket's value: root, sequence */
+#define BOLT_META_SIZE    64u /* the meta fields after the page header */
+#define BOLT_BUCKET_SIZE  16u /* a bucket's root page and sequence number */
 #define BOLT_ELEMENTS_MAX 0xfffeu
 #define BOLT_NO_FREELIST  UINT64_MAX
 #define BOLT_IS_BUCKET    1u
@@ -21,7 +21,7 @@ enum bolt_page_type {
     BOLT_META = 4,
 };
 
-/* FNV-1a, 64 bits. */
+/* Returns the checksum of a meta page: 64-bit FNV-1a. */
 static inline uint64_t bolt_meta_sum(const uint8_t *meta)
 {
     uint64_t sum = UINT64_C(14695981039346656037);

@@ -30,7 +30,7 @@ struct bolt_source {
 struct bolt_file {
     struct bolt_source source;
     uint32_t page_size;
-    uint64_t root;        /* page of the list of buckets */
+    uint64_t root;        /* root page of the tree that lists the buckets */
     uint64_t pages_count; /* pages from this number on are unused */
     uint64_t txn;
 };
@@ -42,7 +42,7 @@ enum status bolt_open(struct bolt_file *ret, const struct bolt_source *source,
                       struct fault *reterr) MUST_USE;
 
 struct bolt_bucket {
-    uint64_t root;   /* 0 for an inline bucket */
+    uint64_t root;   /* the root's page number; 0 for an inline bucket */
     struct buf page; /* an inline bucket's page */
 };
 
@@ -51,7 +51,7 @@ struct bolt_bucket {
 enum status bolt_find(const struct bolt_file *f, struct bytes name,
                       bool *ret_found, struct bolt_bucket *ret,
                       struct fault *reterr) MUST_USE;
-void bolt_bucket_fini(struct bolt_bucket *b); /* accepts a zeroed one */
+void bolt_bucket_fini(struct bolt_bucket *b); /* accepts a zeroed struct */
 
 struct bolt_item {
     struct bytes key, value; /* borrowed until the cursor moves */
@@ -68,7 +68,7 @@ struct bolt_cursor {
     const struct bolt_file *file;
     struct bolt_level levels[BOLT_DEPTH_MAX];
     unsigned depth;      /* levels in use; 0: at the end */
-    uint64_t pages_read; /* bounded by the file's page count */
+    uint64_t pages_read; /* must not exceed the file's page count */
     struct buf last;     /* the previous key */
     bool any;
 };
@@ -82,6 +82,6 @@ enum status bolt_cursor_begin(struct bolt_cursor *c, const struct bolt_file *f,
 enum status bolt_cursor_next(struct bolt_cursor *c, bool *ret_found,
                              struct bolt_item *ret,
                              struct fault *reterr) MUST_USE;
-void bolt_cursor_end(struct bolt_cursor *c); /* accepts a zeroed one */
+void bolt_cursor_end(struct bolt_cursor *c); /* accepts a zeroed struct */
 
 #endif

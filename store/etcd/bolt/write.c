@@ -22,14 +22,15 @@
 #define INLINE_MAX 1000u /* maximum size of an inline bucket */
 #define LEVELS_MAX 16u
 #define FILL_MAX   (48u << 10)
-#define END_BYTES  ((uint64_t)1 << 20) /* padding per bolt_writer_end() */
+/* The most padding that one call of bolt_writer_end() appends. */
+#define END_BYTES ((uint64_t)1 << 20)
 
 /* A page under construction: its elements, and the keys and values that they
  * point to. */
 struct page_builder {
     struct buf elements, bytes;
     size_t count;
-    struct buf first; /* its smallest key */
+    struct buf first; /* the page's smallest key */
     bool written;     /* a page of this level has been written */
     /* A child that is held back because the branch page is full. held_page is 0
      * if there is none. */
@@ -92,7 +93,8 @@ static void add_leaf(struct page_builder *f, uint32_t flags, struct bytes key,
         buf_append(&f->first, key);
     }
     write_u32(&f->elements, flags);
-    write_u32(&f->elements, (uint32_t)f->bytes.size); /* see fix_offsets() */
+    /* This offset is provisional; fix_offsets() adjusts it. */
+    write_u32(&f->elements, (uint32_t)f->bytes.size);
     write_u32(&f->elements, (uint32_t)key.size);
     write_u32(&f->elements, (uint32_t)value.size);
     buf_append(&f->bytes, key);
@@ -224,7 +226,7 @@ static void write_meta(const struct bolt_writer *w, uint64_t number,
     put_u32(meta, BOLT_MAGIC);
     put_u32(meta + 4, BOLT_VERSION);
     put_u32(meta + 8, PAGE_SIZE);
-    put_u64(meta + 16, 2); /* the list of buckets */
+    put_u64(meta + 16, 2); /* root page of the list of buckets */
     put_u64(meta + 32, BOLT_NO_FREELIST);
     put_u64(meta + 40, w->pages_count);
     put_u64(meta + 48, 2 - number); /* transaction ID */

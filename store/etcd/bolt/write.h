@@ -14,16 +14,16 @@
 #include "lib/base/must.h"
 
 #define BOLT_BUCKETS_MAX   32u
-#define BOLT_ROWS_MAX      65534u /* in a small bucket */
+#define BOLT_ROWS_MAX      65534u /* the most rows in a small bucket */
 #define BOLT_KEY_MAX       32768u /* bbolt's limit; a key is never empty */
-#define BOLT_LARGE_KEY_MAX 256u   /* in a large bucket */
+#define BOLT_LARGE_KEY_MAX 256u   /* the longest key in a large bucket */
 
 struct bolt_row {
     struct bytes key, value;
 };
 
 struct bolt_plan {
-    const char *name; /* plans must be sorted by name */
+    const char *name; /* the bucket's name; plans must be sorted by it */
     /* For a small bucket, its rows in key order. NULL for a large bucket. */
     const struct bolt_row *rows;
     size_t rows_count;
