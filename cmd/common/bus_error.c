@@ -57,7 +57,9 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
 {
     static atomic_flag reported = ATOMIC_FLAG_INIT;
     (void)context;
-    if (info->si_code != BUS_ADRERR) { /* sent by kill(), or not a file error */
+    /* Any other code means that kill() sent the signal, or that the fault is
+     * not an error of a mapped file. */
+    if (info->si_code != BUS_ADRERR) {
         (void)signal(number, SIG_DFL);
         (void)raise(number);
         return;

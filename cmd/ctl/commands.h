@@ -7,11 +7,11 @@
 #define CTL_COMMAND(name) int ctl_##name(const struct args *a)
 #define CTL_FLAGS(name)   extern const struct ctl_flag ctl_##name##_flags[]
 
-/* mount.c */
+/* Defined in mount.c. */
 CTL_COMMAND(mount);
 CTL_FLAGS(mount);
 
-/* setup/ */
+/* Defined in setup/. */
 CTL_COMMAND(init);
 CTL_FLAGS(init);
 CTL_COMMAND(join);
@@ -37,11 +37,11 @@ CTL_COMMAND(recovery_key_create);
 CTL_FLAGS(recovery_key_create);
 CTL_COMMAND(recovery_key_check);
 
-/* ui/ */
+/* Defined in ui/. */
 CTL_COMMAND(ui);
 CTL_FLAGS(ui);
 
-/* deploy/ */
+/* Defined in deploy/. */
 CTL_COMMAND(deploy);
 CTL_FLAGS(deploy);
 CTL_COMMAND(agent_add);
@@ -50,7 +50,7 @@ CTL_COMMAND(agent_run);
 CTL_FLAGS(agent_run);
 CTL_COMMAND(agent_remove);
 
-/* keys.c */
+/* Defined in keys.c. */
 CTL_COMMAND(get);
 CTL_FLAGS(get);
 CTL_COMMAND(put);
@@ -59,27 +59,27 @@ CTL_COMMAND(del);
 CTL_FLAGS(del);
 CTL_COMMAND(compaction);
 CTL_FLAGS(compaction);
-/* budget.c */
+/* Defined in budget.c. */
 CTL_COMMAND(history_budget);
 CTL_FLAGS(history_budget);
-/* txn.c */
+/* Defined in txn.c. */
 CTL_COMMAND(txn);
 CTL_FLAGS(txn);
-/* watch.c */
+/* Defined in watch.c. */
 CTL_COMMAND(watch);
 CTL_FLAGS(watch);
-/* history.c */
+/* Defined in history.c. */
 CTL_COMMAND(log);
 CTL_FLAGS(log);
 CTL_COMMAND(diff);
 CTL_FLAGS(diff);
 CTL_COMMAND(revert);
 CTL_FLAGS(revert);
-/* make_mirror.c */
+/* Defined in make_mirror.c. */
 CTL_COMMAND(make_mirror);
 CTL_FLAGS(make_mirror);
 
-/* lease.c */
+/* Defined in lease.c. */
 CTL_COMMAND(lease_grant);
 CTL_COMMAND(lease_revoke);
 CTL_COMMAND(lease_timetolive);
@@ -87,13 +87,13 @@ CTL_FLAGS(lease_ttl);
 CTL_COMMAND(lease_list);
 CTL_COMMAND(lease_keep_alive);
 CTL_FLAGS(lease_keep);
-/* lock_elect.c */
+/* Defined in lock_elect.c. */
 CTL_COMMAND(lock);
 CTL_FLAGS(lock);
 CTL_COMMAND(elect);
 CTL_FLAGS(elect);
 
-/* member.c */
+/* Defined in member.c. */
 CTL_COMMAND(member_list);
 CTL_FLAGS(member_list);
 CTL_COMMAND(member_add);
@@ -105,7 +105,7 @@ CTL_COMMAND(member_promote);
 CTL_FLAGS(member_promote);
 CTL_COMMAND(member_change);
 CTL_FLAGS(member_change);
-/* endpoint.c */
+/* Defined in endpoint.c. */
 CTL_COMMAND(endpoint_health);
 CTL_COMMAND(endpoint_status);
 CTL_COMMAND(defrag);
@@ -115,23 +115,23 @@ CTL_FLAGS(hashkv);
 CTL_COMMAND(move_leader);
 CTL_COMMAND(alarm_list);
 CTL_COMMAND(alarm_disarm);
-/* top.c */
+/* Defined in top.c. */
 CTL_COMMAND(top);
 CTL_FLAGS(top);
-/* downgrade.c */
+/* Defined in downgrade.c. */
 CTL_COMMAND(downgrade_validate);
 CTL_COMMAND(downgrade_enable);
 CTL_COMMAND(downgrade_cancel);
-/* snapshot.c */
+/* Defined in snapshot.c. */
 CTL_COMMAND(snapshot_save);
 CTL_FLAGS(snapshot_save);
-/* check.c */
+/* Defined in check.c. */
 CTL_COMMAND(check_perf);
 CTL_FLAGS(check_perf);
 CTL_COMMAND(check_datascale);
 CTL_FLAGS(check_datascale);
 
-/* users.c */
+/* Defined in users.c. */
 CTL_COMMAND(user_add);
 CTL_FLAGS(user_add);
 CTL_COMMAND(user_get);
@@ -153,7 +153,7 @@ CTL_COMMAND(auth_enable);
 CTL_COMMAND(auth_disable);
 CTL_COMMAND(auth_status);
 
-/* completion.c */
+/* Defined in completion.c. */
 CTL_COMMAND(completion);
 
 #endif

@@ -84,8 +84,8 @@ void *session_try_bytes(const char *path, struct bytes request,
 /* Returns the header's revision. Ends the process if the header has none. */
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header);
 
-/* Fetches an HTTP page (http_get.h) from an endpoint of the command line or of
- * the member list. */
+/* Fetches an HTTP page (http_get.h) from an endpoint that the command line or
+ * the member list names. */
 struct page *
 session_page(const char *endpoint, const char *path, int64_t limit_ms,
              void (*done)(void *arg, struct bytes body, const char *why),

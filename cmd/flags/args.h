@@ -20,7 +20,7 @@ struct ctl_flag {
     const char *name;
     char letter; /* the short option; 0 if none */
     enum flag_kind kind;
-    const char *normal; /* the default */
+    const char *normal; /* the flag's default value */
     const char *help;
 };
 
@@ -47,7 +47,7 @@ struct args {
     size_t words_before_dashes;
     bool help;
 
-    struct flags flags; /* private */
+    struct flags flags; /* private to args.c */
 };
 
 extern const struct ctl_flag ctl_global_flags[];

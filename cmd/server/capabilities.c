@@ -14,7 +14,7 @@
 static const int retained[] = {
     CAP_SYS_ADMIN,       /* mounting and unmounting */
     CAP_SYS_PTRACE,      /* finding the processes that have a file open */
-    CAP_KILL,            /* lost_locks=kill */
+    CAP_KILL,            /* the mount option lost_locks=kill */
     CAP_DAC_OVERRIDE,    /* other users' files; inotify replays */
     CAP_DAC_READ_SEARCH, /* open_by_handle_at(), for inotify replays */
     CAP_CHOWN,

@@ -23,8 +23,10 @@ static const char *const roles[FDSTORE_ROLES] = {"device", "journal",
 
 static struct {
     enum { ABSENT, UNKNOWN, PRESENT } store;
-    bool is_ignored;     /* the manager does not listen to this process yet */
-    struct buf removals; /* of dev_t: those that wait for that reason */
+    bool is_ignored; /* the service manager still ignores this process */
+    /* The mounts (dev_t) to remove from the descriptor store once is_ignored is
+     * false. */
+    struct buf removals;
     struct loop *loop;
     struct loop_poll *poll;
     int polled, probe;
@@ -46,7 +48,8 @@ static int64_t number_in(const char *variable)
     return text != NULL && flag_value_int(text, &number) ? number : -1;
 }
 
-/* Returns the place for the descriptor of that name; NULL if it is not ours. */
+/* Returns the slot for the descriptor with that name, or NULL if keelfs did not
+ * store it. */
 static int *place_of(const char *name, struct fdstore_mount **all,
                      size_t *count)
 {
@@ -113,7 +116,9 @@ size_t fdstore_init(size_t mounts_count, bool is_reload,
         state.store = ABSENT;
     } else if (capacity >= 0) {
         state.store = fits ? PRESENT : ABSENT;
-    } else { /* a reload keeps the environment of an older unit file */
+    } else {
+        /* FDSTORE is unset. After a reload that proves nothing, because the
+         * environment may come from an older unit file. */
         state.store = count > 0 ? PRESENT : is_reload ? UNKNOWN : ABSENT;
     }
     if (capacity > 0 && !fits) {
@@ -151,7 +156,8 @@ void fdstore_cancel(void)
     buf_fini(&state.removals);
 }
 
-/* Sends the write end of a new pipe, and returns the read end, or -1. */
+/* Sends the write end of a new pipe to the service manager. Returns the read
+ * end, or -1. */
 static int send_pipe(const char *text)
 {
     int ends[2];
@@ -165,7 +171,8 @@ static int send_pipe(const char *text)
     return ends[0];
 }
 
-/* The manager has handled the probe. Without a store, it has closed it. */
+/* Called once the service manager has handled the test pipe that it was asked
+ * to store. If it has closed the pipe, it has no descriptor store. */
 static void on_barrier(void *arg, int fd)
 {
     struct pollfd probe = {.fd = state.probe};
@@ -226,7 +233,8 @@ bool fdstore_add(dev_t device, enum fdstore_role role, int fd)
 
 void fdstore_remove(dev_t device, enum fdstore_role role)
 {
-    (void)send_for("FDSTOREREMOVE", device, role, -1); /* or it has exited */
+    /* Ignore a failure, which means that the service manager has exited. */
+    (void)send_for("FDSTOREREMOVE", device, role, -1);
 }
 
 void fdstore_remove_all(dev_t device)

@@ -9,7 +9,8 @@
 #include "fs/fs.h"
 #include "lib/net/loop.h"
 
-/* The members of struct fs_stored. */
+/* The kinds of descriptor that are stored for a mount, one for each field of
+ * struct fs_stored. */
 enum fdstore_role {
     FDSTORE_DEVICE,
     FDSTORE_JOURNAL,
@@ -19,7 +20,7 @@ enum fdstore_role {
 
 struct fdstore_mount {
     dev_t device;
-    struct fs_stored fds; /* -1 for each that is missing */
+    struct fs_stored fds; /* a missing descriptor is -1 */
 };
 
 /* Reads FDSTORE, and reads and unsets LISTEN_PID, LISTEN_FDS and
@@ -27,16 +28,19 @@ struct fdstore_mount {
  * caller frees *ret and owns the descriptors. */
 size_t fdstore_init(size_t mounts_count, bool is_reload,
                     struct fdstore_mount **ret);
-/* Returns false if there is certainly no store. */
+/* Returns false if the service is known to have no descriptor store. */
 bool fdstore_is_possible(void);
-/* Whether there is a store, and it accepts this process's descriptors. */
+/* Whether the service has a descriptor store that accepts this process's
+ * descriptors now. */
 bool fdstore_is_ready(void);
 
-/* After a reload, the manager ignores this process until the old one has named
- * it, and then closed `link`. Takes that descriptor. If nothing has shown
- * whether there is a store, this then tries it out. */
+/* After a reload, the service manager ignores this process until the old
+ * process has declared it the main process; the old process then closes its end
+ * of `link`. This function takes ownership of `link` and watches for that. If
+ * it is still unknown whether a descriptor store exists, it then tests for
+ * one. */
 void fdstore_await(struct loop *loop, int link, bool was_used);
-/* Call it before the loop is freed. */
+/* Cancels fdstore_await(). Call it before the loop is freed. */
 void fdstore_cancel(void);
 
 bool fdstore_add(dev_t device, enum fdstore_role role, int fd);

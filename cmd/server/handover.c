@@ -25,7 +25,7 @@
 #define LISTEN_URLS  "PEER_LISTENERS_OF_KEELFS"
 #define SUCCESSOR_FD 3
 #define MOUNTS_MAX   64
-#define FDS_MAX      (2 * MOUNTS_MAX + 1) /* in one message */
+#define FDS_MAX      (2 * MOUNTS_MAX + 1) /* descriptors in one message */
 #define WAIT_MS      1000
 #define EXIT_POLL_MS 10
 
@@ -198,8 +198,8 @@ static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
     } else {
         while (waitpid(intermediate, NULL, 0) < 0 && errno == EINTR) {
         }
-        (void)!read(ends[0], &result,
-                    sizeof result); /* on failure the error stays ECHILD */
+        /* If the read fails, result.error stays ECHILD. */
+        (void)!read(ends[0], &result, sizeof result);
     }
     (void)close(ends[0]);
     (void)close(ends[1]);
@@ -276,7 +276,9 @@ static bool has_exited(const struct successor *s)
 
 static void kill_successor(const struct successor *s)
 {
-    if (!has_exited(s)) { /* otherwise its pid may have been reused */
+    /* Never signal a process that has exited, because its pid may have been
+     * reused. */
+    if (!has_exited(s)) {
         (void)kill(s->pid, SIGKILL);
     }
 }
@@ -315,9 +317,9 @@ bool handover_is_wanted(struct successor *s)
     return false;
 }
 
-/* Writes the mounts' paths and states to a memfd, and then the indexes and
- * devices of those with a journal, which 0.3.0 refuses. Returns the memfd, or
- * -1. */
+/* Writes the mounts' paths and states to a memfd. The index and device number
+ * of each mount that has a journal follow; a new process of 0.3.0 refuses a
+ * handover with those. Returns the memfd, or -1. */
 static int serialize_mounts(const struct handover *h)
 {
     struct buf text = {.size = 0};
@@ -401,7 +403,7 @@ const char *handover_listen_urls(void)
 
 pid_t handover_old_process(void)
 {
-    struct ucred creator; /* of the process that created the socket pair */
+    struct ucred creator; /* the process that created the socket pair */
     socklen_t size = sizeof creator;
     return getsockopt(SUCCESSOR_FD, SOL_SOCKET, SO_PEERCRED, &creator, &size) ==
                    0

@@ -23,14 +23,16 @@
 struct handover_mount {
     char *path; /* as given on the command line */
     struct buf state;
-    int fd; /* -1, and no state, if it waits in the descriptor store */
+    /* The mount's FUSE descriptor. It is -1, and `state` is empty, while the
+     * mount waits in systemd's descriptor store. */
+    int fd;
 
-    /* Of a mount in the descriptor store (restart.h). In a reload,
-     * `stored` has only the journal. */
+    /* The fields below describe a mount in the descriptor store (restart.h). In
+     * a reload, `stored` has only the journal's descriptor. */
     bool is_stored;
     struct fs_stored stored;
     dev_t device;
-    int64_t revision; /* as in fs_waiting */
+    int64_t revision; /* the revision that the mount showed last */
     bool has_crashed;
 };
 
@@ -45,7 +47,7 @@ struct handover_mount *handover_add(struct handover *h, const char *path);
 /* Returns NULL if no mount has that path. */
 struct handover_mount *handover_find(const struct handover *h,
                                      const char *path);
-/* Closes its descriptors. */
+/* Closes the mount's descriptors. */
 void handover_close(struct handover_mount *m);
 void handover_fini(struct handover *h);
 
@@ -113,7 +115,8 @@ enum status handover_receive(struct handover *ret,
                              struct fault *reterr) MUST_USE;
 /* Reports that the mounts are served. Returns false if the old process has
  * timed out and is taking them back. The old process closes its end of
- * *ret_link once it has named this one to the service manager. */
+ * *ret_link once it has told the service manager that this is the main
+ * process. */
 bool handover_done(int *ret_link);
 
 #endif

@@ -93,7 +93,8 @@ static void redirect_stderr(struct log_output *list, size_t count)
     struct log_output *first = &list[0];
     if (first->format != LOG_JOURNAL && stderr_replace(first->fd) >= 0) {
         if (first->fd != STDOUT_FILENO) {
-            /* The log has not used this descriptor yet. */
+            /* Closing is safe, because the log has not used this descriptor
+             * yet. */
             (void)close(first->fd);
         }
         first->fd = STDERR_FILENO;

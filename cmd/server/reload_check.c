@@ -23,7 +23,7 @@
 struct binding {
     char text[PEER_ADDRESSES_SIZE_MAX]; /* the URL without its scheme */
     union peer_socket_address address;  /* for AF_UNIX, `text` is the path */
-    bool is_shared;                     /* SO_REUSEPORT */
+    bool is_shared;                     /* the listener uses SO_REUSEPORT */
 };
 
 struct bindings {
@@ -153,7 +153,7 @@ static bool is_held_by_third(union peer_socket_address wanted)
     bool is_known = false, is_released = false, has_old = false,
          has_third = false;
     if (wanted.any.sa_family == AF_INET6) {
-        wanted.v6.sin6_scope_id = 0; /* the tables have no scope IDs */
+        wanted.v6.sin6_scope_id = 0; /* /proc/net/tcp6 shows no scope IDs */
     }
     for (size_t i = 0; i < count_of(tables); i++) {
         char line[256], inode[24];

@@ -1,5 +1,5 @@
-/* Checks that the new process of a reload makes while the old process still
- * serves. They come on top of the checks of every start. */
+/* The checks that the new process of a reload runs while the old process still
+ * serves, in addition to the checks of every start. */
 #ifndef CMD_SERVER_RELOAD_CHECK_H
 #define CMD_SERVER_RELOAD_CHECK_H
 

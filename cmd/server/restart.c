@@ -1,5 +1,5 @@
-/* Decides which waiting mounts are kept, and saves those of a stopping
- * process. */
+/* Decides which mounts of the previous process are kept, and saves the mounts
+ * of a stopping process. */
 
 #include "cmd/server/restart.h"
 
@@ -18,7 +18,8 @@
 #include "lib/base/codec.h"
 #include "lib/base/log.h"
 
-/* It asks the kernel's cache, and not the mount. */
+/* Whether `device` is mounted at `path`. This uses only the kernel's cached
+ * attributes, because a request to the mount would block. */
 static bool is_mounted_at(const char *path, dev_t device)
 {
     struct statx found;
@@ -80,10 +81,10 @@ static const char *path_of(const struct restart_settings *s, dev_t device)
     return NULL;
 }
 
-/* A mount that the manager has passed. */
+/* A mount that the service manager has passed to this process. */
 struct candidate {
     struct fs_waiting waiting;
-    struct fault fault; /* why its journal cannot be read; or "" */
+    struct fault fault; /* why the mount's journal is unreadable, or "" */
     bool is_decided;
 };
 
@@ -111,8 +112,9 @@ static bool is_inside(const char *path, const char *mount_point)
                 strspn(path + strlen(mount_point), "/.")] != '\0';
 }
 
-/* Such settings will be refused. It goes by their text, because resolving one
- * of these paths would wait for the mount. */
+/* Whether a path in the settings lies inside this mount point; the server will
+ * refuse such settings. The paths are compared as text, because resolving them
+ * would block on the mount. */
 static bool hides_a_path(const struct restart_settings *s, const char *point)
 {
     bool hides = is_inside(s->data_dir, point);
@@ -204,7 +206,9 @@ void restart_leave(struct handover *h)
         struct handover_mount *m = &h->mounts[i];
         struct fault fault;
         if (m->fd < 0 && (!m->is_stored || !unmounts)) {
-            continue; /* it was discarded, or has waited all along */
+            /* The mount was already discarded, or never left the descriptor
+             * store. */
+            continue;
         }
         if (!m->is_stored || unmounts) {
             restart_discard(m);
@@ -214,7 +218,8 @@ void restart_leave(struct handover *h)
                       m->path, fault.text);
             restart_discard(m);
         } else {
-            /* If this fails, only the waiting lock requests do. */
+            /* If this descriptor cannot be stored, the waiting lock requests
+             * fail, but the mount survives. */
             (void)fdstore_add(m->device, FDSTORE_REQUESTS, m->fd);
             log_info("'%s' stays mounted, and its calls wait for the next "
                      "process",

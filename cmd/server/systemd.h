@@ -25,8 +25,8 @@ void notify_stopping(struct notify *n);
  * notify_successor() makes `pid` the service's main process. */
 void notify_alive(void);
 void notify_successor(pid_t pid);
-/* Sends any text, with the descriptor unless it is -1. It needs no struct
- * notify either. */
+/* Sends any notification text, and attaches the descriptor unless it is -1. It
+ * needs no struct notify. */
 bool notify_with_fd(const char *text, int fd);
 void notify_free(struct notify *n);
 

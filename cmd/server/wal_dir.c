@@ -44,7 +44,7 @@ static enum status find(const char *link, const char *wanted, char *ret,
         return fault_sys(reterr, error, "cannot access '%s'", link);
     }
     if (length < 0) {
-        return ST_OK; /* a new member */
+        return ST_OK; /* a new member has no link yet */
     }
     target[length] = '\0';
     if (strcmp(target, wanted) == 0) {

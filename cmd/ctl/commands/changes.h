@@ -9,13 +9,13 @@
 
 struct change {
     const Mvccpb__Event *event;
-    uint64_t size;       /* of the value, in bytes */
+    uint64_t size;       /* the size of the value, in bytes */
     int64_t time_ns;     /* 0 if unknown */
     struct bytes author; /* an encoded author record; empty if unknown */
 };
 
 struct history {
-    /* Set by the caller. */
+    /* The caller sets the fields in this first group. */
     /* Asks a keelfs member to send only the size of each value. */
     bool no_values;
     bool authors;     /* request the author of each change */

@@ -79,7 +79,7 @@ static const struct load *load_of(const struct args *a)
 struct writer {
     struct channel_call call;
     struct list link; /* in run.idle or run.refused */
-    uint64_t number;  /* the suffix of its key */
+    uint64_t number;  /* the suffix of the key being written */
     int64_t began_ns;
 };
 
@@ -285,7 +285,7 @@ int ctl_check_perf(const struct args *a)
 
 /* --- datascale --- */
 
-static double memory; /* MB */
+static double memory; /* the member's resident memory, in MB */
 
 static void on_metrics(void *arg, struct bytes page, const char *why)
 {

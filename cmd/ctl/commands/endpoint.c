@@ -62,8 +62,8 @@ struct health {
     const char *endpoint, *why;
     char took[32];
     bool healthy;
-    /* --cluster found the member, but the TLS flags do not match its
-     * settings. */
+    /* The member's health is unknown: --cluster found the member, but this
+     * command's TLS flags do not match the member's settings. */
     bool is_unknown;
 };
 
@@ -111,7 +111,8 @@ static const char *check_health(const char *endpoint)
     }
     print_warnings(endpoint, status);
     if (has_error(status, KV_DISK_STALLED_TEXT)) {
-        return KV_DISK_STALLED_TEXT; /* the read would wait for the disk */
+        /* Skip the test read, which would only wait for the stalled disk. */
+        return KV_DISK_STALLED_TEXT;
     }
     const bool not_joined = has_error(status, KV_NOT_JOINED_TEXT);
     get.key = keys_bytes("health");

@@ -1,4 +1,4 @@
-/* Why a remote mount cannot use its cluster, for .keelfs/health. */
+/* Explains in .keelfs/health why a remote mount cannot use its cluster. */
 #ifndef CMD_CTL_COMMANDS_MOUNT_HEALTH_H
 #define CMD_CTL_COMMANDS_MOUNT_HEALTH_H
 

@@ -98,7 +98,8 @@ static bool resolve_names(struct bytes top, char *names, struct mount_path *p)
     const char *name;
     buf_append(&p->key, top);
     buf_append(&p->prefix, top);
-    /* A bind mount can show a single file. */
+    /* The mount point need not be a directory: a bind mount can show a single
+     * file. */
     p->may_be_directory = top.size == 0 || top.data[top.size - 1] == '/';
     p->may_be_file = !p->may_be_directory;
     while ((name = strsep(&names, "/")) != NULL) {
@@ -119,8 +120,9 @@ static bool resolve_names(struct bytes top, char *names, struct mount_path *p)
             buf_append_byte(&p->prefix, '/');
         }
     }
-    /* Reject directories that no key prefix describes exactly: %root, and a
-     * directory that holds the rest of an overlong name. */
+    /* Reject the directories that correspond to no exact key prefix: the
+     * mount's special directory %root, and a directory that the mount shows
+     * only to split an overlong name. */
     return p->may_be_file ||
            (p->prefix.size > 0 && !fs_path_is_continued(buf_bytes(&p->prefix)));
 }

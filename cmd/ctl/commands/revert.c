@@ -11,7 +11,7 @@
 #include "cmd/ctl/session.h"
 #include "lib/base/array.h"
 
-#define REVERTS_MAX 64 /* keys in one transaction */
+#define REVERTS_MAX 64 /* the most keys in one transaction */
 /* With several transactions, the limit for the total size of the values in
  * each. A larger value gets a transaction of its own. */
 #define BATCH_BYTES ((size_t)1 << 20)
@@ -288,9 +288,9 @@ static struct steps steps_in_safe_order(void)
     return s;
 }
 
-/* Returns how many of the steps go into the next transaction. Steps that close
- * a directory are never mixed with others, because a transaction must not write
- * a key twice. */
+/* Returns how many of the steps go into the next transaction. Steps that
+ * restrict a directory to root (step.closes) are never mixed with others,
+ * because a transaction must not write a key twice. */
 static size_t batch_size(const struct step *steps, size_t count_max)
 {
     size_t count = 1, bytes = steps[0].entry->value.size;
@@ -321,7 +321,8 @@ static void revert_in_batches(void)
             continue;
         }
         if (outcome == TOO_LARGE && count > 1) {
-            count_max = count / 2; /* the server has lower limits */
+            /* The server has lower limits, so retry with half as many steps. */
+            count_max = count / 2;
             continue;
         }
         (void)snprintf(state, sizeof state,

@@ -218,7 +218,8 @@ static bool add_entry(struct revert_plan *plan, struct revert_entry e)
     }
     e.key = bytes_in((e.old.kv != NULL ? e.old.kv : e.now.kv)->key);
     if (bytes_starts_with(e.key, FS_RESERVED)) {
-        return false; /* reserved keys are the locks of running mounts */
+        /* Never revert reserved keys: they hold the locks of running mounts. */
+        return false;
     }
     e.revision = e.now.kv != NULL ? e.now.kv->mod_revision : 0;
     if (e.is_selected) {

@@ -16,7 +16,7 @@ struct revert_version {
     /* The key without its value; NULL if the key does not exist. */
     const Mvccpb__KeyValue *kv;
     struct fs_record record;
-    uint64_t size; /* of the value; 0 if the server does not report it */
+    uint64_t size; /* the value's size; 0 if the server does not report it */
 };
 
 enum revert_action {

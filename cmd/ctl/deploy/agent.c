@@ -22,8 +22,8 @@
  * succeeds for this long. */
 #define CONTACT_S 20
 #define HEALTH_NS SECOND_NS
-/* A release that is installed without a trial must pass `health` this many
- * times. */
+/* A release that is already stable, and so is installed outside a trial
+ * deployment, must pass the `health` command this many times. */
 #define STABLE_PASSES  3
 #define LAST_REPORT_NS (5 * SECOND_NS)
 
@@ -38,13 +38,13 @@ const struct ctl_flag ctl_agent_run_flags[] = {
 struct job {
     enum cause cause;
     char attempt[ATTEMPT_ID_SIZE], release[RELEASE_ID_SIZE];
-    /* orders.stable_attempt when the job began. */
+    /* The value of orders.stable_attempt when the job began. */
     char stable_attempt[ATTEMPT_ID_SIZE];
     /* When the machine switched to the release; 0 if it does not run the
      * release. */
     int64_t switched_ns;
-    /* The last step in which the machine was healthy and reached the
-     * cluster. */
+    /* The last step of the trial in which the machine was healthy and reached
+     * the cluster. */
     uint64_t step;
 };
 
@@ -231,8 +231,9 @@ static void save(struct agent *a)
     }
 }
 
-/* The machine runs the job's release already. If someone has changed its files,
- * they count as another release, which stays until the machine's turn comes. */
+/* Checks for local edits when the machine already runs the job's release.
+ * Edited files are kept as a separate release, which stays in use until the
+ * deployment reaches this machine. */
 static enum status notice_changes(struct agent *a, const struct release *files,
                                   struct fault *reterr)
 {
@@ -287,7 +288,9 @@ static enum status check(struct agent *a, struct fault *reterr)
     if (!has_trial(a) || a->job.cause == FOR_TRIAL) {
         a->checked = (struct trial){0};
     }
-    /* The confirmed and the linked release differ only if a switch failed. */
+    /* Do not unpack a release that has already passed `check`, or one that is
+     * confirmed but not linked, or linked but not confirmed. The last two cases
+     * arise only after a failed switch. */
     const bool keeps_files =
         equal(release, i->record.confirmed) != equal(release, i->linked) ||
         equal(release, a->checked.release);

@@ -97,7 +97,8 @@ static enum status enlist(struct service *c, const struct agent_settings *s,
         memcpy(report.confirmed, installed, sizeof report.confirmed);
         report_write(&report, &text);
     }
-    /* No key has version -1, so with that number the put never runs. */
+    /* The put runs only if the key is absent (version 0). For a mere test,
+     * compare with version -1, which no key has. */
     const struct kv_compare is_absent = {.keys.key = key,
                                          .target = KV_COMPARE_VERSION,
                                          .number = installed != NULL ? 0 : -1};
@@ -154,7 +155,9 @@ static enum status add(struct service *c, const char *draft, const char *path,
         st = installation_take_over(&i, reterr);
         st = st == ST_OK ? enlist(c, &s, i.record.confirmed, reterr) : st;
     } else if (st == ST_BUSY && access(path, F_OK) == 0) {
-        st = ST_OK; /* this service's own agent is running */
+        /* The state directory is locked by this service's own agent, which is
+         * no error. */
+        st = ST_OK;
     }
     if (st == ST_OK && rename(draft, path) != 0) {
         st = fault_sys(reterr, errno, "cannot write '%s'", path);

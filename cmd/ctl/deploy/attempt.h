@@ -12,7 +12,7 @@ struct attempt {
     int64_t revision; /* the revision at which the release became stable */
     bool is_lost;     /* the lease has expired, or cannot be renewed */
 
-    /* Private. */
+    /* The fields below are private to attempt.c. */
     struct service *service;
     struct bytes trial_key, release_key;
     int64_t lease, renewed_ns, trial_revision;

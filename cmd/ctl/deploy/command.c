@@ -108,7 +108,7 @@ enum status command_start(struct command *c, struct loop *loop,
         (void)close(ends[0]);
         return fault_sys(reterr, error, "cannot run %s", c->name);
     }
-    /* In case the child has not called setpgid() yet. */
+    /* Set the process group here too, in case the child has not done so yet. */
     (void)setpgid(c->pid, c->pid);
     (void)fcntl(ends[0], F_SETFL, O_NONBLOCK);
     c->output_fd = ends[0];
@@ -139,9 +139,9 @@ static void describe_output(struct command *c, char ret[COMMAND_OUTPUT_MAX + 1])
                      COMMAND_OUTPUT_MAX + 1);
 }
 
-/* A process that the command has left running would die of SIGPIPE when it
- * prints. Another process reads its output, because it may outlive the agent.
- */
+/* Discards the output of processes that the command has left running, which
+ * would otherwise die of SIGPIPE when they print. A separate process reads the
+ * pipe, because they may outlive the agent. */
 static void discard_later_output(int fd)
 {
     struct pollfd end = {.fd = fd, .events = POLLIN};

@@ -21,7 +21,7 @@ struct command {
      * For other commands both are NULL. */
     const char *candidate, *directory;
 
-    /* Private. */
+    /* The fields below are private to command.c. */
     pid_t pid;
     int status, output_fd;
     struct loop_poll *poll;

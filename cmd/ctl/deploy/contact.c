@@ -50,7 +50,8 @@ static void accept_orders(struct contact *c, const struct kv_txn *read)
                        "%.8s%08" PRIx32, o.stable,
                        (uint32_t)stable->items[0].mod_revision);
     }
-    /* A trial without a lease would never end. */
+    /* Ignore a key `trial` that has no lease, because that trial would never
+     * end. */
     if (trial->items_count == 1 && trial->items[0].lease != 0 &&
         trial_parse(trial->items[0].value, &o.trial)) {
         o.is_named = trial_names(&o.trial, c->machine);
@@ -140,7 +141,9 @@ static void probe_done(struct kv_call *call)
         c->reached_ns = c->probe_ns;
         if (call->header.revision > c->orders.revision) {
             accept_orders(c, &c->probe);
-            reread(c); /* in case the main connection hangs unnoticed */
+            /* The probe saw a newer revision, so the main connection may hang
+             * unnoticed. Test it with a read. */
+            reread(c);
         }
         wake(c);
     }

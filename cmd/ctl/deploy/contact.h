@@ -16,7 +16,8 @@ struct orders {
     /* An attempt ID for installing the stable release. It changes with each
      * write of the key `stable`. */
     char stable_attempt[ATTEMPT_ID_SIZE];
-    /* Zeroed if the key is absent; `machines` is always empty. */
+    /* The contents of the key `trial`, zeroed if it is absent. trial.machines
+     * is always empty; see is_named. */
     struct trial trial;
     bool is_named; /* the trial names this machine */
 };
@@ -26,7 +27,7 @@ struct contact {
     struct orders orders;
     int64_t reached_ns; /* when the last successful probe began */
 
-    /* Private. */
+    /* The fields below are private to contact.c. */
     const char *machine, *cacert;
     struct arena arena;
     struct kv_op reads[2];

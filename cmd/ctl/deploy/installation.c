@@ -218,7 +218,8 @@ static int move_aside(const struct installation *i)
     char earlier[PATH_MAX + 32];
     (void)snprintf(earlier, sizeof earlier, "%s-%" PRId64, i->original,
                    loop_now_ns());
-    if (points_to(i->original, i->original)) { /* left by a crash */
+    /* A link that points to itself was left by a crash in move_aside(). */
+    if (points_to(i->original, i->original)) {
         (void)unlink(i->original);
     }
     if ((rename(i->original, earlier) != 0 && errno != ENOENT) ||
@@ -240,7 +241,8 @@ enum status installation_take_over(struct installation *i, struct fault *reterr)
     struct stat s;
     if (i->linked[0] != '\0') {
         if (!is_unpacked(i, i->record.confirmed)) {
-            /* The confirmed release and the original were both deleted. */
+            /* The confirmed release and the original directory were both
+             * deleted, so start from an empty directory. */
             machine_make_directory(i->original, 0755);
         }
         return ST_OK;
@@ -336,7 +338,8 @@ enum status installation_unpack(struct installation *i, const char *release,
     return tree_write(files, installation_path(i, release, path), reterr);
 }
 
-/* Owners and the modes of directories depend on what the agent may set. */
+/* Compares two releases. It ignores owners and the modes of directories,
+ * because on disk those depend on the agent's privileges. */
 static bool has_same_files(const struct release *a, const struct release *b)
 {
     bool is_same = a->count == b->count;

@@ -59,13 +59,14 @@ const char *installation_path(const struct installation *i, const char *release,
 enum status installation_unpack(struct installation *i, const char *release,
                                 const struct release *files, const char *keep,
                                 struct fault *reterr) MUST_USE;
-/* Fails if someone has replaced the link or deleted its target. It restores a
- * link that is only missing. */
+/* Checks the symbolic link that stands for the service's directory. Fails if it
+ * was replaced or its target was deleted. A link that is merely missing is
+ * restored. */
 enum status installation_verify(struct installation *i,
                                 struct fault *reterr) MUST_USE;
-/* `files` is the confirmed release, which must be linked. If the directory
- * differs from it, a copy of the directory becomes the confirmed release, with
- * an ID of its own. */
+/* Preserves local edits. `files` is the confirmed release, to which the link
+ * must point. If the directory differs from `files`, a copy of the directory
+ * becomes the confirmed release, with an ID of its own. */
 enum status installation_keep_changes(struct installation *i,
                                       const struct release *files,
                                       struct fault *reterr) MUST_USE;

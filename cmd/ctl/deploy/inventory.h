@@ -34,7 +34,7 @@ const struct fleet_machine *inventory_find(const struct fleet *f,
 
 struct stored_release {
     char id[RELEASE_ID_SIZE];
-    const struct kv_item *item; /* without its value */
+    const struct kv_item *item; /* the release's key, without its value */
 };
 
 /* Lists the releases, the most recently deployed first. */

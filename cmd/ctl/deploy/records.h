@@ -31,8 +31,8 @@ enum report_state {
     REPORT_IDLE,
     REPORT_CHECKING,
     REPORT_CHECKED,
-    REPORT_RUNNING, /* runs a release that is not confirmed yet */
-    REPORT_FAILED,  /* has rejected a release, and has gone back */
+    REPORT_RUNNING, /* the machine runs a release that is not confirmed yet */
+    REPORT_FAILED,  /* the machine rejected a release, and rolled back */
     REPORT_MALFORMED
 };
 
@@ -41,9 +41,9 @@ struct report {
     char release[RELEASE_ID_SIZE]; /* the release that the machine runs now */
     /* The release that a rollback would restore. */
     char confirmed[RELEASE_ID_SIZE];
-    char attempt[ATTEMPT_ID_SIZE]; /* "" if there is none */
-    /* The last step in which the machine was healthy and reached the
-     * cluster. */
+    char attempt[ATTEMPT_ID_SIZE]; /* the deployment attempt's ID, or "" */
+    /* The last step of the trial in which the machine was healthy and reached
+     * the cluster. */
     uint64_t step;
     char error[REPORT_ERROR_SIZE];
 };

@@ -20,10 +20,10 @@ struct service {
     struct loop *loop;
     struct client *client;
     struct kv *kv;
-    int64_t timeout_ms; /* of blocking requests */
+    int64_t timeout_ms; /* the timeout of blocking requests */
     bool is_stopping;   /* a termination signal has arrived */
 
-    /* Private. */
+    /* The fields below are private to service.c. */
     struct client_options options;
     struct loop_timer *timer;
     struct kv_author author;

@@ -45,7 +45,7 @@ void agent_settings_write(const struct args *a, struct buf *to)
     for (size_t i = 0; i < count_of(keys); i++) {
         if (args_given(a, keys[i].name)) {
             buf_printf(to, "%s: ", keys[i].name);
-            /* A JSON string is a YAML string. */
+            /* Quote the value as a JSON string, which is also valid YAML. */
             json_put_text(
                 to, bytes_of(flags_setting(&a->flags, keys[i].name)->value));
             buf_append_byte(to, '\n');

@@ -11,7 +11,7 @@
 
 struct agent_settings {
     const char *directory, *state; /* absolute, without a trailing slash */
-    const char *check, *reload, *health; /* "" if there is none */
+    const char *check, *reload, *health; /* shell commands; "" if not set */
     const char *machine;
     int64_t timeout_ms; /* time limit for each command */
     bool reports;

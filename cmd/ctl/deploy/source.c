@@ -17,7 +17,9 @@
     (IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | IN_CREATE | IN_DELETE |          \
      IN_MOVE | IN_DELETE_SELF | IN_MOVE_SELF | IN_ONLYDIR)
 
-/* Each release of such a source would contain all earlier ones. */
+/* Whether the source directory contains the service's own keys,
+ * MOUNT/deploy/SERVICE. Each release of such a source would contain all earlier
+ * ones. */
 static bool contains_deployments(const char *path, const char *mount,
                                  const char *service)
 {
@@ -160,7 +162,8 @@ enum status source_watch_next(struct source_watch *w, struct release *ret,
 {
     *ret = (struct release){0};
     while (!w->service->is_stopping) {
-        /* This also collects events that are queued already. */
+        /* Even if the time has passed, this call handles the inotify events
+         * that are already queued. */
         service_wait(w->service, w->due_ns);
         if (loop_now_ns() < w->due_ns) {
             continue;

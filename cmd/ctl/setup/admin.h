@@ -4,8 +4,8 @@
 
 #include "lib/base/buf.h"
 
-/* Retries while the member is busy, and ends the process on a failure. The
- * response is valid until the next request. */
+/* Sends a request to the local member, and retries while it is busy. A failure
+ * ends the process. The response is valid until the next request. */
 const struct buf *admin_request(const char *operation,
                                 const struct buf *request);
 

@@ -38,7 +38,8 @@ void init_detect_address(char ret[NI_MAXHOST])
 {
     struct ifaddrs *all = NULL;
     size_t count = 0;
-    (void)getifaddrs(&all); /* on failure, the error below is reported */
+    /* On failure the list stays empty, which is reported below. */
+    (void)getifaddrs(&all);
     for (const struct ifaddrs *i = all; i != NULL; i = i->ifa_next) {
         if (i->ifa_addr == NULL || i->ifa_addr->sa_family != AF_INET ||
             (i->ifa_flags & (IFF_UP | IFF_LOOPBACK)) != IFF_UP ||

@@ -235,7 +235,8 @@ const char *install_try_port(const char *host, int64_t port)
     if (error != 0) {
         return gai_strerror(error);
     }
-    /* Debian's /etc/hosts gives the machine's own name this address. */
+    /* Debian's /etc/hosts maps the machine's own name to 127.0.1.1, which other
+     * machines cannot reach. */
     if (at->ai_family == AF_INET && strcmp(host, "127.0.1.1") != 0 &&
         ((const struct sockaddr_in *)at->ai_addr)->sin_addr.s_addr ==
             htonl(0x7f000101)) {

@@ -33,7 +33,7 @@ struct install {
     bool is_member, starts;
     char name[HOST_NAME_MAX + 1], mount[PATH_MAX];
     char backup_dir[PATH_MAX]; /* "" means no backups */
-    const char *host;          /* "" until it is detected */
+    const char *host; /* this machine's address; "" until it is detected */
     const char *mount_options;
     int64_t port;
 };

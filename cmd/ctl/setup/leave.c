@@ -175,7 +175,8 @@ static void delete_files(const struct machine *m)
     (void)rmdir(m->pki); /* fails if the administrator has other files there */
 }
 
-/* Gives the services their local directories back. */
+/* Stops and disables the keelfs-share@ units, so that services that used a
+ * directory in the cluster see their local directory again. */
 static void stop_sharing(const struct machine *m)
 {
     char pattern[PATH_MAX];

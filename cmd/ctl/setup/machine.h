@@ -47,7 +47,7 @@ void settings_add(struct buf *text, const char *name, const char *value);
 /* Reads the machine's ID from its certificate; "" if it has no certificate. */
 void machine_id(const char *pki, char ret[PKI_ID_SIZE]);
 
-#define ENROLLMENT_PORT 2381 /* by default */
+#define ENROLLMENT_PORT 2381 /* the default port for `keelfs join` */
 /* Appends "host:port" for a member's enrollment address as a user gave it. */
 void machine_read_address(const char *word, struct buf *to);
 

@@ -23,7 +23,9 @@ static bool has_mount(const char *path)
     const struct mntent *entry;
     bool is_ours = false;
     while (table != NULL && (entry = getmntent(table)) != NULL) {
-        if (strcmp(entry->mnt_dir, path) == 0) { /* the last one is on top */
+        /* If several mounts have this path, the last in the table is the
+         * visible one. */
+        if (strcmp(entry->mnt_dir, path) == 0) {
             is_ours = strcmp(entry->mnt_type, "fuse.keelfs") == 0;
         }
     }
@@ -38,8 +40,9 @@ int mount_points_open_mount(const char *path)
     return has_mount(path) ? open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC) : -1;
 }
 
-/* Opens the local directory, even if a mount hides it: a copy of the parent's
- * mount has no mounts below it.  Returns NULL with errno set on failure. */
+/* Opens the directory on the local disk, even if a mount hides it. For that it
+ * clones the parent's mount with open_tree(), because the clone has no
+ * submounts. Returns NULL with errno set on failure. */
 static DIR *open_bare(const char *path)
 {
     const char *name = strrchr(path, '/') + 1;
@@ -98,7 +101,9 @@ static int set_immutable(const char *path, bool is_wanted)
     return error;
 }
 
-/* Like `mkdir -p`, but without stat().  A failure shows in realpath(). */
+/* Creates the directory like `mkdir -p`, and writes its canonical path to
+ * `ret`. It avoids stat(), which could block on the mount. If mkdir() fails, so
+ * does realpath(). */
 static bool make_canonical(const char *path, char ret[PATH_MAX])
 {
     char part[PATH_MAX] = "";
@@ -149,7 +154,8 @@ static void release_former(const struct machine *m, const char *unit,
         const int error = path[0] != '/' || lists(current, path)
                               ? 0
                               : set_immutable(path, false);
-        /* The last two mean a filesystem without the attribute. */
+        /* ENOTTY and EOPNOTSUPP mean that the filesystem has no immutable
+         * attribute. */
         if (error != 0 && error != ENOENT && error != ENOTTY &&
             error != EOPNOTSUPP) {
             log_warn("cannot make the former mount point '%s' writable again: "
@@ -172,7 +178,9 @@ static enum status record(const struct machine *m, const char *unit,
     }
     const enum status st =
         pki_exists(records, unit) ? pki_delete(records, unit, reterr) : ST_OK;
-    (void)rmdir(records); /* unless the other service has a file there */
+    /* This fails harmlessly if the other keelfs service still has its list
+     * there. */
+    (void)rmdir(records);
     return st;
 }
 
@@ -183,7 +191,8 @@ void mount_points_set(const struct machine *m, const char *unit,
     struct fault why;
     for (size_t i = 0; i < count; i++) {
         char path[PATH_MAX];
-        if (make_canonical(paths[i], path)) { /* else the service reports it */
+        /* Skip an unusable path; the service itself reports it. */
+        if (make_canonical(paths[i], path)) {
             buf_append(&current,
                        (struct bytes){(const uint8_t *)path, strlen(path) + 1});
         }

@@ -35,7 +35,7 @@ const struct ctl_flag ctl_move_flags[] = {
 
 struct place {
     char host[NI_MAXHOST];
-    int64_t port; /* for clients */
+    int64_t port; /* the client port, the first of the member's three */
 };
 
 /* --- settings --- */
@@ -134,8 +134,8 @@ static void move_settings(const struct machine *m, const char *name,
 
 /* --- the other members --- */
 
-/* Puts the address first in the list of members, which the service replaces
- * once it has reached the cluster. */
+/* Puts the address first in the file that lists the members. The service
+ * rewrites that file once it has reached the cluster. */
 static void add_contact(const struct machine *m, const char *address)
 {
     struct buf old = {0}, list = {0};
@@ -153,7 +153,8 @@ static void add_contact(const struct machine *m, const char *address)
     buf_fini(&list);
 }
 
-/* Returns the source address of the connection in `ret_local`. */
+/* Ends the process unless a member of this cluster responds at `address`.
+ * Writes the connection's source address to `ret_local`. */
 static void check_contact(const struct machine *m, const char *address,
                           char ret_local[NI_MAXHOST])
 {
@@ -208,7 +209,8 @@ static bool expects_quorum(const struct machine *m, const char *list,
 
 /* --- a member --- */
 
-/* The running server still has the old ports, perhaps on all addresses. */
+/* Ends the process unless the member can listen at the new address. Ports that
+ * the running server still holds, perhaps on all addresses, are not tested. */
 static void check_place(const struct place *from, const struct place *to,
                         bool is_running)
 {
@@ -234,7 +236,8 @@ static void check_place(const struct place *from, const struct place *to,
     }
 }
 
-/* Waits until a server that started after `since_ms` sets the field. */
+/* Polls the local server's status until `field` is nonzero, ignoring a server
+ * that started before `since_ms`. Returns false on timeout. */
 static bool wait_for_field(const struct machine *m, const char *field,
                            int64_t since_ms, int64_t timeout_ms)
 {
@@ -252,7 +255,9 @@ static bool wait_for_field(const struct machine *m, const char *field,
     return is_set;
 }
 
-/* The first member to move cannot wait for a quorum. */
+/* Restarts the member. With `waits`, also waits until the cluster has recorded
+ * the new address. That needs a quorum, which the first of several members to
+ * move does not have. */
 static void restart(const struct machine *m, bool waits, int64_t timeout_ms)
 {
     const char *unit = machine_unit(true);
@@ -304,7 +309,8 @@ static void move_member(const struct machine *m, const struct args *a,
     if (contact[0] != '\0') {
         add_contact(m, contact);
     }
-    /* The last file has the old address, until the others are written. */
+    /* Write the member's settings last: the old address is read from them, so
+     * an interrupted move can be repeated. */
     move_settings(m, CLIENT_SETTINGS, 0600, &from, &to);
     move_settings(m, MEMBER_SETTINGS, 0644, &from, &to);
     (void)printf("This member's address is %s, with the ports %" PRId64

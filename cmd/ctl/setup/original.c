@@ -7,7 +7,8 @@
 #include "lib/pki/survey.h"
 
 #define REQUEST_MS (PKI_SITE_MS + 3000)
-/* Longer than the time between two calls of a running mount. */
+/* How long to retry while the members cannot tell whether this machine is a
+ * copy. It exceeds the time between two renewal requests of a running mount. */
 #define UNDECIDED_NS INT64_C(40000000000)
 
 static void ask_original(const struct machine *m, const char *id,
@@ -29,8 +30,9 @@ static void ask_original(const struct machine *m, const char *id,
     buf_fini(&addresses);
 }
 
-/* The members know where the original is now, and when a mount last called.
- * Returns ST_EXISTS on a copy, and ST_BUSY if one of them cannot tell yet. */
+/* Asks the members whether this machine is a copy. They know a member's current
+ * address, and when a mount last contacted them. Returns ST_EXISTS for a copy,
+ * and ST_BUSY if a member cannot tell yet. */
 static enum status ask_members(const struct machine *m, const char *id,
                                const char *members, int64_t started_ns,
                                struct fault *reterr)
@@ -80,7 +82,8 @@ void original_check(const struct machine *m)
         return;
     }
     machine_id(m->pki, id);
-    (void)!pki_read(m->pki, PKI_MEMBERS, &members, NULL); /* or none is asked */
+    /* If the list cannot be read, no member is asked. */
+    (void)!pki_read(m->pki, PKI_MEMBERS, &members, NULL);
     if (m->is_member) {
         ask_original(m, id, fields_text(&members));
     }

@@ -16,8 +16,9 @@
  * for a mount. */
 #define INTERVAL_S_MAX 30
 #define RETRY_S        5
-/* How long a start waits to learn whether this machine is a copy. After that,
- * the thread finds out. */
+/* How long a starting mount waits to learn whether this machine is a copy of
+ * another. After that time the mount starts, and the renewal thread continues
+ * the check. */
 #define UNDECIDED_NS (10 * SECOND_NS)
 
 /* When this process began to mount; 0 in any other command. */

@@ -6,12 +6,14 @@
 
 #include "client/client.h"
 
-/* If `renews`, renews once before the mount connects; a failure is only logged,
- * but on a copy of a running machine the process ends with status 2.
- * Returns the members' client URLs, which the caller frees. */
+/* If `renews` is set, renews the certificate once before the mount connects. A
+ * failure is only logged, unless this machine is a copy of a running one: then
+ * the process exits with status 2. Returns the members' client URLs, which the
+ * caller frees. */
 char *renewal_prepare(const char *dir, bool renews);
 
-/* For a command: renews once, and updates the lists. */
+/* Renews the certificate once, and updates the lists of CAs and members. It is
+ * for commands other than `mount`. */
 enum status renewal_run_once(const char *dir, struct fault *reterr) MUST_USE;
 
 struct renewal;

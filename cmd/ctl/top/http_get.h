@@ -13,7 +13,7 @@
 struct page;
 struct page_options {
     const char *address; /* as in grpc_conn_options */
-    const char *path;    /* "/metrics" */
+    const char *path;    /* such as "/metrics" */
     /* Needed for an https:// address. It must have been created without
      * tls_options.http, so that HTTP/2 is not negotiated. Borrowed. */
     struct tls *tls;

@@ -10,7 +10,7 @@
 
 struct prefix {
     struct bytes name; /* includes the slash; empty for keys without one */
-    uint64_t changes;  /* since the last sample */
+    uint64_t changes;  /* the number of changes since the last sample */
 };
 
 void prefixes_watch(struct channel *ch);

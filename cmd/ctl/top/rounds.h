@@ -24,13 +24,13 @@ enum round_metric {
 /* The results from one endpoint. */
 struct round_result {
     const char *endpoint;
-    const char *why; /* why it did not respond; NULL if it did */
+    const char *why; /* why the endpoint did not respond; NULL if it did */
     /* This round's status; NULL without a response. */
     const Etcdserverpb__StatusResponse *status;
     uint64_t member; /* the member that last responded; 0 if none has */
     double took_s;
     double metrics[ROUND_METRICS];
-    double quota; /* bytes */
+    double quota; /* the member's quota, in bytes */
 };
 
 void rounds_begin(Etcdserverpb__MemberListResponse *members);

@@ -47,7 +47,7 @@ struct exchange {
     const struct route *route; /* NULL for /metrics */
     struct page *page;         /* the fetch of /metrics; else NULL */
     struct grpc_client_call call;
-    struct buf body, response; /* JSON */
+    struct buf body, response; /* the request and the response, as JSON */
     bool needs_leader;
     bool is_streaming; /* part of the response has been sent */
     unsigned starts;

@@ -113,8 +113,9 @@ static enum status replace_abandoned(struct agent *a, struct operation *op,
         presence_ask(a, url, id, "", &unused) != ST_NOT_FOUND) {
         return ST_EXISTS;
     }
-    /* At the same URL nothing can be starting, because the caller has just
-     * found the ports free. */
+    /* A machine that has only just joined may still be starting. That is
+     * impossible if it has the caller's URL, because the caller has just found
+     * those ports free. */
     if (!fields_has(&op->machine, "url", url) &&
         llabs(pki_now_s() - fields_number(other, "joined")) < STARTING_S) {
         return fault_set(&op->why, ST_BUSY,

@@ -18,13 +18,17 @@ struct agent {
     char id[PKI_ID_SIZE], key[PKI_KEY_SIZE], site[PKI_HASH_SIZE];
 
     int64_t started_ns;
-    struct buf mounts; /* presence.c: the mounts that have called recently */
+    /* The remote mounts that have contacted this member recently
+     * (presence.c). */
+    struct buf mounts;
 
-    /* relocation.c */
-    char url[NODE_HINT_SIZE];     /* the first advertised peer URL */
-    bool is_settled;              /* the member list has had that URL */
-    int64_t settle_ns, advise_ns; /* the earliest time for the next attempt */
-    struct buf contacts;          /* addresses that other members reported */
+    /* The state of relocation.c, which handles changes of address. */
+    char url[NODE_HINT_SIZE]; /* the first advertised peer URL */
+    bool is_settled;          /* `url` has been seen in the member list */
+    /* The earliest times for the next attempt to commit `url`, and for the next
+     * log message with advice. */
+    int64_t settle_ns, advise_ns;
+    struct buf contacts; /* addresses that other members reported */
 
     /* A hash of the newest CA's record and the oldest CA's generation, as of
      * the last recovery_report(). It detects changes. */
@@ -62,7 +66,7 @@ enum status machine_remove(struct agent *a, const char *id) MUST_USE;
 struct generations {
     /* CA generations in the registry; 0 if it has no CA. */
     int64_t oldest, newest;
-    char hash[PKI_HASH_SIZE]; /* of the newest CA */
+    char hash[PKI_HASH_SIZE]; /* the hash of the newest CA */
 };
 enum status reconcile_generations(struct agent *a,
                                   struct generations *ret) MUST_USE;
@@ -88,7 +92,8 @@ enum status reconcile_fetch_ca(struct agent *a, const char *addresses,
 /* Returns the member's peer URL, even if the member list has an older one. */
 const char *relocation_url(const struct agent *a,
                            const struct registry_member *m);
-/* Looks for the original before the server opens its data. */
+/* Checks that this machine is not a copy of a running member. Call it before
+ * the server opens its data. */
 enum status relocation_check_start(const struct agent *a,
                                    struct fault *reterr) MUST_USE;
 /* Call it while there is a leader. Once after each start, it puts this member's
@@ -128,35 +133,35 @@ struct operation {
     struct fault why; /* the error to send; if empty, status_text() is sent */
 };
 
-/* operations.c: checks the caller's access, and runs the operation. */
+/* Checks the caller's access, and runs the operation (operations.c). */
 enum status operation_run(struct agent *a, struct operation *op) MUST_USE;
 
 #define OPERATION(name)                                                        \
     enum status operation_##name(struct agent *a, struct operation *op) MUST_USE
-/* admission.c */
+/* Defined in admission.c. */
 OPERATION(join);
 OPERATION(token_create);
 OPERATION(token_list);
 OPERATION(token_revoke);
-/* machines.c */
+/* Defined in machines.c. */
 OPERATION(leave);
 OPERATION(machine_list);
 OPERATION(machine_remove);
-/* relocation.c */
+/* Defined in relocation.c. */
 OPERATION(locate);
-/* issuance.c */
+/* Defined in issuance.c. */
 OPERATION(renew);
 OPERATION(issue);
 OPERATION(ca_key);
 OPERATION(rotate_begin);
 OPERATION(rotate_finish);
-/* recovery.c: sets the recovery key's public half if the request has one, and
- * responds with the previous one. */
+/* Sets the recovery key's public half if the request has one, and responds with
+ * the previous one (recovery.c). */
 OPERATION(recovery_key);
 
-/* presence.c: asks the member at that URL who it is. Returns ST_OK if it is the
- * machine `id` at that site, ST_EXISTS if it is that machine at another site,
- * and ST_NOT_FOUND otherwise. */
+/* Asks the member at `url` for its machine ID and its site, the hash that
+ * distinguishes copies of a machine (lib/pki/copy.h). Returns ST_OK if both
+ * match, ST_EXISTS if only the ID matches, and ST_NOT_FOUND otherwise. */
 enum status presence_ask(struct agent *a, const char *peer_url, const char *id,
                          const char *site, struct fault *reterr) MUST_USE;
 /* presence.c: returns ST_EXISTS if the caller is a copy of a running machine.

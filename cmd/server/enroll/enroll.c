@@ -58,14 +58,15 @@ struct enroll {
     struct timespec dir_changed;
     int64_t check_ns, fetch_ns, warned_ns;
     int64_t clock_s; /* the wall clock minus the monotonic one */
-    /* Set once, before `refusal` is posted. */
+    /* Why this member must stop. Both fields are set once, before `refusal` is
+     * posted to the loop. */
     enum status refusal_status;
     struct fault refusal_why;
 
     pthread_mutex_t lock; /* protects the fields below */
     pthread_cond_t wake;
     struct list waiting, finished;
-    char site[PKI_HASH_SIZE]; /* the agent's, for the loop */
+    char site[PKI_HASH_SIZE]; /* the event loop's copy of agent.site */
     bool is_stopped;
 };
 
@@ -115,8 +116,9 @@ static void refuse(struct enroll *e, enum status st, const char *why)
     }
 }
 
-/* The others may have moved. They may also refuse this member because it missed
- * a new CA, was removed, or is a copy. */
+/* Contacts the other members' enrollment ports, to find out why there is no
+ * leader. They may have new addresses. They may also refuse this member because
+ * it missed a new CA, was removed, or is a copy of another machine. */
 static void contact_others(struct enroll *e, struct fault *why)
 {
     struct buf responders = {0};
@@ -243,8 +245,9 @@ static void respond(struct loop_post *p)
     finish_all(e, &e->finished);
 }
 
-/* The loop serves this operation itself: the thread may be busy, or may be the
- * caller. */
+/* Responds with this machine's ID and site (lib/pki/copy.h). The event loop
+ * does this itself, because the enrollment thread may be busy, or may have sent
+ * the request. */
 static void report_site(struct enroll *e, struct job *j)
 {
     fields_set(&j->op.response, "id", e->user + strlen(RECORD_MACHINE));
@@ -420,7 +423,8 @@ enum status enroll_prepare(const struct server_options *o, struct fault *reterr)
     if (a.id[0] == '\0') {
         return st;
     }
-    /* In a reload, the old process still has the data. */
+    /* Check that this machine is not a copy of a running member. Skip that in a
+     * reload, where the old process still holds the data directory. */
     if (!data_dir_is_in_use(o->data_dir) &&
         relocation_check_start(&a, reterr) == ST_EXISTS) {
         return ST_EXISTS;
@@ -488,7 +492,9 @@ enum status enroll_start(struct loop *loop, struct node *node,
     memcpy(e->site, e->agent.site, sizeof e->site);
     set_gates(e, tls);
     e->reporter = reporter_new(loop, node, tls->peers, e->agent.id);
-    if (e->agent.id[0] != '\0') { /* the thread retries a failed renewal */
+    /* Open the port even if the certificate's renewal failed, because the
+     * thread retries it. */
+    if (e->agent.id[0] != '\0') {
         st = open_port(e, o, &why);
     }
     if (st == ST_OK) {

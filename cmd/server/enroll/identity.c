@@ -96,8 +96,8 @@ static enum status write_trusted(struct agent *a, struct fault *reterr)
 {
     struct buf old = {0}, trusted = {0};
     pki_ca_write_trusted(a->ca, &trusted);
-    /* New CAs are prepended, so a list that has only grown still contains the
-     * old list. */
+    /* Find out whether a CA was removed. New CAs are prepended, so a list that
+     * has only grown still contains the old list. */
     const bool shrinks =
         pki_read(a->dir, PKI_TRUSTED, &old, NULL) == ST_OK &&
         strstr(fields_text(&trusted), fields_text(&old)) == NULL;

@@ -188,7 +188,7 @@ static enum status make_ca(struct agent *a, struct operation *op,
                            int64_t generation)
 {
     struct buf ids = {0};
-    /* Tokens contain the old CA's hash, so they are revoked. */
+    /* Revoke all join tokens, because they contain the old CA's hash. */
     enum status st = registry_list(a->registry, RECORD_TOKEN, &ids);
     registry_each (id, &ids) {
         st = st == ST_OK ? machine_remove(a, id) : st;

@@ -14,17 +14,19 @@
 
 #define SECOND_NS INT64_C(1000000000)
 
-/* The time between a mount's calls grows with the number of mounts. */
+/* Remote mounts contact a member periodically. The interval grows with their
+ * number, within the bounds below, to keep to this total rate. */
 #define CALLS_PER_S    10
 #define INTERVAL_S_MIN 3
 #define INTERVAL_S_MAX 30
-#define LATE_S         5 /* after this delay, a mount counts as stopped */
+/* A mount counts as stopped once its periodic request is this late. */
+#define LATE_S 5
 
 #define UPTIME_MS_MAX (INT64_C(100) * 365 * 86400 * 1000)
 
 struct mount {
     char id[PKI_ID_SIZE], site[PKI_HASH_SIZE];
-    int64_t instance; /* identifies its process */
+    int64_t instance; /* identifies the mount's process */
     int64_t started_ns, seen_ns, expires_ns;
 };
 
@@ -62,7 +64,9 @@ static enum status check_member(struct agent *a, struct operation *op)
     const char *url = relocation_url(a, &member);
     st = presence_ask(a, url, fields_get(&op->request, "id"),
                       fields_get(&op->request, "site"), &op->why);
-    /* A copy must not take the place of an original that is only slow. */
+    /* The member did not respond at its old URL, but is still connected there.
+     * Refuse the new URL for now, so that a copy cannot replace an original
+     * that is only slow. */
     if (st == ST_NOT_FOUND && member.is_connected &&
         !fields_has(&op->request, "url", "") &&
         !fields_has(&op->request, "url", url)) {
@@ -74,7 +78,8 @@ static enum status check_member(struct agent *a, struct operation *op)
 
 /* --- mount-only machines --- */
 
-/* Forgets the mounts that have stopped calling, and finds this one. */
+/* Returns the mount of machine `id`, or NULL. Also forgets the mounts whose
+ * periodic requests have stopped. */
 static struct mount *find_mount(struct agent *a, const char *id, int64_t now_ns)
 {
     struct mount *all = (struct mount *)(void *)a->mounts.data, *found = NULL;
@@ -114,7 +119,9 @@ static struct mount describe_caller(const struct agent *a,
     return m;
 }
 
-/* Only a running mount sends an instance; a command does not. */
+/* Checks whether a mount-only machine is a copy; ST_BUSY means that this is not
+ * known yet. Only a request from a running mount has an instance number; one
+ * from another command does not. */
 static enum status check_mount(struct agent *a, struct operation *op)
 {
     struct mount caller = describe_caller(a, op);
@@ -126,7 +133,8 @@ static enum status check_mount(struct agent *a, struct operation *op)
             buf_append(&a->mounts,
                        (struct bytes){(const uint8_t *)&caller, sizeof caller});
         }
-        /* This member may have started after the original's last call. */
+        /* If this member has only just started, a running original may not have
+         * contacted it yet. */
         return !is_mount && op->received_ns - a->started_ns <
                                 (interval_s(a) + LATE_S) * SECOND_NS
                    ? ST_BUSY

@@ -42,7 +42,8 @@ enum status reconcile_publish_ca(struct agent *a, const struct pki_ca *ca,
                                  const char *recovery)
 {
     struct buf record = {0};
-    /* The recovery key is optional. */
+    /* Ignore the result: without a recovery key, the record just has no
+     * encrypted copy of the CA. */
     (void)recovery_describe_ca(ca, recovery, &record);
     const enum status st = registry_create(
         a->registry, RECORD_CA, fields_get(&record, "generation"), &record);
@@ -67,8 +68,8 @@ static struct pki_ca *fetch_from(struct agent *a, const char *address,
                                          .timeout_ms = FETCH_MS},
                    &response, &why);
     if (*ret == ST_DENIED) {
-        /* Keep the reason: this member may have been removed, and its removal
-         * record purged. */
+        /* Report the refusal. It may mean that this member was removed so long
+         * ago that the record of its removal is gone. */
         *reterr = why;
     }
     struct pki_ca *ca = pki_ca_parse(bytes_of(fields_get(&response, PKI_CA)));

@@ -42,7 +42,7 @@ struct registry_status {
     uint64_t applied;
     /* This member has applied its own removal. has_leader is then false. */
     bool is_unlisted;
-    bool has_leader; /* and can send to it */
+    bool has_leader; /* this member knows a leader, and can send to it */
     bool is_leader, is_learner, is_enabled;
 };
 enum status registry_status(struct registry *r,
@@ -61,7 +61,9 @@ enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,
 struct registry_member {
     uint64_t id;
     char name[256], peer_url[300], client_url[300];
-    char hint[NODE_HINT_SIZE]; /* "" if the member has none */
+    /* A peer URL that is not in the member list yet (node/peer/hints.h), or
+     * "". */
+    char hint[NODE_HINT_SIZE];
     bool is_self, is_learner, is_connected;
 };
 /* Lists the members. The list is valid until the next call of this function. */
@@ -76,8 +78,8 @@ enum status registry_set_hint(struct registry *r, uint64_t id,
 
 /* Waits until this member has applied all earlier changes. */
 enum status registry_barrier(struct registry *r) MUST_USE;
-/* Lists the IDs of the records with that prefix, each terminated by a NUL. It
- * also acts as a barrier. */
+/* Lists the IDs of the records with that prefix, each terminated by a NUL. Like
+ * registry_barrier(), it waits for all earlier changes. */
 enum status registry_list(struct registry *r, const char *prefix,
                           struct buf *ret) MUST_USE;
 #define registry_each(id, list)                                                \

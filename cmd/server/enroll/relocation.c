@@ -1,4 +1,4 @@
-/* Members that have a new address.
+/* Handles members whose address has changed.
  *
  * A member without a leader announces its URL on the others' enrollment ports,
  * and learns theirs from the responses.  These URLs become hints
@@ -15,9 +15,9 @@
 #include "lib/pki/copy.h"
 #include "lib/pki/survey.h"
 
-#define ANNOUNCE_MS                                                            \
-    (PKI_SITE_MS + 1000) /* the other member asks for a site                   \
-                          */
+/* The timeout of an announcement. It includes the time that the recipient needs
+ * to check that the sender is not a copy. */
+#define ANNOUNCE_MS  (PKI_SITE_MS + 1000)
 #define RETRY_NS_MIN INT64_C(1000000000)
 #define RETRY_NS_MAX (30 * RETRY_NS_MIN)
 
@@ -55,9 +55,10 @@ static enum status find_member(struct agent *a, uint64_t id,
 
 /* --- changing the member list --- */
 
-/* The member has answered at `url`. Another member that is recorded there has
- * therefore moved too, as when two members swap addresses. It gets a
- * placeholder until it announces itself, because URLs must be unique. */
+/* Commits `url`, at which member `id` has responded, as its peer URL. If
+ * another member is recorded at that URL, it must have moved too, as when two
+ * members swap addresses. URLs must be unique, so that member gets a
+ * placeholder until it announces its own. */
 static enum status commit(struct agent *a, uint64_t id, const char *url)
 {
     const struct registry_member *all;
@@ -122,8 +123,8 @@ static void describe_self(const struct agent *a,
     fields_set(to, "url", relocation_url(a, self));
 }
 
-/* Takes a member's word for its own URL, and sets *ret to that member. Returns
- * ST_NOT_FOUND if the fields describe no other member. */
+/* Accepts the URL that another member reports for itself, and sets *ret to that
+ * member. Returns ST_NOT_FOUND if the fields describe no other member. */
 static enum status learn(struct agent *a, const struct buf *fields,
                          struct registry_member *ret)
 {
@@ -155,8 +156,9 @@ static enum status accept_announcement(struct agent *a, struct operation *op)
     if (st == ST_OK && strcmp(other.peer_url, url) != 0) {
         st = registry_status(a->registry, &now);
     }
-    /* A leader that runs 0.3.0 takes no hints, so the caller would never have a
-     * leader to commit its URL with. */
+    /* Commit the new URL on the caller's behalf. A leader that runs 0.3.0
+     * connects only to committed URLs, so the caller could never commit the URL
+     * itself. */
     if (now.has_leader &&
         presence_ask(a, url, fields_get(&op->request, "id"),
                      fields_get(&op->request, "site"), &unused) == ST_OK) {
@@ -188,7 +190,9 @@ static void list_contacts(struct agent *a, struct buf *to)
     struct buf all = {0}, fields = {0}, own = {0};
     const char *rest = a->options->initial_cluster, *part;
     size_t size;
-    (void)!pki_read(a->dir, PKI_MEMBERS, &all, NULL); /* there are others */
+    /* Ignore a failure: this file is only one of several sources of
+     * addresses. */
+    (void)!pki_read(a->dir, PKI_MEMBERS, &all, NULL);
     (void)!machine_addresses(a, &fields);
     buf_printf(&all, ",%s,%s", fields_get(&fields, PKI_MEMBERS),
                fields_text(&a->contacts));
@@ -244,7 +248,8 @@ enum status relocation_announce(struct agent *a, struct buf *ret_responders,
     enum status st = ST_OK;
     fields_set(&request, "id", a->id);
     fields_set(&request, "site", a->site);
-    if (find_member(a, 0, &self) == ST_OK) { /* else it was removed */
+    /* This member is missing from the list if it was removed. */
+    if (find_member(a, 0, &self) == ST_OK) {
         describe_self(a, &self, &request);
     }
     list_contacts(a, &contacts);
@@ -283,8 +288,9 @@ enum status relocation_check_start(const struct agent *a, struct fault *reterr)
 {
     struct buf addresses = {0}, members = {0};
     (void)pki_write_enrollment(a->options->advertise_peer_urls, &addresses);
-    /* The other addresses are asked only if this one is new, so that a member
-     * that is down does not delay a restart. */
+    /* Look for the original at the other members' addresses only if this
+     * member's own address is new. Otherwise a member that is down would delay
+     * every restart. */
     if (pki_read(a->dir, PKI_MEMBERS, &members, NULL) == ST_OK &&
         !flag_value_has_part(fields_text(&members), fields_text(&addresses),
                              addresses.size)) {

@@ -14,11 +14,11 @@
 
 struct review {
     struct restoration *restoration;
-    struct pki_ca *local; /* from pki_dir; NULL if it has none */
+    struct pki_ca *local; /* the CA in pki_dir; NULL if there is none */
     struct buf newest;    /* the record of the backup's newest CA, if any */
     /* The generation of the oldest CA that the backup trusts. */
     int64_t oldest;
-    struct buf peer_urls; /* of the old members, separated by commas */
+    struct buf peer_urls; /* the old members' URLs, separated by commas */
 };
 
 /* Copies the fields of the record that this auth user holds (registry.h).

@@ -19,7 +19,7 @@ struct result {
 struct overview_cache {
     const char *dir, *peer_url;
     struct result last;
-    struct result next; /* belongs to the thread, if there is one */
+    struct result next; /* the collecting thread owns this while it runs */
     pthread_t thread;
     bool has_thread;
 };

@@ -1,4 +1,5 @@
-/* Gives the event loop an overview, which a thread collects on demand. */
+/* Caches the cluster's overview (overview.h) for the event loop. A thread
+ * collects it on demand. */
 #ifndef CMD_SERVER_STATUS_OVERVIEW_CACHE_H
 #define CMD_SERVER_STATUS_OVERVIEW_CACHE_H
 
@@ -12,7 +13,8 @@ struct overview_cache *overview_cache_new(const char *dir,
 /* Waits for the thread. Accepts NULL. */
 void overview_cache_free(struct overview_cache *c);
 
-/* Appends the last overview's JSON if it is recent, and starts the next one. */
+/* Appends the last overview as JSON if it is recent, and starts collecting the
+ * next one. */
 void overview_cache_read(struct overview_cache *c, struct buf *to);
 
 #endif

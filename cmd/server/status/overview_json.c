@@ -7,7 +7,8 @@
 #include "lib/base/json.h"
 #include "lib/base/text.h"
 
-/* Each value is followed by a comma, which end() takes back. */
+/* Closes an object or array. Every value is written with a trailing comma, so
+ * the last comma is removed first. */
 static void end(struct buf *to, const char *closing)
 {
     to->size -= to->data[to->size - 1] == ',';

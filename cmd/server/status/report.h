@@ -10,8 +10,9 @@
 #include "lib/net/loop.h"
 #include "lib/net/tls/tls.h"
 
-/* A mount-only machine that has not called for this long is down, unless it is
- * known to call more often than release 0.3.0 does. */
+/* A mount-only machine counts as down after this long without a request.
+ * Machines newer than 0.3.0 get a limit that is derived from their request
+ * interval instead. */
 #define REPORT_SILENCE_S 75
 /* The only release that has an enrollment port and reports no version. */
 #define REPORT_OLD_VERSION "0.3.0"
@@ -19,7 +20,8 @@
 struct node;
 struct reporter;
 
-/* `id` is this machine's. `tls` has its certificates, and is borrowed. */
+/* `id` is this machine's ID. `tls` has the machine's certificates, and is
+ * borrowed. */
 struct reporter *reporter_new(struct loop *loop, struct node *node,
                               struct tls *tls, const char *id);
 void reporter_free(struct reporter *r); /* accepts NULL */
