@@ -68,7 +68,8 @@ static void work_free(struct work *w)
     free(w);
 }
 
-/* Completes the call from the event loop, never from inside submit(). */
+/* Schedules the call's completion on the event loop, so that its callback never
+ * runs inside submit(). */
 static void complete(struct node_auth *a, struct auth_call *call,
                      enum status st)
 {

@@ -68,7 +68,8 @@ void cache_record_read(struct cache_record *c, const struct data_dir *d,
     }
     const uint64_t until = get_u64(record), written = get_u64(record + 8);
     const uint64_t now = (uint64_t)(loop_now_ns() - c->offset_ns);
-    /* A record with a future timestamp was written before a reboot. */
+    /* Ignore a record with a future timestamp: it was written before a reboot,
+     * which restarts the monotonic clock. */
     if (written <= now && now < until && until - written <= LEASE_MAX_NS) {
         *ret_until_ns = (int64_t)until + c->offset_ns;
         *ret_index = get_u64(record + 16);

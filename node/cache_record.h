@@ -29,7 +29,8 @@ struct cache_record {
 };
 
 void cache_record_init(struct cache_record *c, struct loop *loop);
-/* Reads the values for replica_options.cached_until_ns and cached_index. */
+/* Reads the end time and log index that the previous process recorded, for
+ * replica_options.cached_until_ns and cached_index. */
 void cache_record_read(struct cache_record *c, const struct data_dir *d,
                        int64_t *ret_until_ns, uint64_t *ret_index);
 /* Records the end time of the cache leases, asynchronously. This is the

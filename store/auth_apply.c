@@ -212,7 +212,7 @@ static size_t find_permission(const struct auth_role *role,
     return at;
 }
 
-/* A permission must cover at least one key. */
+/* Whether the range can contain a key, as a permission's range must. */
 static bool has_keys(const struct kv_keys *k)
 {
     return k->key.size > 0 && (keys_single(k) || keys_unbounded(k) ||
@@ -325,8 +325,8 @@ static enum status change(struct auth_state *a, const struct auth_spec *c,
     return ST_INVALID;
 }
 
-/* A login changes no replicated state. Each member keeps the token in memory,
- * and decides when it expires. */
+/* Applies a login. It changes no replicated state: each member keeps the token
+ * in memory, and decides when it expires. */
 static enum status login(const struct store *s, const struct command *c,
                          struct store_outcome *ret)
 {

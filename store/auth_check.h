@@ -37,7 +37,8 @@ enum status auth_allows_lease(const struct store *s,
                               const struct auth_context *c,
                               enum auth_access access, int64_t id) MUST_USE;
 
-/* The functions below apply to keys that the user's roles do not cover. */
+/* The functions below authorize access to lock records whose keys the user's
+ * roles do not cover. */
 
 /* Whether the user may put the lock record. Also checks the put's lease. */
 enum status auth_allows_lock_put(const struct store *s,

@@ -10,7 +10,7 @@
 
 #define FORMAT_USER_LOCKS 3
 
-/* --- owners --- */
+/* --- the owners of leases --- */
 
 enum owner {
     /* The lease does not exist, or was granted in an earlier data format or
@@ -52,7 +52,7 @@ static bool is_anonymous(struct bytes author)
                                 !kv_author_has(author, KV_AUTHOR_USER));
 }
 
-/* --- records --- */
+/* --- lock records --- */
 
 /* A lock record: the inode number and lease ID in its key, the lease itself,
  * and the record's current version. */

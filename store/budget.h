@@ -19,7 +19,7 @@ struct store_budget {
 /* Returns the stored budget. If its record is malformed, the mode is OFF. */
 struct store_budget store_budget(const struct store *s);
 
-/* These values are stored in the log. */
+/* These values are stored in the Raft log, so they must not change. */
 enum store_budget_op {
     STORE_BUDGET_SET,
     STORE_BUDGET_DEFAULT, /* like SET, but only if the mode is still unset */

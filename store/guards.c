@@ -151,7 +151,7 @@ enum status store_guard_txn(struct store *s, const struct kv_caller *caller,
                : st;
 }
 
-/* --- exchanges --- */
+/* --- exchanges of two directories --- */
 
 /* Adds the number of keys in the range to *sum. Counting may stop once the
  * number exceeds `most`. */

@@ -87,7 +87,7 @@ enum status api_auth_may_read(struct api *a, const struct api_identity *i,
 enum status api_auth_may_continue(struct api *a, struct api_identity *i,
                                   const struct kv_keys *keys) MUST_USE;
 
-/* Returns 0 while authentication is disabled. */
+/* Returns the auth revision, or 0 while authentication is disabled. */
 uint64_t api_auth_revision(const struct api *a);
 
 void api_auth_free(struct api *a);

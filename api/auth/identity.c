@@ -17,10 +17,11 @@
 #define WAIT_NS      (5000 * NS_PER_MS)
 #define RETRY_NS     (5 * NS_PER_MS)
 
-/* Limit for one call's buffered messages. The last message may exceed it. */
+/* The limit on the messages that one call buffers while it waits for its login
+ * to be applied. The last message may exceed it. */
 #define EARLY_BYTES_MAX ((size_t)1 << 20)
-/* Limit for all calls together, because any client can forge a token with a
- * future log index. */
+/* The same limit for all calls together. It is needed because any client can
+ * forge a token with a future log index, which makes its call wait. */
 #define EARLY_ALL_MAX ((size_t)64 << 20)
 
 struct api_session {

@@ -20,7 +20,8 @@ enum status txn_json_read(struct bytes json, struct kv_txn_spec *ret,
     enum status st = json_read(&json, &etcdserverpb__txn_request__descriptor,
                                &r->message, reterr);
     if (st == ST_OK) {
-        /* The member enforces its own limit on the number of operations. */
+        /* The number of operations need not be limited strictly here, because
+         * the member enforces its own limit. */
         st = kv_request_txn(buf_bytes(&r->message), KV_REQUEST_NESTED_MAX, ret,
                             &r->memory, reterr);
     }

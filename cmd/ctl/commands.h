@@ -68,7 +68,7 @@ CTL_FLAGS(txn);
 /* Defined in watch.c. */
 CTL_COMMAND(watch);
 CTL_FLAGS(watch);
-/* Defined in history.c. */
+/* Defined in history.c and revert.c. */
 CTL_COMMAND(log);
 CTL_FLAGS(log);
 CTL_COMMAND(diff);

@@ -18,8 +18,8 @@
 #define REOPEN_MS     200
 #define SIZE_LIMIT    INT32_MAX
 
-/* The same minimum as in etcdctl's gRPC library: members disconnect a client
- * that pings every few seconds. */
+/* The shortest keepalive interval, as in etcdctl's gRPC library. Members
+ * disconnect a client that pings every few seconds. */
 #define KEEPALIVE_MS_MIN 10000
 
 bool session_interrupted;

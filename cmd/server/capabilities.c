@@ -40,7 +40,8 @@ void capabilities_reduce(void)
     }
     for (int i = 0; prctl(PR_CAPBSET_READ, i, 0, 0, 0) >= 0; i++) {
         if ((keep[CAP_TO_INDEX(i)] & CAP_TO_MASK(i)) == 0) {
-            /* A failure is harmless. */
+            /* Ignore a failure to shrink the bounding set, which is
+             * harmless. */
             (void)prctl(PR_CAPBSET_DROP, i, 0, 0, 0);
         }
     }

@@ -12,8 +12,9 @@
 #include "lib/net/tls/tls_expiry.h"
 
 #define NS_PER_S INT64_C(1000000000)
-/* Checks are frequent, because a certificate that lasts a minute is in its
- * warning period for only 12 seconds. */
+/* The time between checks of the certificates. It is short, because a
+ * certificate that lasts a minute is in its warning period for only 12
+ * seconds. */
 #define CHECK_NS  (5 * NS_PER_S)
 #define REPEAT_NS (NS_PER_S * 24 * 3600)
 #define PREFIX    "warning: "

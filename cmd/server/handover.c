@@ -479,8 +479,8 @@ enum status handover_receive(struct handover *ret, struct fault *reterr)
 
 bool handover_done(int *ret_link)
 {
-    /* A hang-up means that the old process has exited, so this one must
-     * serve. */
+    /* If the socket has hung up, the old process has exited, so this one must
+     * serve the mounts. */
     struct pollfd old = {.fd = SUCCESSOR_FD};
     if (!send_message(SUCCESSOR_FD, SERVED, NULL, 0) && poll(&old, 1, 0) <= 0) {
         return false;

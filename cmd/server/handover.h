@@ -36,7 +36,8 @@ struct handover_mount {
     bool has_crashed;
 };
 
-/* The mounts in transit, which no process serves. A zeroed struct is empty. */
+/* The mounts that are being passed between two processes, and that neither
+ * serves. A zeroed struct is empty. */
 struct handover {
     struct handover_mount *mounts;
     size_t count;

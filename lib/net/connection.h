@@ -26,8 +26,8 @@ struct connection_options {
     void (*on_data)(void *arg, struct bytes data);
     /* Called when the `unsent` buffer has become empty. May be NULL. */
     void (*on_sent)(void *arg);
-    /* The last callback.  `why` is NULL if the other side closed the
-     * connection. */
+    /* Called when the connection ends; no other callback follows. `why` is NULL
+     * if the other side closed the connection. */
     void (*on_end)(void *arg, const char *why);
     void *arg;
 };

@@ -163,7 +163,7 @@ static bool look_up(struct dial *d, const struct peer_address *to)
     return true;
 }
 
-/* --- for the owner --- */
+/* --- public functions --- */
 
 void dial_init(struct dial *d, struct loop *l)
 {
@@ -205,7 +205,8 @@ void dial_start(struct dial *d, const struct peer_address *to)
 void dial_forget(struct dial *d)
 {
     if (d->lookup != NULL) {
-        /* uv_cancel() fails if the lookup is already running. */
+        /* Ignore the result: uv_cancel() fails if the lookup is already
+         * running. */
         (void)uv_cancel((uv_req_t *)&d->lookup->uv);
         detach_lookup(d);
     }

@@ -43,7 +43,7 @@ struct dial {
 };
 
 void dial_init(struct dial *d, struct loop *l);
-/* done() is not called after this. */
+/* Releases the dial's resources. done() is not called after this. */
 void dial_fini(struct dial *d);
 void dial_start(struct dial *d, const struct peer_address *to);
 /* Like dial_start(), for an address that is already resolved. */

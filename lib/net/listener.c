@@ -103,7 +103,8 @@ void listeners_close(struct list *all)
         close_socket(l);
         loop_timer_free(l->pause);
         if (l->options.at.any.sa_family == AF_UNIX) {
-            /* The socket file may already have been removed. */
+            /* Ignore a failure: the socket file may already have been
+             * removed. */
             (void)unlink(l->options.at.local.sun_path);
         }
         if (!l->is_accepting) {

@@ -51,7 +51,8 @@ const char *pki_ca_hash(const struct pki_ca *ca);
  * the same key and valid dates, and returns true. Release 0.3.0 took those
  * dates from a clock that may have been wrong. */
 bool pki_ca_redate(struct pki_ca *ca);
-/* Stops trusting the generations before this one, except the newest. */
+/* Stops trusting the CAs of earlier generations than the given one. The newest
+ * CA always stays trusted. */
 void pki_ca_retire(struct pki_ca *ca, int64_t generation);
 
 /* Both functions take a list of trusted CAs in PEM. pki_trusted_generation()

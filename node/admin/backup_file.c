@@ -225,8 +225,8 @@ void backup_file_save(struct admin *a, struct backup_file *call)
 {
     struct upkeep *u = upkeep_of(a);
     const size_t size = strlen(call->path);
-    /* Preset the message for failures that upkeep.c reports without setting
-     * one. */
+    /* Set a default error message, because upkeep.c can fail the call without
+     * setting one. */
     (void)!fault_set(&call->fault, ST_STOPPED,
                      "the snapshot was not saved: the request was canceled, or "
                      "the member is stopping or busy; retry later");

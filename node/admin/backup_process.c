@@ -19,8 +19,9 @@
 /* The number of abandoned children that have not exited yet. */
 static atomic_int abandoned;
 
-/* Signals stay blocked in the child, because it has inherited the member's
- * handlers. The child ends when the parent closes the socket. */
+/* The child's main function. It leaves signals blocked, because it has
+ * inherited the member's handlers. The child ends when the parent closes the
+ * socket. */
 static _Noreturn void run_child(const struct backup_process *p, int socket)
 {
     (void)prctl(PR_SET_NAME, "keelfs-backup");

@@ -16,7 +16,8 @@
 #define BACKUP_STALL_S       60
 
 struct backup_process {
-    /* Runs in the child, on a copy of the memory and with no file open. */
+    /* Runs in the forked child, which has a copy of the parent's memory but
+     * none of its open files. */
     void (*run)(void *arg);
     void *arg;
     void *result; /* copied from the child after run() returns */

@@ -38,7 +38,8 @@ static void run(struct worker_job *job)
                          o->probe->tls->there, &a->answer, &a->fault);
 }
 
-/* A job that keeps the loop running for least_ms. */
+/* A job that only sleeps, so that the loop keeps serving requests for
+ * least_ms. */
 static void wait_a_while(struct worker_job *job)
 {
     const int64_t ms =

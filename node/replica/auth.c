@@ -138,8 +138,9 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
                    ? ST_TOO_MANY
                    : st;
     }
-    /* Entries that this member has not applied yet may allow a request that it
-     * would refuse. The check at apply time decides. */
+    /* Even a request that failed the check above is proposed here, because
+     * entries that this member has not applied yet may allow it. The check at
+     * apply time decides. */
     if (p->kind != PENDING_MEMBERS) {
         store_encode_caller(p->call->caller, &r->command);
     }

@@ -22,11 +22,11 @@
 
 #define WARN_EVERY_NS (3600 * SECOND_NS)
 
-/* A leader that finds the cluster empty sets this named record. The record
- * turns the budget on until the command that stores the setting is applied;
- * under release 0.3.0, that command could be delayed by an absent member.
- * Members need not agree on the record, and applying a command never reads
- * it. */
+/* The name of a record that a leader sets in the store if it finds the cluster
+ * empty. The record turns the history budget on until the command that stores
+ * this setting is applied; under release 0.3.0, an absent member could delay
+ * that command. Members need not agree on the record, and applying a command
+ * never reads it. */
 #define NEW_CLUSTER_RECORD "new-cluster"
 
 static uint64_t percent(const struct store_stats *stats, unsigned part)
@@ -147,7 +147,7 @@ static void watch_setting(struct replica *r)
     }
 }
 
-/* --- steps --- */
+/* --- compaction steps --- */
 
 static bool may_compact(const struct replica *r)
 {

@@ -41,7 +41,7 @@ struct budget {
     bool stuck; /* a compaction is due, but no revision may be compacted */
     int64_t stuck_revision; /* the store's revision when `stuck` was set */
 
-    /* The space that the first write in pending.waiting needs. */
+    /* The free space that the oldest write waiting for a compaction needs. */
     uint64_t wait_room;
     /* The revision up to which history is being compacted for the waiting
      * write. */

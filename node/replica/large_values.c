@@ -26,7 +26,8 @@
 /* Staged chunks are discarded after this long without progress, or up to twice
  * as long if several values are being staged. */
 #define IDLE_NS (20 * INT64_C(1000000000))
-/* Other clients count as active for this long after one was served. */
+/* Other clients count as active for this long after their last request was
+ * served. */
 #define OTHERS_NS (100 * INT64_C(1000000))
 /* The disk counts as fast if a chunk takes less than this: the time is then
  * spent mostly on its bytes, not on the sync. */
@@ -218,7 +219,8 @@ static void chunk_done(struct kv_call *call)
         schedule_next_chunk(l);
         r->submitted = true;
     } else if (call->status == ST_BUSY || call->status == ST_TIMEOUT) {
-        /* Retry from the progress that the store has recorded. */
+        /* Retry the transaction. Its upload continues after the chunks that the
+         * store already has. */
         pending_requeue(&r->pending, l->of);
         r->submitted = true;
     } else {

@@ -125,7 +125,7 @@ void replica_contact_status(const struct replica *r, struct kv_status *to)
     to->has_last_known = replica_has_last_known(r);
 }
 
-/* --- the state --- */
+/* --- the last known state --- */
 
 bool replica_syncs_commit(const struct replica *r)
 {

@@ -32,7 +32,7 @@ struct reader {
     size_t leases_count, leases_capacity;
 };
 
-/* --- the rate --- */
+/* --- the rate limit --- */
 
 static int64_t duration_of(uint64_t bytes)
 {
@@ -91,7 +91,7 @@ static bool use_lease(struct reader *r, const struct store *s, int64_t id,
     return true;
 }
 
-/* --- readers --- */
+/* --- read-only users --- */
 
 static void forget(struct reader_limits *l, struct reader *r)
 {
@@ -142,7 +142,7 @@ static struct reader *reader_of(struct reader_limits *l, const struct store *s,
     return r;
 }
 
-/* --- records --- */
+/* --- lock records --- */
 
 static uint64_t stored_bytes(struct store *s, struct bytes key)
 {
@@ -204,8 +204,8 @@ static void add_ops(struct bill *b, const struct kv_op *ops, size_t count)
     }
 }
 
-/* Deleting a lock record is not charged: it undoes a put, and must not be
- * delayed. */
+/* Whether the transaction only releases a lock. That is exempt from the limits,
+ * because it undoes a put and must not be delayed. */
 static bool is_unlock(struct store *s, const struct kv_txn_spec *t,
                       uint64_t entry_bytes)
 {

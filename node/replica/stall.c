@@ -41,8 +41,8 @@ static bool has_lasted(const struct replica *r, int64_t ns)
            at_least_ns(r, r->stall.store_ticks) >= flush_ns;
 }
 
-/* The threshold, a quarter of an election timeout, is well below the shortest
- * lease TTL, which is one and a half election timeouts. */
+/* The disk counts as slow after a quarter of an election timeout. That is well
+ * below the shortest lease TTL, which is one and a half election timeouts. */
 bool replica_disk_is_slow(const struct replica *r)
 {
     const int64_t ns = blocked_ns(r);

@@ -101,8 +101,8 @@ enum status version_find_author(const struct store *s, struct version *v,
     if (v->author_number == 0) {
         return ST_OK;
     }
-    /* Casting away const is safe: filling the cache changes no read's
-     * result. */
+    /* Casting away const is safe: this only fills the cache of authors, which
+     * changes no read's result. */
     struct view *view = (struct view *)(uintptr_t)&s->view;
     struct view_author *cached =
         &view->authors[v->author_number % count_of(view->authors)];

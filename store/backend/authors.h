@@ -18,8 +18,8 @@
 enum status version_find_author(const struct store *s, struct version *v,
                                 struct fault *reterr) MUST_USE;
 
-/* Reference counts of the authors in one flush or import. Zero-initialize
- * it. */
+/* Reference counts of the authors in one flush or snapshot import. A zeroed
+ * struct is empty. */
 struct author_counts {
     struct hmap by_number, by_record;
     struct author_count *all, *last;

@@ -8,8 +8,8 @@
 #include "lib/base/array.h"
 #include "lib/base/codec.h"
 
-/* Releases that support only earlier data formats collect garbage without
- * updating the summary. */
+/* The first data format that has the summary. Releases that support only
+ * earlier formats collect garbage without updating it. */
 #define FORMAT_DELETIONS 4
 
 /* Added keys are merged in batches of this size. */
@@ -246,7 +246,8 @@ void deletions_write(struct deletion_summary *d, struct state_records *to)
         write_sized(&b, bytes_equal(i->first, i->last) ? BYTES_NONE : i->last);
         write_svarint(&b, i->revision);
     }
-    /* Only creating the record can fail, and then there is no summary. */
+    /* Ignore a failure. It can occur only when the record is first created, and
+     * the store then just has no summary. */
     (void)!state_records_set(to, DELETIONS_RECORD, buf_bytes(&b));
     buf_fini(&b);
 }

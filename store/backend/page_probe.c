@@ -36,7 +36,7 @@ static uint32_t get_u16(const uint8_t *at)
     return (uint32_t)at[0] | (uint32_t)at[1] << 8;
 }
 
-/* --- the map --- */
+/* --- the memory map --- */
 
 static bool is_resident(const struct file_map *m, const uint8_t *at,
                         size_t size)
@@ -65,7 +65,7 @@ static const uint8_t *page_at(const struct file_map *m, uint64_t number)
     return number < m->pages ? m->base + number * m->page_size : NULL;
 }
 
-/* --- nodes --- */
+/* --- B-tree nodes --- */
 
 /* Returns NULL if the node lies outside its page. */
 static const uint8_t *node_at(const struct file_map *m, const uint8_t *page,

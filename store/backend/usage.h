@@ -26,12 +26,12 @@ struct survey {
 };
 
 void survey_copy(struct survey *to, const struct survey *from);
-/* Adjusts the sum when a flush replaces the key's live version `old` by `now`.
- * Either may be NULL. */
+/* Adjusts live_bytes when a flush replaces the key's live version `old` by
+ * `now`. Either may be NULL. */
 void survey_replace(struct store_flush *f, struct bytes key,
                     const struct version *old, const struct version *now);
-/* Surveys one slice of keys. Runs in the flush's transaction, after its keys
- * are written. */
+/* Adds the sizes of the next batch of keys to live_bytes. Runs in the flush's
+ * transaction, after its keys are written. */
 enum status survey_run(struct store_flush *f, struct fault *reterr) MUST_USE;
 
 #endif

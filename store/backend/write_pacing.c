@@ -121,8 +121,9 @@ static int write_chunks(int fd)
     if (file.st_size < CHUNKS_MIN * CHUNK_SIZE) {
         return 0;
     }
-    /* In a large file each chunk has only a few dirty pages. Syncing them one
-     * by one takes seconds, too long if writers are waiting for the flush. */
+    /* An urgent flush syncs larger chunks. In a large file, a normal chunk has
+     * only a few dirty pages, and syncing them one by one would keep writers
+     * waiting for seconds. */
     off_t urgent_size = URGENT_SIZE_MIN;
     while (file.st_size / urgent_size > URGENT_CHUNKS) {
         urgent_size *= 2;

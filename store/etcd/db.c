@@ -92,8 +92,8 @@ static enum status on_meta(void *arg, const struct bolt_item *row,
                 "the database's record of its last compaction is invalid",
                 reterr);
         }
-        /* A scheduled compaction counts as done: the rows that it has not yet
-         * removed are garbage. */
+        /* Treat a compaction that etcd has scheduled but not finished as
+         * complete. The rows that it has yet to remove are garbage. */
         if (r.main > info->compact_revision) {
             info->compact_revision = r.main;
         }

@@ -328,7 +328,8 @@ static void fill_users(const struct etcd_save *s, struct rows *auth,
 {
     struct auth_state *a = xcalloc(1, sizeof *a);
     struct buf row = {0};
-    /* The `auth` record is valid: it was decoded when the store was opened. */
+    /* This cannot fail, because the `auth` record was already decoded when the
+     * store was opened. */
     const bool good =
         auth_state_read(store_record(store_scan_store(s->scan), "auth"), a);
     for (size_t i = 0; i < a->roles_count && good; i++) {

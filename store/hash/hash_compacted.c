@@ -19,8 +19,8 @@ static void write_record(struct state_records *to, const struct compacted *c)
     write_u8(&b, (uint8_t)(c->is_hashed | c->is_all << 1));
     write_u32(&b, c->crc);
     write_u64(&b, c->size);
-    /* This fails only if there are too many records. HashKV then covers only
-     * the versions that remain after garbage collection. */
+    /* This fails only if there are too many named records in the store. HashKV
+     * then covers only the versions that remain after garbage collection. */
     (void)!state_records_set(to, RECORD, buf_bytes(&b));
     buf_fini(&b);
 }
@@ -38,8 +38,8 @@ struct compacted compacted_read(const struct state_numbers *n,
     c.is_all = (flags & 2) != 0;
     c.crc = read_u32(&r);
     c.size = read_u64(&r);
-    /* Release 0.1.0 compacted without updating this record, and collected
-     * garbage without hashing it first. */
+    /* The record may be out of date, because release 0.1.0 compacted without
+     * updating it, and collected garbage without hashing it first. */
     const bool is_good = reader_done(&r) && c.to == n->compact_revision &&
                          c.from >= 0 && c.from <= c.to &&
                          (c.is_hashed || local->sweep_next <= c.from);

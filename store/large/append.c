@@ -46,7 +46,8 @@ static void add_entries(struct appender *m, struct bytes list, uint64_t size,
     m->size += size;
 }
 
-/* The last chunk can grow unless it is full, or another value extended it. */
+/* Whether the value's last chunk can grow. It cannot if it is full, or if
+ * another value that shares it has already extended it. */
 static enum status can_grow(const struct appender *m, bool *ret)
 {
     size_t length = 0;

@@ -81,7 +81,8 @@ enum piece_row { PIECE_DATA = 1, PIECE_COUNT = 2 };
 void piece_key_write(uint8_t *to, enum piece_row row, uint64_t id);
 bool piece_key_read(struct bytes key, enum piece_row *ret_row,
                     uint64_t *ret_id);
-/* The head of a PIECE_DATA row. */
+/* Returns the head of a PIECE_DATA row, which records whether the row holds a
+ * nested list. */
 static inline struct bytes piece_head(bool is_list)
 {
     return is_list ? bytes_of("\1") : BYTES_NONE;

@@ -1,4 +1,5 @@
-/* Collects and sorts the versions, in several passes over the keys. */
+/* Collects the old versions that are still live, and sorts them by revision, in
+ * several passes over the keys. */
 
 #include "store/snapshot/scan_compacted.h"
 

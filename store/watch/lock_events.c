@@ -5,8 +5,9 @@
 
 #include "lib/kv/locks.h"
 
-/* Both revisions may already be compacted. They can still be read, because
- * their rows are kept until their events are delivered (store-S9). */
+/* `revision` and the one before it may already be compacted. They can still be
+ * read, because their rows are kept until their events are delivered
+ * (store-S9). */
 enum status lock_change_read(const struct store *s, struct arena *a,
                              struct bytes key, int64_t revision,
                              struct lock_change *ret)

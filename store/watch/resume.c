@@ -30,7 +30,8 @@ void resume_reset(struct watcher *w)
     w->resume = (struct resume){0};
 }
 
-/* Whether the event can be delivered although its previous version is gone. */
+/* Whether the watcher can do without the key's previous version, which was
+ * compacted, in this event. */
 static bool is_complete(const struct watcher *w, const struct version *v)
 {
     /* A key that a move created may have replaced another, so it does not count

@@ -137,7 +137,7 @@ static void hold_until_signal(void)
     }
 }
 
-/* --- the queue --- */
+/* --- the queue of waiting clients --- */
 
 static const Etcdserverpb__RangeResponse *
 range(ProtobufCBinaryData key, ProtobufCBinaryData end,

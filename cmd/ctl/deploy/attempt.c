@@ -91,7 +91,8 @@ static enum status write_trial(struct attempt *t, struct fault *reterr)
         t->trial_revision = r.revision;
     } else if (st == ST_OK && r.count == 1 && r.items[0].lease == t->lease &&
                bytes_equal(r.items[0].value, buf_bytes(&text))) {
-        /* The write was retried, and its first try had succeeded. */
+        /* This write was a retry, and the first attempt had already
+         * succeeded. */
         t->trial_revision = r.items[0].mod_revision;
     } else if (st == ST_OK || st == ST_LEASE_NOT_FOUND) {
         st = attempt_lost(reterr);

@@ -298,8 +298,8 @@ void contact_open(struct contact *c, const struct args *a, const char *machine)
             .range.keys.key = service_key(service, &c->arena, "",
                                           i == 0 ? "stable" : "trial")};
     }
-    /* The watch covers the keys from `stable` to `trial`. That excludes
-     * machines/ and releases/, which sort earlier. */
+    /* The watch covers the key range from `stable` to `trial`. That excludes
+     * the keys under machines/ and releases/, which sort earlier. */
     c->watch.keys.end = service_key(service, &c->arena, "", "trial\1");
     client_on_gap(service->client, on_gap, c);
     reread(c);

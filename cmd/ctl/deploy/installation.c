@@ -27,7 +27,7 @@ const char *installation_path(const struct installation *i, const char *release,
                : pki_path(i->releases, release, ret);
 }
 
-/* --- the record --- */
+/* --- the state file --- */
 
 enum status installation_save(const struct installation *i,
                               const struct local_record *record,
@@ -252,7 +252,8 @@ enum status installation_take_over(struct installation *i, struct fault *reterr)
                          directory);
     }
     if (lstat(directory, &s) != 0) {
-        /* The directory never existed, or the link was deleted. */
+        /* The service's directory never existed, or its link was deleted, so
+         * start from an empty directory. */
         machine_make_directory(i->original, 0755);
         return installation_switch(i, i->record.confirmed, reterr);
     }

@@ -7,7 +7,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/must.h"
 
-/* Sizes include the NUL. */
+/* These sizes of strings include the terminating NUL. */
 #define RELEASE_ID_SIZE   65 /* SHA-256 in hex */
 #define ATTEMPT_ID_SIZE   17
 #define REPORT_ERROR_SIZE 512

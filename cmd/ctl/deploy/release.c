@@ -172,8 +172,8 @@ static enum status unpack_file(struct archive *a, struct archive_entry *e,
 {
     const char *name = archive_entry_pathname(e);
     const char *target = archive_entry_symlink(e);
-    /* Large enough that a path that is truncated to fit still exceeds
-     * RELEASE_PATH_MAX, and is rejected. */
+    /* This buffer is large enough that a path that is truncated to fit still
+     * exceeds RELEASE_PATH_MAX, and is rejected. */
     char path[RELEASE_PATH_MAX + 3];
     uint8_t *contents = NULL;
     struct release_file f = {

@@ -417,7 +417,7 @@ static enum status run_trial(struct rollout *r, struct bytes archive,
     return st;
 }
 
-/* --- the end --- */
+/* --- finishing the deployment --- */
 
 static void print_error(const struct fault *why)
 {

@@ -71,7 +71,8 @@ struct response {
 enum status service_read(struct service *c, struct kv_range_spec spec,
                          struct arena *arena, struct response *ret,
                          struct fault *reterr) MUST_USE;
-/* Retries if the outcome is unknown, so the transaction must be idempotent. */
+/* Runs a transaction. It retries if the outcome is unknown, so the transaction
+ * must be idempotent. */
 enum status service_write(struct service *c, struct kv_txn_spec spec,
                           struct arena *arena, struct response *ret,
                           struct fault *reterr) MUST_USE;

@@ -12,7 +12,8 @@
 #include "lib/base/json.h"
 #include "lib/base/text.h"
 
-/* Well below PATH_MAX, because the agent appends names to these paths. */
+/* This limit is well below PATH_MAX, because the agent appends names to these
+ * paths. */
 #define SETTING_PATH_MAX 1024
 
 #define KEY(name_, kind_, normal_)                                             \

@@ -22,7 +22,8 @@
 #define START_TIMEOUT_NS INT64_C(120000000000)
 #define MOUNT_TIMEOUT_NS INT64_C(60000000000)
 
-/* Twice the default quota, so that two backups of a full store fit. */
+/* The size limit for backups: twice the default quota, so that two backups of a
+ * full store fit. */
 #define BACKUPS_BYTES "4294967296"
 
 /* Checks the options before joining, because a service that cannot start would
@@ -116,8 +117,8 @@ void install_open(struct install *i, const struct args *a, bool is_member)
 
 /* --- checks before anything is written --- */
 
-/* The service reads /etc/default/keelfs after member.env, so cluster settings
- * in that file would override the new ones. */
+/* Checks /etc/default/keelfs for cluster settings. The service reads that file
+ * after member.env, so they would override the new ones. */
 static void check_overrides(const struct machine *m)
 {
     static const char *const ours[] = {

@@ -74,8 +74,8 @@ static struct place read_place(const struct machine *m,
     return p;
 }
 
-/* Replaces the old host and the old ports. An administrator may have added
- * other URLs, such as one for localhost, which keep their host. */
+/* Replaces the old host and ports in a list of URLs. Other URLs that an
+ * administrator has added, such as one for localhost, keep their host. */
 static void move_urls(char *urls, const struct place *from,
                       const struct place *to, struct buf *ret)
 {

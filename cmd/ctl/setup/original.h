@@ -1,4 +1,5 @@
-/* Keeps a copy of a machine from acting as the original (lib/pki/copy.h). */
+/* Keeps a clone of a machine, such as a copied virtual machine, from acting as
+ * the original (lib/pki/copy.h). */
 #ifndef CMD_CTL_SETUP_ORIGINAL_H
 #define CMD_CTL_SETUP_ORIGINAL_H
 

@@ -29,8 +29,8 @@ struct pki_recovery_key recovery_key_read(const char *path)
     const bool is_input = strcmp(path, "-") == 0;
     struct buf text = {0};
     if (strstr(path, PKI_RECOVERY_PREFIX "30") == path) {
-        /* 0x30 starts every DER key, so the argument is a key and not a file
-         * name. */
+        /* The argument is a recovery key and not a file name: it has the key's
+         * prefix, and then the byte 0x30 that starts every DER key. */
         ctl_fail(CTL_BAD_ARGS,
                  "give the name of a file that holds the recovery key, or - "
                  "for standard input, instead of the key itself");

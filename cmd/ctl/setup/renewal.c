@@ -40,8 +40,9 @@ struct renewal {
     bool is_denied; /* the cluster denied the last attempt */
 };
 
-/* Writes the response's files. The certificate comes last, because the cluster
- * takes a new certificate as proof that the other files are installed. */
+/* Writes the files that a renewal has returned. The certificate comes last,
+ * because the cluster takes a new certificate as proof that the other files are
+ * installed. */
 static enum status install(const char *dir, const struct buf *response,
                            struct fault *reterr)
 {

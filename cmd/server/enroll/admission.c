@@ -50,7 +50,8 @@ static enum status describe_member(struct operation *op)
     return ST_OK;
 }
 
-/* The request can ask for less than the token allows, never for more. */
+/* Builds the record of a mount-only machine. The request can ask for less
+ * access than the join token allows, but never for more. */
 static enum status describe_mount(struct operation *op, const struct buf *token)
 {
     const char *allowed = fields_get(token, "prefix");
@@ -417,7 +418,8 @@ enum status operation_token_create(struct agent *a, struct operation *op)
     buf_fini(&address);
     buf_fini(&ids);
     buf_fini(&record);
-    /* ST_USER_EXISTS means that the request was retried. */
+    /* ST_USER_EXISTS is no error: an earlier attempt of this request has
+     * created the record. */
     return st == ST_USER_EXISTS ? ST_OK : st;
 }
 

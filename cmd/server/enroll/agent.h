@@ -13,7 +13,7 @@ struct agent {
     struct registry *registry;
     struct server_tls *tls;
 
-    /* Read from the files in `dir`. */
+    /* The CA, ID, key and site come from the files in `dir`. */
     struct pki_ca *ca;
     char id[PKI_ID_SIZE], key[PKI_KEY_SIZE], site[PKI_HASH_SIZE];
 
@@ -164,12 +164,13 @@ OPERATION(recovery_key);
  * match, ST_EXISTS if only the ID matches, and ST_NOT_FOUND otherwise. */
 enum status presence_ask(struct agent *a, const char *peer_url, const char *id,
                          const char *site, struct fault *reterr) MUST_USE;
-/* presence.c: returns ST_EXISTS if the caller is a copy of a running machine.
- * Sets the response's field "undecided" if only a later request can tell. */
+/* Returns ST_EXISTS if the caller is a copy of a running machine. Sets the
+ * response's field "undecided" if only a later request can tell
+ * (presence.c). */
 enum status presence_check(struct agent *a, struct operation *op) MUST_USE;
 
-/* issuance.c: adds to the response the files for that machine's PKI directory.
- * A certificate is issued unless the request has a current one. */
+/* Adds to the response the files for that machine's PKI directory. A
+ * certificate is issued unless the request has a current one (issuance.c). */
 enum status issuance_equip(struct agent *a, struct operation *op,
                            const char *id) MUST_USE;
 

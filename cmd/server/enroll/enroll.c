@@ -51,9 +51,10 @@ struct enroll {
     pthread_t thread;
     bool has_thread;
 
-    /* These fields belong to the thread. */
+    /* These fields belong to the enrollment thread. */
     struct agent agent;
-    /* The registry_status.version that was last reconciled; 0 if none. */
+    /* The registry_status.version at which this member's files and records were
+     * last brought up to date; 0 if never. */
     uint64_t version;
     struct timespec dir_changed;
     int64_t check_ns, fetch_ns, warned_ns;
@@ -70,7 +71,7 @@ struct enroll {
     bool is_stopped;
 };
 
-/* --- the thread --- */
+/* --- the enrollment thread --- */
 
 static void warn(struct enroll *e, const struct fault *why)
 {
@@ -197,7 +198,7 @@ static void *work(void *arg)
     return NULL;
 }
 
-/* --- the port --- */
+/* --- the enrollment port --- */
 
 static void finish(struct enroll *e, struct job *j)
 {
@@ -418,8 +419,8 @@ enum status enroll_prepare(const struct server_options *o, struct fault *reterr)
     }
     const enum status st = identity_refresh(&a, reterr);
     pki_ca_free(a.ca);
-    /* If renewal failed, as on a full disk, the old certificate may still be
-     * valid. */
+    /* A failed renewal, as on a full disk, is not fatal by itself, because the
+     * old certificate may still be valid. */
     if (a.id[0] == '\0') {
         return st;
     }

@@ -19,7 +19,8 @@ enum status enroll_prepare(const struct server_options *o,
  * (ST_MEMBER_NOT_FOUND), or is a copy of a running member (ST_EXISTS). */
 typedef void enroll_refused(void *arg, enum status st, const char *why);
 
-/* *ret is NULL without --pki-dir. */
+/* Starts the enrollment port and its thread. Without --pki-dir, it only sets
+ * *ret to NULL. */
 enum status enroll_start(struct loop *loop, struct node *node,
                          const struct server_options *o, struct server_tls *tls,
                          enroll_refused *refused, void *arg,

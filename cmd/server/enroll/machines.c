@@ -141,8 +141,9 @@ enum status machine_remove(struct agent *a, const char *id)
     }
     if (st == ST_OK) {
         st = machine_own_member(a, &record, &member);
-        /* Do not remove this member in place of another machine, whose record
-         * can have this member's name after a restore. */
+        /* When removing another machine, never remove this member. After a
+         * restore, the other machine's record can have this member's name, and
+         * so match it. */
         if (st == ST_OK && (!member.is_self || strcmp(id, a->id) == 0)) {
             st = registry_change_member(a->registry, ADMIN_MEMBER_REMOVE,
                                         member.id, "");

@@ -87,12 +87,12 @@ enum status registry_list(struct registry *r, const char *prefix,
          (id) != NULL && (id) < (const char *)(list)->data + (list)->size;     \
          (id) += strlen(id) + 1)
 
-/* Returns ST_USER_EXISTS if the record exists. */
+/* Creates a record. Returns ST_USER_EXISTS if it exists already. */
 enum status registry_create(struct registry *r, const char *prefix,
                             const char *id, const struct buf *fields) MUST_USE;
 enum status registry_update(struct registry *r, const char *prefix,
                             const char *id, const struct buf *fields) MUST_USE;
-/* A missing record is not an error. */
+/* Deletes a record. A missing record is not an error. */
 enum status registry_delete(struct registry *r, const char *prefix,
                             const char *id) MUST_USE;
 

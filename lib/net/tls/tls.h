@@ -87,7 +87,7 @@ enum status tls_check_shown(const struct tls *t, const struct tls *lists,
                             const char *host, struct fault *reterr) MUST_USE;
 /* Returns the number of handshakes in which the other side refused t's
  * certificate because of its issuer, its dates or a revocation. Such a refusal
- * does not depend on what the certificate was used for. */
+ * applies equally to its use as a client and as a server certificate. */
 size_t tls_distrust_count(const struct tls *t);
 
 /* Lets the owner end open sessions whose certificate was valid during the

@@ -123,7 +123,8 @@ static enum status load_cas(struct tls_context *c, const struct tls_options *o,
     tls_expiry_record(c, c->ca_file, true, all);
     for (int i = 0; i < sk_X509_num(all); i++) {
         X509 *one = sk_X509_value(all, i);
-        /* These calls fail only for a certificate that is useless as a CA. */
+        /* Ignore the results: these calls fail only for a certificate that is
+         * useless as a CA. */
         (void)X509_STORE_add_cert(SSL_CTX_get_cert_store(c->ssl), one);
         if (o->is_server) {
             (void)SSL_CTX_add_client_CA(c->ssl, one);

@@ -139,7 +139,8 @@ struct read_lease_grantor {
     bool confirming, confirmed;
     int64_t round_ns; /* when the current round began */
     uint64_t confirmed_index;
-    /* The leader's own lease, which starts with the last confirmed round. */
+    /* The state of the leader's own read lease, which starts with the last
+     * round in which a quorum confirmed its leadership. */
     bool has_read, wants_own;
     int64_t own_until_ns;
     uint64_t own_index;
@@ -176,7 +177,8 @@ bool read_lease_may_read_leading(struct read_lease_grantor *g,
 /* Records a follower's message for the next read_lease_lead(). */
 void read_lease_receive(struct read_lease_grantor *g,
                         const struct read_lease_message *m, int64_t now_ns);
-/* Advances the grantor. A leader calls it after every event. */
+/* Updates the leader's grants, and sets the grantor's output fields. A leader
+ * calls it after every event. */
 void read_lease_lead(struct read_lease_grantor *g,
                      const struct read_lease_leader_state *v, int64_t now_ns);
 /* A leader calls this at each tick. */
@@ -189,7 +191,7 @@ void read_lease_confirmed(struct read_lease_grantor *g, uint64_t round,
 /* Asks all holders to return their leases, before this member stops. */
 void read_lease_end_all(struct read_lease_grantor *g);
 
-/* --- a member --- */
+/* --- one member's reader and grantor, connected to Raft --- */
 
 struct read_leases {
     struct read_lease_reader reader;
@@ -203,7 +205,8 @@ struct read_leases {
     void *arg;
 };
 
-/* `seed` must differ at each start. Raft must have host_requires set. */
+/* `seed` must differ at each start of the process. Raft must be configured with
+ * host_requires, which lets commits wait for lease holders. */
 void read_leases_init(struct read_leases *l, int64_t lease_ns, uint64_t seed);
 /* Returns true if reads submitted before now_ns may be served from the applied
  * state. The call also makes the member request a lease. */

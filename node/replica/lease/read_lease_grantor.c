@@ -22,8 +22,8 @@ void read_lease_follow(struct read_lease_grantor *g)
     g->term = 0;
 }
 
-/* The leader's commit index is the cluster's latest, because no other member
- * can commit during the leader's lease. */
+/* The leader may rely on its own commit index, because no other member can
+ * commit entries while the leader's lease lasts. */
 bool read_lease_covers_leading(const struct read_lease_grantor *g,
                                const struct read_lease_log *log, int64_t now_ns)
 {
@@ -198,8 +198,8 @@ static struct read_lease_hold *find_hold(struct read_lease_grantor *g,
     return i < g->holds_count ? &g->holds[i] : NULL;
 }
 
-/* Once a request is accepted, commits wait for its sender, even if the lease is
- * never granted. */
+/* Accepts a follower's request for a lease. From now on commits wait for that
+ * follower, even if the lease is never granted. */
 static void accept_request(struct read_lease_grantor *g,
                            const struct read_lease_report *s,
                            const struct read_lease_leader_state *v)

@@ -165,7 +165,7 @@ static void builder_fini(struct page_builder *f)
     buf_fini(&f->held_key);
 }
 
-/* --- the plan --- */
+/* --- planning the file's layout --- */
 
 /* Returns an upper bound on the file pages that `bytes` of elements need, if
  * every tree page but the first and last holds at least `fill` bytes. One tree
@@ -189,8 +189,8 @@ static uint64_t plan_tree(const struct bolt_plan *p, size_t fill)
     return pages;
 }
 
-/* Returns the pages to reserve for the root: enough for a full branch page with
- * its held child, or for a leaf with a single row. */
+/* Returns the pages to reserve for the root: enough for a full branch page plus
+ * one more child, or for a leaf with a single row. */
 static uint64_t plan_root(const struct bolt_plan *p, size_t fill)
 {
     const uint64_t branch = fill + 2 * (BOLT_ELEMENT_SIZE + p->key_max);
@@ -438,7 +438,7 @@ bool bolt_writer_put(struct bolt_writer *w, size_t plan, struct bytes key,
     return true;
 }
 
-/* --- the end --- */
+/* --- the end of the file --- */
 
 /* Writes the last page of each level below the root. */
 static bool close_tree(struct bolt_writer *w, struct tree *t, struct buf *to)
