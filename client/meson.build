@@ -29,6 +29,7 @@ client_lib = static_library('client',
   'mirror/moves.c',
   'mirror/plan.c',
   'mirror/progress.c',
+  'mirror/read_ahead.c',
   include_directories: root,
   dependencies: [base_dep, kv_dep, net_dep, proto_dep, lmdb])
 client_dep = declare_dependency(link_with: client_lib,

@@ -35,6 +35,7 @@ struct mirror_entry {
     int64_t create_revision, mod_revision, version, lease;
     int64_t mtime_ns, written_ns, changed_ns;
     bool attrs_older;
+    bool is_unread;     /* the key was fetched ahead, and not read since */
     uint64_t size, ino; /* ino is 0 with stock etcd */
     uint32_t sum;
     uint32_t load; /* number of the last load that confirmed this entry */
@@ -70,6 +71,7 @@ struct mirror_keys {
     bool loads;     /* the first load is in progress */
     /* The revision of the change that is being applied to the keys. */
     int64_t revision;
+    uint64_t read_ahead_budget; /* in bytes; see read_ahead.c */
 };
 
 static inline bool mirror_is_marker(struct bytes key)
@@ -346,6 +348,8 @@ struct mirror {
     bool checks;
     uint64_t check_epoch;
     struct loop_timer *refresh_timer;
+
+    struct mirror_read_ahead *read_ahead; /* the batch in flight, or NULL */
 };
 
 /* The newest revision at which the copy is known to be current. */
@@ -389,6 +393,13 @@ void mirror_apply_progress(struct mirror *m, int64_t revision);
 /* A timer callback that advances the revision of an idle feed. Otherwise that
  * revision could be compacted, and the feed could not resume from it. */
 void mirror_progress_refresh(void *mirror);
+
+/* --- read_ahead.c --- */
+/* May request the values that follow `missed`. Call it before the value of
+ * `missed` is requested, so that they arrive before the reader continues. */
+void mirror_read_ahead(struct mirror *m, const struct mirror_entry *missed);
+/* Records that a read has used the entry's value. */
+void mirror_note_read(struct mirror_keys *k, struct mirror_entry *e);
 
 /* --- difference.c --- */
 void mirror_difference_clear(struct mirror_difference *d);

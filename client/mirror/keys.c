@@ -420,6 +420,7 @@ static void add_item(struct arena *a, struct items *to, struct kv_item item)
 static struct bytes value_of(struct mirror_keys *k, struct mirror_entry *e)
 {
     if (e->value != NULL) {
+        mirror_note_read(k, e);
         list_remove(&e->recent);
         list_push(&k->recent, &e->recent);
     }

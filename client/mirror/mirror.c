@@ -299,6 +299,9 @@ static void fetch(struct mirror_request *req, struct kv_keys keys,
     struct mirror *m = req->mirror;
     const struct mirror_entry *e =
         keys_single(&keys) ? mirror_find(&m->keys, keys.key) : NULL;
+    if (e != NULL && !req->fetched) {
+        mirror_read_ahead(m, e);
+    }
     hold_events(req, req->fetched && m->is_native && m->is_loaded);
     req->fetched = true;
     send_range(

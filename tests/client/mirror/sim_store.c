@@ -148,7 +148,9 @@ enum status sim_store_range(const struct kv_range_spec *spec,
             continue;
         }
         ret->count++;
-        if (s->keys[i].mod_revision < spec->min_mod_revision) {
+        if (s->keys[i].mod_revision < spec->min_mod_revision ||
+            (spec->max_mod_revision != 0 &&
+             s->keys[i].mod_revision > spec->max_mod_revision)) {
             continue;
         }
         ret->more = spec->limit > 0 && (int64_t)ret->items_count == spec->limit;
@@ -226,6 +228,11 @@ static void run_txn(struct sim_state *s, const struct kv_txn_spec *spec,
         } else if (op->type == KV_OP_DELETE_RANGE) {
             results[i].delete_range.deleted =
                 delete_key(s, sim_key_index(op->delete_range.keys.key));
+        } else if (op->type == KV_OP_RANGE) {
+            struct kv_item *items =
+                arena_new(&sim.memory, SIM_KEYS, sizeof *items);
+            must(sim_store_range(&op->range, items, &results[i].range) ==
+                 ST_OK);
         } else if (op->type == KV_OP_MOVE) {
             results[i].move.moved = run_move(s, &op->move);
         } else {

@@ -70,12 +70,21 @@ class Site(contextlib.ExitStack):
         self.callback(lambda: expect_equal(remote.end(mount), 0, "exit status of " + name))
         return mount.root
 
-    def traffic(self):
-        """The bytes that the server has received from clients and sent to them."""
+    def metrics(self):
         with urllib.request.urlopen("http://%s/metrics" % self.server.endpoint) as page:
             text = page.read().decode()
-        total = sum(int(n) for n in re.findall(r"^etcd_network_client_grpc_\w+_bytes_total (\d+)", text, re.M))
         self.metrics_bytes += len(text)
+        return text
+
+    def fetches(self):
+        """The number of requests for a single value."""
+        return sum(int(line.split()[-1]) for line in self.metrics().splitlines()
+                   if line.startswith("grpc_server_started_total") and '"keelfspb.Mount"' in line and '"Range"' in line)
+
+    def traffic(self):
+        """The bytes that the server has received from clients and sent to them."""
+        text = self.metrics()
+        total = sum(int(n) for n in re.findall(r"^etcd_network_client_grpc_\w+_bytes_total (\d+)", text, re.M))
         return total - (self.metrics_bytes - len(text))  # earlier pages count too
 
     @contextlib.contextmanager
@@ -136,6 +145,54 @@ def a_mount_is_sent_only_the_values_that_it_reads(base):
                 value += b"line\n"
                 expect(calls.read(reader) == value, "the value after an append")
             expect(calls.read(root + "/f") == value, "the writer's value")
+
+
+def make_files(site, sizes):
+    """Creates a file of each size in /app/, and returns their contents by name, in the order of the names."""
+    values = {"/%03d" % number: random.Random(number).randbytes(size) for number, size in enumerate(sizes)}
+    os.mkdir(site.own + "/app")
+    for name, value in values.items():
+        calls.put(site.own + "/app" + name, value)
+    return values
+
+
+def expect_files(root, values):
+    for name, value in values.items():
+        expect(calls.read(root + name) == value, "the value of " + name)
+
+
+@test(limit=120)
+def small_files_that_are_read_in_order_are_fetched_ahead(base):
+    with Site(base) as site:
+        values = make_files(site, [1 + number * 997 % 4000 for number in range(200)])
+        calls.put(site.own + "/secret", b"follows the prefix, and app may not read it")
+        site.add_users()
+        root = site.mount(arguments=APP)
+        expect_files(root, {name: values[name] for name in list(values)[:100]})
+        for name in ("/100", "/101"):  # at least one of them was fetched ahead
+            site.run("put", "/app" + name, "new")
+            values[name] = b"new"
+        expect_files(root, values)
+        expect(0 < site.fetches() <= 30, "%d values were fetched on demand" % site.fetches())
+
+
+@test(limit=120)
+def reading_ahead_skips_large_files_and_costs_little_when_it_fails(base):
+    with Site(base) as site:
+        values = make_files(site, [16_000, 16_000, 16_000, 17_000] * 25)
+        small = [name for name, value in values.items() if len(value) == 16_000]
+        for what, names, factor in (("one", small[:1], 1.2), ("scattered", small[::5], 1.4), ("first", small[:20], 2),
+                                    ("all", small, 1.15)):
+            root = site.mount(what)
+            with site.costs_at_most(factor * 16_000 * len(names) + 5000, what):
+                expect_files(root, {name: values[name] for name in names})
+
+
+@test(limit=120)
+def files_are_read_although_the_member_refuses_to_read_ahead(base):
+    with Site(base, arguments=["--max-txn-ops", "4"]) as site:
+        values = make_files(site, [100] * 40)
+        expect_files(site.mount(), values)
 
 
 @test(limit=180)
