@@ -7,6 +7,7 @@
 #include "fs/control/control.h"
 #include "fs/noopen/noopen.h"
 #include "fs/notify/replay.h"
+#include "fs/ops/export.h"
 #include "fs/ops/handlers.h"
 #include "fs/router.h"
 
@@ -19,7 +20,7 @@
 
 /* X(operation, table, error if the table lacks it, parameters, arguments) */
 #define FS_OPERATIONS(X) \
-    X(lookup, of(req, NAME), ENOENT, (fuse_req_t req, fuse_ino_t id, const char *name), (req, id, name)) \
+    X(lookup, fs_export_is_name(name) ? &fs_export_operations : of(req, NAME), ENOENT, (fuse_req_t req, fuse_ino_t id, const char *name), (req, id, name)) \
     X(mknod, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode, dev_t device), (req, id, name, mode, device)) \
     X(mkdir, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode), (req, id, name, mode)) \
     X(create, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode, FS_FILE), (req, id, name, mode, file)) \
@@ -91,19 +92,19 @@ static op_table of_file(fuse_req_t req, bool control,
         if (r->operation != NULL) {                                            \
             r->operation arguments;                                            \
         } else if (r != &fs_replay_operations && r != &fs_cache_operations) {  \
-/* The reply fails only if the request was aborted. */
-(void)fuse_reply_err(req, error);
-}
-else
-{
-    fs_tree_operations.operation arguments;
-}
-}
+            (void)fuse_reply_err(req, error); /* fails if aborted */           \
+        } else {                                                               \
+            fs_tree_operations.operation arguments;                            \
+        }                                                                      \
+    }
 FS_OPERATIONS(ROUTE)
 
 static void init(void *userdata, struct fuse_conn_info *conn)
 {
     of_programs(userdata, false)->init(userdata, conn);
+    /* This is not part of fs->wants, so that a reload can take over a mount of
+     * 0.3.0, which lacks it. */
+    conn->want |= conn->capable & FUSE_CAP_EXPORT_SUPPORT;
 }
 
 static void forget_one(struct fs *fs, fuse_ino_t id, uint64_t lookups)

@@ -16,6 +16,7 @@
 #include "fs/core/fh_table.h"
 #include "fs/core/inode.h"
 #include "fs/core/listing.h"
+#include "fs/core/number_index.h"
 #include "fs/core/temp_names.h"
 #include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
@@ -29,6 +30,7 @@
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "fs/ops/local_names.h"
+#include "fs/ops/tmpfile.h"
 #include "fs/proc/worker_process.h"
 #include "fs/recovery.h"
 #include "fs/router.h"
@@ -162,6 +164,7 @@ void fs_close(struct fs *fs)
         fs_calls_abandon(fs); /* before anything else can answer them */
     }
     fs_feed_end(fs);
+    fs_number_index_free(fs);
     fs_control_end(fs);
     fs_calls_abandon(fs);
     fs_delayed_renames_end(fs);
@@ -273,6 +276,7 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
                        (struct bytes){fs->input.mem, fs->input.size});
         }
         fs->requests_read++;
+        fs_tmpfile_translate(&fs->input);
         const struct bytes request = {fs->input.mem, fs->input.size};
         if (!fs_recovery_refuses(fs, request) && !fs_cache_holds(fs, request)) {
             fuse_session_process_buf(fs->session, &fs->input);

@@ -95,6 +95,9 @@ void fs_entry_of(const struct fs *fs, struct fs_node *n, uint32_t thread,
         .entry_timeout = fs_names_cache_s(fs),
     };
     fs_attr_of(fs, n, &ret->attr);
+    if (fs_node_is_unnamed(n)) {
+        ret->attr.st_nlink = 1; /* the kernel subtracts one after TMPFILE */
+    }
     if (fs->hooks->adjust_attr(n, thread, &ret->attr)) {
         ret->attr_timeout = 0;
     }

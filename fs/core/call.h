@@ -121,12 +121,13 @@ struct fs_call {
         struct {
             enum status status; /* the first failure */
             uint32_t process;
-        } settle;         /* fs_coherence_settle() */
-        struct stat attr; /* SETATTR */
-        int use;          /* READ, GETATTR: enum fs_use, of a view that moves */
-        bool has_room;    /* WRITE: the store has said so */
-        bool occupied;    /* RENAME: the store has said that other.key exists */
-        int64_t lease;    /* SETXATTR: the TTL, and then the lease's id */
+        } settle;            /* fs_coherence_settle() */
+        struct stat attr;    /* SETATTR */
+        fuse_ino_t exported; /* LOOKUP of "." or "..": the inode */
+        int use;       /* READ, GETATTR: enum fs_use, of a view that moves */
+        bool has_room; /* WRITE: the store has said so */
+        bool occupied; /* RENAME: the store has said that other.key exists */
+        int64_t lease; /* SETXATTR: the TTL, and then the lease's id */
     } op;
 };
 

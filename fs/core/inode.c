@@ -198,13 +198,15 @@ uint64_t fs_number_new(struct fs *fs)
     return CHOSEN | (get_u64_be(digest) & (CHOSEN - 1));
 }
 
-/* The wanted number, or the next free one. */
+/* The wanted number, or a free variant of it. */
 static uint64_t free_id(struct fs *fs, uint64_t wanted)
 {
     uint64_t id = wanted;
-    while (id <= FUSE_ROOT_ID || fs_control_has(id) ||
-           fs_node_numbered(fs, id) != NULL) {
-        id = fs_control_has(id) ? FUSE_ROOT_ID + 1 : id + 1;
+    for (uint64_t i = 1; id <= FUSE_ROOT_ID || fs_control_has(id) ||
+                         fs_node_numbered(fs, id) != NULL;
+         i++) {
+        const uint64_t variant = i << FS_ID_VARIANT_SHIFT;
+        id = variant <= FS_ID_VARIANTS ? wanted ^ variant : fs_number_new(fs);
     }
     return id;
 }
@@ -528,7 +530,7 @@ void fs_node_end(struct fs *fs, struct fs_node *n, enum fs_node_state state)
 void fs_node_rewrite(struct fs_node *n, uint64_t size)
 {
     must(fs_node_is_removed(n));
-    n->state = FS_NODE_REWRITTEN;
+    n->state = fs_node_is_unnamed(n) ? n->state : FS_NODE_REWRITTEN;
     n->size = size;
     n->mod_revision++;
 }
@@ -687,6 +689,33 @@ struct fs_node *fs_node_create(struct fs *fs, struct bytes key)
     return n;
 }
 
+struct fs_node *fs_node_create_unnamed(struct fs *fs, struct bytes key)
+{
+    struct fs_node *n = node_new(fs, false, fs_number_new(fs));
+    n->state = FS_NODE_UNNAMED;
+    n->number = n->id;
+    n->mod_revision = 1;
+    n->mtime_ns = fs_clock_next(fs, 0);
+    set_text(n, key);
+    return n;
+}
+
+void fs_node_set_linking(struct fs_node *n, bool linking)
+{
+    must(fs_node_is_unnamed(n));
+    n->state = linking ? FS_NODE_LINKING : FS_NODE_UNNAMED;
+}
+
+struct fs_node *fs_node_give_name(struct fs *fs, struct fs_node *n,
+                                  struct bytes key)
+{
+    must(n->state == FS_NODE_LINKING);
+    n->state = FS_NODE_STORED;
+    n->mod_revision = 0;
+    name(fs, n, key);
+    return n;
+}
+
 struct fs_node *fs_node_ghost(struct fs *fs, bool directory)
 {
     struct fs_node *n = node_new(fs, directory, fs_number_new(fs));
@@ -706,6 +735,15 @@ struct fs_node *fs_node_alias(struct fs *fs, struct fs_node *directory,
         directory->alias_in = in;
     }
     return n;
+}
+
+struct fs_node *fs_node_alias_as(struct fs *fs, struct fs_node *n,
+                                 fuse_ino_t id)
+{
+    struct fs_node *alias = node_with(fs, n->directory, id);
+    set_text(alias, BYTES_NONE);
+    fs_node_joins(fs, alias, n);
+    return alias;
 }
 
 struct bytes fs_node_parent_key(const struct fs *fs, const struct fs_node *n)
@@ -749,8 +787,14 @@ struct fs_node *fs_node_of_item(struct fs *fs, const struct kv_item *item)
         n = NULL;
     }
     if (n == NULL) {
-        n = node_new(fs, false, fs_number_of(item));
-        name(fs, n, item->key);
+        const uint64_t number = fs_number_of(item);
+        n = fs_node_numbered(fs, number);
+        if (n != NULL && n->state == FS_NODE_LINKING) {
+            (void)fs_node_give_name(fs, n, item->key);
+        } else {
+            n = node_new(fs, false, number);
+            name(fs, n, item->key);
+        }
     }
     if (n->local == NULL) {
         fs_node_update(fs, n, item);
@@ -785,13 +829,17 @@ struct fs_node *fs_node_of_directory(struct fs *fs, struct bytes beginning,
 
 /* The format stores the state as a life, a flag and an end. */
 enum { LIFE_NEW, LIFE_EXISTS, LIFE_GONE };
-static const enum fs_node_state ends[] = {
-    FS_NODE_REMOVED, FS_NODE_LOST, FS_NODE_REWRITTEN, FS_NODE_NOT_CREATED};
+static const enum fs_node_state ends[] = {FS_NODE_REMOVED, FS_NODE_LOST,
+                                          FS_NODE_REWRITTEN,
+                                          FS_NODE_NOT_CREATED, FS_NODE_UNNAMED};
 
 static enum fs_node_state carry_end(struct fs_carry *c, struct fs_node *n)
 {
     uint32_t end = count_of(ends) - 1;
-    while (end > 0 && ends[end] != n->state) {
+    /* The journal has no values, so a crash loses an unnamed file. */
+    const enum fs_node_state state =
+        c->is_journal && fs_node_is_unnamed(n) ? FS_NODE_LOST : n->state;
+    while (end > 0 && ends[end] != state) {
         end--;
     }
     CARRY(c, end);

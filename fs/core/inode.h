@@ -20,7 +20,9 @@
  *   NEW -> NOT_CREATED            its directory is removed first
  *   NEW -> ALIAS                  another mount renames a file to its name
  *   REMOVED -> REWRITTEN          a write through an open handle is published
- *   any but ALIAS -> LOST         the mount cannot tell what became of it
+ *   UNNAMED <-> LINKING           the link of an O_TMPFILE file begins, or
+ * fails LINKING -> STORED, LOCAL      that link succeeds any but ALIAS -> LOST
+ * the mount cannot tell what became of it
  */
 #ifndef FS_CORE_INODE_H
 #define FS_CORE_INODE_H
@@ -41,6 +43,11 @@ static inline bool fs_control_has(fuse_ino_t id)
     return id >= FS_PAST_ID_FIRST;
 }
 
+/* If a file's number is in use, its inode gets an ID that differs from it in
+ * these bits. So an ID still identifies the file when the inode is freed. */
+#define FS_ID_VARIANT_SHIFT 44
+#define FS_ID_VARIANTS      (UINT64_C(0xff) << FS_ID_VARIANT_SHIFT)
+
 #define FS_LINK_MAX 4095 /* bytes of a target: PATH_MAX, less the NUL */
 
 struct fs_cache_part;
@@ -56,8 +63,10 @@ enum fs_node_state {
     FS_NODE_LOCAL,  /* a file whose value is in `local`, not in the store */
 
     FS_NODE_REMOVED,
-    FS_NODE_REWRITTEN,   /* a removed file whose value no revision has; its
-                            mod_revision counts the writes since */
+    FS_NODE_REWRITTEN, /* a removed file whose value no revision has; its
+                          mod_revision counts the writes since */
+    FS_NODE_UNNAMED,   /* like REWRITTEN, but created by O_TMPFILE */
+    FS_NODE_LINKING,   /* the same, while the put that names it is in flight */
     FS_NODE_NOT_CREATED, /* a new file that lost its directory */
     FS_NODE_LOST,        /* it may still exist, under any name */
     FS_NODE_ALIAS,       /* a second number for the inode `alias_of` */
@@ -190,6 +199,12 @@ static inline bool fs_node_is_removed(const struct fs_node *n)
     return fs_node_is_gone(n) && !fs_node_is_lost(n);
 }
 
+/* Whether O_TMPFILE created it, and it has never had a name. */
+static inline bool fs_node_is_unnamed(const struct fs_node *n)
+{
+    return n->state == FS_NODE_UNNAMED || n->state == FS_NODE_LINKING;
+}
+
 /* The value of a removed file, if the mount has it. Borrows from the node. */
 bool fs_node_last_item(const struct fs_node *n, struct kv_item *ret);
 /* Takes over the caller's reference; NULL is the empty value. */
@@ -213,12 +228,23 @@ struct fs_node *fs_node_of_directory(struct fs *fs, struct bytes beginning,
                                      const struct kv_item *item);
 /* A new file, whose name nothing has. */
 struct fs_node *fs_node_create(struct fs *fs, struct bytes key);
+/* An UNNAMED file. `key` is not its name, and serves only to check roles. */
+struct fs_node *fs_node_create_unnamed(struct fs *fs, struct bytes key);
+/* Switches between UNNAMED and LINKING. fs_node_of_item() gives a LINKING inode
+ * to the key whose record has its number. */
+void fs_node_set_linking(struct fs_node *n, bool linking);
+/* Gives a LINKING inode a free name. The caller then gives it its contents. */
+struct fs_node *fs_node_give_name(struct fs *fs, struct fs_node *n,
+                                  struct bytes key);
 /* Something that is not there any more: for replays. */
 struct fs_node *fs_node_ghost(struct fs *fs, bool directory);
 /* A second number for the directory, so that the kernel need not move it. `in`
  * is the kernel's number of the parent. The same name gets the same alias. */
 struct fs_node *fs_node_alias(struct fs *fs, struct fs_node *directory,
                               uint64_t in);
+/* Makes an unused ID a second number for the inode. */
+struct fs_node *fs_node_alias_as(struct fs *fs, struct fs_node *n,
+                                 fuse_ino_t id);
 /* The beginning of the directory in which the file or directory is shown. */
 struct bytes fs_node_parent_key(const struct fs *fs, const struct fs_node *n);
 /* The directory of this name in another, by applied state; NULL: none. */

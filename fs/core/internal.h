@@ -264,6 +264,7 @@ struct fs {
     struct fs_worker_process *worker_process; /* NULL: they run in this one */
     struct fs_feed *feed;
     struct fs_linger *linger;
+    struct fs_number_index *number_index; /* NULL until needed */
     struct fs_orphans *orphans; /* fs/file/orphans.h; NULL until needed */
     struct fs_replay *replay;   /* NULL: no workers; see fs_replays() */
     size_t ops_max; /* queued replays; FS_OPS_MAX outside of tests */

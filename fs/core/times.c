@@ -115,7 +115,8 @@ uint32_t fs_raises_of(const struct kv_item *item)
 uint32_t fs_raises_of_write(const struct kv_item *item)
 {
     const uint32_t raises = fs_raises_of(item);
-    if (item->version == 1 && item->value_size == 0) {
+    if (item->version == 1 &&
+        (item->value_size == 0 || raises == FS_RAISES_NOTHING)) {
         return raises;
     }
     /* Report "unknown" for a change that raises no events, because it does not

@@ -164,7 +164,7 @@ static void publish_to_inode(struct fs_writing *w)
     fs_node_give_xattrs(n, buf_bytes(&xattrs));
     buf_fini(&xattrs);
     if (!has_only_copy(w)) {
-        w->rebased = n->state == FS_NODE_REWRITTEN &&
+        w->rebased = (n->state == FS_NODE_REWRITTEN || fs_node_is_unnamed(n)) &&
                      w->base_revision != n->mod_revision;
         if (w->rebased) {
             fs_draft_merge(&w->draft, payload_bytes(n->last_value), merged);
@@ -543,7 +543,9 @@ static void attempt(struct fs_writing *w)
         if (fs_node_is_lost(n)) {
             over(w, ST_IO); /* perhaps it is there: nobody can say */
         } else if (n->state == FS_NODE_NOT_CREATED) {
-            over(w, ST_NOT_FOUND); /* as for the first writer */
+            over(w, ST_NOT_FOUND);                /* as for the first writer */
+        } else if (n->state == FS_NODE_LINKING) { /* it may get a key */
+            fs_request_retry_in(&p->request, FS_ELECTION_LOOK_NS);
         } else {
             publish_to_inode(w);
         }

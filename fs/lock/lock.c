@@ -108,7 +108,8 @@ void fs_lock_enqueue(struct fs_call *c)
     struct fs_lock_request *a = request_of(c);
     struct fs_node *n = c->node;
     if (fs->plain && n->locked_as == 0) {
-        n->locked_as = hash_bytes(fs_node_key(n), 0) | 1;
+        n->locked_as =
+            fs_node_is_unnamed(n) ? n->id : hash_bytes(fs_node_key(n), 0) | 1;
     }
     struct fs_locked *l = fs_locked_of(fs, fs_lock_number(n));
     buf_clear(&l->name);

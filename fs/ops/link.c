@@ -17,6 +17,7 @@
 #include "fs/ops/handlers.h"
 #include "fs/ops/local_names.h"
 #include "fs/ops/names.h"
+#include "fs/ops/tmpfile.h"
 #include "lib/base/must.h"
 
 static void read_source(struct fs_call *c);
@@ -122,6 +123,10 @@ void fs_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
     struct fs_node *n = fs_node_of(fs, id);
+    if (n != NULL && fs_node_is_unnamed(n)) {
+        fs_tmpfile_link(req, n, parent, name);
+        return;
+    }
     if (!fs->options.copies_links || n == NULL || n->directory ||
         (n->special != 0 && !S_ISLNK(n->special))) {
         /* The reply fails only if the request was aborted. */

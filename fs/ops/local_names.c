@@ -82,7 +82,9 @@ struct fs_node *fs_local_create(struct fs_call *c, bool directory,
             &(struct kv_item){.group = true, .mtime_ns = fs_clock_next(fs, 0)});
         fs_node_set_empty(fs, n, true, 0);
     } else {
-        n = fs_node_create(fs, key);
+        n = c->node != NULL && fs_node_is_unnamed(c->node)
+                ? fs_node_give_name(fs, c->node, key)
+                : fs_node_create(fs, key);
         record->number = n->id;
         buf_clear(&c->data);
         fs_record_write(record, &c->data);

@@ -27,6 +27,7 @@
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/local_names.h"
+#include "fs/ops/tmpfile.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
@@ -458,6 +459,10 @@ static struct fs_call *create_begin(fuse_req_t req, fuse_ino_t parent,
 void fs_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,
                struct fuse_file_info *file)
 {
+    if ((file->flags & O_TMPFILE) == O_TMPFILE) {
+        fs_tmpfile_open(req, parent, mode, file);
+        return;
+    }
     struct fs_call *c = create_begin(req, parent, name);
     if (c == NULL) {
         return;

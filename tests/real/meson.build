@@ -43,6 +43,8 @@ real_tests = {
   'ops/certificates': [330, []],
   'ops/input': [360, []],
   'fs/close_write': [300, []],
+  'fs/file_handles': [120, []],
+  'fs/tmpfile': [300, []],
   'fs/events': [300, []],
   'fs/replay': [180, []],
   'fs/remote': [500, []],

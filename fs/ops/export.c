@@ -1,0 +1,89 @@
+#include "fs/ops/export.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "fs/core/local.h"
+#include "fs/core/number_index.h"
+#include "fs/core/target.h"
+
+bool fs_export_is_name(const char *name)
+{
+    return name[0] == '.' && (name[1] == 0 || strcmp(name, "..") == 0);
+}
+
+/* Returns the inode of a key or of a directory's prefix, or NULL. */
+static struct fs_node *node_of_key(struct fs *fs, struct bytes key)
+{
+    const bool directory = fs_key_is_marker(key);
+    struct kv_item item;
+    if (!kv_peek(fs->kv, key, &item)) {
+        return fs_node_find(fs, directory, key);
+    }
+    item.key = key;
+    return directory ? fs_node_of_directory(fs, key, &item)
+                     : fs_node_of_item(fs, &item);
+}
+
+static void reply(struct fs_call *c, struct fs_node *n)
+{
+    if (!fs_call_fails(c, n == NULL ? ESTALE : 0)) {
+        fs_reply_entry(c, n);
+    }
+}
+
+static void find_inode(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    const fuse_ino_t id = c->op.exported;
+    const struct bytes key = fs_number_index_find(fs, id);
+    struct fs_node *n = fs_node_of(fs, id);
+    if (n != NULL) {
+        reply(c, fs_node_is_gone(n) ? NULL : fs_node_numbered(fs, id));
+    } else if (key.size > 0) {
+        n = fs_local_hides(fs, key) ? NULL : node_of_key(fs, key);
+        /* The kernel accepts only the ID that it asked for. */
+        reply(c, n == NULL || n->id == id ? n : fs_node_alias_as(fs, n, id));
+    } else if (!fs_number_index_grows(c, find_inode)) {
+        reply(c, NULL);
+    }
+}
+
+static void find_parent(struct fs_call *c)
+{
+    const struct fs_node *n = fs_node_of(c->fs, c->op.exported);
+    if (n == NULL || fs_node_is_gone(n)) {
+        reply(c, NULL);
+        return;
+    }
+    const struct bytes parent = fs_node_parent_key(c->fs, n);
+    reply(c, fs_key_is_marker(parent)
+                 ? node_of_key(c->fs, parent)
+                 : fs_node_of_directory(c->fs, parent, NULL));
+}
+
+static void lookup(fuse_req_t req, fuse_ino_t id, const char *name)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    /* A replay opens directories by handle too, but it wants only those that
+     * the kernel has. */
+    if (fs_control_has(id) || fs->hooks->is_replay(fs, req)) {
+        (void)fuse_reply_err(req, ESTALE); /* fails only if aborted */
+        return;
+    }
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    if (c == NULL) {
+        return;
+    }
+    c->op.exported = id;
+    /* The kernel has checked that the caller may bypass path permissions. The
+     * open that follows is authorized as usual. */
+    c->inner = true;
+    /* This read brings the inode table and the index up to date. */
+    struct kv_range_spec *range = fs_call_read(c, fs->root);
+    range->keys_only = true;
+    range->serializable = fs->options.consistency == FS_SERIALIZABLE;
+    fs_call_ask_or_fail(c, name[1] == 0 ? find_inode : find_parent);
+}
+
+const struct fuse_lowlevel_ops fs_export_operations = {.lookup = lookup};

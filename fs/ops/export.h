@@ -1,0 +1,16 @@
+/* The file handles of name_to_handle_at(2).
+ *
+ * Such a handle holds an inode's ID. If the kernel has dropped that inode, it
+ * sends a LOOKUP of "." with the ID as the parent. For a directory, LOOKUPs of
+ * ".." follow until they reach one that it knows. */
+#ifndef FS_OPS_EXPORT_H
+#define FS_OPS_EXPORT_H
+
+#include "fs/core/internal.h"
+
+/* Whether the name is "." or "..". No path walk sends these. */
+bool fs_export_is_name(const char *name);
+/* Has only the LOOKUP for those names. */
+extern const struct fuse_lowlevel_ops fs_export_operations;
+
+#endif
