@@ -9,6 +9,7 @@
 #include "store/hash/hash_compacted.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
+#include "store/mvcc/links.h"
 #include "store/mvcc/steps.h"
 
 static enum status apply_txn(struct store *s, const struct command *c,
@@ -56,6 +57,7 @@ static enum status apply_txn(struct store *s, const struct command *c,
                       .appends = c->format >= FORMAT_APPENDS,
                       .reterr = reterr};
     st = txn_run(&a, &path, &s->outcome_txn);
+    st = st == ST_OK ? links_finish(&a) : st;
     if (st != ST_OK) {
         return st;
     }

@@ -4,6 +4,7 @@
 #define STORE_APPLY_H
 
 #include "lib/base/must.h"
+#include "lib/base/omap.h"
 #include "store/command.h"
 #include "store/internal.h"
 
@@ -26,6 +27,7 @@ struct apply {
     /* While a prefix is moved: new groups below `to` take over the identity of
      * those they replace. */
     const struct kv_move *moving;
+    struct omap linked; /* private to store/mvcc/links.c */
 };
 
 /* What a reader within the command takes for the newest revision. */

@@ -8,6 +8,7 @@
 #include "lib/kv/prefix.h"
 #include "store/apply.h"
 #include "store/auth_check.h"
+#include "store/mvcc/link_index.h"
 
 /* --- a user's permissions, merged --- */
 
@@ -278,6 +279,33 @@ static enum status allows_move(const struct auth_context *c,
     return st;
 }
 
+/* A new name gives access to the file, so a link needs read and write access to
+ * that name and to all names that the file already has. */
+static enum status allows_link(const struct store *s,
+                               const struct auth_context *c,
+                               const struct kv_move *m)
+{
+    const int64_t revision = s->state.numbers.revision;
+    struct arena scratch = {0};
+    struct link_names names = {.count = 0};
+    struct version v;
+    bool found = false;
+    enum status st = auth_allows_key(c, AUTH_READWRITE, m->from);
+    st = st == ST_OK ? auth_allows_key(c, AUTH_READWRITE, m->to) : st;
+    if (st == ST_OK && m->from.size > 0) {
+        st = find_live(s, m->from, revision, &found, &v, NULL);
+    }
+    if (st == ST_OK && found) {
+        const struct kv_link link = kv_link_of(v.attrs, v.mod_revision);
+        st = link_index_names(s, &link, revision, &scratch, &names, NULL);
+    }
+    for (size_t i = 0; i < names.count && st == ST_OK; i++) {
+        st = auth_allows_key(c, AUTH_READWRITE, names.keys[i]);
+    }
+    arena_fini(&scratch);
+    return st;
+}
+
 static enum status allows_op(const struct store *s,
                              const struct auth_context *c,
                              const struct kv_op *op)
@@ -292,7 +320,8 @@ static enum status allows_op(const struct store *s,
     case KV_OP_TXN:
         return allows_txn(s, c, op->txn);
     case KV_OP_MOVE:
-        return allows_move(c, &op->move);
+        return op->move.link ? allows_link(s, c, &op->move)
+                             : allows_move(c, &op->move);
     }
     return ST_DENIED; /* deny unknown operations */
 }

@@ -110,7 +110,7 @@ static void write_move(struct buf *to, const struct kv_move *m)
     write_sized(to, m->to);
     write_u8(to, (uint8_t)(bit(m->prefix, 0) | bit(m->keep_target, 1) |
                            bit(m->exchange, 2) | bit(m->whole, 3) |
-                           bit(m->along != 0, 4)));
+                           bit(m->along != 0, 4) | bit(m->link, 5)));
     if (m->along != 0) {
         write_varint(to, m->along);
     }
@@ -176,9 +176,10 @@ static unsigned format_of_op(const struct kv_op *op)
     case KV_OP_PUT:
         return op->put.splice != NULL ? FORMAT_PIECES : COMMAND_FORMAT;
     case KV_OP_MOVE:
-        return op->move.along != 0 ? FORMAT_ALONG
-               : op->move.whole    ? FORMAT_WHOLE
-                                   : COMMAND_FORMAT;
+        return op->move.link         ? FORMAT_LINKS
+               : op->move.along != 0 ? FORMAT_ALONG
+               : op->move.whole      ? FORMAT_WHOLE
+                                     : COMMAND_FORMAT;
     case KV_OP_TXN:
         return store_txn_format(op->txn);
     case KV_OP_RANGE:
@@ -456,13 +457,15 @@ static void read_move(struct decoding *d, struct kv_move *m)
 {
     m->from = read_sized(&d->r);
     m->to = read_sized(&d->r);
-    const unsigned flags = read_flags(d, d->format >= FORMAT_ALONG   ? 5
+    const unsigned flags = read_flags(d, d->format >= FORMAT_LINKS   ? 6
+                                         : d->format >= FORMAT_ALONG ? 5
                                          : d->format >= FORMAT_WHOLE ? 4
                                                                      : 3);
     m->prefix = (flags & 1) != 0;
     m->keep_target = (flags & 2) != 0;
     m->exchange = (flags & 4) != 0;
     m->whole = (flags & 8) != 0;
+    m->link = (flags & 32) != 0;
     const uint64_t along = (flags & 16) != 0 ? read_varint(&d->r) : 0;
     m->along = (uint32_t)along;
     d->odd = d->odd || m->along != along || ((flags & 16) != 0 && along == 0);

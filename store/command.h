@@ -10,6 +10,8 @@
 #define FORMAT_APPENDS 3
 /* A command that makes a revision may end in its author. */
 #define FORMAT_AUTHORS 3
+/* A move may be a hard link, and only the store writes link fields. */
+#define FORMAT_LINKS 4
 
 enum command_type {
     COMMAND_TXN = 1,

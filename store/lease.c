@@ -5,6 +5,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/sha256.h"
 #include "lib/base/must.h"
+#include "store/mvcc/links.h"
 
 static void set_row(struct store *s, int64_t id, const struct lease_row *l)
 {
@@ -188,6 +189,7 @@ enum status lease_apply_revoke(struct store *s, const struct command *c,
         st = delete_key(&a, &m, id, keys[i]);
     }
     merge_close(&m);
+    st = st == ST_OK ? links_finish(&a) : st;
     if (st != ST_OK) {
         return st;
     }

@@ -16,6 +16,14 @@
 #define LEASE_NAME_SIZE 8u
 void lease_name_write(uint8_t *to, int64_t id);
 
+/* The rows of store/mvcc/link_index.h begin with these bytes. A scan finds them
+ * only if it starts among them. */
+#define LINK_ROWS ((struct bytes){(const uint8_t *)"\0\0\0\0\0\0\0\0\5", 9})
+
+/* *ret is all zeros if there is no row with this name. */
+enum status lease_row_find(const struct store *s, struct bytes name,
+                           struct lease_row *ret,
+                           struct fault *reterr) MUST_USE;
 /* All zeros when there is no such lease. */
 enum status lease_find(const struct store *s, int64_t id, struct lease_row *ret,
                        struct fault *reterr) MUST_USE;
@@ -26,6 +34,7 @@ struct lease_scan {
     const struct mem_lease *active, *frozen;
     struct tree_cursor cursor;
     struct bytes prefix; /* may be set after opening: other names end it */
+    int64_t revision;    /* the store's; may be set to the next after opening */
 };
 enum status lease_scan_open(struct lease_scan *scan, const struct store *s,
                             struct bytes from, struct fault *reterr) MUST_USE;

@@ -16,7 +16,12 @@ enum status lease_find(const struct store *s, int64_t id, struct lease_row *ret,
 {
     uint8_t bytes[LEASE_NAME_SIZE];
     lease_name_write(bytes, id);
-    const struct bytes name = {bytes, sizeof bytes};
+    return lease_row_find(s, (struct bytes){bytes, sizeof bytes}, ret, reterr);
+}
+
+enum status lease_row_find(const struct store *s, struct bytes name,
+                           struct lease_row *ret, struct fault *reterr)
+{
     const int64_t revision = s->state.numbers.revision;
     const struct lease_row *l = memtable_find_lease(s->active, name, revision);
     if (l == NULL && s->frozen != NULL) {
@@ -40,7 +45,8 @@ enum status lease_find(const struct store *s, int64_t id, struct lease_row *ret,
 enum status lease_scan_open(struct lease_scan *scan, const struct store *s,
                             struct bytes from, struct fault *reterr)
 {
-    *scan = (struct lease_scan){.store = s};
+    *scan =
+        (struct lease_scan){.store = s, .revision = s->state.numbers.revision};
     const enum status st =
         tree_cursor_open(&scan->cursor, &s->view.trees[TREE_LEASES], reterr);
     return st == ST_OK ? lease_scan_seek(scan, from, reterr) : st;
@@ -57,7 +63,7 @@ enum status lease_scan_seek(struct lease_scan *scan, struct bytes from,
     const struct store *s = scan->store;
     uint8_t first[LEASE_NAME_SIZE];
     lease_name_write(first, 1); /* before it are pieces (chunks.h) */
-    if (bytes_compare(from, (struct bytes){first, sizeof first}) < 0) {
+    if (bytes_compare(from, LINK_ROWS) < 0) {
         from = (struct bytes){first, sizeof first};
     }
     scan->active = memtable_leases_from(s->active, from);
@@ -108,7 +114,7 @@ static bool take_memory(const struct mem_lease **at, struct bytes name,
 static enum status take(struct lease_scan *scan, struct bytes name,
                         struct lease_row *ret, struct fault *reterr)
 {
-    const int64_t revision = scan->store->state.numbers.revision;
+    const int64_t revision = scan->revision;
     struct lease_row older;
     *ret = (struct lease_row){.live = false};
     bool known = take_memory(&scan->active, name, revision, ret);

@@ -392,7 +392,7 @@ static enum status run(struct planning *p, const struct kv_op *op)
     case KV_OP_TXN:
         return walk(p, op->txn);
     case KV_OP_MOVE:
-        return move(p, &op->move);
+        return op->move.link ? ST_UNSUPPORTED : move(p, &op->move);
     }
     unreachable("no such operation");
 }

@@ -208,6 +208,11 @@ struct kv_move {
                          Needs format 3, else ST_OLD_MEMBER; 0: they do not.
                          ST_INVALID unless the list of operations exchanges all
                          keys of two directories, neither inside the other */
+    /* `from` stays, and `to` becomes a hard link to it (links.h). Nothing
+     * happens if `to` exists or the file has KV_LINKS_MAX names. Needs format
+     * 4, else ST_OLD_MEMBER; a server before 0.4.0 returns ST_KEY_NOT_FOUND.
+     * ST_INVALID with another flag, a directory marker or a lock record. */
+    bool link;
 };
 #define KV_MOVE_KEYS_MAX 4096
 

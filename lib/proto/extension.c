@@ -55,7 +55,7 @@ void extension_add_author(struct buf *b, const struct kv_item *item)
 void extension_add_move(struct buf *b, const struct kv_move *move)
 {
     const size_t mark = wire_begin(b, EXTENSION);
-    wire_add_bytes(b, 1, move->from);
+    wire_add_bytes(b, move->link ? 8 : 1, move->from);
     wire_add_bytes(b, 2, move->to);
     wire_add_number(b, 3, move->prefix);
     wire_add_number(b, 4, move->keep_target);
@@ -201,8 +201,9 @@ bool extension_read_move(struct bytes message, struct kv_move *ret)
     struct wire_field f;
     *ret = (struct kv_move){.prefix = false};
     while (wire_next(&r, &f)) {
-        if (f.number == 1 && f.type == WIRE_BYTES) {
+        if ((f.number == 1 || f.number == 8) && f.type == WIRE_BYTES) {
             ret->from = f.bytes;
+            ret->link = f.number == 8;
         } else if (f.number == 2 && f.type == WIRE_BYTES) {
             ret->to = f.bytes;
         } else if (f.number == 3) {

@@ -17,6 +17,8 @@
  *                                      1003 = 1: keep_lease
  *   RequestOp                          1001, a move
  *       1 from  2 to  3 prefix  4 keep_target  5 exchange  6 whole  7 along
+ *       8 from, of a hard link.  It replaces field 1, so that a server before
+ *       0.4.0 refuses the operation instead of moving the key
  *                                      1002, a put as in field 2, for JSON.
  *       The gateway of 0.2.0 refuses this field, whereas it would silently
  *       drop the attributes of a put in field 2

@@ -232,15 +232,10 @@ static void changes_push(struct memtable *m, struct mem_version *mv)
     m->changes[m->changes_count++] = mv;
 }
 
-void memtable_add(struct memtable *m, struct bytes key, const struct version *v)
+static void copy_version(struct memtable *m, struct mem_version *mv,
+                         const struct version *v)
 {
-    must(key.size > 0);
     must(!v->value_unchecked);
-    struct mem_key *node = key_node(m, key);
-    must(node->newest == NULL ||
-         node->newest->v.mod_revision < v->mod_revision);
-
-    struct mem_version *mv = arena_get(&m->arena, sizeof *mv);
     mv->v = *v;
     mv->v.attrs = arena_copy(&m->arena, v->attrs);
     mv->v.other = arena_copy(&m->arena, v->other);
@@ -251,6 +246,25 @@ void memtable_add(struct memtable *m, struct bytes key, const struct version *v)
     mv->v.value = arena_copy(&m->arena, v->value);
     mv->v.value_size = v->pieced ? v->value_size : v->value.size;
     mv->v.value_crc = crc32c(0, v->value);
+}
+
+void memtable_amend(struct memtable *m, struct bytes key,
+                    const struct version *v)
+{
+    const struct mem_key *node = memtable_find(m, key);
+    must(node != NULL && node->newest->v.mod_revision == v->mod_revision);
+    copy_version(m, node->newest, v);
+}
+
+void memtable_add(struct memtable *m, struct bytes key, const struct version *v)
+{
+    must(key.size > 0);
+    struct mem_key *node = key_node(m, key);
+    must(node->newest == NULL ||
+         node->newest->v.mod_revision < v->mod_revision);
+
+    struct mem_version *mv = arena_get(&m->arena, sizeof *mv);
+    copy_version(m, mv, v);
     mv->key = node;
     mv->older = node->newest;
     node->newest = mv;

@@ -75,6 +75,10 @@ void memtable_free(struct memtable *m); /* NULL is fine */
 /* Adds a version, newer than all that are inside; key and bytes are copied. */
 void memtable_add(struct memtable *m, struct bytes key,
                   const struct version *v);
+/* Replaces the key's newest version, whose revision no reader has seen yet, by
+ * a copy of it with another value, attributes or times. */
+void memtable_amend(struct memtable *m, struct bytes key,
+                    const struct version *v);
 /* Sets the state of a group from a revision on, which is the newest; the key is
  * copied when it is new. */
 void memtable_set_group(struct memtable *m, struct bytes key,

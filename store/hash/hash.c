@@ -217,7 +217,7 @@ static enum status add_leases(struct hashing *h)
     struct lease_row l;
     struct bytes name;
     bool found = true;
-    enum status st = lease_scan_open(&scan, h->s, BYTES_NONE, h->reterr);
+    enum status st = lease_scan_open(&scan, h->s, LINK_ROWS, h->reterr);
     while (st == ST_OK && found) {
         st = lease_scan_next(&scan, &found, &name, &l, h->reterr);
         if (st == ST_OK && found) {

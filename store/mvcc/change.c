@@ -5,6 +5,7 @@
 #include "store/large/chunks.h"
 #include "store/lease.h"
 #include "store/mvcc/file_numbers.h"
+#include "store/mvcc/links.h"
 #include "store/mvcc/steps.h"
 
 void change_record(struct apply *a, struct bytes key, struct version *v)
@@ -91,6 +92,9 @@ enum status change_put(struct apply *a, const struct kv_put *put,
         st = groups_add(a, put->key, 0, &v.ino, &v.groups_changed);
     }
     if (st == ST_OK) {
+        st = links_put(a, put, found ? &prev : NULL, &v);
+    }
+    if (st == ST_OK) {
         lease_change(a, put->key, found ? prev.lease : 0, v.lease);
         file_numbers_change(a->s, found ? &prev : NULL, &v);
         a->s->state.numbers.keys_count += found ? 0 : 1;
@@ -111,7 +115,8 @@ enum status change_move_away(struct apply *a, struct bytes key,
         .other = moved_to,
         .along = along,
     };
-    const enum status st = groups_remove(a, key, &v.groups_changed);
+    enum status st = groups_remove(a, key, &v.groups_changed);
+    st = st == ST_OK ? links_leave(a, key, live, v.moved) : st;
     if (st == ST_OK) {
         must(a->s->state.numbers.keys_count > 0);
         a->s->state.numbers.keys_count--;

@@ -7,6 +7,7 @@
  */
 
 #include "lib/base/must.h"
+#include "lib/kv/locks.h"
 #include "store/internal.h"
 #include "store/mvcc/cost.h"
 
@@ -52,6 +53,12 @@ static enum status check_move(const struct kv_move *m)
         return ST_EMPTY_KEY;
     }
     if (m->prefix && (m->exchange || m->keep_target)) {
+        return ST_INVALID;
+    }
+    if (m->link &&
+        (m->prefix || m->exchange || m->keep_target || m->whole ||
+         m->along != 0 || key_is_marker(m->from) || key_is_marker(m->to) ||
+         kv_is_lock(m->from) || kv_is_lock(m->to))) {
         return ST_INVALID;
     }
     if (m->exchange && m->keep_target) {

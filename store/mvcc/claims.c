@@ -63,8 +63,9 @@ static void add_move(struct claims *c, const struct scope *scope,
         from.end = prefix_end(&c->arena, m->from);
         to.end = prefix_end(&c->arena, m->to);
     }
-    /* The source of a move is deleted; that of an exchange is written. */
-    add(c, scope, from, m->exchange);
+    /* The source of a move is deleted; that of an exchange or link is written.
+     */
+    add(c, scope, from, m->exchange || m->link);
     add(c, scope, to, true);
 }
 

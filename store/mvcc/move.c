@@ -13,6 +13,7 @@
 #include "store/apply.h"
 #include "store/lease.h"
 #include "store/mvcc/file_numbers.h"
+#include "store/mvcc/links.h"
 #include "store/mvcc/steps.h"
 
 static struct kv_keys keys_below(struct bytes prefix, struct arena *arena)
@@ -213,7 +214,9 @@ static enum status carry(struct apply *a, struct bytes from,
     if (!keep && !leaves) {
         v.ino = 0;
     }
-    st = place(a, to, &v, target);
+    st = target != NULL ? links_leave(a, to, target, false) : ST_OK;
+    st = st == ST_OK ? links_arrive(a, to, source, &v) : st;
+    st = st == ST_OK ? place(a, to, &v, target) : st;
     if (st == ST_OK) {
         st = change_move_away(a, from, source, to, v.along);
     }
@@ -245,7 +248,9 @@ static enum status exchange_side(struct apply *a, struct bytes from,
     if (!a->along && (key_is_marker(from) || key_is_marker(to))) {
         v.ino = target->ino; /* a directory's identity stays with its name */
     }
-    return place(a, to, &v, target);
+    enum status st = links_leave(a, to, target, true);
+    st = st == ST_OK ? links_arrive(a, to, source, &v) : st;
+    return st == ST_OK ? place(a, to, &v, target) : st;
 }
 
 static enum status exchange(struct apply *a, const struct kv_move *m)
@@ -356,6 +361,9 @@ bool move_directories(const struct kv_move *m, struct bytes *ret_from,
 static enum status move(struct apply *a, const struct kv_move *m,
                         int64_t *ret_moved)
 {
+    if (m->link) {
+        return links_add(a, m, ret_moved);
+    }
     if (m->exchange) {
         *ret_moved = 2;
         return exchange(a, m);

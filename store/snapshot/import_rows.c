@@ -9,6 +9,7 @@
 #include "store/backend/record.h"
 #include "store/internal.h"
 #include "store/lease.h"
+#include "store/mvcc/link_index.h"
 #include "store/watch/events.h"
 
 bool import_rows_init(struct import_rows *r, const struct state *state)
@@ -173,6 +174,10 @@ static bool is_lease(struct import_rows *r, const struct row *row)
         !record_read_lease(row->head, &l) ||
         l.is_key != (row->key.size > LEASE_NAME_SIZE)) {
         return false;
+    }
+    if (bytes_starts_with(row->key, LINK_ROWS)) {
+        return row->key.size > LINK_ID_SIZE &&
+               state_command_format(&r->state->records) >= FORMAT_LINKS;
     }
     const uint64_t id = get_u64_be(row->key.data);
     if (l.is_key) {

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "lib/base/codec.h"
+#include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 #include "store/alarms.h"
 #include "store/auth.h"
@@ -15,6 +16,7 @@
 #include "store/backend/record.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
+#include "store/mvcc/link_index.h"
 
 /* A chunk's ID is derived from the log index (apply_piece_id()). After this
  * many chunks, a load advances the index to get new IDs. */
@@ -251,8 +253,49 @@ static enum status remove_key(struct apply *a,
     return st;
 }
 
+/* Rebuilds the index of hard links from the versions' link fields. */
+static enum status index_link(struct apply *a, struct bytes key,
+                              const struct version *prev,
+                              const struct version *v)
+{
+    const struct kv_link link = kv_link_of(v->attrs, a->revision);
+    if (prev != NULL) {
+        const struct kv_link old = kv_link_of(prev->attrs, prev->mod_revision);
+        if (old.count > 1) {
+            link_index_set(a, &old, key, false);
+        }
+    }
+    if (link.count <= 1) {
+        return ST_OK;
+    }
+    link_index_set(a, &link, key, true);
+    return format_seen(a->s, FORMAT_LINKS, a->reterr);
+}
+
+/* Finds a name of the same file that already has this value in chunks. */
+static enum status find_linked_value(struct apply *a, const struct version *v,
+                                     bool *ret_found, struct version *ret)
+{
+    const struct kv_link link = kv_link_of(v->attrs, a->revision);
+    if (link.count <= 1) {
+        return ST_OK;
+    }
+    const uint32_t crc = crc32c(0, v->value);
+    struct link_names names;
+    enum status st =
+        link_index_names(a->s, &link, a->revision, a->arena, &names, a->reterr);
+    for (size_t i = 0; i < names.count && st == ST_OK && !*ret_found; i++) {
+        st = find_live(a->s, names.keys[i], a->revision, ret_found, ret,
+                       a->reterr);
+        *ret_found =
+            st == ST_OK && *ret_found && ret->pieced && ret->whole_crc == crc;
+    }
+    return st;
+}
+
 /* Stores the value as a running member would have: it shares chunks with the
- * key's previous value, or with the source key's value after a move. */
+ * key's previous value, with the source key's value after a move, or with
+ * another name of the same file. */
 static enum status share_value(struct apply *a, struct bytes key,
                                const struct version *prev, struct version *v)
 {
@@ -269,6 +312,9 @@ static enum status share_value(struct apply *a, struct bytes key,
     if (v->moved && v->other.size > 0) {
         st = find_live(a->s, v->other, a->revision - 1, &found, &source,
                        a->reterr);
+    }
+    if (st == ST_OK && !found) {
+        st = find_linked_value(a, v, &found, &source);
     }
     prev = found ? &source : prev != NULL ? prev : &empty;
     if (st == ST_OK && prev->value_size > 0) {
@@ -332,6 +378,7 @@ enum status store_load_version(struct store_load *l,
                         v.along != 0 || v.attrs_older || v.author.size > 0)) {
         st = format_seen(s, FORMAT_TIMES, reterr);
     }
+    st = st == ST_OK ? index_link(&a, from->key, before, &v) : st;
     if (st == ST_OK && l->start.shares && !from->tombstone) {
         st = share_value(&a, from->key, before, &v);
     }

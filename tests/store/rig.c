@@ -522,6 +522,7 @@ static struct kv_op parse(struct line *l)
     op.move.whole = option(l, "whole", NULL);
     op.move.keep_target = option(l, "keep", NULL);
     op.move.exchange = option(l, "exchange", NULL);
+    op.move.link = option(l, "link", NULL);
     return op;
 }
 

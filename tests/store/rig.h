@@ -5,7 +5,7 @@
  *   put K V [opts]       opts: lease=N prev iv il keep attrs=X
  *   del K [END] [prev]   END may be "+" for "all that begin with K"
  *   get K [END] [opts]   rev=N limit=N keys count group=N sort=…
- *   move A B [prefix|keep|exchange]
+ *   move A B [prefix|keep|exchange|link]
  *   compact N
  *   grant ID TTL         leases; ids in decimal
  *   revoke ID [term=N]   with a term: as the leader of that term

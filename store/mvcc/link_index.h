@@ -1,0 +1,35 @@
+/* The index from a linked file (lib/kv/links.h) to its names.
+ *
+ * A file with several names has one row for each in the database `leases`,
+ * between the authors and the first lease (store/FORMAT.md). */
+#ifndef STORE_MVCC_LINK_INDEX_H
+#define STORE_MVCC_LINK_INDEX_H
+
+#include "lib/kv/links.h"
+#include "store/apply.h"
+
+/* The size of a row's name without the key. */
+#define LINK_ID_SIZE 25U
+
+struct link_names {
+    struct bytes *keys; /* in order; borrowed from the memtables and the file */
+    size_t count;
+};
+
+/* Returns the bytes with which the file's rows begin, written to `to`. */
+struct bytes link_id(const struct kv_link *link, uint8_t to[LINK_ID_SIZE]);
+/* Adds or removes a name. */
+void link_index_set(struct apply *a, const struct kv_link *link,
+                    struct bytes key, bool live);
+/* Reads the link field of the key's live version. *ret is all zeros unless the
+ * index had the key as a name of that file before the current command. */
+enum status link_index_find(const struct store *s, struct bytes key,
+                            const struct version *v, struct kv_link *ret,
+                            struct fault *reterr) MUST_USE;
+/* Lists the file's names at the store's revision or at the next one. */
+enum status link_index_names(const struct store *s, const struct kv_link *link,
+                             int64_t revision, struct arena *arena,
+                             struct link_names *ret,
+                             struct fault *reterr) MUST_USE;
+
+#endif

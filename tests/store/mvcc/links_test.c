@@ -1,0 +1,246 @@
+/* Hard links in the store (store-S21). */
+
+#include "lib/kv/links.h"
+#include "lib/kv/locks.h"
+#include "tests/store/snapshot/transfer_rig.h"
+
+static void begin(struct rig *r)
+{
+    rig_begin(r);
+    r->format = 4;
+}
+
+/* The item has version 0 if the key does not exist. */
+static struct kv_item get(struct rig *r, const char *key)
+{
+    const struct kv_range_spec spec = {.keys = {.key = bytes_of(key)}};
+    struct kv_range_result found;
+    EXPECT_INT(store_range(r->store, &spec, r->results, &found, &r->fault),
+               ST_OK);
+    return found.items_count > 0 ? found.items[0]
+                                 : (struct kv_item){.version = 0};
+}
+
+static uint32_t names_of(struct rig *r, const char *key)
+{
+    const struct kv_item item = get(r, key);
+    const uint32_t count = kv_item_link(&item).count;
+    return count > 0 ? count : item.version > 0;
+}
+
+TEST(links, a_write_is_one_revision_for_all_names)
+{
+    struct rig r;
+    struct rig_watch w;
+    begin(&r);
+    (void)rig_do(&r, "put a 1");
+    (void)rig_do(&r, "move a b link");
+    rig_watch(&r, &w, "a", "z", 0, false);
+    (void)rig_do(&r, "put b 2 keep");
+    rig_deliver(&r);
+    const char *heard = rig_heard(&w);
+    EXPECT(strstr(heard, "4 put b=2") != NULL);
+    EXPECT(strstr(heard, "4 put a=2") != NULL);
+    rig_unwatch(&r, &w);
+    rig_end(&r);
+}
+
+TEST(links, a_lease_belongs_to_one_name)
+{
+    struct rig r;
+    begin(&r);
+    (void)rig_do(&r, "grant 5 10");
+    (void)rig_do(&r, "put a 1 lease=5");
+    (void)rig_do(&r, "move a b link");
+    (void)rig_do(&r, "put b 2 keep");
+    EXPECT_TEXT(rig_do(&r, "leases"), "5 clock 0 count 1");
+    (void)rig_do(&r, "revoke 5");
+    EXPECT_INT(names_of(&r, "a"), 0);
+    EXPECT_INT(names_of(&r, "b"), 1);
+    rig_end(&r);
+}
+
+TEST(links, names_are_limited)
+{
+    struct rig r;
+    begin(&r);
+    (void)rig_do(&r, "put a 1");
+    for (int i = 1; i <= KV_LINKS_MAX; i++) {
+        (void)rig_do(&r, "move a n%d link", i);
+        EXPECT_INT(r.outcome.txn->results[0].move.moved, i < KV_LINKS_MAX);
+    }
+    EXPECT_INT(names_of(&r, "n1"), KV_LINKS_MAX);
+    (void)rig_do(&r, "move a d/ link");
+    EXPECT_INT(r.outcome.status, ST_INVALID);
+    (void)rig_do(&r, "del n to=+");
+    EXPECT_INT(names_of(&r, "a"), 1);
+    rig_end(&r);
+}
+
+TEST(links, a_copied_record_does_not_join_the_file)
+{
+    struct rig r;
+    begin(&r);
+    (void)rig_do(&r, "put a 1");
+    (void)rig_do(&r, "move a b link");
+    const struct kv_op copy = {.type = KV_OP_PUT,
+                               .put = {.key = bytes_of("c"),
+                                       .keep_lease = true,
+                                       .set_attrs = true,
+                                       .attrs = get(&r, "a").attrs}};
+    EXPECT_INT(rig_op(&r, &copy), ST_OK);
+    (void)rig_do(&r, "put c 2 keep");
+    EXPECT_INT(names_of(&r, "c"), 1);
+    EXPECT(bytes_equal(get(&r, "a").value, bytes_of("1")));
+    rig_end(&r);
+}
+
+/* --- random transactions, compared with a table of inodes --- */
+
+#define STEPS   1500
+#define OPS_MAX 3
+#define HALF    4
+#define NAMES   8
+
+static const char *const keys[NAMES] = {"d/0", "d/1", "d/2", "d/3",
+                                        "e/0", "e/1", "e/2", "e/3"};
+static const uint8_t zeros[5000];
+
+struct table {
+    size_t inode[NAMES]; /* 0: the name does not exist */
+    size_t size[STEPS * OPS_MAX + 1];
+    size_t inodes;
+};
+
+static void move_name(struct table *t, size_t from, size_t to)
+{
+    if (t->inode[from] != 0 && from != to) {
+        t->inode[to] = t->inode[from];
+        t->inode[from] = 0;
+    }
+}
+
+/* Moves or deletes the directory that begins at keys[first]. */
+static struct kv_op directory_op(struct table *t, size_t first, bool moves)
+{
+    const struct bytes from = bytes_of(first == 0 ? "d/" : "e/");
+    for (size_t i = first; i < first + HALF; i++) {
+        move_name(t, i, moves ? i ^ HALF : i);
+        t->inode[i] = 0;
+    }
+    if (moves) {
+        return (struct kv_op){
+            .type = KV_OP_MOVE,
+            .move = {from, bytes_of(first == 0 ? "e/" : "d/"), .prefix = true}};
+    }
+    return (struct kv_op){
+        .type = KV_OP_DELETE_RANGE,
+        .delete_range = {{from, bytes_of(first == 0 ? "d0" : "e0")}}};
+}
+
+static struct kv_op random_op(struct table *t, struct prng *p)
+{
+    const size_t x = prng_next(p) % NAMES, y = prng_next(p) % NAMES;
+    const size_t inode = t->inode[x];
+    const uint64_t kind = prng_next(p) % 16;
+    const bool flag = prng_next(p) % 4 != 0;
+    const struct bytes key = bytes_of(keys[x]);
+    struct kv_move m = {key, bytes_of(keys[y]), .prefix = false};
+    if (kind < 3) {
+        t->inode[x] = flag && inode != 0 ? inode : ++t->inodes;
+        t->size[t->inode[x]] = prng_next(p) % sizeof zeros;
+        return (struct kv_op){
+            .type = KV_OP_PUT,
+            .put = {key, {zeros, t->size[t->inode[x]]}, .keep_lease = flag}};
+    }
+    switch (kind) {
+    case 3:
+        return (struct kv_op){.type = KV_OP_PUT,
+                              .put = {key, .ignore_value = true}};
+    case 4:
+        t->inode[x] = 0;
+        return (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                              .delete_range = {{.key = key}}};
+    case 5:
+        return directory_op(t, x & HALF, flag);
+    case 6:
+        move_name(t, x, y);
+        break;
+    case 7:
+        m.exchange = true;
+        t->inode[x] = t->inode[y];
+        t->inode[y] = inode;
+        break;
+    default:
+        m.link = true;
+        t->inode[y] = t->inode[y] != 0 ? t->inode[y] : inode;
+    }
+    return (struct kv_op){.type = KV_OP_MOVE, .move = m};
+}
+
+static void expect_table(struct rig *r, const struct table *t)
+{
+    for (size_t x = 0; x < NAMES; x++) {
+        const struct kv_item a = get(r, keys[x]);
+        const uint64_t number = kv_lock_file_number(a.ino, a.attrs);
+        uint32_t count = 0;
+        EXPECT(
+            bytes_equal(a.value, (struct bytes){zeros, t->size[t->inode[x]]}));
+        for (size_t y = 0; y < NAMES && t->inode[x] != 0; y++) {
+            const struct kv_item b = get(r, keys[y]);
+            count += t->inode[x] == t->inode[y];
+            EXPECT_INT(number == kv_lock_file_number(b.ino, b.attrs),
+                       t->inode[x] == t->inode[y]);
+        }
+        EXPECT_INT(names_of(r, keys[x]), count);
+    }
+    store_results_clear(r->results);
+}
+
+/* A restart and a transfer must both reproduce the state, with the index. */
+static void expect_durable(struct rig *r)
+{
+    struct rig copy;
+    struct buf stream = {0};
+    const uint32_t hash = rig_hash(r);
+    rig_restart(r);
+    EXPECT_INT(rig_hash(r), hash);
+    transfer_settle(r, 1);
+    transfer_send(r, 4096, &stream);
+    transfer_rig_begin(&copy);
+    EXPECT_INT(transfer_receive(&copy, buf_bytes(&stream), 4096, 2), ST_OK);
+    transfer_open(&copy);
+    EXPECT_INT(rig_hash(&copy), hash);
+    rig_end(&copy);
+    buf_fini(&stream);
+}
+
+TEST(links, random_transactions_agree_with_a_table_of_inodes)
+{
+    static struct table now, next;
+    struct rig r;
+    struct prng p;
+    prng_init(&p, test_seed());
+    begin(&r);
+    for (int step = 1; step <= STEPS; step++) {
+        struct kv_op ops[OPS_MAX];
+        const struct kv_txn_spec txn = {
+            .success = ops, .success_count = 1 + prng_next(&p) % OPS_MAX};
+        next = now;
+        for (size_t i = 0; i < txn.success_count; i++) {
+            ops[i] = random_op(&next, &p);
+        }
+        const enum status st = rig_txn(&r, &txn);
+        EXPECT(st == ST_OK || st == ST_DUPLICATE_KEY || st == ST_KEY_NOT_FOUND);
+        now = st == ST_OK ? next : now;
+        if (step % 40 == 0) {
+            (void)rig_compact(&r, r.outcome.header.revision);
+            rig_flush(&r);
+        }
+        if (step % 470 == 0) {
+            expect_durable(&r);
+        }
+        expect_table(&r, &now);
+    }
+    rig_end(&r);
+}
