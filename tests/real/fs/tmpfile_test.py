@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """O_TMPFILE creates a file without a key, and linkat publishes all of it in one revision."""
 
+import contextlib
 import fcntl
 import os
 import signal
@@ -59,7 +60,7 @@ def the_link_publishes_the_value_and_the_attributes_in_one_revision(site):
 
 
 @test()
-def the_descriptor_stays_the_file_s_after_the_link(site):
+def the_descriptor_and_its_lock_outlast_the_link(site):
     for here, there in each_writer(site):
         fd = unnamed(here)
         for _ in range(revision(site.roots["member"]) + 9):  # more publications than the store has revisions
@@ -103,6 +104,19 @@ def of_two_links_to_one_name_the_loser_keeps_its_file(site):
     calls.join(*(calls.in_child(compete, mount) for mount in ("own", "remote")))
     for i in range(30):
         expect_equal({read(f"{site.roots['member']}{name}/{i}{end}") for end in ("", "-loser")}, {b"own", b"remote"})
+
+
+@test(limit=60, needs=["etcd"])
+def the_link_is_one_put_on_stock_etcd(_):
+    with contextlib.closing(remote.TwoRemotes("etcd")) as pair:
+        pair.ensure()
+        tree, = pair.arguments()
+        fd = unnamed(tree.a, b"one")
+        link(fd, tree.a + "/f")
+        expect_equal((read(tree.b + "/f"), os.getxattr(tree.b + "/f", "user.keelfs.version")), (b"one", b"1"))
+        os.write(fd, b" two")
+        os.close(fd)
+        expect_equal(read(tree.b + "/f"), b"one two")
 
 
 @test()
