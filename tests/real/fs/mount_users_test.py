@@ -99,6 +99,18 @@ def each_local_user_has_the_permissions_of_its_store_user(base: str) -> None:
         expect_equal(s.node.stop(), 0, "its end")
 
 
+@test(limit=90, needs=("setpriv", "perl"))
+def an_unnamed_file_needs_the_roles_of_its_directory_and_of_its_name(base: str) -> None:
+    def script(directory: str, name: str) -> str:
+        return (f"perl -e 'sysopen F, q({directory}), {os.O_TMPFILE | os.O_RDWR} or die $!; syswrite F, q(value); "
+                f"open STDIN, q(<&F); exec qw(ln -L /dev/stdin {name})'")
+    with Served(base) as s:
+        expect_equal(s.run(WEB, script("app/web", "app/web/new") + "; cat app/web/new"), "value")
+        s.keelfs("role", "grant-permission", "web", "read", "/app/", "--prefix")
+        s.refuses(WEB, script("app", "app/web/other"))
+        s.refuses(WEB, script("app/web", "app/other"))
+
+
 @test(limit=90, needs=("setpriv",))
 def roles_and_the_map_count_as_soon_as_they_change(base: str) -> None:
     """A user who has lost a role must lose its permissions."""
