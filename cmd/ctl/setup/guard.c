@@ -23,6 +23,7 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/mount_points.h"
 #include "cmd/server/options/server_flags.h"
+#include "cmd/server/systemd.h"
 #include "lib/base/log.h"
 
 #define INTERVAL_S 5
@@ -162,6 +163,9 @@ static void run(const struct machine *m, const char *unit,
     const sigset_t set = signals();
     sigset_t before;
     must(sigprocmask(SIG_BLOCK, &set, &before) == 0);
+    if (state == GUARD_RUNNING) {
+        (void)notify_with_fd("READY=1", -1); /* fails without systemd */
+    }
     while (state != GUARD_STOPPED) {
         check(m, unit, &state);
         if (state != GUARD_STOPPED) {

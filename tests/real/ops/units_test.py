@@ -376,8 +376,14 @@ def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
         expect_equal(say(m, "cat /root/at-stop"), "inactive\n", "the service when the network stopped")
 
     section("invalid settings unmount, and a former mount point is an ordinary directory")
-    say(n1, "echo KEELFS_MOUNT_OPTIONS=wrong >/etc/default/keelfs && ! systemctl restart keelfs")
-    is_bare(n1)
+    for before in ("true", "systemctl stop keelfs-guard@keelfs"):  # the guard may still be starting, as after a boot
+        say(n1, ": >/etc/default/keelfs && systemctl start keelfs keelfs-guard@keelfs")
+        n1.put("/run/systemd/system/keelfs-guard@keelfs.service.d/slow.conf",
+               "[Service]\nExecStart=\nExecStart=sh -c 'sleep 5; exec keelfs guard run keelfs.service'\n")
+        say(n1, "systemctl daemon-reload && " + before)
+        say(n1, "echo KEELFS_MOUNT_OPTIONS=wrong >/etc/default/keelfs && ! systemctl restart keelfs")
+        is_bare(n1)
+        say(n1, "rm -r /run/systemd/system/keelfs-guard@keelfs.service.d && systemctl daemon-reload")
     say(n1, "mkdir /full && touch /full/file && echo KEELFS_MOUNT=/cluster:/srv/new/:/full >/etc/default/keelfs && "
             "systemctl start keelfs && cat /srv/new/conf", "one")
     say(n1, "journalctl -o cat -u keelfs | grep \"'/full' immutable\"", "not empty")
