@@ -20,6 +20,7 @@
 #include "fs/core/listing.h"
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"
+#include "fs/file/close_notice.h"
 #include "fs/lock/state.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
@@ -109,6 +110,8 @@ static void save_object(struct fs_carry *c, enum fs_journal_kind kind,
         fs_listing_save(c, container_of(e, struct fs_listing, journal));
     } else if (kind == FS_JOURNAL_LOCKS) {
         fs_locked_save(c, container_of(e, struct fs_locked, journal));
+    } else if (kind == FS_JOURNAL_CLOSE_NOTICE) {
+        fs_close_notice_save(c, e);
     } else {
         fs_op_save(c, container_of(e, struct fs_op, journal));
     }
@@ -180,6 +183,7 @@ void fs_recovery_commit(struct fs *fs)
         }
     }
     fs_journal_commit(j);
+    fs_journal_compact(j);
 }
 
 static void touch_all(struct fs *fs)
@@ -205,6 +209,7 @@ static void touch_all(struct fs *fs)
         fs_locked_touch(container_of(at, struct fs_locked, link));
     }
     fs_ops_touch(fs);
+    fs_close_notices_touch(fs);
 }
 
 enum status fs_keep_journal(struct fs *fs, int fd, struct fault *reterr)
@@ -485,6 +490,7 @@ static void load(struct fs_carry *c, int64_t revision, void *arg)
     load_each(c, s->journal, FS_JOURNAL_LISTING, fs_listing_load);
     load_each(c, s->journal, FS_JOURNAL_LOCKS, fs_locked_load);
     load_each(c, s->journal, FS_JOURNAL_OP, fs_op_load);
+    load_each(c, s->journal, FS_JOURNAL_CLOSE_NOTICE, fs_close_notice_load);
     fs_ops_requeue(c);
     if (reader_ok(&c->from)) {
         fs_locks_lose_loaded(fs);

@@ -18,7 +18,7 @@
 #include "lib/base/hash/crc32c.h"
 
 #define MAGIC       0x6c6e726aU
-#define LAYOUT      1
+#define LAYOUT      2
 #define FIRST_BYTES 65536
 /* The first size classes grow in steps of 32 bytes. Each later class is twice
  * as large as the previous one. */
@@ -27,15 +27,25 @@
  * the kernel. */
 #define PUNCHED_CLASS 26
 #define LOAD_ATTEMPTS 5
+/* A journal smaller than this is never compacted. */
+#define SLACK_BYTES (UINT64_C(1) << 20)
+
+/* The offsets between which the slots lie. */
+struct extent {
+    uint64_t start, end;
+};
 
 struct head {
     uint32_t magic, layout;
     uint64_t committed; /* the number of the last commit */
-    uint64_t used;      /* the offset after the last slot */
     /* The number of processes that have written to the journal. */
     uint32_t writers;
     /* The number of attempts to load the journal since one last finished. */
     uint32_t loads;
+    /* How often the slots were moved. The lowest bit selects the valid extent.
+     */
+    uint64_t moves;
+    struct extent extents[2];
 };
 
 struct slot {
@@ -44,6 +54,8 @@ struct slot {
     uint64_t first, end;
     /* The size of the record that follows this header. */
     uint64_t size;
+    /* The record's owner. Only the process that wrote the record may use it. */
+    struct fs_journal_entry *entry;
     uint32_t sum;
     uint8_t size_class, kind;
 };
@@ -51,6 +63,11 @@ struct slot {
 static struct head *head_of(const struct fs_journal *j)
 {
     return (void *)j->map;
+}
+
+static struct extent *extent_of(const struct fs_journal *j)
+{
+    return &head_of(j)->extents[head_of(j)->moves % 2];
 }
 
 static struct slot *slot_at(const struct fs_journal *j, uint64_t offset)
@@ -84,8 +101,11 @@ static bool is_live(const struct fs_journal *j, const struct slot *s)
 
 static bool slots_fit(const struct fs_journal *j)
 {
-    const uint64_t used = head_of(j)->used;
-    uint64_t at = sizeof(struct head);
+    const uint64_t used = extent_of(j)->end;
+    uint64_t at = extent_of(j)->start;
+    if (at < sizeof(struct head) || at > used || at % sizeof at != 0) {
+        return false;
+    }
     while (used <= j->size && at + sizeof(struct slot) <= used) {
         const struct slot *s = slot_at(j, at);
         if (s->size_class >= FS_JOURNAL_CLASSES ||
@@ -129,7 +149,9 @@ enum status fs_journal_open(int fd, struct fs_journal **ret,
     }
     if (file.st_size == 0) {
         *head_of(j) = (struct head){
-            .magic = MAGIC, .layout = LAYOUT, .used = sizeof(struct head)};
+            .magic = MAGIC,
+            .layout = LAYOUT,
+            .extents = {{sizeof(struct head), sizeof(struct head)}}};
     }
     const enum status st = check(j, reterr);
     if (st != ST_OK) {
@@ -156,8 +178,8 @@ void fs_journal_close(struct fs_journal *j)
 bool fs_journal_next(const struct fs_journal *j, enum fs_journal_kind kind,
                      uint64_t *cursor, struct reader *ret)
 {
-    *cursor = *cursor == 0 ? sizeof(struct head) : *cursor;
-    while (*cursor < head_of(j)->used) {
+    *cursor = *cursor == 0 ? extent_of(j)->start : *cursor;
+    while (*cursor < extent_of(j)->end) {
         const struct slot *s = slot_at(j, *cursor);
         *cursor += class_size(s->size_class);
         if (s->kind == kind && is_live(j, s)) {
@@ -204,21 +226,26 @@ static void end_record(struct fs_journal *j, uint64_t offset)
     push(&j->ending, offset);
 }
 
+/* Returns the range's memory to the system. A failure only wastes memory. */
+static void punch(const struct fs_journal *j, uint64_t start, uint64_t end)
+{
+    (void)fallocate(j->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                    (off_t)start, (off_t)(end - start));
+}
+
 static void release(struct fs_journal *j, uint64_t offset)
 {
     struct slot *s = slot_at(j, offset);
     s->first = 0;
     push(&j->unused[s->size_class], offset);
-    if (s->size_class >= PUNCHED_CLASS) { /* a failure only wastes memory */
-        (void)fallocate(j->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                        (off_t)(offset + sizeof *s),
-                        (off_t)(class_size(s->size_class) - sizeof *s));
+    if (s->size_class >= PUNCHED_CLASS) {
+        punch(j, offset + sizeof *s, offset + class_size(s->size_class));
     }
 }
 
 uint32_t fs_journal_begin(struct fs_journal *j, bool keeps)
 {
-    for (uint64_t at = sizeof(struct head); at < head_of(j)->used;
+    for (uint64_t at = extent_of(j)->start; at < extent_of(j)->end;
          at += class_size(slot_at(j, at)->size_class)) {
         /* Free the slots without a committed record. That includes slots that a
          * killed process wrote but did not commit. */
@@ -233,8 +260,11 @@ uint32_t fs_journal_begin(struct fs_journal *j, bool keeps)
     return head_of(j)->writers++;
 }
 
-static bool grow(struct fs_journal *j, uint64_t needed)
+static bool make_room(struct fs_journal *j, uint64_t needed)
 {
+    if (needed <= j->size) {
+        return true;
+    }
     const size_t size = needed > 2 * j->size ? needed : 2 * j->size;
     void *map = ftruncate(j->fd, (off_t)size) == 0
                     ? mremap(j->map, j->size, size, MREMAP_MAYMOVE)
@@ -254,12 +284,12 @@ static uint64_t allocate(struct fs_journal *j, size_t size)
         size_class++;
     }
     uint64_t offset = pop(&j->unused[size_class]);
-    const uint64_t end = head_of(j)->used + class_size(size_class);
-    if (offset == 0 && (end <= j->size || grow(j, end))) {
-        offset = head_of(j)->used;
+    const uint64_t end = extent_of(j)->end + class_size(size_class);
+    if (offset == 0 && make_room(j, end)) {
+        offset = extent_of(j)->end;
         *slot_at(j, offset) = (struct slot){.size_class = (uint8_t)size_class};
         keep_order();
-        head_of(j)->used = end;
+        extent_of(j)->end = end;
     }
     return offset;
 }
@@ -271,6 +301,7 @@ void fs_journal_put(struct fs_journal *j, enum fs_journal_kind kind,
         list_remove(&e->link);
     }
     if (e->offset != 0) {
+        j->live_bytes -= class_size(slot_at(j, e->offset)->size_class);
         end_record(j, e->offset);
     }
     *e = (struct fs_journal_entry){.offset = 0};
@@ -287,6 +318,8 @@ void fs_journal_put(struct fs_journal *j, enum fs_journal_kind kind,
     keep_order();
     s->end = 0;
     s->size = record.size;
+    s->entry = e;
+    j->live_bytes += class_size(s->size_class);
     s->sum = crc32c(0, record);
     s->kind = (uint8_t)kind;
     memcpy(s + 1, record.data, record.size);
@@ -299,6 +332,43 @@ void fs_journal_commit(struct fs_journal *j)
     keep_order();
     for (uint64_t offset; (offset = pop(&j->ending)) != 0;) {
         release(j, offset);
+    }
+}
+
+/* Copies the live slots to `start`, outside the current extent, and then
+ * switches to the copies with a single store. */
+static void move_slots(struct fs_journal *j, uint64_t start)
+{
+    struct head *h = head_of(j);
+    uint64_t to = start;
+    for (uint64_t at = extent_of(j)->start; at < extent_of(j)->end;
+         at += class_size(slot_at(j, at)->size_class)) {
+        const struct slot *s = slot_at(j, at);
+        if (is_live(j, s)) {
+            memcpy(slot_at(j, to), s, sizeof *s + s->size);
+            s->entry->offset = to;
+            to += class_size(s->size_class);
+        }
+    }
+    h->extents[(h->moves + 1) % 2] = (struct extent){start, to};
+    keep_order();
+    h->moves++;
+    keep_order();
+}
+
+void fs_journal_compact(struct fs_journal *j)
+{
+    const uint64_t end = extent_of(j)->end;
+    if (end <= 4 * j->live_bytes + SLACK_BYTES || !fs_journal_is_valid(j) ||
+        !make_room(j, end + j->live_bytes)) {
+        return;
+    }
+    /* A direct move to the front would overwrite committed records. */
+    move_slots(j, end);
+    move_slots(j, sizeof(struct head));
+    punch(j, extent_of(j)->end, j->size);
+    for (size_t i = 0; i < FS_JOURNAL_CLASSES; i++) {
+        buf_fini(&j->unused[i]);
     }
 }
 

@@ -25,6 +25,7 @@ enum fs_journal_kind {
     FS_JOURNAL_LISTING,
     FS_JOURNAL_LOCKS,
     FS_JOURNAL_OP,
+    FS_JOURNAL_CLOSE_NOTICE,
     FS_JOURNAL_KINDS
 };
 
@@ -37,6 +38,7 @@ struct fs_journal {
     int fd; /* the memfd, which the caller owns */
     uint8_t *map;
     size_t size;
+    uint64_t live_bytes; /* in the slots of this process's current records */
     struct buf unused[FS_JOURNAL_CLASSES]; /* offsets of slots, by size class */
     /* The offsets of the slots that the next commit frees. */
     struct buf ending;
@@ -68,6 +70,9 @@ uint32_t fs_journal_begin(struct fs_journal *j, bool keeps);
 void fs_journal_put(struct fs_journal *j, enum fs_journal_kind kind,
                     struct fs_journal_entry *e, struct bytes record);
 void fs_journal_commit(struct fs_journal *j);
+/* Frees the memory of the unused slots if they take most of the journal. Call
+ * it directly after a commit, and only if no earlier records were kept. */
+void fs_journal_compact(struct fs_journal *j);
 bool fs_journal_is_valid(const struct fs_journal *j);
 
 /* Marks the object's record as outdated, so that the next commit saves it

@@ -29,6 +29,7 @@ struct fs_close_notice {
     struct list link;     /* in fs->close_notices */
     struct fs_node *node; /* held */
     int64_t closed_at;    /* the file's revision then */
+    struct fs_journal_entry journal;
     unsigned lost_races;
     struct fs_timer due;
     struct fs_request request;
@@ -51,6 +52,7 @@ static void notice_free(struct fs *fs, struct fs_close_notice *notice)
         return;
     }
     list_remove(&notice->link);
+    fs_journal_forget(fs, &notice->journal);
     fs_timer_stop(fs, &notice->due);
     fs_node_drop(fs, notice->node);
     buf_fini(&notice->author);
@@ -214,11 +216,22 @@ void fs_close_notice_drop(struct fs_handle *h)
 
 void fs_close_notice_pass(struct fs_handle *h, struct fs_handle *to)
 {
-    if (h->notice != NULL && fs_handle_raises_close(to)) {
+    if (h->notice != NULL) {
         fs_close_notice_drop(to);
         to->notice = take(h);
         fs_handle_touch(to);
     }
+}
+
+/* Moves the handle's notice to the mount's list. */
+static struct fs_close_notice *enqueue(struct fs_handle *h)
+{
+    struct fs_close_notice *notice = take(h);
+    notice->node = fs_node_hold(h->node);
+    notice->closed_at = h->node->mod_revision;
+    list_push(&h->fs->close_notices, &notice->link);
+    fs_journal_touch(h->fs, FS_JOURNAL_CLOSE_NOTICE, &notice->journal);
+    return notice;
 }
 
 void fs_close_notice_send(struct fs_handle *h)
@@ -228,11 +241,14 @@ void fs_close_notice_send(struct fs_handle *h)
         h->notice = NULL;
         return;
     }
-    struct fs_close_notice *notice = take(h);
-    notice->node = fs_node_hold(h->node);
-    notice->closed_at = h->node->mod_revision;
-    list_push(&h->fs->close_notices, &notice->link);
-    start(h->fs, notice);
+    start(h->fs, enqueue(h));
+}
+
+void fs_close_notice_send_later(struct fs_handle *h)
+{
+    if (h->notice != NULL) {
+        fs_timer_set(h->fs, &enqueue(h)->due, h->fs->now_ns);
+    }
 }
 
 /* --- the mount --- */
@@ -265,7 +281,7 @@ void fs_close_notices_fini(struct fs *fs)
     }
 }
 
-/* --- reload --- */
+/* --- reload and recovery --- */
 
 /* The program's name is not handed over. */
 static struct fs_close_notice *notice_load(struct fs *fs, uint32_t uid)
@@ -286,26 +302,46 @@ void fs_close_notice_carry(struct fs_carry *c, struct fs_handle *h)
     }
 }
 
-void fs_close_notices_carry(struct fs_carry *c)
+void fs_close_notice_save(struct fs_carry *c, struct fs_journal_entry *e)
+{
+    struct fs_close_notice *notice =
+        container_of(e, struct fs_close_notice, journal);
+    CARRY(c, notice->uid);
+    CARRY(c, notice->closed_at);
+    fs_carry_held(c, &notice->node);
+}
+
+void fs_close_notice_load(struct fs_carry *c)
 {
     struct fs *fs = c->fs;
+    uint32_t uid = 0;
+    CARRY(c, uid);
+    struct fs_close_notice *notice = notice_load(fs, uid);
+    CARRY(c, notice->closed_at);
+    fs_carry_held(c, &notice->node);
+    c->from.failed |= notice->node == NULL;
+    list_push(&fs->close_notices, &notice->link);
+    fs_timer_set(fs, &notice->due, fs->now_ns);
+}
+
+void fs_close_notices_touch(struct fs *fs)
+{
+    list_each (at, &fs->close_notices) {
+        fs_journal_touch(
+            fs, FS_JOURNAL_CLOSE_NOTICE,
+            &container_of(at, struct fs_close_notice, link)->journal);
+    }
+}
+
+void fs_close_notices_carry(struct fs_carry *c)
+{
     if (!c->loads) {
-        list_each (at, &fs->close_notices) {
-            struct fs_close_notice *notice =
-                container_of(at, struct fs_close_notice, link);
-            CARRY(c, notice->uid);
-            CARRY(c, notice->closed_at);
-            fs_carry_held(c, &notice->node);
+        list_each (at, &c->fs->close_notices) {
+            fs_close_notice_save(
+                c, &container_of(at, struct fs_close_notice, link)->journal);
         }
     }
     while (c->loads && reader_ok(&c->from) && c->from.left.size > 0) {
-        uint32_t uid = 0;
-        CARRY(c, uid);
-        struct fs_close_notice *notice = notice_load(fs, uid);
-        CARRY(c, notice->closed_at);
-        fs_carry_held(c, &notice->node);
-        c->from.failed |= notice->node == NULL;
-        list_push(&fs->close_notices, &notice->link);
-        fs_timer_set(fs, &notice->due, fs->now_ns);
+        fs_close_notice_load(c);
     }
 }

@@ -18,13 +18,15 @@ bool fs_close_is_replicated(const struct fs *fs, const struct fs_node *n);
  * reported. Does nothing unless the handle is a descriptor for writing. */
 void fs_close_notice_prepare(struct fs_handle *h, uint32_t uid,
                              struct bytes author);
-/* These three do nothing if the handle has no notice. */
+/* These four do nothing if the handle has no notice. */
 void fs_close_notice_drop(struct fs_handle *h);
 /* `to` reports both closes as one. */
 void fs_close_notice_pass(struct fs_handle *h, struct fs_handle *to);
 /* The inode's `closing` counts the notice while it is in flight. A notice that
  * cannot be committed now is retried in the background. */
 void fs_close_notice_send(struct fs_handle *h);
+/* Sends the notice once the mount is serving. */
+void fs_close_notice_send_later(struct fs_handle *h);
 
 /* Whether none is in flight. */
 bool fs_close_notices_are_idle(const struct fs *fs);
@@ -36,5 +38,10 @@ void fs_close_notices_fini(struct fs *fs);
  * latter come last, and take no bytes if there are none. */
 void fs_close_notice_carry(struct fs_carry *c, struct fs_handle *h);
 void fs_close_notices_carry(struct fs_carry *c);
+/* For a crash: the journal has a record of each notice from the close until the
+ * notice is committed. */
+void fs_close_notice_save(struct fs_carry *c, struct fs_journal_entry *e);
+void fs_close_notice_load(struct fs_carry *c);
+void fs_close_notices_touch(struct fs *fs);
 
 #endif

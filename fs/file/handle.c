@@ -48,6 +48,7 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
 {
     struct fs_handle *h = fs_handle_inner(c->fs, n);
     h->number = fs_opened_add(c->fs, h);
+    h->state = FS_HANDLE_FRESH;
     h->flags = c->flags;
     h->opener = c->who;
     h->opener.req = NULL;
@@ -351,13 +352,30 @@ void fs_reply_create(struct fs_call *c, struct fs_handle *h)
     fs_call_replied(c);
 }
 
-/* Another open handle that will publish what this one shows; or NULL. */
-static struct fs_handle *heir_of(const struct fs_handle *h)
+/* A read-only open can create or truncate a file. Its close raises no
+ * CLOSE_WRITE, so it cannot stand in for a writer's close. */
+struct fs_handle *fs_handle_co_writer(const struct fs_handle *h)
 {
     list_each (at, &h->writing->views) {
         struct fs_handle *other = container_of(at, struct fs_handle, shown);
-        if (!fs_handle_is_released(other) &&
-            (other->shows == FS_SHOWS_EDITED || h->shows != FS_SHOWS_EDITED)) {
+        if (other != h && other->shows == FS_SHOWS_EDITED &&
+            !fs_handle_is_released(other) &&
+            (fs_handle_raises_close(other) || !fs_handle_raises_close(h))) {
+            return other;
+        }
+    }
+    return NULL;
+}
+
+/* Another open handle that will publish what this one shows; or NULL. */
+static struct fs_handle *heir_of(const struct fs_handle *h)
+{
+    if (h->shows == FS_SHOWS_EDITED) {
+        return fs_handle_co_writer(h);
+    }
+    list_each (at, &h->writing->views) {
+        struct fs_handle *other = container_of(at, struct fs_handle, shown);
+        if (!fs_handle_is_released(other)) {
             return other;
         }
     }
@@ -490,13 +508,14 @@ void fs_handles_carry(struct fs_carry *c)
 /* The value is left in the store, as that of an appender is (append_only.c). */
 void fs_handle_save(struct fs_carry *c, const struct fs_handle *h)
 {
-    if (h->number == 0 || fs_handle_is_released(h)) {
+    if (h->number == 0 || (fs_handle_is_released(h) && h->notice == NULL)) {
         return;
     }
     const struct fs_node *n = h->node;
     const struct bytes value = payload_bytes(h->pinned);
     struct fs_handle saved = *h;
     saved.pinned = NULL;
+    saved.number = fs_handle_is_released(h) ? 0 : h->number;
     if (h->shows == FS_SHOWS_EDITED || n->state == FS_NODE_NEW) {
         saved.untold = FS_HANDLE_LOST;
     }
@@ -517,9 +536,14 @@ void fs_handle_load(struct fs_carry *c)
     }
     struct fs_handle *h = fs_handle_inner(c->fs, n);
     CARRY(c, h->number);
+    carry_handle(c, h);
+    if (h->number == 0) { /* it was released, and only its notice remains */
+        fs_close_notice_send_later(h);
+        fs_handle_free(h);
+        return;
+    }
     fs_opened_put(c->fs, h->number, h);
     list_push(&n->handles, &h->node_link);
-    carry_handle(c, h);
     if (n->local != NULL && h->pinned_revision == n->mod_revision) {
         fs_handle_pin(h, &n->local->item);
     }

@@ -107,10 +107,10 @@ struct fs_writing {
     enum { FS_WROTE_NOTHING, FS_WROTE_LINES, FS_WROTE_PIECES } wrote;
 };
 
-/* OPEN <-> KILLED at each close of a descriptor, and from either to RELEASED.
- */
+/* Each close of a descriptor leads to OPEN or KILLED. RELEASED is final. */
 enum fs_handle_state {
     FS_HANDLE_OPEN,
+    FS_HANDLE_FRESH,   /* no descriptor was closed, so the opener has one */
     FS_HANDLE_KILLED,  /* the last process that closed it died of a signal */
     FS_HANDLE_RELEASED /* the kernel has closed it; a publication holds it */
 };
@@ -214,6 +214,9 @@ void fs_handle_release(struct fs_handle *h);
  * would have changed does not happen. */
 void fs_reply_open(struct fs_call *c, struct fs_handle *h);
 void fs_reply_create(struct fs_call *c, struct fs_handle *h);
+/* Returns another open handle that has edited the same write buffer, and whose
+ * close can publish it in place of this handle's close; or NULL. */
+struct fs_handle *fs_handle_co_writer(const struct fs_handle *h);
 /* At the end: nothing goes out. */
 void fs_handle_free(struct fs_handle *h);
 
@@ -275,7 +278,12 @@ bool fs_handle_is_used_by(const struct fs_handle *h, uint32_t thread);
 bool fs_handle_may_be_held_by(const struct fs_handle *h, uint32_t thread);
 /* Whether anybody but the closing thread has the description still
  * (fs/file/last_close.c). */
-enum fs_held { FS_HELD_NOT, FS_HELD, FS_HELD_UNKNOWN };
+enum fs_held {
+    FS_HELD_NOT,
+    FS_HELD,
+    FS_HELD_UNKNOWN,  /* the search could not be completed */
+    FS_HELD_AMBIGUOUS /* descriptors remain, but may be another handle's */
+};
 enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread);
 /* Whether the file is being executed, and the kernel may not yet have denied
  * write access to it, or the program has run for less than `run_ns`. */

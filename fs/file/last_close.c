@@ -10,7 +10,9 @@
  *
  * Descriptions of one file are distinguished by their access mode and offset,
  * which copies share. (kcmp(2) would be exact, but it waits for a process that
- * is in execve(), which may be closing this very file.)
+ * is in execve(), which may be closing this very file.) Two descriptions can
+ * look alike, so a close is certainly the last only if every remaining
+ * descriptor must belong to another handle.
  *
  * The search runs on the event loop, so it has a budget. If that runs out, or a
  * process is hidden, the result is FS_HELD_UNKNOWN, never FS_HELD_NOT. */
@@ -34,6 +36,7 @@ struct search {
     size_t groups_count;
     struct fs_descriptor found[DESCRIPTORS_MAX];
     size_t found_count;
+    size_t descriptors; /* including those that look alike */
     /* Thread IDs up to this one have been checked. It is 0 if the newest ID is
      * unknown. */
     uint32_t newest;
@@ -68,8 +71,10 @@ static void add_descriptor(struct search *s, const struct fs_descriptor *d)
     if ((d->flags & O_ACCMODE) != (s->of->flags & O_ACCMODE)) {
         return;
     }
+    s->descriptors++;
     for (size_t i = 0; i < s->found_count; i++) {
-        if (s->found[i].offset == d->offset && s->found[i].flags == d->flags) {
+        if (s->found[i].offset == d->offset &&
+            ((s->found[i].flags ^ d->flags) & ~O_CLOEXEC) == 0) {
             return;
         }
     }
@@ -96,23 +101,26 @@ static void scan_descriptors(struct search *s, uint32_t group, uint32_t waits)
     }
 }
 
-/* Counts s->of, and the file's other handles that have the same access mode and
- * are used by a process in s->groups. */
-static size_t count_handles(const struct search *s)
+/* How many of the file's other handles with the same access mode may have a
+ * descriptor in the searched processes, and how many must have one. */
+struct others {
+    size_t possible, certain;
+};
+
+static struct others count_others(const struct search *s)
 {
-    size_t count = 0;
+    struct others count = {0};
     list_each (at, &s->of->node->handles) {
         const struct fs_handle *h =
             container_of(at, struct fs_handle, node_link);
-        if (h == s->of) {
-            count++;
-        } else if (!fs_handle_is_released(h) &&
-                   (h->flags & O_ACCMODE) == (s->of->flags & O_ACCMODE)) {
+        if (h != s->of && !fs_handle_is_released(h) &&
+            (h->flags & O_ACCMODE) == (s->of->flags & O_ACCMODE)) {
             bool theirs = false;
             for (size_t i = 0; i < h->users_count; i++) {
                 theirs = theirs || has(s, h->users[i]);
             }
-            count += theirs ? 1 : 0;
+            count.possible += theirs;
+            count.certain += theirs && h->state == FS_HANDLE_FRESH;
         }
     }
     return count;
@@ -240,7 +248,7 @@ enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
     add_ancestors(&s, closer);
     for (size_t i = 0; i < s.groups_count && !s.incomplete; i++) {
         scan_descriptors(&s, s.groups[i], s.groups[i] == closer ? thread : 0);
-        if (s.found_count > 0 && s.found_count >= count_handles(&s)) {
+        if (s.found_count > 0 && s.found_count > count_others(&s).possible) {
             return FS_HELD;
         }
         if (!s.incomplete && !add_forked(&s, s.groups[i], thread != closer)) {
@@ -250,5 +258,7 @@ enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
     if (s.incomplete) {
         return FS_HELD_UNKNOWN;
     }
-    return held_by_orphan(&s);
+    return s.descriptors > 0 && s.descriptors > count_others(&s).certain
+               ? FS_HELD_AMBIGUOUS
+               : held_by_orphan(&s);
 }

@@ -26,15 +26,7 @@ static void published(struct fs_call *c)
  * one value, unless it only grows. */
 static bool is_shared(const struct fs_writing *w, const struct fs_handle *h)
 {
-    list_each (at, &w->views) {
-        const struct fs_handle *other =
-            container_of(at, struct fs_handle, shown);
-        if (other != h && other->shows == FS_SHOWS_EDITED &&
-            !fs_handle_is_released(other)) {
-            return w->edits != FS_EDITS_GROW;
-        }
-    }
-    return false;
+    return w->edits != FS_EDITS_GROW && fs_handle_co_writer(h) != NULL;
 }
 
 /* True: the call has reported an earlier failure, or waits. */
@@ -134,7 +126,9 @@ static void flush_step(struct fs_call *c)
     /* Whole lines that are appended spoil nothing, and are due soon anyway. */
     const bool logs = held == FS_HELD_UNKNOWN && w->edits == FS_EDITS_GROW &&
                       w->wrote == FS_WROTE_LINES;
-    if (held != FS_HELD_NOT && !logs) {
+    /* An ambiguous close publishes, because it may be the last. Its CLOSE_WRITE
+     * waits for RELEASE, because it may not be. */
+    if (held != FS_HELD_NOT && held != FS_HELD_AMBIGUOUS && !logs) {
         leave_to_release(c, may_spoil);
         return;
     }
@@ -157,6 +151,7 @@ static void flush(fuse_req_t req, struct fs_handle *h)
 {
     struct fs_call *c = fs_call_begin(h->fs, req, FS_CALL_CLOSES);
     c->handle = h; /* a close is never refused */
+    h->state = h->state == FS_HANDLE_FRESH ? FS_HANDLE_OPEN : h->state;
     if (may_have_company(c)) {
         fs_call_wait(c, c->fs->closes, flush_step);
     } else {

@@ -393,6 +393,10 @@ class Episode:
                 other.edited &= other.mount != c.mount
         if c.operation == "close":
             del self.descriptors[d.slot]
+            if self.watched and d.writable and inode.path and any(
+                    o is not d and o.writable and o.mount == c.mount for o in opened):
+                # The close notice may follow the close. The stat waits for it, so that no rename comes first.
+                os.path.lexists(self.sides[c.mount].path(inode.path))
             if inode.path is None:
                 self.model.scan()
 

@@ -87,6 +87,9 @@ class Manager:
             os.close(item[1])
             self.stored.remove(item)
 
+    def memory(self, suffix):
+        return sum(os.fstat(fd).st_blocks * 512 for name, fd in self.stored if name.endswith(suffix))
+
     def overwrite(self, suffix, offset, data):
         for name, fd in self.stored:
             if name.endswith(suffix):

@@ -180,3 +180,26 @@ TEST(close_notice, is_left_out_when_the_close_publishes)
     EXPECT(is_closed("/k"));
     rig_end(&r);
 }
+
+/* The process keeps one descriptor. It must be the second handle's, unless a
+ * descriptor of that handle was closed too. */
+TEST(close_notice, waits_for_release_if_a_descriptor_may_remain)
+{
+    for (int is_ambiguous = 0; is_ambiguous < 2; is_ambiguous++) {
+        uint64_t second;
+        begin();
+        EXPECT_INT(rig_open(&r, node, O_WRONLY, &second), 0);
+        if (is_ambiguous) {
+            EXPECT_INT(rig_flush(&r, node, second), 0);
+        }
+        rig_processes[0] =
+            (struct rig_process){.group = PID_A, .holds = 1, .flags = O_WRONLY};
+        EXPECT_INT(rig_write(&r, node, handle, 3, "er", 0), 0);
+        EXPECT_INT(rig_flush(&r, node, handle), 0);
+        EXPECT_TEXT(rig_value(&r, "/k"), "newer");
+        EXPECT_INT(is_closed("/k"), !is_ambiguous);
+        EXPECT_INT(rig_release(&r, node, handle), 0);
+        EXPECT(is_closed("/k"));
+        rig_end(&r);
+    }
+}

@@ -266,6 +266,42 @@ def local_names_of_plain_keys_survive_a_crash(base):
         expect_equal([read(root + "/d/f"), errno_of(read, root + "/d/.f.swp")], [b"swap", "ENOENT"])
 
 
+@test(limit=120)
+def the_journal_frees_the_memory_of_removed_files(base):
+    with member_service(base, "keys=plain") as (service, _):
+        root = service.node.mounts[0]
+        kept = {}
+        for size in (30_000, 100_000, 400_000):
+            names = ["%s/.%d-%d.swp" % (root, size, n) for n in range(3_000_000 // size)]
+            for name in names:
+                put(name, bytes(size))
+            kept["%s/.%d.swp" % (root, size)] = os.urandom(2000)
+            for name, value in kept.items():
+                put(name, value)
+            for name in names:
+                os.unlink(name)
+        used = service.ask("memory", "journal")
+        expect(used < 1_500_000, "the journal takes %d bytes" % used)
+        service.restart(SIGKILL)
+        expect_equal({e.path: read(e.path) for e in os.scandir(root)}, kept)
+
+
+@test(limit=120)
+def a_close_without_the_cluster_is_reported_after_a_crash(base):
+    with remote_service(base, "timeout=1s") as (service, other), other() as observer:
+        watcher = watch(observer.root)
+        fd = cluster.retry(os.open, service.node.root + "/f", os.O_WRONLY | os.O_CREAT)
+        cluster.retry(os.write, fd, b"value")
+        cluster.retry(os.fsync, fd)
+        expect_events(watcher, "other: CREATE f")
+        service.server.stop()
+        os.close(fd)
+        for _ in range(1 + tap.SOAK):
+            service.restart(SIGKILL)
+        service.server.start()
+        expect_events(watcher, "other: CLOSE_WRITE f")
+
+
 # --- changes during the outage ---
 
 def miss_changes(service, other, number, has_events=True):
