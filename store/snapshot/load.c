@@ -187,8 +187,8 @@ static enum status check(const struct store_load *l,
         return refuse(v, "a key's revisions and version are inconsistent",
                       reterr);
     }
-    /* No flush happens within a revision, so a duplicate would be in the active
-     * memtable. */
+    /* Check whether this revision has already changed the key. No flush happens
+     * within a revision, so only the active memtable needs a look-up. */
     k = memtable_find(l->s->active, v->key);
     return k != NULL && k->newest->v.mod_revision == v->mod_revision
                ? refuse(v, "a key changes twice", reterr)
@@ -428,7 +428,7 @@ enum status store_load_group(struct store_load *l, struct bytes name,
     return flush_when_full(s, reterr);
 }
 
-/* --- the end --- */
+/* --- finishing the load --- */
 
 enum status store_load_end(struct store_load *l,
                            const struct store_load_end *end,

@@ -27,7 +27,8 @@
 #include "lib/base/log.h"
 
 #define INTERVAL_S 5
-/* How long calls may wait: normally, and once the guard is being stopped. */
+/* How long system calls may wait on a mount that no process serves: normally,
+ * and once the guard is being stopped. */
 #define TIMEOUT_S          60
 #define STOPPING_TIMEOUT_S 5
 
@@ -37,11 +38,12 @@ enum guard_state { GUARD_RUNNING, GUARD_SHUTDOWN, GUARD_STOPPED };
 
 struct probe {
     const char *path;
-    int fd;    /* of the mount */
-    pid_t pid; /* of the child that calls statfs(); 0 once it has exited */
+    int fd;    /* an O_PATH descriptor of the mount */
+    pid_t pid; /* the child that calls statfs(); 0 once it has exited */
 };
 
-/* These signals are blocked, and taken with sigtimedwait(). */
+/* Returns the signals that the guard blocks, and receives with
+ * sigtimedwait(). */
 static sigset_t signals(void)
 {
     sigset_t set;
@@ -65,8 +67,9 @@ static bool sleep_s(int seconds, enum guard_state *state)
     return signal < 0;
 }
 
-/* The child exits with status 1 if the mount is dead.  ECONNABORTED only means
- * that the process which had read the request has died. */
+/* Forks a child that calls fstatfs() on the mount, and exits with status 1 if
+ * the mount is dead. The child retries after ECONNABORTED, which only means
+ * that the server process died after reading this request. */
 static pid_t start_probe(int fd)
 {
     const pid_t pid = fork();
@@ -90,13 +93,14 @@ static bool unmount(const struct probe *p)
     if (umount2(link, MNT_FORCE | MNT_DETACH) == 0) {
         return true;
     }
-    if (errno != EINVAL) { /* else it was unmounted meanwhile */
+    /* EINVAL means that the mount was unmounted meanwhile. */
+    if (errno != EINVAL) {
         log_error("cannot unmount '%s': %s", p->path, strerror(errno));
     }
     return false;
 }
 
-/* Returns true while the child is still waiting. */
+/* Returns true while the probe's child is still blocked in statfs(). */
 static bool follow_probe(struct probe *p, const char *unit, int waited_s,
                          int timeout_s)
 {
@@ -140,7 +144,7 @@ static void check(const struct machine *m, const char *unit,
         if (pid > 0) {
             probes[count++] = (struct probe){path, fd, pid};
         } else if (fd >= 0) {
-            (void)close(fd); /* the next check retries */
+            (void)close(fd); /* fork() failed; the next check retries */
         }
         at += strlen(path) + 1;
     }
@@ -182,8 +186,9 @@ void guard_remove(const struct machine *m, const char *unit)
     mount_points_set(m, unit, NULL, 0);
 }
 
-/* Both services take their mount points from KEELFS_MOUNT, and a member also
- * from its configuration file.  The service itself reports invalid settings. */
+/* The services of a member and of a remote mount both take their mount points
+ * from KEELFS_MOUNT, and a member also from its configuration file. The service
+ * itself reports invalid settings. */
 static void prepare(const struct machine *m, const char *unit)
 {
     const char *file = getenv("ETCD_CONFIG_FILE");
