@@ -176,6 +176,9 @@ struct admin_backups {
     /* Borrowed; NULL unless `scheduled`. `error` is "" unless the last attempt
      * failed. */
     const char *dir, *error;
+    /* Borrowed too: a shell pattern for backups in `dir` that another cluster
+     * saved, or "" if there are none. */
+    const char *foreign;
     bool shares_disk; /* `dir` is on the filesystem of the store or the WAL */
     enum admin_backup_ca ca; /* set even if no backups are scheduled */
 };
