@@ -308,6 +308,11 @@ static void print_lines(char sign, struct bytes value, size_t from, size_t to)
     }
 }
 
+static bool is_line_start(struct bytes value, size_t at)
+{
+    return at == 0 || value.data[at - 1] == '\n';
+}
+
 void print_changed_lines(struct bytes from, struct bytes to)
 {
     const size_t least = from.size < to.size ? from.size : to.size;
@@ -319,6 +324,11 @@ void print_changed_lines(struct bytes from, struct bytes to)
            from.data[from.size - 1 - tail] == to.data[to.size - 1 - tail];
          tail++) {
         end = from.data[from.size - 1 - tail] == '\n' ? tail : end;
+    }
+    /* The common end may also begin exactly at the start of a line. */
+    if (is_line_start(from, from.size - tail) &&
+        is_line_start(to, to.size - tail)) {
+        end = tail;
     }
     print_lines('-', from, begin, from.size - end);
     print_lines('+', to, begin, to.size - end);

@@ -14,6 +14,13 @@
 #include "cmd/ctl/session.h"
 #include "lib/kv/author.h"
 
+#define RUN_MAX 64 /* keys whose values `diff` reads with one request */
+/* The default time limit for each request of `diff`, which may read very large
+ * values. */
+#define DIFF_TIMEOUT_MS 120000
+
+static const ProtobufCBinaryData no_end = {0, NULL};
+
 const struct ctl_flag ctl_log_flags[] = {
     {"prefix", 0, CTL_BOOL, "false",
      "Show the changes to all keys that start with KEY"},
@@ -40,17 +47,6 @@ static void warn_if_unknown(const struct selection *s)
     if (why != NULL) {
         (void)fprintf(stderr, "%s\n", why);
     }
-}
-
-static Etcdserverpb__RangeResponse *
-range(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t revision)
-{
-    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    request.key = key;
-    request.range_end = end;
-    request.revision = revision;
-    return session_request("/etcdserverpb.KV/Range", &request.base,
-                           &etcdserverpb__range_response__descriptor);
 }
 
 /* --- log --- */
@@ -147,6 +143,12 @@ static int64_t since_ns(const struct args *a)
     return ms < now_ms ? (now_ms - ms) * 1000000 : 0;
 }
 
+static int64_t last_revision(const struct history *h)
+{
+    return h->count > 0 ? h->changes[h->count - 1].event->kv->mod_revision
+                        : INT64_MIN;
+}
+
 int ctl_log(const struct args *a)
 {
     struct history h = {.authors = args_bool(a, "authors"),
@@ -169,13 +171,21 @@ int ctl_log(const struct args *a)
                         &etcdserverpb__range_response__descriptor);
     const int64_t now = session_revision(response->header);
     h.no_values = !args_bool(a, "values") && print_form(a) != FORM_JSON;
+    struct history of_file = h;
+    ProtobufCBinaryData file_key;
     history_read(s.from, s.end, now, &h);
-    if (h.count == 0) {
+    if (selection_file_key(&s, &file_key)) {
+        history_read(file_key, no_end, now, &of_file);
+    }
+    const size_t count = h.count + of_file.count;
+    if (count == 0) {
         warn_if_unknown(&s);
     }
     const size_t limit = (size_t)args_int(a, "limit");
-    for (size_t i = 0; i < h.count && (limit == 0 || i < limit); i++) {
-        print_event(a, &h.changes[h.count - 1 - i]);
+    for (size_t i = 0; i < count && (limit == 0 || i < limit); i++) {
+        struct history *next =
+            last_revision(&h) >= last_revision(&of_file) ? &h : &of_file;
+        print_event(a, &next->changes[--next->count]);
     }
     if (h.from != 0 && print_form(a) == FORM_SIMPLE) {
         (void)fflush(stdout);
@@ -222,6 +232,110 @@ static void print_change(const struct args *a, const Mvccpb__KeyValue *old,
                         (struct bytes){to.data, to.len});
 }
 
+/* A range of keys at two revisions, and a position in each list. */
+struct comparison {
+    int64_t from, to;
+    Etcdserverpb__RangeResponse *old, *new;
+    size_t old_at, new_at;
+};
+
+/* A key at both revisions. It is NULL where the key does not exist. */
+struct pair {
+    const Mvccpb__KeyValue *old, *new;
+};
+
+/* Reads the range at c->from and c->to. A revision of 0 is replaced with the
+ * current one, so that later reads see the same state. */
+static void comparison_read(struct comparison *c, ProtobufCBinaryData key,
+                            ProtobufCBinaryData end, bool keys_only)
+{
+    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
+    request.key = key;
+    request.range_end = end;
+    request.keys_only = keys_only;
+    request.revision = c->from;
+    c->old = session_request("/etcdserverpb.KV/Range", &request.base,
+                             &etcdserverpb__range_response__descriptor);
+    c->from = c->from != 0 ? c->from : session_revision(c->old->header);
+    request.revision = c->to;
+    c->new = session_request("/etcdserverpb.KV/Range", &request.base,
+                             &etcdserverpb__range_response__descriptor);
+    c->to = c->to != 0 ? c->to : session_revision(c->new->header);
+    c->old_at = c->new_at = 0;
+}
+
+static void comparison_fini(struct comparison *c)
+{
+    protobuf_c_message_free_unpacked(&c->old->base, NULL);
+    protobuf_c_message_free_unpacked(&c->new->base, NULL);
+}
+
+/* Returns false after the last key. */
+static bool comparison_next(struct comparison *c, struct pair *ret)
+{
+    const Mvccpb__KeyValue *old =
+        c->old_at < c->old->n_kvs ? c->old->kvs[c->old_at] : NULL;
+    const Mvccpb__KeyValue *new =
+        c->new_at < c->new->n_kvs ? c->new->kvs[c->new_at] : NULL;
+    const int order = old != NULL && new != NULL ? compare_keys(old, new) : 0;
+    *ret = (struct pair){order <= 0 ? old : NULL, order >= 0 ? new : NULL};
+    c->old_at += ret->old != NULL;
+    c->new_at += ret->new != NULL;
+    return ret->old != NULL || ret->new != NULL;
+}
+
+static bool is_changed(struct pair p)
+{
+    return p.old == NULL || p.new == NULL ||
+           p.old->mod_revision != p.new->mod_revision;
+}
+
+static ProtobufCBinaryData key_of(struct pair p)
+{
+    return (p.new != NULL ? p.new : p.old)->key;
+}
+
+/* Reads and prints the values of `first` and of the changed keys that directly
+ * follow it in `keys`. */
+static void print_run(const struct args *a, struct comparison *keys,
+                      struct pair first)
+{
+    struct comparison values = {.from = keys->from, .to = keys->to};
+    ProtobufCBinaryData last = key_of(first);
+    struct buf end = {0};
+    struct pair p;
+    for (int n = 1; n < RUN_MAX && comparison_next(keys, &p) && is_changed(p);
+         n++) {
+        last = key_of(p);
+    }
+    buf_append(&end, (struct bytes){last.data, last.len});
+    buf_append_byte(&end, 0);
+    comparison_read(&values, key_of(first),
+                    (ProtobufCBinaryData){end.size, end.data}, false);
+    while (comparison_next(&values, &p)) {
+        print_change(a, p.old, p.new);
+    }
+    comparison_fini(&values);
+    buf_fini(&end);
+}
+
+/* Prints the changes in a range. Returns the number of keys in both lists. */
+static size_t print_changes(const struct args *a, struct comparison *c,
+                            ProtobufCBinaryData key, ProtobufCBinaryData end)
+{
+    struct pair p;
+    comparison_read(c, key, end, true);
+    while (comparison_next(c, &p)) {
+        if (is_changed(p) && args_bool(a, "name-only")) {
+            print_change(a, p.old, p.new);
+        } else if (is_changed(p)) {
+            print_run(a, c, p);
+        }
+    }
+    comparison_fini(c);
+    return c->old_at + c->new_at;
+}
+
 static int64_t revision_of(const char *word)
 {
     char why[256];
@@ -241,30 +355,22 @@ int ctl_diff(const struct args *a)
     const int64_t from = revision_of(a->words[0]);
     const int64_t to = two ? revision_of(a->words[1]) : 0;
     session_begin(a);
-    const struct selection s = selection_of(
-        a->words[a->words_count - 1],
-        &(struct selection_options){
-            .of_key = SELECT_PREFIX, .of_file = SELECT_KEY, .revision = from});
-    const Etcdserverpb__RangeResponse *old = range(s.from, s.end, from);
-    const Etcdserverpb__RangeResponse *new = range(s.from, s.end, to);
-    if (old->n_kvs == 0 && new->n_kvs == 0) {
-        warn_if_unknown(&s);
+    const struct selection s =
+        selection_of(a->words[a->words_count - 1],
+                     &(struct selection_options){.of_key = SELECT_PREFIX,
+                                                 .of_file = SELECT_KEY,
+                                                 .revision = from,
+                                                 .other_revision = to});
+    struct comparison c = {.from = from, .to = to};
+    ProtobufCBinaryData file_key;
+    size_t count = 0;
+    session_default_timeout(DIFF_TIMEOUT_MS);
+    if (selection_file_key(&s, &file_key)) {
+        count += print_changes(a, &c, file_key, no_end);
     }
-    size_t i = 0, j = 0;
-    while (i < old->n_kvs || j < new->n_kvs) {
-        const int order = i == old->n_kvs ? 1
-                          : j == new->n_kvs
-                              ? -1
-                              : compare_keys(old->kvs[i], new->kvs[j]);
-        if (order < 0) {
-            print_change(a, old->kvs[i], NULL);
-        } else if (order > 0) {
-            print_change(a, NULL, new->kvs[j]);
-        } else if (old->kvs[i]->mod_revision != new->kvs[j]->mod_revision) {
-            print_change(a, old->kvs[i], new->kvs[j]);
-        }
-        i += order <= 0;
-        j += order >= 0;
+    count += print_changes(a, &c, s.from, s.end);
+    if (count == 0) {
+        warn_if_unknown(&s);
     }
     return 0;
 }

@@ -13,8 +13,30 @@
 
 #define LINKS_MAX 40 /* symbolic links in a row, as in the kernel */
 
+/* Replaces the symbolic link that the first `size` bytes of `path` name with
+ * its target. Returns false if they name no link, or if the result is too long.
+ */
+static bool expand_link(char path[PATH_MAX], size_t size)
+{
+    char link[PATH_MAX], target[PATH_MAX], joined[PATH_MAX];
+    (void)snprintf(link, sizeof link, "%.*s", (int)size, path);
+    const ssize_t target_size = readlink(link, target, sizeof target - 1);
+    if (target_size <= 0) {
+        return false;
+    }
+    target[target_size] = '\0';
+    const int kept =
+        target[0] == '/' ? 0 : (int)(strrchr(link, '/') + 1 - link);
+    if (snprintf(joined, sizeof joined, "%.*s%s%s", kept, link, target,
+                 path + size) >= PATH_MAX) {
+        return false;
+    }
+    memcpy(path, joined, strlen(joined) + 1);
+    return true;
+}
+
 /* Like realpath(), but does not resolve the last component, or directories that
- * no longer exist. */
+ * no longer exist. `ret` may be `path`. */
 static bool make_absolute(const char *path, char ret[PATH_MAX])
 {
     char head[PATH_MAX], real[PATH_MAX];
@@ -26,6 +48,7 @@ static bool make_absolute(const char *path, char ret[PATH_MAX])
     if (strcmp(last, ".") == 0 || strcmp(last, "..") == 0) {
         return realpath(head, ret) != NULL;
     }
+    int links = 0;
     for (size_t size = (size_t)(last - head); size > 0; size--) {
         if (head[size - 1] != '/') {
             continue;
@@ -37,6 +60,11 @@ static bool make_absolute(const char *path, char ret[PATH_MAX])
         if (exists) {
             return snprintf(ret, PATH_MAX, "%s/%s", real[1] == '\0' ? "" : real,
                             head + size) < PATH_MAX;
+        }
+        /* A link to a deleted directory still says where that directory was. */
+        if (links < LINKS_MAX && expand_link(head, size - 1)) {
+            links++;
+            size = strlen(head) + 1; /* start over from the end */
         }
     }
     return false;
@@ -65,22 +93,6 @@ static bool find_mount_point(const char *path, char ret[PATH_MAX])
     }
     (void)endmntent(table);
     return is_keelfs;
-}
-
-/* Replaces the absolute path of a symbolic link with that of its target. */
-static bool follow_link(char path[PATH_MAX])
-{
-    char target[PATH_MAX], joined[PATH_MAX];
-    const ssize_t size = readlink(path, target, sizeof target - 1);
-    if (size <= 0) {
-        return false;
-    }
-    target[size] = '\0';
-    const int kept =
-        target[0] == '/' ? 0 : (int)(strrchr(path, '/') + 1 - path);
-    return snprintf(joined, sizeof joined, "%.*s%s", kept, path, target) <
-               PATH_MAX &&
-           make_absolute(joined, path);
 }
 
 static bool read_attribute(const char *path, const char *name, struct buf *to)
@@ -137,7 +149,8 @@ bool mount_path_find(const char *path, struct mount_path *ret)
         return false;
     }
     for (int i = 0; !find_mount_point(absolute, ret->mount_point); i++) {
-        if (i == LINKS_MAX || !follow_link(absolute)) {
+        if (i == LINKS_MAX || !expand_link(absolute, strlen(absolute)) ||
+            !make_absolute(absolute, absolute)) {
             return false;
         }
     }

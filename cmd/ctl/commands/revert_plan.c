@@ -384,6 +384,21 @@ static bool is_restored(const struct revert_entry *e)
            e->action != REVERT_DELETE;
 }
 
+/* A key that is restored never gets its old lease back. */
+static void warn_of_leases(struct revert_plan *plan)
+{
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct revert_entry *e = &plan->entries[i];
+        if (is_restored(e) && e->now.kv == NULL && e->old.kv->lease != 0) {
+            buf_printf(
+                &plan->warnings,
+                "Warning: %.*s was restored without its lease, and will not "
+                "expire: delete it if it is a lock or a registration\n",
+                (int)e->key.size, (const char *)e->key.data);
+        }
+    }
+}
+
 void revert_plan_make(struct revert_plan *plan)
 {
     const struct selection *s = &plan->selection;
@@ -412,6 +427,7 @@ void revert_plan_make(struct revert_plan *plan)
                  "owners, so the deleted files that were restored have the "
                  "mount's default permissions and owner\n");
     }
+    warn_of_leases(plan);
     qsort(plan->entries, plan->count, sizeof *plan->entries, compare_entries);
     for (size_t i = 0; i < plan->count; i++) {
         if (is_restored(&plan->entries[i])) {

@@ -94,10 +94,23 @@ struct selection selection_of(const char *argument,
     if (p.may_be_directory &&
         (p.is_directory || !p.may_be_file ||
          (options->revision > 0 && exists(&directory, options->revision)) ||
+         (options->other_revision > 0 &&
+          exists(&directory, options->other_revision)) ||
          (!is_known(&file) && is_known(&directory)))) {
         return directory;
     }
     return select_keys(argument, file.key, options->of_file);
+}
+
+bool selection_file_key(const struct selection *s, ProtobufCBinaryData *ret)
+{
+    if (s->kind != SELECT_DIRECTORY) {
+        return false;
+    }
+    const struct selection file = select_keys(
+        s->argument, (struct bytes){s->key.data, s->key.size - 1}, SELECT_KEY);
+    *ret = file.from;
+    return read_first(&file, 0) != NULL;
 }
 
 const char *selection_why_unknown(const struct selection *s)

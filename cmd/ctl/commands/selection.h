@@ -29,15 +29,20 @@ struct selection_options {
     enum selection_kind of_key;
     /* Likewise for an argument that is the path of a file. */
     enum selection_kind of_file;
-    /* If not 0, a path that was a directory at this revision selects that
-     * directory. */
-    int64_t revision;
+    /* A path that was a directory at either revision selects that directory.
+     * A revision of 0 is ignored. */
+    int64_t revision, other_revision;
 };
 
 /* Resolves the argument. Call session_begin() first. Ends the process if the
  * argument is a path on a mount of another cluster. */
 struct selection selection_of(const char *argument,
                               const struct selection_options *options);
+
+/* The path of a directory also selects the key of a file of the same name,
+ * which is outside the range s->from to s->end. Returns false if `s` is not
+ * such a path, or if the user may not read that key. */
+bool selection_file_key(const struct selection *s, ProtobufCBinaryData *ret);
 
 /* Returns NULL if a selected key exists or has history. Otherwise returns a
  * message that the argument has no history. This may search the whole

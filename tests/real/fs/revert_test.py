@@ -72,6 +72,66 @@ def the_path_of_a_directory_selects_everything_in_it(base):
 
 
 @test(limit=60)
+def a_path_may_lead_through_a_link_to_a_deleted_directory(base):
+    with served(base) as (server, (root, _)):
+        shell("mkdir -p d/sub; echo good >d/sub/f; ln -s d current; ln -s loop ../loop; ln -s $PWD/current ../etc", root)
+        good = calls.revision(root)
+        for path in (root + "/current/sub/f", "etc/sub/f", "etc/"):
+            shell("rm -r d", root)
+            run(server, "revert", path, "--to", good, cwd=base)
+            expect_equal(calls.read(root + "/d/sub/f"), b"good\n", path)
+        expect("no history" in run(server, "revert", "loop/f", "--to", good, status=1, cwd=base).stderr, "a loop of links")
+
+
+@test(limit=60)
+def a_key_that_is_restored_without_its_lease_is_named(base):
+    with served(base) as (server, (root, _)):
+        lease = run(server, "lease", "grant", 600).stdout.split()[1]
+        run(server, "put", "/leader", "n1", "--lease", lease)
+        held = calls.revision(root)
+        run(server, "lease", "revoke", lease)
+        expect("/leader was restored without its lease" in run(server, "revert", root, "--to", held).stderr, "no warning")
+
+
+@test(limit=60)
+def log_and_diff_show_a_file_that_became_a_directory(base):
+    with served(base) as (server, (root, _)):
+        revisions = []
+        for change in ("echo 1 >d", "rm d; mkdir d; echo 2 >d/f", "rm -r d; echo 3 >d"):
+            shell(change, root)
+            revisions.append(calls.revision(root))
+            if len(revisions) > 1:
+                expect_equal(run(server, "diff", *revisions[:2], "d", "--name-only", cwd=root).stdout,
+                             "D /d\nA /d/\nA /d/f\n", change)
+        expect_equal(run(server, "diff", revisions[1], "d", "--name-only", cwd=root).stdout, "A /d\nD /d/\nD /d/f\n")
+        shell("rm d; mkdir d", root)
+        expect_equal(run(server, "log", "d", cwd=root).stdout, run(server, "log", "--prefix", "/d").stdout)
+
+
+@test(limit=60)
+def diff_omits_the_unchanged_lines_around_a_change(base):
+    """The expected lines are those of `diff -U0`."""
+    with served(base) as (server, (root, _)):
+        for old, new, lines in ((b"a\nc\n", b"a\nb\nc\n", ["+b"]), (b"a\nb\n", b"b\n", ["-a"]), (b"a", b"a", []),
+                                (b"b\n", b"ab\n", ["-b", "+ab"]), (b"a\n", b"a\na\n", ["+a"]), (b"", b"a\n", ["+a"]),
+                                (b"a", b"a\n", ["-a", "\\ No newline at end of file", "+a"])):
+            calls.put(root + "/f", old)
+            before = calls.revision(root)
+            calls.put(root + "/f", new)
+            expect_equal(run(server, "diff", before, root + "/f").stdout.splitlines()[2:], lines, repr((old, new)))
+
+
+@test(limit=60)
+def diff_reads_only_the_values_that_it_prints(base):
+    with served(base) as (server, (root, _)):
+        shell("echo 1 >a; echo 2 >b; head -c 1000000 /dev/zero >large", root)
+        before = calls.revision(root)
+        shell("echo 3 >a; rm b; for n in $(seq 100 170); do echo $n >n$n; done", root)
+        lines = run(server, "diff", before, root, "--max-recv-bytes=100000").stdout.splitlines()
+        expect_equal([line for line in lines if " " not in line], ["-1", "+3", "-2"] + ["+%d" % n for n in range(100, 171)])
+
+
+@test(limit=60)
 def a_name_with_history_is_a_key_and_one_without_is_reported(base):
     with served(base) as (server, (root, _)):
         shell("echo good >f; mkdir d; touch d/f", root)
