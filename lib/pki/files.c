@@ -5,12 +5,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "lib/base/file.h"
 #include "lib/pki/fields.h"
 
 #define FILE_SIZE_MAX ((size_t)1 << 20)
+#define ACL_XATTR     "system.posix_acl_access"
 
 char *pki_path(const char *dir, const char *name, char ret[PATH_MAX])
 {
@@ -55,7 +57,25 @@ static int sync_directory(const char *dir)
     return error;
 }
 
-static int fill(int fd, mode_t mode, struct bytes contents)
+/* Gives the open file the permissions of the file at `model`, or `mode` if
+ * there is no such file. */
+static int set_permissions(int fd, mode_t mode, const char *model)
+{
+    char acl[4096];
+    struct stat old;
+    if (model == NULL || stat(model, &old) != 0) {
+        return fchmod(fd, mode) == 0 ? 0 : errno;
+    }
+    const ssize_t size = getxattr(model, ACL_XATTR, acl, sizeof acl);
+    if (fchown(fd, old.st_uid, old.st_gid) != 0 ||
+        fchmod(fd, old.st_mode & 0777) != 0 ||
+        (size > 0 && fsetxattr(fd, ACL_XATTR, acl, (size_t)size, 0) != 0)) {
+        return errno;
+    }
+    return 0;
+}
+
+static int fill(int fd, struct bytes contents)
 {
     while (contents.size > 0) {
         const ssize_t size = write(fd, contents.data, contents.size);
@@ -64,11 +84,12 @@ static int fill(int fd, mode_t mode, struct bytes contents)
         }
         contents = bytes_after(contents, (size_t)size);
     }
-    return fchmod(fd, mode) == 0 && fsync(fd) == 0 ? 0 : errno;
+    return fsync(fd) == 0 ? 0 : errno;
 }
 
-enum status pki_write(const char *dir, const char *name, mode_t mode,
-                      struct bytes contents, struct fault *reterr)
+static enum status replace(const char *dir, const char *name, mode_t mode,
+                           const char *model, struct bytes contents,
+                           struct fault *reterr)
 {
     char path[PATH_MAX], part[PATH_MAX];
     struct buf old = {0};
@@ -83,7 +104,8 @@ enum status pki_write(const char *dir, const char *name, mode_t mode,
     if (fd < 0) {
         return fault_sys(reterr, errno, "cannot write '%s'", path);
     }
-    int error = fill(fd, mode, contents);
+    int error = set_permissions(fd, mode, model);
+    error = error == 0 ? fill(fd, contents) : error;
     (void)close(fd); /* fill() has already synced the data */
     if (error == 0 && rename(part, path) != 0) {
         error = errno;
@@ -95,6 +117,20 @@ enum status pki_write(const char *dir, const char *name, mode_t mode,
     }
     return error == 0 ? ST_OK
                       : fault_sys(reterr, error, "cannot write '%s'", path);
+}
+
+enum status pki_write(const char *dir, const char *name, mode_t mode,
+                      struct bytes contents, struct fault *reterr)
+{
+    return replace(dir, name, mode, NULL, contents, reterr);
+}
+
+enum status pki_update(const char *dir, const char *name, mode_t mode,
+                       struct bytes contents, struct fault *reterr)
+{
+    char path[PATH_MAX];
+    return replace(dir, name, mode, pki_path(dir, name, path), contents,
+                   reterr);
 }
 
 enum status pki_delete(const char *dir, const char *name, struct fault *reterr)

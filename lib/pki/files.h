@@ -41,6 +41,10 @@ enum status pki_read(const char *dir, const char *name, struct buf *ret,
  * contents. */
 enum status pki_write(const char *dir, const char *name, mode_t mode,
                       struct bytes contents, struct fault *reterr) MUST_USE;
+/* Like pki_write(), but a file that exists keeps its owner, group, mode and
+ * access control list. */
+enum status pki_update(const char *dir, const char *name, mode_t mode,
+                       struct bytes contents, struct fault *reterr) MUST_USE;
 /* Deletes the file durably. A missing file is not an error. */
 enum status pki_delete(const char *dir, const char *name,
                        struct fault *reterr) MUST_USE;

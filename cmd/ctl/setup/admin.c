@@ -231,6 +231,13 @@ static void read_key_to_renew(const char *user, const char *dir,
     buf_fini(&cert);
 }
 
+static void write_certificate(const char *dir, const char *name,
+                              const char *pem)
+{
+    struct fault why;
+    machine_check(pki_update(dir, name, 0644, bytes_of(pem), &why), &why);
+}
+
 int ctl_cert_issue(const struct args *a)
 {
     struct buf key = {0}, request = {0};
@@ -266,10 +273,10 @@ int ctl_cert_issue(const struct args *a)
     fields_set(&request, "key", public_key);
     fields_set_number(&request, "lifetime", args_ms(a, "lifetime") / 1000);
     const struct buf *r = admin_request("issue", &request);
-    machine_write(dir, PKI_TRUSTED, 0644, fields_get(r, PKI_TRUSTED));
+    write_certificate(dir, PKI_TRUSTED, fields_get(r, PKI_TRUSTED));
     machine_check(pki_write(dir, CLIENT_KEY, 0600, buf_bytes(&key), &why),
                   &why);
-    machine_write(dir, CLIENT_CERT, 0644, fields_get(r, PKI_CERT));
+    write_certificate(dir, CLIENT_CERT, fields_get(r, PKI_CERT));
     (void)printf(keeps_key ? "Renewed client.crt and ca.crt for the user '%s' "
                              "in %s; client.key is unchanged\n"
                            : "Wrote client.key, client.crt and ca.crt for the "

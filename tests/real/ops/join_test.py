@@ -319,7 +319,13 @@ def routine_mistakes_are_harmless(_):
     certs = n1.root + "/certs"
     n1.run("cert", "issue", "root", certs, "--lifetime", "1h")
     os.chown(certs + "/client.key", NOBODY, NOBODY)
+    n1.write("certs/ca.crt", "an earlier CA")
+    renewed = [certs + "/client.crt", certs + "/ca.crt"]
+    for path in renewed:
+        os.chown(path, NOBODY, 5)
+        os.chmod(path, 0o440)
     contains(n1.run("cert", "issue", "root", certs), "Renewed")
+    expect_equal([(s.st_uid, s.st_gid, s.st_mode & 0o777) for s in map(os.stat, renewed)], 2 * [(NOBODY, 5, 0o440)])
     subprocess.run(["openssl", "x509", "-noout", "-checkend", "86400", "-in", certs + "/client.crt"], check=True,
                    stdout=subprocess.DEVNULL)
     expect_equal(os.stat(certs + "/client.key").st_uid, NOBODY, "the key's owner")
