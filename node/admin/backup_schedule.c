@@ -29,6 +29,7 @@
 #define SECOND_NS     INT64_C(1000000000)
 #define RETRY_S       60
 #define TIME_FORM     "%Y%m%dT%H%M%SZ"
+#define NAME_START    "keelfs-"
 #define NAME_SIZE_MAX 96
 /* The space that backups leave free on a disk that also holds the member's
  * data: enough for a few WAL segments. */
@@ -60,11 +61,15 @@ struct backup_schedule {
     struct fault error; /* of the last attempt; "" if it succeeded */
     struct backup_file save;
     char path[PATH_MAX + NAME_SIZE_MAX];
+    char foreign[PATH_MAX + NAME_SIZE_MAX]; /* admin_backups.foreign */
 
     /* The worker thread owns the fields below during a scan. */
     struct lane_job job;
+    uint64_t *members; /* the IDs of the cluster's current members */
+    size_t members_count, members_capacity;
     struct {
-        int64_t newest_s;
+        int64_t newest_s;    /* of this member's own backups */
+        uint64_t foreign_id; /* a member of another cluster; 0: none */
         uint64_t free_bytes, reserve_bytes;
         bool shares_disk;
         enum status status;
@@ -79,8 +84,7 @@ static int64_t unix_now_s(void)
     return now.tv_sec;
 }
 
-static void name_of(const struct backup_schedule *s, int64_t time_s,
-                    char ret[NAME_SIZE_MAX])
+static void name_of(uint64_t member_id, int64_t time_s, char ret[NAME_SIZE_MAX])
 {
     const time_t t = time_s;
     struct tm utc;
@@ -88,38 +92,87 @@ static void name_of(const struct backup_schedule *s, int64_t time_s,
     if (gmtime_r(&t, &utc) != NULL) {
         (void)strftime(text, sizeof text, TIME_FORM, &utc);
     }
-    (void)snprintf(ret, NAME_SIZE_MAX, "keelfs-%016llx-%s.snapshot",
-                   (unsigned long long)s->upkeep->node->member_id, text);
-}
-
-/* If `name` begins with the name of one of this member's backups, returns the
- * rest of it. Otherwise returns NULL. */
-static const char *read_name(const struct backup_schedule *s, const char *name,
-                             int64_t *ret_time_s)
-{
-    const char *dash = strrchr(name, '-');
-    struct tm utc = {0};
-    char own[NAME_SIZE_MAX];
-    if (dash == NULL || strptime(dash + 1, TIME_FORM, &utc) == NULL) {
-        return NULL;
-    }
-    *ret_time_s = timegm(&utc);
-    name_of(s, *ret_time_s, own);
-    return strncmp(name, own, strlen(own)) == 0 ? name + strlen(own) : NULL;
+    (void)snprintf(ret, NAME_SIZE_MAX, NAME_START "%016llx-%s.snapshot",
+                   (unsigned long long)member_id, text);
 }
 
 /* --- in the child process --- */
 
-struct backup_times {
-    int64_t *list;
+struct backup {
+    uint64_t member_id;
+    int64_t time_s;
+};
+
+struct backups {
+    struct backup *list;
     size_t count, capacity;
 };
 
-/* Collects the times of this member's backups, and removes the partial files
+/* If `name` begins with the name of a backup, returns the rest of it. Otherwise
+ * returns NULL. */
+static const char *read_name(const char *name, struct backup *ret)
+{
+    const char *dash = strrchr(name, '-');
+    struct tm utc = {0};
+    char exact[NAME_SIZE_MAX];
+    if (dash == NULL || strptime(dash + 1, TIME_FORM, &utc) == NULL ||
+        strncmp(name, NAME_START, strlen(NAME_START)) != 0) {
+        return NULL;
+    }
+    ret->member_id = strtoull(name + strlen(NAME_START), NULL, 16);
+    ret->time_s = timegm(&utc);
+    name_of(ret->member_id, ret->time_s, exact);
+    return strncmp(name, exact, strlen(exact)) == 0 ? name + strlen(exact)
+                                                    : NULL;
+}
+
+/* Returns the ID of the cluster that saved the file, or 0 if it is unknown. */
+static uint64_t cluster_of(DIR *dir, const char *name)
+{
+    uint8_t start[BACKUP_HEAD_SIZE];
+    struct store_backup_head head;
+    struct fault unused;
+    const int fd = openat(dirfd(dir), name,
+                          O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return 0;
+    }
+    const bool is_valid =
+        read(fd, start, sizeof start) == (ssize_t)sizeof start &&
+        store_backup_read_head((struct bytes){start, sizeof start}, &head,
+                               &unused) == ST_OK;
+    (void)close(fd);
+    return is_valid ? head.identity.cluster_id : 0;
+}
+
+/* Returns true if this member's limits apply to the file. Notes a file of
+ * another cluster in s->found. */
+static bool is_managed(struct backup_schedule *s, DIR *dir, const char *name,
+                       uint64_t member_id)
+{
+    const struct node *n = s->upkeep->node;
+    if (member_id == n->member_id) {
+        return true;
+    }
+    for (size_t i = 0; i < s->members_count; i++) {
+        if (s->members[i] == member_id) {
+            return false;
+        }
+    }
+    const uint64_t cluster_id = cluster_of(dir, name);
+    if (cluster_id != 0 && cluster_id != n->cluster_id) {
+        s->found.foreign_id = member_id;
+    }
+    /* Only a save shows that this member, and so its list of members, is up to
+     * date. */
+    return cluster_id == n->cluster_id && s->bytes_max > 0 && s->saved;
+}
+
+/* Collects the backups that this member manages, and removes the partial files
  * that a crash left. A backup dated in the future (the clock was set back) is
  * ignored until that time. */
 static enum status list_backups(struct backup_schedule *s, DIR *dir,
-                                struct backup_times *to)
+                                struct backups *to)
 {
     const int64_t now_s = unix_now_s();
     for (;;) {
@@ -130,30 +183,36 @@ static enum status list_backups(struct backup_schedule *s, DIR *dir,
                               : fault_sys(&s->found.fault, errno,
                                           "cannot list '%s'", s->dir);
         }
-        int64_t time_s;
-        const char *rest = read_name(s, entry->d_name, &time_s);
-        if (rest != NULL && strcmp(rest, ".part") == 0) {
+        struct backup b;
+        const char *rest = read_name(entry->d_name, &b);
+        if (rest == NULL || !is_managed(s, dir, entry->d_name, b.member_id)) {
+            continue;
+        }
+        if (strcmp(rest, ".part") == 0) {
             (void)unlinkat(dirfd(dir), entry->d_name, 0);
-        } else if (rest != NULL && rest[0] == '\0' && time_s <= now_s) {
+        } else if (rest[0] == '\0' && b.time_s <= now_s) {
             array_grow(to->list, to->count, to->capacity);
-            to->list[to->count++] = time_s;
+            to->list[to->count++] = b;
         }
     }
 }
 
-static int newest_first(const void *a, const void *b)
+/* Sorts this member's backups before those of former members, and each group
+ * from the newest to the oldest. */
+static int compare_backups(const void *a, const void *b, void *own_id)
 {
-    const int64_t *x = a;
-    const int64_t *y = b;
-    return (*x < *y) - (*x > *y);
+    const struct backup *x = a, *y = b;
+    const uint64_t *own = own_id;
+    const int by_member = (y->member_id == *own) - (x->member_id == *own);
+    return by_member != 0 ? by_member
+                          : (x->time_s < y->time_s) - (x->time_s > y->time_s);
 }
 
-static uint64_t size_of(const struct backup_schedule *s, DIR *dir,
-                        int64_t time_s)
+static uint64_t size_of(DIR *dir, struct backup b)
 {
     char name[NAME_SIZE_MAX];
     struct stat file;
-    name_of(s, time_s, name);
+    name_of(b.member_id, b.time_s, name);
     return fstatat(dirfd(dir), name, &file, AT_SYMLINK_NOFOLLOW) == 0
                ? (uint64_t)file.st_size
                : 0;
@@ -163,7 +222,7 @@ static uint64_t size_of(const struct backup_schedule *s, DIR *dir,
  * the limit also leaves space on the disk for the next backup, even if the
  * store doubles. */
 static uint64_t size_limit(const struct backup_schedule *s, DIR *dir,
-                           const struct backup_times *t)
+                           const struct backups *t)
 {
     if (s->bytes_max == 0 || !s->saved) {
         return s->bytes_max == 0 ? UINT64_MAX : s->bytes_max;
@@ -171,7 +230,7 @@ static uint64_t size_limit(const struct backup_schedule *s, DIR *dir,
     const uint64_t needed = s->found.reserve_bytes + 2 * s->store_bytes;
     uint64_t available = s->found.free_bytes;
     for (size_t i = 0; i < t->count; i++) {
-        available += size_of(s, dir, t->list[i]);
+        available += size_of(dir, t->list[i]);
     }
     available = available > needed ? available - needed : 0;
     return available < s->bytes_max ? available : s->bytes_max;
@@ -179,19 +238,20 @@ static uint64_t size_limit(const struct backup_schedule *s, DIR *dir,
 
 /* Removes the backups that exceed the count or size limit. The newest backup
  * stays, whatever its size. */
-static void prune(struct backup_schedule *s, DIR *dir, struct backup_times *t)
+static void prune(struct backup_schedule *s, DIR *dir, struct backups *t)
 {
     if (t->count == 0) {
         return;
     }
-    qsort(t->list, t->count, sizeof *t->list, newest_first);
-    s->found.newest_s = t->list[0];
+    uint64_t own_id = s->upkeep->node->member_id;
+    qsort_r(t->list, t->count, sizeof *t->list, compare_backups, &own_id);
+    s->found.newest_s = t->list[0].member_id == own_id ? t->list[0].time_s : 0;
     const uint64_t limit = size_limit(s, dir, t);
-    uint64_t total = size_of(s, dir, t->list[0]);
+    uint64_t total = size_of(dir, t->list[0]);
     for (size_t i = 1; i < t->count; i++) {
         char name[NAME_SIZE_MAX];
-        name_of(s, t->list[i], name);
-        total += size_of(s, dir, t->list[i]);
+        name_of(t->list[i].member_id, t->list[i].time_s, name);
+        total += size_of(dir, t->list[i]);
         if ((i >= s->keep || total > limit) &&
             unlinkat(dirfd(dir), name, 0) != 0 && errno != ENOENT) {
             (void)!fault_sys(&s->found.fault, errno, "cannot remove '%s/%s'",
@@ -237,8 +297,9 @@ static void measure_disk(struct backup_schedule *s, DIR *dir)
 static void scan_directory(void *arg)
 {
     struct backup_schedule *s = arg;
-    struct backup_times times = {0};
+    struct backups all = {0};
     s->found.newest_s = 0;
+    s->found.foreign_id = 0;
     s->found.fault.text[0] = '\0';
     if (mkdir(s->dir, 0700) == 0) {
         (void)!disk_sync_parent(s->dir, &s->found.fault);
@@ -253,13 +314,13 @@ static void scan_directory(void *arg)
             fault_sys(&s->found.fault, errno, "cannot open '%s'", s->dir);
         return;
     }
-    s->found.status = list_backups(s, dir, &times);
+    s->found.status = list_backups(s, dir, &all);
     if (s->found.status == ST_OK) {
         measure_disk(s, dir);
-        prune(s, dir, &times);
+        prune(s, dir, &all);
         measure_disk(s, dir);
     }
-    free(times.list);
+    free(all.list);
     (void)closedir(dir);
 }
 
@@ -356,7 +417,7 @@ static enum status check_member(struct backup_schedule *s, struct fault *reterr)
 static void begin_save(struct backup_schedule *s, int64_t now_s)
 {
     char name[NAME_SIZE_MAX];
-    name_of(s, now_s, name);
+    name_of(s->upkeep->node->member_id, now_s, name);
     (void)snprintf(s->path, sizeof s->path, "%s/%s", s->dir, name);
     s->saving_changes = s->changes;
     s->save =
@@ -381,6 +442,12 @@ static void scan_done(struct lane_job *job)
         log_warn("--backup-dir: %s", s->found.fault.text);
     }
     s->shares_disk = s->found.shares_disk;
+    s->foreign[0] = '\0';
+    if (s->found.foreign_id != 0) {
+        (void)snprintf(s->foreign, sizeof s->foreign,
+                       "%s/" NAME_START "%016llx-*", s->dir,
+                       (unsigned long long)s->found.foreign_id);
+    }
     /* Do not rely on the scan alone: a backup may be moved away as soon as it
      * is saved. */
     const int64_t now_s = unix_now_s();
@@ -395,7 +462,11 @@ static void scan_done(struct lane_job *job)
     struct fault why;
     if (s->last_s != 0 && wait_s > 0) {
         s->error.text[0] = '\0';
-        idle_for(s, wait_s < s->interval_s ? wait_s : s->interval_s);
+        /* Notice soon that another cluster's backups were moved away. */
+        const int64_t max_s = s->foreign[0] != '\0' && s->interval_s > RETRY_S
+                                  ? RETRY_S
+                                  : s->interval_s;
+        idle_for(s, wait_s < max_s ? wait_s : max_s);
     } else if (loop_now_ns() < s->held_ns) {
         s->busy = false;
         s->due_ns = s->held_ns;
@@ -414,6 +485,17 @@ void backup_schedule_note_ca(struct backup_schedule *s, bool is_changed)
     }
 }
 
+static void copy_members(struct backup_schedule *s)
+{
+    struct kv_status status;
+    kv_status(node_kv(s->upkeep->node), &status);
+    s->members_count = 0;
+    for (size_t i = 0; i < status.members_count; i++) {
+        array_grow(s->members, s->members_count, s->members_capacity);
+        s->members[s->members_count++] = status.members[i].id;
+    }
+}
+
 void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns)
 {
     struct fault fault;
@@ -422,6 +504,7 @@ void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns)
         return;
     }
     s->busy = true;
+    copy_members(s);
     s->job = (struct lane_job){.run = scan, .done = scan_done};
     if (lane_run(&s->upkeep->files, &s->job, &fault) != ST_OK) {
         fail(s, fault.text);
@@ -440,6 +523,7 @@ struct admin_backups backup_schedule_status(const struct backup_schedule *s)
                                   .failures = s->failures,
                                   .interval_s = s->interval_s,
                                   .dir = s->dir,
+                                  .foreign = s->foreign,
                                   .error = s->error.text,
                                   .shares_disk = s->shares_disk};
 }
@@ -466,6 +550,7 @@ struct backup_schedule *backup_schedule_new(struct upkeep *u,
 void backup_schedule_free(struct backup_schedule *s)
 {
     if (s != NULL) {
+        free(s->members);
         free(s->dir);
         free(s);
     }

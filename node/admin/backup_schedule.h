@@ -1,9 +1,12 @@
 /* Scheduled backups: saves compact snapshots in a directory, and keeps the
  * newest N that fit into the size limit.
  *
- * Files are named keelfs-MEMBER-TIME.snapshot, and only this member's files are
- * ever removed. The schedule is derived from the file names alone, so it
- * survives a restart. The event loop never accesses the directory. */
+ * Files are named keelfs-MEMBER-TIME.snapshot. A member removes its own files
+ * and, if it has a size limit, those of its cluster's former members. It never
+ * removes another cluster's, which may be all that is left of that cluster.
+ *
+ * The schedule is derived from the file names alone, so it survives a restart.
+ * The event loop never accesses the directory. */
 #ifndef NODE_ADMIN_BACKUP_SCHEDULE_H
 #define NODE_ADMIN_BACKUP_SCHEDULE_H
 
