@@ -40,8 +40,9 @@ void mount_health(const struct client *client, struct renewal *renewal,
     const char *cause = cause_of(client, reach);
     if (renewal != NULL && reach != CLIENT_CONNECTED &&
         renewal_is_denied(renewal)) {
-        buf_puts(to, "this machine was removed from the cluster: run 'keelfs "
-                     "leave', and join again with a new token\n");
+        buf_puts(to, "this machine was removed from the cluster, or the "
+                     "cluster was restored from a backup that lacks it: run "
+                     "'keelfs leave', and join again with a new token\n");
     } else if (cause != NULL) {
         const size_t start = to->size;
         buf_printf(to, detail[0] != '\0' ? "%s (%s)" : "%s%s", cause, detail);

@@ -224,6 +224,8 @@ static void print_headline(const struct overview *o)
     (void)printf("%s: ", words[overview_severity(o)]);
     if (o->state == CLUSTER_REFUSES) {
         (void)puts("this machine is not part of the cluster");
+    } else if (o->state == CLUSTER_FOREIGN) {
+        (void)puts("this member's certificate does not belong to its data");
     } else if (o->state == CLUSTER_UNREACHABLE) {
         (void)puts(o->voters_up > 0 ? "no member gives a report"
                                     : "no member is reachable");

@@ -15,6 +15,9 @@
 #define BACKUP_DELAY_S   600
 /* A problem of many machines or users names only this many. */
 #define NAMES_MAX 5
+/* Restarting several members at once could lose the quorum. */
+#define RESTART_EACH                                                           \
+    "then restart the members one at a time: systemctl restart keelfs"
 
 #define note(o, ...)     overview_add_problem(o, SEVERITY_NOTE, __VA_ARGS__)
 #define warning(o, ...)  overview_add_problem(o, SEVERITY_WARNING, __VA_ARGS__)
@@ -234,10 +237,19 @@ static void diagnose_quorum(struct overview *o)
 {
     const size_t needed = o->voters / 2 + 1;
     if (o->state == CLUSTER_REFUSES) {
-        critical(o, "removed",
-                 "this machine was removed from the cluster\nkeelfs leave; to "
-                 "return, run 'keelfs token create' on a member, and 'keelfs "
-                 "join' here");
+        critical(
+            o, "removed",
+            "this machine was removed from the cluster, or the cluster was "
+            "restored from a backup that lacks it\nkeelfs leave; to return, "
+            "run 'keelfs token create' on a member, and 'keelfs join' here");
+    } else if (o->state == CLUSTER_FOREIGN) {
+        critical(o, "foreign_certificate",
+                 "this member's data does not list the key in /etc/keelfs/pki: "
+                 "the key or the data comes from another cluster\nput this "
+                 "machine's own directory back, and run: systemctl restart "
+                 "keelfs; if it is lost and the other members have a quorum: "
+                 "run 'keelfs leave --force' here and 'keelfs machine remove "
+                 "NAME' there, and join again");
     } else if (o->state == CLUSTER_UNREACHABLE && o->voters_up > 0) {
         critical(o, "no_report",
                  "members respond, but none gives a report\nremove the causes "
@@ -283,10 +295,32 @@ static void diagnose_space(struct overview *o)
                  "the store is full, and accepts only deletes\ndelete data and "
                  "run 'keelfs compaction REVISION', or raise "
                  "ETCD_QUOTA_BACKEND_BYTES in /etc/default/keelfs on each "
-                 "member and run: systemctl restart keelfs");
+                 "member; " RESTART_EACH);
     } else if (fix != NULL) {
         warning(o, "store_nearly_full", "%.*s\n%s", (int)(fix - advice), advice,
                 fix + 2);
+    }
+}
+
+/* The fix names the files on one member, preferably on this one. */
+static void diagnose_foreign_backups(struct overview *o)
+{
+    struct names holders = {.count = 0};
+    const struct machine_row *shown = NULL;
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        if (!fields_has(&m->report, "backup_foreign", "")) {
+            add_name(&holders, m->name);
+            shown = shown == NULL || m->is_self ? m : shown;
+        }
+    }
+    if (shown != NULL) {
+        note(o, "backups_of_other_cluster",
+             "backups of an earlier or other cluster take up space on %s\nthey "
+             "may be its last copy, so keelfs never deletes them; on %s, move "
+             "these files to an archive: %s",
+             take_names(o, &holders), shown->name,
+             fields_get(&shown->report, "backup_foreign"));
     }
 }
 
@@ -310,8 +344,8 @@ static void diagnose_backups(struct overview *o)
     if (off.count > 0) {
         note(o, "backups_off",
              "backups are off on %s\nadd KEELFS_BACKUP_DIR=/var/backups/keelfs "
-             "and KEELFS_BACKUP_MAX_BYTES=4294967296 to /etc/default/keelfs, "
-             "and run: systemctl restart keelfs",
+             "and KEELFS_BACKUP_MAX_BYTES=4294967296 to "
+             "/etc/default/keelfs; " RESTART_EACH,
              take_names(o, &off));
     }
     if ((names = members_with(o, "backup_shares_disk")) != NULL) {
@@ -392,7 +426,7 @@ void overview_diagnose(struct overview *o)
     o->backup_age_s = o->expires_s = OVERVIEW_UNKNOWN;
     o->backup_holder = o->expiry_holder = "";
     diagnose_quorum(o);
-    if (o->state == CLUSTER_REFUSES) {
+    if (o->state == CLUSTER_REFUSES || o->state == CLUSTER_FOREIGN) {
         o->machines_count = 0;
         return;
     }
@@ -405,4 +439,5 @@ void overview_diagnose(struct overview *o)
     diagnose_certificates(o);
     diagnose_mounts(o);
     diagnose_backups(o);
+    diagnose_foreign_backups(o);
 }

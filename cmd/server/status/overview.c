@@ -400,6 +400,12 @@ static enum cluster_state assess_cluster(const struct collection *c)
     }
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];
+        const struct reply *r = m->is_self ? reply_of(c, m) : NULL;
+        /* A server stops when it learns of its own removal, so its refusal
+         * has another cause. */
+        if (!has_response && r != NULL && r->status == ST_DENIED) {
+            return CLUSTER_FOREIGN;
+        }
         o->voters += m->is_voter;
         o->voters_up += m->is_voter && m->state != MACHINE_DOWN &&
                         m->state != MACHINE_NOT_STARTED;

@@ -54,6 +54,7 @@ enum cluster_state {
     CLUSTER_QUORUM,
     CLUSTER_NO_QUORUM,
     CLUSTER_UNREACHABLE, /* no member has sent a report */
+    CLUSTER_FOREIGN,     /* this machine's own server does not know its key */
     CLUSTER_REFUSES      /* the members that responded refuse this machine */
 };
 

@@ -188,6 +188,9 @@ static void describe_backups(const struct admin_backups *b, bool is_member,
     if (b->last_s != 0) {
         fields_set_number(to, "backup_age", b->age_s);
     }
+    if (is_member) {
+        fields_set(to, "backup_foreign", b->foreign);
+    }
     if (b->error[0] != '\0') { /* the text has paths */
         fields_set(to, "backup_error",
                    is_member ? b->error : "run 'keelfs status' there");

@@ -2,6 +2,7 @@
 """Scheduled backups, and the members of a restored cluster (docs/operations/BACKUP.md)."""
 
 import glob
+import json
 import os
 import shutil
 import subprocess
@@ -10,6 +11,7 @@ import urllib.request
 import harness  # noqa: F401
 import calls
 import group
+import joined
 import rig
 import served
 import tap
@@ -130,6 +132,37 @@ def backups_stay_within_their_size_limit_and_leave_space_on_the_disk(base):
             tap.wait_until(lambda: metric(m, "failing") == 0, 20, "the end of the failure", pause=0.05)
     finally:
         subprocess.run(["umount", "-l", folder], check=True)
+
+
+def await_saves(machine, count):
+    wanted = machine.log().count("saved backup") + count
+    tap.wait_until(lambda: machine.log().count("saved backup") >= wanted, 60, "%d more backups" % count, pause=0.1)
+
+
+@test(limit=180)
+def backups_of_a_removed_member_age_out_and_those_of_a_lost_cluster_stay(_):
+    n1, n2 = joined.machines("n1", "n2")
+    folder = n1.root + "/var/backups/keelfs"
+    n1.environment.update(KEELFS_BACKUP_INTERVAL="1s", KEELFS_BACKUP_KEEP="2")
+    n2.join(n1, n1.init()[0])
+    saved = tap.wait_until(lambda: backups(n2.root + "/var/backups/keelfs"), 60, "a backup of n2", pause=0.1)[0]
+    shared = shutil.copy(saved, folder)
+    partial = shutil.copy(saved, shared + ".part")
+    await_saves(n1, 4)
+    expect(os.path.exists(shared) and os.path.exists(partial), "a current member's file was removed")
+    n2.run("leave")
+    tap.wait_until(lambda: not glob.glob(shared + "*"), 20, "the end of the removed member's files", pause=0.1)
+
+    n1.stop()
+    lost = backups(folder)
+    shutil.rmtree(n1.root + "/var/lib/keelfs")
+    n1.set_up("restore", lost[-1])
+    n1.write("etc/keelfs/member.env", n1.read("etc/keelfs/member.env") + "KEELFS_BACKUP_MAX_BYTES=1\n")
+    n1.start()
+    await_saves(n1, 2)
+    found = json.loads(n1.attempt("status", "-w", "json", "--command-timeout=30s").stdout)
+    fix, = (p["fix"] for p in found["problems"] if p["code"] == "backups_of_other_cluster")
+    expect_equal(sorted(glob.glob(fix.split()[-1] + ".snapshot")), lost, "the lost cluster's backups, as status names them")
 
 
 @test(limit=60)

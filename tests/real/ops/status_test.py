@@ -178,7 +178,7 @@ def a_full_store_is_named_on_members_and_mounts(_):
     tap.wait_until(lambda: calls.errno_of(calls.put, "%s/%d" % (n1.mount, time.time_ns()), os.urandom(500000)) == "ENOSPC",
                    60, "a full store")
     for machine in (n1, web):
-        await_status(machine, ["store_full"])
+        contains(await_status(machine, ["store_full"])["problems"][0]["fix"], "one at a time")
         await_health(machine, "alarm NOSPACE")
 
 
@@ -238,6 +238,7 @@ def a_refused_certificate_is_named_as_the_cause(_):
     n2.join(n1, n1.init()[0])
     n2.stop()
     stranger.set_up("init", "--address", "127.0.0.1")
+    shutil.copytree(n2.pki, n2.root + "/own")
     shutil.copytree(stranger.pki, n2.pki, dirs_exist_ok=True)
     n2.launch()
     tap.wait_until(lambda: rig.mounts_at(n2.mount), 40, "the mount", pause=0.1)
@@ -245,8 +246,14 @@ def a_refused_certificate_is_named_as_the_cause(_):
         await_health(member, "no leader, because TLS")
     fixes = {p["code"]: p["fix"] for p in status(n1)["problems"]}
     contains(fixes["certificate_refused"], "ca.crt")
+    await_status(n2, ["foreign_certificate"], 5)
+    expect("was removed" not in screen(n2, 2), "a member of the cluster is told that it was removed")
     n2.stop()
     await_health(n1, "no leader is known")
+    shutil.rmtree(n2.pki)
+    os.rename(n2.root + "/own", n2.pki)
+    n2.start()
+    await_status(n2, [], n1="up", n2="up")
 
 
 @test(limit=240, soak="each browser test takes seconds of CPU")
