@@ -68,7 +68,8 @@ def the_path_of_a_directory_selects_everything_in_it(base):
             run(server, "revert", path, "--to", good, *flags, cwd=root)
             expect_equal(shell(LIST, root + "/d"), listed, change)
             expect_equal(shell("cat d2/f d.txt", root), "2\n2\n", "its neighbours")
-        expect_equal(run(server, "log", root + "/d").stdout, run(server, "log", "--prefix", "/d/").stdout)
+        both = run(server, "log", "--prefix", "/d/").stdout + run(server, "log", "/d").stdout
+        expect_equal(sorted(run(server, "log", root + "/d").stdout.splitlines()), sorted(both.splitlines()))
 
 
 @test(limit=60)
