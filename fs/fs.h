@@ -68,9 +68,13 @@ struct fs_options {
     bool no_open;            /* read-only and serializable: fs/noopen/ */
     struct bytes no_open_at; /* the one mount point that is to be so */
     bool allow_other;
-    bool trusts_root;   /* uid 0 that cannot be seen has all capabilities */
-    bool no_exec;       /* nothing in it is run as a program */
-    bool copies_links;  /* LINK makes a copy; else it is refused */
+    bool trusts_root; /* uid 0 that cannot be seen has all capabilities */
+    bool no_exec;     /* nothing in it is run as a program */
+    enum {
+        FS_LINKS_REAL, /* refused where the store cannot link */
+        FS_LINKS_NONE,
+        FS_LINKS_COPY /* a copy where the store cannot link */
+    } links;
     bool reads_pages;   /* data=pages */
     bool kills_holders; /* of locks that cannot be kept */
 

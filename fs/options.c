@@ -142,7 +142,7 @@ static bool set_word(struct fs_options *o, const char *name, const char *value)
         o->control_visible = word == 1;
     } else if (strcmp(name, "links") == 0) {
         word = word_of(value, links);
-        o->copies_links = word == 1;
+        o->links = word == 1 ? FS_LINKS_COPY : FS_LINKS_NONE;
     } else if (strcmp(name, "keys") == 0) {
         word = word_of(value, keys);
         o->plain_keys = word == 1;
@@ -220,7 +220,8 @@ struct fs_options fs_options_of_mount(const struct fs_options *all,
         o.no_open = o.read_only = true;
         o.consistency = FS_SERIALIZABLE;
         /* These only concern writers and open files. */
-        o.available = o.copies_links = o.plain_keys = o.reads_pages = false;
+        o.links = FS_LINKS_REAL;
+        o.available = o.plain_keys = o.reads_pages = false;
     }
     return o;
 }

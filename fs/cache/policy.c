@@ -148,8 +148,10 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
     const struct fs *fs = cache->fs;
     /* A lease suppresses LOOKUP, so it is refused where LOOKUP checks a
      * permission: for fifos and sockets, and for inotify watches on a directory
-     * that not every user may search. */
-    if (fs->phase != FS_PHASE_SERVING || n->state != FS_NODE_STORED ||
+     * that not every user may search. A change of a linked file would revoke
+     * only the name that it used. */
+    if (fs->phase != FS_PHASE_SERVING || n->link != NULL ||
+        n->state != FS_NODE_STORED ||
         (n->special != 0 && !S_ISLNK(n->special)) || !is_quiet(fs, n) ||
         awaits_replay(parent, name, n) ||
         (!n->directory && has_special_handle(fs, n)) ||

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "fs/core/access/users.h"
+#include "fs/core/links.h"
 #include "fs/core/times.h"
 
 #define BLOCK_SIZE 512
@@ -53,16 +54,19 @@ void fs_attr_give(struct stat *attr, const struct fs_record *r)
 void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret)
 {
     *ret = (struct stat){
-        .st_ino = n->original != NULL ? n->original->id : n->id,
+        .st_ino = n->original != NULL                      ? n->original->id
+                  : fs->options.no_open && n->link != NULL ? n->number
+                                                           : n->id,
         .st_mode = n->directory ? S_IFDIR | fs->options.directory_mode
                                 : (n->special != 0 ? n->special : S_IFREG) |
                                       fs->options.file_mode,
         .st_rdev =
             S_ISCHR(n->special) || S_ISBLK(n->special) ? n->record.device : 0,
-        .st_nlink = fs_node_is_gone(n) ? 0
-                    : n->copy != NULL || n->original != NULL
-                        ? 2
-                        : 1, /* 2 would promise no subdirectories */
+        .st_nlink =
+            fs_node_is_gone(n) ? 0
+            : n->copy != NULL || n->original != NULL
+                ? 2
+                : fs_links_count(n), /* 2 would promise no subdirectories */
         .st_uid = fs->options.uid,
         .st_gid = fs->options.gid,
         .st_blksize = 4096,
@@ -92,12 +96,11 @@ void fs_entry_of(const struct fs *fs, struct fs_node *n, uint32_t thread,
         .generation = FS_GENERATION,
         /* GETATTR knows more. */
         .attr_timeout = virtual ? 0 : fs_attr_cache_s(fs, n),
-        .entry_timeout = fs_names_cache_s(fs),
+        /* Only a LOOKUP shows which name of a linked file is used. */
+        .entry_timeout =
+            n->link == NULL || fs->options.no_open ? fs_names_cache_s(fs) : 0,
     };
     fs_attr_of(fs, n, &ret->attr);
-    if (fs_node_is_unnamed(n)) {
-        ret->attr.st_nlink = 1; /* the kernel subtracts one after TMPFILE */
-    }
     if (fs->hooks->adjust_attr(n, thread, &ret->attr)) {
         ret->attr_timeout = 0;
     }

@@ -8,9 +8,9 @@ enum fs_cache_policy fs_cache_policy_of(const struct fs *fs)
 {
     const struct fs_options *o = &fs->options;
     const bool replays = o->events != FS_EVENTS_OFF;
-    /* Roles and link counts change without a change of the key, so nothing
-     * would invalidate the cache. */
-    if (fs->users != NULL || o->copies_links) {
+    /* Roles and the link counts of copies change without a change of the key,
+     * so nothing would invalidate the cache. */
+    if (fs->users != NULL || o->links == FS_LINKS_COPY) {
         return FS_CACHES_NOTHING;
     }
     if (o->consistency == FS_SERIALIZABLE) {

@@ -123,6 +123,7 @@ static enum status show_local(struct fs_call *c, enum status st)
 static void on_response(struct fs_request *r, enum status st)
 {
     struct fs_call *c = container_of(r, struct fs_call, request);
+    fs_call_use_name(c, c->name_id);
     st = show_local(c, st);
     if ((st == ST_TIMEOUT || st == ST_NO_LEADER) && c->fallback != NULL) {
         c->fs->fallback_ns = c->fs->now_ns;
@@ -433,6 +434,7 @@ void fs_call_wake_one(struct fs_call *c)
 {
     must(!list_is_empty(&c->waiting));
     list_remove(&c->waiting);
+    fs_call_use_name(c, c->name_id);
     c->resume(c);
 }
 
@@ -466,6 +468,18 @@ void fs_call_hold_node(struct fs_call *c, struct fs_node *n)
 {
     if (c->node == NULL) {
         c->node = fs_node_hold(n);
+        fs_call_use_name(c, fs_last_lookup_of(c->fs, c->who.thread)->name_id);
+    }
+}
+
+void fs_call_use_name(struct fs_call *c, uint64_t name_id)
+{
+    if (c->node != NULL) {
+        fs_users_select_name(c->fs, c->node, name_id, c->who.uid,
+                             c->kind == FS_CALL_WRITES && !c->by_path
+                                 ? AUTH_READWRITE
+                                 : AUTH_READ);
+        c->name_id = c->node->name_id;
     }
 }
 
@@ -491,7 +505,7 @@ bool fs_call_was_there(const struct fs_call *c)
      * comes back after ESTALE, a bind mount or a descriptor leads here. */
     return fs_node_is_removed(n) && (n->directory || n->mod_revision > 0) &&
            (c->fs->options.consistency == FS_LINEARIZABLE || c->by_path ||
-            c->fs->options.no_open ||
+            c->fs->options.no_open || fs_node_is_unnamed(n) ||
             (n->told_stale && c->kind == FS_CALL_READS));
 }
 

@@ -76,6 +76,7 @@ struct fs_call {
 
     /* What it holds until it ends. */
     struct fs_node *node;
+    uint64_t name_id; /* the name of `node` that it uses (fs/core/links.h) */
     struct fs_target target, other;
     struct fs_node *locked[2]; /* whose kernel locks it keeps */
     struct fs_node *looks_in;  /* of a LOOKUP that began before its removal */
@@ -197,6 +198,9 @@ void fs_call_locks(struct fs_call *c, struct fs_node *n);
 void fs_call_keep(struct fs_call *c, void *memory, void (*release)(void *));
 /* Sets c->node, unless the call has one. */
 void fs_call_hold_node(struct fs_call *c, struct fs_node *n);
+/* Makes the call use this name of c->node, if the file has that name and the
+ * caller's roles cover it. */
+void fs_call_use_name(struct fs_call *c, uint64_t name_id);
 
 /* Replies. */
 void fs_reply_status(struct fs_call *c, enum status st);

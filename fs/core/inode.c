@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 
 #include "fs/core/attr_record.h"
+#include "fs/core/links.h"
 #include "fs/core/local.h"
 #include "fs/core/path.h"
 #include "fs/core/serialize.h"
@@ -161,16 +162,21 @@ static void set_text(struct fs_node *n, struct bytes key)
     n->name = text;
 }
 
-/* Gives the node this key; nobody else may have it. */
-static void name(struct fs *fs, struct fs_node *n, struct bytes key)
+static void enter_name(struct fs *fs, struct fs_node *n)
 {
-    set_text(n, key);
     n->by_key.key = buf_bytes(&n->name);
     struct omap_node *other = omap_insert(&fs->nodes_by_key, &n->by_key);
     must(other == NULL);
     fs_node_touch(fs, n);
     index_empty(fs, n);
     fs_local_index(fs, n);
+}
+
+/* Gives the node this key; nobody else may have it. */
+static void name(struct fs *fs, struct fs_node *n, struct bytes key)
+{
+    set_text(n, key);
+    enter_name(fs, n);
 }
 
 /* From who this mount is and since when, and unpredictable: a user who knew the
@@ -222,7 +228,7 @@ static struct fs_node *node_with(struct fs *fs, bool directory, uint64_t id)
     n->cache = (void *)((char *)n + cache_at);
     n->directory = directory;
     n->state = FS_NODE_STORED;
-    n->id = id;
+    n->id = n->name_id = id;
     hmap_insert(&fs->nodes_by_id, &n->by_id, id_hash(n->id));
     hooks->notify_part->init(n);
     list_init(&n->handles);
@@ -279,6 +285,7 @@ void fs_node_set_last_value(struct fs *fs, struct fs_node *n,
 static void node_free(struct fs *fs, struct fs_node *n)
 {
     part(n);
+    fs_links_end(fs, n);
     must(n->holds == 0);
     must(list_is_empty(&n->handles));
     unname(fs, n);
@@ -297,7 +304,7 @@ static void node_free(struct fs *fs, struct fs_node *n)
 static void free_when_unused(struct fs *fs, struct fs_node *n)
 {
     if (n->holds == 0 && n->lookups == 0 && n != fs->root &&
-        n->state != FS_NODE_EMPTY) {
+        !fs_is_name_entry(n) && n->state != FS_NODE_EMPTY) {
         node_free(fs, n);
     }
 }
@@ -348,6 +355,7 @@ void fs_nodes_fini(struct fs *fs)
         node_free(fs, container_of(at, struct fs_node, by_id));
     }
     hmap_fini(&fs->nodes_by_id);
+    hmap_fini(&fs->linked);
 }
 
 uint64_t fs_ino_of(const struct kv_item *item)
@@ -491,6 +499,9 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
     n->ino = fs_ino_of(item);
     n->number = n->number != 0 ? n->number : fs_number_of(item);
     take_record(n, item);
+    fs_links_update(fs, n,
+                    n->record.others.size > 0 ? kv_item_link(item)
+                                              : (struct kv_link){.count = 0});
     n->lease = item->lease;
     n->create_revision = item->create_revision;
     n->size = item->value_size;
@@ -510,6 +521,7 @@ void fs_node_end(struct fs *fs, struct fs_node *n, enum fs_node_state state)
 {
     must(n != fs->root);
     part(n);
+    fs_links_end(fs, n);
     if (n->local != NULL) {
         fs_local_release(fs, fs_node_hold(n));
         n->holds--; /* the caller may still use it */
@@ -570,6 +582,36 @@ void fs_node_move(struct fs *fs, struct fs_node *n, const struct kv_item *item)
     fs_node_update(fs, n, item);
 }
 
+static void copy_key_state(struct fs_node *to, const struct fs_node *from)
+{
+    to->name_id = from->name_id;
+    to->ino = from->ino;
+    to->create_revision = from->create_revision;
+    to->mod_revision = from->mod_revision;
+    to->version = from->version;
+    to->mtime_ns = from->mtime_ns;
+    to->written_ns = from->written_ns;
+    to->size = from->size;
+    to->sum = from->sum;
+    to->lease = from->lease;
+    to->record = from->record;
+    to->record_bytes = from->record_bytes;
+    to->timed = from->timed;
+    to->name = from->name;
+}
+
+/* The buffers change owners, so borrowed keys and records stay valid. */
+void fs_nodes_swap_keys(struct fs *fs, struct fs_node *a, struct fs_node *b)
+{
+    const struct fs_node old = *a;
+    unname(fs, a);
+    unname(fs, b);
+    copy_key_state(a, b);
+    copy_key_state(b, &old);
+    enter_name(fs, a);
+    enter_name(fs, b);
+}
+
 void fs_node_unname(struct fs *fs, struct fs_node *n)
 {
     unname(fs, n);
@@ -589,6 +631,7 @@ void fs_nodes_end_all(struct fs *fs)
     struct omap_node *at = omap_from(&fs->nodes_by_key, BYTES_NONE);
     while (at != NULL) {
         struct fs_node *n = container_of(at, struct fs_node, by_key);
+        fs_links_end(fs, n); /* which may free the following nodes */
         at = omap_next(at);
         if (n != fs->root && fs_node_exists(n) && n->local == NULL) {
             fs_node_end(fs, n, FS_NODE_REMOVED);
@@ -644,7 +687,7 @@ static struct movers unname_below(struct fs *fs, struct bytes from)
         }
     }
     for (size_t i = 0; i < m.count; i++) {
-        unname(fs, m.list[i]);
+        unname(fs, fs_node_hold(m.list[i]));
     }
     return m;
 }
@@ -659,7 +702,12 @@ static void name_below(struct fs *fs, struct movers m, struct bytes from,
         buf_append(&key, to);
         buf_append(&key, bytes_after(fs_node_key(n), from.size));
         displace(fs, n->directory, buf_bytes(&key));
-        name(fs, n, buf_bytes(&key));
+        if (fs_node_is_gone(n)) { /* a name entry whose inode was displaced */
+            fs_node_drop(fs, n);
+        } else {
+            name(fs, n, buf_bytes(&key));
+            n->holds--; /* the caller may still use it */
+        }
     }
     buf_fini(&key);
     free((void *)m.list);
@@ -788,8 +836,14 @@ struct fs_node *fs_node_of_item(struct fs *fs, const struct kv_item *item)
     }
     if (n == NULL) {
         const uint64_t number = fs_number_of(item);
+        const struct kv_link link = kv_item_link(item);
+        struct fs_node *inode = fs_links_find(fs, &link);
         n = fs_node_numbered(fs, number);
-        if (n != NULL && n->state == FS_NODE_LINKING) {
+        if (inode != NULL && inode->special == fs_item_special(item)) {
+            n = node_new(fs, false, fs_number_new(fs));
+            name(fs, n, item->key);
+            fs_links_add_name(inode, n);
+        } else if (n != NULL && n->state == FS_NODE_LINKING) {
             (void)fs_node_give_name(fs, n, item->key);
         } else {
             n = node_new(fs, false, number);
@@ -799,7 +853,7 @@ struct fs_node *fs_node_of_item(struct fs *fs, const struct kv_item *item)
     if (n->local == NULL) {
         fs_node_update(fs, n, item);
     }
-    return n;
+    return fs_inode_of(n);
 }
 
 void fs_node_update_directory(struct fs_node *n, const struct kv_item *item)
@@ -859,6 +913,7 @@ static void carry_node(struct fs_carry *c, struct fs_node *n, bool *is_copy)
     struct buf others = {.size = 0};
     bool named = is_named(n);
     uint64_t ino = n->ino;
+    uint64_t number = fs_is_name_entry(n) ? 0 : n->number;
     uint32_t life = fs_node_is_gone(n)  ? LIFE_GONE
                     : fs_node_exists(n) ? LIFE_EXISTS
                                         : LIFE_NEW;
@@ -877,7 +932,7 @@ static void carry_node(struct fs_carry *c, struct fs_node *n, bool *is_copy)
     CARRY(c, n->lookups);
     CARRY(c, life);
     CARRY(c, n->special);
-    CARRY(c, n->number);
+    CARRY(c, number);
     CARRY(c, (bool){n->record.number != 0});
     CARRY(c, n->create_revision);
     CARRY(c, n->mod_revision);
@@ -920,6 +975,10 @@ static void carry_node(struct fs_carry *c, struct fs_node *n, bool *is_copy)
             n->ino = ino;
         }
         keep_bytes(n, buf_bytes(&xattrs), buf_bytes(&others));
+        n->number = number;
+        if (number != 0) {
+            fs_links_restore(c->fs, n);
+        }
     }
     buf_fini(&key);
     buf_fini(&xattrs);
@@ -942,6 +1001,8 @@ static void carry_references(struct fs_carry *c, struct fs_node *n,
         list_push(&fs->pending, &n->state_link);
     } else if (c->loads && n->state == FS_NODE_EMPTY) {
         fs->hooks->resume_empty(fs, n);
+    } else if (c->loads && n->number == 0) {
+        fs_links_restore(fs, n);
     }
 }
 

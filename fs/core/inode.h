@@ -52,6 +52,7 @@ static inline bool fs_control_has(fuse_ino_t id)
 
 struct fs_cache_part;
 struct fs_file_part;
+struct fs_link;
 struct fs_local;
 struct fs_notify_part;
 struct payload;
@@ -97,6 +98,10 @@ struct fs_node {
     /* Of a LOCAL file, or a directory that has its attributes on this mount
      * (fs/core/local.h); else NULL. */
     struct fs_local *local;
+
+    /* Of a file with several names (fs/core/links.h); else NULL. */
+    struct fs_link *link;
+    uint64_t name_id; /* tells its names apart, and follows a rename */
 
     /* Private to inode.c. */
     struct fs_journal_entry journal;
@@ -167,7 +172,8 @@ void fs_nodes_fini(struct fs *fs);
 struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t id);
 /* The one that has the number itself, whichever it is by now. */
 struct fs_node *fs_node_numbered(const struct fs *fs, fuse_ino_t id);
-/* The key's file, or the directory with that beginning; NULL when unknown. */
+/* The key's file, or the directory with that beginning; NULL when unknown.
+ * The result may be a name entry (fs/core/links.h). */
 struct fs_node *fs_node_find(struct fs *fs, bool directory, struct bytes key);
 /* Whether anything is known whose key begins like that. */
 bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning);
@@ -282,6 +288,8 @@ void fs_node_move(struct fs *fs, struct fs_node *n, const struct kv_item *item);
 void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to);
 /* Of that, the table's part: fs_node_join() calls it. */
 void fs_node_joins(struct fs *fs, struct fs_node *made, struct fs_node *to);
+/* Two names of one file exchange their keys and what is known of them. */
+void fs_nodes_swap_keys(struct fs *fs, struct fs_node *a, struct fs_node *b);
 /* The file loses its name, and is to get another at once. */
 void fs_node_unname(struct fs *fs, struct fs_node *n);
 /* Nothing is known any more. */

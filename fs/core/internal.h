@@ -69,6 +69,7 @@ struct fs_last_lookup {
     uint32_t thread;
     bool whole; /* it was told the attributes, too */
     uint64_t node;
+    uint64_t name_id;   /* of its last file; later calls keep it */
     int64_t renamed_in; /* of that inode, at the time */
     /* What the kernel may be about to ask for again (fs/ops/lookup.c). */
     uint64_t moved;      /* a directory that it had to move */
@@ -199,6 +200,7 @@ struct fs {
 
     struct hmap nodes_by_id;
     struct omap nodes_by_key;
+    struct hmap linked; /* inodes with several names (fs/core/links.h) */
     /* Directories without keys, by key; [true]: with FS_SHOWN_ALWAYS. */
     struct omap empty_dirs[2];
     struct { /* fs/core/local.h */

@@ -17,14 +17,16 @@ void fs_looked_up(struct fs *fs, uint32_t thread, const struct fs_node *n,
                   bool whole)
 {
     struct fs_last_lookup *last = fs_last_lookup_of(fs, thread);
-    *last = (struct fs_last_lookup){.thread = thread,
-                                    .node = n != NULL ? n->id : 0,
-                                    .renamed_in = n != NULL ? n->renamed_in : 0,
-                                    .whole = whole,
-                                    .dropped = last->dropped,
-                                    .entered = last->entered,
-                                    .left = last->left,
-                                    .revalidated = last->revalidated};
+    *last = (struct fs_last_lookup){
+        .thread = thread,
+        .node = n != NULL ? n->id : 0,
+        .renamed_in = n != NULL ? n->renamed_in : 0,
+        .name_id = n != NULL && !n->directory ? n->name_id : last->name_id,
+        .whole = whole,
+        .dropped = last->dropped,
+        .entered = last->entered,
+        .left = last->left,
+        .revalidated = last->revalidated};
 }
 
 bool fs_is_by_path(struct fs *fs, uint32_t thread, const struct fs_node *n)

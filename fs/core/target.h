@@ -3,6 +3,7 @@
 #define FS_CORE_TARGET_H
 
 #include "fs/core/call.h"
+#include "fs/core/links.h"
 
 /* 0, or the errno: ESTALE (no such directory), ENOTDIR, ENAMETOOLONG, EINVAL
  * (not a name that any key has: ENOENT to those who only look). */
@@ -22,11 +23,12 @@ int fs_target_walk_again(const struct fs_call *c, const struct fs_target *t);
 /* For the change that follows a look-up: the errno if t->parent is gone, or 0.
  */
 int fs_target_gone_errno(const struct fs_call *c, const struct fs_target *t);
-/* The file of this name in the inode table; NULL: unknown. */
+/* The file of this name in the inode table, with that name selected
+ * (fs/core/links.h); NULL: unknown. */
 static inline struct fs_node *fs_target_file(struct fs *fs,
                                              const struct fs_target *t)
 {
-    return fs_node_find(fs, false, buf_bytes(&t->key));
+    return fs_links_select(fs, fs_node_find(fs, false, buf_bytes(&t->key)));
 }
 /* Whether that file was created here and is not published yet. */
 bool fs_target_is_pending(struct fs *fs, const struct fs_target *t);

@@ -4,6 +4,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
+#include "lib/kv/links.h"
 
 /* A timestamp that is further ahead of this machine's clock than this is
  * assumed to be wrong, and ignored. */
@@ -83,10 +84,12 @@ static bool is_current(const struct kv_item *item, const struct fs_record *r)
         return false;
     }
     /* A move changes the key's version, so for a moved key the times are
-     * compared instead. */
+     * compared instead. The names of a linked file share one record, but not
+     * their versions. */
     return item->written_ns != 0
                ? item->changed_ns == item->written_ns
-               : r->version == 0 || r->version == item->version;
+               : r->version == 0 || r->version == item->version ||
+                     kv_item_link(item).count > 0;
 }
 
 void fs_times_resolve(const struct kv_item *item, struct fs_record *r)
@@ -115,6 +118,9 @@ uint32_t fs_raises_of(const struct kv_item *item)
 uint32_t fs_raises_of_write(const struct kv_item *item)
 {
     const uint32_t raises = fs_raises_of(item);
+    if (kv_item_link(item).cause == KV_LINK_ADDED && item->version == 1) {
+        return FS_RAISES_NOTHING;
+    }
     if (item->version == 1 &&
         (item->value_size == 0 || raises == FS_RAISES_NOTHING)) {
         return raises;

@@ -30,6 +30,7 @@ struct fs_close_notice {
     struct fs_node *node; /* held */
     int64_t closed_at;    /* the file's revision then */
     struct fs_journal_entry journal;
+    uint64_t name_id; /* of the handle */
     unsigned lost_races;
     struct fs_timer due;
     struct fs_request request;
@@ -104,6 +105,8 @@ static void attempt(struct fs_request *r)
         finish(notice, true);
         return;
     }
+    fs_users_select_name(fs, notice->node, notice->name_id, notice->uid,
+                         AUTH_READWRITE);
     struct fs_record record = n->record;
     fs_times_keep(fs, n, &record);
     record.raises = FS_RAISES_ONLY_CLOSE;
@@ -229,6 +232,7 @@ static struct fs_close_notice *enqueue(struct fs_handle *h)
     struct fs_close_notice *notice = take(h);
     notice->node = fs_node_hold(h->node);
     notice->closed_at = h->node->mod_revision;
+    notice->name_id = h->name_id;
     list_push(&h->fs->close_notices, &notice->link);
     fs_journal_touch(h->fs, FS_JOURNAL_CLOSE_NOTICE, &notice->journal);
     return notice;

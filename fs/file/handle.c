@@ -32,6 +32,7 @@ struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n)
     struct fs_handle *h = xcalloc(1, sizeof *h + sizeof *h->reading);
     h->reading = (void *)(h + 1);
     h->writer = UINT32_MAX;
+    h->name_id = n->name_id;
     h->fs = fs;
     h->node = fs_node_hold(n);
     /* A handover keeps only the owner of a new file. */

@@ -58,6 +58,7 @@ struct fs_publication {
     enum fs_publish_cause cause;
     const struct fs_handle *closer; /* whose last close began it; or NULL */
     uint32_t events;                /* of the attempt: enum fs_raises */
+    uint64_t name_id;               /* the file's name that it writes to */
     unsigned lost_races;
     bool clears_setid; /* the attempt takes the setuid or setgid bit off */
     struct fs_request request;
@@ -142,6 +143,7 @@ struct fs_handle {
     enum fs_handle_state state;
 
     /* From the open. */
+    uint64_t name_id; /* fs/core/links.h */
     int flags;
     enum fs_handle_access access;
     struct fs_asker opener;

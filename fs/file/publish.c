@@ -420,12 +420,20 @@ static void outside(struct fs_writing *w)
     }
 }
 
+static void select_name(struct fs_writing *w)
+{
+    struct fs_publication *p = &w->publication;
+    fs_users_select_name(w->fs, w->node, p->name_id, w->uid, AUTH_READWRITE);
+    p->name_id = w->node->name_id;
+}
+
 static void attempt_done(struct fs_request *request, enum status st)
 {
     struct fs_writing *w =
         container_of(request, struct fs_writing, publication.request);
     const struct kv_txn_result *r = &request->txn.result;
     const bool missed = request->guard.state == FS_GUARD_MISSED;
+    select_name(w);
     if (st != ST_OK) {
         failed(w, st);
     } else if (request->canceled != ST_OK && (missed || !r->succeeded)) {
@@ -566,6 +574,7 @@ static void attempt(struct fs_writing *w)
         fs_request_retry_in(&p->request, FS_ELECTION_LOOK_NS);
         return;
     }
+    select_name(w);
     buf_clear(&p->key);
     buf_append(&p->key, fs_node_key(n));
     if (n->local != NULL &&
@@ -661,6 +670,22 @@ static void attempt(struct fs_writing *w)
     fs_request_send(&p->request);
 }
 
+/* Returns the name by which the closer, or else the last writer, opened the
+ * file. */
+static uint64_t writers_name(const struct fs_writing *w)
+{
+    const struct fs_handle *last = NULL;
+    list_each (at, &w->views) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        if (h->shows == FS_SHOWS_EDITED &&
+            (last == NULL || h->used > last->used)) {
+            last = h;
+        }
+    }
+    last = w->publication.closer != NULL ? w->publication.closer : last;
+    return last != NULL ? last->name_id : w->node->name_id;
+}
+
 void fs_publish(struct fs_writing *w, enum fs_publish_cause cause)
 {
     struct fs *fs = w->fs;
@@ -669,6 +694,7 @@ void fs_publish(struct fs_writing *w, enum fs_publish_cause cause)
     fs_draft_begin(&w->draft, payload_bytes(w->base)); /* a bare creation */
     w->state = FS_WRITING_PUBLISHING;
     p->cause = cause;
+    p->name_id = writers_name(w);
     int64_t deadline_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
     if (w->draft.content.size > FS_LARGE) {
         deadline_ns += (int64_t)w->draft.content.size * FS_BYTE_NS;

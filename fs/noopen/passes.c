@@ -152,7 +152,7 @@ static uint64_t number_of(struct fs_call *c, const struct fs_listing_entry *e,
             0) {
         n = fs_target_file(c->fs, &c->other);
     }
-    return n != NULL ? n->id : e->number;
+    return n != NULL && n->link == NULL ? n->id : e->number;
 }
 
 static bool add_name(struct fs_call *c, const struct pass *p,

@@ -99,6 +99,7 @@ struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
     }
     struct fs_op *op = fs_op_alloc();
     op->type = type;
+    node = fs_inode_of(node);
     fs_op_set_node(fs, &op->node, node);
     if (place_set(fs, op, &op->place, key, value, false)) {
         return op;
@@ -137,6 +138,7 @@ struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
         return NULL;
     }
     const bool exchange = type == FS_OP_EXCHANGE;
+    replaced = fs_inode_of(replaced);
     struct fs_op *op = fs_op_alloc();
     op->type = type;
     fs_op_set_node(fs, &op->node, node);

@@ -126,7 +126,7 @@ bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t)
 
 void fs_replay_renew(struct fs *fs, const struct fs_target *t)
 {
-    struct fs_node *n = fs_node_find(fs, false, buf_bytes(&t->key));
+    struct fs_node *n = fs_target_file(fs, t);
     struct fs_node *directory = fs_node_find(fs, true, buf_bytes(&t->below));
     if (fs_names_cache_s(fs) > 0) {
         /* With cached names, the local rename may have moved an outdated

@@ -117,7 +117,8 @@ static bool has_its_name(struct fs *fs, const struct fs_op *op)
     if (fs_node_is_gone(op->node)) {
         return false;
     }
-    return fs_node_is_away(op->place.in) || strcmp(text, FS_VALUE_NAME) == 0 ||
+    return fs_node_is_away(op->place.in) || op->node->link != NULL ||
+           strcmp(text, FS_VALUE_NAME) == 0 ||
            (bytes_equal(fs_node_parent_key(fs, op->node), in) &&
             fs_path_name(buf_bytes(&fs->prefix), in, key, &name) &&
             bytes_equal(bytes_of(text),

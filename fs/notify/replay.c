@@ -263,6 +263,10 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
         .retry = op->failures > 0,
         .looks = op->looks,
     };
+    /* Newer kernels raise no DELETE_SELF while they cache a second name. */
+    op->order.evicts |= fs_node_is_away(op->place.in) && op->other.in == NULL &&
+                        op->node != NULL && !op->node->directory &&
+                        (op->type == FS_OP_ATTRIB || op->node->link != NULL);
     if (fs->options.no_open) {
         order_no_open(fs, op);
     }

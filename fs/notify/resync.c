@@ -88,7 +88,11 @@ void fs_resync(struct fs *fs, bool has_missed)
     /* Iterate backwards, so that a directory is handled after its contents. */
     for (size_t i = count; i > 0; i--) {
         struct fs_node *n = all[i - 1];
-        if (fs_node_exists(n) && n->state != FS_NODE_LOCAL) {
+        /* A linked file that loses its name continues under another one. */
+        uint64_t checked = 0;
+        while (fs_node_exists(n) && n->state != FS_NODE_LOCAL &&
+               n->name_id != checked) {
+            checked = n->name_id;
             has_missed |=
                 n->directory ? resync_directory(fs, n) : resync_file(fs, n);
         }

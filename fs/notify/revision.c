@@ -326,12 +326,14 @@ static void revoke_attributes(const struct fs_revision *t, struct fs_node *n)
  * file may really have moved: a key from outside the prefix may be half of an
  * exchange, and a summary event may hide a rename. Writes cannot follow such a
  * move, so a file that is open for writing becomes FS_NODE_LOST, which makes
- * them fail. */
+ * them fail. The same holds if it may have another name outside the prefix. */
 static enum fs_node_state end_by(const struct fs_revision *t,
                                  const struct kv_event *e,
                                  const struct fs_node *n)
 {
-    if (!e->summary && !fs_is_outside(t->fs, e->moved_from)) {
+    const bool may_be_outside = n->link != NULL && t->fs->prefix.size > 1;
+    if (!e->summary && !may_be_outside &&
+        !fs_is_outside(t->fs, e->moved_from)) {
         return FS_NODE_REMOVED;
     }
     list_each (at, &n->handles) {
@@ -589,7 +591,7 @@ static void put(struct fs_revision *t, size_t at)
     }
     if (!t->raised && is_move && fs->options.events != FS_EVENTS_WRITE) {
         replay_move(t, e, old);
-    } else if (!t->raised) {
+    } else if (!t->raised && !fs_revision_is_echo(t, e)) {
         /* Replace the old inode first. Otherwise the replay of the put would
          * reach it through the kernel's cached name. */
         if (old != NULL && old->seen && (replaced || fs_cache_s(fs) > 0)) {
@@ -725,6 +727,7 @@ void fs_revision_take(struct fs_revision *t)
         }
     }
     struct kv_event *filtered = fs_revision_filter(t);
+    fs_revision_take_links(t);
     find_moved_files(t);
     for (size_t i = 0; i < t->count; i++) {
         fs_invalidate_for_event(fs, &t->events[i]);

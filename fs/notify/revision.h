@@ -11,6 +11,8 @@ struct fs_revision {
     int64_t revision;
     bool own;    /* a call on this mount made the revision */
     bool raised; /* the kernel has already raised its inotify events */
+    /* An event has the name through which a linked file was changed. */
+    bool shows_writer;
     /* The old and new prefix of a moved directory; empty if none moved. */
     struct bytes from, to;
     bool swaps;        /* `from` and `to` were exchanged */
@@ -49,6 +51,14 @@ void fs_resync(struct fs *fs, bool has_missed);
  * name. */
 void fs_revision_take_continued(const struct fs_revision *t,
                                 const struct kv_event *e);
+
+/* --- link_events.c --- */
+
+/* Adds and removes the names of linked files, before the events are applied. */
+void fs_revision_take_links(struct fs_revision *t);
+/* Whether the put only repeats a change that is reported under another name of
+ * its file. */
+bool fs_revision_is_echo(const struct fs_revision *t, const struct kv_event *e);
 
 /* --- local_events.c --- */
 

@@ -283,7 +283,7 @@ static bool can_hold(const struct fs_call *c)
     struct kv_item item;
     return fs_is_temp_name(fs, to) && !fs_is_temp_name(fs, from) &&
            !fs_key_is_marker(from) && fs->local.holds_count < FS_HOLDS_MAX &&
-           fs_key_peek(fs, from, &item) &&
+           fs_key_peek(fs, from, &item) && kv_item_link(&item).count <= 1 &&
            fs_local_fits(fs, to, item.value_size + item.attrs.size);
 }
 

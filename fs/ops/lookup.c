@@ -201,6 +201,9 @@ static void looked(struct fs_call *c)
     }
     if (found.file != NULL) {
         struct fs_node *n = fs_node_hold(fs_node_of_item(fs, found.file));
+        if (n->link != NULL) {
+            (void)fs_target_file(fs, &c->target); /* selects the name */
+        }
         if (!is_closed(c, n) && !fs_rename_takes_lookup(c, n)) {
             c->is_early = fs_replay_will_name(fs, c->target.parent, n);
             fs_cache_note_lookup(c, n);

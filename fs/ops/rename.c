@@ -462,7 +462,10 @@ static void rename_ask(struct fs_call *c)
         fs_reply_errno(c, EEXIST);
         return;
     }
-    if (swap) {
+    if (there != NULL && there == fs_target_file(c->fs, &c->target)) {
+        /* Another mount has made both names links to one file. */
+        fs_reply_errno(c, (c->flags & RENAME_NOREPLACE) != 0 ? EEXIST : 0);
+    } else if (swap) {
         if (!fs_call_fails(c, exchange_error(c))) {
             move_file(c);
         }
@@ -489,7 +492,7 @@ static bool cannot_take(const struct fs_call *c, const struct fs_target *from,
                         const struct fs_target *to)
 {
     const struct fs_node *n = fs_target_file(c->fs, from);
-    return n != NULL && n->special != 0 &&
+    return n != NULL && (n->special != 0 || n->link != NULL) &&
            fs_key_is_marker(buf_bytes(&to->key));
 }
 

@@ -519,6 +519,10 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
     }
     struct fs *fs = c->fs;
     struct fs_node *n = c->node;
+    if (n->link != NULL && !c->by_path) {
+        const struct fs_handle *h = fs_handle_meant(fs, n, c->who.thread);
+        fs_call_use_name(c, h != NULL ? h->name_id : c->name_id);
+    }
     c->op.attr = *attr;
     c->flags = to_set;
     const bool sizes = (to_set & FUSE_SET_ATTR_SIZE) != 0;

@@ -56,8 +56,9 @@ static const struct {
      "a network outage. With 'error' (the default), the process gets EIO. With "
      "'kill', the process and its children are killed before another process "
      "can acquire the lock"},
-    {"links=none|copy", "Choose what an attempt to create a hard link does: "
-                        "fail ('none', the default) or copy the file ('copy')"},
+    {"links=none|copy",
+     "Refuse new hard links ('none'), or copy the file where the cluster has "
+     "no hard links, as with etcd ('copy')"},
     {"data=direct|pages",
      "Choose whether reads use the kernel's page cache. 'direct' (the default) "
      "bypasses the cache, so a reader never sees a mix of old and new "

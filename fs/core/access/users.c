@@ -9,6 +9,7 @@
 #include "fs/core/access/permissions.h"
 #include "fs/core/access/usermap_file.h"
 #include "fs/core/call.h"
+#include "fs/core/links.h"
 #include "fs/core/path.h"
 #include "lib/base/must.h"
 
@@ -239,6 +240,26 @@ bool fs_users_may_use(const struct fs_node *n, const struct fs_asker *who,
     }
     return ((want & R_OK) == 0 || fs_users_may(who, AUTH_READ, &key)) &&
            ((want & W_OK) == 0 || fs_users_may(who, AUTH_WRITE, &key));
+}
+
+void fs_users_select_name(struct fs *fs, struct fs_node *inode,
+                          uint64_t name_id, uint32_t uid,
+                          enum auth_access access)
+{
+    struct kv_caller caller;
+    fs_links_select_id(fs, inode, name_id);
+    if (inode->link == NULL || fs_users_caller(fs, uid, &caller) == NULL) {
+        return;
+    }
+    struct fs_node *n = inode;
+    do {
+        const struct kv_keys key = {.key = fs_node_key(n)};
+        if (auth_allows(fs->users->auth, &caller, access, &key) == ST_OK) {
+            (void)fs_links_select(fs, n);
+            return;
+        }
+        n = fs_links_next(n);
+    } while (n != inode);
 }
 
 /* If the request only reads names (keys_only ranges), returns the number of its

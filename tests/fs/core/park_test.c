@@ -394,7 +394,7 @@ TEST(xattr, setting_is_ignored_or_refused)
 
 TEST(misc, refusals)
 {
-    rig_begin(&r, "");
+    rig_begin(&r, "links=none");
     (void)fake_put(&r.kv, "/k", "1");
     const uint64_t k = rig_walk(&r, "k");
     const struct fuse_link_in link = {.oldnodeid = k};

@@ -176,7 +176,7 @@ static int link_to(uint64_t node, const char *name, struct fuse_entry_out *ret)
 TEST(links, are_refused)
 {
     struct fuse_entry_out entry;
-    rig_begin(&r, "");
+    rig_begin(&r, "links=none");
     (void)fake_put(&r.kv, "/f", "v");
     EXPECT_INT(link_to(rig_walk(&r, "f"), "g", &entry), EPERM);
     EXPECT(fake_get(&r.kv, "/g") == NULL);
@@ -190,6 +190,7 @@ TEST(links, are_copies_that_look_like_one_file_until_one_changes)
     struct fuse_entry_out entry;
     struct fuse_attr attr;
     rig_begin(&r, "links=copy");
+    r.kv.server = FAKE_ETCD;
     for (int way = 0; way < 3; way++) {
         (void)fake_put(&r.kv, "/f", "v");
         const uint64_t f = rig_walk(&r, "f");

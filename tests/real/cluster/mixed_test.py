@@ -284,6 +284,18 @@ def the_new_format_stays_and_the_previous_release_refuses_it(base):
         c.stop()
 
 
+@test(limit=300, needs=NEEDS)
+def hard_links_begin_with_the_last_upgrade(base):
+    with Mixed(base, NEW, NEW, old_binary("0.3.0")) as c:
+        new, _, old = c.members
+        calls.put(new.root + "/f", b"v")
+        expect_equal(calls.errno_of(os.link, new.root + "/f", new.root + "/g"), "EPERM")
+        c.restart(old, NEW)
+        tap.wait_until(lambda: calls.errno_of(os.link, new.root + "/f", new.root + "/g") == "ok", 60, "a link")
+        expect_equal(os.stat(old.root + "/f").st_nlink, 2)
+        c.stop()
+
+
 def reload_and_go_back(base: str, old: str) -> None:
     program = os.path.join(base, "keelfs")
     os.symlink(old, program)

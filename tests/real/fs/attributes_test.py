@@ -185,13 +185,6 @@ def xattrs_hidden_leaves_them_out_of_listings(tree):
         node.close()
 
 
-@test()
-def hard_links_are_refused_with_eperm(tree):
-    a, _ = tree.fresh("link")
-    calls.put(a + "/f", b"v")
-    expect_equal(calls.errno_of(os.link, a + "/f", a + "/g"), "EPERM")
-
-
 @test(plain=True)
 def paths_that_lead_nowhere_give_the_usual_errors(tree):
     a, b = tree.fresh("errors")

@@ -207,39 +207,13 @@ def a_directorys_time_moves_with_a_file_that_is_written_slowly(tree, _local):
         node.close()
 
 
-@test(limit=60)
-def hard_links_are_refused_or_copies(tree, _local):
-    a, _ = tree.fresh("links")
-    said = run("echo v >f; ln f g; ls", a)
-    expect("Operation not permitted" in said and said.endswith("\nf\n"), said)
-    node = rig.Node(base=os.path.join(tree.node.base, "copies"), mounts=("m", "n"), mount_options="links=copy")
-    try:
-        node.start()
-        mount, other = node.mounts
-        expect_equal(run("""
-            echo $$ >lock.1; chmod 640 lock.1; ln lock.1 lock; stat -c '%h %a' lock.1 lock
-            [ lock.1 -ef lock ] && echo one file; ln lock.1 lock 2>/dev/null || echo taken; rm lock.1; stat -c %h lock
-            echo v >f; ln f g; echo more >>f; cat g; stat -c %h f g; [ f -ef g ] || echo two files""", mount),
-                     "2 640\n2 640\none file\ntaken\n1\nv\n1\n1\ntwo files\n", "links that are copies")
-        expect_equal(run("cat g; ln f g 2>/dev/null || echo taken", other), "v\ntaken\n", "on the other mount")
-        node.stop()
-    finally:
-        node.close()
-
-
 @test(limit=60, needs=("ssh-keygen",))
 def ssh_keygen_removes_a_host(tree, _local):
-    node = rig.Node(base=os.path.join(tree.node.base, "hosts"), mounts=("m",), mount_options="links=copy")
-    try:
-        node.start()
-        said = run("""
-            ssh-keygen -q -t ed25519 -N '' -f k
-            for h in one two; do echo "$h $(cut -d' ' -f1,2 k.pub)"; done >known
-            ssh-keygen -R one -f known >&2; cut -d' ' -f1 known; cut -d' ' -f1 known.old""", node.mounts[0])
-        expect_equal(said.split("\n")[-4:], ["two", "one", "two", ""], said)
-        node.stop()
-    finally:
-        node.close()
+    said = run("""
+        ssh-keygen -q -t ed25519 -N '' -f k
+        for h in one two; do echo "$h $(cut -d' ' -f1,2 k.pub)"; done >known
+        ssh-keygen -R one -f known >&2; cut -d' ' -f1 known; cut -d' ' -f1 known.old""", tree.fresh("hosts")[0])
+    expect_equal(said.split("\n")[-4:], ["two", "one", "two", ""], said)
 
 
 if __name__ == "__main__":

@@ -1,0 +1,75 @@
+/* Files with several names (fs-F49).
+ *
+ * The kernel gets one inode for all names, because sockets, fifos, pages and
+ * watches belong to the inode. That inode has one of the file's keys, the
+ * selected name, and requests to the store use this key. Each other known name
+ * is a name entry: a struct fs_node that the kernel never gets, and that events
+ * update and move like any file. It is freed with its inode.
+ *
+ * Roles, leases and inotify events depend on the name. So a call or a handle
+ * remembers the name by which it reached the file (fs_node.name_id), and
+ * selects that name whenever it continues. */
+#ifndef FS_CORE_LINKS_H
+#define FS_CORE_LINKS_H
+
+#include "fs/core/inode.h"
+#include "lib/kv/links.h"
+
+struct fs_link {
+    struct kv_link stored;   /* the link field of the node's key */
+    struct fs_node *node;    /* whose `link` this is */
+    struct fs_node *inode;   /* the same node, unless that is a name entry */
+    struct list ring;        /* the inode and its name entries */
+    struct hmap_node linked; /* of an inode: in fs->linked */
+};
+
+/* Returns the inode of a name entry. Any other argument is returned as it is,
+ * including NULL. */
+static inline struct fs_node *fs_inode_of(struct fs_node *n)
+{
+    return n != NULL && n->link != NULL ? n->link->inode : n;
+}
+
+static inline bool fs_is_name_entry(const struct fs_node *n)
+{
+    return n->link != NULL && n->link->inode != n;
+}
+
+/* Returns the file's next known name, in a cycle. */
+static inline struct fs_node *fs_links_next(struct fs_node *n)
+{
+    return n->link != NULL
+               ? container_of(n->link->ring.next, struct fs_link, ring)->node
+               : n;
+}
+
+/* The number of names in the store, including those that the mount lacks. */
+static inline uint32_t fs_links_count(const struct fs_node *n)
+{
+    return n->link != NULL && n->link->stored.count > 1 ? n->link->stored.count
+                                                        : 1;
+}
+
+/* Returns the inode of the linked file, or NULL if the table has none. */
+struct fs_node *fs_links_find(struct fs *fs, const struct kv_link *link);
+/* Selects the name that `n` has, and returns the inode. NULL is accepted. */
+struct fs_node *fs_links_select(struct fs *fs, struct fs_node *n);
+/* Selects the inode's name with this ID, if the file still has that name. */
+void fs_links_select_id(struct fs *fs, struct fs_node *inode, uint64_t name_id);
+/* If the key is one of several known names of a file, removes it from the
+ * table. */
+void fs_links_forget_name(struct fs *fs, struct bytes key);
+
+/* --- for inode.c --- */
+
+/* Makes a new node a name entry of the inode. */
+void fs_links_add_name(struct fs_node *inode, struct fs_node *n);
+/* Takes the link field of the node's key. */
+void fs_links_update(struct fs *fs, struct fs_node *n, struct kv_link stored);
+/* Called when the node ends. An inode's name entries end too. */
+void fs_links_end(struct fs *fs, struct fs_node *n);
+/* Rebuilds n->link from the attribute record after a handover or a crash. A
+ * name entry is saved with the number 0, and is restored after all inodes. */
+void fs_links_restore(struct fs *fs, struct fs_node *n);
+
+#endif
