@@ -231,6 +231,7 @@ static struct fs_node *node_with(struct fs *fs, bool directory, uint64_t id)
     n->id = n->name_id = id;
     hmap_insert(&fs->nodes_by_id, &n->by_id, id_hash(n->id));
     hooks->notify_part->init(n);
+    hooks->file_part->init(n);
     list_init(&n->handles);
     list_init(&n->waiters);
     list_init(&n->state_link);

@@ -69,7 +69,7 @@ static void fetched(struct fs_call *c)
     const int64_t newest =
         fs_node_is_removed(c->node) ? c->node->mod_revision : 0;
     const bool is_newest = range->revision == newest;
-    if (!fs_node_shows(c->node, h) || fs_handle_before(h)->size == 0 ||
+    if (!fs_call_has_handle(c) || fs_handle_before(h)->size == 0 ||
         (!is_newest && range->revision != revision_of(h))) {
         /* Restart the operation, which fetches again if necessary. */
         c->after(c);
@@ -104,7 +104,7 @@ void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
                      void (*again)(struct fs_call *c))
 {
     fs_call_hold_node(c, h->node);
-    c->handle = h;
+    fs_call_set_handle(c, h);
     c->after = again;
     if (fs_publish_waits(c, NULL, h->writing, again)) {
         return;

@@ -22,15 +22,19 @@
  * the newest revision.
  */
 
+#include <fcntl.h>
+
 #include "fs/core/serialize.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/reading_private.h"
 
 #define PAUSE_NS       50000000LL
 #define PAGES_PAUSE_NS 1000000000LL
+#define SEARCHED_MAX   32 /* recently used handles that a stat by name checks */
 #define SAMPLES        64
 #define ALL_SAMPLES    UINT64_MAX
 
@@ -188,26 +192,33 @@ void fs_handle_pages_were_read(struct fs_handle *h, uint64_t offset, size_t got)
         is_written(h) || h->node->mod_revision > h->pinned_revision;
 }
 
-struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread)
+static struct fs_handle *outdated_among(const struct fs_node *n,
+                                        enum fs_index_kind kind, uint32_t id)
 {
-    list_each (at, &n->handles) {
-        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
-        if (!fs_handle_is_released(h) && fs_handle_moves(h, FS_USE_NAME, 0) &&
-            fs_handle_is_used_by(h, thread)) {
-            return h;
+    const struct fs_index_entry *e = fs_index_first(n, kind, id);
+    for (int i = 0; e != NULL && i < SEARCHED_MAX; i++, e = fs_index_next(e)) {
+        if (e->handle->pinned_revision < n->mod_revision &&
+            fs_handle_moves(e->handle, FS_USE_NAME, 0)) {
+            return e->handle;
         }
     }
     return NULL;
 }
 
-bool fs_node_shows(const struct fs_node *n, const struct fs_handle *h)
+struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread)
 {
-    list_each (at, &n->handles) {
-        if (at == &h->node_link) {
-            return true;
-        }
+    if (list_is_empty(&n->handles)) {
+        return NULL;
     }
-    return false;
+    if (thread == 0) { /* any handle may belong to an unknown caller */
+        struct fs_handle *h = outdated_among(n, FS_BY_MODE, O_RDONLY);
+        return h != NULL ? h : outdated_among(n, FS_BY_MODE, O_RDWR);
+    }
+    struct fs *fs =
+        container_of(n->handles.next, struct fs_handle, node_link)->fs;
+    struct fs_handle *h = outdated_among(n, FS_BY_THREAD, thread);
+    return h != NULL ? h
+                     : outdated_among(n, FS_BY_USER, fs_group_of(fs, thread));
 }
 
 /* Whether who reads on behind the end may be given this value. */
@@ -245,7 +256,7 @@ static bool takes(const struct fs_call *c, const struct kv_item *item)
 
 static void move_again(struct fs_call *c)
 {
-    if (fs_node_shows(c->node, c->handle)) {
+    if (fs_call_has_handle(c)) {
         fs_handle_move(c, c->handle, c->op.use, c->after);
     } else {
         c->handle = NULL; /* an fstat, and another thread's close */
@@ -296,7 +307,7 @@ static void got(struct fs_call *c)
     const struct kv_range_result *r = &c->range.result;
     const bool reads_on =
         c->op.use == FS_USE_READ && !h->reading->renews && c->offset != 0;
-    if (!fs_node_shows(c->node, h)) {
+    if (!fs_call_has_handle(c)) {
         move_again(c);
         return;
     }
@@ -325,7 +336,7 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
                     void (*next)(struct fs_call *c))
 {
     fs_call_hold_node(c, h->node);
-    c->handle = h;
+    fs_call_set_handle(c, h);
     c->op.use = use;
     c->after = next;
     struct kv_item last;

@@ -10,6 +10,7 @@
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"
 #include "fs/file/close_notice.h"
+#include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/page_cache.h"
@@ -19,13 +20,18 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
+static void init_part(struct fs_node *n)
+{
+    list_init(&n->file->buffers);
+}
+
 static void fini_part(struct fs_node *n)
 {
     fs_inheritance_free(n->file->inherited);
 }
 
-const struct fs_node_part fs_file_part = {.size = sizeof(struct fs_file_part),
-                                          .fini = fini_part};
+const struct fs_node_part fs_file_part = {
+    .size = sizeof(struct fs_file_part), .init = init_part, .fini = fini_part};
 
 struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n)
 {
@@ -62,7 +68,8 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
         c->fs->system.newest != NULL) {
         h->newest = c->fs->system.newest();
     }
-    list_push(&n->handles, &h->node_link);
+    fs_handle_use(h, c->who.thread, true);
+    fs_handle_attach(h);
     if (fs_handle_writes(
             h)) { /* no sooner: a mount that nobody uses is never busy */
         fs_replay_first_poll(c->fs);
@@ -70,7 +77,6 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     if (n->attr_cached == FS_ATTR_OUTDATED) {
         fs_kept_attr_end(c->fs, n);
     }
-    fs_handle_use(h, c->who.thread, true);
     return h;
 }
 
@@ -88,7 +94,7 @@ void fs_handle_free(struct fs_handle *h)
     fs_journal_forget(fs, &h->journal);
     fs_opened_remove(fs, h->number);
     list_remove(&h->link);
-    list_remove(&h->node_link);
+    fs_handle_detach(h);
     struct fs_node *n = h->node;
     n->file->latest =
         n->file->latest != h ? n->file->latest
@@ -178,10 +184,8 @@ void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
         if (h->node != made) {
             continue;
         }
-        if (!list_is_empty(&h->node_link)) {
-            list_remove(&h->node_link);
-            list_push(&to->handles, &h->node_link);
-        }
+        const bool is_attached = fs_handle_is_attached(h);
+        fs_handle_detach(h);
         if (fs_handle_is_released(h)) {
             made->closing--;
             to->closing++;
@@ -191,10 +195,14 @@ void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
             fs_node_drop(fs, made);
         }
         h->node = fs_node_hold(to);
+        if (is_attached) {
+            fs_handle_attach(h);
+        }
         fs_handle_touch(h);
         fs_node_drop(fs, made);
     }
     must(made->closing == 0);
+    list_splice(&to->file->buffers, &made->file->buffers);
     list_splice(&to->waiters, &made->waiters);
     fs_node_joins(fs, made, to);
     fs_node_drop(fs, made);
@@ -229,10 +237,8 @@ bool fs_handle_may_be_held_by(const struct fs_handle *h, uint32_t thread)
     return group > 1;
 }
 
-void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write)
+static void note_thread(struct fs_handle *h, uint32_t thread, bool to_write)
 {
-    h->used = ++h->fs->uses;
-    fs_handle_touch(h);
     if (thread == h->thread && h->users_count > 0) {
         return;
     }
@@ -251,19 +257,36 @@ void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write)
     h->users[at] = group;
 }
 
-/* The open view that was used last, of that thread or process if one is given;
- * NULL: there is none. */
-static struct fs_handle *last_used(const struct fs_node *n,
-                                   const uint32_t *thread,
-                                   const uint32_t *group)
+void fs_handle_use(struct fs_handle *h, uint32_t thread, bool to_write)
+{
+    const bool keeps_order = h->used == h->fs->uses && h->thread == thread;
+    h->used = ++h->fs->uses;
+    fs_handle_touch(h);
+    note_thread(h, thread, to_write);
+    if (!keeps_order) {
+        fs_handle_reindex(h);
+    }
+}
+
+void fs_call_set_handle(struct fs_call *c, struct fs_handle *h)
+{
+    c->handle = h;
+    c->file.fh = h->number;
+}
+
+bool fs_call_has_handle(const struct fs_call *c)
+{
+    return c->file.fh != 0 && fs_handle_of(c->fs, &c->file) == c->handle &&
+           c->handle->node == c->node;
+}
+
+/* Returns the open handle that was used last, or NULL. */
+static struct fs_handle *last_used(const struct fs_node *n)
 {
     struct fs_handle *last = NULL;
-    list_each (at, &n->handles) {
-        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
-        if (!fs_handle_is_released(h) &&
-            (thread == NULL || h->thread == *thread) &&
-            (group == NULL || fs_handle_has_user(h, *group)) &&
-            (last == NULL || h->used > last->used)) {
+    for (uint32_t mode = 0; mode <= O_ACCMODE; mode++) {
+        struct fs_handle *h = fs_index_find(n, FS_BY_MODE, mode);
+        if (h != NULL && (last == NULL || h->used > last->used)) {
             last = h;
         }
     }
@@ -273,21 +296,21 @@ static struct fs_handle *last_used(const struct fs_node *n,
 struct fs_handle *fs_handle_meant(struct fs *fs, const struct fs_node *n,
                                   uint32_t thread)
 {
-    struct fs_handle *h = last_used(n, &thread, NULL);
+    struct fs_handle *h = fs_index_find(n, FS_BY_THREAD, thread);
     if (h != NULL) {
         return h;
     }
     if (n->handles.next != n->handles.prev) { /* else there is no doubt */
         uint32_t group = fs_group_of(fs, thread);
-        h = last_used(n, NULL, &group);
+        h = fs_index_find(n, FS_BY_USER, group);
         /* It inherited the descriptor: from the nearest ancestor that has one.
          */
         while (h == NULL && group != 0 &&
                (group = fs->system.parent(group)) > 1) {
-            h = last_used(n, NULL, &group);
+            h = fs_index_find(n, FS_BY_USER, group);
         }
     }
-    return h != NULL ? h : last_used(n, NULL, NULL);
+    return h != NULL ? h : last_used(n);
 }
 
 static const struct fuse_file_info *file_of(struct fs_call *c,
@@ -359,8 +382,10 @@ struct fs_handle *fs_handle_co_writer(const struct fs_handle *h)
 {
     list_each (at, &h->writing->views) {
         struct fs_handle *other = container_of(at, struct fs_handle, shown);
-        if (other != h && other->shows == FS_SHOWS_EDITED &&
-            !fs_handle_is_released(other) &&
+        if (other->shows != FS_SHOWS_EDITED) {
+            break;
+        }
+        if (other != h && !fs_handle_is_released(other) &&
             (fs_handle_raises_close(other) || !fs_handle_raises_close(h))) {
             return other;
         }
@@ -392,10 +417,10 @@ static bool is_superseded(const struct fs_handle *h)
         !fs_draft_replaces(&w->draft) || w->draft.content.size > 0) {
         return false;
     }
-    list_each (at, &h->node->handles) {
+    list_each (at, &h->node->file->buffers) {
         const struct fs_writing *other =
-            container_of(at, struct fs_handle, node_link)->writing;
-        if (other != NULL && other != w && fs_draft_replaces(&other->draft)) {
+            container_of(at, struct fs_writing, link);
+        if (other != w && fs_draft_replaces(&other->draft)) {
             return true;
         }
     }
@@ -406,6 +431,7 @@ void fs_handle_release(struct fs_handle *h)
 {
     must(!fs_handle_is_released(h));
     h->state = FS_HANDLE_RELEASED;
+    fs_handle_reindex(h);
     fs_handle_touch(h);
     struct fs_writing *w = h->writing;
     if (fs_handle_writes(h) && h->stray && fs_node_exists(h->node)) {
@@ -451,6 +477,10 @@ static void carry_handle(struct fs_carry *c, struct fs_handle *h)
         CARRY(c, h->users[i]);
     }
     CARRY(c, h->users_count);
+    if (h->users_count > FS_USERS_MAX) {
+        c->from.failed = true;
+        h->users_count = 0;
+    }
     CARRY(c, h->thread);
     CARRY(c, h->used);
     CARRY(c, h->pinned);
@@ -487,10 +517,12 @@ void fs_handles_carry(struct fs_carry *c)
             h = fs_handle_inner(fs, n);
             h->number = number;
             fs_opened_put(fs, number, h);
-            list_push(&n->handles, &h->node_link);
             at = &h->link;
         }
         carry_handle(c, h);
+        if (c->loads) {
+            fs_handle_attach(h);
+        }
         writings += fs_writing_is_first(h) ? 1 : 0;
     }
     writings = fs_carry_count(c, writings);
@@ -544,7 +576,7 @@ void fs_handle_load(struct fs_carry *c)
         return;
     }
     fs_opened_put(c->fs, h->number, h);
-    list_push(&n->handles, &h->node_link);
+    fs_handle_attach(h);
     if (n->local != NULL && h->pinned_revision == n->mod_revision) {
         fs_handle_pin(h, &n->local->item);
     }

@@ -74,7 +74,8 @@ struct fs_publication {
 struct fs_writing {
     struct fs *fs;
     struct fs_node *node; /* held */
-    struct list views;    /* that show it */
+    struct list link;     /* in the inode's `buffers` */
+    struct list views;    /* the handles that show it; its editors come first */
     enum fs_writing_state state;
     struct fs_draft draft;
     struct fs_record given;  /* attributes that go out with it */
@@ -139,6 +140,8 @@ struct fs_handle {
     uint64_t number;      /* of fs/core/fh_table.h; 0: no process opened it */
     struct list link;     /* in fs->handles */
     struct list node_link;
+    struct fs_index_entry *entries; /* fs/file/handle_index.h */
+    size_t entries_count;
     struct fs_journal_entry journal;
     enum fs_handle_state state;
 
@@ -321,8 +324,10 @@ bool fs_handle_is_renewing(const struct fs_handle *h);
 bool fs_handle_is_cut(const struct fs_handle *h);
 bool fs_handle_is_cut_at(const struct fs_handle *h, uint64_t offset);
 void fs_handle_clear_cut(struct fs_handle *h);
-/* Whether the file still has that view. */
-bool fs_node_shows(const struct fs_node *n, const struct fs_handle *h);
+/* A call that the kernel made without a handle, such as fstat, can outlive the
+ * handle that it uses. fs_call_has_handle() says whether it still exists. */
+void fs_call_set_handle(struct fs_call *c, struct fs_handle *h);
+bool fs_call_has_handle(const struct fs_call *c);
 /* It was read from c or, by way of the page cache, without it. */
 void fs_handle_was_read(struct fs_handle *h, uint64_t offset, size_t asked,
                         size_t got);

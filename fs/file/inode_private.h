@@ -9,7 +9,10 @@ struct fs_file_part {
     /* The value of the counter fs->uses when this mount last replaced the
      * file's value. */
     uint64_t rewritten;
-    bool stale_pages; /* the kernel has cached pages of another value */
+    struct omap index;   /* fs/file/handle_index.h */
+    struct list buffers; /* the file's write buffers, oldest first */
+    uint32_t unbuffered; /* the number of handles without a write buffer */
+    bool stale_pages;    /* the kernel has cached pages of another value */
     /* The lease that a new file inherits from the previous file of that name,
      * or NULL. */
     struct fs_inheritance *inherited;

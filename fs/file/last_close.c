@@ -21,6 +21,7 @@
 #include <sys/stat.h>
 
 #include "fs/file/handle.h"
+#include "fs/file/handle_index.h"
 #include "lib/base/must.h"
 
 #define PROCESSES_MAX   64
@@ -107,20 +108,31 @@ struct others {
     size_t possible, certain;
 };
 
+/* Whether one of the first `count` searched processes uses the handle. */
+static bool is_used_among(const struct search *s, size_t count,
+                          const struct fs_handle *h)
+{
+    for (size_t i = 0; i < h->users_count; i++) {
+        if (fs_groups_have(s->groups, count, h->users[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static struct others count_others(const struct search *s)
 {
     struct others count = {0};
-    list_each (at, &s->of->node->handles) {
-        const struct fs_handle *h =
-            container_of(at, struct fs_handle, node_link);
-        if (h != s->of && !fs_handle_is_released(h) &&
-            (h->flags & O_ACCMODE) == (s->of->flags & O_ACCMODE)) {
-            bool theirs = false;
-            for (size_t i = 0; i < h->users_count; i++) {
-                theirs = theirs || has(s, h->users[i]);
+    for (size_t i = 0; i < s->groups_count; i++) {
+        const struct fs_index_entry *e =
+            fs_index_first(s->of->node, FS_BY_USER, s->groups[i]);
+        for (; e != NULL; e = fs_index_next(e)) {
+            const struct fs_handle *h = e->handle;
+            if (h != s->of && !is_used_among(s, i, h) &&
+                (h->flags & O_ACCMODE) == (s->of->flags & O_ACCMODE)) {
+                count.possible++;
+                count.certain += h->state == FS_HANDLE_FRESH;
             }
-            count.possible += theirs;
-            count.certain += theirs && h->state == FS_HANDLE_FRESH;
         }
     }
     return count;
@@ -129,15 +141,9 @@ static struct others count_others(const struct search *s)
 /* Whether no other handle of the file has the same access mode. */
 static bool is_only_handle(const struct fs_handle *of)
 {
-    list_each (at, &of->node->handles) {
-        const struct fs_handle *h =
-            container_of(at, struct fs_handle, node_link);
-        if (h != of && !fs_handle_is_released(h) &&
-            (h->flags & O_ACCMODE) == (of->flags & O_ACCMODE)) {
-            return false;
-        }
-    }
-    return true;
+    const struct fs_index_entry *e =
+        fs_index_first(of->node, FS_BY_MODE, (uint32_t)of->flags & O_ACCMODE);
+    return e == NULL || (e->handle == of && fs_index_next(e) == NULL);
 }
 
 /* Finds children by reading the parent of every thread that started since the

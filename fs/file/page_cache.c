@@ -34,10 +34,9 @@ void fs_page_cache_share(const struct fs_handle *h)
 static uint64_t written_size(const struct fs_node *n)
 {
     uint64_t size = 0;
-    list_each (at, &n->handles) {
-        const struct fs_writing *w =
-            container_of(at, struct fs_handle, node_link)->writing;
-        if (w != NULL && fs_writing_size(w) > size) {
+    list_each (at, &n->file->buffers) {
+        const struct fs_writing *w = container_of(at, struct fs_writing, link);
+        if (fs_writing_size(w) > size) {
             size = fs_writing_size(w);
         }
     }
@@ -48,12 +47,7 @@ static uint64_t written_size(const struct fs_node *n)
  * buffer, or a new open by the thread would. */
 static bool shows_committed(const struct fs_node *n, uint32_t thread)
 {
-    list_each (at, &n->handles) {
-        if (container_of(at, struct fs_handle, node_link)->writing == NULL) {
-            return true;
-        }
-    }
-    return list_is_empty(&n->handles) ||
+    return n->file->unbuffered > 0 || list_is_empty(&n->handles) ||
            (thread != FS_WORKER_THREAD && fs_writing_found(n, thread) == NULL);
 }
 

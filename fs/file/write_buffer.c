@@ -8,6 +8,8 @@
 #include "fs/core/serialize.h"
 #include "fs/core/times.h"
 #include "fs/file/handle.h"
+#include "fs/file/handle_index.h"
+#include "fs/file/inode_private.h"
 #include "fs/notify/watch.h"
 #include "lib/base/must.h"
 
@@ -19,7 +21,10 @@ static bool has_user(const struct fs_writing *w, uint32_t group)
 {
     list_each (at, &w->views) {
         const struct fs_handle *h = container_of(at, struct fs_handle, shown);
-        if (h->shows == FS_SHOWS_EDITED && fs_handle_has_user(h, group)) {
+        if (h->shows != FS_SHOWS_EDITED) {
+            break;
+        }
+        if (fs_handle_has_user(h, group)) {
             return true;
         }
     }
@@ -31,10 +36,9 @@ static bool has_user(const struct fs_writing *w, uint32_t group)
 static struct fs_writing *first_of(const struct fs_node *n,
                                    bool (*fits)(const struct fs_writing *w))
 {
-    list_each (at, &n->handles) {
-        struct fs_writing *w =
-            container_of(at, struct fs_handle, node_link)->writing;
-        if (w != NULL && (fits == NULL || fits(w))) {
+    list_each (at, &n->file->buffers) {
+        struct fs_writing *w = container_of(at, struct fs_writing, link);
+        if (fits == NULL || fits(w)) {
             return w;
         }
     }
@@ -56,12 +60,9 @@ struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread)
     }
     uint32_t group = system->thread_group(thread);
     for (int i = 0; i < GENERATIONS_MAX && group > 1; i++) {
-        list_each (at, &n->handles) {
-            struct fs_writing *w =
-                container_of(at, struct fs_handle, node_link)->writing;
-            if (w != NULL && has_user(w, group)) {
-                return w;
-            }
+        const struct fs_handle *h = fs_index_find(n, FS_BY_EDITOR, group);
+        if (h != NULL) {
+            return h->writing;
         }
         group = system->parent(group);
     }
@@ -151,6 +152,7 @@ static struct fs_writing *buffer_new(struct fs *fs)
     w->fs = fs;
     w->due.fire = on_due;
     fs_request_init(&w->publication.request, fs, &fs_publish_ops);
+    list_init(&w->link);
     list_init(&w->views);
     list_init(&w->waiters);
     return w;
@@ -172,6 +174,7 @@ static void buffer_free(struct fs_writing *w)
     buf_fini(&w->publication.author);
     buf_fini(&w->author);
     fs_guard_fini(&w->publication.request.guard);
+    list_remove(&w->link);
     fs_node_drop(w->fs, w->node);
     free(w);
 }
@@ -181,7 +184,18 @@ void fs_writing_join(struct fs_writing *w, struct fs_handle *h)
     must(h->writing == NULL);
     h->writing = w;
     h->shows = FS_SHOWS_SHARED;
+    h->node->file->unbuffered -= fs_handle_is_attached(h);
     list_push(&w->views, &h->shown);
+}
+
+static void make_editor(struct fs_handle *h)
+{
+    if (h->shows != FS_SHOWS_EDITED) {
+        h->shows = FS_SHOWS_EDITED;
+        list_remove(&h->shown);
+        list_insert_before(h->writing->views.next, &h->shown);
+        fs_handle_reindex(h);
+    }
 }
 
 void fs_writing_leave(struct fs_handle *h)
@@ -190,8 +204,13 @@ void fs_writing_leave(struct fs_handle *h)
     if (w == NULL) {
         return;
     }
+    const bool was_editor = h->shows == FS_SHOWS_EDITED;
     h->writing = NULL;
     h->shows = FS_SHOWS_PINNED;
+    h->node->file->unbuffered += fs_handle_is_attached(h);
+    if (was_editor) {
+        fs_handle_reindex(h);
+    }
     fs_handle_touch(h);
     list_remove(&h->shown);
     if (list_is_empty(&w->views)) {
@@ -243,23 +262,26 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     }
     if (h->writing != NULL) {
         must(!fs_writing_is_publishing(h->writing));
-        h->shows = FS_SHOWS_EDITED;
+        make_editor(h);
         set_writer(h->writing, who);
         note_privilege(h, who);
         return h->writing;
     }
     struct fs_writing *w = buffer_new(fs);
     w->node = fs_node_hold(h->node);
+    list_push(&w->node->file->buffers, &w->link);
     set_writer(w, who);
     fs_writing_join(w, h);
-    h->shows = FS_SHOWS_EDITED;
+    make_editor(h);
     note_privilege(h, who);
     const struct fs_handle *newest = h;
-    list_each (at, &h->node->handles) {
-        struct fs_handle *other = container_of(at, struct fs_handle, node_link);
-        if (other->writing == NULL && !fs_handle_is_released(other) &&
-            thread != 0 &&
-            fs_handle_has_user(other, fs->system.thread_group(thread))) {
+    const struct fs_index_entry *e =
+        thread != 0 && h->node->file->unbuffered > 0
+            ? fs_index_first(h->node, FS_BY_USER, fs_group_of(fs, thread))
+            : NULL;
+    for (; e != NULL; e = fs_index_next(e)) {
+        struct fs_handle *other = e->handle;
+        if (other->writing == NULL) {
             fs_writing_join(w, other);
             if (other->pinned_revision > newest->pinned_revision &&
                 (other->before.size == 0 || h->before.size > 0)) {
@@ -319,12 +341,8 @@ static int64_t due_ns(const struct fs_writing *w)
 /* Whether the file has an open handle that does not use this write buffer. */
 static bool has_other_handle(const struct fs_writing *w)
 {
-    list_each (at, &w->node->handles) {
-        if (container_of(at, struct fs_handle, node_link)->writing != w) {
-            return true;
-        }
-    }
-    return false;
+    const struct fs_file_part *file = w->node->file;
+    return file->unbuffered > 0 || file->buffers.next != file->buffers.prev;
 }
 
 /* Records an edit, and schedules its publication. */
@@ -473,7 +491,9 @@ static void carry_handles(struct fs_carry *c, struct fs_writing *w)
         if (c->loads) {
             h = fs_opened(c->fs, number);
             fs_writing_join(w, h);
-            h->shows = wrote ? FS_SHOWS_EDITED : FS_SHOWS_SHARED;
+            if (wrote) {
+                make_editor(h);
+            }
             w->unprivileged |= wrote && !h->privileged;
             at = &h->shown;
         }
@@ -508,6 +528,9 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
     }
     carry_handles(c, w);
     fs_carry_held(c, &w->node);
+    if (c->loads && w->node != NULL) {
+        list_push(&w->node->file->buffers, &w->link);
+    }
     carry_draft(c, &w->draft);
     CARRY(c, w->given);
     CARRY(c, w->xattrs);

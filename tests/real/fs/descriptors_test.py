@@ -4,6 +4,7 @@
 import contextlib
 import mmap
 import os
+import resource
 import signal
 import sqlite3
 import subprocess
@@ -46,6 +47,41 @@ def by_sendfile(fd, size, offset=0):
 
 def by_pread(fd, size):
     return os.pread(fd, size, 0)
+
+
+def cpu_us(node, call):
+    """Returns the CPU time that the member's event loop needs for the call, in the best of five rounds."""
+    def one_round():
+        before = int(calls.read("/proc/%d/schedstat" % node.pid).split()[0])
+        for _ in range(200):
+            call()
+        return (int(calls.read("/proc/%d/schedstat" % node.pid).split()[0]) - before) / 200_000
+    return min(one_round() for _ in range(5))
+
+
+@test(limit=600, soak="it measures CPU time")
+def calls_cost_the_same_with_ten_thousand_descriptors(_tree):
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if most < 11_000:
+        raise tap.Skip("the limit on open files is below 11,000")
+    resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    slow = []
+    with own_node(mount_options="kernel_cache=off,publish_idle=0", arguments=["--loop-spin", "0"]) as node:
+        for kind, flags in (("readers", os.O_RDONLY), ("writers", os.O_RDWR), ("rewriters", os.O_RDWR | os.O_TRUNC)):
+            path = node.mounts[0] + "/" + kind
+            calls.put(path, b"value")
+            fds = [os.open(path, flags)]
+            jobs = {"open and close": lambda: os.close(os.open(path, flags)), "read": lambda: os.pread(fds[-1], 9, 0),
+                    "stat": lambda: os.stat(path), "fstat": lambda: os.fstat(fds[-1])}
+            few = {name: cpu_us(node, job) for name, job in jobs.items()}
+            fds += [os.open(path, flags) for _ in range(9_999)]
+            for name, job in jobs.items():
+                many = cpu_us(node, job)
+                tap.note("%s, %s: %.1f us with one descriptor, %.1f us with 10,000" % (kind, name, few[name], many))
+                slow += [(kind, name)] * (many > 2 * few[name])
+            for fd in fds:
+                os.close(fd)
+    expect_equal(slow, [], "calls that take more than twice as long")
 
 
 @test(plain=True)

@@ -1,0 +1,104 @@
+/* Each inode has one ordered map. A key consists of the kind, the ID, the
+ * inverted time of the last use, and the handle's number. */
+
+#include "fs/file/handle_index.h"
+
+#include <endian.h>
+#include <fcntl.h>
+#include <stdlib.h>
+
+#include "fs/file/inode_private.h"
+
+#define PREFIX_SIZE 5
+
+static void put_prefix(uint8_t *key, enum fs_index_kind kind, uint32_t id)
+{
+    key[0] = (uint8_t)kind;
+    memcpy(key + 1, &id, sizeof id);
+}
+
+static void add_entry(struct fs_handle *h, enum fs_index_kind kind, uint32_t id)
+{
+    struct fs_index_entry *e = &h->entries[h->entries_count];
+    const uint64_t rest[] = {htobe64(~h->used), h->number};
+    _Static_assert(PREFIX_SIZE + sizeof rest == sizeof e->key, "key size");
+    put_prefix(e->key, kind, id);
+    memcpy(e->key + PREFIX_SIZE, rest, sizeof rest);
+    e->handle = h;
+    e->by_key.key = (struct bytes){e->key, sizeof e->key};
+    if (omap_insert(&h->node->file->index, &e->by_key) == NULL) {
+        h->entries_count++;
+    }
+}
+
+static void remove_entries(struct fs_handle *h)
+{
+    while (h->entries_count > 0) {
+        omap_remove(&h->node->file->index,
+                    &h->entries[--h->entries_count].by_key);
+    }
+}
+
+void fs_handle_reindex(struct fs_handle *h)
+{
+    if (!fs_handle_is_attached(h)) {
+        return;
+    }
+    const bool is_open = !fs_handle_is_released(h);
+    remove_entries(h);
+    h->entries =
+        xrealloc(h->entries, (2 + 2 * h->users_count) * sizeof *h->entries);
+    if (is_open) {
+        add_entry(h, FS_BY_MODE, (uint32_t)h->flags & O_ACCMODE);
+        add_entry(h, FS_BY_THREAD, h->thread);
+    }
+    for (size_t i = 0; i < h->users_count; i++) {
+        if (is_open) {
+            add_entry(h, FS_BY_USER, h->users[i]);
+        }
+        if (h->shows == FS_SHOWS_EDITED) {
+            add_entry(h, FS_BY_EDITOR, h->users[i]);
+        }
+    }
+}
+
+void fs_handle_attach(struct fs_handle *h)
+{
+    list_push(&h->node->handles, &h->node_link);
+    h->node->file->unbuffered += h->writing == NULL;
+    fs_handle_reindex(h);
+}
+
+void fs_handle_detach(struct fs_handle *h)
+{
+    if (fs_handle_is_attached(h)) {
+        list_remove(&h->node_link);
+        h->node->file->unbuffered -= h->writing == NULL;
+        remove_entries(h);
+        free(h->entries);
+        h->entries = NULL;
+    }
+}
+
+static const struct fs_index_entry *if_matching(struct omap_node *at,
+                                                const uint8_t *prefix)
+{
+    return at != NULL && memcmp(at->key.data, prefix, PREFIX_SIZE) == 0
+               ? container_of(at, struct fs_index_entry, by_key)
+               : NULL;
+}
+
+const struct fs_index_entry *
+fs_index_first(const struct fs_node *n, enum fs_index_kind kind, uint32_t id)
+{
+    uint8_t prefix[PREFIX_SIZE];
+    put_prefix(prefix, kind, id);
+    return if_matching(
+        omap_from(&n->file->index, (struct bytes){prefix, sizeof prefix}),
+        prefix);
+}
+
+const struct fs_index_entry *fs_index_next(const struct fs_index_entry *e)
+{
+    return if_matching(omap_next(&e->by_key), e->key);
+}
