@@ -4,6 +4,7 @@
  * (fs/notify/local_events.c). */
 
 #include "fs/core/target.h"
+#include "fs/notify/watch.h"
 #include "fs/ops/local_names.h"
 
 #define RETRY_NS 500000000LL
@@ -164,6 +165,11 @@ static void committed(struct fs_request *r, enum status st)
             fs_node_drop(fs, empty);
         }
         fs_hold_remove(fs, h);
+        struct kv_item item;
+        if (kv_peek(fs->kv, buf_bytes(&d->key), &item)) {
+            item.key = buf_bytes(&d->key);
+            fs_feed_recreated(fs, &item); /* watchers saw the name go */
+        }
     }
     fs_local_copy_end(fs, &d->copy, st == ST_OK && r->txn.result.succeeded);
     fs_timer_set(fs, &fs->local.due, fs->now_ns);

@@ -11,6 +11,7 @@ import tempfile
 
 import harness  # noqa: F401
 import calls
+import inotify
 import remote
 import rig
 import tap
@@ -329,6 +330,20 @@ def a_reload_keeps_local_entries(base):
         expect("/d/" not in app.ctl("get", "--prefix", "--keys-only", "/"), "a key below d")
         revision = calls.revision(app.root)
         expect_equal(os.listdir("%s/.keelfs/at/%d" % (app.root, revision)), ["g~"], "the history")
+
+
+@test(limit=60)
+def watchers_see_a_file_return_if_its_delayed_rename_is_refused(base):
+    with Application(base, "member", None) as app:
+        watcher = inotify.Watcher()
+        while app.value("/f") != "old":  # repeat if the rename was committed before the put
+            app.ctl("del", "/f~")
+            calls.put(app.root + "/f", b"old")
+            os.rename(app.root + "/f", app.root + "/f~")
+            watcher.add(app.root, "m", inotify.MASKS["CREATE"])
+            app.ctl("put", "/f~", "theirs")
+        expect(watcher.until(lambda e: e.name == "f", 10), "no event for the file")
+        expect_equal(calls.read(app.root + "/f"), b"old")
 
 
 if __name__ == "__main__":
