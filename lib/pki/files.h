@@ -19,8 +19,8 @@
 #define PKI_ENDPOINTS "endpoints"
 /* While this file exists, the member is a learner that must promote itself. */
 #define PKI_JOINING "joining"
-/* Followed by a token's ID: a file with the record of a join token that has not
- * been added to the cluster's registry yet. */
+/* This prefix and a token's ID name the file for a join token that has not been
+ * added to the cluster's registry yet. */
 #define PKI_TOKEN "token."
 /* The public half of a new recovery key that has not been registered in the
  * cluster yet. */
@@ -30,7 +30,8 @@
 #define PKI_PINNED      "pinned.crt"
 #define PKI_SELF_SIGNED "request.crt"
 
-/* Returns `ret`, which is "" if the path is too long. */
+/* Writes the file's path into `ret`, and returns `ret`. The result is "" if the
+ * path is too long. */
 char *pki_path(const char *dir, const char *name, char ret[PATH_MAX]);
 bool pki_exists(const char *dir, const char *name);
 /* Reads the file into `ret`, replacing its contents, and puts a NUL after

@@ -34,10 +34,11 @@
 /* The space that backups leave free on a disk that also holds the member's
  * data: enough for a few WAL segments. */
 #define RESERVE_BYTES (UINT64_C(256) << 20)
-/* With a size limit, a tenth of any disk is left free too, up to this much. */
+/* If the backups have a size limit, they also leave a tenth of their disk free,
+ * up to this many bytes. */
 #define RESERVE_BYTES_MAX (UINT64_C(1) << 30)
-/* After a start, the first backup waits at most this long for
- * node_note_ca(). */
+/* After a start, the first backup waits at most this long for node_note_ca() to
+ * report the state of the cluster's CA. */
 #define CA_WAIT_S 60
 
 struct backup_schedule {
@@ -45,20 +46,20 @@ struct backup_schedule {
     char *dir;
     int64_t interval_s;
     size_t keep;
-    uint64_t bytes_max; /* 0: no limit */
+    uint64_t bytes_max; /* limit on the backups' total size; 0: none */
 
     bool busy;       /* a scan or a save is in progress */
     bool saved;      /* this scan follows a save */
-    int64_t due_ns;  /* of the next scan */
+    int64_t due_ns;  /* when the directory is scanned next */
     int64_t last_s;  /* Unix time of the newest backup; 0: none */
     int64_t held_ns; /* no save begins before this time */
-    /* The number of changes of the CA: now, when the last save began, and when
-     * the last successful save began. */
+    /* How often the cluster's CA had changed at three points in time: now, when
+     * the last save began, and when the last successful save began. */
     uint64_t changes, saving_changes, saved_changes;
     uint64_t store_bytes; /* the store's size when the last save began */
     bool shares_disk;
     uint64_t failures;
-    struct fault error; /* of the last attempt; "" if it succeeded */
+    struct fault error; /* why the last attempt failed; "" if it succeeded */
     struct backup_file save;
     char path[PATH_MAX + NAME_SIZE_MAX];
     char foreign[PATH_MAX + NAME_SIZE_MAX]; /* admin_backups.foreign */
@@ -448,8 +449,8 @@ static void scan_done(struct lane_job *job)
                        "%s/" NAME_START "%016llx-*", s->dir,
                        (unsigned long long)s->found.foreign_id);
     }
-    /* Do not rely on the scan alone: a backup may be moved away as soon as it
-     * is saved. */
+    /* Do not rely on the directory scan alone for the time of the last backup:
+     * a backup may be moved away as soon as it is saved. */
     const int64_t now_s = unix_now_s();
     const int64_t known_s = saved ? s->save.info.head.made_ns / SECOND_NS
                             : s->last_s <= now_s ? s->last_s

@@ -19,12 +19,13 @@ struct upkeep;
  * NULL. */
 struct backup_schedule *backup_schedule_new(struct upkeep *u,
                                             const struct node_options *o);
-/* Call this after the struct upkeep has completed every call and joined its
- * threads. */
+/* Call this only after the struct upkeep that was passed to
+ * backup_schedule_new() has completed every call and joined its threads. */
 void backup_schedule_free(struct backup_schedule *s);
 
 void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns);
-/* See node_note_ca(). */
+/* Records the state of the cluster's CA. If the CA has changed, earlier backups
+ * cannot restore it, so the next backup is due at once. */
 void backup_schedule_note_ca(struct backup_schedule *s, bool is_changed);
 struct admin_backups backup_schedule_status(const struct backup_schedule *s);
 

@@ -46,7 +46,9 @@ void mount_health(const struct client *client, struct renewal *renewal,
     } else if (cause != NULL) {
         const size_t start = to->size;
         buf_printf(to, detail[0] != '\0' ? "%s (%s)" : "%s%s", cause, detail);
-        for (size_t i = start; i < to->size; i++) { /* a server's text */
+        /* Replace control characters, because the text may come from a
+         * server. */
+        for (size_t i = start; i < to->size; i++) {
             to->data[i] = to->data[i] < ' ' ? '?' : to->data[i];
         }
         buf_append_byte(to, '\n');

@@ -405,8 +405,8 @@ void revert_plan_make(struct revert_plan *plan)
     bool restores = false, creates = false;
     add_selected(plan);
     if (s->kind == SELECT_DIRECTORY) {
-        /* The directory's name without the slash may also be the key of a
-         * file. */
+        /* Also revert the key that has the directory's name without the slash,
+         * because it may be the key of a file. */
         (void)add_single(plan, (struct bytes){s->key.data, s->key.size - 1},
                          true);
     }

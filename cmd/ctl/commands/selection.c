@@ -81,7 +81,8 @@ struct selection selection_of(const char *argument,
     static struct mount_path p;
     const struct selection key =
         select_keys(argument, bytes_of(argument), options->of_key);
-    /* Look for the key first, because accessing a mount may hang. */
+    /* Try the argument as a key before trying it as a path, because accessing a
+     * mount may hang. */
     if (exists(&key, 0) || !mount_path_find(argument, &p) || is_known(&key)) {
         return key;
     }

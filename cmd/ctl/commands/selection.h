@@ -27,7 +27,8 @@ struct selection_options {
     /* Whether an argument that is a key selects only that key, or is a
      * prefix. */
     enum selection_kind of_key;
-    /* Likewise for an argument that is the path of a file. */
+    /* Whether an argument that is a file's path selects only its key, or is a
+     * prefix. */
     enum selection_kind of_file;
     /* A path that was a directory at either revision selects that directory.
      * A revision of 0 is ignored. */

@@ -15,12 +15,14 @@
 #include "lib/base/text.h"
 #include "lib/pki/copy.h"
 
-/* The exit status if nothing could be checked. The others are severities. */
+/* The exit status if nothing could be checked. The other exit statuses are the
+ * values of enum severity. */
 #define STATUS_UNKNOWN 3
 /* Without --all, the table has at most this many mount-only machines. */
 #define MOUNT_ROWS_MAX 8
 #define LINE_WIDTH     80
-/* Longer than the time between a mount's calls in a small cluster. */
+/* How long to wait for the members to decide whether this machine is a copy. It
+ * exceeds the time between a mount's renewal requests in a small cluster. */
 #define ORIGINAL_WAIT_NS INT64_C(4000000000)
 
 const struct ctl_flag ctl_status_flags[] = {
@@ -31,7 +33,8 @@ const struct ctl_flag ctl_status_flags[] = {
 
 /* --- this machine --- */
 
-/* Static, because the thread outlives the wait if the mount hangs. */
+/* The argument and result of read_health(). They are static, because its thread
+ * outlives the caller's wait if the mount hangs. */
 static struct {
     char mount[PATH_MAX], text[4096];
     int error;
@@ -50,7 +53,8 @@ static void *read_health(void *arg)
     return arg;
 }
 
-/* Returns 0 or an error number. */
+/* Reads the mount's .keelfs/health on a thread, with a timeout. Returns 0 or an
+ * errno. */
 static int await_health(const char *mount, int64_t timeout_ms)
 {
     struct timespec until;
@@ -66,7 +70,7 @@ static int await_health(const char *mount, int64_t timeout_ms)
     return error != 0 ? error : health.error;
 }
 
-/* Returns NULL if no report has this machine. */
+/* Returns this machine's row, or NULL if no member has reported on it. */
 static struct machine_row *own_row(const struct overview *o)
 {
     for (size_t i = 0; i < o->machines_count; i++) {
@@ -97,8 +101,10 @@ static void add_dead_mount(struct overview *o, const char *mount, int error,
         mount, error == ENOENT ? "it is not mounted" : strerror(error), unit);
 }
 
-/* The report under this member's ID may come from its original, and says
- * nothing about mounts. A configuration file would replace KEELFS_MOUNT. */
+/* Checks two things that this member's report cannot show: whether this machine
+ * is a copy, so that the report came from the original, and whether its mounts
+ * respond. The mounts are skipped if a configuration file overrides
+ * KEELFS_MOUNT. */
 static void check_member(const struct machine *m, const struct buf *settings,
                          int64_t timeout_ms, struct overview *o)
 {
@@ -125,7 +131,8 @@ static void check_member(const struct machine *m, const struct buf *settings,
     }
 }
 
-/* Asks only the members that have just responded. */
+/* Whether this mount-only machine is a copy of a running one. Only the members
+ * that have just sent a report are asked. */
 static bool is_copy_of_mount(const struct machine *m, const struct overview *o)
 {
     struct buf members = {0};
@@ -141,7 +148,8 @@ static bool is_copy_of_mount(const struct machine *m, const struct overview *o)
     return is_copy;
 }
 
-/* The members cannot see whether a mount-only machine's mount works. */
+/* Tests the mount of this mount-only machine locally, because the members
+ * cannot see whether it works. */
 static void check_mount(const struct machine *m, const char *mount,
                         int64_t timeout_ms, struct overview *o)
 {
@@ -160,7 +168,8 @@ static void check_mount(const struct machine *m, const char *mount,
         return;
     }
     if (overview_severity(o) == SEVERITY_CRITICAL) {
-        return; /* the mount would repeat the cluster's problem */
+        /* The mount's health file would only repeat the cluster's problem. */
+        return;
     }
     char *rest = health.text;
     const char *line;

@@ -13,7 +13,7 @@
 #define DAY_S            INT64_C(86400)
 #define CLIENT_WARNING_S (30 * DAY_S)
 #define BACKUP_DELAY_S   600
-/* A problem of many machines or users names only this many. */
+/* A message about many machines or users lists only this many names. */
 #define NAMES_MAX 5
 /* Restarting several members at once could lose the quorum. */
 #define RESTART_EACH                                                           \
@@ -103,7 +103,8 @@ static const char *members_with(struct overview *o, const char *field)
 
 /* --- members --- */
 
-/* Connection failures are known only by their text. */
+/* Searches the error message, because a connection failure has no more specific
+ * code. */
 static bool is_certificate_failure(const struct machine_row *m)
 {
     return strstr(m->failure, "certificate") != NULL;
@@ -112,7 +113,8 @@ static bool is_certificate_failure(const struct machine_row *m)
 static void diagnose_absence(struct overview *o, const struct machine_row *m)
 {
     char removal[128] = "";
-    /* A removal needs a quorum. */
+    /* Suggest removing the member only if there is a quorum, which a removal
+     * needs. */
     if (o->state == CLUSTER_QUORUM && !m->is_self && m->id[0] != '\0') {
         (void)snprintf(removal, sizeof removal,
                        "; if it is gone for good, on a member: keelfs %s "
@@ -289,7 +291,8 @@ static void diagnose_space(struct overview *o)
     const bool is_full =
         (o->quota_bytes > 0 && o->used_bytes >= o->quota_bytes) ||
         (members_with(o, "no_space") && !members_with(o, "disk_full"));
-    const char *fix = strstr(advice, ": "); /* kv_quota_warning() */
+    /* The text from kv_quota_warning() has the form "problem: fix". */
+    const char *fix = strstr(advice, ": ");
     if (is_full) {
         critical(o, "store_full",
                  "the store is full, and accepts only deletes\ndelete data and "

@@ -15,11 +15,14 @@
 /* Members are in contact if they have heard from each other this recently. */
 #define LINK_SILENCE_S 2
 
-/* What came from one address. The buffers borrow from the arena. */
+/* The response from one enrollment address. The buffers point into the
+ * arena. */
 struct reply {
     const char *address, *why;
     enum status status;
-    bool is_old, is_ready; /* it runs 0.3.0; and it votes and has a leader */
+    /* is_old: the member runs 0.3.0. is_ready: such a member is a voter and has
+     * a leader. */
+    bool is_old, is_ready;
     struct buf head, *rows;
     size_t rows_count;
 };
@@ -60,7 +63,7 @@ static char *printable(struct arena *a, struct bytes text)
     return copy;
 }
 
-/* An empty string ends each group of fields. */
+/* Splits a report into its groups of fields, each ended by an empty string. */
 static void split(struct arena *a, struct bytes report, struct reply *to)
 {
     char *text = printable(a, report);
@@ -118,7 +121,8 @@ static void ask_for_reports(struct collection *c, const char *addresses)
     pki_survey_fini(&s);
 }
 
-/* A member of 0.3.0 has no report, but says whether it is ready. */
+/* Asks the members that run 0.3.0 whether they are ready, because they cannot
+ * send a report. */
 static void ask_old_members(struct collection *c)
 {
     struct buf addresses = {0};
@@ -143,7 +147,7 @@ static void ask_old_members(struct collection *c)
     buf_fini(&addresses);
 }
 
-/* Returns the report of the member that has applied the most, or NULL. */
+/* Returns the report of the member with the highest applied index, or NULL. */
 static const struct reply *newest_report(const struct collection *c)
 {
     const struct reply *best = NULL;
@@ -167,7 +171,8 @@ static void ask_everyone(struct collection *c, const char *peer_url)
     (void)pki_write_enrollment(peer_url, &addresses);
     ask_for_reports(c, fields_text(&addresses));
 
-    /* The file may lack the newest members. */
+    /* The local list of members may be out of date, so also ask the members
+     * that only the newest report names. */
     const struct reply *newest = newest_report(c);
     buf_clear(&addresses);
     for (size_t i = 0; newest != NULL && i < newest->rows_count; i++) {
@@ -189,8 +194,8 @@ static int64_t number_or_unknown(const struct buf *fields, const char *name)
                                         : fields_number(fields, name);
 }
 
-/* Returns the row of the member that heard from the machine last, or NULL.
- * `hint` is the row's likely position. */
+/* Returns the machine's row from the report of the member that had contact with
+ * it most recently, or NULL. `hint` is the row's likely position. */
 static const struct buf *latest_contact(const struct collection *c,
                                         const char *id, size_t hint)
 {
@@ -234,7 +239,8 @@ static enum machine_state reported_state(const struct buf *report)
                                                    : MACHINE_UP;
 }
 
-/* `row` and `contact` are empty if no report has them. */
+/* Derives a member's state from the reports. `row` and `contact` are empty if
+ * no report mentions the member. */
 static void assess_member(const struct collection *c, const struct buf *row,
                           const struct buf *contact, struct machine_row *m)
 {
@@ -258,7 +264,8 @@ static void assess_member(const struct collection *c, const struct buf *row,
         m->contact_s = 0;
     } else if (fields_number(contact, "connected") &&
                m->contact_s <= LINK_SILENCE_S) {
-        /* A member without a record has no enrollment port to ask. */
+        /* A member without a machine record has no enrollment port, so it
+         * counts as up although it sent no report. */
         m->state = m->address[0] != '\0' ? MACHINE_UNREACHABLE : MACHINE_UP;
     } else if (r != NULL && r->status != ST_IO && r->status != ST_INVALID) {
         m->state = MACHINE_UNREACHABLE; /* it responded with an error */
@@ -269,8 +276,9 @@ static void assess_member(const struct collection *c, const struct buf *row,
     }
 }
 
-/* A mount calls any one member, and only that member's memory has the call.
- * Returns true if every call of the last `seconds` would be in a report. */
+/* Whether the reports cover every request that mounts made in the last
+ * `seconds`. A mount contacts any one member, and only that member remembers
+ * the contact, in memory. */
 static bool has_all_calls(const struct overview *o, int64_t seconds)
 {
     bool has_all = true;
@@ -296,7 +304,8 @@ static void assess_mount(const struct overview *o, const struct buf *contact,
     m->state = has_called && m->contact_s <= silence_s ? MACHINE_UP
                : has_all_calls(o, silence_s)           ? MACHINE_DOWN
                                                        : MACHINE_UNKNOWN;
-    /* A machine that returns renews even an expired certificate. */
+    /* The expiry matters only while the machine is up. A machine that comes
+     * back can renew even an expired certificate. */
     if (m->state == MACHINE_UP && fields_number(contact, "expires") > 0) {
         m->expires_s = fields_number(contact, "expires");
     }
@@ -345,7 +354,8 @@ static void add_machines(const struct collection *c, const struct reply *from,
     }
 }
 
-/* Without any report, the members are known only by their addresses. */
+/* Adds a row for each address that was asked. If no member sent a report,
+ * nothing else is known about the members. */
 static void add_addresses(const struct collection *c, const char *peer_url)
 {
     static const struct buf none = {0};
@@ -384,8 +394,8 @@ static int compare_machines(const void *left, const void *right)
 
 /* --- the cluster --- */
 
-/* A member keeps its leader for a moment after the majority is gone, so the
- * voters are counted too. */
+/* Derives the cluster's state. It also counts the voters that are up, because a
+ * member still reports a leader for a moment after the quorum is lost. */
 static enum cluster_state assess_cluster(const struct collection *c)
 {
     struct overview *o = c->o;
@@ -394,7 +404,9 @@ static enum cluster_state assess_cluster(const struct collection *c)
         has_leader |= r->is_ready || fields_number(&r->head, "has_leader");
         has_response |= r->status == ST_OK;
         is_refused |= r->status == ST_DENIED;
-        if (r->status == ST_MEMBER_NOT_FOUND) { /* a removal is never undone */
+        /* One member's report that this machine was removed is enough, because
+         * a removal is never undone. */
+        if (r->status == ST_MEMBER_NOT_FOUND) {
             return CLUSTER_REFUSES;
         }
     }

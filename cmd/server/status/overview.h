@@ -10,13 +10,16 @@
 #include "lib/pki/token.h"
 
 #define OVERVIEW_TIMEOUT_MS 2000
-#define OVERVIEW_UNKNOWN    INT64_C(-1) /* of any number below */
+#define OVERVIEW_UNKNOWN    INT64_C(-1) /* stands for any unknown number */
 
 enum machine_state {
     MACHINE_UP,
-    MACHINE_UNKNOWN, /* a mount whose calls may have gone unreported */
+    /* A mount-only machine that may have contacted a member whose report is
+     * missing or incomplete. */
+    MACHINE_UNKNOWN,
     MACHINE_DOWN,
-    MACHINE_UNREACHABLE, /* from here; other members are in contact with it */
+    /* This machine cannot reach the member, but other members can. */
+    MACHINE_UNREACHABLE,
     MACHINE_NOT_STARTED,
     MACHINE_NO_LEADER,
     MACHINE_BEHIND,
@@ -31,8 +34,8 @@ struct machine_row {
     bool is_member, is_voter, is_self;
     enum machine_state state;
     int64_t contact_s, used_bytes, backup_age_s, expires_s;
-    /* Members only: the first group of its report, which is empty if it sent
-     * none, and the reason for that. */
+    /* For a member, `report` has the fields in which it describes itself. If it
+     * sent no report, `report` is empty and `failure` gives the reason. */
     struct buf report;
     const char *failure;
 };
@@ -60,15 +63,18 @@ enum cluster_state {
 
 struct overview {
     struct arena arena;
-    char id[PKI_ID_SIZE]; /* this machine's */
+    char id[PKI_ID_SIZE]; /* this machine's ID */
     enum cluster_state state;
     struct machine_row *machines; /* members first, then by name */
     struct client_row *clients;
     struct problem *problems; /* the most severe first */
     size_t machines_count, clients_count, problems_count, problems_capacity;
     size_t voters, voters_up;
-    int64_t used_bytes, quota_bytes; /* of the fullest member */
-    int64_t backup_age_s, expires_s; /* the newest, and the nearest */
+    /* From the member with the fullest store. */
+    int64_t used_bytes, quota_bytes;
+    /* The age of the newest backup, and the earliest expiry of a
+     * certificate. */
+    int64_t backup_age_s, expires_s;
     const char *backup_holder, *expiry_holder;
 };
 

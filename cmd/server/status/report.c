@@ -12,12 +12,13 @@
 #include "node/users.h"
 
 #define SECOND_NS INT64_C(1000000000)
-/* A mount's call is late by this much if some members time out first. */
+/* A mount's periodic request may be this late, if the mount first tries members
+ * that time out. */
 #define CALL_DELAY_S 15
 
 struct member_contact {
     uint64_t id, bytes_received;
-    int64_t seen_ns; /* 0: not since this process started */
+    int64_t seen_ns; /* when data last came from the member; 0 if never */
 };
 
 struct mount_contact {
@@ -36,7 +37,8 @@ struct reporter {
     size_t members_count, mounts_count;
 };
 
-/* Returns false if there is no such user. */
+/* Reads a record of the registry (cmd/server/enroll/registry.h). Returns false
+ * if it does not exist. */
 static bool read_record(const struct reporter *r, const char *prefix,
                         const char *id, struct buf *ret)
 {
@@ -62,7 +64,8 @@ static struct member_contact member_contact(const struct reporter *r,
     return (struct member_contact){.id = id};
 }
 
-/* All members ping each other several times a second. */
+/* Records which members have sent data since the last sample. A live member
+ * always has, because members ping each other several times a second. */
 static void sample_links(void *arg)
 {
     struct reporter *r = arg;
@@ -95,7 +98,8 @@ static struct mount_contact *find_mount(const struct reporter *r,
     return NULL;
 }
 
-/* Also forgets the machines that were removed. */
+/* Adds an entry for a mount-only machine, and drops the entries of machines
+ * that were removed from the cluster. */
 static struct mount_contact *add_mount(struct reporter *r, const char *id)
 {
     struct mount_contact *all = xcalloc(r->mounts_count + 1, sizeof *all);
@@ -134,7 +138,8 @@ void reporter_note_call(struct reporter *r, const struct buf *request,
                    version[0] == '\0' ? REPORT_OLD_VERSION
                    : is_valid         ? version
                                       : "invalid");
-    /* The response has a certificate unless the caller's is genuine. */
+    /* Take the expiry from the new certificate in the response. If none was
+     * issued, the certificate in the request has been verified, so use that. */
     const struct buf *holder =
         fields_has(response, PKI_CERT, "") ? request : response;
     m->expires_s = pki_cert_expiry(bytes_of(fields_get(holder, PKI_CERT)));
@@ -191,7 +196,8 @@ static void describe_backups(const struct admin_backups *b, bool is_member,
     if (is_member) {
         fields_set(to, "backup_foreign", b->foreign);
     }
-    if (b->error[0] != '\0') { /* the text has paths */
+    /* Only members get the error's text, because it contains paths. */
+    if (b->error[0] != '\0') {
         fields_set(to, "backup_error",
                    is_member ? b->error : "run 'keelfs status' there");
     }
@@ -296,7 +302,8 @@ static void write_machines(const struct reporter *r, const struct kv_status *s,
         }
         end_group(&row, to);
     }
-    /* A member that `keelfs member add` added has no record. */
+    /* Also list the members that have no machine record, because `keelfs member
+     * add` added them. */
     for (size_t i = 0; i < s->members_count; i++) {
         if (!is_claimed[i]) {
             set_member_id(&row, "id", s->members[i].id);
@@ -340,7 +347,9 @@ static enum status identify(const struct reporter *r, const char *id,
     enum status st = ST_OK;
     auth_facts(node_auth(r->node), BYTES_NONE, &facts);
     const bool is_id = pki_is_id(id) && key[0] != '\0';
-    if (!facts.enabled) { /* any client could have written the records */
+    /* Without authentication, any client could have forged the machine
+     * records. */
+    if (!facts.enabled) {
         st = fault_set(reterr, ST_BUSY,
                        "it is still starting, or authentication was disabled "
                        "('keelfs auth enable' turns it on)");
