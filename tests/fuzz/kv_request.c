@@ -5,6 +5,7 @@
 #include "lib/proto/kv_request.h"
 #include "client/message.h"
 #include "lib/base/must.h"
+#include "lib/kv/links.h"
 #include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
 #include "tests/fuzz/fuzz.h"
@@ -100,6 +101,14 @@ static void read_lock(const struct kv_put *put)
          keys_contain(&keys, put->key));
     must(kv_lock_revision(put->value) >= 0);
     must(kv_lock_file_number(1, put->attrs) != 0);
+    /* No record can keep a link field or an inode number that the store
+     * removes. */
+    struct buf cleared = {0};
+    must(kv_link_of(put->attrs, INT64_MAX).count <= KV_LINKS_MAX);
+    kv_link_write(put->attrs, &(struct kv_link){.count = 0}, &cleared);
+    must(kv_link_of(buf_bytes(&cleared), INT64_MAX).count == 0);
+    must(kv_recorded_number(buf_bytes(&cleared), NULL) == 0);
+    buf_fini(&cleared);
     fuzz_touch(kv_lock_name(put->value));
 }
 

@@ -2,6 +2,7 @@
 
 #include "lib/kv/links.h"
 #include "lib/kv/locks.h"
+#include "tests/store/link_model.h"
 #include "tests/store/snapshot/transfer_rig.h"
 
 static void begin(struct rig *r)
@@ -97,102 +98,21 @@ TEST(links, a_copied_record_does_not_join_the_file)
 
 /* --- random transactions, compared with a table of inodes --- */
 
-#define STEPS   1500
-#define OPS_MAX 3
-#define HALF    4
-#define NAMES   8
-
-static const char *const keys[NAMES] = {"d/0", "d/1", "d/2", "d/3",
-                                        "e/0", "e/1", "e/2", "e/3"};
-static const uint8_t zeros[5000];
-
-struct table {
-    size_t inode[NAMES]; /* 0: the name does not exist */
-    size_t size[STEPS * OPS_MAX + 1];
-    size_t inodes;
-};
-
-static void move_name(struct table *t, size_t from, size_t to)
+static void expect_table(struct rig *r, const struct link_model *t)
 {
-    if (t->inode[from] != 0 && from != to) {
-        t->inode[to] = t->inode[from];
-        t->inode[from] = 0;
-    }
-}
-
-/* Moves or deletes the directory that begins at keys[first]. */
-static struct kv_op directory_op(struct table *t, size_t first, bool moves)
-{
-    const struct bytes from = bytes_of(first == 0 ? "d/" : "e/");
-    for (size_t i = first; i < first + HALF; i++) {
-        move_name(t, i, moves ? i ^ HALF : i);
-        t->inode[i] = 0;
-    }
-    if (moves) {
-        return (struct kv_op){
-            .type = KV_OP_MOVE,
-            .move = {from, bytes_of(first == 0 ? "e/" : "d/"), .prefix = true}};
-    }
-    return (struct kv_op){
-        .type = KV_OP_DELETE_RANGE,
-        .delete_range = {{from, bytes_of(first == 0 ? "d0" : "e0")}}};
-}
-
-static struct kv_op random_op(struct table *t, struct prng *p)
-{
-    const size_t x = prng_next(p) % NAMES, y = prng_next(p) % NAMES;
-    const size_t inode = t->inode[x];
-    const uint64_t kind = prng_next(p) % 16;
-    const bool flag = prng_next(p) % 4 != 0;
-    const struct bytes key = bytes_of(keys[x]);
-    struct kv_move m = {key, bytes_of(keys[y]), .prefix = false};
-    if (kind < 3) {
-        t->inode[x] = flag && inode != 0 ? inode : ++t->inodes;
-        t->size[t->inode[x]] = prng_next(p) % sizeof zeros;
-        return (struct kv_op){
-            .type = KV_OP_PUT,
-            .put = {key, {zeros, t->size[t->inode[x]]}, .keep_lease = flag}};
-    }
-    switch (kind) {
-    case 3:
-        return (struct kv_op){.type = KV_OP_PUT,
-                              .put = {key, .ignore_value = true}};
-    case 4:
-        t->inode[x] = 0;
-        return (struct kv_op){.type = KV_OP_DELETE_RANGE,
-                              .delete_range = {{.key = key}}};
-    case 5:
-        return directory_op(t, x & HALF, flag);
-    case 6:
-        move_name(t, x, y);
-        break;
-    case 7:
-        m.exchange = true;
-        t->inode[x] = t->inode[y];
-        t->inode[y] = inode;
-        break;
-    default:
-        m.link = true;
-        t->inode[y] = t->inode[y] != 0 ? t->inode[y] : inode;
-    }
-    return (struct kv_op){.type = KV_OP_MOVE, .move = m};
-}
-
-static void expect_table(struct rig *r, const struct table *t)
-{
-    for (size_t x = 0; x < NAMES; x++) {
-        const struct kv_item a = get(r, keys[x]);
+    for (size_t x = 0; x < LINK_KEYS; x++) {
+        const struct kv_item a = get(r, link_keys[x]);
         const uint64_t number = kv_lock_file_number(a.ino, a.attrs);
         uint32_t count = 0;
-        EXPECT(
-            bytes_equal(a.value, (struct bytes){zeros, t->size[t->inode[x]]}));
-        for (size_t y = 0; y < NAMES && t->inode[x] != 0; y++) {
-            const struct kv_item b = get(r, keys[y]);
+        EXPECT(bytes_equal(a.value,
+                           (struct bytes){link_zeros, t->size[t->inode[x]]}));
+        for (size_t y = 0; y < LINK_KEYS && t->inode[x] != 0; y++) {
+            const struct kv_item b = get(r, link_keys[y]);
             count += t->inode[x] == t->inode[y];
             EXPECT_INT(number == kv_lock_file_number(b.ino, b.attrs),
                        t->inode[x] == t->inode[y]);
         }
-        EXPECT_INT(names_of(r, keys[x]), count);
+        EXPECT_INT(names_of(r, link_keys[x]), count);
     }
     store_results_clear(r->results);
 }
@@ -217,22 +137,17 @@ static void expect_durable(struct rig *r)
 
 TEST(links, random_transactions_agree_with_a_table_of_inodes)
 {
-    static struct table now, next;
+    static struct link_model now;
     struct rig r;
     struct prng p;
     prng_init(&p, test_seed());
     begin(&r);
-    for (int step = 1; step <= STEPS; step++) {
-        struct kv_op ops[OPS_MAX];
+    for (int step = 1; step <= LINK_STEPS; step++) {
+        struct kv_op ops[LINK_OPS_MAX];
         const struct kv_txn_spec txn = {
-            .success = ops, .success_count = 1 + prng_next(&p) % OPS_MAX};
-        next = now;
-        for (size_t i = 0; i < txn.success_count; i++) {
-            ops[i] = random_op(&next, &p);
-        }
-        const enum status st = rig_txn(&r, &txn);
-        EXPECT(st == ST_OK || st == ST_DUPLICATE_KEY || st == ST_KEY_NOT_FOUND);
-        now = st == ST_OK ? next : now;
+            .success = ops,
+            .success_count = link_model_step(&now, r.store, &p, ops)};
+        EXPECT_INT(rig_txn(&r, &txn), ST_OK);
         if (step % 40 == 0) {
             (void)rig_compact(&r, r.outcome.header.revision);
             rig_flush(&r);
