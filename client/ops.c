@@ -19,11 +19,13 @@ static struct kv_range *range_of(const struct client_request *r)
 static void write_range(struct client_request *r, struct buf *to)
 {
     message_write_range(to, &range_of(r)->spec, r->client->facts.plain);
+    extension_add_lease(to, &range_of(r)->lease);
 }
 
 static enum status read_range(struct client_request *r)
 {
     struct kv_range *range = range_of(r);
+    extension_read_grant(buf_bytes(&r->reply), &range->lease);
     return message_read_range(&r->arena, buf_bytes(&r->reply), &range->spec,
                               &range->result);
 }

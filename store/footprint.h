@@ -12,5 +12,7 @@
 bool store_footprint(const struct store *s, struct bytes command,
                      void (*each)(void *arg, const struct kv_change *change),
                      void *arg);
+/* Returns the ID of the lease that the command grants or revokes, or 0. */
+int64_t store_lease_of(struct bytes command);
 
 #endif

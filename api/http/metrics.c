@@ -134,6 +134,14 @@ static void add_figures(struct buf *b, const struct admin_figures *f)
                       "with a read lease answers reads by itself, so each "
                       "write must wait for that follower.",
                       &f->lease_waits);
+        counter(b, "keelfs_range_leases_total", f->range_leases,
+                "Number of range leases that this member granted as the "
+                "leader. A range lease lets a remote mount read a directory "
+                "without a round trip.");
+        counter(b, "keelfs_range_lease_delayed_writes_total",
+                f->range_delayed_writes,
+                "Number of writes that this member delayed as the leader, "
+                "because a remote mount had a range lease on their keys.");
     }
     gauge(b, "etcd_server_proposals_pending", f->proposed,
           "Number of writes that this member has submitted to Raft and that "

@@ -359,6 +359,8 @@ static void range_done(struct kv_call *call)
         kv_response_range(b, &call->header, &c->range.result);
         add_extensions(c, b, c->range.result.items,
                        c->range.result.items_count);
+        wire_add_number(b, EXTENSION_LEASE_NS,
+                        (uint64_t)c->range.lease.granted_ns);
         api_send_end(c);
         return;
     }
@@ -421,5 +423,11 @@ void api_range(struct api_call *c, struct bytes message)
         return;
     }
     extension_read_group(message, &first.asked);
+    if (first.asked.count_only && keys_single(&first.asked.keys)) {
+        c->range = (struct kv_range){.spec = first.asked,
+                                     .lease = extension_read_lease(c->message)};
+        api_submit_range(c, range_done);
+        return;
+    }
     api_slices_ask(c, &first, range_done);
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "client/client.h"
+#include "client/mirror/leases.h"
 #include "client/mirror/mirror.h"
 #include "lib/base/arena.h"
 #include "lib/base/buf.h"
@@ -213,7 +214,8 @@ struct mirror_request {
     /* Whether the transaction was planned for stock etcd (mirror.plain at that
      * time). */
     bool plain;
-    bool synced;
+    /* How the request knows the revision that it needs. */
+    enum { SYNC_NONE, SYNC_LEASED, SYNC_DONE } sync;
     /* The fetch was canceled in order to serve the last known state. */
     bool is_recalled;
     /* The server rejected the write, which compares a range of lock records. */
@@ -340,6 +342,8 @@ struct mirror {
 
     /* Until this time, serializable reads do not fetch directory times. */
     int64_t times_ns;
+
+    struct mirror_leases leases;
 
     /* The following fields are maintained by progress.c. */
     int64_t same_until; /* no copied key has changed up to this revision */

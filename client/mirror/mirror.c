@@ -33,6 +33,7 @@ struct sync {
     /* The copy's revision when the read was sent, or 0 if the copy was not
      * verified then. */
     int64_t known;
+    struct mirror_lease_request lease;
 };
 
 static struct mirror *mirror_of(struct kv *kv)
@@ -718,7 +719,7 @@ static void run_txn(struct mirror_request *req)
         respond(req, st);
     } else if (req->plan.writes) {
         send(req);
-    } else if (!req->synced) {
+    } else if (req->sync == SYNC_NONE) {
         /* A result without a write is valid only if the copy is current. */
         sync(req);
     } else if (!mirror_plan_results(&m->keys, &req->arena, &req->plan,
@@ -768,6 +769,7 @@ static void sync_done(struct kv_call *call)
     struct mirror *m = s->mirror;
     const enum status st = call->status;
     const int64_t revision = call->header.revision;
+    mirror_lease_end(m, &s->lease, &s->range);
     if (st == ST_OK && s->known > 0 && s->epoch == m->epoch &&
         (revision < s->known ||
          (m->header.cluster_id != 0 &&
@@ -794,7 +796,7 @@ static void sync_done(struct kv_call *call)
                 more = true;
                 break;
             }
-            req->synced = true;
+            req->sync = SYNC_DONE;
             req->needs = 0;
             req->epoch = s->epoch;
             wait_for(req, revision);
@@ -826,16 +828,31 @@ static void send_syncs(struct mirror *m)
                          .timeout_ms = m->options.request_ms},
                 .spec = {.keys = {.key = m->options.keys[0].key},
                          .count_only = true}};
+            mirror_lease_begin(req, &s->lease, &s->range);
         }
         req->needs = (int64_t)s->number;
     }
     if (s != NULL) {
         kv_range(m->remote, &s->range);
     }
+    /* Writes to other keys leave the feed behind the cluster's revision. Asking
+     * for its progress now saves a second round trip within the lease. */
+    if (s != NULL && s->range.lease.wanted_ns > 0 && m->feeds) {
+        client_ask_progress(m->options.client);
+    }
 }
 
+/* Makes the request wait for a current revision. Only its first attempt may
+ * take that revision from a range lease. */
 static void sync(struct mirror_request *req)
 {
+    const int64_t leased = mirror_leased_revision(req);
+    if (leased > 0) {
+        req->sync = SYNC_LEASED;
+        req->epoch = req->mirror->epoch;
+        wait_for(req, leased);
+        return;
+    }
     hold_events(req, false);
     req->stage = REQUEST_SYNCING;
     req->needs = 0;
@@ -856,6 +873,8 @@ static void run(struct mirror_request *req)
          * retry would then fail too, so report the failure. */
         txn_of(req)->result = (struct kv_txn_result){.succeeded = false};
         respond(req, ST_OK);
+    } else if (req->sync == SYNC_LEASED && mirror_reads_hard_link(req)) {
+        sync(req);
     } else if (req->is_txn) {
         run_txn(req);
     } else {
@@ -944,8 +963,8 @@ static bool run_one(struct mirror *m)
             return true;
         }
         if (req->stage == REQUEST_NEW) {
-            req->synced = is_serializable(req);
-            if (!req->is_txn && !req->synced) {
+            req->sync = is_serializable(req) ? SYNC_DONE : SYNC_NONE;
+            if (!req->is_txn && req->sync == SYNC_NONE) {
                 sync(req);
             } else {
                 req->stage = REQUEST_WAITING;
@@ -1025,8 +1044,9 @@ static void on_time(void *arg)
             any = true;
             note_progress(req);
             if (req->deadline_ns <= now_ns) {
-                abort_request(req, req->synced || req->is_txn ? ST_TIMEOUT
-                                                              : ST_NO_LEADER);
+                abort_request(req, req->sync != SYNC_NONE || req->is_txn
+                                       ? ST_TIMEOUT
+                                       : ST_NO_LEADER);
             }
         }
     }
@@ -1237,6 +1257,7 @@ void mirror_free(struct mirror *m)
     loop_timer_free(m->refresh_timer);
     mirror_difference_clear(&m->difference);
     buf_fini(&m->page_key);
+    mirror_leases_fini(&m->leases);
     mirror_keys_fini(&m->keys);
     free(m);
 }

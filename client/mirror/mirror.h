@@ -10,7 +10,7 @@
  *
  *  - A linearizable read requests the cluster's revision, waits until the copy
  *    has reached it, and is served from the copy.  A serializable read does not
- *    wait.
+ *    wait.  Under a range lease (leases.h), the request is not needed.
  *  - A transaction is evaluated on the copy.  Its changes are sent with
  *    compares of everything that they depend on, and it is retried if one
  *    fails.  Stock etcd gets a move as puts and deletions, so at most 60 keys
@@ -54,6 +54,9 @@ struct mirror_options {
     /* Makes the feed carry values, so that they can be read while no server is
      * reachable. Ignored with a cache, which fetches the values itself. */
     bool follows_values;
+    /* The mount's prefix, in which range leases are used (leases.h). If it is
+     * empty, none are. Borrowed until mirror_free(). */
+    struct bytes lease_root;
     int64_t request_ms; /* the default timeout */
     /* If not 0, the first load reads this revision if the cluster has it, so
      * that watchers get the changes since then. */

@@ -315,6 +315,10 @@ static void prepare(struct fs_call *c, enum fs_request_type type)
                             (c->node != NULL && c->node->stray));
     c->request.call.last_known =
         c->fs->options.available && c->kind == FS_CALL_READS;
+    /* Calls in .keelfs have no inode, and need the store's newest revision. */
+    c->request.call.any_revision =
+        c->kind == FS_CALL_READS &&
+        (c->node != NULL || c->target.parent != NULL);
 }
 
 struct kv_lease *fs_call_lease(struct fs_call *c, enum kv_lease_op op,

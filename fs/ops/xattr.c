@@ -252,6 +252,8 @@ static void ask(struct fs_call *c)
     } else {
         fs_call_stat(c);
         c->range.spec.authors = c->flags == AUTHOR;
+        /* The root's attributes describe the whole store. */
+        c->range.call.any_revision &= c->node != c->fs->root || c->flags < 0;
         if (c->node == c->fs->root && c->flags == STALE_SINCE) {
             fs_call_hurry(c, answer_unconfirmed);
         }

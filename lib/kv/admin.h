@@ -144,6 +144,7 @@ struct admin_figures {
     bool has_read_lease;   /* now */
     struct times lease_waits; /* of a leader: how long a quorum had what
                                  somebody with a read lease had not */
+    uint64_t range_leases, range_delayed_writes; /* totals as a leader */
     struct times log_syncs;
     struct times store_commits; /* with all that they write */
     /* Of the defragmentation under way: bytes copied, and in all, about. */

@@ -24,6 +24,7 @@
 
 #include "lib/base/list.h"
 #include "lib/kv/budget.h"
+#include "lib/kv/range_lease.h"
 #include "lib/kv/types.h"
 
 /* On whose behalf; borrowed for the length of the request. */
@@ -43,6 +44,11 @@ struct kv_call {
     bool essential;  /* extension: small, gone soon by itself, and needed: it is
                         taken also where there is only room for deletions */
     bool last_known; /* extension, for reads: see "Without a quorum" below */
+    /* Extension, for reads: only the requested keys must be current, so the
+     * header may have an older revision at which they were the same. In a
+     * listing, the attributes of hard links and the times of subdirectories may
+     * then be outdated. */
+    bool any_revision;
     const void *maker; /* who first watches are told has made its revision;
                           compared, never followed; NULL: nobody of note */
 
@@ -71,6 +77,7 @@ struct kv_range {
     struct kv_call call;
     struct kv_range_spec spec;
     struct kv_range_result result; /* when status is ST_OK */
+    struct kv_range_lease lease;   /* extension */
 };
 
 /* A transaction of only KV_OP_RANGE operations is a read: it is not written

@@ -140,6 +140,41 @@ void extension_read_mount(struct bytes message, struct kv_range_spec *spec)
     }
 }
 
+void extension_add_lease(struct buf *b, const struct kv_range_lease *lease)
+{
+    wire_add_number(b, EXTENSION_LEASE_NS, (uint64_t)lease->wanted_ns);
+    wire_add_bytes(b, EXTENSION_LEASE_DIRECTORY, lease->directory);
+    wire_add_number(b, EXTENSION_LEASE_SCOPE, lease->scope);
+}
+
+struct kv_range_lease extension_read_lease(struct bytes message)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    struct kv_range_lease lease = {.wanted_ns = 0};
+    while (wire_next(&r, &f)) {
+        if (f.type == WIRE_VARINT && f.number == EXTENSION_LEASE_NS) {
+            lease.wanted_ns = f.value <= INT64_MAX ? (int64_t)f.value : 0;
+        } else if (f.type == WIRE_VARINT && f.number == EXTENSION_LEASE_SCOPE) {
+            lease.scope = f.value < KV_RANGE_SCOPES
+                              ? (enum kv_range_scope)f.value
+                              : KV_RANGE_SCOPES;
+        } else if (f.type == WIRE_BYTES &&
+                   f.number == EXTENSION_LEASE_DIRECTORY) {
+            lease.directory = f.bytes;
+        }
+    }
+    return lease;
+}
+
+void extension_read_grant(struct bytes message, struct kv_range_lease *lease)
+{
+    /* The response uses the request's field for the duration. */
+    const int64_t ns =
+        lease->wanted_ns > 0 ? extension_read_lease(message).wanted_ns : 0;
+    lease->granted_ns = ns <= lease->wanted_ns ? ns : 0;
+}
+
 bool extension_read(struct bytes message, struct kv_event *ret)
 {
     struct wire_reader r = wire_reader_of(message);

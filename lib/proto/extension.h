@@ -56,6 +56,12 @@
  *       TxnRequest       1004 behind  1005 behind_size, of the put that is the
  *                        first operation of the success branch
  *
+ * For remote mounts, from 0.4.0 on, a range lease (lib/kv/range_lease.h) in a
+ * KV.Range that counts a single key:
+ *
+ *   RangeRequest         1030 wanted_ns  1031 directory  1032 scope
+ *   RangeResponse        1030 granted_ns
+ *
  * A lock record is sent without its file's name and its author if the name is
  * outside the mount's scope.  A moved_from or moved_to that the user may not
  * read is replaced by "\0keelfs/hidden" followed by the event's own key.
@@ -65,6 +71,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/must.h"
+#include "lib/kv/range_lease.h"
 #include "lib/kv/types.h"
 
 #define EXTENSION            1001
@@ -92,6 +99,10 @@
 #define EXTENSION_REQUEST_MAX 1020 /* a field of StatusResponse */
 #define EXTENSION_VALUE_MAX   1021
 #define EXTENSION_BEHIND_MIN  1022
+
+#define EXTENSION_LEASE_NS        1030 /* in RangeRequest and RangeResponse */
+#define EXTENSION_LEASE_DIRECTORY 1031
+#define EXTENSION_LEASE_SCOPE     1032
 
 /* The most bytes of a value in one response of Mount.Range. */
 #define EXTENSION_PART_MAX (256u << 10)
@@ -123,6 +134,12 @@ void extension_read_group(struct bytes message, struct kv_range_spec *spec);
 bool extension_read_scan(struct bytes message, struct bytes *ret_text) MUST_USE;
 /* Reads the extension fields of a Mount.Range request into `spec`. */
 void extension_read_mount(struct bytes message, struct kv_range_spec *spec);
+/* These write and read a RangeRequest's request for a range lease. An unknown
+ * scope is read as KV_RANGE_SCOPES. */
+void extension_add_lease(struct buf *b, const struct kv_range_lease *lease);
+struct kv_range_lease extension_read_lease(struct bytes message);
+/* Sets lease->granted_ns from a RangeResponse; to 0 if it is invalid. */
+void extension_read_grant(struct bytes message, struct kv_range_lease *lease);
 /* Decodes one element of field 1001 into *ret, overriding the values from
  * etcd's fields.  For a range response, only ret->item is meaningful.  Returns
  * false if the message is malformed. */

@@ -11,9 +11,10 @@
 #include "node/replica/replica_internal.h"
 
 /* A proposal is resent after this time, as a read index request is. */
-#define RETRY_NS        (500 * INT64_C(1000000))
-#define RETRY_BYTES_MAX (4 * 1024 * 1024) /* bytes resent per loop iteration   \
-                                           */
+#define RETRY_NS (500 * INT64_C(1000000))
+#define RETRY_BYTES_MAX                                                        \
+    (4 * 1024 * 1024) /* bytes resent per loop iteration                       \
+                       */
 
 /* Returns how long the leader has been connected, or a negative value if it is
  * not connected. */
@@ -155,7 +156,7 @@ enum status replica_take_proposals(struct replica *r,
     drop_duplicates(r, &m->entries, &fresh.entries);
     enum status st = ST_OK;
     if (fresh.entries.count > 0) {
-        st = raft_step(r->raft, &fresh);
+        st = replica_propose_forwarded(r, &fresh);
     }
     if (st != ST_OK) {
         forget_refused(r, &fresh.entries);

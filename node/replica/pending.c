@@ -181,7 +181,7 @@ void pending_set_fetching(struct pending_table *t, struct pending *p)
 
 void pending_set_fetched(struct pending_table *t, struct pending *p)
 {
-    must(p->place == PENDING_FETCHING);
+    must(p->place == PENDING_FETCHING || p->place == PENDING_ASKING);
     forget_ticket(t, p);
     move_to(p, &t->queued_reads, PENDING_QUEUED);
 }

@@ -153,6 +153,7 @@ void pending_set_waiting(struct pending_table *t, struct pending *p);
 void pending_end_waiting(struct pending_table *t);
 /* Found again by its ticket, with which it goes back to the queue. */
 void pending_set_fetching(struct pending_table *t, struct pending *p);
+/* Returns a FETCHING or ASKING read to the queue. */
 void pending_set_fetched(struct pending_table *t, struct pending *p);
 /* Back to the queue: all pieces are there, or its entry did nothing and it
  * becomes another. */

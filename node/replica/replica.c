@@ -42,6 +42,9 @@ struct replica *replica_new(const struct replica_options *options,
     list_init(&r->orders);
     replica_init_read_leases(r);
     list_init(&r->caches.caches);
+    list_init(&r->ranges.reads);
+    list_init(&r->ranges.requests);
+    list_init(&r->ranges.held);
     list_init(&r->larges);
     /* Tickets of an earlier life may still come out of the log: begin far from
      * where any other life began. */
@@ -61,6 +64,8 @@ void replica_free(struct replica *r)
     leases_fini(r);
     reader_limits_fini(&r->reader_limits);
     free(r->read_leases);
+    replica_drop_range_requests(r);
+    replica_drop_ranges(r);
     replica_forget_larges(r);
     pending_fini(&r->pending);
     taken_clear(&r->taken);
@@ -135,6 +140,7 @@ enum status replica_begin(struct replica *r,
     }
     replica_begin_recovery(r);
     replica_begin_caches(r);
+    replica_begin_ranges(r);
     struct raft_conf_state conf;
     raft_conf(r->raft, &conf);
     if (conf.voters_count == 1 && conf.voters[0] == r->options.member_id) {
@@ -155,6 +161,7 @@ void replica_tick(struct replica *r)
     r->budget.due = true;
     lease_tick(r);
     replica_tick_caches(r);
+    range_table_expire(&r->ranges.table, r->clock.now_ns);
     replica_tick_read_leases(r);
     replica_tick_lag(r);
     replica_tick_stall(r);
@@ -387,6 +394,7 @@ static enum status carry_out(struct replica *r, struct fault *reterr)
     for (size_t i = 0; i < ready.messages_count; i++) {
         struct raft_message *m = &ready.messages[i];
         if (m->to == RAFT_APPEND_THREAD) {
+            replica_guard_ranges(r, m);
             replica_revoke_for(r, m);
             replica_note_logged(r, &m->entries);
             replica_expect(r, &m->entries);
@@ -470,6 +478,7 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
     r->clock = *clock;
     r->submitted = false;
     pending_expire(&r->pending, clock->now_ns);
+    replica_release_writes(r);
     replica_turn_caches(r);
     replica_send_again(r);
     replica_watch_staged(r);
@@ -501,6 +510,7 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
     replica_compact_log(r);
     replica_end_confirmation(r);
     replica_turn_read_leases(r);
+    replica_turn_range_requests(r);
     bool more;
     st = lease_turn(r, &more, reterr);
     if (st != ST_OK) {
@@ -534,6 +544,8 @@ int64_t replica_next_deadline(const struct replica *r)
     const int64_t piece_ns = replica_next_piece_ns(r);
     int64_t deadline = pending_next_deadline(&r->pending);
     deadline = piece_ns < deadline ? piece_ns : deadline;
+    const int64_t range_ns = replica_next_range_ns(r);
+    deadline = range_ns < deadline ? range_ns : deadline;
     if (r->caches.orphaned_ns != 0 && r->caches.orphaned_ns < deadline) {
         deadline = r->caches.orphaned_ns;
     }

@@ -93,6 +93,10 @@ struct replica_options {
      * machine sleeps. */
     int64_t read_lease_ns;
     int64_t (*boot_ns)(void *arg);
+    /* The longest range lease, or 0 for none, and the time without leases after
+     * a write (lib/kv/range_lease.h). A restart waits for range_lease_ns, so
+     * that must not be shorter than in the previous process. */
+    int64_t range_lease_ns, range_quiet_ns;
     /* Records for the next process until when (now_ns; 0: not at all) caches
      * may answer, and that no entry up to that index makes them wrong.  It does
      * not wait, and returns the end that the next process would find at least,

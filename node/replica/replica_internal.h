@@ -8,6 +8,7 @@
 #include "node/replica/dedup.h"
 #include "node/replica/lease/cache_leases.h"
 #include "node/replica/lease/lease.h"
+#include "node/replica/lease/range_leases.h"
 #include "node/replica/pending.h"
 #include "node/replica/reader_limits.h"
 #include "node/replica/replica.h"
@@ -136,6 +137,7 @@ struct replica {
     struct read_leases *read_leases; /* NULL: none are taken or given */
     uint64_t leased_reads;
     struct cache_leases caches;
+    struct range_leases ranges;
 
     struct list larges;          /* large_values.c */
     uint64_t pieces_answered;    /* likewise */

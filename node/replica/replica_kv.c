@@ -69,8 +69,8 @@ enum status replica_may_serve(const struct replica *r)
 static void replica_range(struct kv *kv, struct kv_range *range)
 {
     struct replica *r = replica_of(kv);
-    (void)replica_submit(r, &range->call, PENDING_RANGE, false,
-                         replica_may_serve(r));
+    replica_request_range(r, replica_submit(r, &range->call, PENDING_RANGE,
+                                            false, replica_may_serve(r)));
 }
 
 /* Of a transaction's values together, when they may be large. */
@@ -251,6 +251,8 @@ void replica_admin_status(struct replica *r, struct admin_status *ret)
                                .txns = stats.counts.txns,
                                .swept = stats.counts.swept,
                                .slow_applies = r->slow_applies,
+                               .range_leases = r->ranges.granted,
+                               .range_delayed_writes = r->ranges.delayed,
                                .slow_reads = r->pending.reads_expired,
                                .proposed = r->pending.tickets.count};
     replica_tell_read_leases(r, &ret->figures);

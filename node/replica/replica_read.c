@@ -109,6 +109,7 @@ static void run(struct replica *r, struct pending *p)
         st = lease_list(r, p, &fault);
     } else if (p->kind == PENDING_RANGE) {
         struct kv_range *range = container_of(p->call, struct kv_range, call);
+        replica_recheck_range(r, range);
         asks = ask_memory(r, p->fetches);
         st = store_range(r->store, &range->spec, r->results, &range->result,
                          &fault);

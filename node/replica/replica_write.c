@@ -193,7 +193,7 @@ void replica_propose_queued(struct replica *r)
     if (count == 0) {
         return;
     }
-    enum status st = raft_propose(r->raft, r->proposals, count);
+    enum status st = replica_propose(r, r->proposals, count);
     st = st == ST_NOT_LEADER ? ST_NO_LEADER : st; /* removed, yet it leads */
     for (size_t i = 0; i < count; i++) {
         if (st == ST_OK) {

@@ -420,6 +420,10 @@ static void hear_frame(void)
     const uint8_t what = fuzz_byte(&in);
     if (what < 64) {
         buf_append(&frame, fuzz_bytes(&in, what));
+    } else if (what < 80) {
+        buf_append_byte(&frame, TOPIC_RANGE_LEASES);
+        buf_append_byte(&frame, 1 + what % 2);
+        buf_append(&frame, fuzz_bytes(&in, 9 + what % 16 / 2));
     } else if (what < 192) {
         /* Questions or answers, the numbers in the input. */
         buf_append_byte(&frame, TOPIC_LEASES);

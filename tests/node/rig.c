@@ -216,6 +216,8 @@ enum status rig_try_start(struct rig *r, struct fault *reterr)
         .send = send,
         .now_ns = now_ns,
         .read_lease_ns = r->read_lease_ns,
+        .range_lease_ns = r->range_lease_ns,
+        .range_quiet_ns = KV_RANGE_QUIET_NS,
         .boot_ns = now_ns,
         .record_caches = record_caches,
         .cached_until_ns = r->cached_until_ns,

@@ -19,6 +19,7 @@ struct rig {
     int64_t linked_ns; /* connected since then (< 0: not) */
     unsigned versions_behind; /* how far the others are behind */
     int64_t read_lease_ns;    /* 0: none */
+    int64_t range_lease_ns;   /* 0: none */
     uint64_t quota_bytes;     /* 0: the store's default, as here: */
     uint64_t memtable_bytes_max;
     uint64_t log_keep_entries;

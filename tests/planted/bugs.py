@@ -213,6 +213,25 @@ BUGS = [
      "node/replica/lease/read_lease_frames.c", "        !replica_empty_caches(r)) {",
      "        !BUG && !replica_empty_caches(r)) {"),
 
+    # --- range leases ---
+    ("range-write-does-not-wait", "a write enters the log during a range lease",
+     "node/replica/lease/range_grantor.c", "        if (until_ns > now_ns) {", "if (!BUG && until_ns > now_ns) {"),
+    ("range-without-drift", "a write does not allow for a mount's slower clock",
+     "node/replica/lease/range_grantor.c", "READ_LEASE_HOLD_NS(lease->wanted_ns);",
+     "(BUG ? lease->wanted_ns : READ_LEASE_HOLD_NS(lease->wanted_ns));"),
+    ("range-of-a-pending-key", "a range is leased although an uncommitted entry changes it",
+     "node/replica/lease/range_grantor.c", "|| may_change(r, range)", "|| (!BUG && may_change(r, range))"),
+    ("range-of-an-earlier-term", "a former leader acknowledges its successor during its range leases",
+     "node/replica/lease/range_grantor.c", "    r->ranges.term = term;\n", "r->ranges.term = term;\nif (!BUG)\n"),
+    ("range-forgotten-in-a-crash", "a restart does not wait for the range leases of the previous process",
+     "node/replica/lease/range_grantor.c", "if (r->options.range_lease_ns == 0 ||",
+     "if (BUG || r->options.range_lease_ns == 0 ||"),
+    ("range-beyond-the-read-lease", "a range lease outlasts the leader's read lease",
+     "node/replica/lease/range_requests.c", ">= READ_LEASE_HOLD_NS(ns)", ">= (BUG ? 1 : READ_LEASE_HOLD_NS(ns))"),
+    ("expiry-in-a-leased-range", "a key's lease expires during a range lease",
+     "node/replica/lease/lease_lead.c", "replica_propose(r, list, count)",
+     "(BUG ? raft_propose(r->raft, list, count) : replica_propose(r, list, count))"),
+
     # --- the member, again ---
     ("answer-of-another",
      "an outcome is told to whoever waits first",
@@ -585,7 +604,8 @@ SQUALLS = {b[0] for b in BUGS if b[0].startswith("lease-") and
          b[2].startswith("node/replica/lease/read_lease")}
 
 # Found by squalls alone: the walks have no frames, no flags and no caches.
-TIMING = {"duration-ignored", "duration-changed-at-once", *(b[0] for b in BUGS if b[0].startswith("cache-"))}
+TIMING = {"duration-ignored", "duration-changed-at-once",
+          *(b[0] for b in BUGS if b[0].startswith(("cache-", "range-")))}
 
 # Each seed has a disk that stalls for good.
 STALLS = {b[0] for b in BUGS if b[0].startswith("stall-")}

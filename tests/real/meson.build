@@ -52,6 +52,7 @@ real_tests = {
   'fs/remote_prefix': [600, []], # builds the released commit first
   'fs/noopen': [600, []],
   'fs/serializable': [240, []],
+  'fs/range_lease': [900, []],
   'fs/remote_cache': [900, []],
   'fs/remote_faults': [400, []],
   'ops/ctl': [900, []],

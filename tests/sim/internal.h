@@ -35,6 +35,7 @@ struct sim;
 struct stories;
 struct squalls;
 struct caches;
+struct range_readers;
 
 struct member {
     struct sim *sim;
@@ -272,6 +273,7 @@ struct sim {
     struct steward *steward;
     struct stories *stories;                     /* NULL: there are none */
     struct squalls *squalls;                     /* likewise */
+    struct range_readers *range_readers;         /* NULL: none */
     struct caches *caches;                       /* likewise */
     bool cut[MEMBERS_MAX][MEMBERS_MAX];          /* [from][to] */
     int64_t linked_ns[MEMBERS_MAX][MEMBERS_MAX]; /* not cut since, or from
@@ -526,6 +528,14 @@ void budget_check(struct member *m);
 void squalls_draw_profile(struct sim *s);
 void squalls_begin(struct sim *s);
 void squalls_fini(struct sim *s);
+
+/* range_readers.c: remote mounts with range leases */
+void range_readers_init(struct sim *s);
+void range_readers_fini(struct sim *s);
+/* Call this for each event that a member applies. */
+void range_readers_check(struct sim *s, const struct kv_event *e);
+void range_readers_set_options(const struct sim *s, struct replica_options *to);
+void range_readers_set_alarm(struct member *m);
 
 /* cache.c: the kernel's cache, in runs with read leases */
 void caches_init(struct sim *s);

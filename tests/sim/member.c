@@ -136,6 +136,7 @@ static void on_events(struct kv_watch *w, const struct kv_event *events,
         if (m->due_next < m->due.count) {
             note_difference(m, c);
         } else {
+            range_readers_check(m->sim, &events[i]);
             note_seen(m, c);
         }
     }
@@ -280,6 +281,7 @@ static enum status open_member(struct member *m, struct fault *reterr)
         .host = m,
     };
     cache_set_options(m, &ro);
+    range_readers_set_options(m->sim, &ro);
     cache_start(m);
     m->replica = replica_new(&ro, m->store);
     if (store_record(m->store, MEMBERSHIP_RECORD).size == 0) {
@@ -657,6 +659,7 @@ void member_turn(struct member *m)
     if (!m->watches) {
         begin_watch(m);
     }
+    range_readers_set_alarm(m);
     safety_check(m);
     aim_at_turn(m);
     lessees_check(m);

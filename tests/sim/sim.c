@@ -259,6 +259,7 @@ static void tear_down(struct sim *s)
     lockers_fini(s);
     squalls_fini(s);
     caches_fini(s);
+    range_readers_fini(s);
     stories_fini(s);
     membership_fini(s);
     for (uint32_t i = 0; i < s->members_count; i++) {
@@ -404,6 +405,7 @@ void sim_run(const struct sim_options *options, struct sim_report *ret)
     lockers_init(s);
     stories_begin(s);
     caches_init(s);
+    range_readers_init(s);
     membership_init(s);
     for (uint32_t i = 0; i < options->members && !sim_failed(s); i++) {
         member_start(&s->members[i]);

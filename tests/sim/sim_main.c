@@ -181,6 +181,7 @@ int main(int argc, char **argv)
         sum.acknowledged += r.acknowledged;
         sum.reads += r.reads;
         sum.leased_reads += r.leased_reads;
+        sum.range_leases += r.range_leases;
         sum.cache_leases += r.cache_leases;
         sum.leader_cache_leases += r.leader_cache_leases;
         sum.unknown += r.unknown;
@@ -218,6 +219,10 @@ int main(int argc, char **argv)
         (unsigned long long)sum.locks_held,
         (unsigned long long)sum.fenced_writes, (unsigned long long)sum.stories,
         (unsigned long long)sum.trace_hash);
+    if (sum.range_leases > 0) {
+        (void)printf("%llu range leases\n",
+                     (unsigned long long)sum.range_leases);
+    }
     if (sum.cache_leases > 0) {
         (void)printf("%llu cache leases, %llu of them at leaders\n",
                      (unsigned long long)sum.cache_leases,

@@ -510,6 +510,7 @@ static enum status begin(struct mounting *m, const struct args *a,
         .keys_count = 1,
         .client = m->client,
         .follows_values = m->options.consistency == FS_SERIALIZABLE,
+        .lease_root = m->options.kernel_cache ? m->options.prefix : BYTES_NONE,
         .request_ms = m->options.timeout_ms,
         .first_revision =
             m->waiting.count > 0 ? m->waiting.mounts[0].revision : 0,

@@ -22,7 +22,7 @@ static bool is_waiting(const struct cache_leases *c)
     return c->revoking > 0 || c->orphaned_ns != 0;
 }
 
-static void hold_commits_from(struct replica *r, uint64_t index)
+void replica_hold_commits_from(struct replica *r, uint64_t index)
 {
     if (r->caches.held_from == 0 || index < r->caches.held_from) {
         r->caches.held_from = index;
@@ -30,16 +30,42 @@ static void hold_commits_from(struct replica *r, uint64_t index)
     }
 }
 
-/* Reports the keys that a Raft entry of any type may change, as
- * store_footprint() does for a command. */
-static bool footprint(const struct replica *r, const struct raft_entry *e,
-                      void (*each)(void *arg, const struct kv_change *change),
-                      void *arg)
+void replica_outwait(struct replica *r, int64_t until_ns)
+{
+    if (until_ns > r->caches.orphaned_ns && until_ns > now(r)) {
+        r->caches.orphaned_ns = until_ns;
+    }
+}
+
+bool replica_footprint(const struct replica *r, const struct raft_entry *e,
+                       void (*each)(void *arg, const struct kv_change *change),
+                       void *arg)
 {
     const struct bytes command = payload_bytes(e->payload);
     return e->type == RAFT_ENTRY_NORMAL &&
            (membership_is_command(command) ||
             store_footprint(r->store, command, each, arg));
+}
+
+bool replica_unapplied_changes(const struct replica *r,
+                               void (*each)(void *arg,
+                                            const struct kv_change *change),
+                               void *arg)
+{
+    const uint64_t applied = store_applied_index(r->store);
+    const uint64_t count = raft_last_index(r->raft) - applied;
+    if (count == 0 || count > PENDING_MAX) {
+        return count == 0;
+    }
+    struct raft_entries entries = {0};
+    bool is_known = raft_entries_after(r->raft, applied, PENDING_BYTES_MAX,
+                                       &entries) == ST_OK &&
+                    entries.count == count;
+    for (size_t i = 0; i < entries.count && is_known; i++) {
+        is_known = replica_footprint(r, &entries.list[i], each, arg);
+    }
+    raft_entries_fini(&entries);
+    return is_known;
 }
 
 /* --- the record for a restart (node/cache_record.h) --- */
@@ -65,7 +91,7 @@ void replica_begin_caches(struct replica *r)
     }
     r->caches.orphaned_ns = r->options.cached_until_ns;
     if (cleared < raft_last_index(r->raft)) {
-        hold_commits_from(r, cleared + 1);
+        replica_hold_commits_from(r, cleared + 1);
     }
 }
 
@@ -104,23 +130,8 @@ static void find_conflict(void *arg, const struct kv_change *change)
 static bool may_be_pending(const struct replica *r,
                            const struct kv_change *unless)
 {
-    const uint64_t applied = store_applied_index(r->store);
-    const uint64_t count = raft_last_index(r->raft) - applied;
-    if (count == 0 || count > PENDING_MAX) {
-        return count > 0;
-    }
-    struct raft_entries entries = {0};
     struct conflict c = {.unless = unless};
-    c.found = raft_entries_after(r->raft, applied, PENDING_BYTES_MAX,
-                                 &entries) != ST_OK ||
-              entries.count != count;
-    for (size_t i = 0; i < entries.count && !c.found; i++) {
-        if (!footprint(r, &entries.list[i], find_conflict, &c)) {
-            c.found = true;
-        }
-    }
-    raft_entries_fini(&entries);
-    return c.found;
+    return !replica_unapplied_changes(r, find_conflict, &c) || c.found;
 }
 
 static bool is_only_voter(const struct replica *r)
@@ -245,11 +256,11 @@ void replica_revoke_for(struct replica *r, const struct raft_message *save)
          i++) {
         const struct raft_entry *e = &save->entries.list[i];
         struct revocation v = {.replica = r};
-        if (!footprint(r, e, revoke_change, &v)) {
+        if (!replica_footprint(r, e, revoke_change, &v)) {
             revoke_change(&v, NULL);
         }
         if (v.any && is_waiting(c)) {
-            hold_commits_from(r, e->index);
+            replica_hold_commits_from(r, e->index);
         }
     }
 }

@@ -51,4 +51,23 @@ bool replica_empty_caches(struct replica *r);
 void replica_turn_caches(struct replica *r);
 void replica_tick_caches(struct replica *r);
 
+/* --- shared with range leases --- */
+
+/* Reports the keys that a Raft entry of any type may change, as
+ * store_footprint() does for a command. */
+bool replica_footprint(const struct replica *r, const struct raft_entry *e,
+                       void (*each)(void *arg, const struct kv_change *change),
+                       void *arg);
+/* Does the same for all unapplied entries. It also returns false if there are
+ * too many to examine. */
+bool replica_unapplied_changes(const struct replica *r,
+                               void (*each)(void *arg,
+                                            const struct kv_change *change),
+                               void *arg);
+/* Waits for leases that cannot be revoked. Until that time, this member
+ * acknowledges no entry, and commits no new entry that may change a key. */
+void replica_outwait(struct replica *r, int64_t until_ns);
+/* Keeps this entry and later ones uncommitted until the current wait ends. */
+void replica_hold_commits_from(struct replica *r, uint64_t index);
+
 #endif

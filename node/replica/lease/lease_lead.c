@@ -149,7 +149,7 @@ bool lease_propose(struct replica *r, struct payload **list, size_t count)
         reserved += taken ? 1 : 0;
     }
     if (taken) {
-        taken = raft_propose(r->raft, list, count) == ST_OK;
+        taken = replica_propose(r, list, count) == ST_OK;
     }
     for (size_t i = 0; !taken && i < reserved; i++) {
         r->options.unreserve(r->options.host, list[i]->size);

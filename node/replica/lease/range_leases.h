@@ -1,0 +1,70 @@
+/* A member's part in range leases (lib/kv/range_lease.h). README.md has the
+ * rules. Times come from replica_options.now_ns. If that clock stops during a
+ * suspend, writes only wait longer. */
+#ifndef NODE_REPLICA_LEASE_RANGE_LEASES_H
+#define NODE_REPLICA_LEASE_RANGE_LEASES_H
+
+#include "lib/base/codec.h"
+#include "node/replica/lease/range_table.h"
+#include "node/replica/pending.h"
+#include "raft/raft.h"
+
+struct replica;
+
+struct range_leases {
+    /* This member's reads that wait for the leader's decision, oldest first,
+     * linked by pending.question.link. */
+    struct list reads;
+
+    /* The remaining fields are a leader's. */
+    struct list requests; /* undecided requests of all members */
+    size_t requests_count;
+    struct range_table table;
+    uint64_t term;    /* in which the table was filled */
+    int64_t until_ns; /* the end of the last lease */
+    struct list held; /* writes that wait for a lease to end, oldest first */
+    uint64_t held_bytes;
+    size_t held_revocations;
+    int64_t release_ns;        /* when the next held write is due */
+    uint64_t granted, delayed; /* totals of leases and of held writes */
+};
+
+/* --- range_requests.c: from a read to the leader and back --- */
+
+/* If the submitted read requests a lease, makes it wait for the decision. */
+void replica_request_range(struct replica *r, struct pending *p);
+/* Before a read is answered, withdraws its lease if the caller has lost the
+ * permission for it. */
+void replica_recheck_range(const struct replica *r, struct kv_range *read);
+void replica_hear_about_ranges(struct replica *r, uint64_t from,
+                               struct reader *in);
+/* Decides requests. Call it after replica_turn_read_leases(). */
+void replica_turn_range_requests(struct replica *r);
+/* Returns when range leases next need a loop iteration, or INT64_MAX. */
+int64_t replica_next_range_ns(const struct replica *r);
+void replica_drop_range_requests(struct replica *r);
+
+/* --- range_grantor.c: granting leases, and holding writes back --- */
+
+/* Call this once Raft has started. */
+void replica_begin_ranges(struct replica *r);
+/* Returns true if the lease is granted for lease->wanted_ns. This member must
+ * be the leader, and its read lease must outlast the range lease. */
+bool replica_grant_range(struct replica *r, const struct kv_range_lease *lease);
+/* These are like raft_propose(), and like raft_step() for a leader's
+ * RAFT_MSG_PROPOSE. Writes to leased ranges count as accepted, but enter the
+ * log later in the same term, or never. */
+enum status replica_propose(struct replica *r, struct payload *const *commands,
+                            size_t count) MUST_USE;
+enum status replica_propose_forwarded(struct replica *r,
+                                      const struct raft_message *m) MUST_USE;
+/* Proposes the held writes that are due. Call it at the start of each loop
+ * iteration. */
+void replica_release_writes(struct replica *r);
+/* Makes a membership change in `save`, a batch for the WAL, wait for all
+ * leases. Call it before replica_revoke_for(). */
+void replica_guard_ranges(struct replica *r, const struct raft_message *save);
+/* Forgets all ranges and held writes. */
+void replica_drop_ranges(struct replica *r);
+
+#endif

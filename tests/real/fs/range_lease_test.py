@@ -1,0 +1,163 @@
+#!/usr/bin/env python3
+"""Remote mounts with range leases: they send few requests, and show every acknowledged change."""
+
+import contextlib
+import errno
+import os
+import subprocess
+import sys
+import urllib.request
+
+import harness  # noqa: F401
+import calls
+import release
+import remote
+import rig
+import served
+import tap
+from ports import free_ports
+from tap import expect, expect_equal, test
+
+PROXY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../differential/proxy.py")
+LEASES, DELAYED = "keelfs_range_leases_total", "keelfs_range_lease_delayed_writes_total"
+
+
+def total(members, *words):
+    """Adds up the members' metrics whose lines contain all the words."""
+    lines = []
+    for member in members:
+        with urllib.request.urlopen(member.url + "/metrics") as response:
+            lines += response.read().decode().splitlines()
+    return sum(float(line.split()[-1]) for line in lines if line[0] != "#" and all(w in line for w in words))
+
+
+def requests_for_stats(members, path):
+    """Returns how many reads the members serve for 50 calls of stat."""
+    words = ("grpc_server_started_total", '"Range"')
+    before = total(members, *words)
+    for _ in range(50):
+        os.stat(path)
+    return total(members, *words) - before
+
+
+@contextlib.contextmanager
+def mounted(base, member, name, options="", delay_ms=0):
+    with contextlib.ExitStack() as stack:
+        port = int(member.url.rsplit(":", 1)[1])
+        if delay_ms:
+            target, port = port, free_ports(1)[0]
+            proxy = stack.enter_context(subprocess.Popen(
+                [sys.executable, PROXY, str(delay_ms), "%d:%d" % (port, target)], stdout=subprocess.PIPE))
+            stack.callback(proxy.kill)
+            proxy.stdout.readline()
+        mount = remote.Remote(base, "127.0.0.1:%d" % port, name, (rig.PATIENT + "," + options).rstrip(","))
+        stack.callback(mount.close)
+        mount.start()
+        yield mount.root
+
+
+def put(member, key):
+    done = remote.run("--endpoints", member.url, "--command-timeout", "60s", "put", key, "v")
+    expect(done.returncode == 0, done.stderr)
+
+
+def lease(members, read):
+    """Repeats a read until it has obtained a new lease."""
+    before = total(members, LEASES)
+    tap.wait_until(lambda: [read()] and total(members, LEASES) > before, 60, "a range lease")
+    read()
+
+
+@test(limit=180)
+def a_mount_of_any_member_rarely_asks(base):
+    with served.Running(served.members_of(base, 3)) as members:
+        put(members[0], "/etc/app/file")
+        for member, options, path in zip(members, ("", "consistency=available", "prefix=/etc/app/"),
+                                         ("/etc/app/file", "/etc/app/file", "/file")):
+            with mounted(base, member, "m" + member.name, options) as root:
+                tap.wait_until(lambda: requests_for_stats(members, root + path) < 25, 60, "reads under a lease")
+
+
+@test(limit=180)
+def no_change_is_missed(base):
+    """The reader is farther away than the writer, so its events arrive after a write has returned."""
+    def describe(root, path):
+        try:
+            s = os.stat(root + path)
+            return s.st_mode, s.st_mtime_ns, (os.listdir if os.path.isdir(root + path) else calls.read)(root + path)
+        except FileNotFoundError:
+            return errno.ENOENT
+
+    with served.Running(served.members_of(base, 1)) as members, \
+            mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "", 5) as r:
+        for name in "abcdefgh":
+            os.makedirs("%s/%s/d" % (w, name))
+            calls.put("%s/%s/d/f" % (w, name), b"old")
+        for path, change, *arguments in (("/a/d/f", calls.put, w + "/a/d/f", b"new"),
+                                         ("/b/d/f", os.chmod, w + "/b/d/f", 0o600),
+                                         ("/c/d", os.unlink, w + "/c/d/f"),
+                                         ("/d/d/f", os.rename, w + "/d", w + "/moved"),
+                                         ("/e/new", os.rename, w + "/moved/d", w + "/e/new"),
+                                         ("/f", os.mkdir, w + "/f/new"),
+                                         ("/top", calls.put, w + "/top", b"new"),
+                                         ("/new", os.mkdir, w + "/new"),
+                                         ("/", os.rmdir, w + "/new")):
+            lease(members, lambda: os.path.exists(r + path))
+            change(*arguments)
+            expect_equal(describe(r, path), describe(w, path), path)
+        lease(members, lambda: os.stat(r))
+        calls.put(w + "/g/d/f", b"newer")
+        expect_equal(calls.revision(r), calls.revision(w), "the store's revision")
+
+
+@test(limit=180)
+def only_writes_to_the_directory_that_is_read_wait(base):
+    with served.Running(served.members_of(base, 1)) as members, \
+            mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "", 5) as r:
+        def delays(path):
+            lease(members, lambda: calls.read(r + "/read/file"))
+            calls.put(w + path, b"new")
+            return total(members, DELAYED)
+        put(members[0], "/read/file")
+        put(members[0], "/other/file")
+        tap.settle(0.1)  # mounting has read the root
+        before = total(members, DELAYED)
+        expect_equal([delays("/other/file"), delays("/top")], [before, before], "delayed writes")
+        tap.wait_until(lambda: delays("/read/file") > before, 60, "a delayed write")
+
+
+def expect_no_leases(base, members, options=""):
+    with served.Running(members):
+        put(members[0], "/etc/file")
+        for member in members:
+            with mounted(base, member, "m" + member.name, options) as root:
+                expect(requests_for_stats(members, root + "/etc/file") >= 100, "a look-up was not confirmed")
+        expect_equal(total(members, LEASES), 0, "range leases")
+
+
+@test(limit=120)
+def every_name_is_confirmed_without_the_kernel_cache(base):
+    expect_no_leases(base, served.members_of(base, 1), "kernel_cache=off")
+
+
+@test(limit=120)
+def every_name_is_confirmed_if_a_member_has_no_read_leases(base):
+    members = served.members_of(base, 2)
+    members[1].arguments = [*members[1].arguments, "--read-leases=false"]
+    expect_no_leases(base, members)
+
+
+@test(limit=600)
+def every_name_is_confirmed_if_a_member_is_older(base):
+    members = served.members_of(base, 2)
+    try:
+        members[1].binary = release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.3.0")
+    except release.Unavailable as reason:
+        raise tap.Skip(str(reason))
+    expect_no_leases(base, members)
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    rig.need_fuse()
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
