@@ -66,8 +66,9 @@ static const struct {
      "MAP_SHARED"},
     {"kernel_cache=on|off",
      "Let the kernel cache file names and attributes ('on', the default), or "
-     "make the kernel ask keelfs on every lookup ('off'). Applies only to "
-     "'keelfs server' with consistency=linearizable"},
+     "make the kernel ask keelfs on every lookup ('off'). With 'keelfs mount', "
+     "'off' confirms every lookup with the cluster instead of relying on this "
+     "machine's clock. Does not apply to consistency=serializable"},
     {"kernel_cache_quiet=DURATION",
      "Keep a file's name and attributes out of the kernel's cache for this "
      "long after the file changes; default 1s"},
