@@ -25,10 +25,10 @@ struct fs_close_notice {
     uint32_t uid;
     struct buf author;
 
-    /* From the close on. */
+    /* The remaining fields are used only after the handle is closed. */
     struct list link;     /* in fs->close_notices */
-    struct fs_node *node; /* held */
-    int64_t closed_at;    /* the file's revision then */
+    struct fs_node *node; /* a counted reference */
+    int64_t closed_at;    /* the file's revision at the close */
     struct fs_journal_entry journal;
     uint64_t name_id; /* of the handle */
     unsigned lost_races;
@@ -93,8 +93,9 @@ static void finish(struct fs_close_notice *notice, bool is_complete)
     fs_node_drop(fs, n);
 }
 
-/* The record is the one that the file has now, whoever wrote it. The compare
- * keeps it from replacing a later one, and from bringing a deleted key back. */
+/* Sends the close notice, based on the file's current attribute record. The
+ * transaction compares the key's revision, so it can neither overwrite a newer
+ * record nor recreate a deleted key. */
 static void attempt(struct fs_request *r)
 {
     struct fs_close_notice *notice =
@@ -169,7 +170,8 @@ static void on_due(struct fs *fs, struct fs_timer *timer)
     if (fs->phase == FS_PHASE_SERVING) {
         start(fs, container_of(timer, struct fs_close_notice, due));
     } else {
-        fs_timer_set(fs, timer, fs->now_ns + RETRY_NS); /* after the reload */
+        /* Retry when the reload is over. */
+        fs_timer_set(fs, timer, fs->now_ns + RETRY_NS);
     }
 }
 
@@ -241,7 +243,8 @@ static struct fs_close_notice *enqueue(struct fs_handle *h)
 void fs_close_notice_send(struct fs_handle *h)
 {
     if (h->notice == NULL || h->fs->stopping) {
-        notice_free(h->fs, h->notice); /* the journal keeps it */
+        /* The journal still has the notice, for the next process. */
+        notice_free(h->fs, h->notice);
         h->notice = NULL;
         return;
     }
@@ -287,7 +290,8 @@ void fs_close_notices_fini(struct fs *fs)
 
 /* --- reload and recovery --- */
 
-/* The program's name is not handed over. */
+/* Restores a notice. Its author has no program name, because a handover does
+ * not save that. */
 static struct fs_close_notice *notice_load(struct fs *fs, uint32_t uid)
 {
     struct fs_close_notice *notice = notice_new(fs, uid);
@@ -297,8 +301,8 @@ static struct fs_close_notice *notice_load(struct fs *fs, uint32_t uid)
 
 void fs_close_notice_carry(struct fs_carry *c, struct fs_handle *h)
 {
-    /* The uid plus 1. In this field 0.3.0 writes 0, and ignores what it reads.
-     */
+    /* Encode the notice as its user's uid plus 1, or 0 if there is none.
+     * Release 0.3.0 writes 0 in this field and ignores it when reading. */
     uint64_t user = h->notice != NULL ? (uint64_t)h->notice->uid + 1 : 0;
     CARRY(c, user);
     if (c->loads && user != 0 && c->version > FS_CARRY_VERSION_MIN) {

@@ -10,8 +10,8 @@
 
 #include "fs/file/handle.h"
 
-/* Whether the file's revisions can say that it is still open. That takes an
- * attribute record of its own, which other mounts see. */
+/* Whether other mounts can learn from the file's revisions that a writer still
+ * has it open. That requires a replicated attribute record for the file. */
 bool fs_close_is_replicated(const struct fs *fs, const struct fs_node *n);
 
 /* A change by this user was committed through the handle, so its close is to be
@@ -20,7 +20,8 @@ void fs_close_notice_prepare(struct fs_handle *h, uint32_t uid,
                              struct bytes author);
 /* These four do nothing if the handle has no notice. */
 void fs_close_notice_drop(struct fs_handle *h);
-/* `to` reports both closes as one. */
+/* Passes the close notice to the handle `to`, whose close then reports both
+ * closes. */
 void fs_close_notice_pass(struct fs_handle *h, struct fs_handle *to);
 /* The inode's `closing` counts the notice while it is in flight. A notice that
  * cannot be committed now is retried in the background. */
@@ -28,9 +29,9 @@ void fs_close_notice_send(struct fs_handle *h);
 /* Sends the notice once the mount is serving. */
 void fs_close_notice_send_later(struct fs_handle *h);
 
-/* Whether none is in flight. */
+/* Returns true if no close notice is in flight. */
 bool fs_close_notices_are_idle(const struct fs *fs);
-/* The mount closes: no further notice is sent. */
+/* Stops sending close notices. Called when the mount closes. */
 void fs_close_notices_end(struct fs *fs);
 void fs_close_notices_fini(struct fs *fs);
 

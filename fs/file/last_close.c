@@ -26,9 +26,12 @@
 
 #define PROCESSES_MAX   64
 #define DESCRIPTORS_MAX 32
-#define BUDGET          1500 /* roughly in system calls: a few ms */
-#define CHEAP           64   /* budget of the first attempt to find children */
-#define ORPHANS_BUDGET  300  /* the most that held_by_orphan() may spend */
+/* The most system calls that one search may make, which take a few
+ * milliseconds. */
+#define BUDGET 1500
+#define CHEAP  64 /* budget of the first attempt to find children */
+/* The most system calls that held_by_orphan() may make. */
+#define ORPHANS_BUDGET 300
 
 struct search {
     const struct fs *fs;

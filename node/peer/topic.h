@@ -32,15 +32,18 @@ enum topic {
     TOPIC_NONE = 256          /* a Raft message, or no known type */
 };
 
-/* Urgent messages share the stream of Raft's messages. All others use the bulk
- * stream, where a snapshot may be in flight. */
+/* Members are connected by two streams. Urgent messages share one with Raft's
+ * messages. All others use the bulk stream, where they may have to wait behind
+ * a snapshot. */
 static inline bool topic_is_urgent(enum topic t)
 {
     return t == TOPIC_LEASES || t >= TOPIC_NEW;
 }
 
-/* Returns the type of a frame from the urgent or the bulk stream. Raft's
- * messages (lib/proto/raft.proto) begin with a field tag from 8 to 127. */
+/* Returns a frame's message type, which is its first byte, or TOPIC_NONE if
+ * that type does not belong on the stream. That covers Raft's messages
+ * (lib/proto/raft.proto): they begin with a field tag from 8 to 127, which no
+ * urgent type uses. */
 static inline enum topic topic_of(struct bytes frame, bool is_urgent)
 {
     const enum topic t = frame.size > 0 ? frame.data[0] : TOPIC_NONE;

@@ -245,8 +245,9 @@ static void handle_refusal(struct replica *r, uint64_t number, enum status st)
 }
 
 /* Returns true if the leader has found the lease, and the response can be built
- * without this member's store. That covers renewals, and TTL queries without
- * keys, which a mount makes when it looks up .keelfs/leases/ID. */
+ * without reading this member's store. That holds for renewals, and for TTL
+ * queries that do not ask for the lease's keys, such as a mount's lookup of
+ * .keelfs/leases/ID. */
 static bool needs_no_store(struct question *q)
 {
     if (q->op == KV_LEASE_KEEPALIVE) {

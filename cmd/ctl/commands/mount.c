@@ -42,8 +42,10 @@
  * from the cache. */
 #define CACHED_START_NS INT64_C(1000000000)
 
-/* How long the calls on a waiting mount block while the cluster is unreachable,
- * and while its keys are being read. Then they fail as in any outage. */
+/* After a restart, calls on the mount that the previous process left
+ * (cmd/server/restart.h) block until its keys are loaded. These are the limits
+ * on that wait, for an unreachable cluster and for a connected one. Afterwards
+ * the calls fail as in any outage. */
 #define UNREACHABLE_START_NS INT64_C(5000000000)
 #define LOADING_START_NS     INT64_C(60000000000)
 
@@ -81,11 +83,14 @@ struct mounting {
     struct buf cache_owner, cache_endpoints;
     int64_t cached_start_ns;
     struct mounts *mounts;
-    struct handover waiting; /* the mount, between two processes */
+    /* Holds the mount while no process serves it, during a restart. */
+    struct handover waiting;
     struct buf identity;
     int64_t started_ns;
     struct loop_timer *waiting_timer;
-    struct loop_timer *quiet_timeout; /* not NULL: the mount is to stay */
+    /* Limits the wait for the mount's calls to finish. It is not NULL only if
+     * the mount is to stay for the next process. */
+    struct loop_timer *quiet_timeout;
     struct renewal *renewal;
     struct notify *manager; /* NULL without a service manager */
     struct loop_timer *startup_timer;
@@ -98,8 +103,10 @@ struct mounting {
     const char *path;
     struct tls *tls;       /* NULL without TLS */
     char *user, *password; /* NULL without --user */
-    int ready;    /* pipe to the waiting parent; -1 if none is waiting */
-    int log;      /* becomes standard error in the background */
+    int ready; /* pipe to the waiting parent; -1 if none is waiting */
+    /* The log file's descriptor, which becomes standard error in the
+     * background. */
+    int log;
     int terminal; /* the original standard error while redirected, else -1 */
     bool loaded, stopping;
     int exit_status;
@@ -238,7 +245,8 @@ static void on_refused(void *arg, const char *why)
     }
 }
 
-/* systemd does not restart the mount after this exit status. */
+/* Called if this machine is a clone of another running machine. Exits with
+ * status 2, after which systemd does not restart the mount. */
 static void on_copy(void *arg)
 {
     stop(arg, 2);
@@ -328,7 +336,7 @@ static void notify_parent(struct mounting *m)
     }
 }
 
-/* Makes the loop run, so that after_iteration() sees the time pass. */
+/* Only wakes the event loop, so that after_iteration() checks its deadlines. */
 static void on_waiting_timer(void *arg)
 {
     struct mounting *m = arg;
@@ -337,8 +345,9 @@ static void on_waiting_timer(void *arg)
     }
 }
 
-/* Takes the waiting mount once the keys are loaded at its revision, or cannot
- * be. Afterwards it is either in m->mounts or gone. */
+/* Takes over the mount that the previous process left, once the keys are loaded
+ * at the revision that it last showed, or loading has timed out. Afterwards the
+ * mount is either in m->mounts or unmounted. */
 static void take_waiting(struct mounting *m)
 {
     const int64_t limit_ns = client_reach(m->client, NULL) == CLIENT_CONNECTED
@@ -348,7 +357,7 @@ static void take_waiting(struct mounting *m)
         return;
     }
     mirror_skip_first_revision(m->mirror);
-    /* It fails only for a mount that comes from a reload. */
+    /* mounts_take() can fail only in a reload, and this is a restart. */
     must(mounts_take(m->loop, mirror_kv(m->mirror), &m->path, 1, &m->options,
                      &m->waiting, &m->mounts, NULL) == ST_OK);
     handover_fini(&m->waiting);
@@ -405,7 +414,9 @@ static bool after_iteration(void *arg)
     m->expiry_log = expiry_log_new(m->loop, certificates_of(m));
     notify_parent(m);
     log_info("mounted at %s", m->path);
-    return true; /* the mounts' own hook has yet to run */
+    /* Ask for another pass, because the mounts' own loop hook has not run
+     * yet. */
+    return true;
 }
 
 /* --- startup and shutdown --- */
@@ -439,9 +450,10 @@ static void begin_cache(struct mounting *m, const struct args *a)
         tls_expiry_each(m->tls, add_subject, &m->cache_owner);
     }
     /* A saved cache is reused only if it lists one of these endpoints. With
-     * --pki-dir, 0.3.0 listed the mount point instead, so add that too. Without
-     * --user the endpoints are not even compared: the random name in a joined
-     * machine's certificate identifies the cluster. */
+     * --pki-dir, release 0.3.0 saved the mount point in place of the endpoints,
+     * so add that too. Without --user the endpoints are not compared at all,
+     * because the random name in a joined machine's certificate identifies the
+     * cluster. */
     const bool has_joined = args_given(a, "pki-dir");
     buf_puts(&m->cache_endpoints, m->options.source);
     if (has_joined) {
@@ -664,7 +676,8 @@ static void read_credentials(struct mounting *m, const struct args *a)
     password_complete(m->user, &m->password);
 }
 
-/* Sets m->path, and receives the mount that may be waiting there. */
+/* Sets m->path to the mount point. If the previous process left its mount
+ * there, receives that mount from the service manager. */
 static enum status find_place(struct mounting *m, const struct args *a,
                               struct fault *reterr)
 {
@@ -714,7 +727,8 @@ int ctl_mount(const struct args *a)
             stderr);
         return 2;
     }
-    /* A fixed token would expire while the mount is still running. */
+    /* Refuse this flag, because a fixed token would expire while the mount is
+     * still running. */
     if (args_given(a, "auth-jwt-token")) {
         (void)fputs(
             "keelfs mount: --auth-jwt-token is not supported: use --user\n",

@@ -8,8 +8,8 @@
  * examining the entries. */
 #define PENDING_MAX       128
 #define PENDING_BYTES_MAX (UINT64_C(1) << 20)
-/* This long after its last lease has ended, a cache is revoked completely, so
- * that it need not be tracked any more. */
+/* A cache that has had no lease for this long is emptied completely, so that it
+ * need not be tracked any more. */
 #define IDLE_NS (1000 * INT64_C(1000000))
 
 static int64_t now(const struct replica *r)
