@@ -12,9 +12,8 @@
 
 /* A proposal is resent after this time, as a read index request is. */
 #define RETRY_NS (500 * INT64_C(1000000))
-#define RETRY_BYTES_MAX                                                        \
-    (4 * 1024 * 1024) /* bytes resent per loop iteration                       \
-                       */
+/* The most bytes that are resent in one loop iteration. */
+#define RETRY_BYTES_MAX (4 * 1024 * 1024)
 
 /* Returns how long the leader has been connected, or a negative value if it is
  * not connected. */
