@@ -6,7 +6,7 @@
 
 #include "fs/cache/state.h"
 #include "fs/core/path.h"
-#include "fs/file/handle.h"
+#include "fs/file/handle_index.h"
 #include "fs/file/page_cache.h"
 #include "fs/notify/replay.h"
 
@@ -22,7 +22,7 @@
 #define HOT_LOOKUPS  4
 #define HOT_APART_NS 10000000LL
 
-/* The most queued replays, or handles, that one check examines. */
+/* The most queued replays that one check examines. */
 #define SCANNED_MAX 64
 /* How long after the end of a lease a request may still arrive whose path the
  * kernel resolved under that lease. */
@@ -64,16 +64,9 @@ static bool awaits_replay(const struct fs_node *parent, const char *name,
  * as a request. */
 static bool has_special_handle(const struct fs *fs, const struct fs_node *n)
 {
-    size_t count = 0;
-    list_each (at, &n->handles) {
-        const struct fs_handle *h =
-            container_of(at, struct fs_handle, node_link);
-        if (++count > SCANNED_MAX || fs_handle_writes(h) ||
-            h->writing != NULL || h->pinned_revision != n->mod_revision ||
-            fs_handle_is_cut(h) || fs_handle_is_renewing(h) ||
-            fs_page_cache_is_stale(n)) {
-            return true;
-        }
+    if (!list_is_empty(&n->handles) &&
+        (!fs_node_has_only_current_readers(n) || fs_page_cache_is_stale(n))) {
+        return true;
     }
     list_each (at, &fs->calls) {
         const struct fs_call *c = container_of(at, struct fs_call, link);

@@ -374,6 +374,7 @@ bool fs_handle_is_renewing(const struct fs_handle *h)
 void fs_handle_renew(struct fs_handle *h)
 {
     h->reading->renews = true;
+    fs_handle_touch(h);
 }
 
 bool fs_handle_is_cut(const struct fs_handle *h)

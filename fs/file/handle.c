@@ -23,6 +23,7 @@
 static void init_part(struct fs_node *n)
 {
     list_init(&n->file->buffers);
+    list_init(&n->file->unchecked);
 }
 
 static void fini_part(struct fs_node *n)
@@ -46,6 +47,7 @@ struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n)
         (struct fs_asker){.fs = fs, .uid = n->record.uid, .gid = UINT32_MAX};
     h->opened_ns = fs->now_ns;
     list_init(&h->shown);
+    list_init(&h->unchecked);
     list_init(&h->node_link);
     list_push(&fs->handles, &h->link);
     return h;

@@ -142,6 +142,7 @@ struct fs_handle {
     struct list node_link;
     struct fs_index_entry *entries; /* fs/file/handle_index.h */
     size_t entries_count;
+    struct list unchecked; /* in the inode's list of that name, or in none */
     struct fs_journal_entry journal;
     enum fs_handle_state state;
 
@@ -200,11 +201,9 @@ static inline bool fs_handle_is_released(const struct fs_handle *h)
  * not once, but by every use until the handle is closed. */
 #define FS_HANDLE_LOST ST_CORRUPT
 
-/* Its record in the journal is outdated. */
-static inline void fs_handle_touch(struct fs_handle *h)
-{
-    fs_journal_touch(h->fs, FS_JOURNAL_HANDLE, &h->journal);
-}
+/* Call this when the handle changes. The journal then saves it again, and
+ * fs_node_has_only_current_readers() checks it again. */
+void fs_handle_touch(struct fs_handle *h);
 
 struct fs_carry;
 

@@ -67,17 +67,59 @@ void fs_handle_attach(struct fs_handle *h)
     list_push(&h->node->handles, &h->node_link);
     h->node->file->unbuffered += h->writing == NULL;
     fs_handle_reindex(h);
+    fs_handle_touch(h);
 }
 
 void fs_handle_detach(struct fs_handle *h)
 {
     if (fs_handle_is_attached(h)) {
         list_remove(&h->node_link);
+        list_remove(&h->unchecked);
         h->node->file->unbuffered -= h->writing == NULL;
         remove_entries(h);
         free(h->entries);
         h->entries = NULL;
     }
+}
+
+void fs_handle_touch(struct fs_handle *h)
+{
+    fs_journal_touch(h->fs, FS_JOURNAL_HANDLE, &h->journal);
+    if (fs_handle_is_attached(h) && list_is_empty(&h->unchecked)) {
+        list_push(&h->node->file->unchecked, &h->unchecked);
+    }
+}
+
+static bool is_current_reader(const struct fs_handle *h)
+{
+    return !fs_handle_writes(h) &&
+           h->pinned_revision == h->node->mod_revision &&
+           !fs_handle_is_cut(h) && !fs_handle_is_renewing(h);
+}
+
+/* A handle that fails the check stays first in `unchecked`, so that the next
+ * call finds it at once. */
+bool fs_node_has_only_current_readers(const struct fs_node *n)
+{
+    struct fs_file_part *file = n->file;
+    const bool has_changed = file->checked_revision != n->mod_revision;
+    file->checked_revision = has_changed ? -1 : n->mod_revision;
+    list_each_safe (at, &file->unchecked) {
+        if (!is_current_reader(container_of(at, struct fs_handle, unchecked))) {
+            return false;
+        }
+        list_remove(at);
+    }
+    for (struct list *at = n->handles.next; has_changed && at != &n->handles;
+         at = at->next) {
+        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
+        if (!is_current_reader(h)) {
+            list_push(&file->unchecked, &h->unchecked);
+            return false;
+        }
+    }
+    file->checked_revision = n->mod_revision;
+    return list_is_empty(&file->buffers);
 }
 
 static const struct fs_index_entry *if_matching(struct omap_node *at,

@@ -31,6 +31,10 @@ static inline bool fs_handle_is_attached(const struct fs_handle *h)
     return !list_is_empty(&h->node_link);
 }
 
+/* Whether all handles of the file are read-only, show its newest revision, and
+ * are neither cut nor renewing. */
+bool fs_node_has_only_current_readers(const struct fs_node *n);
+
 /* Iterate from the most recently used handle, and return NULL at the end. No
  * handle may be reindexed in between. */
 const struct fs_index_entry *

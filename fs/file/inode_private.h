@@ -11,6 +11,10 @@ struct fs_file_part {
     uint64_t rewritten;
     struct omap index;   /* fs/file/handle_index.h */
     struct list buffers; /* the file's write buffers, oldest first */
+    /* Every handle that is not in this list was found to be a current reader
+     * at this revision, and has not changed since. */
+    struct list unchecked;
+    int64_t checked_revision;
     uint32_t unbuffered; /* the number of handles without a write buffer */
     bool stale_pages;    /* the kernel has cached pages of another value */
     /* The lease that a new file inherits from the previous file of that name,

@@ -339,6 +339,20 @@ static void add_sighting(struct buf *to, struct sighting s)
     buf_append(to, (struct bytes){(const uint8_t *)&s, sizeof s});
 }
 
+/* Returns false, and uses the budget up, if it cannot cover the rest of a scan.
+ * Since Linux 6.2 the size of /proc/PID/fd is the number of descriptors;
+ * before, it is 0. */
+static bool can_finish_scan(int directory, size_t scanned, size_t *budget)
+{
+    struct stat fds;
+    if (budget != NULL && fstat(directory, &fds) == 0 &&
+        (size_t)fds.st_size > scanned + *budget) {
+        *budget = 0;
+        return false;
+    }
+    return true;
+}
+
 /* Collects the process's candidate descriptors, at one system call each.
  * Returns false if they are hidden or exceed the budget. */
 static bool scan_descriptors(uint32_t group, const struct fs_file *file,
@@ -348,12 +362,15 @@ static bool scan_descriptors(uint32_t group, const struct fs_file *file,
     const size_t before = to->size;
     struct fs_proc fds = fs_proc_reopen(thread, FS_PROC_FD);
     bool seen = spend(file->budget, FS_FILE_COST);
-    for (uint32_t fd; seen && fs_proc_next_id(&fds, &fd);) {
+    enum { FEW = 16 }; /* most processes are spared the extra system call */
+    for (uint32_t fd, scanned = 0; seen && fs_proc_next_id(&fds, &fd);) {
         struct sighting s = {.group = group, .descriptor = (int)fd};
         if (may_be_of(fds.fd, file, follows, &s)) {
             add_sighting(to, s);
         }
-        seen = spend(file->budget, 1);
+        seen = spend(file->budget, 1) &&
+               (++scanned != FEW ||
+                can_finish_scan(fds.fd, scanned, file->budget));
     }
     /* The fd directory of an exiting process belongs to root, but such a
      * process has no descriptors. */

@@ -51,6 +51,24 @@ def unchanged_files_need_few_requests(base):
 
 
 @test(limit=120)
+def a_file_with_many_readers_is_cached_unless_one_is_outdated(base):
+    with cached.Single(base) as node:
+        root = node.mounts[0]
+        node.api.put(NAME, OLD)
+        path = f"{root}/{NAME}"
+        old = os.open(path, os.O_RDONLY)
+        os.read(old, 1)
+        warm(root, path)
+        node.api.put(NAME, NEW)
+        fds = [os.open(path, os.O_RDONLY) for _ in range(200)]
+        expect(requests_of(root, lambda: os.stat(path)) > 0, "the file is cached although a reader is outdated")
+        os.close(old)
+        warm(root, path)
+        for fd in fds:
+            os.close(fd)
+
+
+@test(limit=120)
 def an_option_turns_it_off(base):
     with cached.Single(base, options=cached.EAGER + ",kernel_cache=off") as node:
         root = node.mounts[0]
