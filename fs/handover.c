@@ -173,6 +173,9 @@ static void save_requests(struct fs_carry *c)
 static void save(struct fs *fs, bool is_whole, struct buf *ret)
 {
     struct fs_carry c = {.fs = fs, .to = ret, .version = FS_CARRY_VERSION_MAX};
+    if (is_whole && fs->linked.count == 0) {
+        c.version = FS_CARRY_NAME_IDS - 1;
+    }
     struct terms t = {.wants = fs->wants,
                       .write_max = fs->write_max,
                       .kernel_checks = fs->kernel_checks,

@@ -14,7 +14,7 @@
 #include "lib/base/payload.h"
 
 /* Each change to the format needs a new version, and a new field is read only
- * from that version on. All versions are read, and the newest is written.
+ * from that version on. All versions are read.
  * Release 0.3.0 reads up to version 4, so a higher version prevents a reload
  * back to that release. */
 #define FS_CARRY_VERSION_MIN 2 /* written by release 0.2.0 */
@@ -25,8 +25,11 @@
 /* The version that added local names (fs/core/local.h). */
 #define FS_CARRY_LOCAL_NAMES 4
 /* The version that added fs.stale_since_s. */
-#define FS_CARRY_STALE       4
-#define FS_CARRY_VERSION_MAX 4
+#define FS_CARRY_STALE 4
+/* The version that added the name IDs of fs/core/links.h. A reload omits them
+ * unless the mount has a linked file, which rules out 0.3.0 anyway. */
+#define FS_CARRY_NAME_IDS    5
+#define FS_CARRY_VERSION_MAX 5
 
 struct fs_carry {
     struct fs *fs;

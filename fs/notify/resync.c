@@ -48,16 +48,22 @@ static bool resync_file(struct fs *fs, struct fs_node *n)
         take_deletion(fs, n);
         return true;
     }
-    item.key = fs_node_key(n);
+    struct buf key = {.size = 0}; /* the deletion may free the inode's key */
+    bool differs = true;
+    buf_append(&key, fs_node_key(n));
+    item.key = buf_bytes(&key);
     if (fs_ino_of(&item) != n->ino || fs_item_special(&item) != n->special) {
         take_deletion(fs, n);
         item.version = 1;
-    } else if (item.mod_revision == n->mod_revision &&
-               item.value_sum == n->sum) {
-        return false;
+    } else {
+        differs =
+            item.mod_revision != n->mod_revision || item.value_sum != n->sum;
     }
-    take(fs, (struct kv_event){.type = KV_EVENT_PUT, .item = item});
-    return true;
+    if (differs) {
+        take(fs, (struct kv_event){.type = KV_EVENT_PUT, .item = item});
+    }
+    buf_fini(&key);
+    return differs;
 }
 
 static bool resync_directory(struct fs *fs, struct fs_node *n)

@@ -1,6 +1,9 @@
 /* The inode table with hard links (fs-F49), under transactions that change
  * several names at once. No single system call can make those. */
 
+#include <fcntl.h>
+
+#include "lib/kv/links.h"
 #include "tests/fs/rig.h"
 #include "tests/store/link_model.h"
 
@@ -69,6 +72,26 @@ TEST(links, names_are_one_inode_through_transactions_and_handovers)
         expect_model();
         rig_run(&r);
     }
+    rig_end(&r);
+}
+
+/* Roles and inotify events depend on the name that is written. */
+TEST(links, a_descriptor_writes_to_its_own_name_after_a_handover)
+{
+    const struct kv_op link = {
+        .type = KV_OP_MOVE,
+        .move = {bytes_of("/f"), bytes_of("/g"), .link = true}};
+    uint64_t handle = 0;
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/f", "v");
+    (void)fake_apply(&r.kv, &link, 1);
+    const uint64_t node = rig_walk(&r, "f");
+    EXPECT_INT(rig_open(&r, node, O_WRONLY, &handle), 0);
+    (void)rig_walk(&r, "g");
+    rig_hand_over(&r, NULL);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "w", 0), 0);
+    EXPECT_INT(rig_fsync(&r, node, handle), 0);
+    EXPECT_INT(kv_item_link(fake_get(&r.kv, "/f")).cause, KV_LINK_DIRECT);
     rig_end(&r);
 }
 
