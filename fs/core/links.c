@@ -4,11 +4,6 @@
 
 #include "lib/base/must.h"
 
-static bool is_same_file(const struct kv_link *a, const struct kv_link *b)
-{
-    return a->since == b->since && a->number == b->number;
-}
-
 struct fs_node *fs_links_find(struct fs *fs, const struct kv_link *link)
 {
     /* A noopen mount replaces an inode at each write, name by name (fs-O1). */
@@ -18,7 +13,7 @@ struct fs_node *fs_links_find(struct fs *fs, const struct kv_link *link)
     for (struct hmap_node *at = hmap_first(&fs->linked, hash_u64(link->number));
          at != NULL; at = hmap_next(at)) {
         const struct fs_link *l = container_of(at, struct fs_link, linked);
-        if (is_same_file(&l->stored, link)) {
+        if (kv_link_is_same_file(&l->stored, link)) {
             return l->node;
         }
     }
@@ -31,7 +26,7 @@ struct fs_node *fs_links_find(struct fs *fs, const struct kv_link *link)
         return NULL;
     }
     const struct kv_link now = kv_item_link(&item);
-    if (now.count <= 1 || !is_same_file(&now, link)) {
+    if (now.count <= 1 || !kv_link_is_same_file(&now, link)) {
         return NULL;
     }
     fs_links_update(fs, n, now);

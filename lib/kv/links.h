@@ -39,6 +39,12 @@ static inline struct kv_link kv_item_link(const struct kv_item *item)
     return kv_link_of(item->attrs, item->mod_revision);
 }
 
+static inline bool kv_link_is_same_file(const struct kv_link *a,
+                                        const struct kv_link *b)
+{
+    return a->count > 0 && a->since == b->since && a->number == b->number;
+}
+
 /* Appends a copy of the record that has this inode number and link field. A
  * number or count of 0 omits the field. A damaged record counts as empty. */
 void kv_link_write(struct bytes attrs, const struct kv_link *link,

@@ -85,17 +85,21 @@ static struct version next_version(const struct apply *a,
     return v;
 }
 
+/* Moves a large value into chunks, so that it is stored once for all names. */
+static enum status use_chunks(struct apply *a, struct version *v)
+{
+    return !v->pieced && v->value.size >= FILE_PIECED_MIN
+               ? value_append(a, &(struct version){0}, NULL, v->value, v)
+               : ST_OK;
+}
+
 /* --- operations --- */
 
 static enum status add_name(struct apply *a, const struct kv_move *m,
                             struct version *source, struct kv_link link)
 {
     enum status st = version_check(m->from, source, a->reterr);
-    if (st == ST_OK && !source->pieced &&
-        source->value.size >= FILE_PIECED_MIN) {
-        /* In chunks, the value is stored once for all names. */
-        st = value_append(a, &(struct version){0}, NULL, source->value, source);
-    }
+    st = st == ST_OK ? use_chunks(a, source) : st;
     if (st != ST_OK) {
         return st;
     }
@@ -158,24 +162,26 @@ enum status links_add(struct apply *a, const struct kv_move *m,
     return add_name(a, m, &source, link);
 }
 
-/* Whether the put writes to the file instead of replacing it. Only mounts set
- * keep_lease. */
-static bool writes_in_place(const struct kv_put *put, uint64_t number)
+/* Whether the put writes to the file instead of replacing it. A put with an
+ * attribute record says there which file it means. Only mounts set keep_lease.
+ */
+static bool writes_in_place(const struct kv_put *put,
+                            const struct kv_link *link)
 {
+    const struct kv_link meant = kv_link_of(put->attrs, INT64_MAX);
     return put->ignore_value ||
-           (put->keep_lease &&
-            (!put->set_attrs ||
-             kv_recorded_number(put->attrs, NULL) == number));
+           (put->set_attrs ? kv_link_is_same_file(&meant, link)
+                           : put->keep_lease);
 }
 
 enum status links_put(struct apply *a, const struct kv_put *put,
                       const struct version *prev, struct version *v)
 {
     struct kv_link link = {.count = 0};
-    const enum status st =
+    enum status st =
         prev != NULL ? link_index_find(a->s, put->key, prev, &link, a->reterr)
                      : ST_OK;
-    if (link.count == 0 || !writes_in_place(put, link.number)) {
+    if (link.count == 0 || !writes_in_place(put, &link)) {
         clear_field(a, v, &link);
         return link.count > 0 ? links_leave(a, put->key, prev, false) : st;
     }
@@ -184,6 +190,7 @@ enum status links_put(struct apply *a, const struct kv_put *put,
     struct touched *t = touch(a, &link, prev);
     t->link.cause = KV_LINK_WRITTEN;
     if (!put->ignore_value) {
+        st = use_chunks(a, v);
         copy_value(&t->shared, v);
         t->shared.attrs_only = false;
     }

@@ -259,6 +259,16 @@ static bool goes_first(const struct revert_entry *e)
            (e->now.kv == NULL || revert_opens(&e->old, &e->now));
 }
 
+/* Sorts steps by key, but keeps the names of a linked file together. */
+static int by_file(const void *a, const void *b)
+{
+    const struct revert_entry *x = ((const struct step *)a)->entry;
+    const struct revert_entry *y = ((const struct step *)b)->entry;
+    const uint64_t m = x->now.link.count > 1 ? x->now.link.number : 0;
+    const uint64_t n = y->now.link.count > 1 ? y->now.link.number : 0;
+    return m != n ? (m < n ? -1 : 1) : bytes_compare(x->key, y->key);
+}
+
 /* Orders the changes so that no intermediate revision exposes the old or the
  * current contents of a private directory. If a directory's old and current
  * permissions each admit users that the other excludes, only root may enter it
@@ -273,10 +283,15 @@ static struct steps steps_in_safe_order(void)
             add_step(&s, e, revert_opens(&e->now, &e->old));
         }
     }
+    const size_t first_file = s.count;
     for (size_t i = 0; i < plan.count; i++) {
         if (!revert_is_marker(plan.entries[i].key)) {
             add_step(&s, &plan.entries[i], false);
         }
+    }
+    if (s.count > first_file) {
+        qsort(s.list + first_file, s.count - first_file, sizeof *s.list,
+              by_file);
     }
     for (size_t i = plan.count; i-- > 0;) {
         struct revert_entry *e = &plan.entries[i];
@@ -301,6 +316,20 @@ static size_t batch_size(const struct step *steps, size_t count_max)
     return count;
 }
 
+/* A change of a linked file gives its other names a version too. Those that are
+ * still to be reverted directly follow the first `done` steps. */
+static void update_other_names(const struct steps *s, size_t done,
+                               int64_t revision)
+{
+    const struct kv_link *last = &s->list[done - 1].entry->now.link;
+    for (size_t i = done;
+         i < s->count &&
+         kv_link_is_same_file(last, &s->list[i].entry->now.link);
+         i++) {
+        s->list[i].entry->revision = revision;
+    }
+}
+
 static void revert_in_batches(void)
 {
     struct steps s = steps_in_safe_order();
@@ -316,6 +345,7 @@ static void revert_in_batches(void)
         const enum outcome outcome = commit(next, count, &revision, &why);
         if (outcome == COMMITTED) {
             done += count;
+            update_other_names(&s, done, revision);
             keys += next->closes ? 0 : count;
             transactions++;
             continue;

@@ -64,11 +64,22 @@ void revert_record(const struct revert_version *old,
     fs_record_write(&r, to);
 }
 
+/* Like revert_record(), but without the link field, which no put can restore.
+ */
+static void comparable_record(const struct revert_version *v,
+                              const struct revert_version *now, struct buf *to)
+{
+    struct buf whole = {0};
+    revert_record(v, now, &whole);
+    kv_link_write(buf_bytes(&whole), &(struct kv_link){.count = 0}, to);
+    buf_fini(&whole);
+}
+
 static bool has_same_record(const struct revert_entry *e)
 {
     struct buf old = {0}, now = {0};
-    revert_record(&e->old, &e->now, &old);
-    revert_record(&e->now, &e->now, &now);
+    comparable_record(&e->old, &e->now, &old);
+    comparable_record(&e->now, &e->now, &now);
     const bool same = bytes_equal(buf_bytes(&old), buf_bytes(&now));
     buf_fini(&old);
     buf_fini(&now);
@@ -114,6 +125,7 @@ static struct revert_version version_of(struct revert_plan *plan,
     if (has_record) {
         /* A damaged attribute record counts as empty, as it does on a mount. */
         (void)fs_record_read(bytes_in(r->extras[i]->attrs), &v.record);
+        v.link = kv_link_of(bytes_in(r->extras[i]->attrs), v.kv->mod_revision);
         v.size = r->extras[i]->value_size;
     }
     return v;

@@ -10,12 +10,14 @@
 
 #include "cmd/ctl/commands/selection.h"
 #include "fs/core/attr_record.h"
+#include "lib/kv/links.h"
 
 /* A key at one revision. */
 struct revert_version {
     /* The key without its value; NULL if the key does not exist. */
     const Mvccpb__KeyValue *kv;
     struct fs_record record;
+    struct kv_link link;
     uint64_t size; /* the value's size; 0 if the server does not report it */
 };
 

@@ -170,6 +170,18 @@ def a_put_through_the_api_detaches_its_key(base):
         expect_equal(run("stat -c %h h $B/h", a, b), "1\n1\n")
 
 
+@test(limit=120)
+def a_revert_restores_a_file_under_all_its_names(base):
+    with running(member(base)) as node:
+        root = node.mounts[0]
+        old = run("""mkdir a; for n in {1..70}; do echo 1 >a/$n; done; cp -al a b; cat .keelfs/revision
+                     for f in a/*; do echo 2 >$f; done; ln a/9 c; : >d; : >e; : >f""", root).strip()
+        revert = ("revert", "/", "--prefix", "--non-atomic", "--to", old)
+        ctl(node, *revert)
+        expect_equal(run("cat */* | uniq; stat -c %h */* | uniq; ls", root), "1\n2\na\nb\n")
+        expect("nothing differs" in ctl(node, *revert), "a second revert changes keys")
+
+
 @test(limit=60)
 def a_mount_of_a_prefix_shares_a_file_with_names_outside(base):
     with two_mounts(base, "prefix=/in/") as (_, a, b):
