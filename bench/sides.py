@@ -1,5 +1,7 @@
 """Servers, test files and Markdown output that the benchmarks share."""
 
+import argparse
+import glob
 import json
 import os
 import platform
@@ -17,6 +19,12 @@ sys.dont_write_bytecode = True
 
 import cluster  # noqa: E402
 import rig  # noqa: E402
+
+
+def positive(text: str) -> int:
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError("must be at least 1")
+    return int(text)
 
 
 def tool(options, name):
@@ -62,6 +70,15 @@ def cpu_of(pids):
     return total / os.sysconf("SC_CLK_TCK")
 
 
+def exact_cpu_of(pids):
+    """Like cpu_of(), but not rounded to clock ticks, and without the threads that have ended."""
+    total = 0
+    for path in (path for pid in pids for path in glob.glob("/proc/%d/task/*/schedstat" % pid)):
+        with open(path) as f:
+            total += int(f.read().split()[0])
+    return total / 1e9
+
+
 def memory_of(pids):
     """(resident MiB, of it anonymous MiB) of processes together."""
     values = {"Rss:": 0, "Anonymous:": 0}
@@ -78,8 +95,8 @@ class Api:
     """A cluster of `size` members that speak etcd's API on loopback: stock etcd,
     or keelfs, with a mount on each member where options.mounts says so."""
 
-    def __init__(self, kind, options, base, size, wrap=None, arguments=()):
-        self.name, self.options = kind, options
+    def __init__(self, kind, options, base, size, wrap=None, arguments=(), binary=None):
+        self.name, self.options, self.binary = kind, options, binary
         self.clients, self.peers = cluster.free_ports(size), cluster.free_ports(size)
         self.processes, self.logs, self.mounts = [], [], []
         self.tls, flags, scheme = [], list(arguments), "http"
@@ -95,7 +112,7 @@ class Api:
         for n in range(1, size + 1):
             client, peer = ["%s://127.0.0.1:%d" % (scheme, ports[n - 1]) for ports in (self.clients, self.peers)]
             where = os.path.join(base, "%s-%d-%d" % (kind, size, n))
-            command = ["etcd"] if kind == "etcd" else [os.environ["KEELFS"], "server"]
+            command = ["etcd"] if kind == "etcd" else [binary or os.environ["KEELFS"], "server"]
             if kind != "etcd" and getattr(options, "mounts", False):
                 os.mkdir(where + ".mount")
                 self.mounts.append(where + ".mount")

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds earlier releases from the repository's history, for mixed_test.py.
+"""Builds earlier releases from the repository's history, for tests and benchmarks.
 
 usage: release.py BUILD_DIR [VERSION]
 
@@ -22,7 +22,7 @@ class Unavailable(Exception):
     """The release cannot be built here; the text says why."""
 
 
-def compile_commit(commit: str, place: str, binary: str) -> None:
+def compile_commit(commit: str, place: str, binary: str, optimization: int) -> None:
     for program in ("git", "tar", "meson", "ninja"):
         if shutil.which(program) is None:
             raise Unavailable("%s is not installed" % program)
@@ -36,7 +36,7 @@ def compile_commit(commit: str, place: str, binary: str) -> None:
     for folder in ("tests", "bench"):  # only the program is needed
         with open(os.path.join(source, folder, "meson.build"), "w"):
             pass
-    for command in (["meson", "setup", "--buildtype=plain", "-Doptimization=0", "-Dwerror=false", out, source],
+    for command in (["meson", "setup", "--buildtype=plain", "-Doptimization=%d" % optimization, "-Dwerror=false", out, source],
                     ["ninja", "-C", out, "-j%d" % len(os.sched_getaffinity(0)), "cmd/keelfs"]):
         done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if done.returncode != 0:
@@ -44,16 +44,16 @@ def compile_commit(commit: str, place: str, binary: str) -> None:
     os.rename(os.path.join(out, "cmd", "keelfs"), binary)
 
 
-def build(build_dir: str, version: str = PREVIOUS) -> str:
+def build(build_dir: str, version: str = PREVIOUS, optimization: int = 0) -> str:
     """Returns the path of that release's binary, and builds it if it is missing."""
     commit = COMMITS[version]
-    place = os.path.join(os.path.abspath(build_dir), "released", commit)
+    place = os.path.join(os.path.abspath(build_dir), "released", commit + ("-O%d" % optimization if optimization else ""))
     binary = os.path.join(place, "keelfs")
     os.makedirs(os.path.dirname(place), exist_ok=True)
     with open(place + ".lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # a test may ask while the test command is building
         if not os.path.exists(binary):
-            compile_commit(commit, place, binary)
+            compile_commit(commit, place, binary, optimization)
     return binary
 
 

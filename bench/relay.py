@@ -1,0 +1,60 @@
+"""A TCP relay that delays a gRPC client's connection, and counts the client's round trips."""
+
+import contextlib
+import queue
+import socket
+import threading
+import time
+
+PREFACE_SIZE, FRAME_HEADER_SIZE = 24, 9  # of HTTP/2
+DATA = 0  # the type of the frames that carry gRPC messages
+
+
+class Relay:
+    """Forwards the connections to `endpoint` to a port on loopback.
+
+    A message from the client begins a round trip, unless the previous round trip cannot have ended yet. So requests
+    that overlap count once, and the client's background requests count too."""
+
+    def __init__(self, port: int, round_trip_s: float) -> None:
+        self.port, self.round_trip_s = port, round_trip_s
+        self.round_trips, self.began = 0, 0.0
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.endpoint = "127.0.0.1:%d" % self.listener.getsockname()[1]
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def close(self) -> None:
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+
+    def accept(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                client, server = self.listener.accept()[0], socket.create_connection(("127.0.0.1", self.port))
+                for source, target in ((client, server), (server, client)):
+                    target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                    chunks: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
+                    threading.Thread(target=self.receive, args=(source, chunks, source is client), daemon=True).start()
+                    threading.Thread(target=self.deliver, args=(chunks, target), daemon=True).start()
+
+    def receive(self, source: socket.socket, chunks: queue.SimpleQueue[tuple[float, bytes]], counts: bool) -> None:
+        unparsed, frame_at = b"", PREFACE_SIZE
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 18):
+                now = time.monotonic()
+                unparsed += data if counts else b""
+                while len(unparsed) >= frame_at + FRAME_HEADER_SIZE:
+                    unparsed = unparsed[frame_at:]
+                    frame_at = FRAME_HEADER_SIZE + int.from_bytes(unparsed[:3], "big")
+                    if unparsed[3] == DATA and now >= self.began + self.round_trip_s:
+                        self.round_trips, self.began = self.round_trips + 1, now
+                chunks.put((now + self.round_trip_s / 2, data))
+        chunks.put((0, b""))
+
+    @staticmethod
+    def deliver(chunks: queue.SimpleQueue[tuple[float, bytes]], target: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            for due, data in iter(chunks.get, (0, b"")):
+                time.sleep(max(due - time.monotonic(), 0))
+                target.sendall(data)
+            target.shutdown(socket.SHUT_WR)
