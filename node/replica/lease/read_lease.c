@@ -158,6 +158,9 @@ void read_leases_turn(struct read_leases *l, struct raft *r, uint64_t applied,
 {
     if (!leads(r)) {
         read_lease_follow(&l->grantor);
+        if (read_lease_is_due(&l->reader)) {
+            send_to_leader(l, r, read_lease_next_message(&l->reader, now_ns));
+        }
         return;
     }
     const struct read_lease_leader_state v = leader_state(l, r, applied);

@@ -77,6 +77,9 @@ bool read_lease_covers(const struct read_lease_reader *r,
  * periodic message requests a lease. */
 bool read_lease_may_read(struct read_lease_reader *r,
                          const struct read_lease_log *log, int64_t now_ns);
+/* Returns true after the first read of an idle follower. The next message
+ * should then be sent at once, because more reads usually follow. */
+bool read_lease_is_due(const struct read_lease_reader *r);
 /* Returns the next periodic message to the leader. Call it at least three times
  * per lease_ns. */
 struct read_lease_message read_lease_next_message(struct read_lease_reader *r,

@@ -35,6 +35,8 @@ bool read_lease_may_read_leading(struct read_lease_grantor *g,
                                  const struct read_lease_log *log,
                                  int64_t now_ns)
 {
+    /* The first read after an idle time does not wait for the next tick. */
+    g->wants_own |= !g->has_read && now_ns >= g->own_until_ns;
     g->has_read = true;
     return read_lease_covers_leading(g, log, now_ns);
 }

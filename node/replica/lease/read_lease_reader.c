@@ -33,6 +33,11 @@ bool read_lease_may_read(struct read_lease_reader *r,
     return read_lease_covers(r, log, now_ns);
 }
 
+bool read_lease_is_due(const struct read_lease_reader *r)
+{
+    return r->has_read && r->idle == IDLE_MESSAGES;
+}
+
 static struct read_lease_message next(struct read_lease_reader *r,
                                       enum read_lease_message_type type)
 {

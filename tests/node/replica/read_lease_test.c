@@ -375,6 +375,20 @@ TEST(read_lease, who_keeps_commits_waiting_has_to_give_it_back)
     expect_required(&l, 1, 2);
 }
 
+TEST(read_lease, a_leader_s_first_read_starts_one_round_before_the_next_tick)
+{
+    const struct read_lease_log log = {.term = 5, .applied = 9, .last = 9};
+    struct lead l;
+    settle(&l);
+    for (int64_t at = 1; at <= 3; at++) {
+        /* No follower participates, so the round yields no lease. */
+        EXPECT(!read_lease_may_read_leading(&l.g, &log, at));
+        read_lease_lead(&l.g, &l.v, at);
+        EXPECT_INT(l.g.round, 1);
+        read_lease_confirmed(&l.g, 1, 9);
+    }
+}
+
 TEST(read_lease, a_leader_that_stops_ends_them)
 {
     struct lead l;

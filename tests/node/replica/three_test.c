@@ -194,9 +194,9 @@ TEST(three, a_follower_with_a_lease_asks_nobody)
     (void)rig_sent(&r);
     rig_get(&r, &g, "/a", false);
     rig_turn(&r);
-    EXPECT_TEXT(rig_sent(&r), "to 8: MsgReadIndex index 0 commit 0\n");
-    replica_tick(r.replica);
-    EXPECT_TEXT(rig_sent(&r), "to 8: topic 128, 1\n");
+    /* The first read requests the lease, without waiting for a tick. */
+    EXPECT_TEXT(rig_sent(&r), "to 8: MsgReadIndex index 0 commit 0\n"
+                              "to 8: topic 128, 1\n");
     grant(&r, 1);
     for (int i = 0; i < 2; i++) {
         rig_get(&r, &g, "/b", false);
