@@ -56,6 +56,7 @@ static const struct fs_hooks hooks = {
     .is_starting = fs_node_is_starting,
     .file_ended = fs_orphan_add,
     .unnamed = fs_cache_unnamed,
+    .lease_attr = fs_cache_lease_attr,
     .unmounted = fs_cache_unmounted,
     .join_nodes = fs_node_join,
     .forget_empty = fs_linger_forgotten,

@@ -86,6 +86,7 @@ static bool revoke_change(struct kv_cache *kv, const struct kv_change *change)
 {
     struct fs_cache *cache = container_of(kv, struct fs_cache, kv);
     bool waits = false;
+    fs_attr_leases_revoke(cache);
     if (change == NULL) {
         list_each (at, &cache->pins) {
             waits |= fs_pin_revoke(container_of(at, struct fs_pin, link));
@@ -170,6 +171,9 @@ void fs_cache_start(struct fs *fs)
 bool fs_cache_drain(struct fs *fs)
 {
     struct fs_cache *cache = fs->cache;
+    if (cache != NULL) {
+        fs_attr_leases_revoke(cache);
+    }
     if (cache != NULL && !cache->draining) {
         cache->draining = true;
         drop_all(cache);
@@ -183,7 +187,9 @@ void fs_cache_stop(struct fs *fs)
     if (cache == NULL) {
         return;
     }
-    kv_cache_close(fs->kv, &cache->kv, cache->leases == 0);
+    kv_cache_close(fs->kv, &cache->kv,
+                   cache->leases == 0 && cache->attr_leases.granted == 0);
+    fs_timer_stop(fs, &cache->attr_leases.timer);
     fs_cache_threads_stop(&cache->threads);
     fs_pins_fini(cache);
     fs_contention_fini(cache);

@@ -161,6 +161,21 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
     return term_ns;
 }
 
+/* Any unapplied change rules out the lease, just as any new change revokes it.
+ * A file that waits for a pinner gets none, because its revocation would also
+ * invalidate the attributes that the pin keeps. */
+bool fs_cache_may_lease_attr(struct fs_cache *cache, const struct fs_node *n)
+{
+    const struct fs_pin *p = n->cache->pin;
+    const struct bytes zero = {(const uint8_t *)"", 1};
+    const struct kv_change any = {{zero, zero}, true, true};
+    return cache->fs->phase == FS_PHASE_SERVING && n->state == FS_NODE_STORED &&
+           (p == NULL || (!p->pinning && list_is_empty(&p->queued))) &&
+           is_quiet(cache->fs, n) &&
+           limit_for(cache, INT64_MAX, any) >
+               fs_cache_now_ns() + FS_ATTR_LEASE_NS + MARGIN_NS;
+}
+
 /* Counts a look-up, and returns whether the name is used often enough for a
  * lease. Leases are never renewed in advance: the look-up that follows an
  * expiry shows that the name is still in use. */

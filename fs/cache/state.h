@@ -62,6 +62,15 @@ struct fs_contention {
     int64_t backoff_ns;
 };
 
+#define FS_ATTR_LEASE_NS 20000000LL
+
+/* The leases of attr_leases.c. A new lease replaces the oldest one. */
+struct fs_attr_leases {
+    fuse_ino_t inodes[32];
+    size_t granted; /* the number of grants since all leases were revoked */
+    struct fs_timer timer;
+};
+
 struct fs_cache {
     struct fs *fs;
     struct kv_cache kv;
@@ -78,6 +87,7 @@ struct fs_cache {
     struct list wanted, urgent, unused;
 
     struct fs_contention contention;
+    struct fs_attr_leases attr_leases;
 
     size_t blocking;       /* number of leases that a change waits for */
     bool owes;             /* the store waits for kv_cache_revoked() */
@@ -132,7 +142,15 @@ void fs_contention_end(struct fs_pin *p);
 /* Handles the delayed requests if no pin is contended any more. */
 void fs_contention_release(struct fs_cache *cache);
 
+/* --- attr_leases.c --- */
+
+/* Revokes all attribute leases before it returns. */
+void fs_attr_leases_revoke(struct fs_cache *cache);
+
 /* --- policy.c --- */
+
+/* Whether the file's attributes may be leased for FS_ATTR_LEASE_NS. */
+bool fs_cache_may_lease_attr(struct fs_cache *cache, const struct fs_node *n);
 
 /* Returns for how long from now the kernel may cache the name, or 0 if it may
  * not cache it. */

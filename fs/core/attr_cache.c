@@ -7,7 +7,7 @@
 
 #define TICK_S 1e-6 /* the kernel rounds it up to one tick */
 
-static bool may_keep(const struct fs *fs)
+static bool may_keep(struct fs *fs, const struct fs_node *n)
 {
     if (fs->mount_point == NULL ||
         (fs->cache_policy != FS_CACHES_WITHIN_CALLS &&
@@ -15,14 +15,15 @@ static bool may_keep(const struct fs *fs)
         return false;
     }
     const struct kv_status status = fs_status(fs);
-    return status.role == KV_LEADER && status.members_count == 1;
+    return (status.role == KV_LEADER && status.members_count == 1) ||
+           fs->hooks->lease_attr(fs, n);
 }
 
 double fs_kept_attr_s(struct fs *fs, struct fs_node *n)
 {
     if (n->directory || !fs_node_exists(n) || n->contended ||
         (n->special != 0 && !S_ISLNK(n->special)) ||
-        !list_is_empty(&n->handles) || n->closing > 0 || !may_keep(fs)) {
+        !list_is_empty(&n->handles) || n->closing > 0 || !may_keep(fs, n)) {
         return 0;
     }
     n->attr_cached =

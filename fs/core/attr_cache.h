@@ -4,7 +4,8 @@
  * return the same attributes, unless the file is open. So the attributes in the
  * LOOKUP reply are valid for one tick of the kernel's clock, which saves the
  * GETATTR. Any later call by path sends a new LOOKUP. For calls by descriptor,
- * a change invalidates the attributes before it is acknowledged. */
+ * a change invalidates the attributes before it is acknowledged. With several
+ * members, that requires a lease (fs/cache/attr_leases.c). */
 #ifndef FS_CORE_ATTR_CACHE_H
 #define FS_CORE_ATTR_CACHE_H
 

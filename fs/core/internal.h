@@ -148,6 +148,8 @@ struct fs_hooks {
     void (*file_ended)(struct fs *fs, struct fs_node *n);
     /* An inode is about to lose its name. */
     void (*unnamed)(struct fs_node *n);
+    /* Leases a file's attributes, if possible (fs/core/attr_cache.h). */
+    bool (*lease_attr)(struct fs *fs, const struct fs_node *n);
     /* The filesystem is no longer mounted in this namespace. */
     void (*unmounted)(struct fs *fs);
     /* The new file and its handles become the other file. */

@@ -4,6 +4,7 @@ reloads."""
 
 import contextlib
 import fcntl
+import itertools
 import os
 import subprocess
 
@@ -215,6 +216,31 @@ def a_reload_is_not_stale(base):
 def is_blocked_or_over(pid):
     state = calls.read(f"/proc/{pid}/stat").rsplit(b")", 1)[1].split()[0]
     return state == b"Z" or (state in b"SD" and b"request" in calls.read(f"/proc/{pid}/wchan"))
+
+
+@test(limit=240)
+def a_first_stat_on_three_members_is_one_request_and_leaves_nothing_stale(base):
+    def first_stats(member, directory):
+        names = [str(next(numbers)) for _ in range(60)]
+        for name in names:
+            member.api.put("d/" + name, OLD)
+        return requests_of(member.root, lambda: os.stat(names.pop(), dir_fd=directory), len(names))
+
+    numbers = itertools.count()
+    with cached.three(base) as group:
+        leader, followers = group.followers()
+        os.mkdir(leader.root + "/d")
+        for member in (followers[0], leader):
+            directory = os.open(member.root + "/d", os.O_PATH)
+            tap.wait_until(lambda: first_stats(member, directory) == 1, 60, "a stat without GETATTR")
+            writer = group.others(member)[0].api
+            for name in map(str, itertools.islice(numbers, 100)):
+                writer.put("d/" + name, OLD)
+                fd = os.open(name, os.O_PATH, dir_fd=directory)
+                writer.put("d/" + name, NEW)
+                expect_equal(os.fstat(fd).st_size, len(NEW), "the size after a write at another member")
+                os.close(fd)
+            os.close(directory)
 
 
 @test(limit=240)
