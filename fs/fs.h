@@ -75,8 +75,13 @@ struct fs_options {
         FS_LINKS_NONE,
         FS_LINKS_COPY /* a copy where the store cannot link */
     } links;
-    bool reads_pages;   /* data=pages */
     bool kills_holders; /* of locks that cannot be kept */
+
+    enum {
+        FS_DATA_DEFAULT, /* only mappings and sendfile use the page cache */
+        FS_DATA_DIRECT,  /* the same, and shared mappings are refused */
+        FS_DATA_PAGES    /* reads of read-only handles use it too */
+    } data;
 
     bool kernel_cache;             /* fs/cache/README.md */
     int64_t kernel_cache_quiet_ms; /* from a revocation to the next lease */

@@ -25,6 +25,7 @@
 #include "fs/core/serialize.h"
 #include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
+#include "fs/file/pages.h"
 #include "fs/lock/state.h"
 #include "fs/mount.h"
 #include "fs/noopen/noopen.h"
@@ -86,7 +87,8 @@ enum fs_pause fs_pause(struct fs *fs)
 {
     if (fs->phase < FS_PHASE_PAUSED) {
         fs->phase = FS_PHASE_DRAINING;
-        if (fs_cache_drain(fs) && fs->init.size > 0 && !fs_replay_works(fs)) {
+        if (fs_cache_drain(fs) && fs->init.size > 0 && !fs_replay_works(fs) &&
+            !fs_pages_are_dropping(fs)) {
             fs->phase = FS_PHASE_PAUSED;
         }
     }
@@ -127,7 +129,7 @@ static void carry_all(struct fs_carry *c)
         carry_own,         fs_nodes_carry,       fs_handles_carry,
         fs_listings_carry, fs_inheritance_carry, fs_coherence_carry,
         fs_locks_carry,    fs_control_carry,     fs_ops_carry,
-        fs_locals_carry,   fs_stale_carry};
+        fs_locals_carry,   fs_stale_carry,       fs_pages_carry};
     for (size_t i = 0; i < count_of(parts) && reader_ok(&c->from); i++) {
         parts[i](c);
     }
@@ -151,6 +153,9 @@ static void carry_terms(struct fs_carry *c, struct terms *t)
     CARRY(c, t->kernel_checks);
     CARRY(c, t->revision);
     CARRY(c, c->fs->device); /* the workers need it when they start */
+    if (c->version >= FS_CARRY_PAGES) {
+        CARRY(c, c->fs->maps_shared);
+    }
 }
 
 static void free_terms(struct terms *t)
@@ -173,7 +178,7 @@ static void save_requests(struct fs_carry *c)
 static void save(struct fs *fs, bool is_whole, struct buf *ret)
 {
     struct fs_carry c = {.fs = fs, .to = ret, .version = FS_CARRY_VERSION_MAX};
-    if (is_whole && fs->linked.count == 0) {
+    if (is_whole && fs->linked.count == 0 && !fs->maps_shared) {
         c.version = FS_CARRY_NAME_IDS - 1;
     }
     struct terms t = {.wants = fs->wants,
@@ -277,7 +282,7 @@ static enum status open_device(struct fs *fs, int fd, struct fault *reterr)
     }
     (void)snprintf(path, sizeof path, "/dev/fd/%d", fd);
     return fuse_session_mount(fs->session, path) == 0
-               ? ST_OK
+               ? fs_session_attach(fs, fd, reterr)
                : fault_set(reterr, ST_IO, "libfuse rejected file descriptor %d",
                            fd);
 }

@@ -154,7 +154,7 @@ static bool set_word(struct fs_options *o, const char *name, const char *value)
         o->kernel_cache = word == 1;
     } else if (strcmp(name, "data") == 0) {
         word = word_of(value, data);
-        o->reads_pages = word == 1;
+        o->data = word == 1 ? FS_DATA_PAGES : FS_DATA_DIRECT;
     }
     return word >= 0;
 }
@@ -221,7 +221,8 @@ struct fs_options fs_options_of_mount(const struct fs_options *all,
         o.consistency = FS_SERIALIZABLE;
         /* These only concern writers and open files. */
         o.links = FS_LINKS_REAL;
-        o.available = o.plain_keys = o.reads_pages = false;
+        o.available = o.plain_keys = false;
+        o.data = FS_DATA_DEFAULT;
     }
     return o;
 }

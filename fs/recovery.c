@@ -21,6 +21,7 @@
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"
 #include "fs/file/close_notice.h"
+#include "fs/file/pages.h"
 #include "fs/lock/state.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
@@ -214,13 +215,7 @@ static void touch_all(struct fs *fs)
 
 enum status fs_keep_journal(struct fs *fs, int fd, struct fault *reterr)
 {
-    /* From now on replies go through fs/session.c, which commits the journal
-     * before each one. */
-    enum status st =
-        fs_session_attach(fs, fuse_session_fd(fs->session), reterr);
-    if (st == ST_OK) {
-        st = fs_journal_open(fd, &fs->journal, reterr);
-    }
+    const enum status st = fs_journal_open(fd, &fs->journal, reterr);
     if (st != ST_OK) {
         return st;
     }
@@ -493,6 +488,7 @@ static void load(struct fs_carry *c, int64_t revision, void *arg)
     load_each(c, s->journal, FS_JOURNAL_CLOSE_NOTICE, fs_close_notice_load);
     fs_ops_requeue(c);
     if (reader_ok(&c->from)) {
+        fs_pages_carry(c);
         fs_locks_lose_loaded(fs);
         end_lost_nodes(fs);
         fs_feed_begin(fs, fs->recovery->progress.revision);

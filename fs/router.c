@@ -5,6 +5,8 @@
 
 #include "fs/cache/cache.h"
 #include "fs/control/control.h"
+#include "fs/file/pages.h"
+#include "fs/mount.h"
 #include "fs/noopen/noopen.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/export.h"
@@ -20,7 +22,7 @@
 
 /* X(operation, table, error if the table lacks it, parameters, arguments) */
 #define FS_OPERATIONS(X) \
-    X(lookup, fs_export_is_name(name) ? &fs_export_operations : of(req, NAME), ENOENT, (fuse_req_t req, fuse_ino_t id, const char *name), (req, id, name)) \
+    X(lookup, fs_export_is_name(name) ? &fs_export_operations : of(req, NAME && !(NODE && drops_pages(req))), ENOENT, (fuse_req_t req, fuse_ino_t id, const char *name), (req, id, name)) \
     X(mknod, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode, dev_t device), (req, id, name, mode, device)) \
     X(mkdir, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode), (req, id, name, mode)) \
     X(create, of(req, NAME), EROFS, (fuse_req_t req, fuse_ino_t id, const char *name, mode_t mode, FS_FILE), (req, id, name, mode, file)) \
@@ -64,9 +66,18 @@ static op_table of_programs(const struct fs *fs, bool control)
                                : &fs_tree_operations;
 }
 
+static bool drops_pages(fuse_req_t req)
+{
+    return fs_helpers_page_worker(fuse_req_userdata(req),
+                                  fs_asker_of(req).thread) < FS_PAGE_WORKERS;
+}
+
 static op_table of(fuse_req_t req, bool control)
 {
     struct fs *fs = fuse_req_userdata(req);
+    if (!control && drops_pages(req)) {
+        return &fs_page_drop_operations;
+    }
     if (!control && fs_cache_is_own(fs, req)) {
         return &fs_cache_operations;
     }
@@ -91,7 +102,8 @@ static op_table of_file(fuse_req_t req, bool control,
         op_table r = table_of;                                                 \
         if (r->operation != NULL) {                                            \
             r->operation arguments;                                            \
-        } else if (r != &fs_replay_operations && r != &fs_cache_operations) {  \
+        } else if (r != &fs_replay_operations && r != &fs_cache_operations &&  \
+                   r != &fs_page_drop_operations) {                            \
             (void)fuse_reply_err(req, error); /* fails if aborted */           \
         } else {                                                               \
             fs_tree_operations.operation arguments;                            \

@@ -23,6 +23,8 @@
 #include "fs/file/lease_inherit.h"
 #include "fs/file/orphans.h"
 #include "fs/file/page_cache.h"
+#include "fs/file/pages.h"
+#include "fs/init_flags.h"
 #include "fs/lock/lock.h"
 #include "fs/mount.h"
 #include "fs/noopen/noopen.h"
@@ -54,6 +56,10 @@ static const struct fs_hooks hooks = {
     .pending_attr = fs_attr_pending,
     .adjust_attr = fs_page_cache_adjust,
     .is_starting = fs_node_is_starting,
+    .is_running = fs_node_is_running,
+    .check_pages = fs_pages_check,
+    .pages_dropped = fs_pages_dropped,
+    .review_mapping = fs_mapping_review,
     .file_ended = fs_orphan_add,
     .unnamed = fs_cache_unnamed,
     .lease_attr = fs_cache_lease_attr,
@@ -102,6 +108,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     list_init(&fs->calls);
     list_init(&fs->calls_idle);
     list_init(&fs->handles);
+    list_init(&fs->pages);
     list_init(&fs->close_notices);
     list_init(&fs->grants);
     list_init(&fs->listings);
@@ -275,6 +282,9 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
         if (fs->init.size == 0) {
             buf_append(&fs->init,
                        (struct bytes){fs->input.mem, fs->input.size});
+            fs->maps_shared = fs_init_offers_mappings(buf_bytes(&fs->init)) &&
+                              fs->helpers != NULL && !fs->options.no_open &&
+                              fs->options.data != FS_DATA_DIRECT;
         }
         fs->requests_read++;
         fs_tmpfile_translate(&fs->input);
@@ -298,13 +308,17 @@ bool fs_ended(struct fs *fs)
     return fuse_session_exited(fs->session) != 0;
 }
 
-/* --- without a mount, or with a journal --- */
+/* --- the device --- */
 
 static ssize_t write_packet(int fd, struct iovec *iov, int count,
                             void *userdata)
 {
-    const struct fs_system *s = &((struct fs *)userdata)->system;
+    const struct fs *fs = userdata;
+    const struct fs_system *s = &fs->system;
     const struct fuse_out_header *out = iov[0].iov_base;
+    if (fs->maps_shared) {
+        fs_init_accept_mappings(buf_bytes(&fs->init), iov, count);
+    }
     if (out->unique != 0) { /* a reply, and not a notification */
         fs_recovery_commit(userdata);
     }

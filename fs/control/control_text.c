@@ -250,10 +250,9 @@ static void add_locks_of(struct locks_text *t, const char *what,
             (void)snprintf(end, sizeof end, "%" PRIu64, l->end);
         }
         add(t->to, "%s %s %s %" PRIu64 "-%s %s %" PRIu32 " %.*s", what,
-            l->kind == FS_LOCK_WHOLE ? "flock" : "fcntl",
-            l->exclusive ? "write" : "read", l->start, end,
-            name_of(t->status, member), l->pid, (int)t->path.size,
-            (const char *)t->path.data);
+            fs_lock_kind_name(l->kind), l->exclusive ? "write" : "read",
+            l->start, end, name_of(t->status, member), l->pid,
+            (int)t->path.size, (const char *)t->path.data);
     }
 }
 

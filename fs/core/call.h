@@ -122,7 +122,11 @@ struct fs_call {
         struct {
             enum status status; /* the first failure */
             uint32_t process;
-        } settle;            /* fs_coherence_settle() */
+        } settle; /* fs_coherence_settle() */
+        struct {
+            uint64_t id; /* the kernel's inode */
+            int64_t began_ns;
+        } pages;             /* READ and WRITE of the page cache */
         struct stat attr;    /* SETATTR */
         fuse_ino_t exported; /* LOOKUP of "." or "..": the inode */
         int use;       /* READ, GETATTR: enum fs_use, of a view that moves */

@@ -39,6 +39,15 @@
  * begins. */
 #define FS_WRITE_MAX (33U * 4096)
 
+#define FS_PAGE_WORKERS 4
+
+/* The job of a worker that drops cached pages (fs/file/page_drop.c). */
+struct fs_page_drop {
+    uint64_t id;     /* the kernel's inode; 0 if the worker is idle */
+    uint64_t number; /* fs->uses at the start */
+    bool has_opened;
+};
+
 /* Something to do at a time; embedded in what it is for. */
 struct fs_timer {
     struct heap_node node;
@@ -118,6 +127,7 @@ struct fs_helpers;
 struct fs_feed;
 struct fs_linger;
 struct fs_orphans;
+struct fs_pages;
 struct fs_target;
 struct fs_writing;
 
@@ -144,6 +154,12 @@ struct fs_hooks {
     bool (*is_starting)(const struct fs_node *n, int64_t run_ns);
     /* fs_page_cache_adjust() of fs/file/page_cache.h. */
     bool (*adjust_attr)(struct fs_node *n, uint32_t thread, struct stat *attr);
+    /* fs_node_is_running(), fs_pages_check() and fs_pages_dropped() of
+     * fs/file/pages.h, and fs_mapping_review() of fs/lock/lock.h. */
+    bool (*is_running)(const struct fs_node *n);
+    void (*check_pages)(struct fs_node *n);
+    void (*pages_dropped)(struct fs *fs, size_t worker);
+    void (*review_mapping)(struct fs_pages *p);
     /* A file has lost its name. */
     void (*file_ended)(struct fs *fs, struct fs_node *n);
     /* An inode is about to lose its name. */
@@ -257,6 +273,10 @@ struct fs {
     struct fs_locks *locks;
     struct fs_users
         *users; /* fs/core/access/users.h; NULL: the store is asked as us */
+
+    bool maps_shared;  /* INIT has allowed shared mappings of all files */
+    struct list pages; /* fs/file/pages.h */
+    struct fs_page_drop page_drops[FS_PAGE_WORKERS];
 
     struct fs_noopen *noopen; /* NULL without that option */
     bool lacks_root_name;     /* the kernel may list the root without %root */

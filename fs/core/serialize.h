@@ -28,7 +28,10 @@
 #define FS_CARRY_STALE 4
 /* The version that added the name IDs of fs/core/links.h. A reload omits them
  * unless the mount has a linked file, which rules out 0.3.0 anyway. */
-#define FS_CARRY_NAME_IDS    5
+#define FS_CARRY_NAME_IDS 5
+/* The version that added fs/file/pages.h. A mount that allows shared mappings
+ * always writes it, because 0.3.0 could not serve them safely. */
+#define FS_CARRY_PAGES       5
 #define FS_CARRY_VERSION_MAX 5
 
 struct fs_carry {

@@ -44,8 +44,13 @@ static void add_span(struct fs_draft *d, uint64_t from, uint64_t to)
         return;
     }
     size_t first = 0;
-    while (first < d->spans_count && d->spans[first].to < from) {
-        first++;
+    for (size_t end = d->spans_count; first < end;) {
+        const size_t middle = first + (end - first) / 2;
+        if (d->spans[middle].to < from) {
+            first = middle + 1;
+        } else {
+            end = middle;
+        }
     }
     size_t last = first; /* the spans [first, last) are swallowed */
     while (last < d->spans_count && d->spans[last].from <= to) {

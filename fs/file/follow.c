@@ -30,6 +30,7 @@
 #include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/page_cache.h"
+#include "fs/file/pages.h"
 #include "fs/file/reading_private.h"
 
 #define PAUSE_NS       50000000LL
@@ -68,7 +69,7 @@ static bool is_written(const struct fs_handle *h)
 /* Whether this use must see what the previous holder of a lock wrote. */
 static bool is_renewing(const struct fs_handle *h, enum fs_use use)
 {
-    return h->reading->renews && use != FS_USE_PAGES && use != FS_USE_NAME;
+    return h->reading->renews && use != FS_USE_NAME;
 }
 
 /* Whether its pass through the page cache is over, or it has made none. */
@@ -105,7 +106,7 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
                !fs_draft_replaces(&h->writing->draft);
     }
     if (fs_handle_is_cached(h)) {
-        return use != FS_USE_NAME && (use != FS_USE_PAGES || outdated);
+        return use != FS_USE_NAME;
     }
     if (is_renewing(h, use)) {
         return true;
@@ -133,8 +134,6 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
     case FS_USE_SEEK:
         return !is_mapped(h) &&
                (pinned_size(h) == 0 || (is_at_end(h) && h->reading->in_order));
-    case FS_USE_PAGES:
-        break;
     }
     return false;
 }
@@ -188,8 +187,7 @@ void fs_handle_pages_were_read(struct fs_handle *h, uint64_t offset, size_t got)
                 ? FS_PAGES_READ
                 : FS_PAGES_READING;
     }
-    h->node->file->stale_pages |=
-        is_written(h) || h->node->mod_revision > h->pinned_revision;
+    h->node->file->stale_pages |= is_written(h) && !fs_node_is_mapped(h->node);
 }
 
 static struct fs_handle *outdated_among(const struct fs_node *n,
@@ -295,7 +293,7 @@ static void finish_move(struct fs_call *c, enum status st,
         fs_writing_leave(h);
         fs_handle_pin(h, item);
     }
-    if (c->op.use != FS_USE_PAGES && c->op.use != FS_USE_NAME) {
+    if (c->op.use != FS_USE_NAME) {
         h->reading->renews = h->reading->renews && st != ST_OK;
     }
     c->after(c);
@@ -351,9 +349,9 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
     /* Who follows a log asks often, and it may be large. */
     range->min_mod_revision =
         (is_written(h) ? h->writing->base_revision : h->pinned_revision) + 1;
-    /* A stat by name has just been confirmed, and a page fault cannot be. */
-    range->serializable = c->fs->options.consistency == FS_SERIALIZABLE ||
-                          use == FS_USE_NAME || use == FS_USE_PAGES;
+    /* A stat by name has just been confirmed. */
+    range->serializable =
+        c->fs->options.consistency == FS_SERIALIZABLE || use == FS_USE_NAME;
     if (lacks_last_value(h)) { /* if that is compacted, the view stays */
         range->revision = h->node->mod_revision;
         range->serializable = true;
@@ -364,6 +362,11 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
 bool fs_handle_is_in_pass(const struct fs_handle *h)
 {
     return h->reading->in_order && h->reading->read_to > 0 && !is_at_end(h);
+}
+
+bool fs_handle_has_read_pages(const struct fs_handle *h)
+{
+    return is_mapped(h);
 }
 
 bool fs_handle_is_renewing(const struct fs_handle *h)

@@ -14,6 +14,7 @@
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/page_cache.h"
+#include "fs/file/pages.h"
 #include "fs/file/reading_private.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
@@ -24,6 +25,7 @@ static void init_part(struct fs_node *n)
 {
     list_init(&n->file->buffers);
     list_init(&n->file->unchecked);
+    list_init(&n->file->pages);
 }
 
 static void fini_part(struct fs_node *n)
@@ -88,9 +90,6 @@ void fs_handle_free(struct fs_handle *h)
         return;
     }
     struct fs *fs = h->fs;
-    if (h->writing != NULL && h->node->file->stale_pages) {
-        fs_feed_refresh(fs, h->node); /* mappings may show discarded writes */
-    }
     fs_close_notice_send(h);
     fs_writing_leave(h);
     fs_journal_forget(fs, &h->journal);
@@ -103,6 +102,7 @@ void fs_handle_free(struct fs_handle *h)
         : list_is_empty(&n->handles)
             ? NULL
             : container_of(n->handles.prev, struct fs_handle, node_link);
+    fs_pages_closed(n);
     if (n->state == FS_NODE_NEW && list_is_empty(&n->handles)) {
         fs_feed_unmade(fs, n);
         fs_node_end(fs, n, FS_NODE_REMOVED); /* nobody is left to create it */
@@ -137,7 +137,6 @@ void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
     h->pinned_sum = item->value_sum;
     n->file->latest = h;
     fs_handle_touch(h);
-    fs_page_cache_share(h);
 }
 
 /* One holder's part. */
@@ -207,6 +206,7 @@ void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
     list_splice(&to->file->buffers, &made->file->buffers);
     list_splice(&to->waiters, &made->waiters);
     fs_node_joins(fs, made, to);
+    fs_pages_join(made, to);
     fs_node_drop(fs, made);
 }
 
@@ -554,7 +554,8 @@ void fs_handle_save(struct fs_carry *c, const struct fs_handle *h)
     struct fs_handle saved = *h;
     saved.pinned = NULL;
     saved.number = fs_handle_is_released(h) ? 0 : h->number;
-    if (h->shows == FS_SHOWS_EDITED || n->state == FS_NODE_NEW) {
+    if (h->shows == FS_SHOWS_EDITED || fs_handle_writes_pages(h) ||
+        n->state == FS_NODE_NEW) {
         saved.untold = FS_HANDLE_LOST;
     }
     if (value.size > 0) {

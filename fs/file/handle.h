@@ -54,6 +54,9 @@ enum fs_writing_state {
     FS_WRITING_FAILED      /* takes edits; published only on request */
 };
 
+/* How edits have reached a write buffer. */
+enum { FS_FROM_CALLS = 1, FS_FROM_PAGES = 2 };
+
 struct fs_publication {
     enum fs_publish_cause cause;
     const struct fs_handle *closer; /* whose last close began it; or NULL */
@@ -99,6 +102,8 @@ struct fs_writing {
     enum status refused;       /* a write: what is here is a part ... */
     uint64_t refused_at;       /* ... as long as nobody writes there */
     enum status untold;        /* nobody waited for what failed */
+
+    uint32_t sources; /* FS_FROM_..., of the edits that are not committed */
 
     /* What the edits were so far; both only move forward. */
     enum {
@@ -300,7 +305,6 @@ struct fs_handle *fs_handle_meant(struct fs *fs, const struct fs_node *n,
 
 enum fs_use {
     FS_USE_READ,
-    FS_USE_PAGES, /* the kernel fills its page cache */
     FS_USE_STAT,
     FS_USE_NAME, /* its process calls stat on the file's name */
     FS_USE_SEEK  /* also precedes each read through the page cache */
@@ -315,6 +319,7 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
 struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread);
 /* Whether it is being read in order, and has not reached the end. */
 bool fs_handle_is_in_pass(const struct fs_handle *h);
+bool fs_handle_has_read_pages(const struct fs_handle *h);
 /* Makes it move to the newest revision at its next use. */
 void fs_handle_renew(struct fs_handle *h);
 bool fs_handle_is_renewing(const struct fs_handle *h);
@@ -366,6 +371,9 @@ void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
 void fs_writing_truncate(struct fs_writing *w, uint64_t size);
 /* After any other edit. */
 void fs_writing_edited(struct fs_writing *w);
+/* The same after a write-back of pages. The buffer is published after the
+ * delay, and calls may wait in its `waiters` from now on. */
+void fs_writing_wrote_pages(struct fs_writing *w, int64_t delay_ns);
 /* A write there could not be taken: what is here is a part, until somebody
  * writes there or cuts it off. */
 void fs_writing_refuse(struct fs_writing *w, uint64_t offset, enum status why);

@@ -5,6 +5,7 @@
 #include "fs/core/inode.h"
 
 struct fs_file_part {
+    struct list pages;        /* fs/file/pages.h */
     struct fs_handle *latest; /* the handle that last got a value, or NULL */
     /* The value of the counter fs->uses when this mount last replaced the
      * file's value. */

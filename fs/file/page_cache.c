@@ -2,32 +2,14 @@
 
 #include "fs/file/page_cache.h"
 #include "fs/file/inode_private.h"
+#include "fs/file/pages.h"
 
 #include <fcntl.h>
 
 bool fs_handle_is_cached(const struct fs_handle *h)
 {
-    return h->fs->options.reads_pages && h->number != 0 &&
+    return h->fs->options.data == FS_DATA_PAGES && h->number != 0 &&
            (h->flags & (O_ACCMODE | O_DIRECT | FS_OPEN_EXEC)) == O_RDONLY;
-}
-
-void fs_page_cache_share(const struct fs_handle *h)
-{
-    /* An open that truncates has not fetched the value. */
-    if (!fs_handle_is_cached(h) || (h->flags & O_TRUNC) != 0) {
-        return;
-    }
-    list_each (at, &h->node->handles) {
-        struct fs_handle *other = container_of(at, struct fs_handle, node_link);
-        if (fs_handle_is_cached(other) && other->writing == NULL &&
-            other->pinned_revision < h->pinned_revision) {
-            payload_drop(other->pinned);
-            other->pinned = payload_hold(h->pinned);
-            other->pinned_revision = h->pinned_revision;
-            other->pinned_sum = h->pinned_sum;
-            fs_handle_touch(other);
-        }
-    }
 }
 
 /* Returns the size of the file's largest write buffer, or 0 if it has none. */
@@ -47,6 +29,12 @@ static uint64_t written_size(const struct fs_node *n)
  * buffer, or a new open by the thread would. */
 static bool shows_committed(const struct fs_node *n, uint32_t thread)
 {
+    list_each (at, &n->file->buffers) {
+        if (fs_node_is_mapped(n) &&
+            !container_of(at, struct fs_writing, link)->draft.cut) {
+            return true; /* its pages do */
+        }
+    }
     return n->file->unbuffered > 0 || list_is_empty(&n->handles) ||
            (thread != FS_WORKER_THREAD && fs_writing_found(n, thread) == NULL);
 }
@@ -60,6 +48,9 @@ bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread, struct stat *attr)
     /* If the file is not open, the next open drops its pages. */
     const bool stale = n->file->stale_pages && !list_is_empty(&n->handles);
     n->file->stale_pages = false;
+    if (thread == FS_WORKER_THREAD) {
+        fs_pages_hide_replay(n);
+    }
     if (resizes) {
         fs_attr_set_size(attr, size);
     }
@@ -78,6 +69,31 @@ void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n)
         /* The call fails only if the kernel has no such inode. */
         (void)fuse_lowlevel_notify_inval_inode(fs->session, n->id, -1, 0);
     }
+}
+
+void fs_page_cache_guard_size(const struct fs_handle *h, bool is_seek)
+{
+    const struct fs_node *n = h->node;
+    const uint64_t size = fs_handle_size(h);
+    bool keeps;
+    if (fs_node_is_mapped(n)) {
+        keeps = size < written_size(n) ||
+                (h->writing == NULL ? size != n->size
+                                    : size < n->size && !h->writing->draft.cut);
+    } else if (!list_is_empty(&n->file->pages)) {
+        keeps = h->writing == NULL && size != n->size;
+    } else { /* another handle may be about to read pages */
+        keeps = h->writing == NULL && size < n->size && !is_seek &&
+                n->handles.next != n->handles.prev;
+    }
+    if (keeps) {
+        fs_node_invalidate(h->fs, n);
+    }
+}
+
+void fs_page_cache_mark_stale(struct fs_node *n)
+{
+    n->file->stale_pages = true;
 }
 
 bool fs_page_cache_is_stale(const struct fs_node *n)

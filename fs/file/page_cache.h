@@ -9,12 +9,9 @@
 
 #include "fs/file/handle.h"
 
-/* Whether the handle's reads go through the page cache (data=pages). The kernel
- * then allows shared mappings, so a handle that can write is never cached. */
+/* Whether the handle's reads go through the page cache (data=pages). Every
+ * kernel allows shared mappings of such a handle. */
 bool fs_handle_is_cached(const struct fs_handle *h);
-/* Called when the handle has a new value. If the handle uses the page cache,
- * the file's other handles that use it switch to that value too. */
-void fs_page_cache_share(const struct fs_handle *h);
 
 /* Adjusts the committed attributes in a reply that only the kernel will use, so
  * that the kernel's file size covers unpublished writes and it drops stale
@@ -27,6 +24,12 @@ bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread,
  * Called before a reply whose committed attributes are passed to a program, and
  * so cannot be adjusted. */
 void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n);
+/* The same before a reply with the size that this handle shows. Another size
+ * than that of the pages would cut off mappings, with their dirty pages.
+ * `is_seek` means that the kernel asks in order to use the size itself. */
+void fs_page_cache_guard_size(const struct fs_handle *h, bool is_seek);
+/* Makes the next look-up of the file drop its pages. */
+void fs_page_cache_mark_stale(struct fs_node *n);
 /* Whether the kernel has cached pages of an outdated value. */
 bool fs_page_cache_is_stale(const struct fs_node *n);
 

@@ -22,6 +22,7 @@
 #include "fs/file/handle.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
+#include "fs/file/pages.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "lib/base/hash/crc32c.h"
@@ -74,6 +75,7 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     must(w->state == FS_WRITING_PUBLISHING);
     w->draft.written = w->draft.written && !stays; /* it is done with */
     fs_request_stop(&p->request);
+    fs_pages_check(w->node);
     p->closer = NULL;
     p->lost_races = 0;
     w->state = st != ST_OK && p->cause != FS_PUBLISH_LATE ? FS_WRITING_FAILED
@@ -148,6 +150,8 @@ static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
         h->pinned_sum = whole.sum;
     }
     payload_drop(all);
+    fs_pages_settle(w, revision);
+    w->sources = 0;
 }
 
 /* The file has no key any more, so its inode takes the value and attributes. */

@@ -10,6 +10,7 @@
 #include "fs/file/handle.h"
 #include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
+#include "fs/file/pages.h"
 #include "fs/notify/watch.h"
 #include "lib/base/must.h"
 
@@ -141,7 +142,7 @@ static void on_due(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_writing *w = container_of(timer, struct fs_writing, due);
     must(w->fs == fs);
-    if (fs_writing_is_ready(w)) {
+    if (fs_writing_is_ready(w) || !list_is_empty(&w->waiters)) {
         fs_publish(w, FS_PUBLISH_LATE);
     }
 }
@@ -162,6 +163,7 @@ static void buffer_free(struct fs_writing *w)
 {
     must(!w->publication.request.sent);
     must(list_is_empty(&w->waiters));
+    fs_pages_settle(w, 0);
     fs_timer_stop(w->fs, &w->due);
     fs_draft_fini(&w->draft);
     buf_fini(&w->xattrs);
@@ -345,10 +347,10 @@ static bool has_other_handle(const struct fs_writing *w)
     return file->unbuffered > 0 || file->buffers.next != file->buffers.prev;
 }
 
-/* Records an edit, and schedules its publication. */
-void fs_writing_edited(struct fs_writing *w)
+static void note_edit(struct fs_writing *w, uint32_t source)
 {
     struct fs *fs = w->fs;
+    w->sources |= source;
     w->state = w->state == FS_WRITING_FAILED ? FS_WRITING_OPEN : w->state;
     fs_attr_defer(
         fs, w->node, w,
@@ -359,7 +361,23 @@ void fs_writing_edited(struct fs_writing *w)
     w->sequence = ++fs->uses;
     w->last_ns = fs->now_ns;
     w->first_ns = w->first_ns != 0 ? w->first_ns : fs->now_ns;
-    if (fs->options.publish_idle_ms > 0 &&
+}
+
+void fs_writing_wrote_pages(struct fs_writing *w, int64_t delay_ns)
+{
+    w->draft.written = true;
+    w->edits = w->edits == FS_EDITS_GROW ? FS_EDITS_ANY : w->edits;
+    w->wrote = FS_WROTE_PIECES;
+    note_edit(w, FS_FROM_PAGES);
+    fs_timer_set(w->fs, &w->due, w->fs->now_ns + delay_ns);
+}
+
+/* Records an edit, and schedules its publication. */
+void fs_writing_edited(struct fs_writing *w)
+{
+    struct fs *fs = w->fs;
+    note_edit(w, FS_FROM_CALLS);
+    if (fs->options.publish_idle_ms > 0 && list_is_empty(&w->waiters) &&
         (fs_writing_is_dirty(w) || w->draft.fresh)) {
         fs_timer_set(fs, &w->due, due_ns(w));
     }
@@ -525,6 +543,7 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
 {
     if (c->loads) {
         w = buffer_new(c->fs);
+        w->sources = FS_FROM_CALLS; /* unless fs_pages_carry() restores it */
     }
     carry_handles(c, w);
     fs_carry_held(c, &w->node);

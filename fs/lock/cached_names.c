@@ -8,6 +8,7 @@
  * still serve requests. */
 
 #include "fs/core/attr.h"
+#include "fs/file/pages.h"
 #include "fs/lock/state.h"
 #include "fs/notify/replay.h"
 
@@ -111,13 +112,15 @@ static void on_recheck(struct fs *fs, struct fs_timer *timer)
         container_of(timer, struct fs_lock_request, recheck)->call);
 }
 
-/* Replies, or keeps waiting for replays. A reload ends the wait, because it
- * pauses the replays and waits for this call. */
+/* Replies, or keeps waiting for replays and for drops of outdated pages. A
+ * reload ends the wait, because it pauses the replays and waits for this call.
+ */
 static void reply(struct fs_call *c)
 {
     struct fs *fs = c->fs;
     struct fs_lock_request *a = c->kept;
-    if (fs_replays(fs) && awaits(fs, a->replays) &&
+    if (((fs_replays(fs) && awaits(fs, a->replays)) ||
+         fs_pages_delay_grant(fs, a->granted)) &&
         fs->phase == FS_PHASE_SERVING && fs->now_ns < a->replays_until_ns) {
         fs_timer_set(fs, &a->recheck, fs->now_ns + RECHECK_NS);
         fs_call_wait(c, &fs->replay->execs, reply);
@@ -134,12 +137,13 @@ void fs_lock_reply_granted(struct fs_call *c)
         list_each (at, &fs->replay->busy) {
             scan(fs, fs_replay_directory(at));
         }
-        /* Treat the call like a close, so that no signal interrupts it. */
-        c->kind = FS_CALL_CLOSES;
-        fs_timer_stop(fs, &c->request.deadline);
         a->replays = fs->locks->scanned = fs->replay->added;
-        a->replays_until_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
-        a->recheck.fire = on_recheck;
     }
+    /* Signals do not interrupt a call of this kind. */
+    c->kind = FS_CALL_CLOSES;
+    fs_timer_stop(fs, &c->request.deadline);
+    a->granted = fs->uses;
+    a->replays_until_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
+    a->recheck.fire = on_recheck;
     reply(c);
 }

@@ -75,11 +75,12 @@ static const struct fs_handle *handle_of(const struct fs *fs,
 }
 
 /* Whether the process has the file open, although neither it nor an ancestor
- * opened it. One check covers all locks of the table, which is not empty. */
-static bool has_inherited(struct subject *s, const struct fs_lock_table *t)
+ * opened it. One check covers all locks of the table, of which `lock` is one.
+ */
+static bool has_inherited(struct subject *s, const struct fs_lock_table *t,
+                          struct fs_lock *lock)
 {
     struct fs *fs = s->fs;
-    struct fs_lock *lock = &t->locks[0];
     const struct fs_handle *h = s->waits == 0 || lock->stranger == s->process
                                     ? NULL
                                     : handle_of(fs, lock);
@@ -123,7 +124,7 @@ static bool has_inherited(struct subject *s, const struct fs_lock_table *t)
 static bool is_holder(const struct subject *s, const struct fs_lock *lock)
 {
     if (s->process == 0) {
-        return lock->process == 0 &&
+        return lock->process == 0 && lock->kind != FS_LOCK_MAPPING &&
                (lock->uid == s->uid || lock->uid == FS_LOCK_NO_USER);
     }
     return lock->process == s->process || lock->opener == s->process;
@@ -145,7 +146,12 @@ static const struct fs_lock *lock_over(struct subject *s,
             return &t->locks[i];
         }
     }
-    return t->count > 0 && has_inherited(s, t) ? &t->locks[0] : NULL;
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->locks[i].kind != FS_LOCK_MAPPING) { /* no process holds that */
+            return has_inherited(s, t, &t->locks[i]) ? &t->locks[i] : NULL;
+        }
+    }
+    return NULL;
 }
 
 static struct subject subject_of(struct fs *fs, const struct fs_asker *who)
@@ -246,6 +252,16 @@ void fs_lock_note_writers(struct fs_writing *w)
             }
         }
     }
+}
+
+void fs_lock_note_file(struct fs_fence *f, const struct fs_locked *l)
+{
+    const size_t count = f->locks.size / sizeof(struct noted);
+    if (count == 0) {
+        f->losses = l->fs->locks->losses;
+    }
+    note(f, count,
+         &(struct noted){.file = l->number, .revision = l->create_revision});
 }
 
 bool fs_lock_is_noted(const struct fs_fence *f, uint32_t holder)

@@ -97,10 +97,13 @@ void fs_locked_free(struct fs_locked *l)
 
 enum conflict {
     CONFLICT_NONE,
-    CONFLICT_LOCAL,   /* with a lock on this mount */
-    CONFLICT_REMOTE,  /* with a lock on another mount */
-    CONFLICT_UNKNOWN, /* another mount's locks are not recorded */
-    CONFLICT_QUEUED   /* an earlier waiter on another mount goes first */
+    CONFLICT_LOCAL,  /* with a lock on this mount */
+    CONFLICT_REMOTE, /* with a lock on another mount */
+    CONFLICT_MAPPED, /* with an exclusive mapping lock */
+    /* Another mount has yet to record its locks, or to decide whether it gives
+     * up a tentative mapping lock. */
+    CONFLICT_UNKNOWN,
+    CONFLICT_QUEUED /* an earlier waiter on another mount goes first */
 };
 
 static const struct fs_lock *held_elsewhere(const struct fs_locked *l,
@@ -122,7 +125,10 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
                               const struct fs_lock_table *own)
 {
     const int64_t now_ns = l->fs->now_ns;
-    if (a->revision == 0 ||
+    /* A mount that has given up its mapping lock must not take it straight
+     * back. */
+    const bool maps = a->lock.kind == FS_LOCK_MAPPING;
+    if ((a->revision == 0 && !maps) ||
         (a->defers_until_ns != 0 && now_ns >= a->defers_until_ns)) {
         return false;
     }
@@ -130,8 +136,8 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
         const struct fs_lock_table *waits = &fs_lock_other_at(at)->record.waits;
         for (size_t i = 0; i < waits->count; i++) {
             const struct fs_lock *w = &waits->locks[i];
-            if ((int64_t)w->arrival < a->revision &&
-                fs_lock_conflicts(w, &a->lock) &&
+            if ((a->revision == 0 || (int64_t)w->arrival < a->revision) &&
+                (maps || fs_lock_conflicts(w, &a->lock)) &&
                 fs_lock_table_conflict(own, w, 0) == NULL &&
                 held_elsewhere(l, w) == NULL) {
                 if (a->defers_until_ns == 0) {
@@ -174,8 +180,13 @@ static enum conflict conflict_of(struct fs_locked *l, struct fs_lock_request *a,
             return CONFLICT_UNKNOWN;
         }
     }
+    const struct fs_lock *mapping = fs_mapping_blocker(l, own, &a->lock);
+    if (mapping != NULL && mapping->exclusive) {
+        return CONFLICT_MAPPED;
+    }
     return fs_lock_table_conflict(own, &a->lock, 0) != NULL ? CONFLICT_LOCAL
            : held_elsewhere(l, &a->lock) != NULL            ? CONFLICT_REMOTE
+           : mapping != NULL                                ? CONFLICT_UNKNOWN
            : others_come_first(l, a, own)                   ? CONFLICT_QUEUED
                                                             : CONFLICT_NONE;
 }
@@ -294,12 +305,14 @@ static void confirm(const struct fs_locked *l, struct fs_lock_request *a)
 static void decline(struct fs_locked *l, struct fs_lock_request *a,
                     enum conflict conflict, struct list *over)
 {
+    const bool maps = a->lock.kind == FS_LOCK_MAPPING;
     if (a->sleeps) {
         if (!a->checked && fs_lock_would_deadlock(l, a)) {
             conclude(a, EDEADLK, over);
         }
         a->checked = true;
-    } else if (conflict == CONFLICT_UNKNOWN) {
+    } else if (conflict == CONFLICT_UNKNOWN ||
+               (maps && conflict == CONFLICT_QUEUED)) {
         /* Another mount decides the file's locks alone. Wait until it records
          * them, or its lease expires. */
         if (!a->recorded) {
@@ -309,14 +322,17 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
         a->confirmed = false;
     } else if (conflict == CONFLICT_REMOTE && !a->confirmed) {
         confirm(l, a);
-    } else if (a->lock.kind == FS_LOCK_RANGE ||
+    } else if ((a->lock.kind == FS_LOCK_RANGE && conflict != CONFLICT_MAPPED) ||
                (a->grace_timer.fire != NULL &&
                 l->fs->now_ns >= a->grace_until_ns)) {
         l->dirty |= a->recorded;
-        conclude(a, EAGAIN, over);
+        conclude(a, maps || a->action == FS_LOCK_TEST ? EBUSY : EAGAIN, over);
     } else if (a->grace_timer.fire == NULL) {
         a->grace_timer.fire = on_grace_timer;
-        a->grace_until_ns = l->fs->now_ns + FS_LOCK_GRACE_NS;
+        a->grace_until_ns = l->fs->now_ns + (maps ? FS_LOCK_FAULT_GRACE_NS
+                                             : conflict == CONFLICT_MAPPED
+                                                 ? FS_LOCK_MAPPED_GRACE_NS
+                                                 : FS_LOCK_GRACE_NS);
         fs_timer_set(l->fs, &a->grace_timer, a->grace_until_ns);
     }
 }
@@ -352,7 +368,8 @@ static bool decide(struct fs_locked *l, struct list *over)
                 decline(l, a, CONFLICT_LOCAL, over);
             } else if (!fs_lock_has_room(l, &l->own, a)) {
                 conclude(a, ENOLCK, over);
-            } else if (fs_lock_may_outgrow(l)) {
+            } else if (fs_lock_may_outgrow(l) ||
+                       fs_mapping_blocker(l, &l->own, &a->lock) != NULL) {
                 return false;
             } else {
                 l->unwritten = true;
@@ -411,7 +428,8 @@ static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
                 l->dirty |= a->recorded;
                 conclude(a, ENOLCK, over);
             }
-        } else if (a->action == FS_LOCK_TEST && conflict != CONFLICT_UNKNOWN) {
+        } else if (a->action == FS_LOCK_TEST && conflict != CONFLICT_UNKNOWN &&
+                   conflict != CONFLICT_MAPPED) {
             a->confirmed ? test(l, a, over) : confirm(l, a);
         } else {
             decline(l, a, conflict, over);
@@ -679,6 +697,7 @@ void fs_lock_process(struct fs_locked *l)
         return; /* this function is called again when the file is idle */
     }
     l->depth++;
+    fs_mapping_update(l);
     const bool is_decided = l->all && !l->must_write && !wants_commit(l) &&
                             list_is_empty(&l->others) &&
                             fs_lock_session_is_valid(fs) &&

@@ -80,6 +80,9 @@ static uint64_t classify_users(const struct fs_locked *l,
     uint64_t number = 0;
     for (size_t i = 0; i < l->own.count; i++) {
         const struct fs_lock *lock = &l->own.locks[i];
+        if (lock->kind == FS_LOCK_MAPPING) {
+            continue; /* no process holds it */
+        }
         add(holders, fs->system.thread_group(lock->pid));
         add(holders, fs->system.thread_group(lock->opener));
     }
@@ -95,7 +98,7 @@ static uint64_t classify_users(const struct fs_locked *l,
             }
         }
     }
-    return number;
+    return holders->count > 0 ? number : 0;
 }
 
 /* Whether this process opened the file, and not an earlier one with the same

@@ -79,7 +79,14 @@ static void reply_test(struct fs_call *c)
 static void concluded(struct fs_call *c)
 {
     const struct fs_lock_request a = *request_of(c);
-    if (a.close != NULL && (a.releases || c->op.settle.status == ST_OK)) {
+    if (a.lock.kind == FS_LOCK_MAPPING) {
+        if (a.error == 0) {
+            fs_mapping_granted(c, &a.lock);
+        } else if (c->fallback == NULL || !c->fallback(c)) {
+            fs_reply_errno(c, a.error);
+        }
+    } else if (a.close != NULL &&
+               (a.releases || c->op.settle.status == ST_OK)) {
         const fuse_req_t req = c->req;
         /* The close handler sends the reply. */
         fs_call_replied(c);
@@ -156,6 +163,15 @@ void fs_lock_enqueue_token(struct fs_call *c)
     request_new(c, FS_LOCK_TOKEN)->lock.end = FS_LOCK_END;
     set_user(c);
     fs_lock_admit(c, fs_lock_enqueue);
+}
+
+void fs_lock_enqueue_mapping(struct fs_call *c, const struct fs_lock *lock)
+{
+    fs_node_drop(c->fs, c->node); /* a new file may have joined another */
+    c->node = fs_node_hold(c->handle->node);
+    fs_request_start(&c->request, fs_call_deadline_ns(c->fs, FS_CALL_WRITES));
+    request_new(c, FS_LOCK_ACQUIRE)->lock = *lock;
+    fs_lock_enqueue(c);
 }
 
 /* --- unlocking --- */

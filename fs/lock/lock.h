@@ -61,6 +61,16 @@ enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f);
 bool fs_writer_has_lock(const struct fs_writing *w);
 void fs_coherence_fini(struct fs *fs);
 
+/* Takes the mapping lock (mapping.c) for a page request of c->handle. Returns
+ * false if the mount has it, or needs none. Otherwise the call continues with
+ * `next`, which must ask again, or it fails by way of its fallback. */
+bool fs_mapping_waits(struct fs_call *c, struct fs_pages *p,
+                      void (*next)(struct fs_call *c));
+/* Updates or releases the mapping lock after a change of p->use or p->yield. */
+void fs_mapping_review(struct fs_pages *p);
+/* Keeps the buffer from being committed once the mapping lock is lost. */
+void fs_mapping_fence(const struct fs_pages *p, struct fs_writing *w);
+
 /* The attribute user.keelfs.lock_revision. */
 #define FS_LOCK_TOKEN_NAME "user.keelfs.lock_revision"
 void fs_lock_token(fuse_req_t req, fuse_ino_t id, size_t size);

@@ -63,8 +63,8 @@ static void write_lock(struct buf *to, const char *what,
                        const struct fs_lock *l)
 {
     buf_append(to, bytes_of(what));
-    buf_append(to, bytes_of(l->kind == FS_LOCK_WHOLE ? "flock " : "fcntl "));
-    buf_append(to, bytes_of(l->exclusive ? "write " : "read "));
+    buf_append(to, bytes_of(fs_lock_kind_name(l->kind)));
+    buf_append(to, bytes_of(l->exclusive ? " write " : " read "));
     add_number(to, "%" PRIx64 " ", l->owner);
     add_number(to, "%" PRIx64 " ", l->start);
     add_number(to, "%" PRIx64 " ", l->end);
@@ -125,7 +125,9 @@ static bool read_lock(struct bytes *from, struct fs_lock *ret)
 {
     uint64_t pid = 0;
     *ret = (struct fs_lock){.kind = FS_LOCK_WHOLE};
-    if (!take_word(from, "flock ")) {
+    if (take_word(from, "mmap ")) {
+        ret->kind = FS_LOCK_MAPPING;
+    } else if (!take_word(from, "flock ")) {
         ret->kind = FS_LOCK_RANGE;
         if (!take_word(from, "fcntl ")) {
             return false;

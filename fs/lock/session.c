@@ -18,8 +18,7 @@
 
 #define DEADLOCK_CHECK_NS 20000000LL /* delay of the deadlock check */
 
-/* Schedules fs_lock_process() for the file. */
-static void schedule(struct fs_locked *l)
+void fs_lock_schedule(struct fs_locked *l)
 {
     struct fs *fs = l->fs;
     if (list_is_empty(&l->changed_link)) {
@@ -33,7 +32,7 @@ static void schedule(struct fs_locked *l)
 static void schedule_all(struct fs *fs)
 {
     list_each (at, &fs->locks->all) {
-        schedule(container_of(at, struct fs_locked, link));
+        fs_lock_schedule(container_of(at, struct fs_locked, link));
     }
 }
 
@@ -59,7 +58,7 @@ static void on_deadlock_timer(struct fs *fs, struct fs_timer *timer)
 static void changed(struct fs_locked *l)
 {
     struct fs *fs = l->fs;
-    schedule(l);
+    fs_lock_schedule(l);
     if (fs->locks->waiters_count > 0) {
         fs_timer_set(fs, &fs->locks->deadlock_timer,
                      fs->now_ns + DEADLOCK_CHECK_NS);
@@ -333,7 +332,11 @@ static int64_t fs_lock_clock_ns(const struct fs *fs)
 void fs_locked_lose(struct fs_locked *l)
 {
     for (size_t i = 0; i < l->own.count; i++) {
-        fs_lock_table_add(&l->lost, &l->own.locks[i]);
+        if (l->own.locks[i].kind == FS_LOCK_MAPPING) {
+            fs_mapping_lose(l->fs, &l->own.locks[i]);
+        } else {
+            fs_lock_table_add(&l->lost, &l->own.locks[i]);
+        }
     }
     l->fs->locks->losses += l->own.count > 0;
     l->fs->locks->may_have_lost |= l->own.count > 0;

@@ -26,6 +26,10 @@
  * may have closed the file already: the RELEASE that unlocks it arrives after
  * close() has returned. */
 #define FS_LOCK_GRACE_NS 50000000LL
+/* The same for requests that an exclusive mapping lock blocks. A page fault
+ * waits longer, because its failure kills the program. */
+#define FS_LOCK_MAPPED_GRACE_NS 250000000LL
+#define FS_LOCK_FAULT_GRACE_NS  1000000000LL
 /* How long a request defers to an earlier waiter on another mount. */
 #define FS_LOCK_DEFER_NS 1000000000LL
 /* After another mount has changed its lock record, this mount waits this long
@@ -85,6 +89,7 @@ struct fs_lock_request {
      * last replay to wait for. */
     uint64_t replays;
     int64_t replays_until_ns;
+    uint64_t granted; /* fs->uses at the grant */
     struct fs_timer recheck;
 
     /* For a close, the handler to call after the unlock. Otherwise NULL. */
@@ -288,6 +293,22 @@ void fs_lock_enqueue(struct fs_call *c);
 /* Queues a request for a fencing token: a revision that is committed while the
  * file's locks are held. fs_lock_token_made() receives the revision. */
 void fs_lock_enqueue_token(struct fs_call *c);
+/* Queues a request for a mapping lock. fs_mapping_granted() continues it. */
+void fs_lock_enqueue_mapping(struct fs_call *c, const struct fs_lock *lock);
+
+/* fs/lock/mapping.c */
+
+/* Returns the mapping lock that blocks `wanted`, or NULL. `own` holds this
+ * mount's locks. */
+const struct fs_lock *fs_mapping_blocker(const struct fs_locked *l,
+                                         const struct fs_lock_table *own,
+                                         const struct fs_lock *wanted);
+/* Makes this mount's mapping locks exclusive, begins to give them up, or
+ * releases them, as their pages and the waiters require. */
+void fs_mapping_update(struct fs_locked *l);
+void fs_mapping_granted(struct fs_call *c, const struct fs_lock *lock);
+/* Called when the mapping lock was lost with the lease. */
+void fs_mapping_lose(struct fs *fs, const struct fs_lock *lock);
 
 /* --- Defined in kill.c --- */
 void fs_lock_kill_holders(struct fs *fs);
@@ -296,6 +317,8 @@ void fs_lock_kill_holders(struct fs *fs);
 /* Whether the fence includes a lock that the process `holder` took, or opened
  * the file for. */
 bool fs_lock_is_noted(const struct fs_fence *f, uint32_t holder);
+/* Adds this mount's lock record of the file to the fence. */
+void fs_lock_note_file(struct fs_fence *f, const struct fs_locked *l);
 
 /* --- Defined in places.c --- */
 void fs_lock_keep_place(const struct fs_lock_request *a);
@@ -316,6 +339,8 @@ bool fs_lock_session_is_ready(struct fs *fs);
 /* Whether the lease is certain to be valid, by this machine's clock. */
 bool fs_lock_session_is_valid(const struct fs *fs);
 void fs_lock_session_is_lost(struct fs *fs);
+/* Schedules fs_lock_process() for the file. */
+void fs_lock_schedule(struct fs_locked *l);
 /* Marks this mount's locks on the file as lost. */
 void fs_locked_lose(struct fs_locked *l);
 

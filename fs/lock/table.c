@@ -8,6 +8,13 @@
 #include "fs/core/serialize.h"
 #include "lib/base/must.h"
 
+const char *fs_lock_kind_name(enum fs_lock_kind kind)
+{
+    return kind == FS_LOCK_WHOLE   ? "flock"
+           : kind == FS_LOCK_RANGE ? "fcntl"
+                                   : "mmap";
+}
+
 void fs_lock_table_fini(struct fs_lock_table *t)
 {
     free(t->locks);
@@ -31,8 +38,9 @@ static bool overlap(const struct fs_lock *a, const struct fs_lock *b)
 
 bool fs_lock_conflicts(const struct fs_lock *a, const struct fs_lock *b)
 {
-    return a->kind == b->kind && !fs_lock_same_owner(a, b) &&
-           (a->exclusive || b->exclusive) && overlap(a, b);
+    return a->kind == b->kind && a->kind != FS_LOCK_MAPPING &&
+           !fs_lock_same_owner(a, b) && (a->exclusive || b->exclusive) &&
+           overlap(a, b);
 }
 
 const struct fs_lock *fs_lock_table_conflict(const struct fs_lock_table *t,

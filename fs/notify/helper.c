@@ -415,6 +415,40 @@ void *fs_mount_holder_main(void *worker)
     return NULL;
 }
 
+static void drop_pages(const struct fs_worker *w, uint64_t id)
+{
+    char name[32];
+    const int at = open_directory(
+        w->root,
+        &(struct fs_order_name){.directory = FUSE_ROOT_ID, .path = ""});
+    if (at < 0) {
+        return;
+    }
+    (void)snprintf(name, sizeof name, FS_CONTROL_NAME "/pages-%llx",
+                   (unsigned long long)id);
+    const int fd =
+        openat(at, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)close(fd);
+        refresh(at, name);
+    }
+    (void)close(at);
+}
+
+void *fs_page_worker_main(void *worker)
+{
+    struct fs_worker *w = worker;
+    begin(w);
+    w->page_thread = (uint32_t)syscall(SYS_gettid);
+    report(w);
+    for (uint64_t id;
+         w->isolated && read(w->orders[0], &id, sizeof id) == sizeof id;) {
+        drop_pages(w, id);
+        report(w);
+    }
+    return NULL;
+}
+
 void *fs_worker_main(void *worker)
 {
     struct fs_worker *w = worker;

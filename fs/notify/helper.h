@@ -20,6 +20,7 @@ struct fs_worker {
     struct fs_helper *helper; /* NULL: it looks who holds directories */
     struct fs_worker_root *root;
     pthread_t thread;
+    uint32_t page_thread; /* the thread ID of a page worker; else 0 */
     int orders[2]; /* pipe: the loop writes an order's address, this reads it */
     int results;   /* pipe: this writes its own address, at first and when an
                       order is done; the loop reads it */
@@ -32,5 +33,7 @@ void *fs_worker_main(void *worker);
 /* The same for the thread that holds the private mount. It takes no orders, and
  * has filled in `root` when it first reports. */
 void *fs_mount_holder_main(void *worker);
+/* The same for a thread that drops cached pages (fs/file/page_drop.c). */
+void *fs_page_worker_main(void *worker);
 
 #endif

@@ -17,6 +17,7 @@ struct fs_helpers {
     struct fs_replay *replay;
     int results[2];
     struct fs_worker workers[FS_HELPERS];
+    struct fs_worker page_workers[FS_PAGE_WORKERS];
     struct fs_worker looker; /* touches nothing of the mount */
     struct fs_worker holder; /* of the private mount */
     struct fs_worker_root root;
@@ -36,6 +37,23 @@ static void begin_look(struct fs_crew *crew, struct fs_look *look)
     struct fs_helpers *all = container_of(crew, struct fs_helpers, crew);
     const ssize_t written = write(all->looker.orders[1], &look, sizeof look);
     must(written == sizeof look);
+}
+
+void fs_helpers_drop_pages(struct fs *fs, size_t worker)
+{
+    const ssize_t written = write(fs->helpers->page_workers[worker].orders[1],
+                                  &fs->page_drops[worker].id, sizeof(uint64_t));
+    must(written == sizeof(uint64_t));
+}
+
+size_t fs_helpers_page_worker(const struct fs *fs, uint32_t thread)
+{
+    for (size_t i = 0; fs->helpers != NULL && i < FS_PAGE_WORKERS; i++) {
+        if (fs->helpers->page_workers[i].page_thread == thread) {
+            return i;
+        }
+    }
+    return FS_PAGE_WORKERS;
 }
 
 int fs_helpers_fd(const struct fs *fs)
@@ -63,6 +81,9 @@ size_t fs_helpers_on_readable(struct fs *fs)
             fs_linger_looked(fs);
         } else if (done[i] == &fs->helpers->holder) {
             fs->hooks->unmounted(fs);
+        } else if (done[i]->page_thread != 0) {
+            fs->hooks->pages_dropped(
+                fs, (size_t)(done[i] - fs->helpers->page_workers));
         } else {
             fs_replay_done(fs, done[i]->helper);
         }
@@ -71,6 +92,7 @@ size_t fs_helpers_on_readable(struct fs *fs)
 }
 
 static enum status start_worker(struct fs_helpers *all, struct fs_worker *w,
+                                void *(*run)(void *worker),
                                 struct fault *reterr)
 {
     w->results = all->results[1];
@@ -81,9 +103,8 @@ static enum status start_worker(struct fs_helpers *all, struct fs_worker *w,
                          "cannot create the pipe that the mount needs to "
                          "generate inotify events");
     }
-    const int error = fs_worker_process_thread(
-        all->replay->fs->worker_process, &w->thread,
-        w == &all->holder ? fs_mount_holder_main : fs_worker_main, w);
+    const int error = fs_worker_process_thread(all->replay->fs->worker_process,
+                                               &w->thread, run, w);
     if (error != 0) {
         return fault_sys(reterr, error,
                          "cannot start the thread that generates inotify "
@@ -119,6 +140,9 @@ static enum status start_all(struct fs *fs, struct fault *reterr)
         all->workers[i].helper = &fs->replay->helpers[i];
         all->workers[i].orders[0] = all->workers[i].orders[1] = -1;
     }
+    for (size_t i = 0; i < FS_PAGE_WORKERS; i++) {
+        all->page_workers[i].orders[0] = all->page_workers[i].orders[1] = -1;
+    }
     all->looker.orders[0] = all->looker.orders[1] = -1;
     all->holder.orders[0] = all->holder.orders[1] = -1;
     all->root = (struct fs_worker_root){.mount_point = fs->mount_point,
@@ -131,15 +155,21 @@ static enum status start_all(struct fs *fs, struct fault *reterr)
                          "generate inotify events");
     }
     for (size_t i = 0; i < (only_polls ? 1 : FS_HELPERS); i++) {
-        const enum status st = start_worker(all, &all->workers[i], reterr);
+        const enum status st =
+            start_worker(all, &all->workers[i], fs_worker_main, reterr);
         if (st != ST_OK) {
             return st;
         }
     }
     enum status st =
-        only_polls ? ST_OK : start_worker(all, &all->looker, reterr);
+        only_polls ? ST_OK
+                   : start_worker(all, &all->looker, fs_worker_main, reterr);
+    for (size_t i = 0; st == ST_OK && i < FS_PAGE_WORKERS; i++) {
+        st = start_worker(all, &all->page_workers[i], fs_page_worker_main,
+                          reterr);
+    }
     if (st == ST_OK) { /* last, because it reports again by itself */
-        st = start_worker(all, &all->holder, reterr);
+        st = start_worker(all, &all->holder, fs_mount_holder_main, reterr);
     }
     if (st == ST_OK && all->root.read_only && !all->root.has_private) {
         st = fault_set(
@@ -199,6 +229,9 @@ void fs_helpers_stop(struct fs *fs)
     /* The device is closed: what a helper waits for has been refused. */
     for (size_t i = 0; i < FS_HELPERS; i++) {
         stop_worker(&all->workers[i]);
+    }
+    for (size_t i = 0; i < FS_PAGE_WORKERS; i++) {
+        stop_worker(&all->page_workers[i]);
     }
     stop_worker(&all->looker);
     stop_worker(&all->holder);

@@ -508,6 +508,15 @@ static bool retires(struct fs_revision *t, const struct kv_event *e,
     return true;
 }
 
+/* A running program must keep its pages, so a new value of its file gets a new
+ * inode. The kernel refuses only local writes to such a file. */
+static bool rewrites_program(const struct fs *fs, const struct fs_node *n,
+                             const struct kv_item *item)
+{
+    return (n->size != item->value_size || n->sum != item->value_sum) &&
+           fs->hooks->is_running(n);
+}
+
 static void put(struct fs_revision *t, size_t at)
 {
     struct fs *fs = t->fs;
@@ -562,7 +571,8 @@ static void put(struct fs_revision *t, size_t at)
      * a put: its stored inode number has changed. */
     const bool replaced = !t->own && !is_move && n != NULL &&
                           fs_node_exists(n) && n->ino == fs_ino_of(&e->item) &&
-                          fs_item_has_other_number(&e->item, n);
+                          (fs_item_has_other_number(&e->item, n) ||
+                           rewrites_program(fs, n, &e->item));
     if (n != NULL && n != moved &&
         (!alike || replaced ||
          (n->state == FS_NODE_NEW

@@ -12,6 +12,7 @@
 
 #include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
+#include "fs/file/pages.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
 
@@ -172,7 +173,11 @@ static void fsync_step(struct fs_call *c)
     if (is_held_up(c, fsync_step)) {
         return;
     }
-    if (w == NULL || !fs_writing_is_dirty(w)) {
+    /* The kernel may have written this handle's pages back through another. */
+    struct fs_writing *pages = fs_pages_buffer(c->handle->node);
+    if (pages != NULL && pages != w && fs_handle_may_map(c->handle)) {
+        fs_publish_or_fail(c, pages, fsync_step);
+    } else if (w == NULL || !fs_writing_is_dirty(w)) {
         fs_reply_status(c, ST_OK);
     } else {
         fs_publish_for(c, w, FS_PUBLISH_SYNC, published);

@@ -166,6 +166,8 @@ static void ask_by_path(struct fs_call *c)
         fs_attr_of(c->fs, w->node, &attr);
         fs_attr_take(&attr, w);
         fs_attr_set_size(&attr, fs_writing_size(w));
+        fs_page_cache_guard_size(
+            container_of(w->views.next, struct fs_handle, shown), false);
         fs_reply_own_attr(c, &attr);
     } else if (fs_call_was_there(c)) {
         reply(c);
@@ -182,6 +184,7 @@ void fs_getattr_reply(struct fs_call *c)
         return;
     }
     fs_attr_of_handle(c->handle, &attr);
+    fs_page_cache_guard_size(c->handle, true);
     fs_reply_own_attr(c, &attr);
 }
 
@@ -218,6 +221,7 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     if (h != NULL && !fs_handle_moves(h, use, 0)) {
         struct stat attr;
         fs_attr_of_handle(h, &attr);
+        fs_page_cache_guard_size(h, file != NULL);
         (void)fuse_reply_attr(req, &attr, 0); /* not for others to see */
         return;
     }

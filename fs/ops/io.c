@@ -10,8 +10,10 @@
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/file/pages.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/page_io.h"
 #include "lib/base/must.h"
 
 /* A process that lost a lock on the file gets nothing from it until it unlocks.
@@ -35,44 +37,35 @@ static void read_on(struct fs_call *c)
     }
     const struct bytes b =
         fs_slice(fs_handle_content(h), (uint64_t)c->offset, c->size);
-    if (c->file.lock_owner != 0) {
-        fs_handle_was_read(h, (uint64_t)c->offset, c->size, b.size);
-    } else {
-        fs_handle_pages_were_read(h, (uint64_t)c->offset, b.size);
-    }
+    fs_handle_was_read(h, (uint64_t)c->offset, c->size, b.size);
     fs_reply_bytes(c, b);
 }
 
 void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
              struct fuse_file_info *file)
 {
-    (void)id;
     struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
     if (is_refused(req, h)) {
         return;
     }
-    /* Only a program's own read says whose table it was asked through. */
-    const bool by_program = file->lock_owner != 0;
-    const enum fs_use use = by_program ? FS_USE_READ : FS_USE_PAGES;
     /* Whatever the thread has looked up, that system call is over. */
     (void)fs_is_by_path(h->fs, fs_asker_of(req).thread, h->node);
-    if (by_program && fs_handle_is_cut_at(h, (uint64_t)offset)) {
+    /* Only a program's own read says whose table it was asked through. */
+    if (file->lock_owner == 0) {
+        fs_read_pages(req, id, h, size, offset);
+        return;
+    }
+    if (fs_handle_is_cut_at(h, (uint64_t)offset)) {
         (void)fuse_reply_buf(req, NULL, 0); /* the end of the value it read */
         return;
     }
-    if (by_program) {
-        fs_handle_use(h, fs_asker_of(req).thread, false);
-    }
-    const bool moves =
-        size > 0 && offset >= 0 && fs_handle_moves(h, use, (uint64_t)offset);
+    fs_handle_use(h, fs_asker_of(req).thread, false);
+    const bool moves = size > 0 && offset >= 0 &&
+                       fs_handle_moves(h, FS_USE_READ, (uint64_t)offset);
     if (!moves && fs_handle_before(h)->size == 0) {
         const struct bytes b =
             fs_slice(fs_handle_content(h), (uint64_t)offset, size);
-        if (by_program) {
-            fs_handle_was_read(h, (uint64_t)offset, size, b.size);
-        } else {
-            fs_handle_pages_were_read(h, (uint64_t)offset, b.size);
-        }
+        fs_handle_was_read(h, (uint64_t)offset, size, b.size);
         /* or aborted: nothing more to do */
         (void)fuse_reply_buf(req, (const char *)b.data, b.size);
         return;
@@ -81,11 +74,10 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     if (c == NULL) {
         return;
     }
-    c->file = *file;
     c->offset = offset;
     c->size = size;
     if (moves) {
-        fs_handle_move(c, h, use, read_on);
+        fs_handle_move(c, h, FS_USE_READ, read_on);
     } else {
         fs_handle_fetch(c, h, read_on);
     }
@@ -165,6 +157,13 @@ static void reply_written(struct fs_call *c)
 static bool waits(struct fs_call *c, void (*next)(struct fs_call *c))
 {
     struct fs_writing *w = fs_writing_of(c->handle, c->who.thread);
+    if (fs_node_is_mapped(c->handle->node)) {
+        fs_call_hold_node(c, c->handle->node);
+        fs_call_locks(c, c->handle->node);
+        if (fs_pages_wait_for_edits(c, w, next)) {
+            return true;
+        }
+    }
     if (!fs_writing_is_publishing(w)) {
         return false;
     }
@@ -272,11 +271,12 @@ static void write_begin(fuse_req_t req, struct fs_handle *h, struct bytes data,
 void fs_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size,
               off_t offset, struct fuse_file_info *file)
 {
-    (void)id;
     struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
-    if (!is_refused(req, h)) {
-        write_begin(req, h, (struct bytes){(const uint8_t *)data, size}, offset,
-                    file->flags);
+    const struct bytes bytes = {(const uint8_t *)data, size};
+    if (file->writepage) {
+        fs_write_pages(req, id, h, bytes, offset);
+    } else if (!is_refused(req, h)) {
+        write_begin(req, h, bytes, offset, file->flags);
     }
 }
 
@@ -304,6 +304,7 @@ static void fallocate_step(struct fs_call *c)
     }
     if ((c->flags & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) {
         fs_draft_zero(&w->draft, offset, c->size);
+        fs_baseline_zero(w->node, offset, c->size);
     }
     fs_writing_edited(w);
     finish_edit(c, w, c->handle->flags, reply_allocated);

@@ -27,6 +27,9 @@ static void init(void *userdata, struct fuse_conn_info *conn)
     fs->write_max = conn->max_write;
     fs->wants = conn->want;
     conn->time_gran = 1;
+    /* Write-backs are answered when they are published, so this limits the size
+     * of one publication. The kernel's default is 12 requests. */
+    conn->max_background = 1024;
     /* A remote mount of a prefix is sent lock records once it needs them. */
     if (fs->options.original == fs->kv ||
         bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"))) {

@@ -16,10 +16,13 @@
 #include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
 #include "fs/file/orphans.h"
+#include "fs/file/page_cache.h"
+#include "fs/file/pages.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
 #include "fs/ops/local_names.h"
+#include "fs/ops/page_io.h"
 
 #define OWNERSHIP (FUSE_SET_ATTR_MODE | FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)
 #define TIMES_NOW (FUSE_SET_ATTR_ATIME_NOW | FUSE_SET_ATTR_MTIME_NOW)
@@ -32,11 +35,12 @@
 static void truncate_handle(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
-    if (fs_publish_waits(c, NULL, fs_writing_of(h, c->who.thread),
-                         truncate_handle)) {
+    struct fs_writing *w = fs_writing_of(h, c->who.thread);
+    if (fs_publish_waits(c, NULL, w, truncate_handle) ||
+        fs_pages_wait_for_edits(c, w, truncate_handle)) {
         return;
     }
-    struct fs_writing *w = fs_writing_begin(h, &c->who);
+    w = fs_writing_begin(h, &c->who);
     if (w->before.size > 0 && c->size > 0) {
         fs_handle_fetch(c, h, truncate_handle);
         return;
@@ -125,7 +129,8 @@ static void truncate_path(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     struct fs_writing *w = fs_writing_found(n, c->who.thread);
-    if (fs_publish_waits(c, n, w, truncate_path)) {
+    if (fs_publish_waits(c, n, w, truncate_path) ||
+        fs_pages_wait_for_edits(c, w, truncate_path)) {
         return;
     }
     if (w != NULL) {
@@ -369,7 +374,10 @@ static void change_gone(struct fs_call *c)
     const struct fs_record given = given_by(c, &attr);
     fs_attr_defer(c->fs, n, fs_writing_found(n, c->who.thread), given);
     const struct fs_handle *h = fs_handle_meant(c->fs, n, c->who.thread);
-    if (h != NULL) {
+    if (fs_node_is_mapped(n)) {
+        fs_attr_of(c->fs, n, &attr);
+        (void)fs_page_cache_adjust(n, c->who.thread, &attr);
+    } else if (h != NULL) {
         fs_attr_of_handle(h, &attr);
     } else {
         fs_attr_of(c->fs, n, &attr);
@@ -398,7 +406,9 @@ static void change(struct fs_call *c)
     struct fs_writing *w = fs_writing_found(n, c->who.thread);
     struct stat now;
     w = w == NULL && n->state == FS_NODE_NEW ? fs_writing_making(n) : w;
-    if (fs_publish_waits(c, n, w, change)) {
+    /* The kernel discards the dirty pages beyond the size in the reply. */
+    if (fs_publish_waits(c, n, w, change) ||
+        fs_pages_wait_for_edits(c, w, change)) {
         return;
     }
     if (fs_node_is_gone(n)) {

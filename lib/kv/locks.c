@@ -88,7 +88,8 @@ static bool take_lock(struct bytes *from)
 {
     enum { OWNER, START, END, PID, ARRIVAL, COUNT };
     uint64_t n[COUNT];
-    return (take_word(from, "flock ") || take_word(from, "fcntl ")) &&
+    return (take_word(from, "flock ") || take_word(from, "fcntl ") ||
+            take_word(from, "mmap ")) &&
            (take_word(from, "read ") || take_word(from, "write ")) &&
            take_numbers(from, COUNT, n) && n[START] <= n[END] &&
            n[END] <= INT64_MAX;

@@ -175,12 +175,12 @@ TEST(mount, no_torn_reads)
 }
 
 /* Private mappings go through the page cache: after a change they show the new
- * value, shared ones are refused. */
+ * value, and data=direct refuses shared ones. */
 TEST(mount, mappings)
 {
     live_prepare(&l);
     (void)fake_put(&l.kv, "/f", "first");
-    live_begin(&l, 1, "");
+    live_begin(&l, 1, "data=direct");
     int fd = open(live_path(&l, 0, "f"), O_RDONLY | O_CLOEXEC);
     EXPECT(fd >= 0);
     EXPECT(mmap(NULL, 4096, PROT_READ, MAP_SHARED, fd, 0) == MAP_FAILED);

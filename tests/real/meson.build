@@ -14,6 +14,8 @@ real_tests = {
   'fs/session': [120, []],
   'fs/mapping': [180, []],
   'fs/descriptors': [120, []],
+  'fs/mmap on two nodes': [900, ['--nodes']],
+  'fs/mmap_faults': [600, []],
   'fs/reading': [240, []],
   'fs/writing': [240, []],
   'fs/views': [240, []],

@@ -60,10 +60,9 @@ static const struct {
      "Refuse new hard links ('none'), or copy the file where the cluster has "
      "no hard links, as with etcd ('copy')"},
     {"data=direct|pages",
-     "Choose whether reads use the kernel's page cache. 'direct' (the default) "
-     "bypasses the cache, so a reader never sees a mix of old and new "
-     "contents. 'pages' uses the cache, which allows read-only mmap with "
-     "MAP_SHARED"},
+     "Change how mmap with MAP_SHARED works, which Linux 6.6 and later allow "
+     "by default. 'direct' refuses it. 'pages' allows it for reading on older "
+     "kernels too, but a reader can then see a mix of old and new contents"},
     {"kernel_cache=on|off",
      "Let the kernel cache file names and attributes ('on', the default), or "
      "make the kernel ask keelfs on every lookup ('off'). With 'keelfs mount', "

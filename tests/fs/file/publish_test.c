@@ -201,9 +201,9 @@ TEST(read, pages_move_a_view_only_at_an_fstat_after_the_end)
     rig_run(&r);
     rig_pass(&r, 1000);
     EXPECT_INT(size_now(), 3);
-    in.size = 4096;
-    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->size, 3);
-    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->size, 3);
+    in.size = 4096; /* the pages themselves always have the newest value */
+    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->size, 5);
+    EXPECT_INT(rig_call(&r, FUSE_READ, node, &in, sizeof in, NULL, 0)->size, 5);
     EXPECT_INT(size_now(), 5);
     end();
 }

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """One file beside a model of it, after the idea of Apple's fsx: random reads,
 writes, truncations, holes and zeros at random places, syncs, sizes, closes and
-opens on any of three nodes' mounts, while leaders are killed.
+opens on any of three nodes' mounts, while leaders are killed. A second run adds
+mapped reads and writes. It kills no leader, since a page fault cannot be retried.
 
 What a failed close or fsync has done is not known (docs/reference/GUARANTEES.md): the file
 must then hold the old or the new, and the test goes on with another file.
@@ -11,6 +12,7 @@ must then hold the old or the new, and the test goes on with another file.
 --seconds N: not longer (default 120)."""
 
 import errno
+import mmap
 import os
 import random
 import time
@@ -18,6 +20,7 @@ import time
 import harness  # noqa: F401
 import calls
 import cluster
+import mapper
 import rig
 import tap
 from tap import expect, test
@@ -198,6 +201,26 @@ class Fsx:
             self.view.extend(bytes(at - len(self.view)))
         self.view[at:at + size] = data
 
+    def mapped_range(self, name, most):
+        at = self.chance.randrange(len(self.view))
+        end = min(len(self.view), at + 1 + self.place(most))
+        self.note(name, at, end - at)
+        return slice(at, end)
+
+    def do_map_read(self):
+        if self.view:
+            span = self.mapped_range("mapread", READ_MAX)
+            with mmap.mmap(self.fd, len(self.view), access=mmap.ACCESS_READ) as pages:
+                self.same(pages[span], self.view[span], "mapped read at %d" % span.start)
+
+    def do_map_write(self):
+        if self.view:
+            span = self.mapped_range("mapwrite", WRITE_MAX)
+            with mmap.mmap(self.fd, len(self.view)) as pages:
+                pages[span] = self.view[span] = self.chance.randbytes(span.stop - span.start)
+                pages.flush()
+            self.committed = bytes(self.view)
+
     def do_truncate(self):
         size = self.place(SIZE_MAX)
         self.note("truncate", size)
@@ -230,11 +253,11 @@ class Fsx:
         mine = self.fd is not None and m is self.member
         self.same(got, bytes(self.view) if mine else self.committed, "read on %s" % m.name)
 
-    def run(self, ops, kills, seconds):
+    def run(self, ops, kills, seconds, more_steps=()):
         end = tap.clock() + seconds
         done = 0
         weights = ((self.do_write, 35), (self.do_read, 35), (self.do_truncate, 10), (self.do_allocate, 9),
-                   (self.do_stat, 6), (self.do_look, 1))
+                   (self.do_stat, 6), (self.do_look, 1), *more_steps)
         steps = [step for step, weight in weights for _ in range(weight)]
         self.new_file(b"")
         while (done < ops or self.kills < kills) and tap.clock() < end:
@@ -281,6 +304,20 @@ def one_file_is_its_model_while_leaders_die(base):
             ", ".join("%s %d" % item for item in sorted(fsx.counts.items()))))
         expect(fsx.kills > 0 or OPTIONS.kills == 0, "no leader died in %.0f s" % took)
         expect(not c.died(), c.died())
+        c.stop()
+
+
+@test(limit=400)
+def one_file_is_its_model_with_mappings(base):
+    mapper.need_shared_mappings()
+    tap.note("seed %d" % tap.SEED)
+    with cluster.Cluster(base, options=dict.fromkeys(MOUNTS, "publish_idle=0s,timeout=60s")) as c:
+        c.leader()
+        fsx = Fsx(c, random.Random(tap.SEED))
+        fsx.kill_at = float("inf")
+        fsx.run(OPTIONS.ops, 0, OPTIONS.seconds * tap.SLOW, ((fsx.do_map_read, 25), (fsx.do_map_write, 15)))
+        tap.note(", ".join("%s %d" % item for item in sorted(fsx.counts.items())))
+        expect(not fsx.doubts, "a publication has failed")
         c.stop()
 
 

@@ -6,7 +6,6 @@ import mmap
 import os
 import resource
 import signal
-import sqlite3
 import subprocess
 import tempfile
 
@@ -254,24 +253,6 @@ def discarded_writes_leave_other_processes_mappings(_tree):
                 os.kill(os.getpid(), signal.SIGKILL)
             os.wait()
             tap.wait_until(lambda: mapped[:] == b"committed", 10, "the committed value")
-
-
-@test(limit=60)
-def writable_shared_mappings_are_refused_with_data_pages(_tree):
-    with own_node(mount_options="data=pages") as node:
-        a, b = node.mounts
-        calls.put(a + "/f", b"a" * 9000)
-        with opened(a + "/f") as reader, opened(a + "/f", os.O_RDWR) as writer:
-            expect_equal(calls.errno_of(mmap.mmap, reader, 0), "EACCES")
-            expect_equal(calls.errno_of(mmap.mmap, writer, 0), "ENODEV")
-        for mount in (a, b):
-            with contextlib.closing(sqlite3.connect(mount + "/db", isolation_level=None)) as db:
-                try:
-                    db.execute("pragma journal_mode=wal")
-                    db.execute("create table if not exists t (x)")
-                except sqlite3.OperationalError:
-                    continue
-            raise tap.Failure("sqlite writes in WAL mode")
 
 
 if __name__ == "__main__":

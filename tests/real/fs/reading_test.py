@@ -149,20 +149,6 @@ def private_mappings_read_the_value(tree):
             expect_equal(mapped[:], value)
 
 
-@test()
-def shared_mappings_are_refused(tree):
-    """They cannot be kept coherent, so the answer is ENODEV, read-only too."""
-    a, _ = tree.fresh("shared")
-    calls.put(a + "/f", b"x" * 5000)
-    for flags, protection in ((os.O_RDONLY, mmap.PROT_READ),
-                              (os.O_RDWR, mmap.PROT_READ | mmap.PROT_WRITE)):
-        fd = os.open(a + "/f", flags)
-        try:
-            expect_equal(calls.errno_of(mmap.mmap, fd, 5000, mmap.MAP_SHARED, protection), "ENODEV")
-        finally:
-            os.close(fd)
-
-
 @test(limit=60, plain=True)
 def sendfile_outside_of_a_change_gives_the_value(tree):
     """sendfile goes through the page cache, which handles share: the promise

@@ -1,0 +1,236 @@
+/* Makes the kernel drop a file's cached pages.
+ *
+ * FUSE has a notification for that, but it waits for locked pages while it
+ * holds the FUSE device, so a killed process could never exit (fs-F12). Instead
+ * a worker opens the file. That makes the kernel write dirty pages back, and
+ * remove all pages from the cache and from every mapping.
+ *
+ * The worker opens a name in .keelfs that only it can see. That also reaches a
+ * removed file, and raises no event in the file's directory. A second look-up
+ * then removes the name. A removed file keeps it until the file is closed,
+ * because the kernel raises DELETE_SELF when such a file loses any name. */
+
+#include <errno.h>
+
+#include "fs/file/inode_private.h"
+#include "fs/file/pages.h"
+#include "fs/mount.h"
+#include "fs/notify/replay.h"
+
+#define PAUSED_RETRY_NS 10000000LL
+
+static bool is_outdated(const struct fs_pages *p)
+{
+    return p->revision != p->node->mod_revision;
+}
+
+/* Returns the index of the worker for this inode, or of an idle worker if `id`
+ * is 0. Returns FS_PAGE_WORKERS if there is none. */
+static size_t worker_for(const struct fs *fs, uint64_t id)
+{
+    size_t i = 0;
+    while (i < FS_PAGE_WORKERS && fs->page_drops[i].id != id) {
+        i++;
+    }
+    return i;
+}
+
+/* Whether the cached pages already have all that the buffer will commit. A new
+ * file's pages do not count, because they were read without a mapping lock. */
+static bool pages_have(const struct fs_pages *p, const struct fs_writing *w)
+{
+    return w->sources == FS_FROM_PAGES && w->base_revision == p->revision &&
+           p->revision > 0 && p->use == FS_PAGES_WRITTEN;
+}
+
+static void on_drop_timer(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_pages *p = container_of(timer, struct fs_pages, drop_timer);
+    const struct fs_writing *w = fs_pages_buffer(p->node);
+    const size_t worker = worker_for(fs, 0);
+    if (!is_outdated(p) || worker == FS_PAGE_WORKERS ||
+        worker_for(fs, p->id) != FS_PAGE_WORKERS ||
+        (fs_writing_is_publishing(w) && pages_have(p, w))) {
+        return; /* the end of that drop or publication checks again */
+    }
+    if (fs->phase != FS_PHASE_SERVING) {
+        fs_timer_set(fs, timer, fs->now_ns + PAUSED_RETRY_NS);
+        return;
+    }
+    p->revision = p->node->mod_revision;
+    p->yield = p->yield == FS_YIELD_WANTED ? FS_YIELD_DROPPING : p->yield;
+    fs->page_drops[worker] =
+        (struct fs_page_drop){.id = p->id, .number = ++fs->uses};
+    fs_helpers_drop_pages(fs, worker);
+}
+
+static void schedule(struct fs_pages *p)
+{
+    if (is_outdated(p) && p->fs->helpers != NULL && !p->fs->stopping) {
+        p->drop_timer.fire = on_drop_timer;
+        fs_timer_set(p->fs, &p->drop_timer, p->fs->now_ns);
+    }
+}
+
+void fs_pages_check(struct fs_node *n)
+{
+    list_each (at, &n->file->pages) {
+        schedule(container_of(at, struct fs_pages, node_link));
+    }
+}
+
+void fs_pages_discard(struct fs_pages *p)
+{
+    p->revision = -1;
+    schedule(p);
+}
+
+/* If no worker is idle, the name stays until the kernel needs the memory. */
+void fs_pages_unname(const struct fs_pages *p)
+{
+    struct fs *fs = p->fs;
+    const size_t worker = worker_for(fs, 0);
+    if (p->last_drop != 0 && fs_node_is_gone(p->node) &&
+        worker < FS_PAGE_WORKERS && fs->helpers != NULL &&
+        fs->phase == FS_PHASE_SERVING &&
+        worker_for(fs, p->id) == FS_PAGE_WORKERS) {
+        fs->page_drops[worker] = (struct fs_page_drop){.id = p->id};
+        fs_helpers_drop_pages(fs, worker);
+    }
+}
+
+void fs_pages_settle(const struct fs_writing *w, int64_t revision)
+{
+    list_each (at, &w->node->file->pages) {
+        struct fs_pages *p = container_of(at, struct fs_pages, node_link);
+        if (revision != 0 && pages_have(p, w)) {
+            p->revision = revision;
+        } else if (revision == 0 && w->sources != 0) {
+            p->revision = -1; /* the pages may show the discarded edits */
+        }
+        schedule(p);
+    }
+}
+
+bool fs_pages_delay_grant(const struct fs *fs, uint64_t granted)
+{
+    list_each (at, &fs->pages) {
+        const struct fs_pages *p = container_of(at, struct fs_pages, link);
+        if (fs->helpers == NULL || p->last_drop > granted ||
+            (!is_outdated(p) && worker_for(fs, p->id) == FS_PAGE_WORKERS)) {
+            continue;
+        }
+        list_each (h, &p->node->handles) {
+            if (fs_handle_is_renewing(
+                    container_of(h, struct fs_handle, node_link))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* The kernel ignores the attributes in a reply that follows an invalidation. */
+void fs_pages_hide_replay(const struct fs_node *n)
+{
+    list_each (at, &n->file->pages) {
+        const struct fs_pages *p = container_of(at, struct fs_pages, node_link);
+        if (p->use == FS_PAGES_WRITTEN &&
+            worker_for(p->fs, p->id) == FS_PAGE_WORKERS) {
+            fs_node_invalidate(p->fs, n);
+        }
+    }
+}
+
+bool fs_pages_are_dropping(const struct fs *fs)
+{
+    for (size_t i = 0; i < FS_PAGE_WORKERS; i++) {
+        if (fs->page_drops[i].id != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void fs_pages_dropped(struct fs *fs, size_t worker)
+{
+    const struct fs_page_drop drop = fs->page_drops[worker];
+    struct fs_pages *p = fs_pages_find(fs, drop.id);
+    fs->page_drops[worker].id = 0;
+    list_each (at, &fs->pages) {
+        schedule(container_of(at, struct fs_pages, link));
+    }
+    if (p != NULL) {
+        p->last_drop = drop.number;
+        /* The worker fails after a lazy unmount. The next look-up of the file
+         * then drops the pages. */
+        p->node->file->stale_pages |= !drop.has_opened;
+    }
+    if (p != NULL && p->yield == FS_YIELD_DROPPING) {
+        p->yield = drop.has_opened ? FS_YIELD_DROPPED : FS_YIELD_FAILED;
+        fs->hooks->review_mapping(p);
+    }
+    fs_call_wake(&fs->replay->execs); /* lock grants wait there */
+}
+
+/* --- the workers' requests; a reply fails only if it was aborted --- */
+
+static struct fs_page_drop *drop_of(fuse_req_t req)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    return &fs->page_drops[fs_helpers_page_worker(fs, fs_asker_of(req).thread)];
+}
+
+static struct fuse_entry_param entry_of(struct fs *fs, struct fs_node *n)
+{
+    struct fuse_entry_param entry;
+    fs_entry_of(fs, n, FS_WORKER_THREAD, &entry);
+    entry.entry_timeout = entry.attr_timeout = 0;
+    return entry;
+}
+
+static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    const struct fs_page_drop *drop = drop_of(req);
+    const struct fs_pages *p = fs_pages_find(fs, drop->id);
+    (void)parent;
+    (void)name;
+    if (p == NULL || (drop->has_opened && !fs_node_is_gone(p->node))) {
+        (void)fuse_reply_err(req, ENOENT);
+        return;
+    }
+    struct fs_node *inode = fs_node_numbered(fs, p->id);
+    struct fuse_entry_param entry = entry_of(fs, p->node);
+    entry.ino = p->id;
+    fs_node_add_lookup(fs, inode);
+    if (fuse_reply_entry(req, &entry) != 0) {
+        inode->lookups--;
+    }
+}
+
+static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    struct fs_node *n = fs_node_of(fs, id);
+    (void)file;
+    if (n == NULL) {
+        (void)fuse_reply_err(req, ESTALE);
+        return;
+    }
+    const struct fuse_entry_param entry = entry_of(fs, n);
+    (void)fuse_reply_attr(req, &entry.attr, 0);
+}
+
+static void open_file(fuse_req_t req, fuse_ino_t id,
+                      struct fuse_file_info *file)
+{
+    struct fs_page_drop *drop = drop_of(req);
+    file->fh = 0; /* as for a replay, which has no handle either */
+    file->direct_io = 1;
+    file->noflush = 1;
+    drop->has_opened = fuse_reply_open(req, file) == 0 && id == drop->id;
+}
+
+const struct fuse_lowlevel_ops fs_page_drop_operations = {
+    .lookup = lookup, .getattr = getattr, .open = open_file};

@@ -1,0 +1,138 @@
+/* What the kernel's page cache holds of a file.
+ *
+ * Mappings and sendfile use the page cache, which all handles of a file share.
+ * The mount never sees mmap(2) or a store to memory. It sees only the READ that
+ * fills a page, and the WRITE with which the kernel later writes a dirty page
+ * back (fs/ops/page_io.c). A file has a struct fs_pages from its first page
+ * read until its last handle is freed. */
+#ifndef FS_FILE_PAGES_H
+#define FS_FILE_PAGES_H
+
+#include "fs/file/handle.h"
+
+#define FS_BLOCK_SIZE 4096 /* every page size is a multiple of it */
+
+/* The use only moves forward, until the file's last O_RDWR handle is freed. */
+enum fs_pages_use {
+    FS_PAGES_READ_ONLY,
+    FS_PAGES_WRITABLE, /* pages were read through an O_RDWR handle */
+    FS_PAGES_WRITTEN   /* the kernel has written a dirty page back */
+};
+
+/* The steps by which a mount gives up its mapping lock (fs/lock/mapping.c). */
+enum fs_pages_yield {
+    FS_YIELD_NONE,
+    FS_YIELD_WANTED,   /* a drop of the pages is about to start */
+    FS_YIELD_DROPPING, /* page reads wait in fs_pages.readers */
+    FS_YIELD_FAILED,   /* the worker could not open the file */
+    FS_YIELD_DROPPED   /* the kernel has no page, so the lock can be released */
+};
+
+struct fs_pages {
+    struct fs *fs;
+    struct fs_node *node;
+    /* The kernel's inode. It is not node->id if a new file has joined another
+     * (fs-F22); the file then has two page caches. */
+    uint64_t id;
+    struct list link;      /* in fs->pages */
+    struct list node_link; /* in fs_file_part.pages */
+    enum fs_pages_use use;
+
+    /* The committed value that page reads last used. */
+    struct payload *value;
+    int64_t value_revision;
+
+    /* No cached page is older than this revision, once a running drop has
+     * finished. It is -1 if the pages must be dropped in any case. */
+    int64_t revision;
+    struct fs_timer drop_timer;
+    uint64_t last_drop; /* the number of the last drop that has finished */
+
+    /* For each block, the bytes that the kernel last read or wrote back, or
+     * NULL if they are unknown. A write-back changes only the bytes that differ
+     * from this baseline. */
+    uint8_t **baseline;
+    size_t baseline_count;
+
+    /* fs/lock/mapping.c */
+    enum fs_pages_yield yield;
+    int64_t keeps_until_ns; /* the lock is not given up before this time */
+    struct list readers;
+    struct fs_timer yield_timer;
+
+    /* fs/ops/page_io.c */
+    struct {
+        unsigned length;
+        uint64_t offset;
+        int64_t at_ns;
+    } run; /* the latest write-backs of single pages, in ascending order */
+};
+
+/* Returns the state of the kernel's inode `id`, or NULL. */
+struct fs_pages *fs_pages_find(struct fs *fs, uint64_t id);
+/* The same, but creates the state if there is none. `n` must have a handle. */
+struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id);
+/* Called when one of the file's handles has been freed. */
+void fs_pages_closed(struct fs_node *n);
+/* Called when the handles of the new file `made` have moved to `to`. */
+void fs_pages_join(struct fs_node *made, struct fs_node *to);
+
+/* Whether the handle can have a writable shared mapping. */
+bool fs_handle_may_map(const struct fs_handle *h);
+/* Whether any handle of the file can. */
+bool fs_node_may_map(const struct fs_node *n);
+/* Whether pages of the file were read or written through such a handle. */
+bool fs_node_is_mapped(const struct fs_node *n);
+/* Whether the handle may have a mapping through which the file was written. */
+bool fs_handle_writes_pages(const struct fs_handle *h);
+/* Whether a binary program is running from the file. */
+bool fs_node_is_running(const struct fs_node *n);
+
+/* Returns the list of the file's write buffers. */
+struct list *fs_buffers_of(const struct fs_node *n);
+/* Whether every page read must show the buffer's edits, because the processes
+ * that map its file share their writes as on a local disk. */
+bool fs_pages_share(const struct fs_writing *w);
+/* Returns the file's buffer that holds written-back pages, or NULL. */
+struct fs_writing *fs_pages_buffer(const struct fs_node *n);
+
+/* Records that the kernel gets `data` for a read of `size` bytes. */
+void fs_baseline_set(struct fs_pages *p, uint64_t offset, size_t size,
+                     struct bytes data);
+/* Returns the baseline of the block that begins at `offset`, or NULL. */
+uint8_t *fs_baseline_at(const struct fs_pages *p, uint64_t offset);
+/* Records that fallocate(2) makes the kernel zero this range of its pages. */
+void fs_baseline_zero(const struct fs_node *n, uint64_t offset, uint64_t size);
+/* Forgets the baseline, so that no cached page can be written back. */
+void fs_baseline_clear(struct fs_pages *p);
+
+/* Saves or restores the state of all files, after their handles. If the saved
+ * state has none, it schedules a drop of all pages that handles have read. */
+void fs_pages_carry(struct fs_carry *c);
+
+/* --- dropping outdated pages (fs/file/page_drop.c) --- */
+
+/* Schedules a drop if the file's pages are outdated. */
+void fs_pages_check(struct fs_node *n);
+/* Schedules a drop in any case. */
+void fs_pages_discard(struct fs_pages *p);
+/* Called when the buffer was committed as this revision, or with 0 when it is
+ * freed. */
+void fs_pages_settle(const struct fs_writing *w, int64_t revision);
+/* Whether the kernel may still have outdated pages of a file that a new lock
+ * holder has open. `granted` is fs->uses at the grant. */
+bool fs_pages_delay_grant(const struct fs *fs, uint64_t granted);
+/* Called when the state is freed. Removes the worker's name of a removed file.
+ */
+void fs_pages_unname(const struct fs_pages *p);
+/* Called before a reply with the file's attributes to a worker. Keeps a replay
+ * from dropping written pages: their write-back would cause the next replay. */
+void fs_pages_hide_replay(const struct fs_node *n);
+/* Whether any worker is dropping pages. */
+bool fs_pages_are_dropping(const struct fs *fs);
+/* Called when the worker with this index has finished. */
+void fs_pages_dropped(struct fs *fs, size_t worker);
+/* The handlers for the workers' requests. */
+extern const struct fuse_lowlevel_ops fs_page_drop_operations;
+
+#endif

@@ -1,0 +1,19 @@
+/* The READ and WRITE requests of the kernel's page cache (fs/file/pages.h). */
+#ifndef FS_OPS_PAGE_IO_H
+#define FS_OPS_PAGE_IO_H
+
+#include "fs/file/handle.h"
+
+void fs_read_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
+                   size_t size, off_t offset);
+void fs_write_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
+                    struct bytes data, off_t offset);
+
+/* Publishes buffers of a mapped file until `own`, or the committed value if
+ * that is NULL, has all that the file's pages show. Each edit waits for that,
+ * so that the edits of different processes are committed in their order.
+ * Returns true if the call waits for that, and continues with `next`. */
+bool fs_pages_wait_for_edits(struct fs_call *c, const struct fs_writing *own,
+                             fs_step *next);
+
+#endif

@@ -1,0 +1,176 @@
+#!/usr/bin/env python3
+"""Writable shared mappings while their mount reloads, restarts, crashes or loses its lease."""
+
+import contextlib
+import os
+import subprocess
+from signal import SIGKILL, SIGTERM
+
+import harness  # noqa: F401
+import cluster
+import remote
+import rig
+import tap
+from calls import put, read
+from mapper import PAGE, Program, need_shared_mappings, wait_until_unmapped
+from ports import free_ports
+from service import Service
+from tap import expect, expect_equal, test
+
+
+@contextlib.contextmanager
+def served(node):
+    with Service(node) as service:
+        node.start()
+        node.service = service
+        yield node
+
+
+def member(base, options=rig.PATIENT, mounts=("a",)):
+    peer, client = ("127.0.0.1:%d" % port for port in free_ports(2))
+    node = rig.Node(base=base, mounts=mounts, mount_options=options,
+                    arguments=["--listen-peer-urls", "http://" + peer, "--listen-client-urls", "http://" + client])
+    node.endpoint = client
+    return served(node)
+
+
+def ctl(node, *words):
+    return subprocess.check_output([rig.keelfs(), *words, "--endpoints", node.endpoint], text=True)
+
+
+def new_file(root):
+    need_shared_mappings()
+    put(root + "/f", b"." * PAGE)
+    return root + "/f"
+
+
+def end_leases(node):
+    """Has the effect of a partition that outlasts the leases, without the wait."""
+    for lease in ctl(node, "lease", "list").splitlines()[1:]:
+        with contextlib.suppress(subprocess.CalledProcessError):  # it may have ended by itself
+            ctl(node, "lease", "revoke", lease)
+
+
+def until_pages_are_lost(scenario):
+    """The kernel may write a page back at any time. The scenario returns False if that came before its fault."""
+    def repeated(*arguments):
+        expect(any(scenario(*arguments) for _ in range(8)), "msync never failed")
+    return repeated
+
+
+def keep_dirty_pages(node, *interruptions):
+    root = node.mounts[0]
+    with Program(new_file(root)) as p:
+        p("m = shared()")
+        for at, interrupt in enumerate(interruptions):
+            p("m[%d] = ord('x')" % at)
+            interrupt()
+            p("m.flush()")
+            expect_equal(read(root + "/f")[:at + 2], b"x" * (at + 1) + b".")
+            expect(b"has mmap write" in read(root + "/.keelfs/locks"), "the mapping lock has ended")
+    wait_until_unmapped(root)
+
+
+@test(limit=120)
+def dirty_pages_survive_a_reload_and_a_restart(base):
+    with member(base) as node:
+        keep_dirty_pages(node, node.service.reload, lambda: node.service.restart(SIGTERM))
+
+
+@test(limit=120)
+def dirty_pages_survive_a_restart_of_a_remote_mount(base):
+    with member(base) as server, served(remote.Remote(base + "/remote", server.endpoint, "m", rig.PATIENT)) as node:
+        keep_dirty_pages(node, lambda: node.service.restart(SIGTERM))
+
+
+@until_pages_are_lost
+def crash(node):
+    path = new_file(node.mounts[0])
+    with Program(path) as p, Program(path) as reader, Program(path) as later:
+        reader("m = shared(os.O_RDONLY)")
+        p("m = shared(); m[:1] = b'a'; m.flush(); m[1:2] = b'b'")
+        node.service.restart(SIGKILL)
+        error, kept = p.attempt("m.flush()"), read(path)[:2]
+        expect(error in ("EIO", "ECONNABORTED") and kept in (b"a.", b"ab"), "msync gave %s, and the file has %r" % (error, kept))
+        tap.wait_until(lambda: reader("m[:2]") == kept, 20, "the return to the committed value")
+        end_leases(node)
+        wait_until_unmapped(node.mounts[0])
+        later("m = shared(); m[2:3] = b'c'; m.flush()")
+    expect_equal(read(path)[:4], kept + b"c.")
+    return kept == b"a."
+
+
+@test(limit=120)
+def a_crash_reports_the_loss_of_dirty_pages(base):
+    with member(base) as node:
+        crash(node)
+
+
+@test(limit=60)
+def an_api_put_shows_in_a_mapping_and_is_kept(base):
+    with member(base) as node, Program(new_file(node.mounts[0])) as p:
+        p("m = shared(); m[:1] = b'a'; m.flush(); m[1:2] = b'b'")
+        ctl(node, "put", "/f", "0123")
+        p("m.flush()")
+        # The kernel may have written the page back before the put.
+        expect(read(node.mounts[0] + "/f") in (b"0b23", b"0123"), "the put is lost")
+        tap.wait_until(lambda: p("m[:1], m[2:5]") == (b"0", b"23\0"), 10, "the update of the mapping")
+
+
+@until_pages_are_lost
+def lose_the_lock(a, b, cut, heal):
+    with Program(new_file(a)) as p, Program(b + "/f") as q:
+        p("m = shared(); m[:1] = b'a'; m.flush(); m[1:3] = b'aa'")
+        cut()
+        q("m = shared(); fcntl.flock(fd, fcntl.LOCK_EX); m[1:2] = b'b'; m.flush()")
+        was_dirty = q("m[2:3]") == b"."
+        heal()
+        if not was_dirty:
+            return False
+        expect_equal(p.attempt("m.flush()"), "EIO", "msync without the lock")
+        tap.wait_until(lambda: p.attempt("m[0]") == "SIGBUS", 20, "the end of the mapping")
+    expect_equal(read(b + "/f")[:4], b"ab..")
+    return True
+
+
+@test(limit=60)
+def a_mount_that_lost_its_lease_cannot_write_back(base):
+    with member(base, mounts=("a", "b")) as node:
+        lose_the_lock(*node.mounts, lambda: end_leases(node), lambda: None)
+
+
+@test(limit=120, soak="it waits for a lease to expire")
+def a_stopped_machine_loses_its_mapping(base):
+    with cluster.Cluster(base, options=cluster.PATIENT) as c:
+        a, b = c.followers()
+        lose_the_lock(a.root, b.root, a.freeze, a.thaw)
+
+
+@test(limit=120, soak="it waits for a lease to expire")
+def sqlite_recovers_the_rows_of_a_dead_machine(base):
+    need_shared_mappings()
+    with cluster.Cluster(base, options=cluster.PATIENT) as c:
+        a, b = c.followers()
+        with Program(a.root + "/db") as p, Program(b.root + "/db") as q:
+            p("sql('pragma journal_mode=wal'), sql('create table t (x)'), sql('insert into t values (1)')")
+            a.kill()
+            tap.wait_until(lambda: q.attempt("sql('insert into t values (2)')") == [], 40, "the takeover")
+            expect_equal(q("sql('select x from t')"), [(1,), (2,)])
+
+
+@test(limit=60)
+def a_write_back_has_the_rights_of_its_user(base):
+    rig.need_root("another user")
+    os.chmod(base, 0o755)
+    with member(base, "timeout=60s,allow_other") as node, Program(new_file(node.mounts[0])) as p:
+        root = node.mounts[0]
+        p("os.chdir(os.path.dirname(path)); path = 'f'; os.setgid(1234); os.setuid(1234)")
+        expect_equal((p.attempt("shared()"), p("shared(os.O_RDONLY)[:1]")), ("EACCES", b"."))
+        expect_equal(read(root + "/.keelfs/locks"), b"", "a reader's locks")
+        os.chmod(root + "/f", 0o4777)
+        p("m = shared(); m[:1] = b'a'; m.flush()")
+        expect_equal(os.stat(root + "/f").st_mode & 0o7777, 0o777, "the mode")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
