@@ -27,22 +27,36 @@ void fs_tmpfile_translate(struct fuse_buf *request)
     }
 }
 
+static void create(struct fs_call *c)
+{
+    const struct bytes key = buf_bytes(&c->target.key);
+    if (fs_names_refused(c) || !fs_local_may_change(c, key)) {
+        return;
+    }
+    struct fs_node *n = fs_node_create_unnamed(c->fs, key);
+    fs_attr_begin(c->fs, c->target.parent, &c->who, c->op.create.mode,
+                  &n->record);
+    struct fs_handle *h = fs_handle_new(c, n);
+    h->pinned_revision = n->mod_revision;
+    fs_reply_create(c, h);
+}
+
 void fs_tmpfile_open(fuse_req_t req, fuse_ino_t parent, mode_t mode,
                      const struct fuse_file_info *file)
 {
     /* The store's roles apply as they would to a temporary name. */
-    struct fs_call *c = fs_names_begin(req, parent, "#unnamed");
-    if (c == NULL || !fs_local_may_change(c, buf_bytes(&c->target.key))) {
+    struct fs_call *c = fs_names_resolve(req, parent, "#unnamed");
+    if (c == NULL) {
         return;
     }
-    struct fs_node *n =
-        fs_node_create_unnamed(c->fs, buf_bytes(&c->target.key));
-    fs_attr_begin(c->fs, c->target.parent, &c->who, mode, &n->record);
+    c->op.create.mode = mode;
     c->file = *file;
     c->flags = file->flags;
-    struct fs_handle *h = fs_handle_new(c, n);
-    h->pinned_revision = n->mod_revision;
-    fs_reply_create(c, h);
+    /* No LOOKUP precedes this request, so a read must bring the directory's
+     * permissions up to date. */
+    *fs_call_range(c) = fs_op_key(fs_target_key(&c->target)).range;
+    c->range.spec.serializable = c->fs->options.consistency == FS_SERIALIZABLE;
+    fs_call_ask_or_fail(c, create);
 }
 
 /* The state of a LINK whose inode is FS_NODE_LINKING. */
