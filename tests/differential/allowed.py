@@ -10,8 +10,6 @@ TABLE = {
     "fstat": ("`fstat`", "`fstat` may briefly miss another mount's change of attributes."),
     "stat": ("`stat`", "Reading does not update atime. A directory has one link, and its size is meaningless. "
              "Setting an extended attribute to its present value updates ctime."),
-    "refused": ("missing features",
-                "Hard links, O_TMPFILE, opening devices and shared mappings are [refused](../reference/LIMITS.md)."),
     "errors": ("error codes", "A call with two errors may report either. "
                "Opening another user's fifo or socket as a directory may fail with EACCES."),
     "size": ("file size", "If processes see different sizes of a file, an O_APPEND write may leave a wrong file offset, "
@@ -19,13 +17,15 @@ TABLE = {
     "dot-dot": ("`DIR/.`, `DIR/..`", "These work without execute permission on DIR. "
                 "After a remote move, `..` and `rename` briefly go by the old parent. "
                 "After a remote change, `getcwd` may briefly fail."),
-    "per-mount": ("one mount only", "Fifos, sockets and locks on directories work within one mount. "
-                  "A process's `fcntl` locks on two mounts conflict with each other."),
-    "keys": ("API puts", "A put ignores file types and a setgid directory's group. "
+    "per-mount": ("one mount only", "Fifos, sockets and locks on directories work within one mount. Devices cannot be opened. "
+                  "Mapped writes work on one mount at a time. "
+                  "A process's `fcntl` locks on two mounts conflict."),
+    "keys": ("API puts", "A put ignores file types, hard links and a setgid directory's group. "
              "A directory without a [marker key](#names) disappears with its last key. "
              "If it returns at once, other mounts may not report that."),
     "merged": ("inotify", "Events may be merged or repeated. CLOSE_WRITE always follows a close. "
-               "Only changes raise events on other mounts."),
+               "Only changes raise events on other mounts. "
+               "An open file's events may name another hard link."),
     "overtaken": ("order of events", "Events of local calls may precede or replace events of earlier remote changes. "
                   "If a file is opened before those events and then moved, "
                   "its events may keep the old name."),

@@ -21,6 +21,7 @@ EPISODE_LIMIT = 300  # seconds
 OPENS = {"open", "save", "touch", "cat"}
 SYNCS = {"fsync", "fdatasync"}
 LOCKS = {"flock", "ofd_lock", "ofd_test", "posix_lock"}
+PAGES = {"mmap", "mwrite", "sendfile"}  # these use the page cache
 FOR_DIRECTORIES = {"close", "stat", "readdir", "chmod", "chown", "utimens", "setxattr", "getxattr", "listxattr", "removexattr",
                    "fsync"}
 BY_PATH_ONLY = {"lstat", "chown", "utimens", "rename", "unlink", "rmdir", "readlink", "mkdir", "symlink", "mknod"}  # never follow
@@ -71,6 +72,11 @@ class Judge:
         for pair in self.instances.values():
             for instance in pair:
                 instance.close()
+
+
+def follows(c):
+    """Whether the call follows a symbolic link at the end of its first target."""
+    return "FOLLOW" in c.arguments if c.operation == "link" else c.operation not in BY_PATH_ONLY
 
 
 def outcome(result):
@@ -141,7 +147,7 @@ class Episode:
             if slot_of(target) and (not d or d.mount != c.mount):
                 return False
         held = [self.descriptors[t] for t in targets if t in self.descriptors]
-        inodes = [self.model.find(t, c.operation not in BY_PATH_ONLY) for t in targets]
+        inodes = [self.model.find(t, follows(c)) for t in targets]
         if not self.is_comparable(c, held, inodes[0]):
             return False
         if c.operation == "mknod" and c.arguments[1] == "FIFO":
@@ -189,6 +195,9 @@ class Episode:
         if other and self.judge.subject.plain_keys and any(
                 i.is_directory or os.path.basename(i.path) in TEMPORARY_NAMES for i in (inode, other)):
             return False  # the manual's section on keys=plain excludes it
+        if c.operation == "link" and self.judge.subject.plain_keys and inode and inode.path and any(
+                os.path.basename(path) in TEMPORARY_NAMES for path in (*inode.names, c.arguments[1])):
+            return False  # that section excludes this too
         if c.operation == "chown" and c.user and c.arguments[1:] == ("-1", "-1"):  # allowed: stat
             return False
         if any(d.detached for d in held):  # allowed: revision
@@ -196,15 +205,15 @@ class Episode:
         if c.operation == "copy_file_range" and self.overlaps_beyond_end(c, held):  # allowed: size
             return False
         punches = c.operation == "fallocate" and "PUNCH_HOLE" in c.arguments[3]
-        if (punches or c.operation in ("stat", "lseek", "mmap")) and held and any(
+        if (punches or c.operation in ("stat", "lseek", "mmap", "mwrite")) and held and any(
                 d.stale and not d.readable and d.mount == c.mount for d in self.model.opened(inode)):  # allowed: revision
             return False
         if c.user and any(self.climbs_out(c, c.arguments[i]) for i in OPERATIONS[c.operation].targets):  # allowed: dot-dot
             return False
-        if c.operation == "mmap" and c.arguments[1] == "MAP_SHARED" and held and (
-                held[0].writable or "data=pages" not in getattr(self.judge.subject, "options", "data=pages")):  # allowed: refused
+        if held and inode.mapper not in (None, c.mount) and (
+                c.operation in LOCKS or c.operation in PAGES and held[0].writable):  # allowed: per-mount
             return False
-        if c.operation in OPENS and inode and inode.type not in (stat.S_IFREG, stat.S_IFDIR):  # allowed: refused, per-mount
+        if c.operation in OPENS and inode and inode.type not in (stat.S_IFREG, stat.S_IFDIR):  # allowed: per-mount
             return False
         return True
 
@@ -243,7 +252,7 @@ class Episode:
         def is_needed(d):  # allowed: publish
             if d.mount == c.mount:
                 return d.new and (names_matter or directory_times)
-            if d.new and (about_directory or not held):
+            if d.new and (about_directory or not held or c.operation == "link"):
                 return True
             return d.inode in inodes and effect != "names" and c.operation != "close"
         self.publish([d for d in self.descriptors.values() if d.dirty and is_needed(d)])
@@ -270,8 +279,7 @@ class Episode:
     def perform(self, c):
         operation = OPERATIONS[c.operation]
         target = c.arguments[operation.targets[0]]
-        follow = c.operation not in BY_PATH_ONLY
-        d, inode = self.descriptors.get(target), self.model.find(target, follow)
+        d, inode = self.descriptors.get(target), self.model.find(target, follows(c))
         how = flags(c.arguments[2]) if c.operation == "open" else 0
         if not self.judge.fine_times and (operation.effect or how):
             attributes.wait_for_tick(self.observed)
@@ -357,10 +365,17 @@ class Episode:
         effect = "data" if created or how & os.O_TRUNC and not how & os.O_PATH else operation.effect
         if effect == "names" or created:
             self.rescan(c.mount, c.operation)
-            inode = inode or self.model.find(c.arguments[operation.targets[0]], c.operation not in BY_PATH_ONLY)
+            inode = inode or self.model.find(c.arguments[operation.targets[0]], follows(c))
+        if how & os.O_TMPFILE == os.O_TMPFILE:
+            inode = self.model.add_unnamed(c.arguments[0])
+        if c.operation == "link":
+            inode.linked = True
+        if c.operation == "mwrite":
+            inode.mapper = c.mount
         if c.operation == "open":
             d = self.descriptors[c.arguments[0]] = Descriptor(c.arguments[0], c.mount, inode, how)
             d.new = d.changed = created
+            d.entry = self.model.entry_of(d)
             if self.watchers[c.mount].behind and not inode.is_directory and inode.path:
                 d.early_name = inode.parent, os.path.basename(inode.path)
         if d and effect == "attributes" and d.early_name not in (None, (inode.parent, os.path.basename(inode.path or ""))):
@@ -371,6 +386,7 @@ class Episode:
             inode.last_change = c.operation
         opened = self.model.opened(inode)
         for other in opened:
+            other.shared |= effect == "data" and other is not d and other.mount == c.mount
             other.stale |= effect == "data" and other.mount != c.mount
             other.behind |= effect == "attributes" and other.mount != c.mount
             other.dirty |= bool(effect) and other.mount == c.mount and (other.writable or other is d and effect == "data")
@@ -384,6 +400,9 @@ class Episode:
             if d and d.writable and c.operation in ("write", "pwrite") and int(c.arguments[1]):
                 d.wrote = d.changed = True
             shared = not writers and not (d and d.inode.path is None)  # allowed: revision
+            if inode and inode.linked and effect != "names" and self.is_name_unknown(c, d, opened):
+                shared = False
+                self.permit_under_any_name(c, d, inode)
             self.record(c.mount, changes, shared, effect == "data" and not created)
             if c.operation == "close" and d.writable and d.changed and inode.path:
                 self.expect_publication(d)
@@ -397,8 +416,23 @@ class Episode:
                     o is not d and o.writable and o.mount == c.mount for o in opened):
                 # The close notice may follow the close. The stat waits for it, so that no rename comes first.
                 os.path.lexists(self.sides[c.mount].path(inode.path))
+            if not any(o.mount == inode.mapper and o.readable and o.writable for o in self.model.opened(inode)):
+                inode.mapper = None
             if inode.path is None:
                 self.model.scan()
+
+    @staticmethod
+    def is_name_unknown(c, d, opened):
+        """Whether the call's hard link is removed, or its mount may have the file open through another one."""
+        return any(not d or not d.entry or o.entry != d.entry for o in opened if o.mount == c.mount)
+
+    def permit_under_any_name(self, c, d, inode):
+        closes = c.operation in ("save", "touch") or c.operation == "close" and d.writable
+        if closes or OPERATIONS[c.operation].effect:
+            for watcher in self.watchers.values():  # allowed: merged
+                watcher.expect(inode, events.SOFT if closes else events.SOFT - {"CLOSE_WRITE"})
+                if closes:
+                    watcher.awaited.update((watch, inode) for watch in watcher.watches.values())
 
     def expect_publication(self, closed):
         """Requires the events of a closed descriptor's writes. If another descriptor has also changed the data, they
@@ -409,23 +443,25 @@ class Episode:
             d.changed = True
         required = events.WRITE if closed.wrote else {"CLOSE_WRITE"}
         for watcher in self.watchers.values():
-            if not others:
-                watcher.expect(closed.inode, required, required)
+            if not others and closed.entry and not (closed.inode.linked and closed.shared):  # allowed: merged
+                watcher.expect(closed.inode, required, required, closed.entry)
 
     def rescan(self, mount, operation):
-        before = {inode: (path, inode.parent) for path, inode in self.model.paths.items()}
+        before = {inode: (inode.names, inode.entries()) for inode in self.model.paths.values()}
         self.model.scan()
+        for d in self.descriptors.values():
+            d.entry = self.model.entry_of(d)
         for inode in {*before, *self.model.paths.values()}:
-            path, parent = before.get(inode, (None, None))
-            if path == inode.path:
+            names, entries = before.get(inode, ({}, set()))
+            if names.keys() == inode.names.keys():
                 continue
-            if path and inode.path and parent is inode.parent and os.path.basename(path) == os.path.basename(inode.path):
+            if entries == inode.entries():
                 inode.last_change = "rename above"
                 continue
             inode.last_change = operation
             for d in self.model.opened(inode):
                 d.behind |= d.mount != mount
-            for directory in filter(None, (parent, inode.parent)):
+            for directory, _ in entries ^ inode.entries():
                 directory.last_change = operation + " inside"
 
     def tree(self, c):
@@ -446,6 +482,8 @@ class Episode:
             parent = os.path.dirname(parent) or "."
         mode = os.lstat(self.local.path(parent)).st_mode
         if inode and inode.type != stat.S_IFREG or not stat.S_ISDIR(mode) or not inode and mode & stat.S_ISGID:  # allowed: keys
+            return False
+        if inode and len(inode.names) > 1:  # allowed: keys
             return False
         self.publish([d for d in self.descriptors.values() if d.new or d.inode is inode])
         before = set(self.model.paths)
@@ -508,7 +546,7 @@ class Episode:
                 watcher.record(mount, published, writes)
                 for d in self.descriptors.values():
                     if d.writable or d.dirty:
-                        watcher.expect(d.inode, events.SOFT - {"CLOSE_WRITE"})  # allowed: publish
+                        watcher.expect(d.inode, events.SOFT - {"CLOSE_WRITE"}, entry=d.entry)  # allowed: publish
                 if changes and watcher.mount == mount:
                     watcher.overtaken |= watcher.behind
                 elif changes:
@@ -519,7 +557,7 @@ class Episode:
         if "events" not in self.judge.aspects or not inode or inode in watcher.watches or inode.type not in (
                 stat.S_IFREG, stat.S_IFDIR):
             return False
-        if inode.parent and inode.parent not in watcher.watches:
+        if any(parent and parent not in watcher.watches for parent in inode.names.values()):
             return False  # the barrier needs the queue of the parent
         self.make_explicit(c.mount, inode)
         self.publish(list(self.descriptors.values()))
@@ -527,8 +565,7 @@ class Episode:
             if parent is inode:  # the lookup waits for the search for holders, so the barrier follows the removal's event
                 os.path.lexists(self.sides[c.mount].path(f"{inode.path}/{name}"))
         try:
-            watcher.add(inode, [os.path.basename(child.path) for child in self.model.children(inode)],
-                        self.local.path(inode.path), self.sides[c.mount].path(inode.path))
+            watcher.add(inode, self.model.children(inode), self.local.path(inode.path), self.sides[c.mount].path(inode.path))
         except OSError as error:
             self.report(Difference(f"results: watch: {error.strerror}", "instead of success"), c)
             raise Diverged from None

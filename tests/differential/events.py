@@ -67,7 +67,7 @@ class Log:
                 for event in (event for bit, event in NAMES.items() if watch and mask & bit):
                     if name.startswith(MARKER):
                         self.markers.add((watch.inode, name, event))
-                    else:
+                    elif not name.startswith(("#", "/")):  # the kernel reports an unnamed file as #NUMBER, or as / on FUSE
                         found.append(self._record(watch, name, event, mask, cookie))
 
     def _record(self, watch, name, event, mask, cookie):
@@ -146,10 +146,10 @@ class Watcher:
             if event in SOFT and (mount == self.mount or published and changed):  # allowed: publish
                 period.soft.add(event)
 
-    def expect(self, inode, permitted, required=frozenset()):
-        """Adds events that a publication of the file may or must cause now."""
-        for watched, name in (inode, ""), (inode.parent, inode.path and os.path.basename(inode.path)):
-            if watched in self.watches and name is not None:
+    def expect(self, inode, permitted, required=frozenset(), entry=None):
+        """Adds events that a publication of the file may or must cause now, by default under all its names."""
+        for watched, name in (inode, ""), *([entry] if entry else inode.entries()):
+            if watched in self.watches:
                 period = self.local.streams[self.watches[watched], name][-1]
                 period.permitted |= permitted
                 period.soft |= required
@@ -218,7 +218,7 @@ class Watcher:
     def _divergence(self, model, watch, name, wanted, got):
         if not name or self.actual.streams.get((watch, ""), [Period("")])[-1].start == "DELETE_SELF":
             return None  # a copy drops a removed directory as a whole
-        present = any(os.path.basename(child.path) == name for child in model.children(watch.inode))
+        present = name in model.children(watch.inode)
         # The local events of RENAME_EXCHANGE mislead a copy, too.
         if exists(watch, name, got) not in (present, exists(watch, name, wanted)):
             return "a copy kept by events " + ("lacks a name" if present else "keeps a removed name")

@@ -11,15 +11,17 @@ NAMES = "abc"
 USERS = (1000, 1001)
 BY_NAME = {"save": 12, "cat": 6, "touch": 2, "open": 10, "truncate": 2, "rename": 12, "mkdir": 7, "rmdir": 3, "unlink": 4,
            "symlink": 1.5, "mknod": 1, "readlink": 1, "stat": 4, "lstat": 6, "access": 1, "readdir": 5, "chmod": 2, "chown": 1.5,
-           "utimens": 2, "setxattr": 2, "getxattr": 1, "listxattr": 1, "removexattr": 1, "put": 4, "delete": 1.5, "watch": 3}
+           "utimens": 2, "setxattr": 2, "getxattr": 1, "listxattr": 1, "removexattr": 1, "put": 4, "delete": 1.5, "watch": 3,
+           "link": 3, "tmpfile": 1.5}
 BY_DESCRIPTOR = {"close": 6, "read": 4, "pread": 5, "write": 8, "pwrite": 4, "lseek": 2, "truncate": 2, "fallocate": 2,
                  "fsync": 1, "fdatasync": 0.5, "stat": 6, "chmod": 1, "chown": 0.5, "utimens": 1, "setxattr": 0.5,
                  "getxattr": 0.5, "listxattr": 0.5, "removexattr": 0.3, "readdir": 1, "copy_file_range": 2, "sendfile": 1,
-                 "mmap": 2, "flock": 1, "ofd_lock": 1, "ofd_test": 0.7, "posix_lock": 0.5, "close_copy": 2}
+                 "mmap": 2, "flock": 1, "ofd_lock": 1, "ofd_test": 0.7, "posix_lock": 0.5, "close_copy": 2, "mwrite": 3,
+                 "link": 0.7}
 CREATING = {"save": 0.5, "touch": 0.4, "open": 0.3, "mkdir": 0.85, "symlink": 0.85, "mknod": 0.85, "put": 0.5}
-BURST = {"rename": 6, "save": 3, "unlink": 3, "mkdir": 2, "rmdir": 2, "chmod": 2, "open": 1}
-FOR_FILES = {"save", "cat", "touch", "truncate", "unlink", "put", "delete"}
-FOR_DIRECTORIES = {"rmdir", "readdir"}
+BURST = {"rename": 6, "save": 3, "unlink": 3, "mkdir": 2, "rmdir": 2, "chmod": 2, "open": 1, "link": 1}
+FOR_FILES = {"save", "cat", "touch", "truncate", "unlink", "put", "delete", "link"}
+FOR_DIRECTORIES = {"rmdir", "readdir", "tmpfile"}
 
 
 class Generator:
@@ -42,6 +44,9 @@ class Generator:
         # Directories that move in quick succession race with the replays of their moves.
         if rng.random() < 0.1:
             self.by_name.update(mkdir=80, rename=160, lstat=40, readdir=20, rmdir=10)
+        elif rng.random() < 0.15:
+            self.by_name.update(link=25, unlink=8)
+        self.by_descriptor = {**BY_DESCRIPTOR, **({"mmap": 20, "mwrite": 25} if rng.random() < 0.2 else {})}
         if not self.watched:
             del self.by_name["watch"]
         self.races = self.watched and not plain_keys and rng.random() < 0.3
@@ -134,7 +139,9 @@ class Generator:
     def any_call(self, mount):
         rng, held = self.rng, list(self.model.descriptors.values())
         if held and rng.random() < 0.15 + 0.09 * len(held):
-            d, operation = rng.choice(held), self.pick(BY_DESCRIPTOR)
+            d, operation = rng.choice(held), self.pick(self.by_descriptor)
+            if not d.inode.parent and not d.inode.is_directory and rng.random() < 0.2:  # an unnamed file
+                operation = "link"
             return call(d.mount, operation, d.slot, *self.arguments(operation, d.mount))
         return self.call_by_name(self.pick(self.by_name), mount)
 
@@ -144,12 +151,13 @@ class Generator:
             path = self.path(operation) + (f"/{rng.choice(self.names)}" if operation == "put" and rng.random() < 0.25 else "")
             more = (min(self.size(), 1_200_000), self.fill()) if operation == "put" else ()
             return call(mount if operation == "watch" else API, operation, os.path.normpath(path), *more)
-        slot = [f"@{next(self.slots)}"] if operation == "open" else []
+        slot = [f"@{next(self.slots)}"] if operation in ("open", "tmpfile") else []
         arguments = (self.target(operation, mount), *self.arguments(operation, mount))
         if operation == "setxattr" and not arguments[0].startswith("@"):  # a descriptor belongs to one mount
             self.attributes.append(arguments[:2])
         elif operation == "removexattr" and self.attributes:  # a random file hardly ever has the attribute
             arguments = self.attributes.pop()
+        operation = "open" if operation == "tmpfile" else operation
         return call(mount, operation, *slot, *arguments, user=rng.choice((0, *USERS)) if self.users else 0)
 
     def path(self, operation):
@@ -161,7 +169,7 @@ class Generator:
         if rng.random() > CREATING.get(operation, 0.1):
             types = (stat.S_IFREG,) if operation in FOR_FILES else (stat.S_IFDIR,) if operation in FOR_DIRECTORIES else ()
             fitting = [path for path, inode in paths.items() if (not types or inode.type in types or rng.random() < 0.15) and (
-                path != "." or operation in ("readdir", "lstat"))]
+                path != "." or operation in ("readdir", "lstat", "tmpfile"))]
             if fitting:
                 return rng.choice(fitting)
         parent = rng.choice([path for path, inode in paths.items()
@@ -221,7 +229,11 @@ class Generator:
             "fallocate": lambda: (size(), size(), choice(("0", "KEEP_SIZE", "PUNCH_HOLE|KEEP_SIZE", "ZERO_RANGE"))),
             "copy_file_range": lambda: (size(), size(), choice([d.slot for d in self.model.descriptors.values()
                                                                 if d.mount == mount]), choice((0, size()))),
-            "mmap": lambda: (choice(("MAP_SHARED", "MAP_PRIVATE")),),
+            "mmap": lambda: (choice(("MAP_SHARED", "MAP_PRIVATE", "KEPT")),),
+            "mwrite": lambda: (1 + size(), self.fill(), size(), choice(("MAP_SHARED", "KEPT"))),
+            "link": lambda: (self.target("mknod", mount), choice(("0", "0", "FOLLOW"))),
+            "tmpfile": lambda: (choice(("O_RDWR",) * 4 + ("O_WRONLY", "O_RDWR|O_APPEND", "O_RDWR|O_EXCL")) + "|O_TMPFILE",
+                                choice(("666", "600"))),
             "rename": lambda: (self.target("save", mount), choice(("0",) * 5 + ("NOREPLACE", "EXCHANGE"))),
             "mkdir": lambda: (choice(("777", "777", "700")),),
             "symlink": lambda: (choice((*self.names, "a/b", "b/c")),),

@@ -8,14 +8,20 @@ class Inode:
     def __init__(self, mode):
         self.type = stat.S_IFMT(mode)
         self.is_directory = stat.S_ISDIR(mode)
-        self.path = None        # None when it is removed
-        self.parent = None
+        self.names = {}         # path -> parent, for each hard link
+        self.path = None        # one of those paths; None when it is removed or unnamed
+        self.parent = None      # the parent of that path
+        self.linked = False     # link() has given it a name
+        self.mapper = None      # the mount that has written through a mapping, while it has the file open with O_RDWR
         self.implicit = False   # a directory without a marker key
         self.numbers = {}       # mount -> st_ino
         self.last_stat = None   # (local, mount) of the last comparison
         self.may_keep_mtime = False  # since then, a file in it was removed before it was published
         self.may_move_ctime = False  # since then, an extended attribute was set to the value that it had
         self.last_change = ""   # the last operation that concerned it since then
+
+    def entries(self):
+        return {(parent, os.path.basename(path)) for path, parent in self.names.items()}
 
 
 class Descriptor:
@@ -32,12 +38,15 @@ class Descriptor:
         self.stale = False      # the data was changed through another mount
         self.behind = False     # the attributes or the name were changed through another mount
         self.early_name = None  # (parent, name) at the open, if events of earlier changes may have been queued then
+        self.entry = None       # the result of Model.entry_of()
+        self.shared = False     # its mount has also changed the data in another way
         self.detached = False   # the file is removed, and other mounts have another version of it
 
 
 class Model:
     def __init__(self, side):
         self.side = side
+        self.real_root = os.path.realpath(side.root)
         self.inodes = {}        # local st_ino -> Inode
         self.paths = {}         # path -> Inode
         self.descriptors = {}   # slot -> Descriptor
@@ -49,10 +58,12 @@ class Model:
         held = {d.inode for d in self.descriptors.values()}
         self.inodes = {number: inode for number, inode in before.items() if inode in held}
         for inode in before.values():
-            inode.path = None
+            inode.path, inode.names = None, {}
 
         def visit(path, number, parent):
-            inode = self.inodes[number] = before.get(number) or Inode(os.lstat(f"{self.side.root}/{path}").st_mode)
+            known = before.get(number) or self.inodes.get(number)
+            inode = self.inodes[number] = known or Inode(os.lstat(f"{self.side.root}/{path}").st_mode)
+            inode.names[path] = parent
             inode.path, inode.parent, self.paths[path] = path, parent, inode
             if inode.is_directory:
                 for name, child in sorted((e.name, e.inode()) for e in os.scandir(f"{self.side.root}/{path}")):
@@ -62,6 +73,16 @@ class Model:
         for d in self.descriptors.values():
             if d.inode.path is None and (d.stale or any(o.mount != d.mount for o in self.opened(d.inode))):
                 d.detached = True
+
+    def add_unnamed(self, slot):
+        found = os.fstat(self.side.fds[slot])
+        inode = self.inodes[found.st_ino] = Inode(found.st_mode)
+        return inode
+
+    def entry_of(self, d):
+        """Returns the (parent, name) through which the descriptor was opened, or None if that name is removed."""
+        path = os.readlink(f"/proc/self/fd/{self.side.fds[d.slot]}")[len(self.real_root) + 1:]
+        return (d.inode.names[path], os.path.basename(path)) if path in d.inode.names else None
 
     def find(self, target, follow=True):
         if target in self.descriptors:
@@ -79,4 +100,5 @@ class Model:
         return [d for d in self.descriptors.values() if d.inode is inode]
 
     def children(self, inode):
-        return [child for child in self.paths.values() if child.parent is inode]
+        """Returns the names in a directory."""
+        return [os.path.basename(path) for path, child in self.paths.items() if child.names[path] is inode]

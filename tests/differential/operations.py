@@ -3,6 +3,7 @@
 A target is a path (`a/b`), a descriptor (`@1`), or a path below a directory descriptor (`@1/b`)."""
 
 import collections
+import contextlib
 import ctypes
 import errno
 import fcntl
@@ -13,12 +14,15 @@ import stat
 import struct
 
 libc = ctypes.CDLL(None, use_errno=True)
+libc.mmap64.restype = ctypes.c_ssize_t
+libc.mmap64.argtypes = (ctypes.c_void_p, ctypes.c_size_t, *[ctypes.c_int] * 3, ctypes.c_int64)
+MAPPED, MS_SYNC = 64 << 20, 4  # every mapping has this size, so that it covers a file that grows
 POOL = memoryview(random.Random(0).randbytes(8 << 20))
 SCRATCH = os.memfd_create("scratch")
-AT_SYMLINK_NOFOLLOW, AT_EACCESS = 0x100, 0x200
+AT_SYMLINK_NOFOLLOW, AT_EACCESS, AT_SYMLINK_FOLLOW = 0x100, 0x200, 0x400
 UTIME_NOW, UTIME_OMIT = (1 << 30) - 1, (1 << 30) - 2
 SET_ATIME, SET_MTIME = 10 ** 9, 11 * 10 ** 8  # seconds; `utimens` adds its argument
-FLAGS = {"0": 0, "NOREPLACE": 1, "EXCHANGE": 2, "KEEP_SIZE": 1, "PUNCH_HOLE": 2, "ZERO_RANGE": 16,
+FLAGS = {"0": 0, "NOREPLACE": 1, "EXCHANGE": 2, "KEEP_SIZE": 1, "PUNCH_HOLE": 2, "ZERO_RANGE": 16, "FOLLOW": AT_SYMLINK_FOLLOW,
          "FIFO": stat.S_IFIFO, "SOCK": stat.S_IFSOCK, "CHR": stat.S_IFCHR, "REG": stat.S_IFREG}
 FLAGS.update((n, getattr(m, n)) for m in (os, fcntl) for n in dir(m) if n.startswith(("O_", "XATTR_", "SEEK_", "LOCK_", "F_")))
 FLOCK = "hhqqi4x"
@@ -60,6 +64,7 @@ class Side:
         self.root = root
         self.fds = {"": os.open(root, os.O_PATH)}  # paths start here, which saves a look-up in every call
         self.open_flags = 0
+        self.mappings = {}  # slot -> a shared mapping that lasts until the close
 
     def at(self, target):
         """(directory descriptor, path), or (None, descriptor)."""
@@ -91,7 +96,32 @@ class Side:
                 libc.setfsuid(0)
                 libc.setfsgid(0)
 
+    @contextlib.contextmanager
+    def mapping(self, slot, how):
+        """Yields the mapped bytes of the file. Only the kernel may touch them, so that a fault is EFAULT and not SIGBUS."""
+        fd = self.fds[slot]
+        pages = self.mappings.get(slot) if how == "KEPT" else None
+        if pages is None:
+            writes = how != "MAP_PRIVATE" and fcntl.fcntl(fd, fcntl.F_GETFL) & os.O_ACCMODE == os.O_RDWR
+            address = libc.mmap64(None, MAPPED, mmap.PROT_READ | mmap.PROT_WRITE * writes,
+                                  mmap.MAP_PRIVATE if how == "MAP_PRIVATE" else mmap.MAP_SHARED, fd, 0)
+            checked(address)
+            pages = (ctypes.c_char * MAPPED).from_address(address)
+        try:
+            yield memoryview(pages)[:os.fstat(fd).st_size]
+        finally:
+            if how == "KEPT":
+                self.mappings[slot] = pages
+            else:
+                libc.munmap(pages, MAPPED)
+
+    def unmap(self, slot):
+        if slot in self.mappings:
+            libc.munmap(self.mappings.pop(slot), MAPPED)
+
     def close(self):
+        for slot in list(self.mappings):
+            self.unmap(slot)
         while self.fds:
             libc.close(self.fds.popitem()[1])
 
@@ -103,6 +133,7 @@ def open_(side, slot, target, how, mode):
 
 @operation()
 def close(side, slot):
+    side.unmap(slot)
     os.close(side.fds.pop(slot))
 
 
@@ -203,11 +234,30 @@ def sendfile(side, slot, size, offset):
 
 @operation()
 def mmap_(side, slot, how):
-    if os.fstat(side.fds[slot]).st_size == 0:
-        return b""
-    with mmap.mmap(side.fds[slot], 0, getattr(mmap, how), mmap.PROT_READ) as pages:
-        # The kernel copies the pages, so a missing one is EFAULT and not SIGBUS.
+    """Reads the file through a mapping. `how` is MAP_PRIVATE, MAP_SHARED, or KEPT for the descriptor's lasting one."""
+    with side.mapping(slot, how) as pages:
         return os.pread(SCRATCH, os.pwrite(SCRATCH, pages, 0), 0)
+
+
+@operation("data")
+def mwrite(side, slot, size, fill, offset, how):
+    """Writes through a mapping, and publishes with munmap or, if it is KEPT, with msync. The range is cut to the file."""
+    with side.mapping(slot, how) as pages:
+        if not pages:
+            raise OSError(errno.ENXIO, "")
+        os.pwrite(SCRATCH, data(size, fill), 0)
+        count = os.preadv(SCRATCH, [pages[int(offset) % len(pages):][:int(size)]], 0)
+        if how == "KEPT":
+            checked(libc.msync(pages.obj, MAPPED, MS_SYNC))
+        return count
+
+
+@operation("names", targets=(0, 1))
+def link(side, old, new, how):
+    (old_fd, old), (new_fd, new) = side.at(old), side.at(new)
+    if old_fd is None:
+        old_fd, old, how = old, f"/proc/self/fd/{old}", "FOLLOW"
+    checked(libc.linkat(old_fd, old.encode(), new_fd, new.encode(), flags(how)))
 
 
 @operation("names", targets=(0, 1))

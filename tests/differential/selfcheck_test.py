@@ -4,6 +4,7 @@
 import errno
 import os
 import re
+import shutil
 
 import allowed
 import differential
@@ -141,6 +142,20 @@ def a_close_write_before_the_close_is_found():
         follower open @1 a O_WRONLY 666
         follower write @1 9 2"""))
     expect_equal(list(episode.differences), ["events: a watcher reads contents at CLOSE_WRITE that no writer has closed"])
+
+
+@test(limit=120)
+def a_link_that_copies_and_a_lost_mapped_write_are_found():
+    def copy(side, c):
+        shutil.copy2(f"/proc/self/fd/{side.fds[c.arguments[0]]}", side.path(c.arguments[1]))
+    for subject in Planted("link", copy), Planted("mwrite", lambda _, c: int(c.arguments[1])):
+        episode = Judge(subjects.Directory(), subject, ["results"]).run(lambda _: sequence.parse("""
+            follower open @1 . O_RDWR|O_TMPFILE 666
+            follower write @1 9 1
+            follower link @1 a 0
+            follower mwrite @1 3 20 0 KEPT
+            leader cat a"""))
+        expect_equal(list(episode.differences), ["results: cat: wrong answer"])
 
 
 @test(limit=120)

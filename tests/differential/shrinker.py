@@ -4,7 +4,7 @@ import time
 
 from sequence import API
 
-SIZE_AT = {"save": 2, "write": 1, "pwrite": 1, "put": 1, "truncate": 1}
+SIZE_AT = {"save": 2, "write": 1, "pwrite": 1, "mwrite": 1, "put": 1, "truncate": 1}
 TRIALS = 5
 # Most calls of these groups do not matter, so each group is first removed as a whole.
 GROUPS = ({"cat", "readdir", "readlink", "access", "getxattr", "listxattr", "read", "pread", "sendfile", "mmap", "lseek",
