@@ -47,6 +47,7 @@ real_tests = {
   'ops/input': [360, []],
   'fs/close_write': [300, []],
   'fs/file_handles': [120, []],
+  'fs/programs': [600, []],
   'fs/tmpfile': [300, []],
   'fs/events': [300, []],
   'fs/replay': [180, []],
@@ -131,7 +132,7 @@ endforeach
 alone = ['cluster', 'hostile', 'large']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
-  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'units']
+  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units']
 
 foreach path, how : real_tests
   name = path.split('/')[1]
