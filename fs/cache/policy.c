@@ -16,9 +16,9 @@
 #define MARGIN_NS   (FS_CACHE_TICKS_NS + 30000000LL)
 #define TERM_MIN_NS 20000000LL
 
-/* A name is hot (worth a lease) after HOT_LOOKUPS look-ups within one lease
- * term, or after two that are HOT_APART_NS apart. So a stat that is directly
- * followed by an open does not make it hot. */
+/* A name is hot (worth a lease) after HOT_LOOKUPS look-ups within
+ * window_ns(), or after two that are HOT_APART_NS apart. So a stat that is
+ * directly followed by an open does not make it hot. */
 #define HOT_LOOKUPS  4
 #define HOT_APART_NS 10000000LL
 
@@ -176,6 +176,17 @@ bool fs_cache_may_lease_attr(struct fs_cache *cache, const struct fs_node *n)
                fs_cache_now_ns() + FS_ATTR_LEASE_NS + MARGIN_NS;
 }
 
+/* Returns how soon a name must be looked up again to be worth a lease of
+ * `term_ns`. Pinning a file costs about as much as three look-ups, so its lease
+ * must be expected to save more than that. Otherwise a program that scans a
+ * large tree repeatedly would pin every file, and find each lease expired. */
+static int64_t window_ns(const struct fs_cache *cache, const struct fs_node *n,
+                         int64_t term_ns)
+{
+    const bool eager = cache->fs->options.kernel_cache_quiet_ms == 0;
+    return n->directory || eager ? term_ns : term_ns / 5;
+}
+
 /* Counts a look-up, and returns whether the name is used often enough for a
  * lease. Leases are never renewed in advance: the look-up that follows an
  * expiry shows that the name is still in use. */
@@ -184,11 +195,12 @@ static bool is_hot(const struct fs_cache *cache, struct fs_node *n)
     const int64_t now_ns = cache->fs->now_ns;
     const struct fs_pin *p = n->cache->pin;
     const bool eager = cache->fs->options.kernel_cache_quiet_ms == 0;
-    if (p != NULL && !p->dropping && now_ns < p->valid_ns + p->term_ns / 2) {
+    if (p != NULL && !p->dropping &&
+        now_ns < p->valid_ns + window_ns(cache, n, p->term_ns) / 2) {
         return true;
     }
     if (n->cache->lookups == 0 ||
-        now_ns - n->cache->first_ns > cache->term_ns) {
+        now_ns - n->cache->first_ns > window_ns(cache, n, cache->term_ns)) {
         n->cache->lookups = 0;
         n->cache->first_ns = now_ns;
     }

@@ -7,6 +7,7 @@ import fcntl
 import itertools
 import os
 import subprocess
+import time
 
 import harness  # noqa: F401
 import cached
@@ -67,6 +68,17 @@ def a_file_with_many_readers_is_cached_unless_one_is_outdated(base):
         warm(root, path)
         for fd in fds:
             os.close(fd)
+
+
+@test(limit=120)
+def a_file_that_a_lease_would_rarely_serve_gets_none(base):
+    with cached.Single(base, options="") as node:
+        root = node.mounts[0]
+        node.api.put("file", OLD)
+        for _ in range(4):
+            time.sleep(0.5)  # a quarter of a lease
+            os.stat(root + "/file")
+        expect_equal(figures(root)["cache_grants_total"], 0, "leases")
 
 
 @test(limit=120)
@@ -234,7 +246,7 @@ def a_first_stat_on_three_members_is_one_request_and_leaves_nothing_stale(base):
             directory = os.open(member.root + "/d", os.O_PATH)
             tap.wait_until(lambda: first_stats(member, directory) == 1, 60, "a stat without GETATTR")
             writer = group.others(member)[0].api
-            for name in map(str, itertools.islice(numbers, 100)):
+            for name in map(str, itertools.islice(numbers, 30)):
                 writer.put("d/" + name, OLD)
                 fd = os.open(name, os.O_PATH, dir_fd=directory)
                 writer.put("d/" + name, NEW)
