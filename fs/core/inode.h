@@ -20,9 +20,9 @@
  *   NEW -> NOT_CREATED            its directory is removed first
  *   NEW -> ALIAS                  another mount renames a file to its name
  *   REMOVED -> REWRITTEN          a write through an open handle is published
- *   UNNAMED <-> LINKING           the link of an O_TMPFILE file begins, or
- * fails LINKING -> STORED, LOCAL      that link succeeds any but ALIAS -> LOST
- * the mount cannot tell what became of it
+ *   UNNAMED <-> LINKING           an O_TMPFILE file's link begins, or fails
+ *   LINKING -> STORED, LOCAL      that link succeeds
+ *   any but ALIAS -> LOST         the mount cannot tell what became of it
  */
 #ifndef FS_CORE_INODE_H
 #define FS_CORE_INODE_H

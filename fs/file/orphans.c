@@ -145,6 +145,12 @@ bool fs_orphan_takes_writes(const struct fs_call *c)
            (c->by_path || !list_is_empty(&c->node->handles));
 }
 
+bool fs_orphan_fits(const struct fs *fs, const struct fs_node *n, uint64_t size)
+{
+    return !fs_node_is_removed(n) || size <= n->size ||
+           fs->last_values_bytes + (size - n->size) <= fs->views_max;
+}
+
 void fs_orphans_stop(struct fs *fs)
 {
     if (fs->orphans != NULL) {

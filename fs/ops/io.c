@@ -10,6 +10,7 @@
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/file/orphans.h"
 #include "fs/file/pages.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
@@ -112,6 +113,9 @@ static enum status may_grow(const struct fs_handle *h, off_t offset,
     const uint64_t max = fs_value_size_max(h->fs, fs_node_key(h->node));
     if (offset < 0 || size > max || (uint64_t)offset > max - size) {
         return ST_TOO_LARGE;
+    }
+    if (!fs_orphan_fits(h->fs, h->node, (uint64_t)offset + size)) {
+        return ST_NO_SPACE;
     }
     uint64_t needs = (uint64_t)offset + size - there;
     if (status.history.budget && status.quota_bytes != 0 &&

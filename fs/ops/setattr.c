@@ -544,6 +544,8 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
     } else if (sizes && (uint64_t)attr->st_size >
                             fs_value_size_max(fs, fs_node_key(n))) {
         error = EFBIG;
+    } else if (sizes && !fs_orphan_fits(fs, n, (uint64_t)attr->st_size)) {
+        error = ENOSPC;
     } else if (!fs_is_writable(fs)) {
         error = EROFS;
     }

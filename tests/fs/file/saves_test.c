@@ -271,6 +271,26 @@ TEST(saves, a_file_that_replaces_a_concurrently_created_one_keeps_its_number)
     rig_end(&r);
 }
 
+TEST(saves, unnamed_files_share_a_memory_limit)
+{
+    uint64_t n[2];
+    uint64_t h[2];
+    begin();
+    r.fs->views_max = 8;
+    for (int i = 0; i < 2; i++) {
+        EXPECT_INT(rig_create(&r, TOP, "/", O_TMPFILE | O_RDWR, &n[i], &h[i]),
+                   0);
+        EXPECT_INT(rig_write(&r, n[i], h[i], 0, "12345", 0),
+                   i == 0 ? 0 : ENOSPC);
+        EXPECT_INT(rig_fsync(&r, n[i], h[i]), 0);
+    }
+    EXPECT_INT(rig_truncate(&r, n[1], h[1], 5), ENOSPC);
+    EXPECT_INT(rig_release(&r, n[0], h[0]), 0);
+    rig_forget(&r, n[0], 1);
+    EXPECT_INT(rig_write(&r, n[1], h[1], 0, "12345", 0), 0);
+    rig_end(&r);
+}
+
 static void change_tmp(struct fake_kv *f)
 {
     (void)fake_put(f, "/tmp", "newer");
