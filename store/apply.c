@@ -9,6 +9,7 @@
 #include "store/hash/hash_compacted.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
+#include "store/mvcc/link_cost.h"
 #include "store/mvcc/links.h"
 #include "store/mvcc/steps.h"
 
@@ -40,6 +41,12 @@ static enum status apply_txn(struct store *s, const struct command *c,
     if (st == ST_OK && is_guarded) {
         st = guard_exchanges(s, &path, reterr);
         broken = st != ST_OK && st != ST_INVALID;
+    }
+    if (st == ST_OK) {
+        struct link_cost cost;
+        st = link_cost_of(s, txn, &cost, reterr);
+        broken = st != ST_OK;
+        st = broken || link_cost_fits(s, &cost) ? st : ST_TOO_LARGE;
     }
     if (broken) {
         return st;
@@ -157,6 +164,14 @@ enum status apply_command(struct store *s, const struct command *c,
     return ST_CORRUPT; /* the decoder lets nothing else through */
 }
 
+static bool needs_steps(const struct store *s, const struct command *c)
+{
+    return steps_are_for(c) || guard_scans(s, c) ||
+           (c->type == COMMAND_TXN &&
+            link_cost_written(s, &c->txn) / STEP_BYTES >
+                s->options.apply_keys_max);
+}
+
 static enum status begin(struct store *s, uint64_t index, uint64_t term,
                          struct bytes command, bool in_steps,
                          struct store_outcome *ret, struct fault *reterr)
@@ -177,7 +192,7 @@ static enum status begin(struct store *s, uint64_t index, uint64_t term,
     }
     ret->stamp = c->stamp;
     st = format_seen(s, c->format, reterr);
-    if (st == ST_OK && in_steps && (steps_are_for(c) || guard_scans(s, c))) {
+    if (st == ST_OK && in_steps && needs_steps(s, c)) {
         st = command_decode(arena_copy(&s->outcome_arena, command),
                             &s->outcome_arena, c); /* may be gone then */
         must(st == ST_OK);

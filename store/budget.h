@@ -62,7 +62,7 @@ bool store_history_bytes(struct store *s, struct store_history_bytes *ret);
 
 /* Returns the free space that store_check_room() requires for the
  * transaction. */
-uint64_t store_txn_room(const struct kv_txn_spec *txn);
+uint64_t store_txn_room(const struct store *s, const struct kv_txn_spec *txn);
 /* The free space that granting a lease requires. */
 #define STORE_LEASE_ROOM 64u
 /* Returns a revision's commit time (Unix), or 0 if it is unknown or

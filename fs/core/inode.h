@@ -99,9 +99,11 @@ struct fs_node {
      * (fs/core/local.h); else NULL. */
     struct fs_local *local;
 
-    /* Of a file with several names (fs/core/links.h); else NULL. */
+    /* `link` is NULL unless the file has several names (fs/core/links.h).
+     * `name_id` identifies the node's name among them, and survives a rename.
+     */
     struct fs_link *link;
-    uint64_t name_id; /* tells its names apart, and follows a rename */
+    uint64_t name_id;
 
     /* Private to inode.c. */
     struct fs_journal_entry journal;

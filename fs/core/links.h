@@ -15,12 +15,13 @@
 #include "fs/core/inode.h"
 #include "lib/kv/links.h"
 
+/* The inode and each name entry of a linked file have one of these. */
 struct fs_link {
-    struct kv_link stored;   /* the link field of the node's key */
-    struct fs_node *node;    /* whose `link` this is */
-    struct fs_node *inode;   /* the same node, unless that is a name entry */
-    struct list ring;        /* the inode and its name entries */
-    struct hmap_node linked; /* of an inode: in fs->linked */
+    struct kv_link stored;   /* the link field of the owner's key */
+    struct fs_node *node;    /* the owner */
+    struct fs_node *inode;   /* the file's inode, which may be the owner */
+    struct list ring;        /* This connects all names of the file. */
+    struct hmap_node linked; /* Only the inode is in fs->linked. */
 };
 
 /* Returns the inode of a name entry. Any other argument is returned as it is,

@@ -30,7 +30,7 @@ struct fs_close_notice {
     struct fs_node *node; /* a counted reference */
     int64_t closed_at;    /* the file's revision at the close */
     struct fs_journal_entry journal;
-    uint64_t name_id; /* of the handle */
+    uint64_t name_id; /* the name by which the file was opened */
     unsigned lost_races;
     struct fs_timer due;
     struct fs_request request;

@@ -139,7 +139,7 @@ static void linked(struct fs_call *c)
     if (st == ST_OLD_MEMBER || st == ST_UNSUPPORTED || st == ST_KEY_NOT_FOUND) {
         copy_or_refuse(c); /* see kv_move.link */
     } else if (st != ST_OK) {
-        fs_reply_status(c, st);
+        fs_reply_errno(c, st == ST_TOO_LARGE ? EMLINK : status_errno(st));
     } else if (!c->txn.result.succeeded) {
         compares_failed(c);
     } else if (c->txn.result.results[0].move.moved == 0) {

@@ -45,6 +45,18 @@ static inline bool kv_link_is_same_file(const struct kv_link *a,
     return a->count > 0 && a->since == b->since && a->number == b->number;
 }
 
+/* Whether the put writes to the file instead of replacing it. A put with an
+ * attribute record says there which file it means. Only mounts set keep_lease.
+ */
+static inline bool kv_put_writes_in_place(const struct kv_put *put,
+                                          const struct kv_link *link)
+{
+    const struct kv_link meant = kv_link_of(put->attrs, INT64_MAX);
+    return put->ignore_value ||
+           (put->set_attrs ? kv_link_is_same_file(&meant, link)
+                           : put->keep_lease);
+}
+
 /* Appends a copy of the record that has this inode number and link field. A
  * number or count of 0 omits the field. A damaged record counts as empty. */
 void kv_link_write(struct bytes attrs, const struct kv_link *link,

@@ -18,7 +18,7 @@ enum status replica_check_room(struct replica *r, const struct kv_txn_spec *txn)
     }
     const enum status st = store_check_room(r->store, txn);
     if (st == ST_NO_SPACE) {
-        replica_no_room(r, store_txn_room(txn));
+        replica_no_room(r, store_txn_room(r->store, txn));
     }
     return st;
 }

@@ -4,6 +4,7 @@
 
 #include "store/budget.h"
 #include "store/internal.h"
+#include "store/mvcc/link_cost.h"
 
 /* What a key costs beside its bytes (etcd's figure). */
 #define ROOM_OF_KEY 256u
@@ -70,15 +71,16 @@ uint64_t cost_txn_room(const struct kv_txn_spec *txn)
     return success > failure ? success : failure;
 }
 
-uint64_t store_txn_room(const struct kv_txn_spec *txn)
+uint64_t store_txn_room(const struct store *s, const struct kv_txn_spec *txn)
 {
-    return cost_txn_room(txn);
+    const uint64_t room = cost_txn_room(txn);
+    return room > 0 ? room + link_cost_written(s, txn) : 0;
 }
 
 enum status store_check_room(const struct store *s,
                              const struct kv_txn_spec *txn)
 {
-    const uint64_t room = cost_txn_room(txn);
+    const uint64_t room = store_txn_room(s, txn);
     if (room == 0) {
         return ST_OK; /* deletes get through: they make room */
     }

@@ -3,6 +3,7 @@
 #include "lib/kv/locks.h"
 #include "store/large/chunks.h"
 #include "store/mvcc/file_numbers.h"
+#include "store/mvcc/link_cost.h"
 #include "store/mvcc/link_index.h"
 #include "store/mvcc/steps.h"
 
@@ -10,11 +11,14 @@
 struct touched {
     struct omap_node node; /* in apply.linked */
     uint8_t id[LINK_ID_SIZE];
-    struct kv_link link; /* with the cause for names that no operation named */
+    /* The cause in this field is for the names that no operation has named. */
+    struct kv_link link;
     struct version shared; /* the value, attributes and times of all names */
+    /* Its linked bytes (link_cost.h) before and after the command. */
+    uint64_t bytes_before, bytes_after;
 };
 
-/* Returns the file's entry. `live` is a version from before the command. */
+/* Returns the file's entry. `link` and `live` are from before the command. */
 static struct touched *touch(struct apply *a, const struct kv_link *link,
                              const struct version *live)
 {
@@ -27,6 +31,7 @@ static struct touched *touch(struct apply *a, const struct kv_link *link,
     t->node.key = link_id(link, t->id);
     t->link = *link;
     t->link.cause = KV_LINK_RENAMED;
+    t->bytes_before = link->count * linked_bytes_of(live);
     t->shared = *live;
     t->shared.attrs_only = true;
     t->shared.written_ns = version_written_ns(live);
@@ -96,7 +101,8 @@ static enum status use_chunks(struct apply *a, struct version *v)
 /* --- operations --- */
 
 static enum status add_name(struct apply *a, const struct kv_move *m,
-                            struct version *source, struct kv_link link)
+                            struct version *source, struct kv_link link,
+                            uint32_t count)
 {
     enum status st = version_check(m->from, source, a->reterr);
     st = st == ST_OK ? use_chunks(a, source) : st;
@@ -105,6 +111,7 @@ static enum status add_name(struct apply *a, const struct kv_move *m,
     }
     (void)touch(a, &link, source);
     struct version v = next_version(a, source);
+    link.count = count;
     link.cause = KV_LINK_RENAMED;
     set_field(a, &v, link);
     link_index_set(a, &link, m->from, true);
@@ -157,21 +164,9 @@ enum status links_add(struct apply *a, const struct kv_move *m,
     if (st != ST_OK || names.count >= (is_first ? 1 : KV_LINKS_MAX)) {
         return st;
     }
-    link.count = is_first ? 2 : (uint32_t)names.count + 1;
     *ret_added = 1;
-    return add_name(a, m, &source, link);
-}
-
-/* Whether the put writes to the file instead of replacing it. A put with an
- * attribute record says there which file it means. Only mounts set keep_lease.
- */
-static bool writes_in_place(const struct kv_put *put,
-                            const struct kv_link *link)
-{
-    const struct kv_link meant = kv_link_of(put->attrs, INT64_MAX);
-    return put->ignore_value ||
-           (put->set_attrs ? kv_link_is_same_file(&meant, link)
-                           : put->keep_lease);
+    return add_name(a, m, &source, link,
+                    is_first ? 2 : (uint32_t)names.count + 1);
 }
 
 enum status links_put(struct apply *a, const struct kv_put *put,
@@ -181,7 +176,7 @@ enum status links_put(struct apply *a, const struct kv_put *put,
     enum status st =
         prev != NULL ? link_index_find(a->s, put->key, prev, &link, a->reterr)
                      : ST_OK;
-    if (link.count == 0 || !writes_in_place(put, &link)) {
+    if (link.count == 0 || !kv_put_writes_in_place(put, &link)) {
         clear_field(a, v, &link);
         return link.count > 0 ? links_leave(a, put->key, prev, false) : st;
     }
@@ -244,8 +239,8 @@ enum status links_leave(struct apply *a, struct bytes key,
 
 /* Gives one name the file's final state. `live` is the name's newest version,
  * which is amended if this command has written it (store-S2). */
-static void update_name(struct apply *a, const struct touched *t,
-                        struct bytes key, const struct version *live)
+static void update_name(struct apply *a, struct touched *t, struct bytes key,
+                        const struct version *live)
 {
     const bool amends = live->mod_revision == a->revision;
     struct version v = amends ? *live : next_version(a, live);
@@ -254,22 +249,26 @@ static void update_name(struct apply *a, const struct touched *t,
         link.cause = kv_link_of(live->attrs, a->revision).cause;
     }
     copy_value(&v, &t->shared);
-    v.attrs = t->shared.attrs;
     v.attrs_only = v.attrs_only && t->shared.attrs_only;
     v.attrs_older = t->shared.attrs_older;
     v.mtime_ns = t->shared.mtime_ns;
     v.written_ns = t->shared.written_ns;
     v.changed_ns = 0;
-    set_field(a, &v, link);
+    struct buf attrs = {.size = 0};
+    kv_link_write(t->shared.attrs, &link, &attrs);
+    v.attrs = buf_bytes(&attrs);
     file_numbers_change(a->s, live, &v);
     if (link.count == 1) {
         link_index_set(a, &link, key, false);
+    } else {
+        t->bytes_after += linked_bytes_of(&v);
     }
     if (amends) {
         memtable_amend(a->s->active, key, &v);
     } else {
         change_record(a, key, &v);
     }
+    buf_fini(&attrs);
 }
 
 /* Reads a name's newest version, and raises the file's commit time so that it
@@ -315,7 +314,7 @@ static enum status finish_file(struct apply *a, struct touched *t,
     }
     for (size_t i = 0; i < names.count && st == ST_OK; i++) {
         update_name(a, t, names.keys[i], &live[i]);
-        st = steps_pass(a->s, 1);
+        st = steps_pass(a->s, 1 + t->shared.attrs.size / STEP_BYTES);
     }
     return st;
 }
@@ -323,12 +322,17 @@ static enum status finish_file(struct apply *a, struct touched *t,
 enum status links_finish(struct apply *a)
 {
     struct arena scratch = {0};
+    uint64_t removed = 0, added = 0;
     enum status st = ST_OK;
     for (struct omap_node *at = omap_first(&a->linked);
          at != NULL && st == ST_OK; at = omap_next(at)) {
-        st = finish_file(a, container_of(at, struct touched, node), &scratch);
+        struct touched *t = container_of(at, struct touched, node);
+        st = finish_file(a, t, &scratch);
+        removed += t->bytes_before;
+        added += t->bytes_after;
         arena_clear(&scratch);
     }
     arena_fini(&scratch);
-    return st;
+    return st == ST_OK ? linked_bytes_change(a->s, removed, added, a->reterr)
+                       : st;
 }

@@ -16,6 +16,7 @@
 #include "store/backend/record.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
+#include "store/mvcc/link_cost.h"
 #include "store/mvcc/link_index.h"
 
 /* A chunk's ID is derived from the log index (apply_piece_id()). After this
@@ -259,14 +260,18 @@ static enum status index_link(struct apply *a, struct bytes key,
                               const struct version *v)
 {
     const struct kv_link link = kv_link_of(v->attrs, a->revision);
+    uint64_t removed = 0;
     if (prev != NULL) {
         const struct kv_link old = kv_link_of(prev->attrs, prev->mod_revision);
         if (old.count > 1) {
             link_index_set(a, &old, key, false);
+            removed = linked_bytes_of(prev);
         }
     }
-    if (link.count <= 1) {
-        return ST_OK;
+    const enum status st = linked_bytes_change(
+        a->s, removed, link.count > 1 ? linked_bytes_of(v) : 0, a->reterr);
+    if (st != ST_OK || link.count <= 1) {
+        return st;
     }
     link_index_set(a, &link, key, true);
     return format_seen(a->s, FORMAT_LINKS, a->reterr);

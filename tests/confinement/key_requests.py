@@ -36,6 +36,8 @@ def _suffix_sizes(key):
 
 def _move(a):
     flags = _flags(a, 0.1, "prefix keep_target exchange whole")
+    if a.chance(0.2):
+        return Message("Move", link_source=a.key(), target=a.pick([a.key(), a.new_key()]), **flags)
     if a.chance(0.25):
         return Message("Move", source=a.directory(), target=a.pick([a.directory(), a.new_key() + b"/"]),
                        **{**flags, "prefix": True, "whole": a.chance(0.5)})
@@ -139,6 +141,7 @@ def rename(a):
         directory = source[:source.rindex(b"/") + 1]
         return Message("RequestOp", move=Message("Move", **a.pick([
             {"source": source, "target": a.new_key(), "keep_target": a.chance(0.5)},
+            {"link_source": source, "target": a.new_key()},
             {"source": a.own_key(), "target": a.own_key(), "exchange": a.chance(0.7)},
             {"source": directory, "target": new, "prefix": True, "whole": a.chance(0.5)},
             {"source": source, "target": new + source[len(directory):], "along": len(source) - len(directory) + 1}])))

@@ -55,6 +55,7 @@ CALLS = {
     "read": calls.read, "write": calls.put, "follow": follow, "exchange": exchange, "list": os.listdir,
     "stat": lambda path: tuple(os.lstat(path)), "touch": os.utime, "rmdir": os.rmdir, "mkdir": os.mkdir, "unlink": os.unlink,
     "chmod": os.chmod, "rename": calls.rename2, "getxattr": os.getxattr, "setxattr": os.setxattr, "removexattr": os.removexattr,
+    "link": os.link,
     "xattrs": lambda path: [os.getxattr(path, name) for name in os.listxattr(path)],
     "lock": lambda path: _opened(path, os.O_RDONLY, lambda fd: fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)),
 }

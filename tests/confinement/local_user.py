@@ -71,6 +71,7 @@ def _attributes(a):
 def _files(a):
     path = _path(a, 0.7)
     return [a.pick([_call("rename", path, _path(a, 0.7), a.pick([0, 1, 2])), _call("unlink", path), _call("mkdir", path),
+                    _call("link", _path(a, 0.5), path + b".link"),
                     _call("rmdir", path), _call("chmod", path, 0o777), _call("lock", a.pick(FOREIGN)), _inspect(a, path)])]
 
 

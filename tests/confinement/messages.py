@@ -12,7 +12,7 @@ message RangeRequest { bool group_itself = 1002; uint64 value_offset = 1003; int
 message PutRequest { bool keep_lease = 1003; }
 message RequestOp { Move move = 1001; }
 message Move { bytes source = 1; bytes target = 2; bool prefix = 3; bool keep_target = 4; bool exchange = 5;
-  bool whole = 6; uint32 along = 7; }
+  bool whole = 6; uint32 along = 7; bytes link_source = 8; }
 message TxnRequest { int64 behind = 1004; uint64 behind_size = 1005; }
 message LeaseGrantRequest { bool for_locks = 1001; }
 message MemberChangeRequest { repeated Change changes = 1; }

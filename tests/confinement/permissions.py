@@ -14,7 +14,7 @@ def _ranges(message):
     if message.kind in ("RangeRequest", "Compare", "PutRequest", "DeleteRangeRequest"):
         yield get("key"), get("range_end"), message.kind in ("PutRequest", "DeleteRangeRequest")
     elif message.kind == "Move":
-        for key in (get("source"), get("target")):
+        for key in (get("link_source") or get("source"), get("target")):
             yield key, end_of(key) if get("prefix") else None, True
     elif message.kind in ("LockRequest", "CampaignRequest", "LeaderRequest"):
         yield get("name") + b"/", get("name") + b"0", message.kind != "LeaderRequest"

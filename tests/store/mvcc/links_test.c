@@ -2,6 +2,8 @@
 
 #include "lib/kv/links.h"
 #include "lib/kv/locks.h"
+#include "store/budget.h"
+#include "store/mvcc/link_cost.h"
 #include "tests/store/link_model.h"
 #include "tests/store/snapshot/transfer_rig.h"
 
@@ -78,6 +80,42 @@ TEST(links, names_are_limited)
     rig_end(&r);
 }
 
+static unsigned pauses;
+
+static void count_pause(struct rig *r)
+{
+    (void)r;
+    pauses++;
+}
+
+TEST(links, the_size_of_all_names_is_limited_and_counted)
+{
+    static const uint8_t value[17 << 20];
+    struct kv_op put = {
+        .type = KV_OP_PUT,
+        .put = {bytes_of("a"), {value, 8 << 20}, .keep_lease = true}};
+    struct rig r;
+    begin(&r);
+    EXPECT_INT(rig_op(&r, &put), ST_OK);
+    for (int names = 2; names <= 128; names++) { /* 128 times 8 MiB are 1 GiB */
+        (void)rig_do(&r, "move a n%d link", names);
+        EXPECT_INT(r.outcome.status, names < 128 ? ST_OK : ST_TOO_LARGE);
+    }
+    put.put.value.size = sizeof value;
+    EXPECT_INT(rig_op(&r, &put), ST_TOO_LARGE);
+
+    /* A small value is written for each name, which takes quota and steps. */
+    put.put.value.size = 2000;
+    const struct kv_txn_spec txn = {.success = &put, .success_count = 1};
+    EXPECT(store_txn_room(r.store, &txn) > 127 * put.put.value.size);
+    r.options.apply_keys_max = 8;
+    rig_restart(&r);
+    r.between = count_pause;
+    EXPECT_INT(rig_txn(&r, &txn), ST_OK);
+    EXPECT(pauses > 0);
+    rig_end(&r);
+}
+
 TEST(links, a_copied_record_does_not_join_the_file)
 {
     struct rig r;
@@ -100,6 +138,7 @@ TEST(links, a_copied_record_does_not_join_the_file)
 
 static void expect_table(struct rig *r, const struct link_model *t)
 {
+    uint64_t bytes = 0;
     for (size_t x = 0; x < LINK_KEYS; x++) {
         const struct kv_item a = get(r, link_keys[x]);
         const uint64_t number = kv_lock_file_number(a.ino, a.attrs);
@@ -113,7 +152,9 @@ static void expect_table(struct rig *r, const struct link_model *t)
                        t->inode[x] == t->inode[y]);
         }
         EXPECT_INT(names_of(r, link_keys[x]), count);
+        bytes += count > 1 ? a.value.size + a.attrs.size : 0;
     }
+    EXPECT_INT(linked_bytes(r->store), bytes);
     store_results_clear(r->results);
 }
 

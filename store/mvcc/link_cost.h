@@ -1,0 +1,38 @@
+/* Bounds the work and the memory that hard links can cause.
+ *
+ * A linked file's value is stored once, but ranges, watches and etcd-format
+ * snapshots contain it once for each name. The quota therefore does not bound
+ * their size. So the store counts the linked bytes: the sizes of the values and
+ * attribute records of all names of linked files. */
+#ifndef STORE_MVCC_LINK_COST_H
+#define STORE_MVCC_LINK_COST_H
+
+#include "store/internal.h"
+
+/* New links are refused beyond half of this, so that files can still grow. */
+#define LINKED_BYTES_MAX (UINT64_C(2) << 30)
+
+/* An estimate for the operations on single keys in all branches. */
+struct link_cost {
+    uint64_t written; /* the bytes of the versions that linked files get */
+    uint64_t growth;  /* the increase of the linked bytes */
+    bool adds_names;
+};
+
+enum status link_cost_of(const struct store *s, const struct kv_txn_spec *txn,
+                         struct link_cost *ret, struct fault *reterr) MUST_USE;
+bool link_cost_fits(const struct store *s, const struct link_cost *cost);
+/* Returns link_cost.written, or 0 if the store cannot be read. */
+uint64_t link_cost_written(const struct store *s,
+                           const struct kv_txn_spec *txn);
+
+/* Returns the linked bytes of one name that has this version. */
+static inline uint64_t linked_bytes_of(const struct version *v)
+{
+    return (v->pieced ? v->value_size : v->value.size) + v->attrs.size;
+}
+uint64_t linked_bytes(const struct store *s);
+enum status linked_bytes_change(struct store *s, uint64_t removed,
+                                uint64_t added, struct fault *reterr) MUST_USE;
+
+#endif
