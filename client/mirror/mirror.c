@@ -470,23 +470,29 @@ static bool is_estimate(const struct mirror *m, struct bytes name)
     return g != NULL && !g->exact;
 }
 
-static bool lists_estimate(struct mirror *m, const struct kv_range_spec *page)
+/* Returns true if the times of the directories in a listing should be fetched
+ * with it. A serializable listing needs them all. A linearizable one needs
+ * none, but saves a tree walk one round trip for each directory. The response
+ * repeats the files too, so that pays only if directories are frequent. */
+static bool wants_listed_times(struct mirror *m,
+                               const struct kv_range_spec *page)
 {
     struct arena arena = {0};
     struct kv_range_result r;
-    bool found = false;
+    size_t estimates = 0;
     must(mirror_query(&m->keys, &arena, page, &r));
-    for (size_t i = 0; i < r.items_count && !found; i++) {
-        found = r.items[i].group && is_estimate(m, r.items[i].key);
+    for (size_t i = 0; i < r.items_count; i++) {
+        estimates += r.items[i].group && is_estimate(m, r.items[i].key);
     }
     arena_fini(&arena);
-    return found;
+    return page->serializable ? estimates > 0
+                              : estimates > 2 && 4 * estimates >= r.items_count;
 }
 
 /* Fetches the times of directories, which events do not carry, and returns true
  * if the request must wait for them. They are fetched for a read of a single
- * directory. Serializable reads also fetch them for listings while a server
- * responds, because the kernel caches the results of such reads. */
+ * directory, and for some listings. Serializable reads fetch them while a
+ * server responds, because the kernel caches the results of such reads. */
 static bool fetches_times(struct mirror_request *req,
                           const struct kv_range_spec *spec, bool serializable)
 {
@@ -503,12 +509,12 @@ static bool fetches_times(struct mirror_request *req,
         is_estimate(m, spec->keys.key)) {
         page.limit = 1;
         page.group_itself = req->requested_times = true;
-    } else if (serializable && spec->limit > 0 &&
+    } else if (m->is_native && spec->limit > 0 &&
                spec->limit <= EXTENSION_PAGE_MAX) {
         page.limit = spec->limit;
         page.grouped = page.count_bounded = true;
         page.group_from = spec->group_from;
-        req->requested_times = lists_estimate(m, &page);
+        req->requested_times = wants_listed_times(m, &page);
     }
     if (req->requested_times) {
         send_range(req, page, times_done);
@@ -689,11 +695,13 @@ static void run_txn(struct mirror_request *req)
         return;
     }
     const struct kv_op *ops = txn->spec.success;
-    const bool is_lookup = txn->spec.success_count > 0 &&
-                           message_txn_is_read(&txn->spec) &&
-                           ops[0].range.serializable;
-    for (size_t i = 0; is_lookup && i < txn->spec.success_count; i++) {
-        if (fetches_times(req, &ops[i].range, true)) {
+    const bool is_read =
+        txn->spec.success_count > 0 && message_txn_is_read(&txn->spec);
+    for (size_t i = 0; is_read && i < txn->spec.success_count; i++) {
+        const bool serializable = ops[0].range.serializable;
+        const bool lists = req->sync != SYNC_NONE && ops[i].range.limit > 1;
+        if ((serializable || lists) &&
+            fetches_times(req, &ops[i].range, serializable)) {
             return;
         }
     }

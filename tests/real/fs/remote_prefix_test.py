@@ -77,7 +77,7 @@ class Site(contextlib.ExitStack):
         return text
 
     def fetches(self):
-        """The number of requests for a single value."""
+        """The number of requests for a single value or a listing."""
         return sum(int(line.split()[-1]) for line in self.metrics().splitlines()
                    if line.startswith("grpc_server_started_total") and '"keelfspb.Mount"' in line and '"Range"' in line)
 
@@ -186,6 +186,24 @@ def reading_ahead_skips_large_files_and_costs_little_when_it_fails(base):
             root = site.mount(what)
             with site.costs_at_most(factor * 16_000 * len(names) + 5000, what):
                 expect_files(root, {name: values[name] for name in names})
+
+
+@test(limit=120)
+def a_listing_fetches_the_exact_times_of_its_directories_at_once(base):
+    with Site(base) as site:
+        names = ["/%d" % number for number in range(8)]
+        for name in names:  # the remaining keys do not show the time of the removal
+            os.makedirs(site.own + "/app" + name + "/removed")
+            os.rmdir(site.own + "/app" + name + "/removed")
+        site.add_users()
+        root = site.mount(arguments=APP)
+        for _ in range(2):
+            os.listdir(root)
+            expect_equal(site.fetches(), 1, "listings that were requested")
+        site.run("put", "/app/0/later", "v")
+        for name in names:
+            ours, theirs = os.stat(root + name), os.stat(site.own + "/app" + name)
+            expect_equal((ours.st_mtime_ns, ours.st_ctime_ns), (theirs.st_mtime_ns, theirs.st_ctime_ns), name)
 
 
 @test(limit=120)
