@@ -11,11 +11,15 @@
  * Events of a revision that may be that of a write whose answer is still to
  * come wait for it (rule 4 of lib/kv/kv.h).  A write's revision is above every
  * revision seen before it was sent; so events wait while there is a write under
- * way that was sent when only lower revisions were known.
+ * way that was sent when only lower revisions were known, and that may change
+ * their keys. Other events pass, so a write that the leader holds back for a
+ * range lease does not delay this client's other writes.
  */
 
 #include "client/internal.h"
 #include "client/message.h"
+#include "lib/kv/links.h"
+#include "lib/kv/locks.h"
 
 #define HELD_SIZE_MAX ((size_t)32 << 20)
 #define AGAIN_MS      100
@@ -274,18 +278,66 @@ static void canceled(struct client *c, struct watch_entry *e,
     }
 }
 
+static bool txn_may_change(const struct kv_txn_spec *txn, struct bytes key);
+
+static bool op_may_change(const struct kv_op *op, struct bytes key)
+{
+    switch (op->type) {
+    case KV_OP_PUT:
+        return bytes_equal(op->put.key, key);
+    case KV_OP_DELETE_RANGE:
+        return keys_contain(&op->delete_range.keys, key);
+    case KV_OP_MOVE:
+        return bytes_starts_with(key, op->move.from) ||
+               bytes_starts_with(key, op->move.to);
+    case KV_OP_TXN:
+        return txn_may_change(op->txn, key);
+    case KV_OP_RANGE:
+        break;
+    }
+    return false;
+}
+
+static bool txn_may_change(const struct kv_txn_spec *txn, struct bytes key)
+{
+    bool may = false;
+    for (size_t i = 0; i < txn->success_count && !may; i++) {
+        may = op_may_change(&txn->success[i], key);
+    }
+    for (size_t i = 0; i < txn->failure_count && !may; i++) {
+        may = op_may_change(&txn->failure[i], key);
+    }
+    return may;
+}
+
+/* A write also changes keys that it does not name: those of a revoked lease,
+ * the other hard links of a file, and the lock records that a mount sees. */
+static bool may_have_made(const struct client_request *write,
+                          const struct kv_item *item)
+{
+    return write->seen < item->mod_revision &&
+           (write->is_revoke || kv_is_lock(item->key) ||
+            kv_item_link(item).count > 0 ||
+            txn_may_change(&container_of(write->kv, struct kv_txn, call)->spec,
+                           item->key));
+}
+
 /* Does this hold what may be a write's of ours that is not answered? */
 static bool must_wait(const struct client *c, const struct message_watch *m)
 {
-    if (m->events_count == 0 || list_is_empty(&c->writes)) {
-        return m->events_count > 0 && c->holds > 0;
-    }
     if (c->holds > 0) {
-        return true;
+        return m->events_count > 0;
     }
-    const struct client_request *oldest =
-        container_of(c->writes.next, struct client_request, write_link);
-    return oldest->seen < m->events[m->events_count - 1].item.mod_revision;
+    list_each (link, &c->writes) {
+        const struct client_request *write =
+            container_of(link, struct client_request, write_link);
+        for (size_t i = 0; i < m->events_count; i++) {
+            if (may_have_made(write, &m->events[i].item)) {
+                return true;
+            }
+        }
+    }
+    return false;
 }
 
 static void take_events(struct watch_entry *e, const struct message_watch *m)

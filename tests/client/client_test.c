@@ -327,13 +327,14 @@ TEST(client, events_wait_for_the_answer_of_their_write)
     EXPECT_TEXT(w->trace, "before@11 ");
     fake_event(&w->fake, 0, "other", 12);
     fake_event(&w->fake, 0, "k", 13);
+    until_trace(w, "before@11 other@12 ");
     rig_for_ms(&w->rig, 20);
-    EXPECT_TEXT(w->trace, "before@11 ");
+    EXPECT_TEXT(w->trace, "before@11 other@12 ");
     static const uint8_t succeeded[] = {0x10, 1, 0x1a, 2, 0x12, 0};
     fake_reply(&w->fake, w->fake.held,
                (struct bytes){succeeded, sizeof succeeded});
     rig_until(&w->rig, &t->done);
-    until_trace(w, "before@11 done other@12 k@13 ");
+    until_trace(w, "before@11 other@12 done k@13 ");
     EXPECT_INT(t->txn.call.status, ST_OK);
     EXPECT_INT(t->txn.call.header.revision, 13);
     world_end(w);
