@@ -15,7 +15,7 @@ RARE = {"second-change", "joint-by-new-half",
         "first-entry-again", "one-answer-is-enough", "removed-never-leads",
         "lost-and-leads", "renewal-before-the-log",
         "difference-of-an-older-state", "difference-before-the-past",
-        "lost-lock-writes-on"}
+        "lost-lock-writes-on", "range-forgotten-in-a-crash", "range-beyond-the-read-lease"}
 
 BUGS = [
     # --- raft ---
@@ -596,7 +596,7 @@ BUGS = [
 # configurations with somebody new.
 MEMBERS = {"state-with-newer-configuration": 3, "joint-by-new-half": 3,
            "joint-leaver-ends": 3, "removed-leader-stays": 3, "removed-too-early": 1,
-           "first-entry-again": 1, "removed-never-leads": 1,
+           "first-entry-again": 1, "removed-never-leads": 1, "expiry-in-a-leased-range": 1,
            "stall-ages-leases": 3, "stall-delays-renewals": 3}
 
 # Found by squalls (tests/sim/squalls.c), and by walks of consensus with read leases

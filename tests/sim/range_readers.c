@@ -18,9 +18,9 @@
 static const struct {
     const char *directory;
     enum kv_range_scope scope;
-} ranges[] = {{"/", KV_RANGE_ENTRIES},      {"/dir/", KV_RANGE_ENTRIES},
-              {"/dir/", KV_RANGE_TREE},     {"/dir/k-a/", KV_RANGE_TREE},
-              {"/dir/k-b/", KV_RANGE_TREE}, {"/lock/", KV_RANGE_TREE},
+} ranges[] = {{"/lock/", KV_RANGE_TREE},    {"/", KV_RANGE_ENTRIES},
+              {"/dir/", KV_RANGE_ENTRIES},  {"/dir/", KV_RANGE_TREE},
+              {"/dir/k-a/", KV_RANGE_TREE}, {"/dir/k-b/", KV_RANGE_TREE},
               {"/tree/", KV_RANGE_ENTRIES}, {"/tree/", KV_RANGE_TREE}};
 
 struct range_reader {
@@ -39,7 +39,7 @@ struct alarm {
 
 struct range_readers {
     struct prng prng; /* separate from the simulator's */
-    int64_t lease_ns, quiet_ns, pause_ns;
+    int64_t lease_ns, quiet_ns;
     struct range_reader readers[READERS];
     struct alarm alarms[MEMBERS_MAX];
     int64_t until_ns[count_of(ranges)]; /* in true time */
@@ -100,10 +100,9 @@ static void pause_reader(struct range_reader *r)
 {
     struct sim *s = r->sim;
     struct range_readers *all = s->range_readers;
-    if (!s->healed) {
+    if (s->options.squalls ? !s->healed : !s->healed_for_good) {
         sim_at(s, &r->next,
-               s->now_ns + 1 +
-                   (int64_t)prng_below(&all->prng, (uint64_t)all->pause_ns),
+               s->now_ns + 1 + (int64_t)prng_below(&all->prng, 80 * MS),
                request);
     }
 }
@@ -137,7 +136,10 @@ static void request(struct sim *s, struct event *e)
         pause_reader(r);
         return;
     }
-    r->range = prng_below(&all->prng, count_of(ranges));
+    /* One reader stays with the locks, whose keys expire. Squalls have none. */
+    r->range = r == all->readers && !s->options.squalls
+                   ? 0
+                   : prng_below(&all->prng, count_of(ranges));
     r->sent_ns = s->now_ns;
     r->read = (struct kv_range){
         .call = {.done = responded, .timeout_ms = 200},
@@ -197,10 +199,9 @@ void range_readers_init(struct sim *s)
     }
     struct range_readers *all = xcalloc(1, sizeof *all);
     all->lease_ns = s->options.squalls && prng_chance(&prng, 1, 2)
-                        ? 500 * MS
+                        ? 2000 * MS
                         : KV_RANGE_LEASE_NS;
     all->quiet_ns = prng_chance(&prng, 1, 2) ? 0 : 10 * MS;
-    all->pause_ns = (s->options.squalls ? 60 : 150) * MS;
     all->prng = prng;
     s->range_readers = all;
     for (size_t i = 0; i < READERS; i++) {

@@ -236,6 +236,81 @@ TEST(range_lease, a_revocation_waits_and_a_grant_of_its_id_follows_it)
     rig_end(&r);
 }
 
+TEST(range_lease, an_expiry_waits)
+{
+    struct kv_op op = put("/a/1");
+    struct rig r;
+    struct rig_lease grant;
+    op.put.lease = 7;
+    begin(&r);
+    rig_lease(&r, &grant, KV_LEASE_GRANT, 7, 2);
+    EXPECT(!waits(&r, op));
+    for (int i = 0; i < 200 && leases(&r, "/a/"); i++) {
+        replica_tick(r.replica);
+        advance(&r, 30 * MS);
+        EXPECT_INT(store_revision(r.store), 2);
+    }
+    advance(&r, WAIT_NS);
+    EXPECT_INT(store_revision(r.store), 3);
+    rig_end(&r);
+}
+
+TEST(range_lease, commands_without_keys_in_the_range_leave_it_leased)
+{
+    static const uint8_t value[100000];
+    struct kv_op large = put("/b/large"), internal = put("");
+    struct kv_compact compact = {.call = {.done = expect_ok}, .revision = 2};
+    struct rig r;
+    struct rig_lease lease;
+    large.put.value = (struct bytes){value, sizeof value};
+    internal.put.key = (struct bytes){(const uint8_t *)"\0keelfs/x", 9};
+    internal.put.lease = 7;
+    begin(&r);
+    EXPECT(leases(&r, "/a/"));
+    rig_lease(&r, &lease, KV_LEASE_GRANT, 7, 10);
+    EXPECT(!waits(&r, large) && !waits(&r, internal));
+    rig_lease(&r, &lease, KV_LEASE_REVOKE, 7, 0);
+    kv_compact(r.kv, &compact);
+    rig_settle(&r);
+    EXPECT(is_done(&compact.call) && is_done(&lease.lease.call));
+    EXPECT(leases(&r, "/a/"));
+    rig_end(&r);
+}
+
+TEST(range_lease, a_membership_change_waits)
+{
+    const struct bytes url = bytes_of("http://new:2380");
+    struct admin_members add = {.call = {.done = expect_ok},
+                                .op = ADMIN_MEMBER_ADD,
+                                .peer_urls = &url,
+                                .peer_urls_count = 1,
+                                .is_learner = true};
+    struct rig r;
+    begin(&r);
+    r.replica->options.learners_max = 1;
+    r.of_three = true; /* lets the member send to the learner */
+    EXPECT(leases(&r, "/a/"));
+    const uint64_t committed = raft_commit(r.replica->raft);
+    replica_members(r.replica, &add);
+    advance(&r, WAIT_NS - MS);
+    EXPECT_INT(raft_commit(r.replica->raft), committed);
+    advance(&r, MS);
+    EXPECT_INT(raft_commit(r.replica->raft), committed + 1);
+    rig_end(&r);
+}
+
+TEST(range_lease, the_leaders_read_lease_outlasts_it)
+{
+    struct rig r;
+    begin(&r);
+    for (int i = 0; i < 40; i++) {
+        EXPECT(leases(&r, "/a/"));
+        EXPECT(replica_read_lease_left_ns(r.replica) >= WAIT_NS);
+        advance(&r, 10 * MS);
+    }
+    rig_end(&r);
+}
+
 TEST(range_lease, a_restarted_member_waits_for_its_earlier_leases)
 {
     struct rig r;

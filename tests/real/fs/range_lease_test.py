@@ -93,12 +93,14 @@ def no_change_is_missed(base):
         for name in "abcdefgh":
             os.makedirs("%s/%s/d" % (w, name))
             calls.put("%s/%s/d/f" % (w, name), b"old")
+        os.link(w + "/h/d/f", w + "/g/link")
         for path, change, *arguments in (("/a/d/f", calls.put, w + "/a/d/f", b"new"),
                                          ("/b/d/f", os.chmod, w + "/b/d/f", 0o600),
                                          ("/c/d", os.unlink, w + "/c/d/f"),
                                          ("/d/d/f", os.rename, w + "/d", w + "/moved"),
                                          ("/e/new", os.rename, w + "/moved/d", w + "/e/new"),
                                          ("/f", os.mkdir, w + "/f/new"),
+                                         ("/h/d/f", calls.put, w + "/g/link", b"new"),
                                          ("/top", calls.put, w + "/top", b"new"),
                                          ("/new", os.mkdir, w + "/new"),
                                          ("/", os.rmdir, w + "/new")):
@@ -114,16 +116,18 @@ def no_change_is_missed(base):
 def only_writes_to_the_directory_that_is_read_wait(base):
     with served.Running(served.members_of(base, 1)) as members, \
             mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "", 5) as r:
-        def delays(path):
+        def delays(change, *arguments):
             lease(members, lambda: calls.read(r + "/read/file"))
-            calls.put(w + path, b"new")
+            change(*arguments)
             return total(members, DELAYED)
         put(members[0], "/read/file")
         put(members[0], "/other/file")
         tap.settle(0.1)  # mounting has read the root
         before = total(members, DELAYED)
-        expect_equal([delays("/other/file"), delays("/top")], [before, before], "delayed writes")
-        tap.wait_until(lambda: delays("/read/file") > before, 60, "a delayed write")
+        for change in ((calls.put, w + "/other/file", b""), (calls.put, w + "/top", b""), (os.mkdir, w + "/new"),
+                       (os.rename, w + "/top", w + "/moved"), (os.unlink, w + "/moved"), (os.rmdir, w + "/new")):
+            expect_equal(delays(*change), before, "delayed writes after %r" % (change,))
+        tap.wait_until(lambda: delays(calls.put, w + "/read/file", b"") > before, 60, "a delayed write")
 
 
 def expect_no_leases(base, members, options=""):
