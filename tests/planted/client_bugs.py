@@ -52,7 +52,7 @@ CLIENT_BUGS = [
      "client/mirror/feed.c", "m->is_intact ? m->revision : 0;",
      "!BUG && m->is_intact ? m->revision : 0;"),
     ("client-event-before-response", "a write's event overtakes its response",
-     "client/watch.c", "    return oldest->seen <", "    return !BUG && oldest->seen <"),
+     "client/watch.c", "    return write->seen <", "    return !BUG && write->seen <"),
     ("client-silent-deletion", "a reload does not report the keys that are gone",
      "client/mirror/difference.c", "    mirror_notify(m, gone.all, gone.count, NULL);",
      "    mirror_notify(m, gone.all, BUG ? 0 : gone.count, NULL);"),
