@@ -8,7 +8,8 @@
 
 bool fs_handle_is_cached(const struct fs_handle *h)
 {
-    return h->fs->options.data == FS_DATA_PAGES && h->number != 0 &&
+    return h->fs->options.data == FS_DATA_PAGES && !h->fs->maps_shared &&
+           h->number != 0 &&
            (h->flags & (O_ACCMODE | O_DIRECT | FS_OPEN_EXEC)) == O_RDONLY;
 }
 

@@ -9,8 +9,8 @@
 
 #include "fs/file/handle.h"
 
-/* Whether the handle's reads go through the page cache (data=pages). Every
- * kernel allows shared mappings of such a handle. */
+/* Whether the handle's reads go through the page cache (data=pages). That is
+ * the only way to allow shared mappings before Linux 6.6. */
 bool fs_handle_is_cached(const struct fs_handle *h);
 
 /* Adjusts the committed attributes in a reply that only the kernel will use, so

@@ -65,7 +65,7 @@ void fs_pages_closed(struct fs_node *n)
         struct fs_pages *p = pages_at(at);
         if ((p->use != FS_PAGES_READ_ONLY || p->baseline != NULL) &&
             !fs_node_may_map(n)) {
-            p->use = FS_PAGES_READ_ONLY;
+            fs_pages_set_use(p, FS_PAGES_READ_ONLY);
             fs_baseline_clear(p);
             p->fs->hooks->review_mapping(p);
         }
@@ -85,6 +85,14 @@ void fs_pages_join(struct fs_node *made, struct fs_node *to)
 }
 
 /* --- how the file is used --- */
+
+void fs_pages_set_use(struct fs_pages *p, enum fs_pages_use use)
+{
+    struct list *all = &p->fs->pages;
+    p->use = use;
+    list_remove(&p->link);
+    list_insert_before(use == FS_PAGES_READ_ONLY ? all : all->next, &p->link);
+}
 
 struct list *fs_buffers_of(const struct fs_node *n)
 {

@@ -88,6 +88,24 @@ bool fs_handle_writes_pages(const struct fs_handle *h);
 /* Whether a binary program is running from the file. */
 bool fs_node_is_running(const struct fs_node *n);
 
+/* Changes p->use, and keeps mapped files at the front of fs->pages. */
+void fs_pages_set_use(struct fs_pages *p, enum fs_pages_use use);
+
+/* Processes that map one file for writing are peers. They can order their reads
+ * and writes of other files through that memory, without any request, as SQLite
+ * does in WAL mode. So peers share their write buffers (fs-M6). */
+
+/* Returns the file's buffer that a peer of the thread has edited, or NULL. */
+struct fs_writing *fs_peers_buffer(struct fs *fs, const struct fs_node *n,
+                                   uint32_t thread);
+/* Adds the handles of the thread's peers to a new buffer. Returns the handle
+ * with the newest value, among those and `newest`. */
+const struct fs_handle *fs_peers_join(struct fs_writing *w, uint32_t thread,
+                                      const struct fs_handle *newest);
+/* Called before the handle is read. Adds it to a buffer that is older than the
+ * mapping of its process. */
+void fs_peers_follow(struct fs_handle *h, uint32_t thread);
+
 /* Returns the list of the file's write buffers. */
 struct list *fs_buffers_of(const struct fs_node *n);
 /* Whether every page read must show the buffer's edits, because the processes

@@ -57,7 +57,9 @@ struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread)
         /* The calling process is unknown. Assume that it owns the first write
          * buffer only if the file was empty, so that a wrong guess cannot
          * damage a value. */
-        return first->had == 0 && has_user(first, 0) ? first : NULL;
+        return first->had == 0 && has_user(first, 0)
+                   ? first
+                   : fs_peers_buffer(first->fs, n, 0);
     }
     uint32_t group = system->thread_group(thread);
     for (int i = 0; i < GENERATIONS_MAX && group > 1; i++) {
@@ -67,7 +69,7 @@ struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread)
         }
         group = system->parent(group);
     }
-    return NULL;
+    return fs_peers_buffer(first->fs, n, thread);
 }
 
 struct fs_writing *fs_writing_of(const struct fs_handle *h, uint32_t thread)
@@ -291,6 +293,7 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
             }
         }
     }
+    newest = fs_peers_join(w, thread, newest);
     w->base = payload_hold(newest->pinned);
     w->before = newest->before;
     w->base_revision = newest->pinned_revision;

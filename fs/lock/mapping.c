@@ -189,7 +189,7 @@ void fs_mapping_lose(struct fs *fs, const struct fs_lock *lock)
 bool fs_mapping_waits(struct fs_call *c, struct fs_pages *p, fs_step *next)
 {
     if (p->use == FS_PAGES_READ_ONLY) {
-        p->use = FS_PAGES_WRITABLE;
+        fs_pages_set_use(p, FS_PAGES_WRITABLE);
     }
     if (needs_lock(p) && locked_by(p) == NULL) {
         const struct fs_lock lock = lock_of(p);

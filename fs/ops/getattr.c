@@ -15,6 +15,7 @@
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/file/page_cache.h"
+#include "fs/file/pages.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 
@@ -217,6 +218,7 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     const enum fs_use use = file != NULL ? FS_USE_SEEK : FS_USE_STAT;
     if (h != NULL) {
         fs_handle_clear_cut(h);
+        fs_peers_follow(h, thread);
     }
     if (h != NULL && !fs_handle_moves(h, use, 0)) {
         struct stat attr;

@@ -61,6 +61,7 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
         return;
     }
     fs_handle_use(h, fs_asker_of(req).thread, false);
+    fs_peers_follow(h, fs_asker_of(req).thread);
     const bool moves = size > 0 && offset >= 0 &&
                        fs_handle_moves(h, FS_USE_READ, (uint64_t)offset);
     if (!moves && fs_handle_before(h)->size == 0) {

@@ -16,8 +16,11 @@
 #include "fs/file/pages.h"
 #include "fs/lock/lock.h"
 
-/* Write-backs that follow each other this closely are published together. */
+/* Write-backs that follow each other this closely are published together. Each
+ * byte of the file adds a nanosecond, because its publication costs more. */
 #define BATCH_NS 1000000LL
+/* A page read waits for the appends that begin within this time. */
+#define APPENDS_NS 500000000LL
 /* See continues_run(). */
 #define RUN_MIN 4
 #define RUN_NS  100000000LL
@@ -108,7 +111,7 @@ static void read_step(struct fs_call *c);
 
 /* Whether the read must wait until the buffer is published. Appended bytes
  * count in the kernel's file size at once, but get their offset only when they
- * are committed. Appends that are younger than the read cannot starve it. */
+ * are committed. */
 static bool comes_first(const struct fs_call *c, const struct fs_writing *w,
                         const struct fs_writing *shown)
 {
@@ -116,8 +119,9 @@ static bool comes_first(const struct fs_call *c, const struct fs_writing *w,
         return is_incomplete(w);
     }
     return fs_pages_share(w) ||
-           (w->first_ns <= c->op.pages.began_ns && w->draft.appended &&
-            w->edits == FS_EDITS_GROW && c->fs->options.publish_idle_ms > 0 &&
+           (w->first_ns <= c->op.pages.began_ns + APPENDS_NS &&
+            w->draft.appended && w->edits == FS_EDITS_GROW &&
+            c->fs->options.publish_idle_ms > 0 &&
             (uint64_t)c->offset + c->size > w->node->size);
 }
 
@@ -236,6 +240,16 @@ static void fetched(struct fs_call *c)
     }
 }
 
+/* An append that has waited for the same publication is about to raise the
+ * kernel's size, so the page must include it. A local store request lets that
+ * append go first. */
+static void read_after_appends(struct fs_call *c)
+{
+    fs_call_stat(c);
+    c->range.spec.serializable = true;
+    fs_call_ask(c, read_step);
+}
+
 static void read_step(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -247,7 +261,9 @@ static void read_step(struct fs_call *c)
     const struct fs_writing *shown = shown_buffer(h);
     list_each (at, fs_buffers_of(n)) {
         struct fs_writing *w = buffer_at(at);
-        if (comes_first(c, w, shown) && publishes(c, w, read_step)) {
+        if (comes_first(c, w, shown) &&
+            publishes(c, w,
+                      w->draft.appended ? read_after_appends : read_step)) {
             return;
         }
     }
@@ -288,6 +304,7 @@ void fs_read_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
     struct fs_call *c = begin(req, id, h, size, offset);
     struct fs_pages *p = pages_of(c);
     c->kind = FS_CALL_READS;
+    fs_peers_follow(h, c->who.thread);
     if (h->opener.gid == UINT32_MAX) { /* a crash has lost the opener */
         h->opener.uid = c->who.uid;
         h->opener.gid = c->who.gid;
@@ -413,7 +430,7 @@ static void write_step(struct fs_call *c)
         return;
     }
     if (p->use != FS_PAGES_WRITTEN) {
-        p->use = FS_PAGES_WRITTEN;
+        fs_pages_set_use(p, FS_PAGES_WRITTEN);
         fs_mapping_review(p);
     }
     /* Each publication that the call waits for has its own deadline. */
@@ -446,7 +463,8 @@ static void write_step(struct fs_call *c)
     fs_mapping_fence(p, w);
     renew_mappers(w);
     const bool is_run = continues_run(c, p, w);
-    fs_writing_wrote_pages(w, is_run ? RUN_NS : BATCH_NS);
+    fs_writing_wrote_pages(w, is_run ? RUN_NS
+                                     : BATCH_NS + (int64_t)fs_writing_size(w));
     if (is_run) {
         reply_written(c);
     } else {

@@ -74,6 +74,21 @@ def sqlite_writers_that_race_lose_no_row(tree):
     tap.note("%d rows were acknowledged" % len(acknowledged))
 
 
+@test(limit=600)
+def sqlite_processes_of_one_machine_work_concurrently(tree):
+    a, _ = files(tree, "local", b"")
+    rows = 300 if tap.SOAK else 15
+    with contextlib.ExitStack() as stack:
+        programs = [stack.enter_context(Program(a)) for _ in range(4)]
+        programs[0]("sql('pragma journal_mode=wal'), sql('create table t (x)')")
+        for number, p in enumerate(programs):
+            p("sql('pragma synchronous=%d'), sql('pragma mmap_size=%d')" % (number % 3, number // 2 << 20))
+            p.send("sql('pragma wal_autocheckpoint=10')\nfor _ in range(%d): "
+                   "sql('insert into t values (randomblob(900))'), sql('select sum(length(x)) from t')" % rows)
+        expect_equal([p.receive() for p in programs], [None] * 4)
+        expect_equal(p("sql('select count(*) from t'), sql('pragma integrity_check')"), ([(4 * rows,)], [("ok",)]))
+
+
 @test(limit=120)
 def sqlite_with_a_rollback_journal_maps_on_both_machines(tree):
     a, b = files(tree, "journal", b"")
@@ -146,6 +161,22 @@ def writes_to_a_mapped_file_keep_their_order(tree):
             program("os.pwrite(fd, bytes([m[0] + 1]), 0)")
         q("os.fsync(fd)")
     expect_equal(read(b), bytes([8]))
+
+
+@test(plain=True)
+def processes_that_share_a_mapping_share_their_other_writes(tree):
+    """In WAL mode, SQLite announces a write to its log only through the mapping."""
+    a, _ = files(tree, "peers")
+    put(a + "-log", b"0000")
+    with Program(a) as p, Program(a) as early, Program(a) as late:
+        for program in (p, early, late):
+            program("log = os.open(path + '-log', os.O_RDWR); os.pread(log, 1, 1)")
+        early("m = shared(); m[0]")
+        p("m = shared(); m[0]; os.pwrite(log, b'1', 1)")
+        late("m = shared(); m[0]")
+        expect_equal(late("os.pread(log, 1, 1)"), b"1", "an unpublished write")
+        late("os.pwrite(log, b'2', 1); os.fsync(log)")
+        expect_equal((early("os.pread(log, 1, 1)"), p("os.pread(log, 1, 1)")), (b"2", b"2"), "a published write")
 
 
 @test(plain=True)
