@@ -84,6 +84,7 @@ struct fs_op *fs_op_alloc(void)
 {
     struct fs_op *op = xcalloc(1, sizeof *op);
     list_init(&op->rests);
+    list_init(&op->move);
     list_init(&op->place.turn);
     list_init(&op->place.same_name);
     list_init(&op->other.turn);

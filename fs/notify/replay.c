@@ -65,8 +65,54 @@ void fs_place_leave(struct fs *fs, struct fs_place *p)
     }
 }
 
+static bool is_directory(const struct fs_node *n)
+{
+    return n != NULL && n->directory;
+}
+
+/* Makes the operation wait for the queued moves of the directory `in` and its
+ * ancestors, so that a recursive watcher knows the path of its events. */
+static void order_after_moves(struct fs *fs, struct fs_op *op,
+                              const struct fs_node *in)
+{
+    const struct list *moves = &fs->replay->moves;
+    if (list_is_empty(moves) || in == NULL || in->alias_of != NULL ||
+        fs_node_is_gone(in) || op->type == FS_OP_STAT ||
+        op->type == FS_OP_PRUNE) {
+        return;
+    }
+    const uint64_t newest =
+        container_of(moves->prev, struct fs_op, move)->added;
+    for (struct bytes key = fs_node_key(in); key.size > 0; key.size--) {
+        const struct fs_node *n =
+            key.data[key.size - 1] == '/' ? fs_node_find(fs, true, key) : NULL;
+        if (n != NULL && n->notify->named_by <= newest &&
+            n->notify->named_by > op->after_move) {
+            op->after_move = n->notify->named_by;
+        }
+    }
+}
+
+/* An operation in a removed directory does not wait, because an older removal
+ * may be waiting for that directory's queue. */
+static bool awaits_ancestor(const struct fs *fs, const struct fs_op *op)
+{
+    const struct list *moves = &fs->replay->moves;
+    return !list_is_empty(moves) &&
+           container_of(moves->next, struct fs_op, move)->added <=
+               op->after_move &&
+           !fs_node_is_gone(op->place.in) &&
+           (op->other.in == NULL || !fs_node_is_gone(op->other.in));
+}
+
 void fs_op_enter(struct fs *fs, struct fs_op *op)
 {
+    order_after_moves(fs, op, op->place.in);
+    order_after_moves(fs, op, op->other.in);
+    if (op->other.in != NULL &&
+        (is_directory(op->node) || is_directory(op->other_node))) {
+        list_push(&fs->replay->moves, &op->move);
+    }
     enter(fs, &op->place);
     if (op->other.in != NULL && op->other.in != op->place.in) {
         enter(fs, &op->other);
@@ -100,6 +146,7 @@ void fs_op_finish(struct fs *fs, struct fs_op *op)
     note_named(op, op->node);
     note_named(op, op->other_node);
     fs_pace_forget(op);
+    list_remove(&op->move);
     fs_place_leave(fs, &op->place);
     fs_place_leave(fs, &op->other);
     must(r->queued > 0);
@@ -172,7 +219,7 @@ static bool can_run(const struct fs *fs, const struct fs_op *op)
            (removed == NULL || list_is_empty(&removed->notify->ops)) &&
            (op->other.in == NULL || op->other.in == op->place.in ||
             fs->renames_parked == 0) &&
-           !follows_move(fs, op);
+           !awaits_ancestor(fs, op) && !follows_move(fs, op);
 }
 
 /* Linux refuses whichever comes second of an exec and an open for writing. An
@@ -513,6 +560,7 @@ void fs_replay_begin(struct fs *fs, struct fs_crew *crew)
     r->fs = fs;
     r->crew = crew;
     list_init(&r->busy);
+    list_init(&r->moves);
     list_init(&r->execs);
     r->retry.fire = on_retry;
     fs_pace_init(r);

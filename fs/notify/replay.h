@@ -99,6 +99,9 @@ struct fs_op {
     int64_t moved_back_ns; /* when a retry gave the directory its old name */
     int64_t deferred_ns;   /* since when programs delay it; 0: they do not */
     uint64_t added;        /* its number among those of replay->added */
+    struct list move;      /* in replay->moves, if it moves a directory */
+    /* It waits for the directory moves up to this `added`; 0 means none. */
+    uint64_t after_move;
     struct buf path, other_path;
     struct fs_order order;
     struct fs_journal_entry journal;
@@ -147,6 +150,7 @@ struct fs_replay {
     bool has_polled;
     struct fs *fs;
     struct list busy;    /* directories with operations, in turn */
+    struct list moves;   /* the queued moves of directories, oldest first */
     struct hmap names;   /* of those operations (name_index.h) */
     struct list resting; /* not in any queue yet (fs/notify/pace.h) */
     size_t queued;       /* all of them */

@@ -326,6 +326,8 @@ def miss_changes(service, other, number, has_events=True):
         put(there + "/stays/created", b"new")
         os.unlink(there + "/stays/deleted")
         os.rename(there + "/stays/old", there + "/stays/new")
+        for n in range(5):  # so that the move's event has to wait
+            os.mkdir("%s/%d" % (there, n))
         os.rename(there + "/moves", there + "/moved")
         os.rmdir(there + "/goes")
         os.mkdir(there + "/goes")
@@ -335,6 +337,8 @@ def miss_changes(service, other, number, has_events=True):
     if has_events:
         expect_events(watcher, "stays: CREATE created", "stays: DELETE deleted", "stays: MOVED_TO new",
                       top[1:] + ": MOVED_TO|ISDIR moved", top[1:] + ": DELETE|ISDIR goes", "sub: CREATE last")
+        names = [e.name for e in watcher.seen]
+        expect(names.index("moved") < names.index("last"), "a change in a moved directory was reported before the move")
         expect(any(e.name == "changed" for e in watcher.seen), "no event for the changed file")
         expect(all(e.name != LOST for e in watcher.seen), "events were reported as lost")
     expect_equal([read_at(stays, "changed"), read_at(moves, "last")], [b"after the outage", b"last"])
