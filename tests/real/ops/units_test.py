@@ -459,6 +459,12 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
     for m in ms:
         serves(m, "repaired")
 
+    section("a hard link")
+    say(n1, "echo 'server { listen 8081; return 200 linked; }' >/etc/nginx/a/linked.conf && sleep 5 && "
+            "ln /etc/nginx/a/linked.conf /etc/nginx/conf.d")
+    for m in ms:
+        eventually(m, "curl -s localhost:8081 | grep -x linked")
+
     section("keelfs stops and starts")
     say(n2, "systemctl stop keelfs && ! touch /etc/nginx/file", "not connected")
     eventually(n1, "touch /cluster/writable")
