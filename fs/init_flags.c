@@ -5,7 +5,8 @@
 #include <linux/fuse.h>
 #include <string.h>
 
-#define ALLOW_MMAP (1U << 4) /* in flags2 */
+/* FUSE_DIRECT_IO_ALLOW_MMAP, as a bit of the field flags2. */
+#define ALLOW_MMAP (1U << 4)
 
 bool fs_init_offers_mappings(struct bytes request)
 {

@@ -114,8 +114,8 @@ FS_OPERATIONS(ROUTE)
 static void init(void *userdata, struct fuse_conn_info *conn)
 {
     of_programs(userdata, false)->init(userdata, conn);
-    /* This is not part of fs->wants, so that a reload can take over a mount of
-     * 0.3.0, which lacks it. */
+    /* This capability is not recorded in fs->wants, so that a reload can take
+     * over a mount of 0.3.0, which did not request it. */
     conn->want |= conn->capable & FUSE_CAP_EXPORT_SUPPORT;
 }
 

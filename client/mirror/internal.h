@@ -72,7 +72,8 @@ struct mirror_keys {
     bool loads;     /* the first load is in progress */
     /* The revision of the change that is being applied to the keys. */
     int64_t revision;
-    uint64_t read_ahead_budget; /* in bytes; see read_ahead.c */
+    /* How many bytes may be fetched ahead now; see read_ahead.c. */
+    uint64_t read_ahead_budget;
 };
 
 static inline bool mirror_is_marker(struct bytes key)
@@ -214,7 +215,8 @@ struct mirror_request {
     /* Whether the transaction was planned for stock etcd (mirror.plain at that
      * time). */
     bool plain;
-    /* How the request knows the revision that it needs. */
+    /* How the request has learned the revision that the copy must reach: not
+     * yet, from a range lease, or from the cluster. */
     enum { SYNC_NONE, SYNC_LEASED, SYNC_DONE } sync;
     /* The fetch was canceled in order to serve the last known state. */
     bool is_recalled;

@@ -97,7 +97,8 @@ static bool root_covers(struct bytes root, const struct kv_range_spec *spec)
                      : from == keys->key.size && spec->group_from < from;
 }
 
-/* Chooses a range by the first key of a read, which begins with the root. */
+/* Returns the directory to lease for a read whose first key is `key`. The key
+ * begins with the mount's prefix. */
 static struct bytes choose_directory(struct mirror *m, struct bytes key)
 {
     const struct bytes root = m->options.lease_root;
@@ -168,7 +169,7 @@ static struct mirror_lease *find(struct mirror_leases *l,
     return NULL;
 }
 
-/* Gives the directory the slot whose last response is the oldest. */
+/* Adds a lease for the directory, in the slot that was used longest ago. */
 static struct mirror_lease *add(struct mirror_leases *l, struct bytes directory)
 {
     struct mirror_lease *oldest = l->slots;
@@ -193,7 +194,8 @@ int64_t mirror_leased_revision(const struct mirror_request *req)
                : 0;
 }
 
-/* `last` is the range's previous lease, or NULL. */
+/* Returns the lease duration to request. `last` is the range's previous lease,
+ * or NULL. */
 static int64_t wanted_ns(const struct mirror_leases *l,
                          const struct mirror_lease *last, int64_t now_ns)
 {
@@ -213,7 +215,8 @@ void mirror_lease_begin(const struct mirror_request *req,
     const struct bytes directory = directory_for(req);
     const struct mirror_lease *last = find(&m->leases, directory);
     *q = (struct mirror_lease_request){.sent_ns = boot_ns(), .epoch = m->epoch};
-    /* A distant mount's lease would delay writes, but end before it arrives. */
+    /* Request no lease if it would expire before the response arrives, because
+     * it would only delay writes. */
     if (directory.size == 0 || m->leases.round_trip_ns >= KV_RANGE_LEASE_NS ||
         (last != NULL && q->sent_ns < last->retry_ns)) {
         return;
@@ -226,15 +229,16 @@ void mirror_lease_begin(const struct mirror_request *req,
         .wanted_ns = wanted_ns(&m->leases, last, q->sent_ns)};
 }
 
-/* The estimate falls at once, but one slow response raises it only a little. */
+/* Updates the estimated round-trip time. It falls at once, but one slow
+ * response raises it only a little. */
 static void note_round_trip(struct mirror_leases *l, int64_t took_ns)
 {
     const int64_t limit_ns = l->round_trip_ns + l->round_trip_ns / 4;
     l->round_trip_ns = limit_ns > 0 && limit_ns < took_ns ? limit_ns : took_ns;
 }
 
-/* A lease counts from the time of its request, which is before the leader began
- * to count it. */
+/* Records the response to a lease request. The lease is counted from when the
+ * request was sent, so it ends here before it ends at the leader. */
 static void record(struct mirror_leases *l,
                    const struct mirror_lease_request *q,
                    const struct kv_range *read, int64_t now_ns)

@@ -16,8 +16,9 @@
 
 #define SMALL_BYTES_MAX  ((size_t)16 << 10)
 #define BUDGET_BYTES_MAX ((size_t)128 << 10)
-#define BATCH_KEYS_MAX   64  /* half the default of --max-txn-ops */
-#define SCANNED_KEYS_MAX 256 /* in the search for one batch */
+#define BATCH_KEYS_MAX   64 /* half the default of --max-txn-ops */
+/* The most keys that are examined to fill one batch. */
+#define SCANNED_KEYS_MAX 256
 /* An estimate of the revisions and framing that accompany a value. */
 #define OVERHEAD_BYTES 64
 
@@ -66,7 +67,8 @@ static void send_batch(struct mirror *m,
 {
     struct mirror_read_ahead *batch = xcalloc(1, sizeof *batch);
     for (size_t i = 0; i < count; i++) {
-        /* The filter omits a newer value, which could have any size. */
+        /* max_mod_revision omits the value if it has changed, because the new
+         * one could have any size. */
         batch->ops[i] = (struct kv_op){
             .type = KV_OP_RANGE,
             .range = {.keys.key =
@@ -84,7 +86,8 @@ static void send_batch(struct mirror *m,
 
 void mirror_read_ahead(struct mirror *m, const struct mirror_entry *missed)
 {
-    /* Other servers send all values with the load and with the feed. */
+    /* Only keelfs members omit values from loads and events, so with other
+     * servers there is nothing to fetch ahead. */
     if (!m->is_native || !m->is_loaded || m->read_ahead != NULL ||
         !is_small_file(missed)) {
         return;

@@ -38,7 +38,8 @@ struct fs_journal {
     int fd; /* the memfd, which the caller owns */
     uint8_t *map;
     size_t size;
-    uint64_t live_bytes; /* in the slots of this process's current records */
+    /* The total size of the slots that hold this process's current records. */
+    uint64_t live_bytes;
     struct buf unused[FS_JOURNAL_CLASSES]; /* offsets of slots, by size class */
     /* The offsets of the slots that the next commit frees. */
     struct buf ending;

@@ -6,7 +6,8 @@
 
 struct fs_node *fs_links_find(struct fs *fs, const struct kv_link *link)
 {
-    /* A noopen mount replaces an inode at each write, name by name (fs-O1). */
+    /* On a noopen mount the names do not share an inode, because each write
+     * gives every name a new one (fs-O1). */
     if (link->count == 0 || fs->options.no_open) {
         return NULL;
     }

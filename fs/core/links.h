@@ -17,11 +17,16 @@
 
 /* The inode and each name entry of a linked file have one of these. */
 struct fs_link {
-    struct kv_link stored;   /* the link field of the owner's key */
-    struct fs_node *node;    /* the owner */
-    struct fs_node *inode;   /* the file's inode, which may be the owner */
-    struct list ring;        /* This connects all names of the file. */
-    struct hmap_node linked; /* Only the inode is in fs->linked. */
+    /* The link field of the attribute record of `node`. */
+    struct kv_link stored;
+    /* The inode or name entry that this struct belongs to. */
+    struct fs_node *node;
+    /* The file's inode. It equals `node` unless that is a name entry. */
+    struct fs_node *inode;
+    /* A circular list of all known names of the file. */
+    struct list ring;
+    /* The entry in the hash table fs->linked; unused for a name entry. */
+    struct hmap_node linked;
 };
 
 /* Returns the inode of a name entry. Any other argument is returned as it is,
@@ -36,7 +41,7 @@ static inline bool fs_is_name_entry(const struct fs_node *n)
     return n->link != NULL && n->link->inode != n;
 }
 
-/* Returns the file's next known name, in a cycle. */
+/* Returns the file's next known name. The first name follows the last. */
 static inline struct fs_node *fs_links_next(struct fs_node *n)
 {
     return n->link != NULL
@@ -53,7 +58,8 @@ static inline uint32_t fs_links_count(const struct fs_node *n)
 
 /* Returns the inode of the linked file, or NULL if the table has none. */
 struct fs_node *fs_links_find(struct fs *fs, const struct kv_link *link);
-/* Selects the name that `n` has, and returns the inode. NULL is accepted. */
+/* Makes the key of `n` the one that the file's inode uses for store requests,
+ * and returns that inode. Accepts NULL. */
 struct fs_node *fs_links_select(struct fs *fs, struct fs_node *n);
 /* Selects the inode's name with this ID, if the file still has that name. */
 void fs_links_select_id(struct fs *fs, struct fs_node *inode, uint64_t name_id);
@@ -65,7 +71,7 @@ void fs_links_forget_name(struct fs *fs, struct bytes key);
 
 /* Makes a new node a name entry of the inode. */
 void fs_links_add_name(struct fs_node *inode, struct fs_node *n);
-/* Takes the link field of the node's key. */
+/* Updates the node from the link field of its key's attribute record. */
 void fs_links_update(struct fs *fs, struct fs_node *n, struct kv_link stored);
 /* Called when the node ends. An inode's name entries end too. */
 void fs_links_end(struct fs *fs, struct fs_node *n);

@@ -5,12 +5,13 @@
 
 #include "fs/file/handle.h"
 
-/* A released handle is found only as an editor. */
+/* The properties by which a handle can be found. After its RELEASE, only
+ * FS_BY_EDITOR finds it. */
 enum fs_index_kind {
     FS_BY_MODE,   /* the O_ACCMODE bits of its flags */
     FS_BY_THREAD, /* the thread that used it last */
-    FS_BY_USER,   /* each process in its `users` */
-    FS_BY_EDITOR  /* the same, but only with FS_SHOWS_EDITED */
+    FS_BY_USER,   /* each process that uses it */
+    FS_BY_EDITOR  /* each such process, if the handle has unpublished writes */
 };
 
 struct fs_index_entry {

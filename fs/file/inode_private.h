@@ -5,12 +5,14 @@
 #include "fs/core/inode.h"
 
 struct fs_file_part {
-    struct list pages;        /* fs/file/pages.h */
+    /* The state of the kernel's page cache for the file (struct fs_pages). */
+    struct list pages;
     struct fs_handle *latest; /* the handle that last got a value, or NULL */
     /* The value of the counter fs->uses when this mount last replaced the
      * file's value. */
     uint64_t rewritten;
-    struct omap index;   /* fs/file/handle_index.h */
+    /* The index of the file's handles (fs/file/handle_index.h). */
+    struct omap index;
     struct list buffers; /* the file's write buffers, oldest first */
     /* Every handle that is not in this list was found to be a current reader
      * at this revision, and has not changed since. */

@@ -33,7 +33,8 @@ static bool shows_committed(const struct fs_node *n, uint32_t thread)
     list_each (at, &n->file->buffers) {
         if (fs_node_is_mapped(n) &&
             !container_of(at, struct fs_writing, link)->draft.cut) {
-            return true; /* its pages do */
+            /* The mapped pages still show the committed value. */
+            return true;
         }
     }
     return n->file->unbuffered > 0 || list_is_empty(&n->handles) ||

@@ -51,7 +51,9 @@ static void on_drop_timer(struct fs *fs, struct fs_timer *timer)
     if (!is_outdated(p) || worker == FS_PAGE_WORKERS ||
         worker_for(fs, p->id) != FS_PAGE_WORKERS ||
         (fs_writing_is_publishing(w) && pages_have(p, w))) {
-        return; /* the end of that drop or publication checks again */
+        /* This check is repeated when the running page drop or publication
+         * ends. */
+        return;
     }
     if (fs->phase != FS_PHASE_SERVING) {
         fs_timer_set(fs, timer, fs->now_ns + PAUSED_RETRY_NS);
@@ -85,7 +87,8 @@ void fs_pages_discard(struct fs_pages *p)
     schedule(p);
 }
 
-/* If no worker is idle, the name stays until the kernel needs the memory. */
+/* Makes a worker remove the hidden name by which it opened a removed file. If
+ * no worker is idle, that name stays until the kernel needs the memory. */
 void fs_pages_unname(const struct fs_pages *p)
 {
     struct fs *fs = p->fs;
@@ -170,7 +173,8 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
         p->yield = drop.has_opened ? FS_YIELD_DROPPED : FS_YIELD_FAILED;
         fs->hooks->review_mapping(p);
     }
-    fs_call_wake(&fs->replay->execs); /* lock grants wait there */
+    /* Wake the lock grants that wait for outdated pages to be dropped. */
+    fs_call_wake(&fs->replay->execs);
 }
 
 /* --- the workers' requests; a reply fails only if it was aborted --- */
@@ -226,7 +230,8 @@ static void open_file(fuse_req_t req, fuse_ino_t id,
                       struct fuse_file_info *file)
 {
     struct fs_page_drop *drop = drop_of(req);
-    file->fh = 0; /* as for a replay, which has no handle either */
+    /* Like a replay's open, this one gets no handle. */
+    file->fh = 0;
     file->direct_io = 1;
     file->noflush = 1;
     drop->has_opened = fuse_reply_open(req, file) == 0 && id == drop->id;

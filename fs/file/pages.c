@@ -45,8 +45,8 @@ struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id)
     return p;
 }
 
-/* No call waits here, because the kernel releases a handle only after its
- * requests were answered. */
+/* Frees the state of a file's pages. No call can be waiting in it, because the
+ * kernel releases a handle only after its requests were answered. */
 static void pages_free(struct fs_pages *p)
 {
     fs_timer_stop(p->fs, &p->drop_timer);
@@ -113,7 +113,8 @@ bool fs_node_may_map(const struct fs_node *n)
             return true;
         }
     }
-    /* The index lacks a released handle whose pages are being published. */
+    /* A released handle is not in the index, but still counts while its
+     * written-back pages are being published. */
     return fs_pages_buffer(n) != NULL;
 }
 
@@ -137,8 +138,9 @@ bool fs_handle_writes_pages(const struct fs_handle *h)
     return false;
 }
 
-/* The kernel does not map a script. After a crash, a handle has no contents
- * until they are needed. */
+/* Whether the handle belongs to a running binary, as opposed to a script, which
+ * the kernel does not map. Page reads also prove that, which matters after a
+ * crash, when the handle's contents are not loaded. */
 static bool runs_binary(const struct fs_handle *h)
 {
     return (h->flags & FS_OPEN_EXEC) != 0 &&
@@ -156,8 +158,8 @@ bool fs_node_is_running(const struct fs_node *n)
     return false;
 }
 
-/* A replacement of the whole value stays private, unless its writer maps the
- * file too. */
+/* A write buffer that replaces the whole value is not shown in mappings, unless
+ * its writer can map the file too. */
 bool fs_pages_share(const struct fs_writing *w)
 {
     if (!fs_node_is_mapped(w->node) || !fs_writing_is_dirty(w) ||

@@ -12,7 +12,8 @@
 
 #define FS_BLOCK_SIZE 4096 /* every page size is a multiple of it */
 
-/* The use only moves forward, until the file's last O_RDWR handle is freed. */
+/* How a file's cached pages are used. The state only advances, until it is
+ * reset when the file's last O_RDWR handle is freed. */
 enum fs_pages_use {
     FS_PAGES_READ_ONLY,
     FS_PAGES_WRITABLE, /* pages were read through an O_RDWR handle */
@@ -54,13 +55,13 @@ struct fs_pages {
     uint8_t **baseline;
     size_t baseline_count;
 
-    /* fs/lock/mapping.c */
+    /* The following fields are maintained by fs/lock/mapping.c. */
     enum fs_pages_yield yield;
     int64_t keeps_until_ns; /* the lock is not given up before this time */
     struct list readers;
     struct fs_timer yield_timer;
 
-    /* fs/ops/page_io.c */
+    /* The following field is maintained by fs/ops/page_io.c. */
     struct {
         unsigned length;
         uint64_t offset;
@@ -79,9 +80,10 @@ void fs_pages_join(struct fs_node *made, struct fs_node *to);
 
 /* Whether the handle can have a writable shared mapping. */
 bool fs_handle_may_map(const struct fs_handle *h);
-/* Whether any handle of the file can. */
+/* Whether any handle of the file can have a writable shared mapping. */
 bool fs_node_may_map(const struct fs_node *n);
-/* Whether pages of the file were read or written through such a handle. */
+/* Whether pages of the file were read or written through a handle that can have
+ * a writable shared mapping. */
 bool fs_node_is_mapped(const struct fs_node *n);
 /* Whether the handle may have a mapping through which the file was written. */
 bool fs_handle_writes_pages(const struct fs_handle *h);
@@ -130,9 +132,9 @@ void fs_pages_carry(struct fs_carry *c);
 
 /* --- dropping outdated pages (fs/file/page_drop.c) --- */
 
-/* Schedules a drop if the file's pages are outdated. */
+/* Makes a worker drop the file's cached pages if they are outdated. */
 void fs_pages_check(struct fs_node *n);
-/* Schedules a drop in any case. */
+/* Makes a worker drop the cached pages, even if they are current. */
 void fs_pages_discard(struct fs_pages *p);
 /* Called when the buffer was committed as this revision, or with 0 when it is
  * freed. */
@@ -140,8 +142,8 @@ void fs_pages_settle(const struct fs_writing *w, int64_t revision);
 /* Whether the kernel may still have outdated pages of a file that a new lock
  * holder has open. `granted` is fs->uses at the grant. */
 bool fs_pages_delay_grant(const struct fs *fs, uint64_t granted);
-/* Called when the state is freed. Removes the worker's name of a removed file.
- */
+/* Removes the hidden name by which a worker has opened a removed file. Called
+ * when `p` is freed. */
 void fs_pages_unname(const struct fs_pages *p);
 /* Called before a reply with the file's attributes to a worker. Keeps a replay
  * from dropping written pages: their write-back would cause the next replay. */

@@ -546,7 +546,8 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
 {
     if (c->loads) {
         w = buffer_new(c->fs);
-        w->sources = FS_FROM_CALLS; /* unless fs_pages_carry() restores it */
+        /* This default applies unless fs_pages_carry() restores the field. */
+        w->sources = FS_FROM_CALLS;
     }
     carry_handles(c, w);
     fs_carry_held(c, &w->node);

@@ -147,7 +147,8 @@ static const struct fs_lock *lock_over(struct subject *s,
         }
     }
     for (size_t i = 0; i < t->count; i++) {
-        if (t->locks[i].kind != FS_LOCK_MAPPING) { /* no process holds that */
+        /* A mapping lock belongs to the mount, so no process can inherit it. */
+        if (t->locks[i].kind != FS_LOCK_MAPPING) {
             return has_inherited(s, t, &t->locks[i]) ? &t->locks[i] : NULL;
         }
     }

@@ -81,7 +81,8 @@ static uint64_t classify_users(const struct fs_locked *l,
     for (size_t i = 0; i < l->own.count; i++) {
         const struct fs_lock *lock = &l->own.locks[i];
         if (lock->kind == FS_LOCK_MAPPING) {
-            continue; /* no process holds it */
+            /* A mapping lock belongs to the mount, and not to a process. */
+            continue;
         }
         add(holders, fs->system.thread_group(lock->pid));
         add(holders, fs->system.thread_group(lock->opener));

@@ -17,9 +17,11 @@
 #define FS_LOCK_NO_USER UINT32_MAX
 
 enum fs_lock_kind {
-    FS_LOCK_WHOLE,  /* flock(2) */
-    FS_LOCK_RANGE,  /* fcntl(2), including OFD locks */
-    FS_LOCK_MAPPING /* of a page cache; mapping.c decides its conflicts */
+    FS_LOCK_WHOLE, /* flock(2) */
+    FS_LOCK_RANGE, /* fcntl(2), including OFD locks */
+    /* The lock for writable mappings of the file; mapping.c decides its
+     * conflicts. */
+    FS_LOCK_MAPPING
 };
 
 /* Returns the kind's name in lock records and in .keelfs/locks. */

@@ -23,7 +23,8 @@ static struct fs_node *inode_of(struct fs *fs, const struct kv_event *e,
                : fs_links_find(fs, link);
 }
 
-/* Raises ATTRIB in the stand-in directory, where only the inode is watched. */
+/* Reports a new link count to the file's own watchers. ATTRIB is replayed in
+ * the hidden stand-in directory, so that no directory's watchers get it. */
 static void report_count(const struct fs_revision *t, struct fs_node *inode)
 {
     if (!t->raised && fs_replays(t->fs) && fs_node_is_seen(t->fs, inode) &&

@@ -11,7 +11,7 @@ struct fs_revision {
     int64_t revision;
     bool own;    /* a call on this mount made the revision */
     bool raised; /* the kernel has already raised its inotify events */
-    /* An event has the name through which a linked file was changed. */
+    /* The name through which a linked file was changed is among the events. */
     bool shows_writer;
     /* The old and new prefix of a moved directory; empty if none moved. */
     struct bytes from, to;

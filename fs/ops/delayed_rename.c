@@ -168,7 +168,9 @@ static void committed(struct fs_request *r, enum status st)
         struct kv_item item;
         if (kv_peek(fs->kv, buf_bytes(&d->key), &item)) {
             item.key = buf_bytes(&d->key);
-            fs_feed_recreated(fs, &item); /* watchers saw the name go */
+            /* Watchers were told that the name was removed, so report it as
+             * created. */
+            fs_feed_recreated(fs, &item);
         }
     }
     fs_local_copy_end(fs, &d->copy, st == ST_OK && r->txn.result.succeeded);

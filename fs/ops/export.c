@@ -68,7 +68,8 @@ static void lookup(fuse_req_t req, fuse_ino_t id, const char *name)
     /* A replay opens directories by handle too, but it wants only those that
      * the kernel has. */
     if (fs_control_has(id) || fs->hooks->is_replay(fs, req)) {
-        (void)fuse_reply_err(req, ESTALE); /* fails only if aborted */
+        /* The reply fails only if the request was aborted. */
+        (void)fuse_reply_err(req, ESTALE);
         return;
     }
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);

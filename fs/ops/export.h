@@ -10,7 +10,7 @@
 
 /* Whether the name is "." or "..". No path walk sends these. */
 bool fs_export_is_name(const char *name);
-/* Has only the LOOKUP for those names. */
+/* The handler for a LOOKUP of "." or "..". The table has no other operation. */
 extern const struct fuse_lowlevel_ops fs_export_operations;
 
 #endif

@@ -137,7 +137,8 @@ static void linked(struct fs_call *c)
 {
     const enum status st = fs_call_status(c);
     if (st == ST_OLD_MEMBER || st == ST_UNSUPPORTED || st == ST_KEY_NOT_FOUND) {
-        copy_or_refuse(c); /* see kv_move.link */
+        /* These statuses mean that the server has no hard links. */
+        copy_or_refuse(c);
     } else if (st != ST_OK) {
         fs_reply_errno(c, st == ST_TOO_LARGE ? EMLINK : status_errno(st));
     } else if (!c->txn.result.succeeded) {
@@ -225,8 +226,8 @@ void fs_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
         return;
     }
     fs_call_hold_node(c, n);
-    /* Once the kernel has walked again, the call counts as one by descriptor.
-     */
+    /* A removed source gives ESTALE once, so that the kernel repeats the path
+     * walk. If the same inode arrives again, it came from a descriptor. */
     c->by_path = !n->told_stale;
     if (fs_call_fails(c, is_protected(c) ? EPERM : 0) || fs_names_refused(c)) {
         return;

@@ -21,7 +21,8 @@
 #define BATCH_NS 1000000LL
 /* A page read waits for the appends that begin within this time. */
 #define APPENDS_NS 500000000LL
-/* See continues_run(). */
+/* The least number of single-page write-backs, and the longest pause between
+ * them, for which continues_run() batches their publication. */
 #define RUN_MIN 4
 #define RUN_NS  100000000LL
 /* A buffer with this many changed ranges is published before it gets more. */
@@ -155,7 +156,8 @@ static void reply_pages(struct fs_call *c, struct bytes value)
     struct fs_handle *h = c->handle;
     const uint64_t offset = (uint64_t)c->offset;
     struct bytes data = fs_slice(value, offset, c->size);
-    /* The handle's progress is measured against its own value. */
+    /* Record how far the handle has read. That is measured in the value that
+     * the handle shows, which may be older than the pages. */
     fs_handle_pages_were_read(
         h, offset, fs_slice(fs_handle_content(h), offset, c->size).size);
     if (data.size < c->size) {
@@ -305,7 +307,8 @@ void fs_read_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
     struct fs_pages *p = pages_of(c);
     c->kind = FS_CALL_READS;
     fs_peers_follow(h, c->who.thread);
-    if (h->opener.gid == UINT32_MAX) { /* a crash has lost the opener */
+    /* The opener's credentials were lost in a crash, so use the reader's. */
+    if (h->opener.gid == UINT32_MAX) {
         h->opener.uid = c->who.uid;
         h->opener.gid = c->who.gid;
     }
@@ -475,7 +478,8 @@ static void write_step(struct fs_call *c)
 void fs_write_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
                     struct bytes data, off_t offset)
 {
-    /* A look-up can cause the write-back, and its system call is not over. */
+    /* Preserve the record of the thread's last LOOKUP. That LOOKUP may have
+     * caused this write-back, and its system call is still running. */
     struct fs_last_lookup *last =
         &h->fs->looked[fs_asker_of(req).thread % FS_LOOKS_MAX];
     const struct fs_last_lookup saved = *last;

@@ -62,10 +62,11 @@ void fs_tmpfile_open(fuse_req_t req, fuse_ino_t parent, mode_t mode,
 /* The state of a LINK whose inode is FS_NODE_LINKING. */
 struct linking {
     struct fs *fs;
-    struct fs_node *node;  /* held */
-    struct payload *value; /* held */
+    struct fs_node *node;  /* a counted reference */
+    struct payload *value; /* a counted reference */
     int64_t writes;        /* the inode's mod_revision while it had no name */
-    struct fs_inheritance *inheritance; /* or NULL */
+    /* The lease that the new name inherits, or NULL. */
+    struct fs_inheritance *inheritance;
 };
 
 /* Converts a count of the unnamed file's writes into a revision of its key. */

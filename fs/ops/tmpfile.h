@@ -7,7 +7,7 @@
 /* Turns a TMPFILE request into a CREATE, which has the same body and reply.
  * libfuse 3.14 does not know the former. O_TMPFILE stays among its flags. */
 void fs_tmpfile_translate(struct fuse_buf *request);
-/* Handles such a CREATE. */
+/* Handles a CREATE request that has the flag O_TMPFILE. */
 void fs_tmpfile_open(fuse_req_t req, fuse_ino_t parent, mode_t mode,
                      const struct fuse_file_info *file);
 /* Handles the LINK of an inode for which fs_node_is_unnamed() is true. */

@@ -9,7 +9,8 @@
 #define TAG_NUMBER    1
 #define TAG_LINK      11
 
-/* Returns false if the record is empty or damaged. */
+/* Finds the link field in an attribute record. Returns false if the record is
+ * empty or damaged. */
 static bool find_field(struct bytes attrs, struct bytes *ret)
 {
     struct reader r = reader_of(attrs);

@@ -21,7 +21,7 @@ enum kv_link_cause {
 };
 
 struct kv_link {
-    /* These two identify the file. */
+    /* Together, `since` and `number` identify the file. */
     int64_t since;   /* the revision that gave it a second name */
     uint64_t number; /* its inode number */
     /* The number of names. It is 1 in the version that the last name gets when

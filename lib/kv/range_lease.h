@@ -19,7 +19,8 @@
 #define KV_RANGE_QUIET_NS      (250 * INT64_C(1000000))
 #define KV_RANGE_DIRECTORY_MAX 1024 /* bytes */
 
-/* What a lease on the directory "/a/b/" covers. The numbers are sent. */
+/* What a lease on the directory "/a/b/" covers. The values are part of the
+ * protocol. */
 enum kv_range_scope {
     /* The directory's marker, times and files, and the existence and markers of
      * its subdirectories. It needs permission to read the prefix "/a/b/". */

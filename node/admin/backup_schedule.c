@@ -164,8 +164,8 @@ static bool is_managed(struct backup_schedule *s, DIR *dir, const char *name,
     if (cluster_id != 0 && cluster_id != n->cluster_id) {
         s->found.foreign_id = member_id;
     }
-    /* Only a save shows that this member, and so its list of members, is up to
-     * date. */
+    /* Remove a former member's backups only after this member has saved one,
+     * which proves that its list of members is up to date. */
     return cluster_id == n->cluster_id && s->bytes_max > 0 && s->saved;
 }
 

@@ -9,10 +9,12 @@
 
 #include "store/internal.h"
 
-/* New links are refused beyond half of this, so that files can still grow. */
+/* The limit on the total size of all names of linked files. New links are
+ * refused beyond half of it, so that files can still grow. */
 #define LINKED_BYTES_MAX (UINT64_C(2) << 30)
 
-/* An estimate for the operations on single keys in all branches. */
+/* The estimated cost that hard links add to a transaction. It covers the
+ * operations on single keys, in all branches. */
 struct link_cost {
     uint64_t written; /* the bytes of the versions that linked files get */
     uint64_t growth;  /* the increase of the linked bytes */

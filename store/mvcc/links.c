@@ -11,7 +11,8 @@
 struct touched {
     struct omap_node node; /* in apply.linked */
     uint8_t id[LINK_ID_SIZE];
-    /* The cause in this field is for the names that no operation has named. */
+    /* The file's link field. Its `cause` applies to the names that the command
+     * changes only indirectly. */
     struct kv_link link;
     struct version shared; /* the value, attributes and times of all names */
     /* Its linked bytes (link_cost.h) before and after the command. */
@@ -73,7 +74,8 @@ static void copy_value(struct version *to, const struct version *from)
     to->value_unchecked = from->value_unchecked;
 }
 
-/* Returns the successor of a version, for a change of the file's names. */
+/* Returns the key's next version for a link, unlink or rename of another name.
+ * It has the same value. */
 static struct version next_version(const struct apply *a,
                                    const struct version *prev)
 {

@@ -15,7 +15,8 @@
 /* Beyond this size of held writes, further ones are refused, as Raft refuses
  * too many uncommitted entries. */
 #define HELD_BYTES_MAX (UINT64_C(64) << 20)
-#define RETRY_NS       (5 * INT64_C(1000000)) /* after Raft has refused one */
+/* The delay before a held write is proposed again after Raft has refused it. */
+#define RETRY_NS (5 * INT64_C(1000000))
 
 struct held_write {
     struct list link;
@@ -138,7 +139,8 @@ static void check_term(struct replica *r)
         return;
     }
     r->ranges.term = term;
-    replica_outwait(r, r->ranges.until_ns); /* of the earlier term */
+    /* Wait for the leases that were granted in the earlier term. */
+    replica_outwait(r, r->ranges.until_ns);
     list_each (link, &r->ranges.held) {
         if (held_of(link)->is_reserved) {
             r->options.unreserve(r->options.host, held_of(link)->command->size);
@@ -337,7 +339,8 @@ static enum status admit(struct replica *r, const struct raft_message *m)
     return st;
 }
 
-/* Commands are decoded only while mounts are reading. */
+/* Whether any range lease was requested recently. If not, proposals need not be
+ * decoded and checked. */
 static bool has_ranges(struct replica *r)
 {
     check_term(r);
@@ -369,7 +372,8 @@ enum status replica_propose_forwarded(struct replica *r,
     if (!has_ranges(r)) {
         return raft_step(r->raft, m);
     }
-    /* Its sender repeats a proposal that was meant for another term. */
+    /* Refuse a proposal that was meant for another term; its sender retries
+     * it. */
     return m->log_term != 0 && m->log_term != raft_term(r->raft) ? ST_NOT_LEADER
                                                                  : admit(r, m);
 }

@@ -16,11 +16,11 @@ struct range_leases {
      * linked by pending.question.link. */
     struct list reads;
 
-    /* The remaining fields are a leader's. */
+    /* The remaining fields are used only by the leader. */
     struct list requests; /* undecided requests of all members */
     size_t requests_count;
     struct range_table table;
-    uint64_t term;    /* in which the table was filled */
+    uint64_t term;    /* the Raft term in which the table was filled */
     int64_t until_ns; /* the end of the last lease */
     struct list held; /* writes that wait for a lease to end, oldest first */
     uint64_t held_bytes;

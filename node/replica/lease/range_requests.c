@@ -117,7 +117,8 @@ static bool awaits_read_lease(struct replica *r, struct request *q)
     }
     if (g->round < q->round) {
         g->wants_own = true;
-        r->submitted |= !g->confirming; /* the next iteration begins it */
+        /* Request another loop iteration, which begins the round. */
+        r->submitted |= !g->confirming;
     }
     return g->round < q->round || (g->round == q->round && g->confirming);
 }
