@@ -137,14 +137,6 @@ static void ask(struct fs_call *c)
 
 /* --- by path, or by an open file --- */
 
-bool fs_asks_by_descriptor(const struct fs *fs, uint32_t thread)
-{
-    const size_t at = thread % FS_LOOKS_MAX;
-    return thread != 0 && fs->looked[at].thread == thread &&
-           fs->looked[at].node == 0 &&
-           fs->options.consistency == FS_LINEARIZABLE;
-}
-
 void fs_attr_of_handle(const struct fs_handle *h, struct stat *ret)
 {
     fs_attr_of(h->fs, h->node, ret);

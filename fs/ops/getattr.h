@@ -7,9 +7,6 @@
 /* Ends the call with the attributes of c->handle, if there is one; else with
  * those of c->node, or of what the asker has written to the file itself. */
 void fs_getattr_reply(struct fs_call *c);
-/* Whether a thread that asks about the file does so through a descriptor, as
- * far as is known: by name it would have looked it up just now. */
-bool fs_asks_by_descriptor(const struct fs *fs, uint32_t thread);
 /* What a view shows. */
 void fs_attr_of_handle(const struct fs_handle *h, struct stat *ret);
 

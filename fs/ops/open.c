@@ -24,7 +24,6 @@
 #include "fs/file/lease_inherit.h"
 #include "fs/file/orphans.h"
 #include "fs/notify/replay.h"
-#include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/local_names.h"
 #include "fs/ops/tmpfile.h"
@@ -177,7 +176,7 @@ static void open_ask(struct fs_call *c)
 }
 
 /* /proc/self/fd/N, /dev/stdin: a new description that begins with what that one
- * shows, also when the file has no name any more. */
+ * shows, if the file has no name any more. */
 static void open_again(struct fs_call *c, const struct fs_handle *from)
 {
     if (fs_call_fails(c, may_open(c, c->node))) {
@@ -197,9 +196,6 @@ static bool can_share_value(const struct fs_call *c,
                             const struct fs_handle *from)
 {
     const struct fs_node *n = c->node;
-    if (fs_node_exists(n)) { /* such opens have not fetched the value */
-        return (from->flags & O_TRUNC) == 0 && from->access != FS_ACCESS_APPEND;
-    }
     /* A removed file may have had a later value than the handle shows. */
     return !(fs_call_was_there(c) && n->last_value != NULL &&
              from->pinned_revision < n->mod_revision);
@@ -209,8 +205,6 @@ void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
     const bool writes = is_for_writing(file->flags);
-    const bool by_descriptor =
-        fs_asks_by_descriptor(fs, fs_asker_of(req).thread);
     struct fs_call *c =
         fs_call_begin_on(req, writes ? FS_CALL_WRITES : FS_CALL_READS, id);
     if (c == NULL) {
@@ -232,8 +226,8 @@ void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     if (writes && fs_cache_waits(c, n, open_ask)) {
         return;
     }
-    const bool reopens = (c->flags & O_TRUNC) == 0 && !c->by_path &&
-                         (fs_node_is_gone(n) || by_descriptor);
+    const bool reopens =
+        (c->flags & O_TRUNC) == 0 && !c->by_path && fs_node_is_gone(n);
     const struct fs_handle *from =
         reopens ? fs_handle_meant(fs, n, c->who.thread) : NULL;
     if (from != NULL && can_share_value(c, from)) {

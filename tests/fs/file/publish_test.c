@@ -541,8 +541,8 @@ TEST(publish, another_description_is_no_copy)
     end();
 }
 
-/* cat /dev/stdin, also when the file is gone: it begins with what the open one
- * shows. */
+/* cat /dev/stdin gets the newest value. If the file is removed, it begins with
+ * the value of the open descriptor. */
 TEST(open, through_a_descriptor)
 {
     uint64_t other;
@@ -551,7 +551,7 @@ TEST(open, through_a_descriptor)
     (void)fake_put(&r.kv, "/k", "newer");
     rig_run(&r);
     EXPECT_INT(rig_open(&r, node, O_RDONLY, &other), 0);
-    EXPECT_TEXT(part(other, 0, 9), "old");
+    EXPECT_TEXT(part(other, 0, 9), "newer");
     EXPECT_INT(rig_release(&r, node, other), 0);
     EXPECT_INT(rig_unlink(&r, FUSE_ROOT_ID, "k"), 0);
     EXPECT_INT(rig_open(&r, node, O_RDONLY, &other), 0);

@@ -79,6 +79,17 @@ def handles_follow_renames_and_end_with_the_file(site):
 
 
 @test()
+def an_open_by_handle_gets_the_newest_value_beside_an_older_descriptor(site):
+    for root in site.roots["own"], site.roots["remote"]:
+        name = site.fresh() + "/f"
+        site.ctl("put", name, "old")
+        handle = handle_of(root + name)
+        with open(root + name):
+            site.ctl("put", name, "newer")
+            expect_equal(contents(root, handle), b"newer", root)
+
+
+@test()
 def a_handle_that_was_taken_beside_an_older_inode_finds_its_own_file(site):
     root, name = site.roots["noopen"], site.fresh()
     for leaf in "ab":
