@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "lib/net/loop_internal.h"
@@ -43,6 +44,30 @@ static void finish(struct dial *d, int fd)
 
 static void connect_next(struct dial *d);
 
+/* If nothing listens on a local port in the ephemeral range, the kernel may
+ * choose that port as the source too, and connect the socket to itself. */
+static bool is_connected_to_itself(int fd)
+{
+    struct sockaddr_storage own = {0}, peer = {0};
+    socklen_t own_size = sizeof own, peer_size = sizeof peer;
+    return getsockname(fd, (struct sockaddr *)&own, &own_size) == 0 &&
+           getpeername(fd, (struct sockaddr *)&peer, &peer_size) == 0 &&
+           own_size == peer_size && memcmp(&own, &peer, own_size) == 0;
+}
+
+/* SO_REUSEADDR lets a restarting member listen on its port even if this socket
+ * has taken that port as its source. */
+static int open_socket(int family)
+{
+    const int on = 1;
+    const int fd =
+        socket(family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd >= 0) {
+        (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+    }
+    return fd;
+}
+
 static void socket_ready(void *arg, int fd)
 {
     struct dial *d = arg;
@@ -50,6 +75,8 @@ static void socket_ready(void *arg, int fd)
     socklen_t size = sizeof d->error;
     if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &d->error, &size) != 0) {
         d->error = errno;
+    } else if (d->error == 0 && is_connected_to_itself(fd)) {
+        d->error = ECONNREFUSED;
     }
     if (d->error != 0) {
         connect_next(d);
@@ -69,8 +96,7 @@ static void connect_next(struct dial *d)
     while (d->next < d->count) {
         const union peer_socket_address *to = &d->candidates[d->next++];
         peer_address_text(&to->any, d->tried);
-        d->fd = socket(to->any.sa_family,
-                       SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+        d->fd = open_socket(to->any.sa_family);
         if (d->fd >= 0 &&
             (connect(d->fd, &to->any, peer_address_size(to)) == 0 ||
              errno == EINPROGRESS)) {

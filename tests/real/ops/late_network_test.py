@@ -159,6 +159,24 @@ def a_remote_mount_feeds_the_watchdog(base):
         expect_equal([manager.recv(200) for _ in range(5)], [b"WATCHDOG=1"] * 5)
 
 
+@test(limit=90)
+def a_client_that_connects_to_itself_does_not_block_the_members_port(base):
+    need_own_network()
+    server = remote.Server(base)
+    port = server.endpoint.rsplit(":", 1)[1].encode()
+    setting = "/proc/sys/net/ipv4/ip_local_port_range"
+    usual = calls.read(setting)
+    calls.put(setting, port + b" " + port)
+    try:
+        done = subprocess.run([os.environ["KEELFS"], "get", "key", "--endpoints", server.endpoint,
+                               "--dial-timeout", "1s"], capture_output=True, timeout=60)
+    finally:
+        calls.put(setting, usual)
+    expect(b"connection refused" in done.stderr.lower(), "unexpected error: %r" % done.stderr)
+    with contextlib.closing(server):
+        server.start()
+
+
 if __name__ == "__main__":
     FIRST_NETWORK = os.readlink("/proc/self/ns/net")
     own_network()
