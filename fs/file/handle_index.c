@@ -3,11 +3,11 @@
 
 #include "fs/file/handle_index.h"
 
-#include <endian.h>
 #include <fcntl.h>
 #include <stdlib.h>
 
 #include "fs/file/inode_private.h"
+#include "lib/base/codec.h"
 
 #define PREFIX_SIZE 5
 
@@ -20,10 +20,11 @@ static void put_prefix(uint8_t *key, enum fs_index_kind kind, uint32_t id)
 static void add_entry(struct fs_handle *h, enum fs_index_kind kind, uint32_t id)
 {
     struct fs_index_entry *e = &h->entries[h->entries_count];
-    const uint64_t rest[] = {htobe64(~h->used), h->number};
-    _Static_assert(PREFIX_SIZE + sizeof rest == sizeof e->key, "key size");
+    _Static_assert(PREFIX_SIZE + 2 * sizeof(uint64_t) == sizeof e->key,
+                   "key size");
     put_prefix(e->key, kind, id);
-    memcpy(e->key + PREFIX_SIZE, rest, sizeof rest);
+    put_u64_be(e->key + PREFIX_SIZE, ~h->used);
+    put_u64_be(e->key + PREFIX_SIZE + sizeof(uint64_t), h->number);
     e->handle = h;
     e->by_key.key = (struct bytes){e->key, sizeof e->key};
     if (omap_insert(&h->node->file->index, &e->by_key) == NULL) {

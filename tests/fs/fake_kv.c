@@ -559,6 +559,12 @@ void fake_kv_fini(struct fake_kv *f)
     buf_fini(&f->command);
 }
 
+bool fake_accepts(const void *fake, const struct kv_txn_spec *txn)
+{
+    const struct fake_kv *f = fake;
+    return store_check_txn(f->store, txn, UINT32_MAX) == ST_OK;
+}
+
 int64_t fake_apply(struct fake_kv *f, const struct kv_op *ops, size_t count)
 {
     const struct kv_txn_spec txn = {.success = ops, .success_count = count};

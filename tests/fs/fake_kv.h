@@ -53,7 +53,7 @@ struct fake_kv {
 
     struct fake_lease leases[FAKE_LEASES];
     int64_t listed[FAKE_LEASES]; /* the result of KV_LEASE_LIST */
-    struct list watches; /* kv_watch.link */
+    struct list watches;         /* kv_watch.link */
 
     /* Private. */
     struct store *store;
@@ -88,6 +88,8 @@ int64_t fake_move(struct fake_kv *f, const char *from, const char *to,
 int64_t fake_exchange(struct fake_kv *f, const char *a, const char *b);
 /* Any operations, in one transaction. */
 int64_t fake_apply(struct fake_kv *f, const struct kv_op *ops, size_t count);
+/* Whether the transaction is valid. `fake` is a struct fake_kv. */
+bool fake_accepts(const void *fake, const struct kv_txn_spec *txn);
 
 void fake_grant(struct fake_kv *f, int64_t id, int64_t ttl_s);
 enum status fake_revoke(struct fake_kv *f, int64_t id);

@@ -5,7 +5,7 @@
 
 #include "lib/kv/links.h"
 #include "tests/fs/rig.h"
-#include "tests/store/link_model.h"
+#include "tests/lib/kv/link_model.h"
 
 static struct rig r;
 static struct link_model model;
@@ -15,8 +15,8 @@ static int steps;
 static void step(void)
 {
     struct kv_op ops[LINK_OPS_MAX];
-    (void)fake_apply(&r.kv, ops,
-                     link_model_step(&model, r.kv.store, &chance, ops));
+    (void)fake_apply(
+        &r.kv, ops, link_model_step(&model, fake_accepts, &r.kv, &chance, ops));
     steps++;
 }
 

@@ -4,7 +4,7 @@
 #include "lib/kv/locks.h"
 #include "store/budget.h"
 #include "store/mvcc/link_cost.h"
-#include "tests/store/link_model.h"
+#include "tests/lib/kv/link_model.h"
 #include "tests/store/snapshot/transfer_rig.h"
 
 static void begin(struct rig *r)
@@ -176,6 +176,11 @@ static void expect_durable(struct rig *r)
     buf_fini(&stream);
 }
 
+static bool accepts(const void *store, const struct kv_txn_spec *txn)
+{
+    return store_check_txn(store, txn, UINT32_MAX) == ST_OK;
+}
+
 TEST(links, random_transactions_agree_with_a_table_of_inodes)
 {
     static struct link_model now;
@@ -187,7 +192,7 @@ TEST(links, random_transactions_agree_with_a_table_of_inodes)
         struct kv_op ops[LINK_OPS_MAX];
         const struct kv_txn_spec txn = {
             .success = ops,
-            .success_count = link_model_step(&now, r.store, &p, ops)};
+            .success_count = link_model_step(&now, accepts, r.store, &p, ops)};
         EXPECT_INT(rig_txn(&r, &txn), ST_OK);
         if (step % 40 == 0) {
             (void)rig_compact(&r, r.outcome.header.revision);

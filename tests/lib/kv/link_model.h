@@ -1,10 +1,10 @@
 /* Random transactions with hard links, and a table of inodes that says what
  * they must lead to. The tests of the store and of the mount share it. */
-#ifndef TESTS_STORE_LINK_MODEL_H
-#define TESTS_STORE_LINK_MODEL_H
+#ifndef TESTS_LIB_KV_LINK_MODEL_H
+#define TESTS_LIB_KV_LINK_MODEL_H
 
 #include "lib/base/prng.h"
-#include "store/store.h"
+#include "lib/kv/types.h"
 
 #define LINK_STEPS   1500 /* the most transactions for one table */
 #define LINK_OPS_MAX 3
@@ -19,9 +19,13 @@ struct link_model {
     size_t inodes;
 };
 
+/* Whether the store accepts the transaction. */
+typedef bool link_model_check(const void *store, const struct kv_txn_spec *txn);
+
 /* Fills `ops` with a transaction that the store accepts, applies it to the
  * table, and returns the number of operations. */
-size_t link_model_step(struct link_model *t, const struct store *s,
-                       struct prng *p, struct kv_op ops[LINK_OPS_MAX]);
+size_t link_model_step(struct link_model *t, link_model_check *accepts,
+                       const void *store, struct prng *p,
+                       struct kv_op ops[LINK_OPS_MAX]);
 
 #endif

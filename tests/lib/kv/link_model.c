@@ -1,4 +1,4 @@
-#include "tests/store/link_model.h"
+#include "tests/lib/kv/link_model.h"
 
 #define HALF (LINK_KEYS / 2)
 
@@ -77,8 +77,9 @@ static struct kv_op random_op(struct link_model *t, struct prng *p)
     return (struct kv_op){.type = KV_OP_MOVE, .move = m};
 }
 
-size_t link_model_step(struct link_model *t, const struct store *s,
-                       struct prng *p, struct kv_op ops[LINK_OPS_MAX])
+size_t link_model_step(struct link_model *t, link_model_check *accepts,
+                       const void *store, struct prng *p,
+                       struct kv_op ops[LINK_OPS_MAX])
 {
     static struct link_model next;
     struct kv_txn_spec txn = {.success = ops};
@@ -88,7 +89,7 @@ size_t link_model_step(struct link_model *t, const struct store *s,
         for (size_t i = 0; i < txn.success_count; i++) {
             ops[i] = random_op(&next, p);
         }
-    } while (store_check_txn(s, &txn, UINT32_MAX) != ST_OK);
+    } while (!accepts(store, &txn));
     *t = next;
     return txn.success_count;
 }
