@@ -6,8 +6,9 @@
 #include "client/message.h"
 
 #define HANDSHAKE_MS 3000
-/* The client stays with a member for at least this long, because the others may
- * be no better. */
+/* After connecting to a member, the client stays with it for at least this long
+ * even if it seems faulty, because the other members may have the same
+ * fault. */
 #define SUSPECT_MS 500
 /* The interval for polling the member's status while there is no leader. It is
  * short, because writes are refused until the status reports a leader. */

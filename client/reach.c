@@ -1,5 +1,5 @@
 /* Records why the cluster cannot be used: it is unreachable, or it refuses the
- * client.  A cache may serve old data in the first case only. */
+ * client. A cache may serve old data only if the cluster is unreachable. */
 
 #include <stdio.h>
 

@@ -58,7 +58,7 @@ static struct node_auth *auth_of(struct auth *a)
     return container_of(a, struct node_auth, auth);
 }
 
-/* --- completion --- */
+/* --- completing a call --- */
 
 static void work_free(struct work *w)
 {
@@ -85,7 +85,7 @@ static void finish(struct work *w, enum status st)
     work_free(w);
 }
 
-/* --- the steps of a call --- */
+/* --- processing the password, and submitting the call --- */
 
 static void run(struct lane_job *job)
 {
@@ -207,7 +207,7 @@ static void sync_state(struct work *w)
     replica_auth(w->auth->node->replica, &w->inner);
 }
 
-/* --- the vtable --- */
+/* --- the operations of struct auth --- */
 
 static bool has_password(const struct auth_spec *spec)
 {

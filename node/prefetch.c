@@ -61,7 +61,7 @@ struct fetcher {
     } seen[SEEN_COUNT]; /* pages that were recently resident */
 };
 
-/* --- residency checks --- */
+/* --- checking whether pages are in the page cache --- */
 
 static void queue_page(struct fetcher *f, uint64_t offset)
 {
@@ -116,7 +116,7 @@ static bool has(struct store_memory *m, const void *at, uint64_t offset,
     return all;
 }
 
-/* --- reading --- */
+/* --- loading missing pages on worker threads --- */
 
 /* Errors are ignored here. The read that needs the page will report them. */
 static void read_parts(struct worker_job *job)

@@ -36,7 +36,7 @@ static void *array_without(struct arena *a, const void *list, size_t count,
     return to;
 }
 
-/* --- users --- */
+/* --- adding, changing and deleting users --- */
 
 static enum status user_add(struct auth_state *a, const struct auth_spec *c)
 {
@@ -144,7 +144,7 @@ static enum status user_revoke(struct auth_state *a, const struct auth_spec *c)
     return remove_role(a, &a->users[at], c->role) ? ST_OK : ST_ROLE_NOT_GRANTED;
 }
 
-/* --- roles --- */
+/* --- adding, changing and deleting roles --- */
 
 static void set_role(struct auth_state *a, size_t at,
                      const struct auth_role *role)
@@ -263,7 +263,7 @@ static enum status role_revoke(struct auth_state *a, const struct auth_spec *c)
     return ST_OK;
 }
 
-/* --- enabling, and applying commands --- */
+/* --- enabling authentication, and applying auth commands --- */
 
 static enum status enable(struct auth_state *a)
 {

@@ -113,7 +113,7 @@ static bool covers(const struct auth_spans *spans, const struct kv_keys *keys)
            (keys_single(keys) || bytes_compare(keys->end, s->to) <= 0);
 }
 
-/* --- callers --- */
+/* --- checking a caller's identity and permissions --- */
 
 static struct auth_user *find(const struct store *s, struct bytes name)
 {
@@ -223,7 +223,7 @@ enum status store_allows_root(const struct store *s,
     return auth_is_root(user) ? ST_OK : ST_DENIED;
 }
 
-/* --- transactions --- */
+/* --- authorizing transactions --- */
 
 static enum status allows_txn(const struct store *s,
                               const struct auth_context *c,
@@ -279,8 +279,8 @@ static enum status allows_move(const struct auth_context *c,
     return st;
 }
 
-/* A new name gives access to the file, so a link needs read and write access to
- * that name and to all names that the file already has. */
+/* A hard link gives access to its file, so creating one needs read and write
+ * access to the new name and to all names that the file already has. */
 static enum status allows_link(const struct store *s,
                                const struct auth_context *c,
                                const struct kv_move *m)
@@ -368,7 +368,7 @@ enum status store_allows_txn(const struct store *s,
     return check_txn_by(s, AUTH_RULES_GUARDED, caller, txn);
 }
 
-/* --- users and roles --- */
+/* --- authorizing auth requests and log commands --- */
 
 enum status store_allows_auth(const struct store *s,
                               const struct kv_caller *caller,
@@ -442,7 +442,7 @@ enum status auth_check_command(const struct store *s, const struct command *c)
     return store_allows_root(s, caller);
 }
 
-/* --- queries --- */
+/* --- answering queries about users and roles --- */
 
 bool store_auth_enabled(const struct store *s)
 {

@@ -11,7 +11,7 @@
 #define RECORD        "auth"
 #define RECORD_FORMAT 1
 
-/* --- searching --- */
+/* --- finding users and roles by name --- */
 
 typedef struct bytes name_at(const void *list, size_t i);
 
@@ -71,7 +71,7 @@ bool auth_has_role(const struct auth_user *u, struct bytes role)
     return found;
 }
 
-/* --- reading --- */
+/* --- decoding the `auth` record --- */
 
 /* Reads an element count. Fails if the remaining bytes cannot hold that many
  * elements of size_min bytes each. */
@@ -184,7 +184,7 @@ bool store_auth_is_valid(struct bytes record)
     return valid;
 }
 
-/* --- writing --- */
+/* --- encoding the `auth` record --- */
 
 void auth_state_write(const struct auth_state *a, struct buf *to)
 {
@@ -225,7 +225,7 @@ void auth_state_free(struct auth_state *a)
     }
 }
 
-/* --- loading --- */
+/* --- loading the store's users and roles --- */
 
 enum status auth_load(struct store *s, struct fault *reterr)
 {

@@ -72,7 +72,7 @@ static inline bool auth_is_root(const struct auth_user *u)
     return auth_has_role(u, bytes_of(AUTH_ROOT));
 }
 
-/* --- for the store itself --- */
+/* --- functions that only the store calls --- */
 
 struct command;
 

@@ -41,9 +41,10 @@ void store_encode_budget(const struct store_stamp *stamp,
  * must then perform the compaction. */
 enum status budget_apply(struct store *s,
                          const struct store_budget_command *c) MUST_USE;
-/* Applies a client's compaction of an already compacted revision. Returns ST_OK
- * if only the budget had compacted that far, so that "delete, then compact"
- * still works; otherwise ST_COMPACTED. */
+/* Applies a client's compaction of an already compacted revision. Returns
+ * ST_COMPACTED if a client had compacted that far. If only the history budget
+ * had, it returns ST_OK, so that a client that deletes keys and then compacts
+ * gets no unexpected error. */
 enum status budget_apply_overtaken(struct store *s, int64_t revision) MUST_USE;
 
 /* Returns what the compact revision would be if the budget had never

@@ -48,7 +48,7 @@ static void hold_events(struct cache *c, bool hold)
     }
 }
 
-/* --- input from the feed --- */
+/* --- receiving changes from the mirror's watch --- */
 
 static struct cache_batch *open_batch(struct cache *c)
 {
@@ -208,7 +208,7 @@ static void begin(struct cache *c)
     }
 }
 
-/* --- values --- */
+/* --- fetching a batch's values --- */
 
 static bool accept_value(struct cache *c, const struct fetch *f)
 {

@@ -27,7 +27,7 @@ void cache_log(const struct cache *c, bool is_warning, const char *format, ...)
     c->options.log(is_warning, text);
 }
 
-/* --- writing --- */
+/* --- writing and erasing the cache file --- */
 
 static bool may_write(const struct cache *c, uint64_t size)
 {
@@ -130,7 +130,9 @@ void cache_refuse(struct cache *c)
 {
     if (client_reach(c->mirror->options.client, NULL) ==
         CLIENT_UNTRUSTED_SERVER) {
-        /* Any host can present a bad certificate, so keep the cache. */
+        /* The client refused the server's certificate. Any host can present a
+         * bad certificate, so this does not show that the user has lost access,
+         * and the cache is kept. */
         return;
     }
     if (c->options.awaits_renewal != NULL &&
@@ -148,7 +150,7 @@ void cache_refuse(struct cache *c)
     loop_hook_want(&c->hook);
 }
 
-/* --- reading --- */
+/* --- reading the cache file --- */
 
 /* Removes the first element from a comma-separated list, and returns it. */
 static struct bytes next_endpoint(struct bytes *list)

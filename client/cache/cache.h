@@ -21,7 +21,8 @@ struct cache_options {
      * and at least one of these comma-separated endpoints. Both strings are
      * borrowed. */
     struct bytes owner, endpoints;
-    /* No other cluster has this owner, so the endpoints are not compared. */
+    /* If true, `owner` alone identifies the cluster, so the endpoints are not
+     * compared. */
     bool is_owner_unique;
     void (*log)(bool is_warning, const char *text);
     /* Returns true if the cluster's refusal of the user may end without

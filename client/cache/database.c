@@ -100,7 +100,7 @@ static int begin(struct database *d, unsigned flags)
     return rc != 0 ? rc : mdb_dbi_open(d->txn, NULL, 0, &d->dbi);
 }
 
-/* --- rows --- */
+/* --- reading and writing LMDB rows --- */
 
 static uint64_t weight_of(MDB_val row)
 {
@@ -152,7 +152,8 @@ static int change_row(struct database *d, struct bytes key, struct bytes record)
     return rc != 0 || record.size == 0 ? rc : put_row(d, key, record);
 }
 
-/* Reads the head row: its record into *ret, and the stored sum into d->sum. */
+/* Reads the row with the key HEAD_KEY. Sets *ret to its record, and d->sum to
+ * the sum of checksums that it stores. */
 static int get_head(struct database *d, struct bytes *ret)
 {
     MDB_val row;
@@ -165,7 +166,7 @@ static int get_head(struct database *d, struct bytes *ret)
     return 0;
 }
 
-/* --- requests --- */
+/* --- executing the parent process's requests --- */
 
 static int read_all(struct database *d, struct buf *to)
 {
@@ -252,7 +253,7 @@ static void respond(struct database *d, struct bytes request, struct buf *to)
     put_u64(to->data, to->size - 8);
 }
 
-/* --- the socket --- */
+/* --- exchanging messages with the parent process --- */
 
 static bool transfer(int socket, uint8_t *at, size_t size, bool sends)
 {

@@ -15,12 +15,12 @@
 #define CACHE_FILE "cache.mdb"
 
 enum cache_op {
-    /* The response is the sized head and the sized records, or is empty if
-     * there is no file. */
+    /* The response contains the head record and then the keys' records, each
+     * prefixed by its size. It is empty if there is no cache file. */
     CACHE_READ,
-    /* The request is the sized head, then pairs of a sized key and a sized
-     * record; an empty record deletes the key. It is committed as one synced
-     * transaction. */
+    /* The request is the head record and then pairs of a key and its record,
+     * all prefixed by their sizes. An empty record deletes the key. The request
+     * is committed as one synced transaction. */
     CACHE_UPDATE,
     /* Like CACHE_UPDATE, but first deletes all rows. */
     CACHE_REPLACE,

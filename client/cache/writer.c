@@ -148,9 +148,9 @@ static void abandon_process(struct cache_writer *w)
 }
 
 /* Handles the death of the child process. The cache file is erased before the
- * failure is reported, because the mount must not serve a state newer than the
- * file's. A new child erases it; if that child dies too, the event loop
- * does. */
+ * failure is reported, because the mount then applies newer changes, and after
+ * a restart the file would bring back an older state. A new child erases the
+ * file; if that child dies too, the event loop does. */
 static void crashed(struct cache_writer *w)
 {
     const bool is_second = w->has_crashed;

@@ -1,7 +1,8 @@
-/* Collects the differences between the copy and the keys that a reload reads,
- * and applies them when the load is complete. Watchers then get the same events
- * as a member's own mount gets after a snapshot (store/watch/difference.h):
- * first the deletions, then the puts in order of revision. */
+/* Collects the differences between the mirror's copy of the keys and the
+ * cluster's keys while those are loaded again, and applies the differences when
+ * the load is complete. Watchers then get the same events as a member's own
+ * mount gets after a snapshot (store/watch/difference.h): first the deletions,
+ * then the puts in order of revision. */
 
 #include "client/mirror/internal.h"
 #include "lib/kv/locks.h"
@@ -150,8 +151,8 @@ void mirror_difference_apply(struct mirror *m)
         const struct kv_item *item = &d->items[i];
         struct mirror_entry *old = mirror_find(&m->keys, item->key);
         if (old != NULL && old->load == m->load) {
-            /* The server sent this key twice; the type marks it to be
-             * skipped. */
+            /* The server sent this key twice. Only events of type KV_EVENT_PUT
+             * are delivered below, so this type suppresses the duplicate. */
             puts[i].type = KV_EVENT_DELETE;
             continue;
         }

@@ -67,7 +67,7 @@ static bool is_copied(const struct mirror *m, struct bytes key)
     return false;
 }
 
-/* --- one change --- */
+/* --- applying one put or deletion to the mirror --- */
 
 struct kv_event mirror_put(struct mirror *m, const struct kv_item *item,
                            const struct mirror_change *c, int64_t now_ns)
@@ -112,11 +112,11 @@ static struct kv_event removal(struct mirror *m, struct mirror_entry *entry,
     return e;
 }
 
-/* --- moves --- */
+/* --- attributes of moved keys --- */
 
 /* Gives a moved key the attributes that the copy holds for its old name,
- * because stock etcd stores none. For this mirror's own moves, the plan has
- * already set them. */
+ * because stock etcd stores none. For this mirror's own moves, the attributes
+ * were already set from the transaction's mirror_plan. */
 static void copy_moved_attrs(const struct mirror *m, struct kv_event *e)
 {
     const struct mirror_entry *from =
@@ -129,10 +129,10 @@ static void copy_moved_attrs(const struct mirror *m, struct kv_event *e)
     }
 }
 
-/* --- the watch --- */
+/* --- applying the watch's events --- */
 
 /* Caches the values that this mirror's own transaction has written, because the
- * events from a native member carry no values. */
+ * events from a keelfs member carry no values. */
 static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
 {
     const bool holds = sent->success_count > 0;
@@ -406,7 +406,7 @@ static void begin_watch(struct mirror *m)
     mirror_schedule(m);
 }
 
-/* --- the load --- */
+/* --- loading the keys from the cluster --- */
 
 static bool loads_locks(const struct mirror *m)
 {
@@ -427,8 +427,9 @@ static void load_item(struct mirror *m, const struct kv_item *item,
         old->load = m->load;
         return;
     }
-    /* A differing lock record does not indicate a restore: which lock records a
-     * server sends depends on its version. */
+    /* A key that differs shows that the cluster was restored from a backup. The
+     * record of a file lock is an exception, because servers of different
+     * versions send different sets of those records. */
     m->is_intact &= loads_locks(m);
     if (m->was_loaded || old != NULL || m->gate != NULL) {
         mirror_difference_add(&m->difference, item);
@@ -679,7 +680,7 @@ static void begin_load(struct mirror *m)
     request_page(m);
 }
 
-/* --- changes without a revision --- */
+/* --- attribute changes on stock etcd, which create no revision --- */
 
 void mirror_feed_attrs(struct mirror *m, struct mirror_request *req)
 {
@@ -706,9 +707,9 @@ void mirror_feed_verify(struct mirror *m)
         kv_cancel(m->remote, &m->page.call);
     } else if (m->is_loaded) {
         m->is_loaded = false;
-        /* Delay the reload, so that a server that ends every watch does not
-         * cause a tight loop. A mirror that was not loaded has already
-         * scheduled its retry. */
+        /* Delay the next load of the keys, so that a server that ends every
+         * watch does not cause a tight loop. A mirror that was not loaded has
+         * already scheduled its retry. */
         retry_at(m, m->loaded_ns + RETRY_MS * NS_PER_MS);
     }
 }

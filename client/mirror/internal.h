@@ -21,7 +21,7 @@
 #define MIRROR_VALUES_SIZE_MAX ((size_t)64 << 20)
 #define MIRROR_REFRESH_NS      (30000 * NS_PER_MS)
 
-/* --- keys.c: the copy --- */
+/* --- keys.c: the mirror's local copy of the keys --- */
 
 struct mirror_entry {
     struct omap_node node;
@@ -30,7 +30,8 @@ struct mirror_entry {
     struct list recent;
     /* NULL if the value is empty or is not cached. */
     struct payload *value;
-    /* If not 0, `value` is outdated, and belongs to this revision. */
+    /* If not 0, `value` is outdated: it is the value that the key had at
+     * revision `value_base`. */
     int64_t value_base;
     struct payload *attrs;
     int64_t create_revision, mod_revision, version, lease;
@@ -140,8 +141,9 @@ struct mirror_change {
 struct mirror_level {
     const struct kv_txn_spec *spec;
     bool holds;
-    /* This nested transaction has sibling writes that do not depend on it, so
-     * the server may take either of its branches. */
+    /* True for a nested transaction that is next to other writes. Those writes
+     * do not depend on its outcome, so the plan stays valid whichever of its
+     * branches the server takes. */
     bool is_independent;
 };
 
@@ -218,16 +220,18 @@ struct mirror_request {
     /* How the request has learned the revision that the copy must reach: not
      * yet, from a range lease, or from the cluster. */
     enum { SYNC_NONE, SYNC_LEASED, SYNC_DONE } sync;
-    /* The fetch was canceled in order to serve the last known state. */
+    /* The request's fetch from the cluster was canceled, so that the request
+     * can be answered from the cache while the cluster is unreachable. */
     bool is_recalled;
-    /* The server rejected the write, which compares a range of lock records. */
+    /* The transaction's compares, which cover a range of file lock records,
+     * failed on the server. It is not retried. */
     bool has_failed;
     /* The request has already asked the server for directory times. */
     bool requested_times;
     /* The request has already fetched values at least once. */
     bool fetched;
-    /* The request has paused the feed, so that no event can make the fetched
-     * values outdated. */
+    /* The request has paused the mirror's watch, so that no event can make the
+     * fetched values outdated. */
     bool holds;
     /* The write succeeded without changing a key, so no events will come; only
      * its results remain to be built. */
@@ -251,7 +255,8 @@ struct mirror_request {
     } inner;
 };
 
-/* The key versions that a reload has read and that are not in the copy. */
+/* The key versions that a load has read from the cluster, and that the mirror
+ * does not have yet. */
 struct mirror_difference {
     struct arena arena;
     struct kv_item *items;
@@ -306,9 +311,9 @@ struct mirror {
      * watchers. */
     int64_t revision;
     struct kv_header header;
-    /* The number of gaps (client.h) so far. A revision from an earlier epoch
-     * may no longer be valid, because the cluster may have been restored
-     * since. */
+    /* The number of reconnections ("gaps" in client.h) so far. A revision from
+     * an earlier epoch may no longer be valid, because the cluster may have
+     * been restored since. */
     uint64_t epoch;
 
     struct list requests; /* all requests in progress */
@@ -385,8 +390,8 @@ struct mirror_request *mirror_written(struct mirror *m, int64_t revision);
 void mirror_finish_write(struct mirror_request *req);
 /* After a load, fails the writes whose events will never arrive. */
 void mirror_end_lost_writes(struct mirror *m);
-/* Starts verifying the copy after a gap (client.h), because the cluster may
- * have been restored from a backup. */
+/* Starts verifying the mirror's keys after a reconnection, because the cluster
+ * may have been restored from a backup. */
 void mirror_on_gap(void *mirror);
 void mirror_wake_at(struct mirror *m, int64_t at_ns);
 int64_t mirror_wall_ns(void);
@@ -396,13 +401,15 @@ int64_t mirror_wall_ns(void);
 void mirror_request_progress(struct mirror *m, int64_t revision);
 void mirror_on_progress(struct kv_watch *watch, int64_t revision);
 void mirror_apply_progress(struct mirror *m, int64_t revision);
-/* A timer callback that advances the revision of an idle feed. Otherwise that
- * revision could be compacted, and the feed could not resume from it. */
+/* A timer callback that advances the revision of the mirror's watch while no
+ * events arrive. Otherwise that revision could be compacted, and the watch
+ * could not resume from it. */
 void mirror_progress_refresh(void *mirror);
 
 /* --- read_ahead.c --- */
-/* May request the values that follow `missed`. Call it before the value of
- * `missed` is requested, so that they arrive before the reader continues. */
+/* May prefetch the values of the keys after `missed`, an entry whose value a
+ * read did not find cached. Call it before that value is requested, so that the
+ * prefetched values arrive before the reader continues. */
 void mirror_read_ahead(struct mirror *m, const struct mirror_entry *missed);
 /* Records that a read has used the entry's value. */
 void mirror_note_read(struct mirror_keys *k, struct mirror_entry *e);
@@ -439,7 +446,7 @@ void mirror_apply_load(struct mirror *m);
 void mirror_resume_from(struct mirror *m, int64_t revision);
 /* Returns kv_range_spec.lock_scope for a request of these keys. */
 struct kv_keys mirror_lock_scope(const struct mirror *m, struct kv_keys keys);
-/* Loads the lock records, and includes them in the feed from then on. */
+/* Loads the records of file locks, and watches them from then on. */
 void mirror_feed_locks(struct mirror *m);
 void mirror_feed_begin(struct mirror *m);
 void mirror_feed_stop(struct mirror *m);

@@ -37,7 +37,7 @@ static int64_t later(int64_t old_ns, int64_t now_ns)
     return now_ns > old_ns ? now_ns : old_ns + (old_ns < INT64_MAX);
 }
 
-/* --- directories --- */
+/* --- tracking directories and their times --- */
 
 struct mirror_group *mirror_group_find(const struct mirror_keys *k,
                                        struct bytes name)
@@ -138,7 +138,7 @@ static uint32_t groups_changed(struct mirror_keys *k, struct bytes key,
     return count;
 }
 
-/* --- values --- */
+/* --- caching and evicting values --- */
 
 bool mirror_has_value(const struct mirror_entry *e)
 {
@@ -199,7 +199,7 @@ void mirror_extend_value(struct mirror_keys *k, struct mirror_entry *e,
     }
 }
 
-/* --- changes --- */
+/* --- adding, updating and removing keys --- */
 
 void mirror_set_attrs(struct mirror_entry *e, struct bytes attrs)
 {
@@ -280,7 +280,8 @@ uint32_t mirror_set(struct mirror_keys *k, const struct kv_item *item,
         e->create_revision != item->create_revision) {
         mirror_drop_value(k, e);
     } else if (e->value_base == 0) {
-        /* Keep the old value, because the new one may begin with it. */
+        /* Keep the old value: if the change was an append, only the added bytes
+         * need to be fetched. */
         e->value_base = e->mod_revision;
     }
     e->create_revision = item->create_revision;
@@ -324,7 +325,7 @@ void mirror_keys_fini(struct mirror_keys *k)
     hmap_fini(&k->groups);
 }
 
-/* --- queries --- */
+/* --- answering range requests --- */
 
 struct kv_item mirror_item(const struct mirror_entry *e)
 {
@@ -379,8 +380,9 @@ bool mirror_peek(const struct mirror_keys *k, struct bytes key,
     return e != NULL;
 }
 
-/* Returns the directory under which a grouped range lists the key, or an empty
- * name if the key is listed itself. */
+/* A grouped range request returns one item for all keys of a subdirectory.
+ * Returns the subdirectory that stands for `key`, or an empty name if the key
+ * is returned as an item of its own. */
 static struct bytes group_of(const struct kv_range_spec *spec, struct bytes key)
 {
     if (!spec->grouped || spec->group_from >= key.size) {

@@ -8,8 +8,9 @@
 #include "lib/kv/locks.h"
 
 /* The first lease on a range lasts a few round trips, which is enough for a
- * system call or two. Every write begins with look-ups, so a longer one would
- * delay the mount's own writes. Leases grow while reads continue. */
+ * system call or two. A longer lease would delay the mount's own writes,
+ * because the lookups before a write take a lease, and the write must wait for
+ * it to expire. Leases grow while reads continue. */
 #define FIRST_ROUND_TRIPS 4
 #define FIRST_EXTRA_NS    NS_PER_MS
 #define GROWTH            4
@@ -49,7 +50,8 @@ static const struct kv_range_spec *spec_at(const struct mirror_request *req,
                : NULL;
 }
 
-/* Returns the root's subdirectory that contains the key, or nothing. */
+/* Returns the direct subdirectory of `root` that contains the key, or an empty
+ * name if there is none. */
 static struct bytes subdirectory_of(struct bytes root, struct bytes key)
 {
     for (size_t i = root.size; i < key.size; i++) {
@@ -77,9 +79,10 @@ static bool tree_covers(struct bytes directory, const struct kv_keys *keys)
            (keys_single(keys) && bytes_equal(keys->key, name));
 }
 
-/* The root's lease covers its files, and ranges that list its subdirectories
- * without their contents. It does not cover the times of those subdirectories,
- * which are exact only in a read of a single directory. */
+/* Returns true if a range lease on the mount's root covers the read. That lease
+ * covers the files directly in the root, and listings that name its
+ * subdirectories without their contents. It does not cover a subdirectory's
+ * times, which must be exact only when that directory alone is read. */
 static bool root_covers(struct bytes root, const struct kv_range_spec *spec)
 {
     const struct kv_keys *keys = &spec->keys;
@@ -156,7 +159,7 @@ bool mirror_reads_hard_link(const struct mirror_request *req)
     return false;
 }
 
-/* --- leases --- */
+/* --- requesting and recording range leases --- */
 
 static struct mirror_lease *find(struct mirror_leases *l,
                                  struct bytes directory)

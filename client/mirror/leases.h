@@ -38,8 +38,8 @@ struct mirror_lease_request {
 
 void mirror_leases_fini(struct mirror_leases *l);
 
-/* If a lease covers the read now, returns the revision from which the copy may
- * serve it. Otherwise returns 0. */
+/* If a range lease covers the read now, returns the revision that the mirror
+ * must reach before it serves the read. Otherwise returns 0. */
 int64_t mirror_leased_revision(const struct mirror_request *req);
 /* Returns true if the read names a file that has several hard links in the
  * copy. No lease covers such a file. */

@@ -75,7 +75,7 @@ void mirror_revision_advanced(struct mirror *m)
     }
 }
 
-/* --- the end of a request --- */
+/* --- completing a request --- */
 
 static void hold_events(struct mirror_request *req, bool hold)
 {
@@ -160,7 +160,7 @@ static bool end_calls(struct mirror *m)
     return any;
 }
 
-/* --- reads --- */
+/* --- fetching data for reads --- */
 
 static struct kv_range *range_of(const struct mirror_request *req)
 {
@@ -292,8 +292,8 @@ static void send_range(struct mirror_request *req, struct kv_range_spec spec,
 
 /* Fetches values that are not cached. Events from a native member carry no
  * values, so a key that changes often could be outdated again after every
- * fetch. From the second attempt on, the feed is therefore paused during the
- * fetch. */
+ * fetch. From the second attempt on, the mirror's watch is therefore paused
+ * during the fetch. */
 static void fetch(struct mirror_request *req, struct kv_keys keys,
                   int64_t limit)
 {
@@ -315,7 +315,7 @@ static void fetch(struct mirror_request *req, struct kv_keys keys,
         fetched);
 }
 
-/* --- older revisions, which the cluster serves --- */
+/* --- forwarding reads of older revisions to the cluster --- */
 
 /* Copies the items, and gives each directory the inode number that its marker
  * has now. */
@@ -410,7 +410,7 @@ static void forward_txn(struct mirror_request *req)
     kv_txn(req->mirror->remote, &req->inner.txn);
 }
 
-/* --- the current revision --- */
+/* --- serving reads of the current revision --- */
 
 /* Stores the times of directory `name`, which were fetched at `revision`.
  * `item` is NULL if the server returned no times. */
@@ -472,8 +472,9 @@ static bool is_estimate(const struct mirror *m, struct bytes name)
 
 /* Returns true if the times of the directories in a listing should be fetched
  * with it. A serializable listing needs them all. A linearizable one needs
- * none, but saves a tree walk one round trip for each directory. The response
- * repeats the files too, so that pays only if directories are frequent. */
+ * none, but fetching them saves a program such as find one round trip per
+ * directory. The response also lists the files, so this is worthwhile only if
+ * many of the entries are directories. */
 static bool wants_listed_times(struct mirror *m,
                                const struct kv_range_spec *page)
 {
@@ -591,7 +592,9 @@ static void written(struct kv_call *call)
     const bool withdrawn =
         st == ST_NO_LEADER && req->epoch != req->mirror->epoch;
     if (taken && changed && call->header.revision <= req->mirror->revision) {
-        /* The write was committed, but a reload has skipped its events. */
+        /* The write was committed, but its events will never arrive, because
+         * the mirror has meanwhile loaded all keys at that revision or a later
+         * one. */
         respond(req, ST_TIMEOUT);
     } else if (taken && changed) {
         req->needs = call->header.revision;
@@ -599,7 +602,8 @@ static void written(struct kv_call *call)
     } else if (req->call == NULL) {
         request_free(req);
     } else if (withdrawn && left_ms(req) > 1) {
-        /* Plan the write again once the copy is verified. */
+        /* The write was withdrawn after a reconnection. Retry it once the
+         * mirror's keys have been verified against the cluster. */
         wait_for(req, 0);
     } else if (st == ST_OK) {
         req->done = taken;
@@ -728,7 +732,9 @@ static void run_txn(struct mirror_request *req)
     } else if (req->plan.writes) {
         send(req);
     } else if (req->sync == SYNC_NONE) {
-        /* A result without a write is valid only if the copy is current. */
+        /* The transaction writes nothing, so the server will not check its
+         * compares. The mirror must therefore catch up with the cluster
+         * first. */
         sync(req);
     } else if (!mirror_plan_results(&m->keys, &req->arena, &req->plan,
                                     &txn->result, &missing)) {
@@ -743,7 +749,7 @@ static void run_txn(struct mirror_request *req)
     }
 }
 
-/* --- the cluster's revision --- */
+/* --- catching up with the cluster's revision --- */
 
 void mirror_on_gap(void *mirror)
 {
@@ -843,8 +849,9 @@ static void send_syncs(struct mirror *m)
     if (s != NULL) {
         kv_range(m->remote, &s->range);
     }
-    /* Writes to other keys leave the feed behind the cluster's revision. Asking
-     * for its progress now saves a second round trip within the lease. */
+    /* Writes to unwatched keys raise the cluster's revision without sending the
+     * mirror an event. Request the watch's progress now, so that catching up
+     * does not use up a second round trip of the short range lease. */
     if (s != NULL && s->range.lease.wanted_ns > 0 && m->feeds) {
         client_ask_progress(m->options.client);
     }
@@ -867,7 +874,7 @@ static void sync(struct mirror_request *req)
     mirror_schedule(req->mirror);
 }
 
-/* --- at the end of a loop iteration --- */
+/* --- running pending requests at the end of a loop iteration --- */
 
 static void run(struct mirror_request *req)
 {
@@ -877,8 +884,9 @@ static void run(struct mirror_request *req)
     if (req->done) {
         mirror_finish_write(req);
     } else if (req->has_failed) {
-        /* The compare may have failed on a lock record that the feed omits. A
-         * retry would then fail too, so report the failure. */
+        /* The compare may have failed on a lock record that the server does not
+         * send to this mirror. A retry would then fail too, so report the
+         * failure. */
         txn_of(req)->result = (struct kv_txn_result){.succeeded = false};
         respond(req, ST_OK);
     } else if (req->sync == SYNC_LEASED && mirror_reads_hard_link(req)) {
@@ -893,7 +901,8 @@ static void run(struct mirror_request *req)
 static bool is_serializable(const struct mirror_request *req)
 {
     if (req->mirror->gate != NULL && req->mirror->gate->is_refused) {
-        /* After a refusal, every read must be authorized by the cluster. */
+        /* The cluster has refused this mount's user. Treat every read as
+         * linearizable, so that the cluster checks the user's permission. */
         return false;
     }
     if (!req->is_txn) {

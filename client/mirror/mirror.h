@@ -51,8 +51,9 @@ struct mirror_options {
     /* The client that implements the keystore `remote`, or NULL if that
      * keystore never reconnects. */
     struct client *client;
-    /* Makes the feed carry values, so that they can be read while no server is
-     * reachable. Ignored with a cache, which fetches the values itself. */
+    /* Makes the mirror's watch deliver values, so that they can be read while
+     * no server is reachable. Ignored with a cache, which fetches the values
+     * itself. */
     bool follows_values;
     /* The mount's prefix, in which range leases are used (leases.h). If it is
      * empty, none are. Borrowed until mirror_free(). */
@@ -65,8 +66,8 @@ struct mirror_options {
      * or watch, which is retried. May be NULL. */
     void (*on_state)(void *arg, enum status st);
     void *arg;
-    /* Called after a reload if the cluster no longer had the copy's revision,
-     * or had different keys at that revision. May be NULL. */
+    /* Called after the keys were loaded again, if the cluster no longer had the
+     * copy's revision, or had different keys at that revision. May be NULL. */
     void (*on_history_lost)(int64_t old_revision, int64_t new_revision);
 };
 

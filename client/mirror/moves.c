@@ -14,7 +14,7 @@
  * all events of the revision. */
 #define CHECKS_MAX 32
 
-/* --- keys --- */
+/* --- detecting moved keys --- */
 
 /* Returns the index of the first unpaired deletion whose key had the same value
  * as `put`, or `count` if there is none. */
@@ -64,7 +64,7 @@ static void pair_by_plan(const struct mirror_plan *plan,
     }
 }
 
-/* --- directories --- */
+/* --- detecting moved directories --- */
 
 /* Returns the value for kv_event.along if the event moves a key from directory
  * `from` to the same relative path in `to`. Otherwise returns 0. */

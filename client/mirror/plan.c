@@ -54,7 +54,7 @@ static void add_guard(struct planning *p, struct bytes key,
                  .keys = {.key = key}, .target = target, .number = number});
 }
 
-/* Adds a guard that fails if the key has been created or deleted since the
+/* Adds a compare that fails if the key has been created or deleted since the
  * copy's revision. */
 static void guard_create_revision(struct planning *p, struct bytes key)
 {
@@ -62,7 +62,7 @@ static void guard_create_revision(struct planning *p, struct bytes key)
     add_guard(p, key, KV_COMPARE_CREATE, e == NULL ? 0 : e->create_revision);
 }
 
-/* --- compares --- */
+/* --- evaluating compares --- */
 
 /* Evaluates a compare of a value. Equality is decided by size and checksum.
  * Other comparisons need the value, and return ST_NOT_FOUND if it is not
@@ -119,7 +119,7 @@ static enum status compare(struct planning *p, const struct kv_compare *c,
     return st;
 }
 
-/* --- changes --- */
+/* --- simulating puts and deletions --- */
 
 static struct mirror_change *changed(const struct mirror_plan *plan,
                                      struct bytes key)
@@ -223,7 +223,7 @@ static enum status delete_range(struct planning *p,
     return ST_OK;
 }
 
-/* --- moves --- */
+/* --- simulating moves --- */
 
 /* Copies the value, lease and attributes that move with the key. */
 static enum status read_source(struct planning *p, struct bytes key,
@@ -376,7 +376,7 @@ static enum status move(struct planning *p, const struct kv_move *m)
     return st;
 }
 
-/* --- branches --- */
+/* --- choosing and running a transaction's branch --- */
 
 static enum status walk(struct planning *p, const struct kv_txn_spec *spec);
 
@@ -397,7 +397,8 @@ static enum status run(struct planning *p, const struct kv_op *op)
     unreachable("no such operation");
 }
 
-/* Evaluates the compares, and records the chosen branch as a new level. */
+/* Evaluates the compares, and records the chosen branch in a new element of
+ * plan->levels. */
 static enum status add_level(struct planning *p, const struct kv_txn_spec *spec,
                              bool *ret_holds)
 {
@@ -428,7 +429,7 @@ static enum status walk(struct planning *p, const struct kv_txn_spec *spec)
     return st;
 }
 
-/* --- the request --- */
+/* --- building the request for stock etcd --- */
 
 /* Builds the operation for a change. Returns false if the operation would
  * change nothing on the server. */
@@ -529,7 +530,7 @@ bool mirror_plan_was_taken(const struct mirror_plan *p,
     return response->succeeded;
 }
 
-/* --- for a keelfs member --- */
+/* --- building the request for a keelfs member --- */
 
 /* Returns true if both branches contain only puts. Such a transaction may be
  * nested next to other writes, whichever branch it takes. */
@@ -575,7 +576,8 @@ static enum status copy(struct planning *p, const struct kv_txn_spec *spec,
     for (size_t i = 0; st == ST_OK && i < count; i++) {
         if (from[i].type == KV_OP_TXN && !alone) {
             if (!only_puts(from[i].txn)) {
-                /* The server could apply the other writes without this one. */
+                /* If the nested transaction took an unexpected branch on the
+                 * server, the writes next to it would still be applied. */
                 return ST_UNSUPPORTED;
             }
             bool likely;
@@ -649,7 +651,7 @@ bool mirror_plan_was_done(struct mirror_plan *p, struct arena *a,
     return was_done(&planning, response, &level, ret_changed);
 }
 
-/* --- results --- */
+/* --- building the transaction's results --- */
 
 struct result_builder {
     struct mirror_keys *keys;

@@ -102,7 +102,7 @@ void mirror_read_ahead(struct mirror *m, const struct mirror_entry *missed)
          i++, at = omap_next(at)) {
         const struct mirror_entry *e =
             container_of(at, struct mirror_entry, node);
-        /* Skip a key whose previous value was fetched in vain. */
+        /* Skip a key whose previous value was prefetched but never read. */
         if (mirror_has_value(e) || e->is_unread || !is_small_file(e)) {
             continue;
         }

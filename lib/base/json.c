@@ -17,7 +17,7 @@ bool utf8_is_valid(struct bytes b)
     return true;
 }
 
-/* --- strings --- */
+/* --- writing JSON strings --- */
 
 static void put_text(struct buf *to, struct bytes text, bool go)
 {

@@ -36,8 +36,9 @@ struct kv_link kv_link_of(struct bytes attrs, int64_t mod_revision)
     const int64_t since = read_svarint(&r);
     const uint64_t count = read_varint(&r);
     const uint8_t cause = read_u8(&r);
-    /* Before data format 4 any client could write this field. The check of
-     * `since` keeps such a field from naming a file that was linked later. */
+    /* Before data format 4, any client could write the link field. Requiring
+     * since <= mod_revision keeps a field that was forged then from matching a
+     * file that got its hard links later. */
     if (!reader_done(&r) || since < 1 || since > mod_revision || count < 1 ||
         count > KV_LINKS_MAX || cause > KV_LINK_RENAMED) {
         return (struct kv_link){.count = 0};

@@ -9,10 +9,12 @@
 #include "lib/base/buf.h"
 #include "lib/kv/types.h"
 
-/* The most names of one file. A change writes a version for each of them. */
+/* The maximum number of hard links to one file. Each change of the file writes
+ * a new version of every link's key. */
 #define KV_LINKS_MAX 256
 
-/* Why a name of a linked file got a version. */
+/* The reason why a new version was written for one key of a hard-linked
+ * file. */
 enum kv_link_cause {
     KV_LINK_DIRECT,  /* a put or a move named this key */
     KV_LINK_ADDED,   /* a link created this key */
@@ -22,10 +24,11 @@ enum kv_link_cause {
 
 struct kv_link {
     /* Together, `since` and `number` identify the file. */
-    int64_t since;   /* the revision that gave it a second name */
+    int64_t since;   /* the revision at which the file got its second name */
     uint64_t number; /* its inode number */
-    /* The number of names. It is 1 in the version that the last name gets when
-     * the others are gone, and 0 if the record has no link field. */
+    /* The file's number of names, or 0 if the attribute record has no link
+     * field. When all other names are removed, the remaining key gets a version
+     * with count 1. */
     uint32_t count;
     enum kv_link_cause cause;
 };
@@ -45,9 +48,10 @@ static inline bool kv_link_is_same_file(const struct kv_link *a,
     return a->count > 0 && a->since == b->since && a->number == b->number;
 }
 
-/* Whether the put writes to the file instead of replacing it. A put with an
- * attribute record says there which file it means. Only mounts set keep_lease.
- */
+/* Returns true if the put modifies the hard-linked file `link`, and false if it
+ * replaces the key with another file. If the put sets attributes, the link
+ * field in those attributes identifies the file that it means. Otherwise
+ * keep_lease, which only mounts set, indicates a modification. */
 static inline bool kv_put_writes_in_place(const struct kv_put *put,
                                           const struct kv_link *link)
 {

@@ -14,8 +14,8 @@
 /* The longest lease. With 10% added for clock drift, and with the precision of
  * timers, a write waits less than 50 ms for it. */
 #define KV_RANGE_LEASE_NS (42 * INT64_C(1000000))
-/* After a write, its range gets no lease for this long, so that only the first
- * write of a burst waits. */
+/* After a write, no range lease that covers the written key is granted for this
+ * long. Only the first write of a burst then waits for a lease to expire. */
 #define KV_RANGE_QUIET_NS      (250 * INT64_C(1000000))
 #define KV_RANGE_DIRECTORY_MAX 1024 /* bytes */
 
@@ -37,9 +37,9 @@ struct kv_range_lease {
     struct bytes directory; /* ends in '/' */
     enum kv_range_scope scope;
     int64_t wanted_ns; /* 0: no lease is requested */
-    /* The result, which is 0 for a refusal. For this long after the read was
-     * submitted, the range stays as it is at the revision of the response. The
-     * caller must use a clock that runs during suspend. */
+    /* The duration of the granted lease, or 0 if it was refused. For this long
+     * after the read was submitted, the range stays as it is at the revision of
+     * the response. The caller must use a clock that runs during suspend. */
     int64_t granted_ns;
 };
 

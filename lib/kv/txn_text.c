@@ -30,7 +30,7 @@ static enum status reject(struct txn_text *t, enum txn_text_mistake mistake,
     return fault_set(reterr, ST_INVALID, "%s%s", what, which);
 }
 
-/* --- numbers --- */
+/* --- parsing numbers --- */
 
 /* Parses the whole text like Go's ParseInt.  On failure, *ret_why is the
  * reason.  With base 0, the text's prefix selects the base. */
@@ -411,7 +411,7 @@ static enum status read_op(struct txn_text *t, const char *line,
                : commands[i].read(t, &l, ret, reterr);
 }
 
-/* --- lines --- */
+/* --- parsing the input line by line --- */
 
 static enum status read_line(struct txn_text *t, struct bytes line,
                              struct fault *reterr)

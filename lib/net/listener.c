@@ -14,8 +14,9 @@
  * do not starve. */
 #define ACCEPTS_MAX 64
 #define PAUSE_NS    INT64_C(1000000000)
-/* How long a start waits for a name to resolve, and how often a listener that
- * waits for its address retries. */
+/* LOOKUP_MS is how long opening a listener waits for its host name to resolve.
+ * RETRY_NS is the interval between attempts to listen on an address that is not
+ * available yet. */
 #define LOOKUP_MS 1000
 #define RETRY_NS  INT64_C(500000000)
 

@@ -37,8 +37,8 @@ enum status listener_open_address(struct loop *l,
                                   struct list *all, uint16_t *ret_port,
                                   struct fault *reterr) MUST_USE;
 
-/* Reports why a listener cannot listen yet, again whenever the reason changes,
- * and with `why` NULL once it listens. */
+/* A callback that reports why a listener cannot listen yet. It is called again
+ * whenever the reason changes, and with `why` NULL once listening succeeds. */
 typedef void listener_report(const char *address, const char *why);
 /* From now on, listener_open_address() succeeds on this loop even if the
  * machine lacks the address, or if the name does not resolve within a second.

@@ -173,7 +173,7 @@ static void sign(X509 *cert, X509 *issuer, EVP_PKEY *key)
     must(X509_sign(cert, key, EVP_sha256()) > 0);
 }
 
-/* --- keys --- */
+/* --- creating and checking key pairs --- */
 
 static EVP_PKEY *new_key(void)
 {
@@ -238,7 +238,7 @@ bool pki_key_self_sign(struct bytes key, struct buf *to)
     return true;
 }
 
-/* --- the CA --- */
+/* --- creating, storing and rotating the CA --- */
 
 static X509 *newest(const struct pki_ca *ca)
 {
@@ -426,7 +426,7 @@ bool pki_trusted_select(struct bytes trusted, const char *hash, struct buf *to)
     return found;
 }
 
-/* --- certificates --- */
+/* --- issuing and inspecting certificates --- */
 
 static void add_host(GENERAL_NAMES *names, const char *host)
 {

@@ -18,7 +18,7 @@
 
 int64_t pki_now_s(void);
 
-/* --- keys --- */
+/* --- creating and checking key pairs --- */
 
 void pki_key_new(struct buf *to);
 bool pki_key_public(struct bytes key, char ret[PKI_KEY_SIZE]) MUST_USE;
@@ -27,7 +27,7 @@ bool pki_is_public_key(const char *text);
  * in a handshake. */
 bool pki_key_self_sign(struct bytes key, struct buf *to) MUST_USE;
 
-/* --- the CA --- */
+/* --- creating, storing and rotating the CA --- */
 
 /* The newest CA with its key, the older CAs that are still trusted, and for
  * each recent CA a cross certificate signed by its predecessor. With the cross
@@ -56,14 +56,14 @@ bool pki_ca_redate(struct pki_ca *ca);
 void pki_ca_retire(struct pki_ca *ca, int64_t generation);
 
 /* Both functions take a list of trusted CAs in PEM. pki_trusted_generation()
- * returns the newest generation, or 0. The other appends the CA certificate
- * that has this hash, and the copies that pki_ca_redate() made of it; it
- * returns false if there is no such CA. */
+ * returns the newest generation, or 0. pki_trusted_select() appends the CA
+ * certificate that has this hash, and the copies that pki_ca_redate() made of
+ * it; it returns false if there is no such CA. */
 int64_t pki_trusted_generation(struct bytes trusted);
 bool pki_trusted_select(struct bytes trusted, const char *hash,
                         struct buf *to) MUST_USE;
 
-/* --- certificates --- */
+/* --- issuing and inspecting certificates --- */
 
 struct pki_subject {
     const char *name; /* the user's name, which becomes the common name */

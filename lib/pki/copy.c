@@ -15,7 +15,7 @@ void pki_site(const char *dir, char ret[PKI_HASH_SIZE])
     struct buf text = {0};
     struct stat key = {0};
     /* Errors are ignored: either the boot ID or the key file's inode alone
-     * still distinguishes most copies. */
+     * still distinguishes most cloned machines from their originals. */
     (void)!pki_read("/proc/sys/kernel/random", "boot_id", &text, NULL);
     (void)stat(pki_path(dir, PKI_KEY, path), &key);
     buf_printf(&text, "%ju %ju", (uintmax_t)key.st_dev, (uintmax_t)key.st_ino);
@@ -45,8 +45,9 @@ enum status pki_refuse_copy(const char *address, struct fault *reterr)
         address != NULL ? " at " : "", address != NULL ? address : "");
 }
 
-/* Whether the member has the same key as this machine. The test is an operation
- * that a member allows only to a caller with its own key. */
+/* Returns true if the member at `address` has the same private key as this
+ * machine. It tests this with "token-list", which a member allows only to a
+ * caller that presents the member's own key. */
 static bool has_same_key(const char *dir, const char *address)
 {
     struct buf response = {0};

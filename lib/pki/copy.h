@@ -27,9 +27,9 @@ enum status pki_refuse_copy(const char *address, struct fault *reterr) MUST_USE;
 
 /* Checks whether this machine is a copy of the member `id`, whose files are in
  * `dir`. Returns ST_EXISTS if that member responds at one of these enrollment
- * addresses with a different site, and ST_OK otherwise. A server of 0.3.0
- * reports no site, and counts as the original unless `runs_here` is set. The
- * call blocks. */
+ * addresses with a different site (the hash that pki_site() computes), and
+ * ST_OK otherwise. A server of 0.3.0 reports no site, and counts as the
+ * original unless `runs_here` is set. The call blocks. */
 enum status pki_find_original(const char *dir, const char *id,
                               const char *addresses, bool runs_here,
                               struct fault *reterr) MUST_USE;

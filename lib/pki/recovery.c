@@ -43,7 +43,7 @@ static struct bytes contents_of(BIO *memory)
     return (struct bytes){(const uint8_t *)data, (size_t)size};
 }
 
-/* --- keys --- */
+/* --- creating and parsing recovery keys --- */
 
 static bool write_public_key(const EVP_PKEY *key, char ret[PKI_KEY_SIZE])
 {
@@ -90,7 +90,7 @@ bool pki_recovery_key_parse(struct bytes text, struct pki_recovery_key *ret)
     return ok;
 }
 
-/* --- the CA --- */
+/* --- encrypting and decrypting the CA --- */
 
 /* CMS accepts a recipient's key only inside a certificate, but needs no other
  * part of that certificate. */

@@ -169,7 +169,8 @@ struct kv_range_lease extension_read_lease(struct bytes message)
 
 void extension_read_grant(struct bytes message, struct kv_range_lease *lease)
 {
-    /* The response uses the request's field for the duration. */
+    /* The response has the granted duration in the same field that holds the
+     * wanted duration in a request. */
     const int64_t ns =
         lease->wanted_ns > 0 ? extension_read_lease(message).wanted_ns : 0;
     lease->granted_ns = ns <= lease->wanted_ns ? ns : 0;

@@ -11,7 +11,7 @@
 /* Field numbers from this one up are keelfs's extensions (extension.h). */
 #define EXTENSIONS_FROM 1000
 
-/* --- numbers --- */
+/* --- writing numbers --- */
 
 static void write_number(struct buf *to, enum json_dialect dialect,
                          const ProtobufCFieldDescriptor *f, uint64_t value)
@@ -60,7 +60,7 @@ static void write_packed(struct buf *to, enum json_dialect dialect,
     }
 }
 
-/* --- messages --- */
+/* --- writing messages and their fields --- */
 
 static void write_value(struct buf *to, enum json_dialect dialect,
                         const ProtobufCFieldDescriptor *f,

@@ -16,7 +16,8 @@
 #define CLEANUP_MS    250 /* time for a child to remove its partial file */
 #define ABANDONED_MAX 4
 
-/* The number of abandoned children that have not exited yet. */
+/* The number of child processes that the member has stopped waiting for, but
+ * that have not exited yet. */
 static atomic_int abandoned;
 
 /* The child's main function. It leaves signals blocked, because it has

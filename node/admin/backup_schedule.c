@@ -146,8 +146,9 @@ static uint64_t cluster_of(DIR *dir, const char *name)
     return is_valid ? head.identity.cluster_id : 0;
 }
 
-/* Returns true if this member's limits apply to the file. Notes a file of
- * another cluster in s->found. */
+/* Returns true if this member may remove the backup file to keep within its
+ * limits on the number and size of backups. If the file belongs to another
+ * cluster, sets s->found.foreign_id. */
 static bool is_managed(struct backup_schedule *s, DIR *dir, const char *name,
                        uint64_t member_id)
 {
@@ -164,8 +165,9 @@ static bool is_managed(struct backup_schedule *s, DIR *dir, const char *name,
     if (cluster_id != 0 && cluster_id != n->cluster_id) {
         s->found.foreign_id = member_id;
     }
-    /* Remove a former member's backups only after this member has saved one,
-     * which proves that its list of members is up to date. */
+    /* Remove a former member's backups only after this member has saved a
+     * backup of its own. A lagging member saves none, so this proves that its
+     * list of members is up to date. */
     return cluster_id == n->cluster_id && s->bytes_max > 0 && s->saved;
 }
 
@@ -463,7 +465,9 @@ static void scan_done(struct lane_job *job)
     struct fault why;
     if (s->last_s != 0 && wait_s > 0) {
         s->error.text[0] = '\0';
-        /* Notice soon that another cluster's backups were moved away. */
+        /* While the directory holds another cluster's backups, scan it more
+         * often, so that the warning about them ends soon after they are moved
+         * away. */
         const int64_t max_s = s->foreign[0] != '\0' && s->interval_s > RETRY_S
                                   ? RETRY_S
                                   : s->interval_s;

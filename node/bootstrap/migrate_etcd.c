@@ -435,9 +435,9 @@ static enum status ask_round(const struct migration *t, const char *listen,
     return st;
 }
 
-/* Repeats rounds until another member has migrated, or all voters have
- * responded and this member's log is the most up to date. The logs do not
- * change, because etcd has stopped. */
+/* Repeatedly asks the other voters for their log positions, until another
+ * member has migrated, or all voters have responded and this member's log is
+ * the most up to date. The logs do not change, because etcd has stopped. */
 static enum status choose(const struct migration *t, bool *ret_joins,
                           struct fault *reterr)
 {
@@ -500,7 +500,7 @@ static enum status prepare_to_join(const struct migration *t,
     return t->self->is_learner ? ST_OK : data_dir_set_promoting(t->dir, reterr);
 }
 
-/* --- the migration --- */
+/* --- running the migration --- */
 
 /* Sets *ret to whether the directory already has a keelfs member. A store that
  * has no member ID yet does not count. */

@@ -33,8 +33,8 @@ enum status takeover_run(const struct node_options *o,
                          const struct data_dir *dir, struct takeover *ret,
                          struct fault *reterr) MUST_USE;
 
-/* The first byte of the request that asks a migrating member for its last log
- * position. */
+/* The first byte of the request that asks a member that is migrating from etcd
+ * for its last log position. */
 #define TAKEOVER_QUESTION 2u
 
 #endif

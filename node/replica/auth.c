@@ -121,9 +121,9 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
         }
         return ST_OK;
     }
-    /* Applying an entry refuses a revoked token only for keys and leases. For
-     * other requests it checks just the root role, so their token is checked
-     * here. */
+    /* When a log entry is applied, a revoked token is refused only for requests
+     * about keys and leases. For other requests, only the root role is checked
+     * then, so their token must be checked here. */
     if (p->kind != PENDING_TXN && p->kind != PENDING_LEASE &&
         p->kind != PENDING_STAGE && p->kind != PENDING_UNSTAGE &&
         store_auth_is_revoked(r->store, p->call->caller)) {
@@ -163,7 +163,7 @@ bool replica_name_later(struct replica *r, struct pending *p, enum status st)
     return true;
 }
 
-/* --- calls --- */
+/* --- serving requests about users and roles --- */
 
 void replica_auth(struct replica *r, struct auth_call *call)
 {

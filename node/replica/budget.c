@@ -23,10 +23,10 @@
 #define WARN_EVERY_NS (3600 * SECOND_NS)
 
 /* The name of a record that a leader sets in the store if it finds the cluster
- * empty. The record turns the history budget on until the command that stores
- * this setting is applied; under release 0.3.0, an absent member could delay
- * that command. Members need not agree on the record, and applying a command
- * never reads it. */
+ * empty. The record turns the history budget on provisionally, until the Raft
+ * command that turns it on for the cluster is applied. Under release 0.3.0, an
+ * absent member could delay that command. Members need not agree on the record,
+ * and applying a command never reads it. */
 #define NEW_CLUSTER_RECORD "new-cluster"
 
 static uint64_t percent(const struct store_stats *stats, unsigned part)
@@ -34,7 +34,7 @@ static uint64_t percent(const struct store_stats *stats, unsigned part)
     return stats->quota_bytes / 100 * part;
 }
 
-/* --- the setting --- */
+/* --- reading and proposing the history budget's settings --- */
 
 static bool is_new_cluster(const struct replica *r)
 {
@@ -147,7 +147,7 @@ static void watch_setting(struct replica *r)
     }
 }
 
-/* --- compaction steps --- */
+/* --- deciding when and how far to compact --- */
 
 static bool may_compact(const struct replica *r)
 {
@@ -259,7 +259,7 @@ static bool is_step_due(const struct replica *r,
             b->history_bytes > (leads ? spare / 3 : spare / 8 * 3));
 }
 
-/* --- writes that wait --- */
+/* --- delaying writes until a compaction frees space --- */
 
 void replica_no_room(struct replica *r, uint64_t room)
 {
@@ -318,7 +318,7 @@ static void watch_waiting(struct replica *r, const struct store_stats *stats)
     pending_end_waiting(&r->pending);
 }
 
-/* --- reports --- */
+/* --- quota warnings and status reports --- */
 
 static bool live_data_fills(const struct replica *r,
                             const struct store_stats *stats)

@@ -14,7 +14,7 @@
 
 #define BEHIND_NS (3 * INT64_C(1000000000))
 
-/* --- the leader --- */
+/* --- on the leader: retaining the log for a lagging follower --- */
 
 static uint64_t retained_bytes_max(const struct replica *r)
 {
@@ -105,7 +105,7 @@ uint64_t replica_retained_index(struct replica *r)
     return index;
 }
 
-/* --- a follower --- */
+/* --- on a follower: detecting its own lag --- */
 
 void replica_note_received(struct replica *r, const struct raft_message *m)
 {

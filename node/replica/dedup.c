@@ -7,8 +7,9 @@
 
 #include "lib/base/must.h"
 
-/* The request IDs of one incarnation of a member differ by less than this. The
- * random first IDs of two incarnations almost certainly differ by more. */
+/* The request IDs from one run of a member's process differ by less than this.
+ * Each run starts at a random ID, so the IDs of two runs almost certainly
+ * differ by more. */
 #define INCARNATION_SPAN ((uint64_t)1 << 32)
 
 #define WORD_BITS 64u

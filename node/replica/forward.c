@@ -32,7 +32,7 @@ bool replica_has_way(const struct replica *r)
                : leader != RAFT_NONE && connected_ms(r, leader) >= 0;
 }
 
-/* --- the follower --- */
+/* --- on a follower: resending proposals --- */
 
 static bool is_due(const struct replica *r, const struct pending *p,
                    int64_t linked_ns)
@@ -112,7 +112,7 @@ void replica_note_logged(struct replica *r, const struct raft_entries *entries)
     }
 }
 
-/* --- the leader --- */
+/* --- on the leader: dropping duplicate proposals --- */
 
 bool replica_takes(struct replica *r, const struct membership_stamp *stamp)
 {

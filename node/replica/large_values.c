@@ -23,14 +23,16 @@
 #include "node/replica/replica_internal.h"
 #include "store/guards.h"
 
-/* Staged chunks are discarded after this long without progress, or up to twice
- * as long if several values are being staged. */
+/* The uploaded chunks of a large value are discarded if its upload makes no
+ * progress for this long, or for up to twice as long if several values are
+ * being uploaded. */
 #define IDLE_NS (20 * INT64_C(1000000000))
 /* Other clients count as active for this long after their last request was
  * served. */
 #define OTHERS_NS (100 * INT64_C(1000000))
-/* The disk counts as fast if a chunk takes less than this: the time is then
- * spent mostly on its bytes, not on the sync. */
+/* The disk counts as fast if committing one chunk of a large value takes less
+ * than this. Most of that time is then spent on the chunk's bytes, not on the
+ * sync. */
 #define QUICK_NS (2 * INT64_C(1000000))
 
 /* The state of one transaction with a large value. */
@@ -312,7 +314,7 @@ enum status replica_encode_piece(struct replica *r,
     const struct bytes fresh = fresh_of(l, large_put(r, &txn_of(l->of)->spec));
     const uint64_t at = store_staged(r->store, s->member, s->staged);
     if (at >= fresh.size) {
-        /* Nothing is left to stage: a chunk whose call timed out was applied
+        /* Nothing is left to upload: a chunk whose call timed out was applied
          * after all. */
         return ST_BUSY;
     }
@@ -331,9 +333,9 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
                           const struct kv_txn_spec *txn)
 {
     struct fault fault;
-    /* Skip the quota check for a value whose chunks are staged, because they
-     * already occupy their space. Refusing it now would leave the store full
-     * until those chunks are discarded. */
+    /* Skip the quota check for a value whose chunks have been uploaded, because
+     * they already occupy their space. Refusing it now would leave the store
+     * full until those chunks are discarded. */
     const struct large *l = large_of(r, p);
     const bool has_room =
         p->call->essential ||
@@ -422,7 +424,7 @@ void replica_begin_again(struct replica *r, struct pending *p)
     r->submitted = true;
 }
 
-/* --- abandoned chunks --- */
+/* --- discarding the chunks of abandoned uploads --- */
 
 static void unstage_done(struct kv_call *call)
 {

@@ -21,7 +21,7 @@
 /* An isolated leader steps down within this many election timeouts. */
 #define STEP_DOWN_MAX 2
 
-/* --- contact with a quorum --- */
+/* --- detecting the loss of contact with a quorum --- */
 
 static uint64_t ticks_without_quorum(const struct contact *c)
 {
@@ -125,7 +125,7 @@ void replica_contact_status(const struct replica *r, struct kv_status *to)
     to->has_last_known = replica_has_last_known(r);
 }
 
-/* --- the last known state --- */
+/* --- keeping the last known state readable without a quorum --- */
 
 bool replica_syncs_commit(const struct replica *r)
 {

@@ -98,7 +98,7 @@ void questions_fini(struct replica *r)
     must(r->questions.others_count == 0);
 }
 
-/* --- local requests --- */
+/* --- sending this member's requests to the leader --- */
 
 struct pending *question_call(struct question *q)
 {
@@ -342,8 +342,8 @@ static void send_refusal(struct replica *r, uint64_t to, uint64_t number,
     r->options.say(r->options.host, to, &frame);
 }
 
-/* Refuses an accepted request, and remembers the refusal in case the request is
- * resent. */
+/* Refuses a request that is already recorded for deduplication. The refusal is
+ * remembered, so that it can be repeated if the request is resent. */
 static void refuse_accepted(struct replica *r, uint64_t from, uint64_t number,
                             enum status st)
 {
@@ -462,7 +462,7 @@ void questions_send_replies(struct replica *r)
     }
 }
 
-/* --- frames --- */
+/* --- decoding received frames --- */
 
 static enum status status_named(struct bytes name)
 {

@@ -37,7 +37,8 @@ struct questions {
     struct list ordered; /* local membership requests made in `term` */
     uint64_t term;
     int64_t order_again_ns; /* when to resend `ordered` to a remote leader */
-    /* Local requests that have a response, which may not be delivered yet. */
+    /* This member's requests that have a response, and wait until it may be
+     * delivered to the caller. */
     struct list answered;
     struct list replies; /* unsent responses to other members */
     size_t others_count; /* other members' requests that wait here */

@@ -32,7 +32,7 @@ struct reader {
     size_t leases_count, leases_capacity;
 };
 
-/* --- the rate limit --- */
+/* --- limiting a user's write rate --- */
 
 static int64_t duration_of(uint64_t bytes)
 {
@@ -50,7 +50,7 @@ static void charge(struct reader *r, uint64_t bytes, int64_t now_ns)
         (r->paid_ns > now_ns ? r->paid_ns : now_ns) + duration_of(bytes);
 }
 
-/* --- leases --- */
+/* --- limiting a user's number of leases --- */
 
 /* Forgets the leases that have ended. Returns how many of the user's leases are
  * in the store. */
@@ -91,7 +91,7 @@ static bool use_lease(struct reader *r, const struct store *s, int64_t id,
     return true;
 }
 
-/* --- read-only users --- */
+/* --- tracking read-only users --- */
 
 static void forget(struct reader_limits *l, struct reader *r)
 {
@@ -142,7 +142,7 @@ static struct reader *reader_of(struct reader_limits *l, const struct store *s,
     return r;
 }
 
-/* --- lock records --- */
+/* --- limiting the size of a user's lock records --- */
 
 static uint64_t stored_bytes(struct store *s, struct bytes key)
 {

@@ -20,9 +20,10 @@ struct reader_limits {
 
 void reader_limits_fini(struct reader_limits *l);
 
-/* The longest TTL of a read-only user's lease. A lease that a restarted member
- * no longer counts therefore either expires or is renewed, and a renewal makes
- * the member count it again. */
+/* The longest TTL of a read-only user's lease. A member that restarts forgets
+ * which leases count against a user's limit. Within this time, each of them
+ * either expires or is renewed, and a renewal makes the member count it
+ * again. */
 #define READER_TTL_MAX_S 3600
 
 /* These charge a read-only user's request against the limits. For other callers

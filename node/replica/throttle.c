@@ -9,8 +9,8 @@
 /* Writers have outrun a flush if the next memtable is this full when the flush
  * ends. */
 #define OUTRUN_PPM (STORE_DUE_PPM + STORE_DUE_PPM / 4)
-/* In a burst, writers may use 1/BURST_PARTS of the remaining space without
- * delay. */
+/* In a burst, writers may use 1/BURST_PARTS of the memtable's remaining space
+ * without delay. */
 #define BURST_PARTS 8
 
 static void end_flush(struct throttle *t, int64_t now_ns)
@@ -30,9 +30,9 @@ void throttle_flush_began(struct throttle *t, int64_t now_ns)
     t->next_ns = INT64_MIN;
 }
 
-/* Returns the time over which the memtable's remaining space is spread. Adding
- * a third of the expected duration reserves a quarter of the space, in case the
- * flush takes longer than expected. */
+/* Returns the time that writers should take to fill the memtable's remaining
+ * space. Adding a third of the flush's expected duration reserves a quarter of
+ * the space, in case the flush takes longer than expected. */
 static int64_t horizon_ns(const struct throttle *t, int64_t now_ns)
 {
     return llabs(t->began_ns + t->expected_ns - now_ns) + t->expected_ns / 3;

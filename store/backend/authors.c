@@ -120,7 +120,7 @@ enum status version_find_author(const struct store *s, struct version *v,
     return ST_OK;
 }
 
-/* --- counting --- */
+/* --- counting references to authors --- */
 
 void author_counts_fini(struct author_counts *c)
 {
@@ -171,7 +171,7 @@ void author_counts_add(struct author_counts *c, uint64_t number, int change)
     }
 }
 
-/* --- flushing --- */
+/* --- updating the author table in a flush --- */
 
 static enum status find_highest(struct author_counts *c, const struct tree *t,
                                 struct fault *reterr)
@@ -328,7 +328,7 @@ enum status authors_write(struct author_counts *c, struct tree *t,
     return st == ST_OK && count > 0 ? write_rows(t, list, count, reterr) : st;
 }
 
-/* --- importing --- */
+/* --- verifying the author table of an imported snapshot --- */
 
 bool authors_check_row(struct author_counts *c, const struct row *row)
 {

@@ -1,5 +1,6 @@
-/* Reads the revisions that the history budget has compacted, in slices, and
- * adds their deletions to the summary. */
+/* Reads the revisions that the history budget has compacted, a batch in each
+ * flush, and adds their deletions to the summary that lets watches resume
+ * (deletion_summary.h). */
 
 #include "store/backend/deletion_scan.h"
 

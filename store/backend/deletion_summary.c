@@ -21,7 +21,7 @@ static struct bytes truncated(struct bytes key)
     return key;
 }
 
-/* --- reading --- */
+/* --- decoding and searching the summary --- */
 
 static struct reader open_record(const struct state_records *records,
                                  struct deletion_span *ret)
@@ -111,7 +111,7 @@ void deletions_validate(struct state *s)
     }
 }
 
-/* --- merging --- */
+/* --- merging key intervals to limit the summary's size --- */
 
 /* The keys between two neighboring intervals. */
 struct gap {
@@ -122,8 +122,8 @@ struct gap {
 
 /* Assigns each gap a weight; merge() closes the lightest gaps first. The
  * intervals are treated as a trie in which each node divides its weight equally
- * among its children. A prefix with many deletions therefore loses precision
- * itself, without costing other prefixes theirs. */
+ * among its children. If one key prefix has many deletions, its own intervals
+ * are therefore merged first, and those of other prefixes stay precise. */
 static void weigh(struct gap *gaps, size_t count, double weight)
 {
     size_t depth = SIZE_MAX;
@@ -194,7 +194,8 @@ static void join_overlapping(struct deletion_summary *d)
     d->count = count;
 }
 
-/* Closes the lightest gaps until DELETIONS_INTERVALS_MAX intervals remain. */
+/* Merges neighboring intervals until DELETIONS_INTERVALS_MAX remain, starting
+ * with those whose gap gets the lowest weight from weigh(). */
 static void merge(struct deletion_summary *d)
 {
     if (d->count < 2) {
@@ -221,7 +222,7 @@ static void merge(struct deletion_summary *d)
     join_overlapping(d);
 }
 
-/* --- writing --- */
+/* --- updating and encoding the summary --- */
 
 void deletions_add(struct deletion_summary *d, struct bytes key,
                    int64_t revision)

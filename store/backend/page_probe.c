@@ -36,7 +36,7 @@ static uint32_t get_u16(const uint8_t *at)
     return (uint32_t)at[0] | (uint32_t)at[1] << 8;
 }
 
-/* --- the memory map --- */
+/* --- accessing the pages of the mapped file --- */
 
 static bool is_resident(const struct file_map *m, const uint8_t *at,
                         size_t size)

@@ -9,8 +9,8 @@
 /* Size of LMDB's and the store's headers, plus the short key of a row in
  * `leases`. */
 #define ROW_OVERHEAD 52u
-/* For each row that a flush may garbage-collect, it measures the size of this
- * many keys, because measuring is much faster. */
+/* A flush measures the sizes of up to this many times as many keys as it may
+ * garbage-collect rows, because measuring is much faster than deleting. */
 #define SURVEY_FACTOR 8u
 /* The database `leases` is not measured while it takes less than 1/50 of the
  * quota. */

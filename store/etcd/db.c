@@ -19,7 +19,7 @@ static enum status damaged(const char *what, struct fault *reterr)
         "the database file is damaged: %s; use another copy of the file", what);
 }
 
-/* --- iterating --- */
+/* --- iterating over a bucket's rows --- */
 
 /* The callback of for_each_row(). A missing bucket has no rows. */
 typedef enum status row_callback(void *arg, const struct bolt_item *row,
@@ -57,7 +57,7 @@ static enum status for_each_row(const struct bolt_file *f, const char *name,
     return st;
 }
 
-/* --- small buckets --- */
+/* --- reading the buckets that hold metadata --- */
 
 static enum status on_removed(void *arg, const struct bolt_item *row,
                               struct fault *reterr)
@@ -192,7 +192,7 @@ enum status etcd_db_open(struct etcd_db *ret, const struct bolt_source *source,
     return st;
 }
 
-/* --- loading --- */
+/* --- loading etcd's database into the store --- */
 
 struct loading {
     const struct etcd_db *db;
@@ -536,7 +536,7 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
     return st;
 }
 
-/* --- members --- */
+/* --- reading the cluster's members --- */
 
 static enum status on_member_row(void *arg, const struct bolt_item *row,
                                  struct fault *reterr)
@@ -567,7 +567,7 @@ enum status etcd_db_member(const struct etcd_db *db, struct etcd_member *m,
     return for_each_row(&db->file, "members", on_member_row, m, reterr);
 }
 
-/* --- counting --- */
+/* --- computing the statistics for 'snapshot status' --- */
 
 struct counting {
     const struct etcd_db *db;

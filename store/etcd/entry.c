@@ -66,7 +66,7 @@ bool etcd_conf_change_read(struct bytes from, struct etcd_conf_change *ret)
     return good && !r.failed && ret->id != 0;
 }
 
-/* --- commands --- */
+/* --- translating etcd's requests into store commands --- */
 
 static bool may_put(const struct kv_txn_spec *txn)
 {

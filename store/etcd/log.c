@@ -61,7 +61,7 @@ static enum status damaged(const struct etcd_log *l, const char *file,
                      l->path, file, why);
 }
 
-/* --- files --- */
+/* --- opening and reading the WAL's files --- */
 
 static int by_name(const void *a, const void *b)
 {
@@ -136,7 +136,7 @@ static enum status read_at(const struct etcd_log *l, const struct file *f,
     return got == size ? ST_OK : damaged(l, f->name, "it is truncated", reterr);
 }
 
-/* --- records --- */
+/* --- decoding the WAL's records --- */
 
 struct wal_reader {
     struct etcd_log *l;
@@ -337,7 +337,7 @@ static enum status read_files(struct etcd_log *l, struct fault *reterr)
     return st;
 }
 
-/* --- members --- */
+/* --- reconstructing the member list --- */
 
 static struct etcd_member *find_member(struct etcd_log *l, uint64_t id,
                                        bool make)
@@ -542,7 +542,7 @@ static enum status find_members(struct etcd_log *l, const char *member,
     return st;
 }
 
-/* --- the interface --- */
+/* --- public functions --- */
 
 enum status etcd_log_open(const char *member, uint64_t index,
                           struct etcd_log **ret, struct fault *reterr)

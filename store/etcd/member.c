@@ -59,7 +59,7 @@ void etcd_member_write(struct buf *to, const struct etcd_member *m)
     buf_puts(to, "}");
 }
 
-/* --- reading --- */
+/* --- parsing JSON --- */
 
 struct json {
     struct bytes left;

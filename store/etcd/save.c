@@ -117,7 +117,7 @@ uint64_t etcd_save_remaining(const struct etcd_save *s)
                : bolt_writer_size(s->writer) + SHA256_SIZE - s->produced;
 }
 
-/* --- rows --- */
+/* --- encoding and writing rows --- */
 
 static size_t key_value_size(const struct store_load_version *v)
 {
@@ -159,7 +159,7 @@ static enum status put(struct etcd_save *s, enum bucket b, struct bytes key,
                      names[b]);
 }
 
-/* --- the start of the file --- */
+/* --- planning the file, and writing the small buckets --- */
 
 static void add_size(struct bolt_plan *p, uint64_t key, uint64_t value)
 {
@@ -434,7 +434,7 @@ static enum status begin_file(struct etcd_save *s, struct buf *to,
     return st;
 }
 
-/* --- the large buckets --- */
+/* --- writing the large buckets --- */
 
 static enum status put_lease(struct etcd_save *s, const struct store_lease *l,
                              struct buf *to, struct fault *reterr)

@@ -9,7 +9,7 @@
 #define RECORD      "compacted"
 #define SLICE_BYTES ((uint64_t)64 << 20)
 
-/* --- the record --- */
+/* --- the stored record of the latest compaction's hash --- */
 
 static void write_record(struct state_records *to, const struct compacted *c)
 {
@@ -59,7 +59,7 @@ int64_t compacted_limit(const struct store *s, int64_t revision)
     return c.to == 0 || c.is_hashed || revision < c.from ? revision : c.from;
 }
 
-/* --- in a flush --- */
+/* --- hashing compacted versions during a flush --- */
 
 static enum status is_any_live(const struct store *s, int64_t revision,
                                bool *ret, struct fault *reterr)

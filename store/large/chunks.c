@@ -68,7 +68,7 @@ bool piece_key_read(struct bytes key, enum piece_row *ret_row, uint64_t *ret_id)
     return true;
 }
 
-/* --- reading --- */
+/* --- reading chunked values --- */
 
 static enum status bad_piece(const struct tree *t, uint64_t id,
                              struct fault *reterr)

@@ -32,7 +32,7 @@ struct piece {
     bool is_list;
 };
 
-/* --- encoding lists --- */
+/* --- encoding lists of chunks --- */
 
 void pieces_write(struct buf *to, const struct piece *p);
 /* Reads the next entry. Returns false at the end, or with r->failed set if the
@@ -41,7 +41,7 @@ bool pieces_read(struct reader *r, struct piece *ret);
 /* Whether the list is well-formed, and its chunks add up to `size` bytes. */
 bool pieces_are_valid(struct bytes list, uint64_t size);
 
-/* --- reading --- */
+/* --- reading chunked values --- */
 
 /* Returns a chunk's verified bytes. They are borrowed from a memtable or the
  * mapped file, or joined in the arena if parts of the chunk are in more than

@@ -186,7 +186,7 @@ enum status counted_write_new(struct store_flush *f, struct fault *reterr)
     return st;
 }
 
-/* --- writing the counts --- */
+/* --- writing the chunks' reference counts --- */
 
 /* A chunk whose count changes. */
 struct count_change {

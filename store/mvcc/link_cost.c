@@ -33,7 +33,8 @@ struct estimate {
     struct fault *reterr;
 };
 
-/* Adds the cost of changing the key. `put` is NULL for other operations. */
+/* Adds to e->cost the extra bytes that changing `key` takes because of hard
+ * links. `put` is NULL if the operation is not a put. */
 static enum status add_key(struct estimate *e, struct bytes key,
                            const struct kv_put *put, bool adds_name)
 {

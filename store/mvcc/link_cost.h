@@ -9,15 +9,16 @@
 
 #include "store/internal.h"
 
-/* The limit on the total size of all names of linked files. New links are
- * refused beyond half of it, so that files can still grow. */
+/* The limit on the total size of hard-linked files, where a file counts once
+ * for each of its names. New links are refused beyond half of the limit, so
+ * that the files can still grow. */
 #define LINKED_BYTES_MAX (UINT64_C(2) << 30)
 
 /* The estimated cost that hard links add to a transaction. It covers the
  * operations on single keys, in all branches. */
 struct link_cost {
-    uint64_t written; /* the bytes of the versions that linked files get */
-    uint64_t growth;  /* the increase of the linked bytes */
+    uint64_t written; /* size of the new versions of hard-linked keys */
+    uint64_t growth;  /* increase of the total that LINKED_BYTES_MAX limits */
     bool adds_names;
 };
 
@@ -28,7 +29,8 @@ bool link_cost_fits(const struct store *s, const struct link_cost *cost);
 uint64_t link_cost_written(const struct store *s,
                            const struct kv_txn_spec *txn);
 
-/* Returns the linked bytes of one name that has this version. */
+/* Returns how much one hard link with this version counts towards
+ * LINKED_BYTES_MAX. */
 static inline uint64_t linked_bytes_of(const struct version *v)
 {
     return (v->pieced ? v->value_size : v->value.size) + v->attrs.size;

@@ -8,7 +8,8 @@
 #include "lib/kv/links.h"
 #include "store/apply.h"
 
-/* The size of a row's name without the key. */
+/* The size of the prefix that identifies a file in the index. A row's name is
+ * this prefix followed by one of the file's keys. */
 #define LINK_ID_SIZE 25U
 
 struct link_names {
@@ -16,9 +17,10 @@ struct link_names {
     size_t count;
 };
 
-/* Returns the bytes with which the file's rows begin, written to `to`. */
+/* Writes into `to`, and returns, the prefix of the file's rows in the index. */
 struct bytes link_id(const struct kv_link *link, uint8_t to[LINK_ID_SIZE]);
-/* Adds or removes a name. */
+/* Adds `key` to the index as a name of the file if `live` is set, and otherwise
+ * removes it. */
 void link_index_set(struct apply *a, const struct kv_link *link,
                     struct bytes key, bool live);
 /* Reads the link field of the key's live version. *ret is all zeros unless the
@@ -26,7 +28,8 @@ void link_index_set(struct apply *a, const struct kv_link *link,
 enum status link_index_find(const struct store *s, struct bytes key,
                             const struct version *v, struct kv_link *ret,
                             struct fault *reterr) MUST_USE;
-/* Lists the file's names at the store's revision or at the next one. */
+/* Lists the file's names at `revision`, which must be the store's current
+ * revision or the next one. */
 enum status link_index_names(const struct store *s, const struct kv_link *link,
                              int64_t revision, struct arena *arena,
                              struct link_names *ret,

@@ -7,7 +7,7 @@
 #include "store/mvcc/link_index.h"
 #include "store/mvcc/steps.h"
 
-/* A linked file that the current command has changed. */
+/* A hard-linked file that the current command has changed. */
 struct touched {
     struct omap_node node; /* in apply.linked */
     uint8_t id[LINK_ID_SIZE];
@@ -15,11 +15,14 @@ struct touched {
      * changes only indirectly. */
     struct kv_link link;
     struct version shared; /* the value, attributes and times of all names */
-    /* Its linked bytes (link_cost.h) before and after the command. */
+    /* The file's size summed over all its names (link_cost.h), before and after
+     * the command. */
     uint64_t bytes_before, bytes_after;
 };
 
-/* Returns the file's entry. `link` and `live` are from before the command. */
+/* Records that the command changes a hard-linked file, and returns the file's
+ * entry in a->linked. `link` and `live` describe the file before the
+ * command. */
 static struct touched *touch(struct apply *a, const struct kv_link *link,
                              const struct version *live)
 {
@@ -48,9 +51,10 @@ static void set_field(struct apply *a, struct version *v, struct kv_link link)
     buf_fini(&attrs);
 }
 
-/* Removes the link field from the version of a file that has one name. `left`
- * is the linked file to which the key belonged until now, if any. That file
- * keeps its inode number. */
+/* Removes the hard link field from the attributes of `v`, a version of a file
+ * with only one name. `left` is the hard-linked file to which the key belonged
+ * until now, if any. That file keeps its inode number, so `v` gets a different
+ * one. */
 static void clear_field(struct apply *a, struct version *v,
                         const struct kv_link *left)
 {
@@ -74,8 +78,8 @@ static void copy_value(struct version *to, const struct version *from)
     to->value_unchecked = from->value_unchecked;
 }
 
-/* Returns the key's next version for a link, unlink or rename of another name.
- * It has the same value. */
+/* Returns the version that a key gets when another hard link to its file is
+ * added, removed or renamed. The value is unchanged. */
 static struct version next_version(const struct apply *a,
                                    const struct version *prev)
 {
@@ -100,7 +104,7 @@ static enum status use_chunks(struct apply *a, struct version *v)
                : ST_OK;
 }
 
-/* --- operations --- */
+/* --- handling links, puts, moves and deletions --- */
 
 static enum status add_name(struct apply *a, const struct kv_move *m,
                             struct version *source, struct kv_link link,
@@ -161,8 +165,10 @@ enum status links_add(struct apply *a, const struct kv_move *m,
         st = link_index_names(a->s, &link, a->revision, a->arena, &names,
                               a->reterr);
     }
-    /* Root can give two files one inode number. If one command linked both for
-     * the first time, they would become one file. */
+    /* Refuse the link if the file has too many names, or if this is its first
+     * link but the index already has names for it. That happens if root gave
+     * two files the same inode number and one command links both, which would
+     * merge them into one file. */
     if (st != ST_OK || names.count >= (is_first ? 1 : KV_LINKS_MAX)) {
         return st;
     }
@@ -237,10 +243,11 @@ enum status links_leave(struct apply *a, struct bytes key,
     return st;
 }
 
-/* --- the end of a command --- */
+/* --- updating all names of the changed files when a command ends --- */
 
-/* Gives one name the file's final state. `live` is the name's newest version,
- * which is amended if this command has written it (store-S2). */
+/* Copies a hard-linked file's final value, attributes and times to one of its
+ * names. `live` is the name's newest version, which is amended if this command
+ * has written it (store-S2). */
 static void update_name(struct apply *a, struct touched *t, struct bytes key,
                         const struct version *live)
 {

@@ -8,13 +8,13 @@
 
 #include "store/apply.h"
 
-/* Runs a move that has kv_move.link set. */
+/* Creates a hard link, which is requested as a move with kv_move.link set. */
 enum status links_add(struct apply *a, const struct kv_move *m,
                       int64_t *ret_added) MUST_USE;
 /* Sets the link field of a put's version `v`. `prev` is NULL for a new key. */
 enum status links_put(struct apply *a, const struct kv_put *put,
                       const struct version *prev, struct version *v) MUST_USE;
-/* Does the same for the version that a move puts at `key`. `source` is the
+/* Sets the link field of the version that a move puts at `key`. `source` is the
  * live version of the key v->other. */
 enum status links_arrive(struct apply *a, struct bytes key,
                          const struct version *source,

@@ -74,7 +74,7 @@ static enum status flush_when_full(struct store *s, struct fault *reterr)
     return store_wants_flush(s) ? store_flush_all(s, reterr) : ST_OK;
 }
 
-/* --- leases --- */
+/* --- loading leases, alarms and users --- */
 
 enum status store_load_lease(struct store_load *l,
                              const struct store_lease *lease,
@@ -158,7 +158,7 @@ bool store_load_auth(struct store_load *l, struct bytes record)
            store_set_record(l->s, "auth", record, NULL) == ST_OK;
 }
 
-/* --- versions --- */
+/* --- loading the versions of keys --- */
 
 static enum status refuse(const struct store_load_version *v, const char *why,
                           struct fault *reterr)
@@ -277,7 +277,8 @@ static enum status index_link(struct apply *a, struct bytes key,
     return format_seen(a->s, FORMAT_LINKS, a->reterr);
 }
 
-/* Finds a name of the same file that already has this value in chunks. */
+/* Finds another hard link to the same file whose value has the same checksum
+ * and is already stored in chunks. */
 static enum status find_linked_value(struct apply *a, const struct version *v,
                                      bool *ret_found, struct version *ret)
 {

@@ -97,7 +97,7 @@ row_of(struct bytes key, const struct version *v, struct buf *metadata)
                                        .metadata = buf_bytes(metadata)};
 }
 
-/* --- measuring --- */
+/* --- measuring the sizes of all versions --- */
 
 struct measuring {
     const struct store *s;
@@ -187,7 +187,7 @@ enum status store_scan_measure(const struct store_scan *s,
     return st;
 }
 
-/* --- versions --- */
+/* --- iterating over versions --- */
 
 static enum status next_older(struct store_scan *s, bool *ret_found,
                               struct store_load_version *ret,
@@ -256,7 +256,7 @@ enum status store_scan_version(struct store_scan *s, bool *ret_found,
     return st;
 }
 
-/* --- directories --- */
+/* --- iterating over directories --- */
 
 /* Returns the next directory, merging the memtable and the file in name order.
  * If both have the name, the memtable wins. *ret_name stays valid, because it

@@ -30,8 +30,8 @@ void resume_reset(struct watcher *w)
     w->resume = (struct resume){0};
 }
 
-/* Whether the watcher can do without the key's previous version, which was
- * compacted, in this event. */
+/* Returns true if the event for version `v` does not need the key's previous
+ * version, which has been compacted. */
 static bool is_complete(const struct watcher *w, const struct version *v)
 {
     /* A key that a move created may have replaced another, so it does not count
@@ -84,8 +84,8 @@ static enum status check_key(const struct store *s, struct watcher *w,
     return st == ST_OK ? check_deletions(s, w) : st;
 }
 
-/* Checks one slice of the live keys. Leaves resume.next_key empty once the
- * whole range is checked. */
+/* Checks the next batch of the watched keys for changes that the watcher has
+ * missed. Leaves resume.next_key empty once the whole range is checked. */
 static enum status check_range(struct store *s, struct watcher *w,
                                int64_t horizon)
 {

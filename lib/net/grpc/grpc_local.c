@@ -88,7 +88,7 @@ void grpc_local_free(struct grpc_call *c)
     free(c);
 }
 
-/* --- output of the service --- */
+/* --- passing the service's responses to the caller --- */
 
 bool grpc_local_answer(struct grpc_call *c)
 {

@@ -1,4 +1,5 @@
-/* The TLS configuration of one side, and the reloading of its files. */
+/* The TLS configuration of a client or server, and the reloading of its
+ * files. */
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,7 +14,7 @@ static bool is_given(const char *text)
     return text != NULL && text[0] != '\0';
 }
 
-/* --- the files --- */
+/* --- reloading changed certificate and key files --- */
 
 static const char *path_of(const struct tls *t, size_t file)
 {

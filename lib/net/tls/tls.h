@@ -87,7 +87,8 @@ enum status tls_check_shown(const struct tls *t, const struct tls *lists,
                             const char *host, struct fault *reterr) MUST_USE;
 /* Returns the number of handshakes in which the other side refused t's
  * certificate because of its issuer, its dates or a revocation. Such a refusal
- * applies equally to its use as a client and as a server certificate. */
+ * applies equally to the certificate's use as a client and as a server
+ * certificate. */
 size_t tls_distrust_count(const struct tls *t);
 
 /* Lets the owner end open sessions whose certificate was valid during the
@@ -105,8 +106,8 @@ struct tls_gate {
 void tls_set_gate(struct tls *t, const struct tls_gate *gate);
 
 enum tls_standing { TLS_GOOD, TLS_STALE, TLS_REVOKED };
-/* Returns whether the gate still allows the session. Once it is TLS_REVOKED,
- * tls_session_receive() fails. */
+/* Returns whether the configuration's tls_gate still allows the session. Once
+ * it is TLS_REVOKED, tls_session_receive() fails. */
 enum tls_standing tls_session_standing(const struct tls_session *s);
 
 /* For a client, `host` is the name or address for which the server's

@@ -44,7 +44,7 @@ static bool passes(struct search *s, X509 *cert, int error)
     return error == X509_V_OK;
 }
 
-/* --- one certificate --- */
+/* --- checking a single certificate --- */
 
 int tls_check_dates(X509 *cert)
 {
@@ -150,7 +150,7 @@ static bool is_self_issued(X509 *cert)
     return (X509_get_extension_flags(cert) & EXFLAG_SI) != 0;
 }
 
-/* --- an issuer --- */
+/* --- checking a certificate's issuer --- */
 
 /* Checks that `issuer` may act as the CA of the first `length` certificates of
  * the path. */
@@ -195,7 +195,7 @@ static bool may_issue(struct search *s, X509 *issuer, int length,
             passes(s, issuer, tls_check_revoked(s->context, issuer)));
 }
 
-/* --- the path --- */
+/* --- finding a path to a trusted certificate --- */
 
 static bool is_candidate(struct search *s, X509 *issuer, int length)
 {

@@ -27,7 +27,7 @@ static bool is_given(const char *text)
     return text != NULL && text[0] != '\0';
 }
 
-/* --- our certificate --- */
+/* --- loading this side's certificate and key --- */
 
 static void describe_certificate(struct tls_context *c)
 {
@@ -253,7 +253,7 @@ static enum status set_protocol(struct tls_context *c,
     return set_ciphers(c, is_given(o->ciphers) ? o->ciphers : "", reterr);
 }
 
-/* --- a context --- */
+/* --- creating and releasing a tls_context --- */
 
 void tls_context_release(struct tls_context *c)
 {

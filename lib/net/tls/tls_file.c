@@ -193,7 +193,7 @@ static enum status read_pem(struct file_reader *r, struct bytes text,
                       "and certificate files are not swapped");
 }
 
-/* --- files --- */
+/* --- reading certificate, key and revocation files --- */
 
 static enum status read_der(struct file_reader *r, struct bytes der,
                             struct fault *reterr)

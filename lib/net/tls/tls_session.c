@@ -128,7 +128,8 @@ struct tls_session *tls_session_new(struct tls *t, const char *host)
     struct tls_session *s = xcalloc(1, sizeof *s);
     s->gate = t->gate;
     /* Take the time before the CA file is checked, so that a concurrent removal
-     * of a CA makes this session stale. */
+     * of a CA counts as later than the session's start, and so ends the
+     * session. */
     s->began_ns = loop_now_ns();
     s->context = tls_context_acquire(t);
     s->ssl = SSL_new(s->context->ssl);
@@ -167,7 +168,7 @@ void tls_session_free(struct tls_session *s)
     free(s);
 }
 
-/* --- errors --- */
+/* --- describing TLS errors --- */
 
 /* Explains an alert by which the other side refused our certificate.  Returns
  * NULL for any other error. */
@@ -241,7 +242,7 @@ static enum status fail(struct tls_session *s, struct fault *reterr)
     return st;
 }
 
-/* --- input --- */
+/* --- processing received data --- */
 
 static enum status check_first(struct tls_session *s, struct fault *reterr)
 {
@@ -435,7 +436,7 @@ void tls_session_certificate(const struct tls_session *s, char *to, size_t size)
     }
 }
 
-/* --- output --- */
+/* --- encrypting data to send --- */
 
 bool tls_session_has_output(const struct tls_session *s)
 {

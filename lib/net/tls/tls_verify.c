@@ -138,7 +138,7 @@ static void explain_error(const struct tls_context *c, const char *host,
     }
 }
 
-/* --- the decision --- */
+/* --- accepting or refusing the peer's certificate --- */
 
 static bool has_name(X509 *cert, const char *name)
 {
@@ -255,7 +255,7 @@ SSL_TICKET_RETURN tls_check_ticket(SSL *ssl, SSL_SESSION *session,
                                         : SSL_TICKET_RETURN_USE_RENEW;
 }
 
-/* --- our own certificate --- */
+/* --- checking this side's own certificate --- */
 
 enum status tls_check_shown(const struct tls *t, const struct tls *lists,
                             const char *host, struct fault *reterr)

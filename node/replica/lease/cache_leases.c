@@ -68,7 +68,7 @@ bool replica_unapplied_changes(const struct replica *r,
     return is_known;
 }
 
-/* --- the record for a restart (node/cache_record.h) --- */
+/* --- saving the leases' end time for a restart (node/cache_record.h) --- */
 
 /* Asks the replica's owner to record until_ns as the end of the cache leases.
  * The write is asynchronous; returns the end time that is already recorded. */
@@ -95,7 +95,7 @@ void replica_begin_caches(struct replica *r)
     }
 }
 
-/* --- granting --- */
+/* --- granting cache leases --- */
 
 static bool starts_before_end(struct bytes key, const struct kv_keys *range)
 {
@@ -187,7 +187,7 @@ int64_t replica_cache_until(struct kv *kv, struct kv_cache *cache,
     return until_ns;
 }
 
-/* --- revoking --- */
+/* --- revoking cache leases --- */
 
 static void set_revoking(struct cache_leases *c, struct kv_cache *cache,
                          bool revoking)

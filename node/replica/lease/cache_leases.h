@@ -58,16 +58,18 @@ void replica_tick_caches(struct replica *r);
 bool replica_footprint(const struct replica *r, const struct raft_entry *e,
                        void (*each)(void *arg, const struct kv_change *change),
                        void *arg);
-/* Does the same for all unapplied entries. It also returns false if there are
- * too many to examine. */
+/* Like replica_footprint(), for all unapplied entries. It also returns false if
+ * there are too many to examine. */
 bool replica_unapplied_changes(const struct replica *r,
                                void (*each)(void *arg,
                                             const struct kv_change *change),
                                void *arg);
-/* Waits for leases that cannot be revoked. Until that time, this member
- * acknowledges no entry, and commits no new entry that may change a key. */
+/* Delays writes for leases that cannot be revoked, and so must expire. Until
+ * until_ns, this member acknowledges no entry, and commits no new entry that
+ * may change a key. */
 void replica_outwait(struct replica *r, int64_t until_ns);
-/* Keeps this entry and later ones uncommitted until the current wait ends. */
+/* Keeps the entry at `index` and all later ones uncommitted until the leases
+ * that this member is waiting for have been revoked or have expired. */
 void replica_hold_commits_from(struct replica *r, uint64_t index);
 
 #endif

@@ -9,21 +9,25 @@
 #include "node/replica/replica_internal.h"
 #include "store/footprint.h"
 
-/* With more held writes than this, a lease is refused without examining
- * them. */
+/* If more writes than this are waiting for range leases to expire, a new lease
+ * is refused without checking whether those writes affect its range. */
 #define EXAMINED_MAX 1024
-/* Beyond this size of held writes, further ones are refused, as Raft refuses
- * too many uncommitted entries. */
+/* The limit on the total size of the writes that wait for range leases to
+ * expire. Further writes are refused, as they are when Raft has too many
+ * uncommitted entries. */
 #define HELD_BYTES_MAX (UINT64_C(64) << 20)
-/* The delay before a held write is proposed again after Raft has refused it. */
+/* If Raft refuses a write that has waited for a range lease, the write is
+ * proposed again after this delay. */
 #define RETRY_NS (5 * INT64_C(1000000))
 
 struct held_write {
     struct list link;
     struct payload *command;
     int64_t until_ns;
-    int64_t lease;    /* the key lease that it grants or revokes, or 0 */
-    bool is_reserved; /* it has space in the WAL (replica_options.reserve) */
+    /* The ID of the etcd lease that `command` grants or revokes, or 0. */
+    int64_t lease;
+    /* WAL space was reserved for the write by replica_options.reserve. */
+    bool is_reserved;
 };
 
 static int64_t now(const struct replica *r)
@@ -87,8 +91,9 @@ static void note_write(void *search, struct leased_range *range)
     range->quiet_ns = s->now_ns + s->replica->options.range_quiet_ns;
 }
 
-/* A write to several ranges waits for the last of their leases. Later writes to
- * any of its leased ranges then wait as long, and so keep their order. */
+/* A write to several leased ranges waits until the last of those leases
+ * expires. This records that time in each range, so that later writes to any of
+ * them wait as long and cannot overtake the write. */
 static void note_held(void *search, struct leased_range *range)
 {
     const struct search *s = search;
@@ -97,7 +102,8 @@ static void note_held(void *search, struct leased_range *range)
     }
 }
 
-/* Records a new write in the table, and returns when it may enter the log. */
+/* Records a new write in the table of leased ranges, and returns the time at
+ * which the write may enter the log. */
 static int64_t due_ns(struct replica *r, struct payload *command,
                       int64_t now_ns)
 {
@@ -129,9 +135,11 @@ void replica_drop_ranges(struct replica *r)
     range_table_expire(&r->ranges.table, INT64_MAX);
 }
 
-/* The next leader does not know this leader's leases, but it waits for this
- * member's acknowledgement, which is withheld until they have ended. Held
- * writes are proposed again in the next term, like all lost proposals. */
+/* Handles a change of term or leader. The next leader does not know the range
+ * leases that this member granted, but its commits need this member's
+ * acknowledgement, which is withheld until those leases expire. Writes that
+ * were waiting for a lease are dropped; like all lost proposals, they are
+ * proposed again in the next term. */
 static void check_term(struct replica *r)
 {
     const uint64_t term = replica_leads(r) ? raft_term(r->raft) : 0;
@@ -158,9 +166,9 @@ void replica_guard_ranges(struct replica *r, const struct raft_message *save)
     }
 }
 
-/* Leases are not recorded, so the previous process may have granted one just
- * before it ended. Its log can have entries that were waiting for that lease:
- * a membership change, or the entries of a later leader. */
+/* Range leases are not saved to disk, so the previous process may have granted
+ * one just before it ended. Its log can have entries that were waiting for that
+ * lease: a membership change, or the entries of a later leader. */
 void replica_begin_ranges(struct replica *r)
 {
     if (r->options.range_lease_ns == 0 || r->read_leases == NULL ||
@@ -173,7 +181,7 @@ void replica_begin_ranges(struct replica *r)
     }
 }
 
-/* --- granting --- */
+/* --- granting range leases --- */
 
 static void match_range(void *search, struct leased_range *range)
 {
@@ -181,7 +189,8 @@ static void match_range(void *search, struct leased_range *range)
     s->found |= range == s->wanted;
 }
 
-/* Returns true if an unapplied entry or a held write may affect the range. */
+/* Returns true if the range may be changed by an unapplied entry, or by a write
+ * that is waiting for a range lease to expire. */
 static bool may_change(struct replica *r, const struct leased_range *range)
 {
     struct search s = {.replica = r, .each = match_range, .wanted = range};
@@ -219,10 +228,12 @@ bool replica_grant_range(struct replica *r, const struct kv_range_lease *lease)
     return true;
 }
 
-/* --- holding writes --- */
+/* --- delaying writes until range leases expire --- */
 
-/* A due write is examined again, because a lease revocation may have more keys
- * by now. The due writes enter the log as one batch. */
+/* Proposes, as one batch, the delayed writes whose waiting time is over. Each
+ * is first checked against the range leases again: a write that revokes an etcd
+ * lease deletes that lease's keys, and more keys may have been attached
+ * since. */
 static void release(struct replica *r, int64_t now_ns)
 {
     struct range_leases *l = &r->ranges;
@@ -267,9 +278,10 @@ void replica_release_writes(struct replica *r)
     release(r, r->clock.now_ns);
 }
 
-/* Returns until when a command must wait to stay behind a held revocation of
- * the same key lease. If a client could revoke that lease and grant its ID
- * again meanwhile, a held expiry would end the new lease. */
+/* Returns the time until which a command that grants or revokes an etcd lease
+ * must wait, so that it does not overtake a delayed revocation of the same
+ * lease. Otherwise a client could revoke the lease and grant its ID again, and
+ * the delayed revocation would then end the new lease. */
 static int64_t revocation_due_ns(struct replica *r, struct payload *command)
 {
     const int64_t lease = r->ranges.held_revocations == 0
@@ -305,8 +317,9 @@ static void hold(struct replica *r, struct payload *command, int64_t until_ns,
     l->held_revocations += w->lease != 0;
 }
 
-/* Holds back the entries that must wait, and passes the others to Raft. After
- * an error, none of them is held or logged. */
+/* Delays the entries of `m` that must wait for a range lease to expire, and
+ * passes the others to Raft. After an error, no entry of `m` is kept or
+ * logged. */
 static enum status admit(struct replica *r, const struct raft_message *m)
 {
     const int64_t now_ns = now(r);

@@ -21,7 +21,7 @@ struct range_leases {
     size_t requests_count;
     struct range_table table;
     uint64_t term;    /* the Raft term in which the table was filled */
-    int64_t until_ns; /* the end of the last lease */
+    int64_t until_ns; /* when the last granted range lease expires */
     struct list held; /* writes that wait for a lease to end, oldest first */
     uint64_t held_bytes;
     size_t held_revocations;
@@ -29,16 +29,18 @@ struct range_leases {
     uint64_t granted, delayed; /* totals of leases and of held writes */
 };
 
-/* --- range_requests.c: from a read to the leader and back --- */
+/* --- range_requests.c: requesting range leases from the leader --- */
 
-/* If the submitted read requests a lease, makes it wait for the decision. */
+/* If the submitted read requests a range lease, makes the read wait until the
+ * leader has granted or refused it. */
 void replica_request_range(struct replica *r, struct pending *p);
-/* Before a read is answered, withdraws its lease if the caller has lost the
- * permission for it. */
+/* Called before a read is answered. Removes the granted range lease from the
+ * response if the caller may no longer read the leased keys. */
 void replica_recheck_range(const struct replica *r, struct kv_range *read);
 void replica_hear_about_ranges(struct replica *r, uint64_t from,
                                struct reader *in);
-/* Decides requests. Call it after replica_turn_read_leases(). */
+/* Grants or refuses the pending requests for range leases. Call it after
+ * replica_turn_read_leases(). */
 void replica_turn_range_requests(struct replica *r);
 /* Returns when range leases next need a loop iteration, or INT64_MAX. */
 int64_t replica_next_range_ns(const struct replica *r);
@@ -58,13 +60,13 @@ enum status replica_propose(struct replica *r, struct payload *const *commands,
                             size_t count) MUST_USE;
 enum status replica_propose_forwarded(struct replica *r,
                                       const struct raft_message *m) MUST_USE;
-/* Proposes the held writes that are due. Call it at the start of each loop
- * iteration. */
+/* Proposes the delayed writes whose range leases have expired. Call it at the
+ * start of each loop iteration. */
 void replica_release_writes(struct replica *r);
 /* Makes a membership change in `save`, a batch for the WAL, wait for all
  * leases. Call it before replica_revoke_for(). */
 void replica_guard_ranges(struct replica *r, const struct raft_message *save);
-/* Forgets all ranges and held writes. */
+/* Forgets all leased ranges, and drops the writes that wait for them. */
 void replica_drop_ranges(struct replica *r);
 
 #endif

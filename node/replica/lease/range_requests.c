@@ -24,7 +24,9 @@ enum { REQUEST = 1, DECISION = 2 };
 struct request {
     struct list link;
     uint64_t from, id;
-    /* The round of read_lease_grantor that the request waits for, or 0. */
+    /* The request waits until a quorum has confirmed this leader in the round
+     * with this number (read_lease_grantor.round). It is 0 until the request
+     * waits. */
     uint64_t round;
     struct kv_range_lease lease;
     uint8_t directory[];
@@ -62,7 +64,7 @@ static void resume_read(struct replica *r, uint64_t id, int64_t granted_ns)
     }
 }
 
-/* --- the leader --- */
+/* --- on the leader: granting or refusing requests --- */
 
 static void respond(struct replica *r, uint64_t to, uint64_t id,
                     int64_t granted_ns)
@@ -107,8 +109,9 @@ static void free_request(struct replica *r, struct request *q)
     free(q);
 }
 
-/* An idle leader has no read lease. A request then starts one round of
- * confirmation, and this returns true until that round is over. */
+/* The leader needs a read lease of its own to grant a range lease, but has none
+ * while it is idle. The request then makes it confirm its leadership with a
+ * quorum. Returns true until that confirmation has ended. */
 static bool awaits_read_lease(struct replica *r, struct request *q)
 {
     struct read_lease_grantor *g = &r->read_leases->grantor;
@@ -145,9 +148,10 @@ void replica_drop_range_requests(struct replica *r)
     }
 }
 
-/* --- the member that serves the read --- */
+/* --- on the member that serves the read: requesting a lease --- */
 
-/* A user may delay writes only to keys that the user may read. */
+/* A range lease delays writes to its keys, so a user may lease only keys that
+ * the user may read. */
 static bool is_allowed(const struct replica *r, const struct kv_range *read)
 {
     const struct bytes prefix = range_prefix(&read->lease);
@@ -192,8 +196,9 @@ static struct pending *oldest_read(const struct replica *r)
     return container_of(r->ranges.reads.next, struct pending, question.link);
 }
 
-/* Returns when the oldest read stops waiting, because a lease would have ended
- * by then. */
+/* Returns the time at which the oldest read stops waiting for the leader to
+ * grant its range lease. A lease that arrived later would already have
+ * expired. */
 static int64_t read_deadline_ns(const struct replica *r)
 {
     return list_is_empty(&r->ranges.reads)
@@ -201,7 +206,7 @@ static int64_t read_deadline_ns(const struct replica *r)
                : oldest_read(r)->sent_ns + r->options.range_lease_ns;
 }
 
-/* --- both --- */
+/* --- handling messages and timeouts, on any member --- */
 
 void replica_hear_about_ranges(struct replica *r, uint64_t from,
                                struct reader *in)

@@ -7,8 +7,9 @@
 #include "lib/base/must.h"
 #include "lib/kv/prefix.h"
 
-/* How long a range stays in the table after its last request. The longer time
- * applies while writes continue, so that their burst is recognized. */
+/* How long a range stays in the table after the last request to lease it.
+ * IDLE_WRITTEN_NS applies while the range keeps being written, so that the
+ * leader remembers those writes and grants no lease between them. */
 #define IDLE_NS         (1000 * INT64_C(1000000))
 #define IDLE_WRITTEN_NS (60 * IDLE_NS)
 
@@ -46,7 +47,7 @@ struct bytes range_prefix(const struct kv_range_lease *lease)
                                          : lease->directory;
 }
 
-/* --- the table --- */
+/* --- adding, finding and expiring ranges --- */
 
 size_t range_table_count(const struct range_table *t)
 {
@@ -103,9 +104,10 @@ static bool reaches_into(const struct kv_keys *keys, struct bytes directory)
 /* Returns true if a change that begins in the subdirectory may create or remove
  * it, change its marker, or extend beyond it.
  *
- * A subdirectory exists as long as its first key does. Deletions after that key
- * are therefore harmless in any number and order: until a deletion is reported
- * here, the first key can only be replaced by a lower one. */
+ * A subdirectory exists as long as its first key does. Deletions of keys that
+ * sort after that key therefore cannot remove it, in any number or order: the
+ * first key can only become a lower one, until a deletion for which this
+ * function returns true. */
 static bool affects_subdirectory(const struct range_visitor *v,
                                  const struct kv_change *change,
                                  struct bytes subdirectory)
@@ -154,7 +156,7 @@ static bool affects(const struct range_visitor *v,
     return true;
 }
 
-/* --- finding the ranges of a change --- */
+/* --- finding the ranges that a change affects --- */
 
 static void visit(struct omap_node *node, const struct kv_change *change,
                   const struct range_visitor *v)
@@ -180,8 +182,9 @@ static struct bytes common_prefix(const struct kv_keys *keys)
     return prefix;
 }
 
-/* Only the directories above and below the keys' common prefix can be affected.
- * Below a file's key, that is just the directory with the same name. */
+/* Visits the leased directories that the change may affect: only those above or
+ * below the common prefix of its keys. For a single file such as "/a/b", the
+ * only candidate below is "/a/b/". */
 static void visit_map(const struct omap *map, const struct kv_change *change,
                       const struct range_visitor *v)
 {

@@ -1,4 +1,5 @@
-/* Connects a member's reader and grantor to its Raft (read_lease.h). */
+/* Connects the follower's and the leader's side of read leases (read_lease.h)
+ * to a member's Raft. */
 
 #include "node/replica/lease/read_lease.h"
 

@@ -15,9 +15,9 @@
 #include "lib/base/times.h"
 #include "raft/raft.h"
 
-/* The grantor counts a lease as 10% longer than the reader does, because the
- * reader's clock may be slower. This is safe while no clock runs more than 1.1
- * times as fast as another. */
+/* The leader counts a lease as 10% longer than the follower does, because the
+ * follower's clock may be slower. This is safe while no clock runs more than
+ * 1.1 times as fast as another. */
 #define READ_LEASE_HOLD_NS(lease_ns) ((lease_ns) + (lease_ns) / 10)
 
 /* Returns how long a member must wait at startup if its lease duration has
@@ -47,7 +47,7 @@ struct read_lease_message {
     uint64_t term, index; /* in a grant: the leader's term and commit index */
 };
 
-/* --- the reader: a follower --- */
+/* --- the reader: a follower that requests and uses read leases --- */
 
 struct read_lease_reader {
     int64_t lease_ns;
@@ -91,7 +91,7 @@ struct read_lease_message read_lease_give_back(struct read_lease_reader *r,
 void read_lease_granted(struct read_lease_reader *r,
                         const struct read_lease_message *m);
 
-/* --- the grantor: a leader --- */
+/* --- the grantor: a leader that grants read leases --- */
 
 /* The last message from one follower. */
 struct read_lease_report {

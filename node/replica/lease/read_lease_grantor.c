@@ -35,7 +35,8 @@ bool read_lease_may_read_leading(struct read_lease_grantor *g,
                                  const struct read_lease_log *log,
                                  int64_t now_ns)
 {
-    /* The first read after an idle time does not wait for the next tick. */
+    /* After an idle time, the first read starts to acquire the leader's read
+     * lease at once, instead of at the next tick. */
     g->wants_own |= !g->has_read && now_ns >= g->own_until_ns;
     g->has_read = true;
     return read_lease_covers_leading(g, log, now_ns);
@@ -79,7 +80,7 @@ void read_lease_receive(struct read_lease_grantor *g,
     s->is_new = true;
 }
 
-/* --- lease holders --- */
+/* --- tracking the members that may hold a read lease --- */
 
 static void drop(struct read_lease_grantor *g, size_t at)
 {
@@ -258,9 +259,9 @@ static bool all_participate(struct read_lease_grantor *g,
     return all;
 }
 
-/* Grants the leases of a confirmed round. Granting waits until this member has
- * applied the round's read index, so that its list of voters is current as of
- * that index. */
+/* Grants the requested leases after a quorum has confirmed this member's
+ * leadership. Granting waits until this member has applied the read index of
+ * that confirmation, so that its list of voters is current as of that index. */
 static void grant_confirmed(struct read_lease_grantor *g,
                             const struct read_lease_leader_state *v,
                             int64_t now_ns)

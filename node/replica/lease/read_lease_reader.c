@@ -67,7 +67,7 @@ struct read_lease_message read_lease_give_back(struct read_lease_reader *r,
     return next(r, leaves ? READ_LEASE_LEFT : READ_LEASE_IDLE);
 }
 
-/* The reader measures the lease from the time when it sent the request, which
+/* The follower measures the lease from the time when it sent the request, which
  * is before the leader starts to measure it. */
 void read_lease_granted(struct read_lease_reader *r,
                         const struct read_lease_message *m)

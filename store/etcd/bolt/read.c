@@ -91,7 +91,7 @@ enum status bolt_open(struct bolt_file *ret, const struct bolt_source *source,
     return ST_OK;
 }
 
-/* --- pages --- */
+/* --- reading and validating pages --- */
 
 /* Decodes and validates the header of the level's page. */
 static enum status read_header(struct bolt_level *l, uint64_t number,
@@ -151,7 +151,7 @@ static enum status read_page(struct bolt_cursor *c, uint64_t number,
     return st;
 }
 
-/* --- cursors --- */
+/* --- iterating over a B+tree --- */
 
 /* Returns `size` bytes of the level's page, starting at offset `element` +
  * `pos`. Returns false if they lie outside the page. */
@@ -258,7 +258,7 @@ enum status bolt_cursor_next(struct bolt_cursor *c, bool *ret_found,
     return ST_OK;
 }
 
-/* --- buckets --- */
+/* --- finding buckets --- */
 
 static enum status bucket_of(const struct bolt_item *i, struct bolt_bucket *ret,
                              struct fault *reterr)

@@ -62,7 +62,7 @@ static uint64_t pages_of(uint64_t bytes)
     return (bytes + PAGE_SIZE - 1) / PAGE_SIZE;
 }
 
-/* --- pages --- */
+/* --- building pages --- */
 
 static void put_u16(uint8_t *at, uint16_t value)
 {
@@ -213,7 +213,7 @@ static size_t choose_fill(const struct bolt_plan *plans, size_t count)
     return fill;
 }
 
-/* --- the start of the file --- */
+/* --- writing the meta pages and the list of buckets --- */
 
 static void write_meta(const struct bolt_writer *w, uint64_t number,
                        struct buf *to)
@@ -368,7 +368,7 @@ uint64_t bolt_writer_size(const struct bolt_writer *w)
     return w->pages_count * PAGE_SIZE;
 }
 
-/* --- the rows --- */
+/* --- writing the rows of large buckets --- */
 
 static bool close_page(struct bolt_writer *w, struct tree *t, size_t level,
                        struct buf *to);
@@ -438,7 +438,7 @@ bool bolt_writer_put(struct bolt_writer *w, size_t plan, struct bytes key,
     return true;
 }
 
-/* --- the end of the file --- */
+/* --- writing the last pages and the roots --- */
 
 /* Writes the last page of each level below the root. */
 static bool close_tree(struct bolt_writer *w, struct tree *t, struct buf *to)
