@@ -4,8 +4,9 @@
 #include "api/internal.h"
 #include "lib/base/text.h"
 
-/* Adds the fields that the client reports.  A malformed report is left out: it
- * is only a hint, and the write is valid without it. */
+/* Adds the author fields that the client has sent about itself, encoded in
+ * `hex`. Malformed fields are ignored: they are only informative, and the write
+ * is valid without them. */
 static void add_report(struct kv_author *to, struct bytes hex)
 {
     uint8_t data[KV_AUTHOR_SIZE_MAX];
@@ -29,8 +30,9 @@ static void add_report(struct kv_author *to, struct bytes hex)
 struct bytes api_author(struct api_call *c)
 {
     if (c->grpc != NULL) {
-        /* The address is always added, because its presence marks the other
-         * fields as reported by the client. */
+        /* Add an address even if it is unknown: readers of the author record
+         * take its presence to mean that the other fields came from the
+         * client. */
         const struct bytes address = grpc_call_address(c->grpc);
         c->author.size = 0;
         kv_author_add(&c->author, KV_AUTHOR_ADDRESS,

@@ -42,8 +42,8 @@ struct api_early {
     void (*take)(struct grpc_call *grpc, struct bytes message);
     struct buf messages;
     int64_t since_ns;
-    /* During delivery, points to a flag that reports whether take() has ended
-     * the call. */
+    /* While the buffered messages are passed to take(), this points to a flag
+     * that is set if the call ends meanwhile. Otherwise it is NULL. */
     bool *gone;
 };
 /* Returns true if the message was buffered. take() receives the message once
@@ -62,9 +62,9 @@ enum api_access {
     API_ACCESS_CONFIRMED, /* like CHECKED, but after a linearizable read */
     API_ACCESS_USER,      /* any user in this member's local state */
     API_ACCESS_ROOT, /* users with the root role, after a linearizable read */
-    /* Like ROOT, but a caller with a certificate needs no linearizable read:
-     * the method acts on this member alone, and operators need it when the
-     * quorum is lost. */
+    /* Like API_ACCESS_ROOT, but the linearizable read is skipped for a caller
+     * with a certificate. Such a method acts on this member alone, and
+     * operators need it when the quorum is lost. */
     API_ACCESS_ROOT_LOCAL
 };
 /* Checks the caller's access to the method. If access is refused, it fails the
@@ -92,7 +92,7 @@ uint64_t api_auth_revision(const struct api *a);
 
 void api_auth_free(struct api *a);
 
-/* --- jwt.c --- */
+/* --- JSON web tokens (jwt.c) --- */
 
 struct jwt;
 

@@ -29,8 +29,10 @@ struct api_session {
     struct list link; /* in api_auth.by_use; most recently used last */
     size_t refs;
     uint8_t digest[SHA256_SIZE];
-    bool is_token;     /* false if the name comes from a certificate */
-    uint64_t since;    /* for a simple token: auth_facts.since at the login */
+    bool is_token; /* false if the name comes from a certificate */
+    /* For a simple token: the user's auth_facts.since at the login. The token
+     * is revoked when that value changes. */
+    uint64_t since;
     uint64_t revision; /* a JWT's revision claim; 0 for a simple token */
     int64_t until_s;   /* a JWT's expiry, in Unix time */
     int64_t used_ns;
@@ -45,7 +47,7 @@ int64_t api_auth_now_s(void)
     return now.tv_sec;
 }
 
-/* --- sessions --- */
+/* --- the table of login sessions --- */
 
 static void session_unref(struct api_session *s)
 {
@@ -145,7 +147,7 @@ void api_auth_digest(struct bytes token, uint8_t ret[SHA256_SIZE])
     sha256_end(&sha, ret);
 }
 
-/* --- identification --- */
+/* --- finding the user of a call --- */
 
 /* Splits a simple token, "RANDOM.INDEX". Returns the random part, and sets
  * *ret_index to the log index of the login. */
@@ -370,7 +372,7 @@ static void retry(void *arg)
     }
 }
 
-/* --- admission --- */
+/* --- checking the caller's access --- */
 
 static enum status access_of(struct api_auth *u, const struct api_identity *i,
                              enum api_access needed)

@@ -75,7 +75,7 @@ static bool read_base64(struct bytes from, struct buf *to)
     return from.size > 0 && base64_read(to, from, NULL) == ST_OK;
 }
 
-/* --- options --- */
+/* --- parsing the options and loading the keys --- */
 
 /* Parses a duration such as 10m, 90s or 1h30m. The numbers are integers, and
  * may be preceded by whitespace and a '+'. */
@@ -262,7 +262,7 @@ void jwt_free(struct jwt *j)
     }
 }
 
-/* --- signatures --- */
+/* --- creating and checking signatures --- */
 
 /* JWS stores an EC signature as r followed by s, while OpenSSL uses DER. */
 static bool ec_from_der(int size, struct bytes der, struct buf *to)
@@ -365,7 +365,7 @@ static bool check_signature(const struct jwt *j, struct bytes text,
     return good;
 }
 
-/* --- tokens --- */
+/* --- issuing and verifying tokens --- */
 
 static void append_json(struct buf *to, struct json_object *take)
 {

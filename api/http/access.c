@@ -9,7 +9,7 @@
 
 #define TEXT "text/plain; charset=utf-8"
 
-/* --- lists --- */
+/* --- allowed hosts and origins --- */
 
 /* Returns true if the comma-separated list contains the word. An empty list and
  * "*" match every word. */
@@ -60,7 +60,8 @@ bool api_http_admit(const struct api *a, struct grpc_http_request *r,
 {
     const struct bytes host = name_in(grpc_http_field(r, "host"));
     const struct bytes origin = grpc_http_field(r, "origin");
-    /* DNS rebinding is impossible over TLS, so the check is skipped there. */
+    /* The check of the host name prevents DNS rebinding. That attack is
+     * impossible over TLS, so TLS requests are not checked. */
     if (!grpc_http_is_secure(r) &&
         !is_listed(a->options.host_whitelist, host)) {
         refuse_host(r, host);
@@ -115,7 +116,7 @@ bool api_http_is_forged(const struct api *a, const struct grpc_http_request *r)
            is_form_type(grpc_http_field(r, "content-type"));
 }
 
-/* --- paths --- */
+/* --- normalizing the request's path --- */
 
 /* Decodes percent escapes. Returns false if a '%' is not followed by two hex
  * digits. */

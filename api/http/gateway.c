@@ -131,7 +131,7 @@ struct exchange {
     unsigned use_count;
 };
 
-/* --- lifetime --- */
+/* --- reference counting of struct exchange --- */
 
 static void enter(struct exchange *x)
 {
@@ -153,7 +153,7 @@ static void leave(struct exchange *x)
     free(x);
 }
 
-/* --- responses --- */
+/* --- writing responses as JSON --- */
 
 static void add(struct buf *to, const char *text)
 {
@@ -248,7 +248,7 @@ static void on_end(void *arg, int code, const char *text)
     leave(x);
 }
 
-/* --- requests --- */
+/* --- passing requests to the gRPC call --- */
 
 static void on_resume(void *arg)
 {
@@ -449,7 +449,7 @@ static void read_and_call(struct api *a, struct grpc_http_request *r,
     buf_fini(&first);
 }
 
-/* --- paths --- */
+/* --- routing by URL path --- */
 
 static bool after(struct bytes path, const char *prefix, struct bytes *ret)
 {

@@ -93,7 +93,7 @@ bool json_has_value(struct json_scanner *s, struct bytes text)
     return false;
 }
 
-/* --- values --- */
+/* --- converting scalar values --- */
 
 static bool is_repeated(const ProtobufCFieldDescriptor *f)
 {
@@ -165,7 +165,7 @@ static bool number_of(const ProtobufCFieldDescriptor *f,
     }
 }
 
-/* --- messages --- */
+/* --- converting whole messages --- */
 
 static enum status put_message(struct buf *to,
                                const ProtobufCMessageDescriptor *type,

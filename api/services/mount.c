@@ -10,8 +10,9 @@
 #include "lib/proto/kv_response.h"
 #include "lib/proto/wire.h"
 
-/* Any user who may read a file may write lock records, so lock records may
- * exceed the quota only by this many bytes plus an eighth of the quota. */
+/* Lock records, the keys that hold file locks, can be written even if the store
+ * is over its quota. Any user who may read a file can lock it, so the excess is
+ * limited to this many bytes plus an eighth of the quota. */
 #define LOCK_RESERVE_BYTES (UINT64_C(16) << 20)
 
 bool api_has_lock_reserve(struct api *a)
@@ -90,7 +91,8 @@ struct lock_page {
 };
 
 /* Counts the leading lock records that belong to the same file as the first.
- * Sets *ret_is_in if the file name in any of them lies in the mount's scope. */
+ * Sets *ret_is_in if any of them names a key in `scope`, the range of keys that
+ * the mount shows. */
 static size_t count_file(const struct kv_item *records, size_t count,
                          const struct kv_keys *scope, bool *ret_is_in)
 {
@@ -141,8 +143,8 @@ static void locks_done(struct kv_call *call)
 }
 
 /* Reads the lock records of the files in a mount's scope, the range of keys
- * that it shows. Read access to the scope suffices. A user without it needs
- * read access to all lock records, which the store checks. */
+ * that it shows. The user must have read access either to that range or to all
+ * lock records. The store checks the second case. */
 static void read_locks(struct api_call *c)
 {
     struct kv_range_spec *spec = &c->range.spec;

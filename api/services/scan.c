@@ -1,8 +1,8 @@
 /* KV.Range with `scan` (lib/proto/extension.h): lists the keys whose names
  * contain a given text, without their values. One request examines a bounded
- * number of slices and reports where the next request continues, so its cost
- * does not depend on the size of the range. The keystore authorizes each slice
- * as a range. */
+ * number of slices (batches of consecutive keys) and reports where the next
+ * request continues, so its cost does not depend on the size of the range. The
+ * keystore authorizes each slice as a range. */
 
 #include <stdlib.h>
 #include <string.h>

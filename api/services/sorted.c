@@ -12,14 +12,14 @@
 /* The entries dropped per step. This is less than MOVES_MAX, because each drop
  * misses the CPU cache. */
 #define DROPS_MAX 4096
-/* With a limit, the items beyond the limit are dropped once they exceed the
- * size of the result by SPARE_ITEMS or SPARE_BYTES, or once they take
- * SPARE_BYTES_MAX. */
+/* With a limit, the sorter drops the items beyond the limit in batches. It does
+ * so when these surplus items outnumber the result by SPARE_ITEMS, take
+ * SPARE_BYTES more than the result, or take SPARE_BYTES_MAX. */
 #define SPARE_ITEMS     2048
 #define SPARE_BYTES     ((uint64_t)8 << 20)
 #define SPARE_BYTES_MAX ((uint64_t)32 << 20)
 
-/* One allocation that holds the retained items of one slice. */
+/* One allocation that holds the items retained from one api_sorted_add(). */
 struct block {
     struct list link;
     size_t live_count; /* items in the block that are still in use */
@@ -44,7 +44,9 @@ struct api_sorted {
     size_t limit; /* 0 means no limit */
     int64_t seen;
     uint64_t bytes;
-    uint64_t bytes_max; /* exceeding this starts a truncation */
+    /* When `bytes` exceeds this, the list is sorted and cut down to the
+     * limit. */
+    uint64_t bytes_max;
     struct list blocks;
 
     struct entry *list, *other;
@@ -199,7 +201,7 @@ static void release(const struct kv_item *i)
     }
 }
 
-/* --- steps --- */
+/* --- sorting and truncating in bounded steps --- */
 
 static size_t min_size(size_t a, size_t b)
 {

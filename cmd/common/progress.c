@@ -99,7 +99,7 @@ void progress_text(char *ret, unsigned size, uint64_t done, uint64_t all,
     }
 }
 
-/* --- the current task --- */
+/* --- showing and hiding the progress line --- */
 
 void progress_begin(const char *what, const char *unit)
 {

@@ -123,7 +123,7 @@ void print_done(const struct args *a, const ProtobufCMessage *message,
     (void)putchar('\n');
 }
 
-/* --- fields --- */
+/* --- the output format "fields" --- */
 
 void print_header(const Etcdserverpb__ResponseHeader *header)
 {
@@ -187,7 +187,7 @@ void print_kv_fields(const char *prefix, const Mvccpb__KeyValue *kv)
     (void)printf("\n\"%sLease\" : %" PRId64 "\n", prefix, kv->lease);
 }
 
-/* --- simple --- */
+/* --- the output format "simple" --- */
 
 void print_bytes(const struct args *a, ProtobufCBinaryData data)
 {
@@ -210,7 +210,7 @@ void print_kv(const struct args *a, const Mvccpb__KeyValue *kv, bool value_only)
     (void)putchar('\n');
 }
 
-/* --- tables --- */
+/* --- the output format "table" --- */
 
 void table_add(struct table *t, const char *format, ...)
 {
@@ -292,7 +292,7 @@ void print_size(uint64_t bytes, char ret[32])
                    size, units[unit]);
 }
 
-/* --- differences --- */
+/* --- line differences between two values --- */
 
 /* Prints each line of the value between two offsets, preceded by `sign`. */
 static void print_lines(char sign, struct bytes value, size_t from, size_t to)
@@ -325,7 +325,8 @@ void print_changed_lines(struct bytes from, struct bytes to)
          tail++) {
         end = from.data[from.size - 1 - tail] == '\n' ? tail : end;
     }
-    /* The common end may also begin exactly at the start of a line. */
+    /* If the suffix that both values share begins at the start of a line in
+     * each, omit all of it. */
     if (is_line_start(from, from.size - tail) &&
         is_line_start(to, to.size - tail)) {
         end = tail;

@@ -70,7 +70,7 @@ struct loop *session_loop(void)
     return session.loop;
 }
 
-/* --- waiting --- */
+/* --- running the event loop until an event occurs --- */
 
 static void on_timeout(void *arg)
 {
@@ -208,7 +208,7 @@ void session_use(size_t i)
     channel_use(&cluster->channel, &cluster->endpoints[i], 1);
 }
 
-/* --- the connection --- */
+/* --- connecting to a member --- */
 
 static void on_up(struct channel *ch)
 {
@@ -282,7 +282,7 @@ static bool connect_with_retries(struct channel *ch)
     }
 }
 
-/* --- responses --- */
+/* --- decoding responses --- */
 
 static void add_implied_fields(ProtobufCMessage *m)
 {

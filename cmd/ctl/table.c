@@ -468,7 +468,7 @@ const struct ctl_group ctl_groups[] = {
 };
 const size_t ctl_groups_count = count_of(ctl_groups);
 
-/* --- lookup --- */
+/* --- finding a command by name --- */
 
 /* Returns how well the arguments match the command's name: 0 for no match, 1
  * for an abbreviation and 2 for an exact match. */

@@ -242,8 +242,9 @@ static enum status set_items(struct file *f, size_t row,
 static void note_misspelled(struct file *f, const yaml_node_t *node,
                             const char *key, const char *origin)
 {
-    /* Strip every "peer-" prefix. The name has two if the file repeats the
-     * prefix inside the peer section, which adds one itself. */
+    /* Strip every "peer-" prefix. There can be two: the parser prepends one to
+     * each key in the section peer-transport-security, and the key may already
+     * have one. */
     const char *own = key;
     while (strncmp(own, "peer-", 5) == 0 || strncmp(own, "peer_", 5) == 0) {
         own += 5;

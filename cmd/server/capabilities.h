@@ -6,7 +6,7 @@
  * ports. This affects the calling thread, and the threads and children that it
  * starts later. Without CAP_SYS_PTRACE nothing is dropped, because the server
  * can then inspect in /proc only processes whose capabilities are a subset of
- * its own. */
+ * its own. Dropping any would hide root's processes from it. */
 void capabilities_reduce(void);
 
 #endif

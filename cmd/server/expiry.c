@@ -145,7 +145,7 @@ void expiry_warnings(const struct expiry_set *set, struct buf *to)
     (void)visit_all(set, to, add_warning);
 }
 
-/* --- the log --- */
+/* --- logging the warnings --- */
 
 struct expiry_log {
     struct expiry_set set;

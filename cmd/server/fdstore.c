@@ -117,8 +117,9 @@ size_t fdstore_init(size_t mounts_count, bool is_reload,
     } else if (capacity >= 0) {
         state.store = fits ? PRESENT : ABSENT;
     } else {
-        /* FDSTORE is unset. After a reload that proves nothing, because the
-         * environment may come from an older unit file. */
+        /* FDSTORE is unset. After a reload, the service may have a descriptor
+         * store nevertheless, because the inherited environment may come from
+         * an older unit file. */
         state.store = count > 0 ? PRESENT : is_reload ? UNKNOWN : ABSENT;
     }
     if (capacity > 0 && !fits) {
@@ -140,7 +141,7 @@ bool fdstore_is_ready(void)
     return state.store == PRESENT && !state.is_ignored;
 }
 
-/* --- after a reload --- */
+/* --- waiting to become the service's main process after a reload --- */
 
 static void stop_polling(void)
 {
@@ -215,7 +216,7 @@ void fdstore_await(struct loop *loop, int link, bool was_used)
     state.poll = loop_poll_start(loop, link, on_link_closed, NULL);
 }
 
-/* --- storing --- */
+/* --- adding and removing descriptors --- */
 
 static bool send_for(const char *command, dev_t device, enum fdstore_role role,
                      int fd)

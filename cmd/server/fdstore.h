@@ -36,9 +36,9 @@ bool fdstore_is_ready(void);
 
 /* After a reload, the service manager ignores this process until the old
  * process has declared it the main process; the old process then closes its end
- * of `link`. This function takes ownership of `link` and watches for that. If
- * it is still unknown whether a descriptor store exists, it then tests for
- * one. */
+ * of `link`. This function takes ownership of `link` and polls it. Once the
+ * other end is closed, it tests whether the service has a descriptor store,
+ * unless that is already known. */
 void fdstore_await(struct loop *loop, int link, bool was_used);
 /* Cancels fdstore_await(). Call it before the loop is freed. */
 void fdstore_cancel(void);

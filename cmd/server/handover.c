@@ -317,9 +317,10 @@ bool handover_is_wanted(struct successor *s)
     return false;
 }
 
-/* Writes the mounts' paths and states to a memfd. The index and device number
- * of each mount that has a journal follow; a new process of 0.3.0 refuses a
- * handover with those. Returns the memfd, or -1. */
+/* Writes the mounts' paths and states to a memfd. It then appends the index and
+ * device number of each mount that is in systemd's descriptor store; a new
+ * process that runs 0.3.0 refuses a handover with these extra fields. Returns
+ * the memfd, or -1. */
 static int serialize_mounts(const struct handover *h)
 {
     struct buf text = {.size = 0};

@@ -54,7 +54,8 @@ void handover_fini(struct handover *h);
 
 /* --- the old process --- */
 
-/* The timeout for each of the new process's two reports. */
+/* How long the old process waits for the new one to report that it is ready,
+ * and again that it serves the mounts. */
 #define HANDOVER_TIMEOUT_S 30
 
 /* The new process. It is deliberately not a child of this process: systemd

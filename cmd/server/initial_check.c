@@ -61,7 +61,7 @@ static void end(struct initial_check *c)
     loop_timer_at(c->timer, 0);
 }
 
-/* --- the other members --- */
+/* --- requesting and comparing the other members' hashes --- */
 
 static void finish_member(struct other *o, const char *why)
 {
@@ -177,7 +177,7 @@ static void request_hash(struct initial_check *c, const struct admin_member *m)
     }
 }
 
-/* --- the local member --- */
+/* --- hashing the local store and listing the members --- */
 
 /* Handles the completion of a local call. Returns false if the check has failed
  * or was freed. */

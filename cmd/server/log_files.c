@@ -43,7 +43,7 @@ static struct log_files files;
 
 static void tend(void);
 
-/* --- outputs --- */
+/* --- opening the log's outputs --- */
 
 static int journal_open(void)
 {

@@ -143,9 +143,9 @@ static bool read_listener(const char *line, union peer_socket_address *ret,
     return true;
 }
 
-/* Returns true if a third process holds the address, so that it will stay in
- * use after the old process has closed its listeners. Returns false if /proc is
- * unreadable. */
+/* Returns true if a process other than the old or new server holds the address,
+ * so that the address will stay in use after the old process has closed its
+ * listeners. Returns false if /proc is unreadable. */
 static bool is_held_by_third(union peer_socket_address wanted)
 {
     static const char *const tables[] = {"/proc/self/net/tcp",
@@ -378,7 +378,7 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
     return st;
 }
 
-/* --- certificates --- */
+/* --- checking the new peer certificates --- */
 
 static bool has_tls_url(const char *urls)
 {

@@ -84,7 +84,8 @@ static const char *path_of(const struct restart_settings *s, dev_t device)
 /* A mount that the service manager has passed to this process. */
 struct candidate {
     struct fs_waiting waiting;
-    struct fault fault; /* why the mount's journal is unreadable, or "" */
+    /* Why the mount's saved state is unreadable, or "". */
+    struct fault fault;
     bool is_decided;
 };
 
@@ -127,7 +128,8 @@ static bool hides_a_path(const struct restart_settings *s, const char *point)
     return hides;
 }
 
-/* Adds the mount to `to`, unless `why` says why it cannot be kept. */
+/* If `why` is NULL, keeps the mount by adding it to `to`. Otherwise `why` is
+ * the reason for discarding the mount. */
 static void decide(const struct fdstore_mount *stored, struct candidate *c,
                    const char *path, const char *why, struct handover *to)
 {

@@ -1,14 +1,14 @@
 /* Keeps mounts across a restart. They wait in systemd's descriptor store
  * (fdstore.h) until the next process starts, and are passed as a struct
  * handover, as in a reload. Any system call on a waiting mount blocks, so
- * nothing here may access one (cmd-C9). */
+ * nothing here may access one (invariant cmd-C9). */
 #ifndef CMD_SERVER_RESTART_H
 #define CMD_SERVER_RESTART_H
 
 #include "cmd/server/handover.h"
 #include "cmd/server/options/paths.h"
 
-/* After SIGTERM, the mounts get this long to complete their calls. */
+/* After SIGTERM, the mounts get this long to finish the requests in flight. */
 #define RESTART_QUIET_NS (12 * INT64_C(1000000000))
 
 /* The settings that must stay the same for a mount to survive a restart. */

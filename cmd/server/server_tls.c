@@ -241,7 +241,7 @@ static enum status make_self_signed(const struct server_options *o,
                        : st;
 }
 
-/* --- opening --- */
+/* --- loading the certificates --- */
 
 static void on_files(void *arg, bool are_good, const char *text)
 {

@@ -157,9 +157,9 @@ void notify_successor(pid_t pid)
 {
     char line[64];
     (void)snprintf(line, sizeof line, "MAINPID=%ld", (long)pid);
-    /* Ping for the new process. systemd ignored its first WATCHDOG=1, since it
-     * was not the main process yet, and its next one is half a watchdog timeout
-     * away. */
+    /* Ping the watchdog on behalf of the new process. systemd ignored its first
+     * WATCHDOG=1, since it was not the main process yet, and its next one is
+     * half a watchdog timeout away. */
     notify_alive();
     if (has_status) {
         send_once("STATUS=");

@@ -29,10 +29,11 @@ static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
     }
 }
 
-/* Collects the watch's events up to revision `now`. The list is complete once a
- * progress notification has reached `now` and the stream has then been idle
- * briefly; etcd before 3.4.25 may send the notification too early. Returns
- * false if the stream ended because the auth token was stale. */
+/* Collects the watch's events up to revision `now`. It waits for a progress
+ * notification that has reached `now`, and then until the stream is briefly
+ * idle, because etcd before 3.4.25 may send the notification ahead of the
+ * events. Returns false if the stream ended because the auth token was
+ * stale. */
 static bool read_all(struct stream *s, struct history *h, int64_t now)
 {
     bool caught_up = false;

@@ -15,7 +15,7 @@ struct change {
 };
 
 struct history {
-    /* The caller sets the fields in this first group. */
+    /* The caller sets the next four fields. */
     /* Asks a keelfs member to send only the size of each value. */
     bool no_values;
     bool authors;     /* request the author of each change */

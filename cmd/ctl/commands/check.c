@@ -283,7 +283,7 @@ int ctl_check_perf(const struct args *a)
     return ok ? 0 : CTL_ERROR;
 }
 
-/* --- datascale --- */
+/* --- `check datascale` --- */
 
 static double memory; /* the member's resident memory, in MB */
 

@@ -56,7 +56,7 @@ static const char *alarm_name(Etcdserverpb__AlarmType type)
                                                        : "NONE";
 }
 
-/* --- health --- */
+/* --- `endpoint health` --- */
 
 struct health {
     const char *endpoint, *why;
@@ -248,7 +248,7 @@ int ctl_endpoint_health(const struct args *a)
     return 0;
 }
 
-/* --- status --- */
+/* --- `endpoint status` --- */
 
 static void status_fields(const Etcdserverpb__StatusResponse *r,
                           const char *endpoint)
@@ -382,7 +382,7 @@ int ctl_endpoint_status(const struct args *a)
     return exit_status;
 }
 
-/* --- hashkv --- */
+/* --- `endpoint hashkv` --- */
 
 int ctl_endpoint_hashkv(const struct args *a)
 {
@@ -423,7 +423,7 @@ int ctl_endpoint_hashkv(const struct args *a)
     return 0;
 }
 
-/* --- defrag --- */
+/* --- the command `defrag` --- */
 
 int ctl_defrag(const struct args *a)
 {
@@ -458,7 +458,7 @@ int ctl_defrag(const struct args *a)
     return exit_status;
 }
 
-/* --- the leader --- */
+/* --- the command `move-leader` --- */
 
 int ctl_move_leader(const struct args *a)
 {
@@ -497,7 +497,7 @@ int ctl_move_leader(const struct args *a)
              args_text(a, "endpoints"));
 }
 
-/* --- alarms --- */
+/* --- `alarm list` and `alarm disarm` --- */
 
 static const Etcdserverpb__AlarmResponse *
 request_alarms(Etcdserverpb__AlarmRequest__AlarmAction action,

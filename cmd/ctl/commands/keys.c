@@ -17,7 +17,7 @@
 #include "lib/base/buf.h"
 #include "lib/kv/prefix.h"
 
-/* --- arguments --- */
+/* --- parsing keys, ranges and numbers --- */
 
 ProtobufCBinaryData keys_bytes(const char *text)
 {
@@ -90,7 +90,7 @@ static void set_range(const struct args *a, const char *usage,
     keys_range(a, 0, key, end);
 }
 
-/* --- get --- */
+/* --- the command `get` --- */
 
 const struct ctl_flag ctl_get_flags[] = {
     {"prefix", 0, CTL_BOOL, "false", "Select all keys that start with KEY"},
@@ -204,7 +204,7 @@ int ctl_get(const struct args *a)
     return 0;
 }
 
-/* --- put --- */
+/* --- the command `put` --- */
 
 const struct ctl_flag ctl_put_flags[] = {
     {"lease", 0, CTL_TEXT, "0",
@@ -307,7 +307,7 @@ int ctl_put(const struct args *a)
     return 0;
 }
 
-/* --- del --- */
+/* --- the command `del` --- */
 
 const struct ctl_flag ctl_del_flags[] = {
     {"prefix", 0, CTL_BOOL, "false", "Select all keys that start with KEY"},
@@ -364,7 +364,7 @@ int ctl_del(const struct args *a)
     return 0;
 }
 
-/* --- compaction --- */
+/* --- the command `compaction` --- */
 
 const struct ctl_flag ctl_compaction_flags[] = {
     {"physical", 0, CTL_BOOL, "false",

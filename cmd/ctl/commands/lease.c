@@ -106,7 +106,7 @@ int ctl_lease_revoke(const struct args *a)
     return 0;
 }
 
-/* --- timetolive --- */
+/* --- `lease timetolive` --- */
 
 static void print_ttl(const struct args *a,
                       const Etcdserverpb__LeaseTimeToLiveResponse *r, bool keys)
@@ -181,7 +181,7 @@ int ctl_lease_timetolive(const struct args *a)
     return 0;
 }
 
-/* --- list --- */
+/* --- `lease list` --- */
 
 int ctl_lease_list(const struct args *a)
 {
@@ -219,7 +219,7 @@ int ctl_lease_list(const struct args *a)
     return 0;
 }
 
-/* --- keep-alive --- */
+/* --- `lease keep-alive` --- */
 
 #define LOGINS_MAX 25
 

@@ -1,6 +1,6 @@
-/* The commands `lock` and `elect`. Each client creates a key under the name,
- * with a lease that it renews while it runs. The client with the oldest key
- * holds the lock or is the leader. */
+/* The commands `lock` and `elect`. Each client creates a key under the name of
+ * the lock or election, with a lease that it renews while it runs. The client
+ * with the oldest key holds the lock or is the leader. */
 
 #include <errno.h>
 #include <inttypes.h>
@@ -46,7 +46,7 @@ static struct {
 
 static const bool at_once = true;
 
-/* --- the lease --- */
+/* --- granting, renewing and revoking this client's lease --- */
 
 static void renew(void *arg)
 {
@@ -171,8 +171,8 @@ static void enqueue(const char *name, const char *value)
     own.created = session_revision(r->header);
 }
 
-/* Waits until the key may have been deleted. Returns false if a signal
- * arrived. */
+/* Waits until the key is deleted or the watch on it ends, so the caller must
+ * check whether the key still exists. Returns false if a signal arrived. */
 static bool wait_for_deletion(const Mvccpb__KeyValue *kv, int64_t from)
 {
     Etcdserverpb__WatchCreateRequest create =
@@ -346,7 +346,7 @@ int ctl_lock(const struct args *a)
     return exit_status;
 }
 
-/* --- elections --- */
+/* --- the command `elect` --- */
 
 static void print_leader(const struct args *a, const Mvccpb__KeyValue *kv)
 {

@@ -68,7 +68,7 @@ static void report(void *arg)
     loop_timer_at(mirror.timer, loop_now_ns() + REPORT_S * INT64_C(1000000000));
 }
 
-/* --- the destination --- */
+/* --- writing to the destination cluster --- */
 
 static bool is_too_large(const char *why)
 {
@@ -137,7 +137,7 @@ static void add(const Mvccpb__KeyValue *kv, bool put)
     mirror.ops_count++;
 }
 
-/* --- the source --- */
+/* --- reading from the source cluster --- */
 
 /* Copies all keys of the range as of one revision, and returns that
  * revision. */

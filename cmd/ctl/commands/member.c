@@ -87,7 +87,7 @@ static char *joined(char *const *list, size_t count)
     return (char *)text.data;
 }
 
-/* --- list --- */
+/* --- `member list` --- */
 
 static void print_fields(const Etcdserverpb__Member *m)
 {
@@ -139,7 +139,7 @@ int ctl_member_list(const struct args *a)
     return 0;
 }
 
-/* --- changes --- */
+/* --- `member add`, `remove`, `update` and `promote` --- */
 
 static char *initial_cluster(const char *name, const Etcdserverpb__Member *new,
                              Etcdserverpb__Member *const *members, size_t count)

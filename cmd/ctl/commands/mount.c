@@ -42,10 +42,10 @@
  * from the cache. */
 #define CACHED_START_NS INT64_C(1000000000)
 
-/* After a restart, calls on the mount that the previous process left
- * (cmd/server/restart.h) block until its keys are loaded. These are the limits
- * on that wait, for an unreachable cluster and for a connected one. Afterwards
- * the calls fail as in any outage. */
+/* After a restart, system calls on the mount that the previous process left
+ * (cmd/server/restart.h) block until this process has loaded the keys. The
+ * first limit on that wait applies while the cluster is unreachable, and the
+ * second while it is connected. Afterwards the calls fail as in any outage. */
 #define UNREACHABLE_START_NS INT64_C(5000000000)
 #define LOADING_START_NS     INT64_C(60000000000)
 
@@ -88,8 +88,8 @@ struct mounting {
     struct buf identity;
     int64_t started_ns;
     struct loop_timer *waiting_timer;
-    /* Limits the wait for the mount's calls to finish. It is not NULL only if
-     * the mount is to stay for the next process. */
+    /* After SIGTERM, limits the wait for the FUSE requests in flight. It is
+     * NULL unless the filesystem is to stay mounted for the next process. */
     struct loop_timer *quiet_timeout;
     struct renewal *renewal;
     struct notify *manager; /* NULL without a service manager */
@@ -345,9 +345,10 @@ static void on_waiting_timer(void *arg)
     }
 }
 
-/* Takes over the mount that the previous process left, once the keys are loaded
- * at the revision that it last showed, or loading has timed out. Afterwards the
- * mount is either in m->mounts or unmounted. */
+/* Takes over the mount that the previous process left. It does nothing until
+ * the keys are loaded at the revision that the mount last showed, or loading
+ * has timed out. After the takeover, the mount is either in m->mounts or
+ * unmounted. */
 static void take_waiting(struct mounting *m)
 {
     const int64_t limit_ns = client_reach(m->client, NULL) == CLIENT_CONNECTED
@@ -414,8 +415,8 @@ static bool after_iteration(void *arg)
     m->expiry_log = expiry_log_new(m->loop, certificates_of(m));
     notify_parent(m);
     log_info("mounted at %s", m->path);
-    /* Ask for another pass, because the mounts' own loop hook has not run
-     * yet. */
+    /* Make the event loop run its hooks again, because the hook of the new
+     * mount has not run yet. */
     return true;
 }
 
@@ -433,8 +434,9 @@ static struct kv_keys keys_of_prefix(struct mounting *m)
     return (struct kv_keys){prefix, buf_bytes(&m->prefix_end)};
 }
 
-/* Adds the client certificate's subject to the cache's owner. Without --user,
- * that subject identifies the user. */
+/* Appends the client certificate's subject to `owner`, the string that
+ * identifies whose data the cache holds. Without --user, that subject
+ * identifies the user. */
 static void add_subject(void *owner, const struct tls_expiry *e)
 {
     if (e->kind == TLS_LEAF) {

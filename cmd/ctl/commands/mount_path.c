@@ -61,7 +61,9 @@ static bool make_absolute(const char *path, char ret[PATH_MAX])
             return snprintf(ret, PATH_MAX, "%s/%s", real[1] == '\0' ? "" : real,
                             head + size) < PATH_MAX;
         }
-        /* A link to a deleted directory still says where that directory was. */
+        /* If this unresolved part of the path is a symbolic link, its target
+         * was deleted. Continue with the target's path, whose keys may have
+         * history. */
         if (links < LINKS_MAX && expand_link(head, size - 1)) {
             links++;
             size = strlen(head) + 1; /* start over from the end */
@@ -132,9 +134,9 @@ static bool resolve_names(struct bytes top, char *names, struct mount_path *p)
             buf_append_byte(&p->prefix, '/');
         }
     }
-    /* Reject the directories that correspond to no exact key prefix: the
-     * mount's special directory %root, and a directory that the mount shows
-     * only to split an overlong name. */
+    /* Reject two kinds of directory that correspond to no exact key prefix: the
+     * special directory %root, and the artificial directories into which a
+     * mount splits a name that is too long for one file name. */
     return p->may_be_file ||
            (p->prefix.size > 0 && !fs_path_is_continued(buf_bytes(&p->prefix)));
 }

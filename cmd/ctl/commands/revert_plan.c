@@ -64,8 +64,8 @@ void revert_record(const struct revert_version *old,
     fs_record_write(&r, to);
 }
 
-/* Like revert_record(), but without the link field, which no put can restore.
- */
+/* Like revert_record(), but omits the hard link information, which a put cannot
+ * restore. */
 static void comparable_record(const struct revert_version *v,
                               const struct revert_version *now, struct buf *to)
 {
@@ -86,7 +86,7 @@ static bool has_same_record(const struct revert_entry *e)
     return same;
 }
 
-/* --- reading --- */
+/* --- reading keys at a revision --- */
 
 static Etcdserverpb__RangeRequest request_for(struct bytes key,
                                               int64_t revision)
@@ -187,7 +187,7 @@ static struct revert_version listing_peek(struct revert_plan *plan,
     return version_of(plan, l->page, l->at);
 }
 
-/* --- entries --- */
+/* --- deciding which keys change --- */
 
 /* Sets e->action for a selected key, and reads the old value if it must be
  * restored. */
@@ -396,7 +396,8 @@ static bool is_restored(const struct revert_entry *e)
            e->action != REVERT_DELETE;
 }
 
-/* A key that is restored never gets its old lease back. */
+/* Warns about each deleted key that had a lease, because the revert restores
+ * the key without it. */
 static void warn_of_leases(struct revert_plan *plan)
 {
     for (size_t i = 0; i < plan->count; i++) {
@@ -417,8 +418,8 @@ void revert_plan_make(struct revert_plan *plan)
     bool restores = false, creates = false;
     add_selected(plan);
     if (s->kind == SELECT_DIRECTORY) {
-        /* Also revert the key that has the directory's name without the slash,
-         * because it may be the key of a file. */
+        /* For the directory "a/", also revert the key "a", because the path may
+         * have been a file at one of the two revisions. */
         (void)add_single(plan, (struct bytes){s->key.data, s->key.size - 1},
                          true);
     }

@@ -74,7 +74,8 @@ bool revert_is_private(const struct revert_version *directory);
  * `before` version excludes. */
 bool revert_opens(const struct revert_version *before,
                   const struct revert_version *after);
-/* Appends the old attribute record, adapted to the key's current state. */
+/* Appends the attribute record that the restored key is to get: that of `old`,
+ * but with the inode number of `now`. */
 void revert_record(const struct revert_version *old,
                    const struct revert_version *now, struct buf *to);
 

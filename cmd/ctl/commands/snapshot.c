@@ -54,7 +54,7 @@ static void remove_part(void)
     }
 }
 
-/* --- the file --- */
+/* --- writing the snapshot file --- */
 
 static enum status write_all(struct save *s, struct bytes b,
                              struct fault *reterr)
@@ -140,8 +140,9 @@ static enum status begin_file(struct save *s, struct fault *reterr)
             "process to finish, or give another file name",
             s->path);
     }
-    /* The file may be left over from an earlier save. Errors are ignored,
-     * because some filesystems have no modes. */
+    /* Set the mode explicitly, because the file may be left over from an
+     * earlier save. Errors are ignored, because some filesystems have no
+     * modes. */
     (void)fchmod(s->fd, 0600);
     return opened.st_size == 0 || ftruncate(s->fd, 0) == 0
                ? ST_OK
@@ -192,7 +193,7 @@ static enum status rename_into_place(struct save *s, struct fault *reterr)
     return disk_sync_parent(s->path, reterr);
 }
 
-/* --- the stream --- */
+/* --- receiving the snapshot --- */
 
 /* Checks that a compact snapshot begins with its magic bytes
  * (docs/internals/FORMATS.md, "Compact snapshots"). An older server ignores the

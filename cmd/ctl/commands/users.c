@@ -59,7 +59,7 @@ static char *word(const struct args *a, size_t i)
     return (char *)(uintptr_t)a->words[i];
 }
 
-/* --- roles --- */
+/* --- the `role` commands --- */
 
 int ctl_role_add(const struct args *a)
 {
@@ -268,7 +268,7 @@ int ctl_role_revoke(const struct args *a)
     return 0;
 }
 
-/* --- users --- */
+/* --- the `user` commands --- */
 
 int ctl_user_add(const struct args *a)
 {

@@ -346,7 +346,7 @@ static void read_line(struct stream *s)
     }
 }
 
-/* --- the stream --- */
+/* --- running and resuming the watch stream --- */
 
 /* After a reconnection, each watch resumes after the last event that was
  * printed. */

@@ -18,12 +18,13 @@
 #include "cmd/server/systemd.h"
 #include "lib/base/log.h"
 
-/* A machine abandons an unconfirmed release if no new connection to the cluster
- * succeeds for this long. */
+/* A machine rolls back a release that it is still testing if no new connection
+ * to the cluster succeeds for this long. */
 #define CONTACT_S 20
 #define HEALTH_NS SECOND_NS
-/* A release that is already stable, and so is installed outside a trial
- * deployment, must pass the `health` command this many times. */
+/* A machine that catches up with the stable release (the last one deployed
+ * successfully) keeps it once the `health` command has passed this many
+ * times. */
 #define STABLE_PASSES  3
 #define LAST_REPORT_NS (5 * SECOND_NS)
 
@@ -38,13 +39,14 @@ const struct ctl_flag ctl_agent_run_flags[] = {
 struct job {
     enum cause cause;
     char attempt[ATTEMPT_ID_SIZE], release[RELEASE_ID_SIZE];
-    /* The value of orders.stable_attempt when the job began. */
+    /* Identifies the version of the key `stable` that was current when the job
+     * began (orders.stable_attempt). */
     char stable_attempt[ATTEMPT_ID_SIZE];
     /* When the machine switched to the release; 0 if it does not run the
      * release. */
     int64_t switched_ns;
-    /* The last step of the trial in which the machine was healthy and reached
-     * the cluster. */
+    /* The last step of the deployment in which the machine was healthy and
+     * reached the cluster. */
     uint64_t step;
 };
 
@@ -54,7 +56,8 @@ struct agent {
     struct contact contact;
     bool joins_trials;
     struct job job;
-    struct trial checked; /* the trial whose release has passed `check` */
+    /* The deployment whose release has passed the `check` command. */
+    struct trial checked;
 };
 
 static bool equal(const char *a, const char *b)
@@ -128,8 +131,8 @@ static void send_report(struct agent *a)
     }
 }
 
-/* Returns the time at which the machine abandons the unconfirmed release,
- * unless a new connection to the cluster succeeds first. */
+/* Returns the time at which the machine rolls back the release that it is
+ * testing, unless a new connection to the cluster succeeds first. */
 static int64_t contact_deadline_ns(const struct agent *a)
 {
     const int64_t reached_ns = a->contact.reached_ns;
@@ -170,7 +173,7 @@ static enum status check_job(const struct agent *a, struct fault *reterr)
     return ST_OK;
 }
 
-/* --- commands --- */
+/* --- running the configured shell commands --- */
 
 /* Runs a command until it exits or times out. If `check_end` is not NULL, the
  * command is also killed as soon as check_end() returns an error. */
@@ -206,7 +209,7 @@ static enum status reload(struct agent *a, struct fault *reterr)
                NULL, reterr);
 }
 
-/* --- the steps of a job --- */
+/* --- installing a release, and rolling it back --- */
 
 static void begin_job(struct agent *a, enum cause cause)
 {
@@ -288,9 +291,10 @@ static enum status check(struct agent *a, struct fault *reterr)
     if (!has_trial(a) || a->job.cause == FOR_TRIAL) {
         a->checked = (struct trial){0};
     }
-    /* Do not unpack a release that has already passed `check`, or one that is
-     * confirmed but not linked, or linked but not confirmed. The last two cases
-     * arise only after a failed switch. */
+    /* Do not unpack a release that has already passed the `check` command. A
+     * failed switch can leave the service's symbolic link pointing to another
+     * release than the confirmed (last good) one. Do not unpack either of those
+     * two. */
     const bool keeps_files =
         equal(release, i->record.confirmed) != equal(release, i->linked) ||
         equal(release, a->checked.release);
@@ -317,7 +321,7 @@ static void note_failure(struct local_record *record, const struct job *job,
 
 /* Switches to the job's release and reloads the service. It first saves the
  * attempt as failed, so that an agent that crashes from here on rolls back when
- * it restarts (cmd-D3). */
+ * it restarts (invariant cmd-D3 in README.md). */
 static enum status go_live(struct agent *a, struct fault *reterr)
 {
     struct installation *i = &a->installation;
@@ -338,9 +342,10 @@ static enum status go_live(struct agent *a, struct fault *reterr)
     return st == ST_OK && switches ? reload(a, reterr) : st;
 }
 
-/* Runs `health` repeatedly until the job ends. The agent acknowledges a step of
- * the trial only after `health`, and then a probe of the cluster, have
- * succeeded. Both must have begun after the agent read that step (cmd-D2). */
+/* Runs the `health` command repeatedly until the job ends. The agent
+ * acknowledges a step of the deployment only after that command, and then a
+ * read over a new connection to the cluster, have succeeded. Both must have
+ * begun after the agent learned of the step (invariant cmd-D2 in README.md). */
 static enum status supervise(struct agent *a, struct fault *reterr)
 {
     const struct command health = {.name = "health",
@@ -412,8 +417,8 @@ static enum status restore_link(struct installation *i, struct fault *reterr)
     return installation_switch(i, i->record.confirmed, reterr);
 }
 
-/* Rolls back to the confirmed release. If that fails, the reason is appended to
- * *error. */
+/* Rolls back to the confirmed (last good) release. If that fails, the reason is
+ * appended to *error. */
 static void go_back(struct agent *a, struct fault *error)
 {
     struct installation *i = &a->installation;
@@ -450,7 +455,7 @@ static void end_job(struct agent *a, enum status st, struct fault *why)
     a->job.switched_ns = 0;
 }
 
-/* --- choosing a job: the trial if it names this machine, else `stable` --- */
+/* --- choosing between the release being deployed and the stable one --- */
 
 static void check_trial(struct agent *a)
 {
@@ -461,8 +466,8 @@ static void check_trial(struct agent *a)
     if (st == ST_OK) {
         a->checked = trial;
     } else if (st == ST_NOT_FOUND) {
-        /* The archive may be missing only because the deployer has just
-         * canceled the trial. */
+        /* The archive may be missing only because `keelfs deploy` has just
+         * canceled the deployment. That is not a failure of the release. */
         st = check_job(a, NULL) == ST_CANCELED ? ST_CANCELED : st;
     }
     end_job(a, st, &why);
@@ -525,10 +530,11 @@ static int run_once(struct agent *a)
     return equal(record->confirmed, RELEASE_ORIGINAL) ? CTL_ERROR : 0;
 }
 
-/* Points the link back to the confirmed release before it notifies systemd, so
- * that services that start after the agent never read an unconfirmed release.
- * The `reload` command runs after the notification, because it may wait for
- * such a service. */
+/* Starts the agent. It points the service's symbolic link back to the confirmed
+ * (last good) release before it reports readiness to systemd, so that services
+ * that start after the agent never read an unconfirmed release. The `reload`
+ * command runs after the notification, because it may wait for such a
+ * service. */
 static void start(struct agent *a, const struct args *args)
 {
     struct installation *i = &a->installation;

@@ -78,9 +78,10 @@ static void save_connection(const struct args *a, const char *dir)
     buf_fini(&text);
 }
 
-/* Creates the machine's report key before its agent starts, so that the next
- * deployment waits for this machine. If `installed` is NULL, nothing is
- * written: the call only tests the connection and the permissions. */
+/* Creates the key machines/NAME, in which the agent reports its state. The key
+ * is created before the agent starts, so that the next deployment waits for
+ * this machine. If `installed` is NULL, nothing is written: the call only tests
+ * the connection and the permissions. */
 static enum status enlist(struct service *c, const struct agent_settings *s,
                           const char *installed, struct fault *reterr)
 {
@@ -213,8 +214,9 @@ int ctl_agent_add(const struct args *a)
     return 0;
 }
 
-/* Deletes the machine's report key. A failure is only a warning, so that an
- * agent can be removed while the cluster is down. */
+/* Deletes the key machines/NAME, in which the agent reported its state. A
+ * failure is only a warning, so that an agent can be removed while the cluster
+ * is down. */
 static void retire(const struct args *a, const char *machine)
 {
     struct service c;

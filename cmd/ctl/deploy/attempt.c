@@ -17,7 +17,7 @@ enum status attempt_lost(struct fault *reterr)
                      "key was changed");
 }
 
-/* --- the lease --- */
+/* --- renewing the lease of the key `trial` --- */
 
 static void renewed(struct kv_call *call)
 {
@@ -47,7 +47,7 @@ static void renew(void *arg)
     }
 }
 
-/* --- writes --- */
+/* --- writing the deployment's keys --- */
 
 /* Runs the operations only if the key `trial` still has this attempt's
  * lease. */
@@ -237,8 +237,9 @@ bool attempt_end(struct attempt *t)
         service_wait(c, NEVER_NS);
     }
     if (t->owns_archive) {
-        /* Delete the unused archive. After a commit `trial` is gone, so this
-         * write has no effect. */
+        /* Delete the archive that this attempt uploaded. If the deployment has
+         * succeeded, the archive stays: the write is conditional on the key
+         * `trial`, which the commit has deleted. */
         st = write_as_holder(t, ops, count_of(ops), NULL);
     }
     if (t->lease != 0 && st != ST_NO_LEADER && st != ST_TIMEOUT) {

@@ -1,6 +1,6 @@
-/* The deployer's writes to the store. The deployer holds the key `trial` under
- * a lease, as a lock, and each write succeeds only while it still holds that
- * key (cmd-D1). */
+/* The writes that `keelfs deploy` makes to the store in one deployment attempt.
+ * It holds the key `trial` under a lease, as a lock, and each write succeeds
+ * only while it still holds that key (invariant cmd-D1 in README.md). */
 #ifndef CMD_CTL_DEPLOY_ATTEMPT_H
 #define CMD_CTL_DEPLOY_ATTEMPT_H
 
@@ -31,11 +31,12 @@ enum status attempt_begin(struct attempt *t, struct service *c,
 /* Stores the archive, unless an intact copy is stored already. */
 enum status attempt_upload(struct attempt *t, struct bytes archive,
                            struct fault *reterr) MUST_USE;
-/* Begins the trial's next step, in which `machines` run the release. */
+/* Begins the deployment's next step, in which `machines` run the release. */
 enum status attempt_advance(struct attempt *t, struct bytes machines,
                             struct fault *reterr) MUST_USE;
-/* Makes the release stable, deletes `trial` and prunes old releases, all in one
- * transaction. ST_TIMEOUT: the outcome is unknown. */
+/* Writes the release's ID to the key `stable`, deletes the key `trial` and
+ * prunes old releases, all in one transaction. ST_TIMEOUT: the outcome is
+ * unknown. */
 enum status attempt_commit(struct attempt *t, struct fault *reterr) MUST_USE;
 /* Revokes the lease, and deletes an archive that only this attempt needed.
  * Returns false if the cluster did not respond. */

@@ -37,7 +37,7 @@ static bool note_result(struct contact *c, const struct kv_call *call)
     return call->status == ST_OK;
 }
 
-/* --- stable and trial --- */
+/* --- reading and watching the keys `stable` and `trial` --- */
 
 static void accept_orders(struct contact *c, const struct kv_txn *read)
 {
@@ -50,8 +50,8 @@ static void accept_orders(struct contact *c, const struct kv_txn *read)
                        "%.8s%08" PRIx32, o.stable,
                        (uint32_t)stable->items[0].mod_revision);
     }
-    /* Ignore a key `trial` that has no lease, because that trial would never
-     * end. */
+    /* Ignore a key `trial` that has no lease: the key would never expire, so
+     * its deployment would never end. */
     if (trial->items_count == 1 && trial->items[0].lease != 0 &&
         trial_parse(trial->items[0].value, &o.trial)) {
         o.is_named = trial_names(&o.trial, c->machine);
@@ -98,9 +98,9 @@ static void read_done(struct kv_call *call)
         c->is_stale = true;
         return;
     }
-    /* Ignore a response that is older than what a probe has already read,
-     * except after a reconnection: the cluster may then have been restored to
-     * an older revision. */
+    /* Ignore a response that is older than what contact_probe() has already
+     * read over its own connection, except after a reconnection: the cluster
+     * may then have been restored to an older revision. */
     if (c->has_gap || call->header.revision >= c->orders.revision) {
         accept_orders(c, &c->read);
     }
@@ -132,7 +132,7 @@ static void reread(struct contact *c)
     }
 }
 
-/* --- probes --- */
+/* --- testing that a new connection reaches the cluster --- */
 
 static void probe_done(struct kv_call *call)
 {
@@ -141,8 +141,9 @@ static void probe_done(struct kv_call *call)
         c->reached_ns = c->probe_ns;
         if (call->header.revision > c->orders.revision) {
             accept_orders(c, &c->probe);
-            /* The probe saw a newer revision, so the main connection may hang
-             * unnoticed. Test it with a read. */
+            /* The test connection saw a newer revision than the main
+             * connection, which may therefore be hanging. Check the main
+             * connection with a read. */
             reread(c);
         }
         wake(c);
@@ -172,7 +173,7 @@ static void probe_again(void *arg)
     contact_probe(arg);
 }
 
-/* --- the report --- */
+/* --- writing this machine's state to the store --- */
 
 static void send_report(struct contact *c);
 
@@ -227,7 +228,7 @@ bool contact_has_reported(const struct contact *c)
     return !c->is_unsent && !c->is_writing;
 }
 
-/* --- the connection --- */
+/* --- connecting and reconnecting --- */
 
 /* Adds the endpoints from the PKI directory's list of members, which
  * keelfs-mount.service keeps current on a mount-only machine. */

@@ -13,19 +13,23 @@
 struct orders {
     int64_t revision;             /* 0 until the keys have been read */
     char stable[RELEASE_ID_SIZE]; /* a release ID; "" if the key is absent */
-    /* An attempt ID for installing the stable release. It changes with each
-     * write of the key `stable`. */
+    /* The ID under which the agent records its attempt to install the release
+     * in `stable`. It changes with each write of that key. */
     char stable_attempt[ATTEMPT_ID_SIZE];
     /* The contents of the key `trial`, zeroed if it is absent. trial.machines
      * is always empty; see is_named. */
     struct trial trial;
-    bool is_named; /* the trial names this machine */
+    /* The key `trial` lists this machine among those that must run the
+     * release. */
+    bool is_named;
 };
 
 struct contact {
     struct service service;
     struct orders orders;
-    int64_t reached_ns; /* when the last successful probe began */
+    /* When the last successful read over a new connection began
+     * (contact_probe()). */
+    int64_t reached_ns;
 
     /* The fields below are private to contact.c. */
     const char *machine, *cacert;
@@ -56,7 +60,8 @@ void contact_close(struct contact *c);
 void contact_report(struct contact *c, const struct report *report);
 bool contact_has_reported(const struct contact *c);
 
-/* Starts a probe now, and another every few seconds. */
+/* Tests that the cluster is reachable, by reading over a new connection: once
+ * now, and then every few seconds. */
 void contact_probe(struct contact *c);
 void contact_stop_probing(struct contact *c);
 

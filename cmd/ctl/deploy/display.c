@@ -76,7 +76,7 @@ size_t display_difference(const struct release *old, const struct release *new,
     return count;
 }
 
-/* --- the status --- */
+/* --- `keelfs deploy --status` --- */
 
 static enum status print_releases(struct service *c, struct arena *arena,
                                   struct fault *reterr)

@@ -55,7 +55,8 @@ static bool is_unpacked(const struct installation *i, const char *release)
 }
 
 /* Reads i->record. If the file is missing or names no unpacked release, the
- * linked release counts as confirmed. */
+ * release that the service's symbolic link points to counts as the confirmed
+ * (last good) one. */
 static void read_record(struct installation *i)
 {
     struct local_record *r = &i->record;
@@ -82,7 +83,7 @@ static void read_record(struct installation *i)
     buf_fini(&file);
 }
 
-/* --- links --- */
+/* --- switching the service's symbolic link --- */
 
 static bool points_to(const char *link, const char *target)
 {
@@ -166,7 +167,7 @@ enum status installation_verify(struct installation *i, struct fault *reterr)
                : link_lost(i, reterr);
 }
 
-/* --- opening and taking over --- */
+/* --- opening the state, and replacing the directory with a link --- */
 
 static void name_sibling(const char *path, const char *suffix,
                          char ret[PATH_MAX])
@@ -314,11 +315,11 @@ enum status installation_dissolve(struct installation *i, struct fault *reterr)
     return st;
 }
 
-/* --- releases --- */
+/* --- unpacking releases and keeping local edits --- */
 
-/* A crash may leave the release half written. That is harmless: the state file
- * names only complete releases, so the partial one is never used, and a later
- * call deletes it. */
+/* A crash in this function may leave the release half written. That is
+ * harmless: the state file names only complete releases, so the partial one is
+ * never used, and a later call deletes it. */
 enum status installation_unpack(struct installation *i, const char *release,
                                 const struct release *files, const char *keep,
                                 struct fault *reterr)

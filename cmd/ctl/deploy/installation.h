@@ -8,8 +8,8 @@
 #include "cmd/ctl/deploy/release.h"
 #include "cmd/ctl/deploy/settings.h"
 
-/* Why the machine installs a release: for a trial, or because it is the stable
- * release. */
+/* Why the machine installs a release: to test it during a deployment, or to
+ * catch up with the last successful deployment. */
 enum cause { FOR_TRIAL, FOR_STABLE };
 
 struct failure {
@@ -46,8 +46,9 @@ void installation_close(struct installation *i);
  * done yet. */
 enum status installation_take_over(struct installation *i,
                                    struct fault *reterr) MUST_USE;
-/* Replaces the link with an ordinary directory that holds the confirmed
- * release, and deletes the state directory. */
+/* Replaces the service's symbolic link with an ordinary directory that holds
+ * the confirmed (last good) release, and deletes the agent's state
+ * directory. */
 enum status installation_dissolve(struct installation *i,
                                   struct fault *reterr) MUST_USE;
 
@@ -55,7 +56,7 @@ enum status installation_dissolve(struct installation *i,
 const char *installation_path(const struct installation *i, const char *release,
                               char ret[PATH_MAX]);
 /* Writes `files` to the directory of `release`. First deletes all other
- * unpacked releases, except the confirmed one, the linked one and `keep`. */
+ * unpacked releases, except i->record.confirmed, i->linked and `keep`. */
 enum status installation_unpack(struct installation *i, const char *release,
                                 const struct release *files, const char *keep,
                                 struct fault *reterr) MUST_USE;
@@ -64,9 +65,10 @@ enum status installation_unpack(struct installation *i, const char *release,
  * restored. */
 enum status installation_verify(struct installation *i,
                                 struct fault *reterr) MUST_USE;
-/* Preserves local edits. `files` is the confirmed release, to which the link
- * must point. If the directory differs from `files`, a copy of the directory
- * becomes the confirmed release, with an ID of its own. */
+/* Preserves local edits. `files` is the confirmed (last good) release, to which
+ * the service's symbolic link must point. If the directory differs from
+ * `files`, a copy of the directory becomes the confirmed release, with an ID of
+ * its own. */
 enum status installation_keep_changes(struct installation *i,
                                       const struct release *files,
                                       struct fault *reterr) MUST_USE;

@@ -20,7 +20,7 @@ static enum status list_keys(struct service *c, struct kv_range_spec spec,
                : st;
 }
 
-/* --- machines --- */
+/* --- reading the machines' reports --- */
 
 static void add_machine(struct fleet *f, size_t prefix_size,
                         const struct kv_item *item)
@@ -98,7 +98,7 @@ const struct fleet_machine *inventory_find(const struct fleet *f,
     return bsearch(name, f->machines, f->count, sizeof f->machines[0], by_name);
 }
 
-/* --- releases --- */
+/* --- listing the stored releases --- */
 
 static int newest_first(const void *a, const void *b)
 {

@@ -41,7 +41,8 @@ struct stored_release {
 enum status inventory_releases(struct service *c, struct arena *arena,
                                struct stored_release **ret, size_t *ret_count,
                                struct fault *reterr) MUST_USE;
-/* Reads `stable` or `trial`, with its author. *ret is NULL if it is absent. */
+/* Reads the service's key `name` ("stable" or "trial"), with its author. *ret
+ * is NULL if the key is absent. */
 enum status inventory_key(struct service *c, const char *name,
                           struct arena *arena, const struct kv_item **ret,
                           struct fault *reterr) MUST_USE;

@@ -16,8 +16,8 @@
  * deployment. */
 #define RELEASE_ORIGINAL "original"
 
-/* The first two steps of a trial. Each later step adds machines to the trial,
- * or makes them confirm their health again. */
+/* The first two steps of a deployment. Each later step makes more machines run
+ * the release, or makes those that run it report their health again. */
 enum { STEP_UPLOAD, STEP_CHECK };
 
 struct trial {
@@ -42,8 +42,8 @@ struct report {
     /* The release that a rollback would restore. */
     char confirmed[RELEASE_ID_SIZE];
     char attempt[ATTEMPT_ID_SIZE]; /* the deployment attempt's ID, or "" */
-    /* The last step of the trial in which the machine was healthy and reached
-     * the cluster. */
+    /* The last step of the deployment in which the machine was healthy and
+     * reached the cluster. */
     uint64_t step;
     char error[REPORT_ERROR_SIZE];
 };

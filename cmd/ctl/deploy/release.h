@@ -39,7 +39,7 @@ enum status release_add(struct release *r, const struct release_file *file,
 enum status release_require_files(const struct release *r,
                                   struct fault *reterr) MUST_USE;
 /* Sorts the files by path. Fails if a path occurs twice, or if a file's parent
- * is not a directory of the release (cmd-D5). */
+ * is not a directory of the release (invariant cmd-D5 in README.md). */
 enum status release_finish(struct release *r, struct fault *reterr) MUST_USE;
 
 /* Appends the release as a tar archive. Equal releases give identical

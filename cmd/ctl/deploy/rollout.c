@@ -1,4 +1,5 @@
-/* The deployer's side of the protocol (README.md). */
+/* Leads the machines' agents through a deployment, for `keelfs deploy`.
+ * README.md describes the protocol. */
 
 #include "cmd/ctl/deploy/rollout.h"
 
@@ -40,11 +41,12 @@ struct rollout {
     bool is_watching, is_fleet_stale;
     int64_t reread_ns; /* the earliest time to read the reports again */
 
-    /* The machines, in the order in which they enter the trial. */
+    /* The machines, in the order in which they switch to the new release. */
     struct participant *machines;
-    /* The first `named` machines are in the trial. */
+    /* Of the `count` machines, the first `named` have been asked to run the new
+     * release. */
     size_t count, named;
-    struct buf names; /* the names of the machines in the trial */
+    struct buf names; /* the names of the first `named` machines */
     struct buf skipped;
     struct arena arena;
 };
@@ -54,7 +56,7 @@ static const char *plural(size_t count)
     return count == 1 ? "" : "s";
 }
 
-/* --- reports --- */
+/* --- waiting for the machines' reports --- */
 
 static void on_events(struct kv_watch *watch, const struct kv_event *events,
                       size_t count, struct kv_header header)
@@ -166,7 +168,7 @@ static void tally(struct rollout *r, enum goal goal, size_t ret[FAILED + 1])
     }
 }
 
-/* Returns an error if the trial cannot continue. */
+/* Returns an error if the deployment cannot continue. */
 static enum status check_trial(const struct rollout *r, size_t failed,
                                struct fault *reterr)
 {
@@ -178,8 +180,9 @@ static enum status check_trial(const struct rollout *r, size_t failed,
 }
 
 /* Waits until every machine has reached the goal or failed. The time limit is
- * --timeout while any machine is working, and --offline-after if only silent
- * ones remain. During the trial, the first failure ends the wait. */
+ * --timeout while any machine is working, and --offline-after if only
+ * unresponsive ones remain. For GOAL_CHECKED and GOAL_HEALTHY, the first
+ * failure ends the wait. */
 static enum status await(struct rollout *r, enum goal goal,
                          struct fault *reterr)
 {
@@ -237,7 +240,7 @@ static enum status observe(struct rollout *r, int64_t until_ns,
     return st;
 }
 
-/* --- the steps --- */
+/* --- checking the release and rolling it out in stages --- */
 
 static enum status choose_machines(struct rollout *r, struct fault *reterr)
 {
@@ -311,8 +314,8 @@ static enum status check_everywhere(struct rollout *r, struct fault *reterr)
     return st;
 }
 
-/* Begins the next step, and waits until every machine in the trial has reported
- * that it is healthy in this step. */
+/* Begins the deployment's next step, and waits until every machine that must
+ * run the new release has reported that it is healthy in this step. */
 static enum status verify(struct rollout *r, struct fault *reterr)
 {
     enum status st = attempt_advance(&r->attempt, buf_bytes(&r->names), reterr);

@@ -154,7 +154,7 @@ struct client *service_new_client(struct service *c)
                                                                  : NULL;
 }
 
-/* --- keys --- */
+/* --- building the service's keys --- */
 
 struct bytes service_key(const struct service *c, struct arena *arena,
                          const char *folder, const char *name)
@@ -294,8 +294,9 @@ enum status service_write(struct service *c, struct kv_txn_spec spec,
                           struct fault *reterr)
 {
     const struct kv_op *first = &spec.success[0];
-    /* Only an archive can exceed the request size limit. Archives are written
-     * with service_private_put(), which sets set_attrs. */
+    /* Only a release's archive can exceed the request size limit. A put that
+     * may hold one is recognized by set_attrs, which service_private_put()
+     * sets. */
     const bool is_large = first->type == KV_OP_PUT && first->put.set_attrs;
     const int64_t timeout_ms =
         c->timeout_ms +
@@ -324,8 +325,8 @@ enum status service_lease(struct service *c, struct kv_lease request,
     enum status st = ST_TIMEOUT;
     request.call =
         (struct kv_call){.timeout_ms = c->timeout_ms, .done = request_done};
-    /* Only a grant is retried here; the client itself retries a revocation. A
-     * lease whose grant response was lost simply expires. */
+    /* Only a grant is retried here; the client library itself retries a
+     * revocation. A lease whose grant response was lost simply expires. */
     for (int i = request.op == KV_LEASE_GRANT ? WRITE_ATTEMPTS_MAX : 1;
          i > 0 && st == ST_TIMEOUT; i--) {
         struct request q = {.lease = request, .service = c};

@@ -47,7 +47,7 @@ void service_add_endpoints(struct service *c, const char *list);
 /* Returns the key /deploy/NAME/ + folder + name, allocated in the arena. */
 struct bytes service_key(const struct service *c, struct arena *arena,
                          const char *folder, const char *name);
-/* Returns all keys in a folder such as "machines/". */
+/* Returns the key range of a folder such as "machines/". */
 struct kv_keys service_folder(const struct service *c, struct arena *arena,
                               const char *folder);
 /* Returns a put operation that also gives the key mode 0600 on mounts. */

@@ -54,7 +54,7 @@ void agent_settings_write(const struct args *a, struct buf *to)
     }
 }
 
-/* --- where files may be --- */
+/* --- checking that the configured paths are safe --- */
 
 static bool is_same_file(const struct stat *s, const char *path)
 {
@@ -176,7 +176,7 @@ static enum status check(const struct agent_settings *s, const char *file,
     return st == ST_OK ? check_file(s, file, reterr) : st;
 }
 
-/* --- reading --- */
+/* --- reading the settings file --- */
 
 static const char *copy_text(struct agent_settings *s, const char *text)
 {

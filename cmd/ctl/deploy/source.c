@@ -77,7 +77,7 @@ enum status source_read(const struct service *c, const char *path,
     return st == ST_OK ? release_require_files(ret, reterr) : st;
 }
 
-/* --- changes --- */
+/* --- watching the source directory with inotify --- */
 
 static const char *last_name(const char *path)
 {
@@ -162,7 +162,7 @@ enum status source_watch_next(struct source_watch *w, struct release *ret,
 {
     *ret = (struct release){0};
     while (!w->service->is_stopping) {
-        /* Even if the time has passed, this call handles the inotify events
+        /* Even if w->due_ns has passed, this call handles the inotify events
          * that are already queued. */
         service_wait(w->service, w->due_ns);
         if (loop_now_ns() < w->due_ns) {

@@ -16,8 +16,8 @@ struct source_watch {
     char *path;
     struct loop_poll *poll;
     int fd;
-    /* inotify watch descriptors: the parent directory's, and the highest so
-     * far. */
+    /* inotify watch descriptors: that of the source's parent directory, and the
+     * highest one so far, which grows when a new directory is watched. */
     int parent, newest;
     /* When to read the source next; NEVER_NS if it has not changed. */
     int64_t due_ns;
@@ -26,8 +26,9 @@ struct source_watch {
 void source_watch_begin(struct source_watch *w, struct service *c,
                         const char *path);
 void source_watch_end(struct source_watch *w);
-/* Waits until the source has changed and then been quiet, and reads it. The
- * first call does not wait. ST_CANCELED: a termination signal has arrived. */
+/* Waits until the source has changed and then stayed unchanged for a moment,
+ * and reads it. The first call does not wait. ST_CANCELED: a termination signal
+ * has arrived. */
 enum status source_watch_next(struct source_watch *w, struct release *ret,
                               struct fault *reterr) MUST_USE;
 /* Makes the next source_watch_next() read the source after a pause, even if it

@@ -27,7 +27,7 @@ static DIR *open_directory(int at, const char *name)
     return fd >= 0 ? fdopendir(fd) : NULL;
 }
 
-/* --- reading --- */
+/* --- reading a tree --- */
 
 bool tree_skips(const char *name)
 {
@@ -242,7 +242,7 @@ int tree_sync_parent(const char *path)
     return error;
 }
 
-/* --- mounts --- */
+/* --- detecting keelfs mounts --- */
 
 /* Decodes mountinfo's octal escapes, such as \040 for a space. */
 static void unescape(const char *from, char to[PATH_MAX])

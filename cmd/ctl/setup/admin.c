@@ -54,7 +54,7 @@ static const char *fetch_list(const struct args *a, const char *operation)
     return fields_get(admin_request(operation, &(struct buf){0}), "text");
 }
 
-/* --- tokens --- */
+/* --- the `token` commands --- */
 
 const struct ctl_flag ctl_token_create_flags[] = {
     {"ttl", 0, CTL_TIME, "24h",
@@ -168,7 +168,7 @@ int ctl_token_revoke(const struct args *a)
     return 0;
 }
 
-/* --- machines --- */
+/* --- the `machine` commands --- */
 
 int ctl_machine_list(const struct args *a)
 {
@@ -287,7 +287,7 @@ int ctl_cert_issue(const struct args *a)
     return 0;
 }
 
-/* --- the CA --- */
+/* --- rotating the CA --- */
 
 const struct ctl_flag ctl_ca_rotate_flags[] = {
     {"timeout", 0, CTL_TIME, "2m",

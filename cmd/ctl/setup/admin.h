@@ -1,4 +1,5 @@
-/* The administrator's requests to the local member's enrollment port. */
+/* The administrator's requests to the local member's enrollment port, which
+ * serves `keelfs join` and manages tokens and certificates. */
 #ifndef CMD_CTL_SETUP_ADMIN_H
 #define CMD_CTL_SETUP_ADMIN_H
 

@@ -27,8 +27,9 @@
 #include "lib/base/log.h"
 
 #define INTERVAL_S 5
-/* How long system calls may wait on a mount that no process serves: normally,
- * and once the guard is being stopped. */
+/* How long system calls may block on a mount that no process serves, before the
+ * guard unmounts it. The shorter limit applies once the guard is being
+ * stopped. */
 #define TIMEOUT_S          60
 #define STOPPING_TIMEOUT_S 5
 
@@ -128,8 +129,9 @@ static bool follow_probe(struct probe *p, const char *unit, int waited_s,
     return false;
 }
 
-/* Probes all mounts at once.  It counts seconds instead of reading a clock, so
- * a pause of the whole machine does not count as waiting. */
+/* Tests all of the service's mounts concurrently with statfs(). The timeout
+ * counts one-second sleeps instead of reading a clock, so a pause of the whole
+ * machine does not count toward it. */
 static void check(const struct machine *m, const char *unit,
                   enum guard_state *state)
 {
@@ -186,9 +188,9 @@ void guard_remove(const struct machine *m, const char *unit)
     mount_points_set(m, unit, NULL, 0);
 }
 
-/* The services of a member and of a remote mount both take their mount points
- * from KEELFS_MOUNT, and a member also from its configuration file. The service
- * itself reports invalid settings. */
+/* Creates and protects the service's mount points. They are named in
+ * KEELFS_MOUNT or, for a member, also in its configuration file. Invalid
+ * settings are ignored here, because the service itself reports them. */
 static void prepare(const struct machine *m, const char *unit)
 {
     const char *file = getenv("ETCD_CONFIG_FILE");

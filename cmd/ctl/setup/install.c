@@ -271,7 +271,7 @@ void install_check_ports(const struct install *i)
     }
 }
 
-/* --- settings --- */
+/* --- writing the settings files --- */
 
 static void add_path(struct buf *text, const char *name, const char *dir,
                      const char *file)
@@ -405,7 +405,7 @@ void install_finish(const struct install *i, const struct buf *grant,
     buf_fini(&text);
 }
 
-/* --- the service --- */
+/* --- starting the service --- */
 
 static void print_start(const struct install *i)
 {

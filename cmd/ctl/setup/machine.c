@@ -140,7 +140,7 @@ void settings_add(struct buf *text, const char *name, const char *value)
     buf_printf(text, "%s='%s'\n", name, value);
 }
 
-/* --- the cluster --- */
+/* --- this machine's ID, and requests to its member --- */
 
 void machine_id(const char *pki, char ret[PKI_ID_SIZE])
 {

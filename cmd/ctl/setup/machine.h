@@ -48,7 +48,8 @@ void settings_add(struct buf *text, const char *name, const char *value);
 void machine_id(const char *pki, char ret[PKI_ID_SIZE]);
 
 #define ENROLLMENT_PORT 2381 /* the default port for `keelfs join` */
-/* Appends "host:port" for a member's enrollment address as a user gave it. */
+/* Parses the address at which a member accepts `keelfs join`, as a user gave
+ * it, and appends it as "host:port". */
 void machine_read_address(const char *word, struct buf *to);
 
 /* Sends a request to the local member's enrollment port. */

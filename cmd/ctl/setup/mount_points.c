@@ -178,8 +178,8 @@ static enum status record(const struct machine *m, const char *unit,
     }
     const enum status st =
         pki_exists(records, unit) ? pki_delete(records, unit, reterr) : ST_OK;
-    /* This fails harmlessly if the other keelfs service still has its list
-     * there. */
+    /* Remove the directory if it is empty. It may still hold the list of
+     * another keelfs service's mount points. */
     (void)rmdir(records);
     return st;
 }

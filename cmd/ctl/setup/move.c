@@ -38,7 +38,7 @@ struct place {
     int64_t port; /* the client port, the first of the member's three */
 };
 
-/* --- settings --- */
+/* --- rewriting the addresses in the settings --- */
 
 static const char *const url_settings[] = {
     "ETCD_LISTEN_CLIENT_URLS", "ETCD_ADVERTISE_CLIENT_URLS",
@@ -132,7 +132,7 @@ static void move_settings(const struct machine *m, const char *name,
     buf_fini(&urls);
 }
 
-/* --- the other members --- */
+/* --- contacting the other members --- */
 
 /* Puts the address first in the file that lists the members. The service
  * rewrites that file once it has reached the cluster. */
@@ -207,7 +207,7 @@ static bool expects_quorum(const struct machine *m, const char *list,
     return running > members / 2;
 }
 
-/* --- a member --- */
+/* --- moving a member --- */
 
 /* Ends the process unless the member can listen at the new address. Ports that
  * the running server still holds, perhaps on all addresses, are not tested. */
@@ -334,7 +334,7 @@ static void move_member(const struct machine *m, const struct args *a,
     buf_fini(&address);
 }
 
-/* --- a mount-only machine --- */
+/* --- updating the members' addresses on a mount-only machine --- */
 
 static void move_mount(const struct machine *m, const char *contact)
 {

@@ -8,7 +8,9 @@
 
 #define REQUEST_MS (PKI_SITE_MS + 3000)
 /* How long to retry while the members cannot tell whether this machine is a
- * copy. It exceeds the time between two renewal requests of a running mount. */
+ * clone. The members detect a running original by its mount's periodic
+ * certificate renewal requests, so this exceeds the time between two of
+ * those. */
 #define UNDECIDED_NS INT64_C(40000000000)
 
 static void ask_original(const struct machine *m, const char *id,
@@ -30,9 +32,10 @@ static void ask_original(const struct machine *m, const char *id,
     buf_fini(&addresses);
 }
 
-/* Asks the members whether this machine is a copy. They know a member's current
- * address, and when a mount last contacted them. Returns ST_EXISTS for a copy,
- * and ST_BUSY if a member cannot tell yet. */
+/* Asks the members whether this machine is a clone of a running one. They can
+ * tell from the original's current address if it is a member, or from its last
+ * request if it is mount-only. Returns ST_EXISTS for a clone, and ST_BUSY if a
+ * member cannot tell yet. */
 static enum status ask_members(const struct machine *m, const char *id,
                                const char *members, int64_t started_ns,
                                struct fault *reterr)

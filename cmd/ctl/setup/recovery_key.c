@@ -68,7 +68,7 @@ void recovery_key_print(const struct pki_recovery_key *key)
     (void)printf("\n" ADVICE "  %s\n\n", key->text);
 }
 
-/* --- commands --- */
+/* --- the `recovery-key` commands --- */
 
 const struct ctl_flag ctl_recovery_key_create_flags[] = {
     {"replace", 0, CTL_BOOL, "false",

@@ -12,8 +12,9 @@
 
 #define SECOND_NS  INT64_C(1000000000)
 #define REQUEST_MS 3000
-/* The longest time between checks. It also bounds how long a CA rotation waits
- * for a mount. */
+/* The longest time between two certificate renewal requests. A mount learns of
+ * a new CA through them, so this also bounds how long a CA rotation waits for a
+ * mount. */
 #define INTERVAL_S_MAX 30
 #define RETRY_S        5
 /* How long a starting mount waits to learn whether this machine is a copy of
@@ -146,7 +147,7 @@ char *renewal_prepare(const char *dir, bool renews)
     return endpoints;
 }
 
-/* --- the thread --- */
+/* --- the thread that renews the certificate --- */
 
 static void add_endpoints(struct loop_post *p)
 {

@@ -194,7 +194,7 @@ static void print_result(const struct install *i, const struct restoration *r)
             : "");
 }
 
-/* --- the command --- */
+/* --- running `keelfs restore` --- */
 
 /* Rewrites the initial cluster and its state in the existing member.env to
  * describe the new cluster. Otherwise the server would wait to join the old

@@ -61,7 +61,7 @@ static void count(struct bytes key)
     f->heat++;
 }
 
-/* --- the watch --- */
+/* --- watching all keys --- */
 
 static struct bytes field(struct bytes message, uint32_t number)
 {
@@ -140,7 +140,7 @@ const char *prefixes_why(void)
     return watched.why[0] != '\0' ? watched.why : NULL;
 }
 
-/* --- sampling --- */
+/* --- ranking the folders by their changes --- */
 
 static int hotter(const void *a, const void *b)
 {

@@ -18,8 +18,8 @@ void prefixes_watch(struct channel *ch);
 bool prefixes_need_watch(void);
 /* Returns why the watch has failed, or NULL if it has not. */
 const char *prefixes_why(void);
-/* Writes to `ret` the prefixes with the most recent changes, at most `most` of
- * them, and returns their number. The names are valid until the next call. */
+/* Writes to `ret` up to `most` prefixes that have recently changed most often,
+ * and returns their number. The names are valid until the next call. */
 size_t prefixes_sample(struct prefix *ret, size_t most);
 
 #endif

@@ -89,7 +89,7 @@ static void finish(struct target *p, const char *why)
     check_done();
 }
 
-/* --- metrics --- */
+/* --- computing rates from /metrics --- */
 
 static void read_page(struct bytes page, double *ret)
 {
@@ -137,7 +137,7 @@ static void on_metrics(void *arg, struct bytes page, const char *why)
     finish(p, NULL);
 }
 
-/* --- the status --- */
+/* --- requesting a member's status --- */
 
 static void status_ended(struct channel_call *call)
 {
@@ -172,7 +172,7 @@ static void request_status(struct target *p)
                 LIMIT_MS, BYTES_NONE);
 }
 
-/* --- the connection --- */
+/* --- connecting to an endpoint --- */
 
 static void on_up(struct channel *ch)
 {

@@ -13,7 +13,7 @@
 #include "cmd/ctl/print.h"
 #include "lib/base/must.h"
 
-/* --- text --- */
+/* --- building lines of text --- */
 
 void screen_add(struct screen_text *t, enum screen_style style,
                 const char *format, ...)
@@ -54,7 +54,7 @@ void screen_print(const struct screen_text *t)
     (void)fflush(stdout);
 }
 
-/* --- the terminal --- */
+/* --- drawing on the terminal, and reading key presses --- */
 
 static struct {
     bool open, has_keys;

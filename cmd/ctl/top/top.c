@@ -36,7 +36,7 @@ struct busy {
     double passed_s;
 };
 
-/* --- the whole cluster --- */
+/* --- totals for the whole cluster --- */
 
 struct cluster_summary {
     const Etcdserverpb__StatusResponse *newest;
@@ -96,7 +96,7 @@ static const char *name_of(uint64_t id, char ret[24])
     return ret;
 }
 
-/* --- one member --- */
+/* --- values shown for each member --- */
 
 static const char *state_of(const struct cluster_summary *v,
                             const Etcdserverpb__Member *m,
@@ -477,7 +477,7 @@ static void on_key(char key)
     }
 }
 
-/* Runs one round. A member that responds late is reported as down. */
+/* Polls every member once. A member that responds late is reported as down. */
 static void run_round(int64_t interval_ms, bool has_user)
 {
     const int64_t limit_ms =

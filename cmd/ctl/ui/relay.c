@@ -62,7 +62,7 @@ static struct {
     bool needs_login;
 } relay;
 
-/* --- responses --- */
+/* --- responding to the browser --- */
 
 static void exchange_free(struct exchange *x)
 {
@@ -185,7 +185,7 @@ static void on_metrics(void *arg, struct bytes body, const char *why)
     respond(x, 200, TEXT);
 }
 
-/* --- requests --- */
+/* --- forwarding requests to the cluster --- */
 
 /* Starts the gRPC call. The request's body holds one JSON object, or several
  * for a watch. */
@@ -263,7 +263,7 @@ bool relay_is_idle(void)
     return relay.exchanges_count == 0;
 }
 
-/* --- the connection --- */
+/* --- connecting to the cluster --- */
 
 static void on_up(struct channel *ch)
 {

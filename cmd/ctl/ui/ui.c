@@ -54,7 +54,7 @@ static struct {
     char user[PKI_NAME_SIZE]; /* the keelfs user's name; "" if unknown */
 } ui;
 
-/* --- who may connect --- */
+/* --- checking which local user connects --- */
 
 static uid_t find_login_uid(void)
 {
@@ -146,7 +146,7 @@ static void sign_in(struct grpc_http_request *r, struct bytes secret)
                 stderr);
 }
 
-/* --- requests --- */
+/* --- handling HTTP requests --- */
 
 static void on_request(void *arg, struct grpc_http_request *r,
                        struct bytes method, struct bytes path,
@@ -190,7 +190,7 @@ static void on_writable(void *arg, struct grpc_http_request *r)
     (void)r;
 }
 
-/* --- the command --- */
+/* --- running `keelfs ui` --- */
 
 /* Sets ui.user from --user or the client certificate. The web page uses the
  * name to look up which keys it may read. */

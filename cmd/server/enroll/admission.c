@@ -114,9 +114,9 @@ static enum status replace_abandoned(struct agent *a, struct operation *op,
         presence_ask(a, url, id, "", &unused) != ST_NOT_FOUND) {
         return ST_EXISTS;
     }
-    /* A machine that has only just joined may still be starting. That is
-     * impossible if it has the caller's URL, because the caller has just found
-     * those ports free. */
+    /* A machine that has only just joined may still be starting. It gets time
+     * for that unless it has the same URL as the machine that is joining now,
+     * which has just found those ports unused. */
     if (!fields_has(&op->machine, "url", url) &&
         llabs(pki_now_s() - fields_number(other, "joined")) < STARTING_S) {
         return fault_set(&op->why, ST_BUSY,
@@ -127,10 +127,10 @@ static enum status replace_abandoned(struct agent *a, struct operation *op,
     return machine_remove(a, id);
 }
 
-/* Removes this machine's record from an earlier attempt with another token, and
- * refuses a name or address that another member has. The name of a machine with
- * agents must be unique among all machines, because it selects their reports.
- */
+/* Removes the joining machine's record from an earlier attempt with another
+ * token, and refuses a name or address that another member has. A machine that
+ * runs deployment agents needs a name that no other machine has, because its
+ * agents write to keys that are named after it. */
 static enum status check_unique(struct agent *a, struct operation *op)
 {
     struct buf ids = {0}, other = {0};
@@ -388,7 +388,7 @@ enum status operation_join(struct agent *a, struct operation *op)
     return st == ST_OK ? issuance_equip(a, op, id) : st;
 }
 
-/* --- tokens --- */
+/* --- creating, listing and revoking join tokens --- */
 
 enum status operation_token_create(struct agent *a, struct operation *op)
 {

@@ -13,7 +13,9 @@ struct agent {
     struct registry *registry;
     struct server_tls *tls;
 
-    /* The CA, ID, key and site come from the files in `dir`. */
+    /* This machine's CA, ID and public key, and its site: a hash that differs
+     * between a machine and its clones (lib/pki/copy.h). All come from the
+     * files in `dir`. */
     struct pki_ca *ca;
     char id[PKI_ID_SIZE], key[PKI_KEY_SIZE], site[PKI_HASH_SIZE];
 
@@ -25,17 +27,19 @@ struct agent {
     /* The state of relocation.c, which handles changes of address. */
     char url[NODE_HINT_SIZE]; /* the first advertised peer URL */
     bool is_settled;          /* `url` has been seen in the member list */
-    /* The earliest times for the next attempt to commit `url`, and for the next
-     * log message with advice. */
+    /* The earliest times for the next attempt to put `url` into the member
+     * list, and for the next log message that tells the administrator how to
+     * finish the move. */
     int64_t settle_ns, advise_ns;
     struct buf contacts; /* addresses that other members reported */
 
     /* A hash of the newest CA's record and the oldest CA's generation, as of
-     * the last recovery_report(). It detects changes. */
+     * the last recovery_report(). That function compares it to detect a change
+     * of the CAs. */
     char recovery_version[PKI_HASH_SIZE];
 };
 
-/* --- identity.c: this member's files --- */
+/* --- identity.c: this member's key, CA and certificate files --- */
 
 /* Reads this member's key and CA from a->dir. Rewrites the list of trusted CAs
  * and the member's certificate if they are out of date. */
@@ -44,7 +48,7 @@ enum status identity_refresh(struct agent *a, struct fault *reterr) MUST_USE;
 enum status identity_replace_ca(struct agent *a, struct pki_ca *ca,
                                 struct fault *reterr) MUST_USE;
 
-/* --- machines.c --- */
+/* --- machines.c: finding and removing machines --- */
 
 /* Finds the member that a machine's record describes, or returns
  * ST_NOT_FOUND. */
@@ -61,10 +65,11 @@ enum status machine_addresses(struct agent *a, struct buf *to) MUST_USE;
  * membership. The machine need not exist. */
 enum status machine_remove(struct agent *a, const char *id) MUST_USE;
 
-/* --- reconcile.c --- */
+/* --- reconcile.c: keeping files and records up to date --- */
 
 struct generations {
-    /* CA generations in the registry; 0 if it has no CA. */
+    /* The lowest and highest generation (sequence number) of the cluster's
+     * recorded CAs; 0 if there is none. */
     int64_t oldest, newest;
     char hash[PKI_HASH_SIZE]; /* the hash of the newest CA */
 };
@@ -87,24 +92,25 @@ enum status reconcile_cluster(struct agent *a) MUST_USE;
 enum status reconcile_fetch_ca(struct agent *a, const char *addresses,
                                const char *hash, struct fault *reterr) MUST_USE;
 
-/* --- relocation.c; ST_EXISTS means that this machine is a copy --- */
+/* --- relocation.c: address changes; ST_EXISTS: this machine is a clone --- */
 
-/* Returns the member's peer URL, even if the member list has an older one. */
+/* Returns the member's latest known peer URL, which may not be in the member
+ * list yet. */
 const char *relocation_url(const struct agent *a,
                            const struct registry_member *m);
 /* Checks that this machine is not a copy of a running member. Call it before
  * the server opens its data. */
 enum status relocation_check_start(const struct agent *a,
                                    struct fault *reterr) MUST_USE;
-/* Call it while there is a leader. Once after each start, it puts this member's
- * URL into the member list. Failures are retried by later calls. */
+/* Puts this member's peer URL into the member list, once after each start. Call
+ * it while there is a leader. After a failure, a later call retries. */
 enum status relocation_settle(struct agent *a, struct fault *reterr) MUST_USE;
 /* Exchanges URLs with the other members, and lists the enrollment addresses
  * that responded. */
 enum status relocation_announce(struct agent *a, struct buf *ret_responders,
                                 struct fault *reterr) MUST_USE;
 
-/* --- recovery.c --- */
+/* --- recovery.c: encrypting the CA to the recovery key --- */
 
 /* Appends the fields of a CA's record, including a copy of the CA that is
  * encrypted to `public_key`. Returns false, and omits the copy, if that key is
@@ -164,12 +170,12 @@ OPERATION(recovery_key);
  * match, ST_EXISTS if only the ID matches, and ST_NOT_FOUND otherwise. */
 enum status presence_ask(struct agent *a, const char *peer_url, const char *id,
                          const char *site, struct fault *reterr) MUST_USE;
-/* Returns ST_EXISTS if the caller is a copy of a running machine. Sets the
- * response's field "undecided" if only a later request can tell
+/* Returns ST_EXISTS if the requesting machine is a clone of a running one. If
+ * that is not known yet, it sets the response's field "undecided"
  * (presence.c). */
 enum status presence_check(struct agent *a, struct operation *op) MUST_USE;
 
-/* Adds to the response the files for that machine's PKI directory. A
+/* Adds to the response the files for the PKI directory of machine `id`. A
  * certificate is issued unless the request has a current one (issuance.c). */
 enum status issuance_equip(struct agent *a, struct operation *op,
                            const char *id) MUST_USE;

@@ -155,8 +155,9 @@ static void maintain(struct enroll *e)
     if (fetches) {
         contact_others(e, &why);
     }
-    /* Add jitter: this thread serves no requests while it fetches, so two
-     * members that fetch at the same time would block each other. */
+    /* Add jitter to the time of the next contact_others(). This thread serves
+     * no requests during that call, so two members that contact each other at
+     * the same time would block each other. */
     if (fetches || now.has_leader) {
         e->fetch_ns = loop_now_ns() + FETCH_NS + loop_now_ns() % 1000 * 1000000;
     }
@@ -246,9 +247,10 @@ static void respond(struct loop_post *p)
     finish_all(e, &e->finished);
 }
 
-/* Responds with this machine's ID and site (lib/pki/copy.h). The event loop
- * does this itself, because the enrollment thread may be busy, or may have sent
- * the request. */
+/* Responds with this machine's ID and its site, the hash that distinguishes it
+ * from its clones (lib/pki/copy.h). The event loop responds directly, because
+ * the enrollment thread may be busy, or may itself be waiting for this
+ * response. */
 static void report_site(struct enroll *e, struct job *j)
 {
     fields_set(&j->op.response, "id", e->user + strlen(RECORD_MACHINE));

@@ -7,7 +7,7 @@
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
 
-/* --- certificates --- */
+/* --- issuing certificates --- */
 
 static void add_ca(const struct agent *a, const char *name,
                    void (*write)(const struct pki_ca *, struct buf *),
@@ -133,9 +133,10 @@ enum status operation_issue(struct agent *a, struct operation *op)
 /* --- CA rotation --- */
 
 /* Sends the CA's private key to another member. This needs no quorum, because a
- * quorum may be impossible until the caller has the key. The membership check
- * is still safe: once this member has applied the record of its CA, it has also
- * applied every removal from before that CA was created. */
+ * quorum may be impossible until the caller has the key. A member that was
+ * removed before the CA was created still cannot get the key: this member must
+ * have applied the CA's record, and so has also applied that earlier
+ * removal. */
 enum status operation_ca_key(struct agent *a, struct operation *op)
 {
     struct buf record = {0}, id = {0};
@@ -214,8 +215,9 @@ enum status operation_rotate_begin(struct agent *a, struct operation *op)
     if (st == ST_OK) {
         st = is_exposed(a, all.newest, &exposed);
     }
-    /* Also require that this member still trusts an older CA, because a restore
-     * can bring back the record of a CA that has been retired. */
+    /* The records alone do not prove that a rotation is unfinished, because a
+     * restore can bring back the record of a retired CA. This member must also
+     * still trust an older CA. */
     const bool is_unfinished =
         all.oldest < all.newest && pki_ca_oldest(a->ca) < all.newest;
     if (st == ST_OK && (!is_unfinished || exposed ||

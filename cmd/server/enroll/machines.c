@@ -90,9 +90,9 @@ enum status machine_addresses(struct agent *a, struct buf *to)
     return st;
 }
 
-/* Creates a removal record, which makes the peer ports refuse the machine. They
- * cannot simply refuse all unknown machines, because a lagging member has no
- * records of the newest ones. */
+/* Records that the machine was removed, so that the members refuse its peer
+ * connections. They cannot simply refuse all unknown machines, because a
+ * lagging member has no records of the machines that joined last. */
 static enum status mark_removed(struct agent *a, const char *id)
 {
     struct generations all;

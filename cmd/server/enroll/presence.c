@@ -1,10 +1,12 @@
 /* Decides whether a caller is a copy of a machine that is still running
  * (lib/pki/copy.h).
  *
- * A member can be asked for its site.  A mount-only machine has no port, but
- * calls every few seconds.  Of two sites with the same key, the one whose mount
- * has run longer is the original.  The other is a copy only if the original has
- * called since the other started, which cannot happen across a reboot. */
+ * A machine and its copy have the same key but different sites; a site is a
+ * hash that also changes at each reboot. A member can be asked for its site. A
+ * mount-only machine has no port, but sends a request every few seconds. Of two
+ * sites with the same key, the one whose mount has run longer is the original.
+ * The newer site counts as a copy only if the original has sent a request since
+ * the newer one started, which rules out a mere reboot. */
 
 #include <stdio.h>
 
@@ -30,7 +32,7 @@ struct mount {
     int64_t started_ns, seen_ns, expires_ns;
 };
 
-/* --- members --- */
+/* --- detecting a clone of a member --- */
 
 enum status presence_ask(struct agent *a, const char *peer_url, const char *id,
                          const char *site, struct fault *reterr)
@@ -76,7 +78,7 @@ static enum status check_member(struct agent *a, struct operation *op)
     return st == ST_NOT_FOUND ? ST_OK : st;
 }
 
-/* --- mount-only machines --- */
+/* --- detecting a clone of a mount-only machine --- */
 
 /* Returns the mount of machine `id`, or NULL. Also forgets the mounts whose
  * periodic requests have stopped. */
@@ -133,8 +135,9 @@ static enum status check_mount(struct agent *a, struct operation *op)
             buf_append(&a->mounts,
                        (struct bytes){(const uint8_t *)&caller, sizeof caller});
         }
-        /* If this member has only just started, a running original may not have
-         * contacted it yet. */
+        /* If this member has only just started, it cannot rule out that the
+         * caller is a clone: the original machine may be running, but not have
+         * sent its periodic request yet. */
         return !is_mount && op->received_ns - a->started_ns <
                                 (interval_s(a) + LATE_S) * SECOND_NS
                    ? ST_BUSY

@@ -12,7 +12,7 @@
 
 #define FETCH_MS 2000
 
-/* --- the CA --- */
+/* --- keeping this member's CA in step with the cluster's --- */
 
 enum status reconcile_generations(struct agent *a, struct generations *ret)
 {
@@ -173,7 +173,7 @@ static enum status follow_ca(struct agent *a, struct fault *reterr)
     return identity_replace_ca(a, copy, reterr);
 }
 
-/* --- this member's record --- */
+/* --- registering this member --- */
 
 static void describe_self(const struct agent *a,
                           const struct registry_member *self, struct buf *to)
@@ -244,7 +244,7 @@ static enum status promote(struct agent *a, const struct registry_member *self,
     return st == ST_OK ? pki_delete(a->dir, PKI_JOINING, reterr) : st;
 }
 
-/* --- files --- */
+/* --- writing the member list, and importing token files --- */
 
 static enum status write_members(struct agent *a, struct fault *reterr)
 {
@@ -346,11 +346,11 @@ enum status reconcile_self(struct agent *a, struct fault *reterr)
     return st == ST_OK ? followed : st;
 }
 
-/* --- the cluster --- */
+/* --- deleting obsolete records --- */
 
 /* Returns true if the record describes a member that is no longer in the
- * cluster. A machine whose token still exists is joining, and does not
- * count. */
+ * cluster. Returns false while the machine's join token exists, because the
+ * machine is then still joining. */
 static bool is_gone(struct agent *a, const char *id, struct buf *record)
 {
     struct registry_member member = {.id = 0};

@@ -1,6 +1,6 @@
 /* Keeps a copy of each CA, encrypted to the recovery key, in the registry's
- * record of that CA (cmd-E9). Every snapshot of the store therefore includes
- * the copy. */
+ * record of that CA (invariant cmd-E9 in README.md). Every snapshot of the
+ * store therefore includes the copy. */
 
 #include "lib/pki/recovery.h"
 

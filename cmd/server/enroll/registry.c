@@ -117,7 +117,7 @@ void registry_free(struct registry *r)
     free(r);
 }
 
-/* --- local state --- */
+/* --- reading this member's local state --- */
 
 static void read_status(struct loop_post *p)
 {
@@ -202,7 +202,7 @@ enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,
     return run(r, note_ca);
 }
 
-/* --- members --- */
+/* --- listing and changing members --- */
 
 static void copy_first(const struct bytes *list, size_t count, char *to,
                        size_t size)

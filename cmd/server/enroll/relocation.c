@@ -1,9 +1,9 @@
 /* Handles members whose address has changed.
  *
  * A member without a leader announces its URL on the others' enrollment ports,
- * and learns theirs from the responses.  These URLs become hints
- * (node/peer/hints.h), so a quorum can form.  Any member that has a leader then
- * commits the new URL. */
+ * and learns theirs from the responses. The members connect to these URLs even
+ * before they are in the member list (node/peer/hints.h), so a quorum can form.
+ * Any member that has a leader then commits the new URL. */
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -112,7 +112,7 @@ enum status relocation_settle(struct agent *a, struct fault *reterr)
     return st == ST_EXISTS ? st : ST_OK;
 }
 
-/* --- announcements --- */
+/* --- exchanging peer URLs with the other members --- */
 
 static void describe_self(const struct agent *a,
                           const struct registry_member *self, struct buf *to)
@@ -288,9 +288,10 @@ enum status relocation_check_start(const struct agent *a, struct fault *reterr)
 {
     struct buf addresses = {0}, members = {0};
     (void)pki_write_enrollment(a->options->advertise_peer_urls, &addresses);
-    /* Look for the original at the other members' addresses only if this
-     * member's own address is new. Otherwise a member that is down would delay
-     * every restart. */
+    /* If this machine is a clone, the original may run at any address in the
+     * saved member list. Search those only if this machine's own address is not
+     * in the list, because a member that is down would otherwise delay every
+     * restart. */
     if (pki_read(a->dir, PKI_MEMBERS, &members, NULL) == ST_OK &&
         !flag_value_has_part(fields_text(&members), fields_text(&addresses),
                              addresses.size)) {

@@ -55,7 +55,7 @@ static void read_records(struct review *v, const struct auth_state *users)
     buf_fini(&record);
 }
 
-/* --- the CA --- */
+/* --- choosing the restored cluster's CA --- */
 
 static enum status unseal(struct review *v, struct fault *reterr)
 {
@@ -157,7 +157,7 @@ static void drop_records(const struct pki_ca *ca, struct auth_state *users)
     buf_fini(&unused);
 }
 
-/* --- the restore --- */
+/* --- building the data directory --- */
 
 static enum status review(void *arg, const char *peer_urls,
                           struct auth_state *users, struct fault *reterr)

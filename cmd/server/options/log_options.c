@@ -26,7 +26,7 @@ static enum log_level level_of(const char *name)
     return LOG_ERROR; /* "error", and etcd's higher levels */
 }
 
-/* --- outputs --- */
+/* --- parsing --log-outputs --- */
 
 bool server_options_is_log_file(const char *output)
 {
@@ -65,7 +65,7 @@ static enum status outputs_from(const struct flags *f, struct server_options *o,
     return ST_OK;
 }
 
-/* --- rotation --- */
+/* --- parsing the log rotation settings --- */
 
 /* The JSON is parsed with libyaml, since JSON is a subset of YAML. */
 static bool read_rotation(yaml_document_t *document, struct log_rotation *ret)

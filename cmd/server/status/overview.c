@@ -20,8 +20,8 @@
 struct reply {
     const char *address, *why;
     enum status status;
-    /* is_old: the member runs 0.3.0. is_ready: such a member is a voter and has
-     * a leader. */
+    /* is_old is true if the member runs 0.3.0, which sends no report. is_ready
+     * is true if it runs 0.3.0, is a voter and has a leader. */
     bool is_old, is_ready;
     struct buf head, *rows;
     size_t rows_count;
@@ -49,7 +49,7 @@ const char *machine_state_text(enum machine_state state)
     return texts[state];
 }
 
-/* --- requests --- */
+/* --- requesting the members' reports --- */
 
 static char *printable(struct arena *a, struct bytes text)
 {
@@ -63,7 +63,9 @@ static char *printable(struct arena *a, struct bytes text)
     return copy;
 }
 
-/* Splits a report into its groups of fields, each ended by an empty string. */
+/* Splits a report into to->head and to->rows. A report is a sequence of
+ * NUL-terminated strings, in which an empty string marks the end of the head
+ * and of each row. */
 static void split(struct arena *a, struct bytes report, struct reply *to)
 {
     char *text = printable(a, report);
@@ -186,7 +188,7 @@ static void ask_everyone(struct collection *c, const char *peer_url)
     buf_fini(&addresses);
 }
 
-/* --- machines --- */
+/* --- deriving each machine's state --- */
 
 static int64_t number_or_unknown(const struct buf *fields, const char *name)
 {
@@ -264,8 +266,9 @@ static void assess_member(const struct collection *c, const struct buf *row,
         m->contact_s = 0;
     } else if (fields_number(contact, "connected") &&
                m->contact_s <= LINK_SILENCE_S) {
-        /* A member without a machine record has no enrollment port, so it
-         * counts as up although it sent no report. */
+        /* Other members are in contact with this member. If it was added
+         * without `keelfs join`, it has no address at which to request a
+         * report, so it counts as up although it sent none. */
         m->state = m->address[0] != '\0' ? MACHINE_UNREACHABLE : MACHINE_UP;
     } else if (r != NULL && r->status != ST_IO && r->status != ST_INVALID) {
         m->state = MACHINE_UNREACHABLE; /* it responded with an error */
@@ -277,8 +280,9 @@ static void assess_member(const struct collection *c, const struct buf *row,
 }
 
 /* Whether the reports cover every request that mounts made in the last
- * `seconds`. A mount contacts any one member, and only that member remembers
- * the contact, in memory. */
+ * `seconds`. Only the member that received a request knows of it, and forgets
+ * it in a restart. So each member that ran in that time must have reported, and
+ * must not have restarted. */
 static bool has_all_calls(const struct overview *o, int64_t seconds)
 {
     bool has_all = true;
@@ -392,7 +396,7 @@ static int compare_machines(const void *left, const void *right)
                                         : strcmp(a->id, b->id);
 }
 
-/* --- the cluster --- */
+/* --- deriving the cluster's state --- */
 
 /* Derives the cluster's state. It also counts the voters that are up, because a
  * member still reports a leader for a moment after the quorum is lost. */
@@ -413,8 +417,9 @@ static enum cluster_state assess_cluster(const struct collection *c)
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];
         const struct reply *r = m->is_self ? reply_of(c, m) : NULL;
-        /* A server stops when it learns of its own removal, so its refusal
-         * has another cause. */
+        /* If the local server refuses this machine, the machine's key does not
+         * match the server's data. A removal cannot be the cause, because a
+         * server stops when it learns that it was removed. */
         if (!has_response && r != NULL && r->status == ST_DENIED) {
             return CLUSTER_FOREIGN;
         }

@@ -14,8 +14,8 @@
 
 enum machine_state {
     MACHINE_UP,
-    /* A mount-only machine that may have contacted a member whose report is
-     * missing or incomplete. */
+    /* No report shows a recent request from this mount-only machine, but it may
+     * have contacted a member whose report is missing or incomplete. */
     MACHINE_UNKNOWN,
     MACHINE_DOWN,
     /* This machine cannot reach the member, but other members can. */
@@ -57,8 +57,9 @@ enum cluster_state {
     CLUSTER_QUORUM,
     CLUSTER_NO_QUORUM,
     CLUSTER_UNREACHABLE, /* no member has sent a report */
-    CLUSTER_FOREIGN,     /* this machine's own server does not know its key */
-    CLUSTER_REFUSES      /* the members that responded refuse this machine */
+    /* The local server does not recognize this machine's key. */
+    CLUSTER_FOREIGN,
+    CLUSTER_REFUSES /* the members that responded refuse this machine */
 };
 
 struct overview {
@@ -70,7 +71,7 @@ struct overview {
     struct problem *problems; /* the most severe first */
     size_t machines_count, clients_count, problems_count, problems_capacity;
     size_t voters, voters_up;
-    /* From the member with the fullest store. */
+    /* The store's size and quota on the member whose store is fullest. */
     int64_t used_bytes, quota_bytes;
     /* The age of the newest backup, and the earliest expiry of a
      * certificate. */
@@ -84,7 +85,7 @@ void overview_collect(const char *dir, const char *peer_url, int64_t timeout_ms,
                       struct overview *ret);
 void overview_fini(struct overview *o);
 
-/* --- diagnosis.c --- */
+/* --- finding problems (diagnosis.c) --- */
 
 /* Derives the totals and the problems. overview_collect() calls it. */
 void overview_diagnose(struct overview *o);
@@ -96,7 +97,7 @@ enum severity overview_severity(const struct overview *o);
 /* Formats a duration, such as "5 min". Returns `ret`. */
 char *overview_duration(int64_t seconds, char ret[32]);
 
-/* --- overview_json.c --- */
+/* --- JSON output (overview_json.c) --- */
 
 void overview_write_json(const struct overview *o, struct buf *to);
 

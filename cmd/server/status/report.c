@@ -51,7 +51,7 @@ static bool read_record(const struct reporter *r, const char *prefix,
     return facts.is_known;
 }
 
-/* --- contacts --- */
+/* --- tracking when each machine was last in contact --- */
 
 static struct member_contact member_contact(const struct reporter *r,
                                             uint64_t id)
@@ -64,8 +64,8 @@ static struct member_contact member_contact(const struct reporter *r,
     return (struct member_contact){.id = id};
 }
 
-/* Records which members have sent data since the last sample. A live member
- * always has, because members ping each other several times a second. */
+/* Records which members have sent data since the last sample. That shows which
+ * are alive, because members ping each other several times a second. */
 static void sample_links(void *arg)
 {
     struct reporter *r = arg;
@@ -145,7 +145,7 @@ void reporter_note_call(struct reporter *r, const struct buf *request,
     m->expires_s = pki_cert_expiry(bytes_of(fields_get(holder, PKI_CERT)));
 }
 
-/* --- the report --- */
+/* --- writing this member's report --- */
 
 static void end_group(struct buf *group, struct buf *to)
 {
@@ -238,9 +238,10 @@ static void describe_member(const struct reporter *r, const struct kv_member *m,
     set_age(to, "contact", member_contact(r, m->id).seen_ns);
 }
 
-/* Finds a record's member among those that no other record has claimed. A
- * member of 0.3.0 records no member ID, and one that has not started has no
- * name either. Returns members_count if there is none. */
+/* Returns the index of the member that a machine record describes, or
+ * members_count if there is none. Records of 0.3.0 have no member ID. Such a
+ * record matches a member that is not marked in is_claimed and has the same
+ * name or, because it has never started, no name. */
 static size_t find_member(const struct kv_status *s, const bool *is_claimed,
                           const struct buf *record)
 {

@@ -26,12 +26,14 @@ struct reporter *reporter_new(struct loop *loop, struct node *node,
                               struct tls *tls, const char *id);
 void reporter_free(struct reporter *r); /* accepts NULL */
 
-/* Records the successful operation "renew" of a mount-only machine. */
+/* Records that a mount-only machine is alive, after its periodic "renew"
+ * request has succeeded. */
 void reporter_note_call(struct reporter *r, const struct buf *request,
                         const struct buf *response);
 
-/* Writes the report for the machine `id`, whose TLS handshake proved `key`.
- * Fails with ST_DENIED, ST_MEMBER_NOT_FOUND or ST_BUSY. */
+/* Writes this member's report in response to machine `id`, which authenticated
+ * over TLS with the public key `key`. Fails with ST_DENIED, ST_MEMBER_NOT_FOUND
+ * or ST_BUSY. */
 enum status reporter_write(struct reporter *r, const char *id, const char *key,
                            struct buf *to, struct fault *reterr) MUST_USE;
 
