@@ -113,8 +113,8 @@ static void carry_own(struct fs_carry *c)
         CARRY(c, fs->looked[i].node);
     }
     for (size_t i = 0; i < UNUSED_SLOTS; i++) {
-        /* The slots that 0.2.0 used for thread IDs only encode
-         * has_hidden_users: if it is set, they hold an ID that cannot exist. */
+        /* Release 0.2.0 kept thread IDs in these slots. Now they only encode
+         * has_hidden_users: if it is set, they hold an impossible ID. */
         uint32_t thread = fs->has_hidden_users ? UINT32_MAX : 0;
         int64_t until_ns = 0;
         CARRY(c, thread);

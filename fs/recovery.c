@@ -35,7 +35,8 @@
  * memcmp() can compare it. */
 struct progress {
     int64_t revision; /* the revision that the inode table has reached */
-    /* Every local call that made a revision up to this one has its reply. */
+    /* Every local call that made a revision up to this one has been
+     * answered. */
     int64_t answered;
     /* A revision and its commit time. A store that has another time for this
      * revision has a different history. */
@@ -92,7 +93,7 @@ static void carry_progress(struct fs_carry *c, struct progress *p)
     CARRY(c, p->past_place);
 }
 
-/* --- writing --- */
+/* --- writing the journal --- */
 
 /* Encodes an object's journal record. Writes nothing if the object needs no
  * record. */
@@ -294,7 +295,7 @@ void fs_recovery_free(struct fs *fs)
     }
 }
 
-/* --- whether it is the same store --- */
+/* --- checking that the store's history matches the journal --- */
 
 /* Checks whether the store's history differs from the one in the journal.
  * `newest` is the cluster's revision, or INT64_MAX if that is not known. */
@@ -319,8 +320,9 @@ static void verify_send(struct fs_request *request)
 {
     struct fs *fs = request->fs;
     fs_request_prepare(request, FS_REQUEST_RANGE);
-    request->kv =
-        fs->options.original; /* not a copy that began at `expected` */
+    /* Ask the cluster itself: a remote mount's copy of the keys was loaded at
+     * the journal's revision, so it proves nothing. */
+    request->kv = fs->options.original;
     request->call.timeout_ms = fs->options.timeout_ms;
     request->range.spec = (struct kv_range_spec){
         .keys = {.key = buf_bytes(&fs->prefix)}, .count_only = true};
@@ -345,7 +347,7 @@ const char *fs_store_mismatch(const struct fs *fs)
     return fs->recovery != NULL ? fs->recovery->mismatch : NULL;
 }
 
-/* --- loading --- */
+/* --- rebuilding the mount from the journal --- */
 
 static bool first_record(const struct fs_journal *j, enum fs_journal_kind kind,
                          struct reader *ret)
@@ -434,8 +436,8 @@ static void load_each(struct fs_carry *c, const struct fs_journal *j,
     c->from.left = BYTES_NONE;
 }
 
-/* Ends the files that only the dead process had, and frees the inodes that
- * only its calls held. */
+/* Removes the new files that the crashed process had not published, and frees
+ * the inodes that only its calls referenced. */
 static void end_lost_nodes(struct fs *fs)
 {
     size_t count = 0;

@@ -1,5 +1,5 @@
-/* Replies to the requests of the pinner and keeper threads (threads.h), and to
- * GETATTR requests for leased files. */
+/* Replies to the FUSE requests of the threads that grant and revoke cache
+ * leases (threads.h), and to GETATTR requests for leased files. */
 
 #include <errno.h>
 #include <string.h>

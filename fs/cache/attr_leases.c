@@ -1,10 +1,10 @@
 /* Leases for the attributes in a program's LOOKUP reply, which save the GETATTR
  * of a stat(2) in a cluster of several members (fs/core/attr_cache.h).
  *
- * The name gets no timeout, so these leases need no pin: one notification that
- * cannot block revokes them. The kernel's timeout is a single tick, but it
- * starts only when the program runs again. So every lease is revoked, and none
- * is left to expire. */
+ * The name gets no timeout, so no thread has to keep it open, and one
+ * non-blocking FUSE notification revokes the lease. The kernel's timeout is a
+ * single tick, but it starts only when the program runs again. So every lease
+ * is revoked, and none is left to expire. */
 
 #include "fs/cache/state.h"
 #include "fs/core/attr_cache.h"

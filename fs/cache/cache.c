@@ -1,4 +1,5 @@
-/* Starts and stops a mount's leases, and revokes them when the store asks. */
+/* Starts and stops the granting of cache leases (cache.h), and revokes leases
+ * when the store announces a change. */
 
 #include <stdlib.h>
 #include <sys/resource.h>
@@ -11,7 +12,7 @@
 #define OTHER_FDS     32 /* descriptors reserved for uses other than pins */
 #define FIRST_TERM_NS 2000000000LL
 
-/* --- from keys to names --- */
+/* --- revoking the leases that a change affects --- */
 
 static struct fs_pin *pin_at(struct omap_node *at)
 {
@@ -110,7 +111,7 @@ bool fs_cache_waits(struct fs_call *c, struct fs_node *n, fs_step *next)
     return true;
 }
 
-/* --- the threads' reports --- */
+/* --- handling unmounts and finished jobs --- */
 
 static void drop_all(struct fs_cache *cache)
 {

@@ -28,7 +28,8 @@ void fs_cache_figures(const struct fs *fs, struct fs_figures *ret);
  * (contention.c). Returns true if the request was copied, to be handled
  * later. */
 bool fs_cache_holds(struct fs *fs, struct bytes request);
-/* Whether the request comes from a pinner or the keeper thread. */
+/* Whether the request comes from one of the threads that grant and revoke cache
+ * leases (threads.h). */
 bool fs_cache_is_own(const struct fs *fs, fuse_req_t req);
 extern const struct fuse_lowlevel_ops fs_cache_operations;
 
@@ -46,7 +47,8 @@ bool fs_cache_hides_lookups(const struct fs *fs, const struct fs_node *n);
 /* Called at an open for writing. Returns true if the call waits until the
  * file's lease is revoked; it then continues with `next`. */
 bool fs_cache_waits(struct fs_call *c, struct fs_node *n, fs_step *next);
-/* Drops the inode's pin. Called when the inode has lost its name in the inode
+/* Revokes the lease on the inode's name, and stops keeping that name in the
+ * kernel's cache. Called when the inode has lost its name in the inode
  * table. */
 void fs_cache_unnamed(struct fs_node *n);
 

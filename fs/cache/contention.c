@@ -12,8 +12,8 @@
 
 #include "fs/cache/state.h"
 
-/* The longest delay of a request. A limit is needed because the pinner may
- * block. */
+/* The longest time that a request is delayed. A limit is needed because the
+ * thread that retries the grant may block. */
 #define HOLD_NS 10000000LL
 /* After a delay has reached HOLD_NS, no request is delayed for this long. */
 #define BACKOFF_NS 100000000LL

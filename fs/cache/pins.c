@@ -45,8 +45,9 @@ static void enqueue(struct list *queue, struct fs_pin *p)
     list_push(queue, &p->queued);
 }
 
-/* Queues the pin for a pinner thread. A contended pin goes to the front,
- * because requests are delayed until it is leased. */
+/* Queues the pin for a thread that will open and lease its name. The pin goes
+ * to the front if programs' requests are being delayed until it is leased
+ * (contention.c). */
 static void want_next(struct fs_pin *p)
 {
     struct list *wanted = &p->cache->wanted;
@@ -55,7 +56,7 @@ static void want_next(struct fs_pin *p)
                        &p->queued);
 }
 
-/* --- leases --- */
+/* --- starting and ending leases --- */
 
 void fs_pin_invalidate_attr(const struct fs_pin *p)
 {
@@ -91,7 +92,7 @@ static void end_lease(struct fs_pin *p, int64_t now_ns)
     p->node->cache->ended_ns = now_ns;
 }
 
-/* --- the threads' queues --- */
+/* --- giving jobs to the threads --- */
 
 static void run(struct fs_pin *p, size_t thread, enum fs_cache_action action,
                 int fd)
@@ -166,8 +167,8 @@ static bool is_finished(const struct fs_pin *p)
     return p->dropping && p->end_ns == 0 && p->fd < 0 && !is_in_use(p);
 }
 
-/* Advances a pin after a change: queues it for the keeper thread if it is to be
- * closed, gives jobs to idle threads, and sets the pin's timer. */
+/* Advances a pin after a change: queues it for revocation and closing if it is
+ * being dropped, gives jobs to idle threads, and sets the pin's timer. */
 static void schedule(struct fs_pin *p)
 {
     struct fs_cache *cache = p->cache;
@@ -296,8 +297,9 @@ static struct fs_pin *pin_new(struct fs_cache *cache, struct fs_node *n,
     return p;
 }
 
-/* Queues the inode and its unpinned ancestors for the pinner threads. Returns
- * the inode's pin, or NULL if the inode cannot be pinned. */
+/* Queues jobs that open the inode's name, and the ancestors that are not open
+ * yet, to keep them in the kernel's cache. Returns the inode's pin, or NULL if
+ * it cannot have one. */
 static struct fs_pin *request(struct fs_cache *cache, struct fs_node *n)
 {
     struct fs *fs = cache->fs;
@@ -358,8 +360,8 @@ void fs_pin_grant(struct fs_pin *p, int64_t term_ns, int64_t limit_ns)
     schedule(p);
 }
 
-/* Sets the end of a new lease. Called when the pinner's system call has
- * returned, which proves that the kernel has recorded the timeout. */
+/* Sets the end of a new lease. Called when the openat() of the granting thread
+ * has returned, which proves that the kernel has recorded the timeout. */
 static void confirm(struct fs_pin *p)
 {
     if (!p->granting) {
@@ -368,7 +370,7 @@ static void confirm(struct fs_pin *p)
     p->granting = false;
     set_end(p, fs_cache_now_ns() + p->term_ns + FS_CACHE_TICKS_NS);
     if (p->end_ns > p->limit_ns) {
-        /* The pinner thread was so slow that the kernel would cache the name
+        /* The granting thread was so slow that the kernel would cache the name
          * for longer than the store allows. */
         (void)fs_pin_drop(p);
     } else {

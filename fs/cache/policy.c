@@ -10,9 +10,9 @@
 #include "fs/file/page_cache.h"
 #include "fs/notify/replay.h"
 
-/* The margin between the store's limit and the kernel's timeout. It covers the
- * kernel's ticks, and the time that the pinner may need to record the timeout.
- */
+/* How much earlier than the store's limit the kernel's cache timeout ends. The
+ * margin covers the kernel's rounding to clock ticks, and the delay between the
+ * LOOKUP reply and the start of the timeout. */
 #define MARGIN_NS   (FS_CACHE_TICKS_NS + 30000000LL)
 #define TERM_MIN_NS 20000000LL
 
@@ -28,7 +28,7 @@
  * kernel resolved under that lease. */
 #define WALK_NS 1000000000LL
 
-/* --- safety --- */
+/* --- deciding whether a lease is safe --- */
 
 /* Whether every user may search the directory. A lease requires that, because
  * the kernel skips the check of search permission for a cached name. */
@@ -121,7 +121,7 @@ static int64_t store_limit_ns(struct fs_cache *cache,
     return limit_ns;
 }
 
-/* --- benefit --- */
+/* --- deciding whether a lease is worthwhile --- */
 
 /* Whether the inode has gone unchanged for long enough. Revoking a lease delays
  * a write, so files that keep changing get no lease. */
@@ -141,8 +141,9 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
     const struct fs *fs = cache->fs;
     /* A lease suppresses LOOKUP, so it is refused where LOOKUP checks a
      * permission: for fifos and sockets, and for inotify watches on a directory
-     * that not every user may search. A change of a linked file would revoke
-     * only the name that it used. */
+     * that not every user may search. It is also refused for a file with hard
+     * links, because a change through one name would not revoke the leases on
+     * the others. */
     if (fs->phase != FS_PHASE_SERVING || n->link != NULL ||
         n->state != FS_NODE_STORED ||
         (n->special != 0 && !S_ISLNK(n->special)) || !is_quiet(fs, n) ||
@@ -161,9 +162,10 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
     return term_ns;
 }
 
-/* Any unapplied change rules out the lease, just as any new change revokes it.
- * A file that waits for a pinner gets none, because its revocation would also
- * invalidate the attributes that the pin keeps. */
+/* Every change revokes all attribute leases, so none is granted while any
+ * change is unapplied. None is granted either if the file's name is about to be
+ * leased: revoking the short attribute lease would also invalidate the
+ * attributes that are cached under the name's lease. */
 bool fs_cache_may_lease_attr(struct fs_cache *cache, const struct fs_node *n)
 {
     const struct fs_pin *p = n->cache->pin;

@@ -6,7 +6,8 @@
 #include "fs/cache/inode_private.h"
 #include "fs/cache/threads.h"
 
-/* The kernel rounds a timeout up to a tick, and its clock may lag by one. */
+/* Two ticks of the kernel's clock: the kernel rounds a timeout up to a whole
+ * tick, and its clock may lag by another. */
 #define FS_CACHE_TICKS_NS 20000000LL
 
 /* A pin: an O_PATH descriptor that keeps a name in the kernel's cache, and the
@@ -21,12 +22,12 @@ struct fs_pin {
     struct omap_node by_key;
     struct buf key, name; /* the name ends in a NUL */
     struct list link;     /* in cache->pins */
-    /* Links the pin into a queue of the pinner threads or, if `dropping` is
-     * set, of the keeper thread. */
+    /* The entry in the queue of names to open or, if `dropping` is set, in a
+     * queue of pins to revoke and close. */
     struct list queued;
     struct list contended; /* in cache->contention.pins */
     struct fs_timer timer;
-    /* A pinner thread is opening the name. */
+    /* A worker is opening the name. */
     bool pinning;
     /* The O_PATH descriptor in the threads' own descriptor table, or -1. */
     int fd;
@@ -52,7 +53,7 @@ struct fs_pin {
 
 /* Private to contention.c. */
 struct fs_contention {
-    struct list pins; /* pins whose lease a pinner must retry */
+    struct list pins; /* pins whose lease must be granted again */
     /* The IDs of the threads whose requests are delayed until `pins` is
      * empty. */
     uint32_t threads[64];
@@ -83,7 +84,8 @@ struct fs_cache {
     struct list pins;
     size_t pins_count, pins_max;
     struct omap by_key; /* the pins whose inodes still have their names */
-    /* The queues of pins that wait for a pinner thread or the keeper thread. */
+    /* The pins that wait for a thread: `wanted` ones to be opened, the others
+     * to be revoked and closed, `urgent` ones first. */
     struct list wanted, urgent, unused;
 
     struct fs_contention contention;
@@ -96,8 +98,8 @@ struct fs_cache {
     struct list openers; /* calls that wait in fs_cache_waits() */
 
     int64_t term_ns; /* duration of the most recent lease */
-    /* The filesystem was unmounted in this mount namespace. Pins would keep its
-     * session alive. */
+    /* The filesystem was unmounted in this mount namespace. No more names are
+     * opened, because their descriptors would keep the FUSE session alive. */
     bool unmounted;
     bool draining;
     uint64_t leases, grants, revocations, timeouts;
@@ -111,9 +113,11 @@ int64_t fs_cache_now_ns(void);
 
 void fs_pins_init(struct fs_cache *cache);
 void fs_pins_fini(struct fs_cache *cache);
-/* Asks a pinner to pin and lease the inode's name and its ancestors. */
+/* Makes worker threads open the inode's name and its ancestors with O_PATH, so
+ * that the kernel caches those names under leases. */
 void fs_pin_want(struct fs_cache *cache, struct fs_node *n);
-/* Records that the reply to the pinner's LOOKUP has the timeout `term_ns`. */
+/* Starts the lease: records that the reply to the worker's LOOKUP lets the
+ * kernel cache the name for `term_ns`. */
 void fs_pin_grant(struct fs_pin *p, int64_t term_ns, int64_t limit_ns);
 /* Invalidates a file's attributes in the kernel, including those in replies
  * that are still in flight. */
@@ -139,7 +143,8 @@ void fs_contention_fini(struct fs_cache *cache);
  * name whose lease should still be running. */
 void fs_contention_note(struct fs_pin *p, uint32_t thread);
 void fs_contention_end(struct fs_pin *p);
-/* Handles the delayed requests if no pin is contended any more. */
+/* Handles the delayed FUSE requests, unless the grant of a lease still has to
+ * be retried. */
 void fs_contention_release(struct fs_cache *cache);
 
 /* --- attr_leases.c --- */

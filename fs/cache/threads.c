@@ -1,4 +1,4 @@
-/* The keeper and the pinners; see fs/cache/threads.h. */
+/* The threads that grant and revoke cache leases; see fs/cache/threads.h. */
 
 #include "fs/cache/threads.h"
 
@@ -20,7 +20,7 @@ static void close_if_open(int fd)
     }
 }
 
-/* --- jobs --- */
+/* --- performing jobs --- */
 
 /* Opens the root of the private mount. Its path is a link in /proc that is
  * valid only while that mount exists, so the device of the result is
@@ -53,7 +53,8 @@ static void pin(struct fs_cache_job *job)
         job->fd = fd;
         return;
     }
-    /* Keep the descriptor's number, because the keeper may be using it. */
+    /* Keep the descriptor's number, because the revoking thread may be using it
+     * as the directory in a statx() call. */
     (void)dup3(fd, job->fd, O_CLOEXEC);
     (void)close(fd);
 }
@@ -135,7 +136,8 @@ static bool isolate(const struct fs_cache_threads *all)
     }
 }
 
-/* The pinners inherit the keeper's descriptor table, signal mask and name. */
+/* The main function of the first thread. It starts the other threads, which
+ * inherit its descriptor table, signal mask and name. */
 static void *keeper_main(void *arg)
 {
     struct fs_cache_threads *all = arg;

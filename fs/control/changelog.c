@@ -27,8 +27,8 @@
 #include "fs/core/target.h"
 #include "lib/base/must.h"
 
-/* The watch pauses at UNREAD_MAX unread bytes. RETAINED bytes stay after they
- * were read, for readers that seek back. */
+/* The watch pauses when UNREAD_MAX bytes are unread. The last RETAINED bytes
+ * that were read stay in memory, for readers that seek back. */
 #define UNREAD_MAX ((size_t)4 << 20)
 #define RETAINED   ((size_t)1 << 20)
 /* The most bytes of lines that are permission-checked for one read. */
@@ -168,8 +168,8 @@ static void pause_watch(struct fs_log *l)
     }
 }
 
-/* Whether the key belongs in this log. The log of %root watches all keys, but
- * shows only those without a leading slash. */
+/* Whether the key belongs in this log. The directory %root holds the keys
+ * without a leading slash, so its log watches all keys but shows only those. */
 static bool belongs_to(const struct fs_log *l, struct bytes key)
 {
     const bool is_root = l->end.size == 1 && l->end.data[0] == 0;
@@ -276,7 +276,8 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
     if (v->kind == FS_V_LOG_ALL && v->key.size > 0) {
         fs_path_end(v->key, &c->target.end);
     } else if (v->kind == FS_V_LOG_ALL) {
-        /* An empty key stands for %root, whose log watches all keys. */
+        /* An empty key stands for the directory %root, which holds the keys
+         * without a leading slash. Its log watches all keys. */
         buf_append_byte(&c->target.below, 0);
         buf_append_byte(&c->target.end, 0);
     }

@@ -15,7 +15,7 @@
 
 #define NS_PER_S INT64_C(1000000000)
 
-/* --- revisions and times --- */
+/* --- parsing revisions and times --- */
 
 static bool read_number(const char *text, const char **ret_rest, int64_t *ret)
 {
@@ -103,7 +103,7 @@ static enum status revision_of(struct fs *fs, const char *name, int64_t *ret,
     return ns > now_ns ? ST_FUTURE_REVISION : kv_revision_at(fs->kv, ns, ret);
 }
 
-/* --- names --- */
+/* --- permissions, and looking up log/ and at/REVISION --- */
 
 bool fs_past_is_closed(const struct fs *fs, bool sees_all)
 {

@@ -15,11 +15,12 @@
 
 #include "fs/control/vnode.h"
 
-/* --- history.c: names --- */
+/* --- looking up names (history.c) --- */
 
 /* Whether the user is denied all history. A mount of stock etcd keeps only the
  * current modes. So once any file has had a private mode, the mount cannot
- * determine which old versions were private. */
+ * determine which old versions were private, and shows history only to users
+ * who may read every file. */
 bool fs_past_is_closed(const struct fs *fs, bool sees_all);
 int fs_past_may(fuse_req_t req, const struct fs_vnode *v, int mask);
 void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name);

@@ -98,7 +98,7 @@ void fs_reader_carry(struct fs_carry *c, struct fs_reader *r)
     }
 }
 
-/* --- the walk --- */
+/* --- checking each directory on a key's path --- */
 
 static struct line *first(const struct fs_filter *f)
 {
@@ -170,12 +170,13 @@ static void on_present_checked(void *arg, enum status st,
 
 /* Returns the length of the next directory's prefix on the key's path, or 0 if
  * none is left. The last prefix is the key plus '/', because if such a
- * directory exists, the key is shown inside it as %value. */
+ * directory exists, the key appears inside it as a file named %value. */
 static size_t next_directory(const struct fs_filter *f)
 {
     const struct line *l = first(f);
     const struct bytes path = {l->bytes, l->key_size + 1};
-    /* A key in %root does not begin with the mount's prefix. */
+    /* A key without a leading slash, which appears in the directory %root, does
+     * not begin with the mount's prefix. */
     const size_t from =
         bytes_starts_with(path, buf_bytes(&f->step)) ? f->step.size : 0;
     const uint8_t *slash = memchr(path.data + from, '/', path.size - from);

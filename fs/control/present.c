@@ -81,7 +81,7 @@ static void refuse(struct fs_present *p)
                                            : FS_DIRECTORY_DENIED);
 }
 
-/* --- requests --- */
+/* --- reading each path component from the store --- */
 
 static void send_read(struct fs_present *p, int64_t revision)
 {
@@ -179,11 +179,11 @@ static void begin(struct fs_present *p)
     send_read(p, p->now);
 }
 
-/* --- responses --- */
+/* --- checking the store's responses --- */
 
-/* For a component that no longer exists, sets p->name to its old name within
- * its parent's present name. Returns false if that name is the one just
- * read. */
+/* Called for a path component that no longer exists. Sets p->name to the
+ * parent's present path plus the component's old name. Returns false if that
+ * path is the one that was just read. */
 static bool try_old_name(struct fs_present *p)
 {
     set(&p->name, p->from == 0 ? BYTES_NONE : buf_bytes(&p->parent));
@@ -323,7 +323,7 @@ void fs_present_refresh(struct fs_present *p)
     p->now = 0;
 }
 
-/* --- guarding a FUSE request --- */
+/* --- checking permission before a FUSE request is handled --- */
 
 struct guard {
     struct fs_reader reader;

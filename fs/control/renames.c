@@ -52,7 +52,7 @@ struct fs_renames {
     int64_t polled, compared, compared_with, count;
 };
 
-/* --- the table --- */
+/* --- the table of renames --- */
 
 /* Adds the component at `at` to the hash, and returns the component's end.
  * Hashing incrementally yields the hashes of all ancestors at no extra cost. */
@@ -130,7 +130,8 @@ static void add(struct fs_renames *r, struct bytes from, struct bytes to,
     }
 }
 
-/* Applies the first rename of the name or of a directory above it. */
+/* Updates `name` and *revision for the first rename after *revision that moved
+ * the name or a directory above it. */
 static void follow_one(const struct fs_renames *r, struct buf *name,
                        int64_t *revision, int64_t now)
 {
@@ -177,7 +178,7 @@ static void clear(struct fs_renames *r)
     r->after = r->last = r->polled = r->compared = 0;
 }
 
-/* --- the watch --- */
+/* --- collecting renames with a watch --- */
 
 static void unwatch(struct fs_renames *r)
 {

@@ -20,7 +20,7 @@
 #include "lib/kv/txn_text.h"
 
 struct run {
-    struct fs_txn *txn; /* NULL once the run has ended */
+    struct fs_txn *txn; /* NULL once the transaction has ended */
     struct fs_call *call;
     bool responded; /* the store has responded */
 };
@@ -441,8 +441,8 @@ static void run(struct fs_call *c, struct fs_txn *t)
     fs_call_keep(c, r, run_free);
     *fs_call_txn(c) = t->spec;
     c->verbatim = true;
-    /* Without an originator, the change raises inotify events on this mount
-     * too. */
+    /* Do not mark the change as this mount's own, so that it is replayed and
+     * raises inotify events here too. */
     c->txn.call.maker = NULL;
     fs_call_ask(c, done);
 }

@@ -40,7 +40,7 @@ const struct fs_vkind_row fs_vkinds[FS_VKINDS] = {
     [FS_V_LOG_ALL] = {&fs_log_ops, S_IFREG | 0400, FS_V_LOG_DIRECTORY, "%all"},
 };
 
-/* --- the table --- */
+/* --- the table of virtual inodes --- */
 
 static bool is_of_lease(enum fs_vkind kind)
 {

@@ -88,7 +88,7 @@ struct fs_vkind_row {
 };
 extern const struct fs_vkind_row fs_vkinds[FS_VKINDS];
 
-/* --- the table --- */
+/* --- the table of virtual inodes --- */
 
 struct fs_vnode_slot {
     struct hmap_node by_id, by_identity;
@@ -132,8 +132,8 @@ void fs_vnode_ask(struct fs_call *c, void (*next)(struct fs_call *c));
 
 /* --- open files (open_file.c) --- */
 
-/* The handover state has one section for each consecutive pair of these
- * types. */
+/* The order matters: a handover saves the files of the first two types
+ * together, then those of the next two, and so on. */
 enum fs_vfile_type {
     FS_VFILE_TEXT,
     FS_VFILE_TXN,

@@ -65,8 +65,9 @@ static void read_changed(struct bytes field, struct fs_record *ret)
     ret->changed_ns = reader_done(&r) ? ns : 0;
 }
 
-/* Reads the field TAG_CALL: flags, then `version`. The lowest bit of the flags
- * is FS_GIVEN_WRITTEN, and the others are `raises`. */
+/* Reads the field TAG_CALL, which holds two varints: flags, and ret->version.
+ * The lowest flag bit means FS_GIVEN_WRITTEN, and the higher bits are
+ * ret->raises. */
 static void read_call(struct bytes field, struct fs_record *ret)
 {
     struct reader r = {.left = field};

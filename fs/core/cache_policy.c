@@ -8,17 +8,17 @@ enum fs_cache_policy fs_cache_policy_of(const struct fs *fs)
 {
     const struct fs_options *o = &fs->options;
     const bool replays = o->events != FS_EVENTS_OFF;
-    /* Roles and the link counts of copies change without a change of the key,
-     * so nothing would invalidate the cache. */
+    /* A user's roles, and link counts under links=copy, can change while the
+     * file's key does not, so nothing would invalidate the cache. */
     if (fs->users != NULL || o->links == FS_LINKS_COPY) {
         return FS_CACHES_NOTHING;
     }
     if (o->consistency == FS_SERIALIZABLE) {
         return replays ? FS_CACHES_UNTIL_REPLAYED : FS_CACHES_NOTHING;
     }
-    /* The local names of keys=plain change without a change of any key, so they
-     * cannot be leased. Leases also need replays, because only the replay of a
-     * rename moves the kernel's dentry. */
+    /* With keys=plain, some names exist only on this mount. They change without
+     * a change of any key, so they cannot be leased. Leases also need replays,
+     * because only the replay of a rename moves the kernel's dentry. */
     return o->kernel_cache && replays && !o->plain_keys &&
                    kv_allows_caches(fs->kv)
                ? FS_CACHES_UNDER_LEASES

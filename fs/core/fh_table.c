@@ -1,6 +1,6 @@
-/* See fh_table.h. A number is the process's generation in its upper half, and a
- * slot's position in the lower. The most recently freed slot is reused first.
- */
+/* See fh_table.h. The upper 32 bits of a handle number are a generation, which
+ * distinguishes successive server processes. The lower 32 bits are the slot's
+ * index plus 1. The most recently freed slot is reused first. */
 
 #include "fs/core/fh_table.h"
 

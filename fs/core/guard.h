@@ -26,12 +26,14 @@ struct fs_guard {
     enum { FS_GUARD_NONE, FS_GUARD_SET, FS_GUARD_MISSED } state;
 };
 
-/* Wraps the change so that it runs unless the create revision of every key in
- * `keys` has the relation `result` to `revision`. */
+/* Nests `change` in a transaction that compares the create revisions of `keys`
+ * with `revision`, using the operator `result`. The change runs only if that
+ * compare fails. */
 void fs_guard_wrap(struct fs_guard_layer *layer, struct kv_keys keys,
                    enum kv_compare_result result, int64_t revision,
                    struct kv_txn_spec *change);
-/* Strips one layer from the response of a change that has run. */
+/* Replaces the response of a wrapping transaction by the response of the change
+ * inside it, which must have run. */
 void fs_guard_unwrap(struct kv_txn_result *response);
 
 /* Wraps the change in the guard. `below` is the directory's key prefix. Does

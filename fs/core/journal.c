@@ -40,7 +40,8 @@ struct head {
     uint64_t committed; /* the number of the last commit */
     /* The number of processes that have written to the journal. */
     uint32_t writers;
-    /* The number of attempts to load the journal since one last finished. */
+    /* The number of attempts to load the journal since the last attempt that
+     * ran to its end. */
     uint32_t loads;
     /* How often the slots were moved. The lowest bit selects the valid extent.
      */
@@ -336,7 +337,7 @@ void fs_journal_commit(struct fs_journal *j)
 }
 
 /* Copies the live slots to `start`, outside the current extent, and then
- * switches to the copies with a single store. */
+ * switches to the copies with a single memory write. */
 static void move_slots(struct fs_journal *j, uint64_t start)
 {
     struct head *h = head_of(j);

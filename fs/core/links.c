@@ -6,8 +6,8 @@
 
 struct fs_node *fs_links_find(struct fs *fs, const struct kv_link *link)
 {
-    /* On a noopen mount the names do not share an inode, because each write
-     * gives every name a new one (fs-O1). */
+    /* On a noopen mount, hard links do not share an inode, because each write
+     * gives every name a new inode (fs-O1). */
     if (link->count == 0 || fs->options.no_open) {
         return NULL;
     }
@@ -18,8 +18,9 @@ struct fs_node *fs_links_find(struct fs *fs, const struct kv_link *link)
             return l->node;
         }
     }
-    /* If compacted changes arrive in the order of their keys, a new name can
-     * precede the event that tells the file's inode of the link. */
+    /* After a compaction, missed changes may arrive in key order. A new hard
+     * link can then arrive before the event that marks the file's inode as
+     * linked, so look for that inode by its number. */
     struct fs_node *n = fs_node_numbered(fs, link->number);
     struct kv_item item;
     if (n == NULL || n->directory || n->state != FS_NODE_STORED ||

@@ -49,7 +49,8 @@ static inline struct fs_node *fs_links_next(struct fs_node *n)
                : n;
 }
 
-/* The number of names in the store, including those that the mount lacks. */
+/* Returns the file's number of hard links, including names that are not in this
+ * mount's inode table. */
 static inline uint32_t fs_links_count(const struct fs_node *n)
 {
     return n->link != NULL && n->link->stored.count > 1 ? n->link->stored.count
@@ -61,7 +62,8 @@ struct fs_node *fs_links_find(struct fs *fs, const struct kv_link *link);
 /* Makes the key of `n` the one that the file's inode uses for store requests,
  * and returns that inode. Accepts NULL. */
 struct fs_node *fs_links_select(struct fs *fs, struct fs_node *n);
-/* Selects the inode's name with this ID, if the file still has that name. */
+/* Makes the inode use the name with this ID for store requests, if the file
+ * still has that name. */
 void fs_links_select_id(struct fs *fs, struct fs_node *inode, uint64_t name_id);
 /* If the key is one of several known names of a file, removes it from the
  * table. */
@@ -69,14 +71,16 @@ void fs_links_forget_name(struct fs *fs, struct bytes key);
 
 /* --- for inode.c --- */
 
-/* Makes a new node a name entry of the inode. */
+/* Adds the new node `n` as another name (hard link) of the inode. */
 void fs_links_add_name(struct fs_node *inode, struct fs_node *n);
 /* Updates the node from the link field of its key's attribute record. */
 void fs_links_update(struct fs *fs, struct fs_node *n, struct kv_link stored);
-/* Called when the node ends. An inode's name entries end too. */
+/* Frees the node's hard link state. If the node is the file's inode, the
+ * entries for its other names are removed too. */
 void fs_links_end(struct fs *fs, struct fs_node *n);
 /* Rebuilds n->link from the attribute record after a handover or a crash. A
- * name entry is saved with the number 0, and is restored after all inodes. */
+ * node for an additional name is saved with the inode number 0, and is restored
+ * after all inodes. */
 void fs_links_restore(struct fs *fs, struct fs_node *n);
 
 #endif

@@ -6,7 +6,7 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/kv/compare.h"
 
-/* --- finding --- */
+/* --- finding names that exist only on this mount --- */
 
 static struct fs_node *node_at(struct omap_node *at)
 {
@@ -66,7 +66,7 @@ bool fs_local_takes(const struct fs *fs, struct bytes key, uint64_t size)
            (fs_is_temp_name(fs, key) && !kv_peek(fs->kv, key, &item));
 }
 
-/* --- changing --- */
+/* --- creating, changing and removing local names --- */
 
 static uint64_t cost_of(struct bytes key, uint64_t size)
 {
@@ -195,7 +195,7 @@ void fs_note_lost_mode(struct fs *fs, const struct kv_item *item)
     }
 }
 
-/* --- holds --- */
+/* --- delayed renames (struct fs_hold) --- */
 
 struct fs_hold *fs_hold_find(const struct fs *fs, struct bytes key)
 {
@@ -225,7 +225,8 @@ void fs_hold_remove(struct fs *fs, struct fs_hold *h)
     buf_fini(&h->key);
     buf_fini(&h->author);
     free(h);
-    /* Run the timer now, because calls may be waiting for this hold to end. */
+    /* Run the timer now, because calls may be waiting for this delayed rename
+     * to end. */
     fs_timer_set(fs, &fs->local.due, fs->now_ns);
 }
 
@@ -254,7 +255,7 @@ void fs_holds_move(struct fs *fs, struct bytes from, struct bytes to,
     }
 }
 
-/* --- requests to the store --- */
+/* --- adjusting store requests and results for local names --- */
 
 bool fs_local_hides(const struct fs *fs, struct bytes key)
 {

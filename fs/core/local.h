@@ -20,11 +20,11 @@
 /* The revisions of local inodes begin here, far above any revision of a
  * store. */
 #define FS_LOCAL_REVISION_MIN (INT64_C(1) << 62)
-/* This is less than FS_LISTING_PAGE, so that holds can never hide all keys in a
- * page of a listing. */
+/* The most delayed renames at one time. Each hides a key, so the limit is below
+ * FS_LISTING_PAGE: they can never hide a whole page of a listing. */
 #define FS_HOLDS_MAX 256
 
-/* The part of an inode that the store would otherwise keep. */
+/* The value and metadata of an inode that exists only on this mount. */
 struct fs_local {
     struct omap_node by_key;
     struct fs_journal_entry journal;
@@ -46,7 +46,7 @@ struct fs_hold {
     struct list link;
     struct buf key;
     struct buf author;           /* who renamed the key; empty after a reload */
-    int64_t mod_revision, lease; /* the key's values at the rename */
+    int64_t mod_revision, lease; /* as they were at the rename */
     uint64_t backup;             /* the `ino` of the local file */
     int64_t due_ns;
 };
@@ -65,20 +65,22 @@ static inline bool fs_local_needs(const struct fs *fs, struct bytes directory)
 }
 /* Whether the directory holds a local name at any depth. */
 bool fs_local_any_below(const struct fs *fs, struct bytes directory);
-/* Like kv_peek() for a file's key, but takes local files and holds into
- * account. */
+/* Like kv_peek() for a file's key, but takes local files and delayed renames
+ * into account. */
 bool fs_key_peek(const struct fs *fs, struct bytes key, struct kv_item *ret);
 /* Whether a directory with the same name as the key exists, in the store or on
  * this mount. */
 bool fs_key_is_directory(const struct fs *fs, struct bytes key);
-/* Whether a new file with this key and size is to be local. */
+/* Whether a new file with this key and size stays on this mount, instead of
+ * being written to the store. */
 bool fs_local_takes(const struct fs *fs, struct bytes key, uint64_t size);
 /* Whether a local file with this key stays within the option temp_max, if its
  * value and attributes take `size` bytes. */
 bool fs_local_fits(const struct fs *fs, struct bytes key, uint64_t size);
 
-/* Makes the inode local if it is not, and gives it these contents, which must
- * fit. Takes over the reference to `value`. */
+/* Sets the inode's value and attributes on this mount only, which makes the
+ * inode local. They must pass fs_local_fits(). Takes over the reference to
+ * `value`. */
 void fs_local_put(struct fs *fs, struct fs_node *n, struct payload *value,
                   struct bytes attrs);
 /* Like fs_local_put(), but takes the revisions and times from the item. */
@@ -92,8 +94,9 @@ void fs_local_release(struct fs *fs, struct fs_node *n);
 void fs_local_unindex(struct fs *fs, struct fs_node *n);
 void fs_local_index(struct fs *fs, struct fs_node *n);
 void fs_locals_fini(struct fs *fs);
-/* Sets fs->lost_modes if the item has a private mode, which the store's history
- * will not record. See fs_past_is_closed(). */
+/* Sets fs->lost_modes if the item has a mode that denies some users read or
+ * search access, because the store's history will not record that mode. See
+ * fs_past_is_closed(). */
 void fs_note_lost_mode(struct fs *fs, const struct kv_item *item);
 
 /* Marks the journal's record of the delayed renames as outdated. */
@@ -106,17 +109,17 @@ struct fs_hold *fs_hold_find(const struct fs *fs, struct bytes key);
 /* Adds an empty entry for a delayed rename, which the caller fills in. */
 struct fs_hold *fs_hold_add(struct fs *fs);
 void fs_hold_remove(struct fs *fs, struct fs_hold *h);
-/* Sets the time at which the hold's delayed rename is committed. */
+/* Sets the time at which the delayed rename is committed. */
 void fs_hold_schedule(struct fs *fs, struct fs_hold *h, int64_t due_ns);
-/* Updates the keys of holds after the directory `from` was renamed to `to` or,
- * with `swaps`, exchanged with it. */
+/* Updates the keys of delayed renames after the directory `from` was renamed to
+ * `to` or, with `swaps`, exchanged with it. */
 void fs_holds_move(struct fs *fs, struct bytes from, struct bytes to,
                    bool swaps);
 
-/* Whether a local file or a hold hides the store's key. */
+/* Whether a local file or a delayed rename hides the store's key. */
 bool fs_local_hides(const struct fs *fs, struct bytes key);
 /* Corrects the store's result for one key: a local file replaces the key, and a
- * hold hides it. */
+ * delayed rename hides it. */
 void fs_local_override(const struct fs *fs, struct bytes key,
                        struct kv_range_result *result);
 /* Whether this mount shows a key, given the store's result for it. */
@@ -126,8 +129,8 @@ static inline bool fs_key_is_shown(const struct fs *fs, struct bytes key,
     fs_local_override(fs, key, &stored);
     return stored.items_count > 0;
 }
-/* Rewrites a compare on a key as this mount shows it, with local files and
- * holds, into an equivalent compare for the store. */
+/* Rewrites a compare so that the store gives the result that is right for this
+ * mount, where a local file or a delayed rename may hide the key. */
 void fs_local_translate(const struct fs *fs, struct kv_compare *c);
 /* Like fs_local_translate(), but ignores local files. */
 void fs_hold_translate(const struct fs *fs, struct kv_compare *c);

@@ -1,6 +1,7 @@
-/* Saves and restores local names and holds for a handover. They are listed by
- * key, in the format of 0.3.0. That release had no inode for some local names,
- * so loading creates the missing inodes. */
+/* Saves and restores the names that exist only on this mount, and the delayed
+ * renames, for a handover. They are listed by key, in the format of 0.3.0. That
+ * release had no inode for some local names, so loading creates the missing
+ * inodes. */
 
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"

@@ -165,8 +165,9 @@ struct bytes fs_number_index_find(const struct fs *fs, fuse_ino_t id)
         if (e->number == id) {
             return e->by_key.key;
         }
-        /* Accept a variant of the number only once the index is complete,
-         * because a key that is not indexed yet may have the exact number. */
+        /* Accept a number that differs in the bits FS_ID_VARIANTS only once the
+         * index is complete, because a key that is not indexed yet may have the
+         * exact number. */
         if (x->state == COMPLETE && ((e->number ^ id) & ~FS_ID_VARIANTS) == 0) {
             variant = e->by_key.key;
         }

@@ -16,7 +16,8 @@
  * failed to respond. */
 #define BRIEF_WAIT_NS   (SECOND_NS / 2)
 #define BRIEFER_WAIT_NS (SECOND_NS / 10)
-/* Two requests of one system call are less than this far apart. */
+/* FUSE requests that are at most this far apart are assumed to belong to one
+ * system call. */
 #define SAME_CALL_NS SECOND_NS
 
 /* Detects the loss and the return of a leader, even while no call arrives. */

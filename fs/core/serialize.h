@@ -26,8 +26,8 @@
 #define FS_CARRY_LOCAL_NAMES 4
 /* The version that added fs.stale_since_s. */
 #define FS_CARRY_STALE 4
-/* The version that added the name IDs of fs/core/links.h. A reload omits them
- * unless the mount has a linked file, which rules out 0.3.0 anyway. */
+/* The version that added the name IDs of fs/core/links.h. Only a mount with
+ * hard links needs them, and such a mount cannot go back to 0.3.0 anyway. */
 #define FS_CARRY_NAME_IDS 5
 /* The version that added fs/file/pages.h. A mount that allows shared mappings
  * always writes it, because 0.3.0 could not serve them safely. */
@@ -45,7 +45,8 @@ struct fs_carry {
     struct buf *to;     /* the output, when saving */
     struct reader from; /* the input, when loading */
 
-    /* A payload with several references is written once. */
+    /* The payloads saved or loaded so far, so that a payload with several
+     * references is written only once. */
     struct hmap payloads_seen;
     struct payload **payloads;
     size_t payloads_count, payloads_capacity;

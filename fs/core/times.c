@@ -22,7 +22,7 @@ static int64_t after(int64_t ns)
     return ns < INT64_MAX ? ns + 1 : ns;
 }
 
-/* --- the clock --- */
+/* --- generating timestamps --- */
 
 static int64_t wall_ns(const struct fs *fs)
 {
@@ -47,7 +47,7 @@ int64_t fs_clock_next(struct fs *fs, int64_t after_ns)
     return later(fs->newest_ns, after(after_ns));
 }
 
-/* --- reading --- */
+/* --- reading times and events from an attribute record --- */
 
 static int64_t or_else(int64_t ns, int64_t else_ns)
 {
@@ -125,12 +125,12 @@ uint32_t fs_raises_of_write(const struct kv_item *item)
         (item->value_size == 0 || raises == FS_RAISES_NOTHING)) {
         return raises;
     }
-    /* Report "unknown" for a change that raises no events, because it does not
-     * show whether a writer still has the file open. */
+    /* Return 0 (unknown) for a change that raises no events, because it does
+     * not show whether a writer still has the file open. */
     return raises == FS_RAISES_NOTHING ? 0 : raises | FS_RAISES_MODIFY;
 }
 
-/* --- writing --- */
+/* --- setting the times in a new attribute record --- */
 
 void fs_times_keep(const struct fs *fs, const struct fs_node *n,
                    struct fs_record *r)

@@ -24,8 +24,8 @@ uint32_t fs_times_sum(const struct kv_item *item);
  * earlier version of the key. Sets r->changed_ns to the ctime, or to 0 if the
  * ctime is item->mtime_ns. */
 void fs_times_resolve(const struct kv_item *item, struct fs_record *r);
-/* Returns the enum fs_raises bits of the call that wrote this version of the
- * key, or 0 if they are unknown. */
+/* Returns the inotify events (enum fs_raises) of the system call that wrote
+ * this version of the key, or 0 if they are unknown. */
 uint32_t fs_raises_of(const struct kv_item *item);
 /* Like fs_raises_of(), for a version that this mount sees as a new file or a
  * new value. That version may stand for several revisions, if the mount has

@@ -64,8 +64,9 @@ static void notice_free(struct fs *fs, struct fs_close_notice *notice)
 
 /* --- sending --- */
 
-/* Whether the file is removed, or a notice has been committed since the close:
- * another writer's, or this one by an attempt that timed out. */
+/* Whether the close no longer needs to be reported: the file is removed, or a
+ * close notice was committed after the close. That notice may come from another
+ * writer, or from an earlier attempt that timed out. */
 static bool is_needless(struct fs *fs, const struct fs_close_notice *notice)
 {
     const struct fs_node *n = notice->node;
@@ -187,7 +188,7 @@ static struct fs_close_notice *notice_new(struct fs *fs, uint32_t uid)
     return notice;
 }
 
-/* --- handles --- */
+/* --- the close notice of an open handle --- */
 
 static struct fs_close_notice *take(struct fs_handle *h)
 {
@@ -258,7 +259,7 @@ void fs_close_notice_send_later(struct fs_handle *h)
     }
 }
 
-/* --- the mount --- */
+/* --- pausing and stopping the mount --- */
 
 bool fs_close_notices_are_idle(const struct fs *fs)
 {

@@ -14,17 +14,19 @@
  * has it open. That requires a replicated attribute record for the file. */
 bool fs_close_is_replicated(const struct fs *fs, const struct fs_node *n);
 
-/* A change by this user was committed through the handle, so its close is to be
- * reported. Does nothing unless the handle is a descriptor for writing. */
+/* Prepares a notice to be sent when the handle is closed. Called when a change
+ * by the user `uid` was committed through the handle. Does nothing unless the
+ * handle is open for writing. */
 void fs_close_notice_prepare(struct fs_handle *h, uint32_t uid,
                              struct bytes author);
-/* These four do nothing if the handle has no notice. */
+/* The next four functions do nothing if the handle has no close notice. */
 void fs_close_notice_drop(struct fs_handle *h);
 /* Passes the close notice to the handle `to`, whose close then reports both
  * closes. */
 void fs_close_notice_pass(struct fs_handle *h, struct fs_handle *to);
-/* The inode's `closing` counts the notice while it is in flight. A notice that
- * cannot be committed now is retried in the background. */
+/* Sends the handle's close notice, which is counted in fs_node.closing while it
+ * is in flight. A notice that cannot be committed now is retried in the
+ * background. */
 void fs_close_notice_send(struct fs_handle *h);
 /* Sends the notice once the mount is serving. */
 void fs_close_notice_send_later(struct fs_handle *h);
@@ -35,12 +37,13 @@ bool fs_close_notices_are_idle(const struct fs *fs);
 void fs_close_notices_end(struct fs *fs);
 void fs_close_notices_fini(struct fs *fs);
 
-/* For a reload: the notice of an open handle, and those that await a retry. The
- * latter come last, and take no bytes if there are none. */
+/* These save or restore close notices for a reload: the first function an open
+ * handle's notice, the second the notices that await a retry. Waiting notices
+ * come last in the saved state, and take no bytes if there are none. */
 void fs_close_notice_carry(struct fs_carry *c, struct fs_handle *h);
 void fs_close_notices_carry(struct fs_carry *c);
-/* For a crash: the journal has a record of each notice from the close until the
- * notice is committed. */
+/* These keep each close notice in the crash recovery journal, from the close
+ * until the notice is committed. */
 void fs_close_notice_save(struct fs_carry *c, struct fs_journal_entry *e);
 void fs_close_notice_load(struct fs_carry *c);
 void fs_close_notices_touch(struct fs *fs);

@@ -1,5 +1,6 @@
-/* Each inode has one ordered map. A key consists of the kind, the ID, the
- * inverted time of the last use, and the handle's number. */
+/* Each inode indexes its handles in one ordered map. A key consists of the enum
+ * fs_index_kind, the mode, thread or process to search by, the time of the last
+ * use (inverted, so that the newest sorts first), and the handle's number. */
 
 #include "fs/file/handle_index.h"
 

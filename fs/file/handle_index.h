@@ -32,12 +32,13 @@ static inline bool fs_handle_is_attached(const struct fs_handle *h)
     return !list_is_empty(&h->node_link);
 }
 
-/* Whether all handles of the file are read-only, show its newest revision, and
- * are neither cut nor renewing. */
+/* Whether all handles of the file are read-only and show its newest revision,
+ * and none has the flag `cut` or `renews` of struct fs_reading set. */
 bool fs_node_has_only_current_readers(const struct fs_node *n);
 
-/* Iterate from the most recently used handle, and return NULL at the end. No
- * handle may be reindexed in between. */
+/* These two functions iterate over the matching handles, most recently used
+ * first, and return NULL at the end. No handle may be reindexed during the
+ * iteration. */
 const struct fs_index_entry *
 fs_index_first(const struct fs_node *n, enum fs_index_kind kind, uint32_t id);
 const struct fs_index_entry *fs_index_next(const struct fs_index_entry *e);

@@ -14,8 +14,9 @@ struct fs_file_part {
     /* The index of the file's handles (fs/file/handle_index.h). */
     struct omap index;
     struct list buffers; /* the file's write buffers, oldest first */
-    /* Every handle that is not in this list was found to be a current reader
-     * at this revision, and has not changed since. */
+    /* The handles that fs_node_has_only_current_readers() has yet to check. All
+     * others passed that check at `checked_revision`, and have not changed
+     * since. */
     struct list unchecked;
     int64_t checked_revision;
     uint32_t unbuffered; /* the number of handles without a write buffer */

@@ -40,7 +40,7 @@ struct search {
     size_t groups_count;
     struct fs_descriptor found[DESCRIPTORS_MAX];
     size_t found_count;
-    size_t descriptors; /* including those that look alike */
+    size_t descriptors; /* counts even those with equal flags and offset */
     /* Thread IDs up to this one have been checked. It is 0 if the newest ID is
      * unknown. */
     uint32_t newest;
@@ -216,9 +216,10 @@ static void add_ancestors(struct search *s, uint32_t closer)
 }
 
 /* Searches the processes that started after the open and were not found as
- * children. Most are unrelated, and on a busy machine no close would publish if
- * all had to be checked. So an unfinished search counts as FS_HELD_NOT, unless
- * the write buffer empties the file. */
+ * children. Most are unrelated, and a busy machine has too many to check, so
+ * requiring a full search would keep every close from publishing. So an
+ * unfinished search counts as FS_HELD_NOT, unless the write buffer empties the
+ * file. */
 static enum fs_held held_by_orphan(struct search *s)
 {
     const struct fs_system *system = &s->fs->system;

@@ -166,7 +166,7 @@ void fs_inheritance_carry(struct fs_carry *c)
             at = &b->link;
         }
     }
-    /* Unpublished new files that have already inherited a lease. */
+    /* Save or restore the leases that unpublished new files have inherited. */
     const size_t taken = fs_carry_list(c, &fs->pending);
     at = &fs->pending;
     for (size_t i = 0; i < taken; i++) {

@@ -21,7 +21,8 @@ void fs_inheritance_leave(struct fs_call *c);
  * and the thread's process, or returns NULL. The caller owns the result. */
 struct fs_inheritance *fs_inheritance_take(struct fs *fs, struct bytes key,
                                            uint32_t thread);
-/* Gives `b`, which may be NULL, to a new file for its first publication. */
+/* Attaches the inherited lease `b`, which may be NULL, to a new file. The
+ * file's key gets the lease when it is first published. */
 void fs_inheritance_attach(struct fs_node *n, struct fs_inheritance *b);
 /* Attaches the lease to the new file's put. If the lease must be detached from
  * a backup, writes an operation for that to `ret` and returns 1; otherwise

@@ -24,9 +24,10 @@ bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread,
  * Called before a reply whose committed attributes are passed to a program, and
  * so cannot be adjusted. */
 void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n);
-/* The same before a reply with the size that this handle shows. Another size
- * than that of the pages would cut off mappings, with their dirty pages.
- * `is_seek` means that the kernel asks in order to use the size itself. */
+/* Called before a reply with the file size that this handle shows. Keeps the
+ * kernel from adopting that size if it differs from the size of the cached
+ * contents, because that could truncate mappings and lose their dirty pages.
+ * `is_seek` means that the kernel needs the size itself, for a seek. */
 void fs_page_cache_guard_size(const struct fs_handle *h, bool is_seek);
 /* Makes the next look-up of the file drop its pages. */
 void fs_page_cache_mark_stale(struct fs_node *n);

@@ -3,8 +3,9 @@
 #include "fs/file/handle_index.h"
 #include "fs/file/pages.h"
 
-/* An open descriptor counts, because a process can use the pages that another
- * has read without making any request. */
+/* Whether the process may have a writable mapping of the file. An O_RDWR
+ * descriptor is enough, because a process can map pages that are already cached
+ * without causing any FUSE request. */
 static bool may_map(const struct fs_node *n, uint32_t process)
 {
     for (const struct fs_index_entry *e =

@@ -18,7 +18,7 @@ enum fs_page_reads { FS_PAGES_UNREAD, FS_PAGES_READING, FS_PAGES_READ };
 
 struct fs_reading {
     enum fs_read_end end;
-    bool in_order; /* the current pass began at offset 0 and skipped nothing */
+    bool in_order;     /* the reads began at offset 0 and skipped nothing */
     uint64_t read_to;  /* the offset after the last read */
     int64_t read_ns;   /* time of the last read; 0 if there was none */
     int64_t waited_ns; /* when reads began to hit the end of file, or 0 */
@@ -32,7 +32,7 @@ struct fs_reading {
     /* A handover keeps only whether any pages were read. */
     enum fs_page_reads pages;
     /* One bit for each of a few sample offsets in the file, set once the
-     * current pass has read that offset. */
+     * current pass through the file has read that offset. */
     uint64_t pages_seen;
     int64_t pages_ns; /* when the last pages were read */
 };

@@ -40,8 +40,10 @@ static bool has_become_directory(struct fs *fs, const struct fs_node *n)
     return exists;
 }
 
-/* Invalidates the kernel's cache of the inode. Returns false if that would not
- * be enough, so that the grant must wait for the replay `op`. */
+/* Keeps the new lock holder from seeing the inode as it was before the queued
+ * replay `op`, by invalidating the kernel's cached attributes. Returns false if
+ * the cached name is outdated too and only the replay can remove it; the grant
+ * must then wait. */
 static bool correct(struct fs *fs, const struct fs_op *op,
                     const struct fs_node *n)
 {
@@ -71,7 +73,9 @@ static void scan(struct fs *fs, const struct fs_node *directory)
          at != fs_replay_queue(directory); at = at->prev) {
         const struct fs_op *op = op_at(at);
         if (op->added <= s->scanned && op->rested == 0) {
-            break; /* only rate-limited replays are out of order */
+            /* The earlier entries were scanned at the last grant, because only
+             * rate-limited replays are queued out of order. */
+            break;
         }
         const bool is_correct = correct(fs, op, op->node) &&
                                 correct(fs, op, op->other_node) &&
@@ -112,9 +116,9 @@ static void on_recheck(struct fs *fs, struct fs_timer *timer)
         container_of(timer, struct fs_lock_request, recheck)->call);
 }
 
-/* Replies, or keeps waiting for replays and for drops of outdated pages. A
- * reload ends the wait, because it pauses the replays and waits for this call.
- */
+/* Replies that the lock is granted, unless replays or drops of outdated pages
+ * must finish first. A reload ends that wait: it pauses the replays and waits
+ * for this call, which would otherwise stall it. */
 static void reply(struct fs_call *c)
 {
     struct fs *fs = c->fs;

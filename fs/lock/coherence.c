@@ -13,7 +13,8 @@
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
 
-/* Idle grants are freed after this many new grants. */
+/* After this many new grants, those whose locks are no longer held are
+ * freed. */
 #define IDLE_GRANTS_MAX 1024
 
 struct fs_grant {

@@ -74,9 +74,9 @@ static const struct fs_handle *handle_of(const struct fs *fs,
     return NULL;
 }
 
-/* Whether the process has the file open, although neither it nor an ancestor
- * opened it. One check covers all locks of the table, of which `lock` is one.
- */
+/* Whether the process has the locked file open, although neither it nor an
+ * ancestor opened it. `lock` is any lock in the table `t`; the result applies
+ * to all of them. */
 static bool has_inherited(struct subject *s, const struct fs_lock_table *t,
                           struct fs_lock *lock)
 {
@@ -130,8 +130,9 @@ static bool is_holder(const struct subject *s, const struct fs_lock *lock)
     return lock->process == s->process || lock->opener == s->process;
 }
 
-/* Returns a lock in the table that the process runs under, or NULL. The tests
- * that need no system call come first. */
+/* Returns a lock in the table that the process or an ancestor holds, or whose
+ * descriptor the process has inherited, or NULL. The tests that need no system
+ * call come first. */
 static const struct fs_lock *lock_over(struct subject *s,
                                        const struct fs_lock_table *t)
 {

@@ -19,7 +19,7 @@
 #include "fs/lock/limits.h"
 #include "lib/base/must.h"
 
-/* --- the table of files --- */
+/* --- the table of locked files --- */
 
 struct fs_locked *fs_locked_find(const struct fs *fs, uint64_t number)
 {
@@ -93,15 +93,16 @@ void fs_locked_free(struct fs_locked *l)
     free(l);
 }
 
-/* --- conflicts --- */
+/* --- finding conflicting locks --- */
 
 enum conflict {
     CONFLICT_NONE,
     CONFLICT_LOCAL,  /* with a lock on this mount */
     CONFLICT_REMOTE, /* with a lock on another mount */
     CONFLICT_MAPPED, /* with an exclusive mapping lock */
-    /* Another mount has yet to record its locks, or to decide whether it gives
-     * up a tentative mapping lock. */
+    /* Another mount has yet to record its locks, or to decide whether it
+     * releases the lock for a mapping that it has not written to
+     * (mapping.c). */
     CONFLICT_UNKNOWN,
     CONFLICT_QUEUED /* an earlier waiter on another mount goes first */
 };
@@ -191,7 +192,7 @@ static enum conflict conflict_of(struct fs_locked *l, struct fs_lock_request *a,
                                                             : CONFLICT_NONE;
 }
 
-/* --- for .keelfs/locks --- */
+/* --- listing locks in .keelfs/locks --- */
 
 struct bytes fs_locked_name(const struct fs_locked *l)
 {
@@ -209,7 +210,7 @@ void fs_locked_waiters(const struct fs_locked *l, struct fs_lock_table *to)
     }
 }
 
-/* --- decisions --- */
+/* --- granting and refusing lock requests --- */
 
 static void leave(struct fs_lock_request *a)
 {
@@ -383,7 +384,7 @@ static bool decide(struct fs_locked *l, struct list *over)
     return true;
 }
 
-/* --- deciding through the store --- */
+/* --- granting locks by committing a lock record --- */
 
 static void note_waiter(struct fs_lock_record *r,
                         const struct fs_lock_request *a)

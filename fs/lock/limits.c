@@ -7,8 +7,9 @@
 #include "fs/core/access/users.h"
 #include "fs/file/handle.h"
 
-/* The interval at which rate-limited requests are checked. Polling is needed
- * because a reload waits for them but does not wake them. */
+/* The interval at which rate-limited requests are checked. A reload lifts the
+ * rate limit and waits for these requests to finish. It does not wake them, so
+ * they must poll to notice it. */
 #define RECHECK_NS 100000000LL
 
 struct fs_lock_user {
@@ -45,7 +46,7 @@ bool fs_lock_is_reader(const struct fs_call *c)
             auth_allows(fs->options.auth, caller, AUTH_WRITE, &key) != ST_OK);
 }
 
-/* --- requests and commits --- */
+/* --- limiting each user's pending requests and commit rate --- */
 
 static bool must_wait(const struct fs *fs, const struct fs_lock_user *u)
 {
@@ -148,7 +149,7 @@ void fs_lock_charge(const struct fs_locked *l)
     }
 }
 
-/* --- sizes --- */
+/* --- limiting the size of lock records --- */
 
 /* Returns how many ranges may be locked in the file. The lock record must fit
  * into one store request, with a fifth of the space left for waiters. */

@@ -57,7 +57,7 @@ static void request_free(void *memory)
     free(a);
 }
 
-/* --- the outcome --- */
+/* --- queuing lock requests and replying to them --- */
 
 static void reply_test(struct fs_call *c)
 {
@@ -167,7 +167,8 @@ void fs_lock_enqueue_token(struct fs_call *c)
 
 void fs_lock_enqueue_mapping(struct fs_call *c, const struct fs_lock *lock)
 {
-    fs_node_drop(c->fs, c->node); /* a new file may have joined another */
+    /* The handle's inode changes if another client created the file first. */
+    fs_node_drop(c->fs, c->node);
     c->node = fs_node_hold(c->handle->node);
     fs_request_start(&c->request, fs_call_deadline_ns(c->fs, FS_CALL_WRITES));
     request_new(c, FS_LOCK_ACQUIRE)->lock = *lock;
@@ -228,7 +229,7 @@ static void settle(struct fs_call *c)
     fs_coherence_settle(c, request_of(c)->thread, settled);
 }
 
-/* --- requests --- */
+/* --- handling flock and fcntl requests --- */
 
 /* Continues the request once a new file is published. Before that, other mounts
  * cannot lock the file, because it has no key. */
@@ -325,8 +326,8 @@ static struct fs_lock lock_of(const struct flock *f)
 }
 
 /* Whether the unlock shrinks or splits ranges without reducing their number.
- * Only such an unlock can be delayed or refused; the others are bounded by the
- * number of ranges. */
+ * Only such an unlock may be rate-limited or refused. The others need no limit,
+ * because each removes a range and so cannot be repeated endlessly. */
 static bool only_trims(const struct fs_call *c)
 {
     const struct fs_locked *l = file_of(c->fs, c->node);
@@ -388,7 +389,7 @@ void fs_getlk(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file,
     handle_request(req, file, lock_of(lock), FS_LOCK_TEST, false);
 }
 
-/* --- closes --- */
+/* --- releasing locks when a file is closed --- */
 
 static void close_after(fuse_req_t req, const struct fuse_file_info *file,
                         struct fs_lock lock, fs_close_handler *close,

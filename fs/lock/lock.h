@@ -45,9 +45,10 @@ void fs_lock_release(fuse_req_t req, const struct fuse_file_info *file,
 /* Whether the caller holds a lock that was lost, or has inherited one
  * (fence.c). */
 bool fs_lock_has_lost(struct fs *fs, const struct fs_asker *who);
-/* Adds the locks that the caller holds or has inherited to the fence. Call it
- * while the caller waits for the reply: the caller may exit before its change
- * is sent, and then /proc no longer shows its ancestors. */
+/* Adds the locks that the caller holds or has inherited to `f`, the set of
+ * locks that must still be held when a change is committed. Call it while the
+ * caller waits for the reply: the caller may exit before its change is sent,
+ * and then /proc no longer shows its ancestors. */
 void fs_lock_note(struct fs *fs, struct fs_fence *f,
                   const struct fs_asker *who);
 /* Like fs_lock_note(), for the processes that share the writers' descriptors,
@@ -61,12 +62,15 @@ enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f);
 bool fs_writer_has_lock(const struct fs_writing *w);
 void fs_coherence_fini(struct fs *fs);
 
-/* Takes the mapping lock (mapping.c) for a page request of c->handle. Returns
- * false if the mount has it, or needs none. Otherwise the call continues with
- * `next`, which must ask again, or it fails by way of its fallback. */
+/* Takes the lock that lets only one mount map the file for writing (mapping.c),
+ * for a page request of c->handle. Returns false if the request can proceed at
+ * once. Otherwise the call waits, and continues with `next`, which must call
+ * this function again. If the lock is refused, c->fallback handles that, or
+ * else the call fails. */
 bool fs_mapping_waits(struct fs_call *c, struct fs_pages *p,
                       void (*next)(struct fs_call *c));
-/* Updates or releases the mapping lock after a change of p->use or p->yield. */
+/* Updates or releases this mount's lock for writable mappings of the file,
+ * after a change of p->use or p->yield. */
 void fs_mapping_review(struct fs_pages *p);
 /* Keeps the buffer from being committed once the mapping lock is lost. */
 void fs_mapping_fence(const struct fs_pages *p, struct fs_writing *w);

@@ -18,8 +18,9 @@
 /* A mount keeps a new lock for this long, so that its program makes progress.
  */
 #define KEEP_NS 20000000LL
-/* How long page reads wait for a drop. The kernel locks a page while it reads
- * it, so the drop may in turn be waiting for those reads. */
+/* The longest time that page reads are delayed while the file's cached pages
+ * are being dropped. The limit avoids a deadlock: the kernel locks a page while
+ * it reads it, so the drop may be waiting for those reads. */
 #define YIELD_NS 200000000LL
 
 static struct fs_lock lock_of(const struct fs_pages *p)
@@ -38,13 +39,13 @@ static struct fs_locked *locked_by(const struct fs_pages *p)
     return l != NULL && fs_lock_table_gives_up(&l->own, &lock, true) ? l : NULL;
 }
 
-/* Other mounts cannot reach a file that has no key. */
+/* A file that has no key needs no lock, because other mounts cannot open it. */
 static bool needs_lock(const struct fs_pages *p)
 {
     return p->node->state == FS_NODE_STORED;
 }
 
-/* --- conflicts --- */
+/* --- finding requests that a mapping lock blocks --- */
 
 static bool blocks(const struct fs_lock *held, const struct fs_lock *wanted)
 {
@@ -98,7 +99,7 @@ static bool is_wanted(const struct fs_locked *l, const struct fs_lock *held)
     return false;
 }
 
-/* --- giving the lock up --- */
+/* --- releasing the mapping lock --- */
 
 static void mark_changed(struct fs_locked *l)
 {
@@ -135,7 +136,9 @@ static void begin_yield(struct fs_pages *p)
     }
 }
 
-/* Returns false if the lock must be released. */
+/* Makes the mapping lock exclusive if a page was written back, or else starts
+ * dropping the pages if another request waits for the lock. Returns false if
+ * the lock must be released now. */
 static bool update(struct fs_locked *l, struct fs_lock *lock)
 {
     struct fs_pages *p = fs_pages_find(l->fs, lock->owner);

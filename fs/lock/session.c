@@ -36,7 +36,7 @@ static void schedule_all(struct fs *fs)
     }
 }
 
-/* --- the watch --- */
+/* --- loading and watching the lock records --- */
 
 static void on_process_timer(struct fs *fs, struct fs_timer *timer)
 {
@@ -320,7 +320,7 @@ void fs_locks_begin(struct fs *fs)
     fs_request_send(&s->load);
 }
 
-/* --- the lease --- */
+/* --- renewing and losing the lease of this mount's locks --- */
 
 /* This clock includes suspend, because the lease keeps running while the
  * machine sleeps. */

@@ -26,8 +26,9 @@
  * may have closed the file already: the RELEASE that unlocks it arrives after
  * close() has returned. */
 #define FS_LOCK_GRACE_NS 50000000LL
-/* The same for requests that an exclusive mapping lock blocks. A page fault
- * waits longer, because its failure kills the program. */
+/* How long a non-blocking lock request, and a page fault, wait before they fail
+ * when another mount has written to a mapping of the file. A page fault waits
+ * longer, because its failure kills the program. */
 #define FS_LOCK_MAPPED_GRACE_NS 250000000LL
 #define FS_LOCK_FAULT_GRACE_NS  1000000000LL
 /* How long a request defers to an earlier waiter on another mount. */
@@ -89,7 +90,7 @@ struct fs_lock_request {
      * last replay to wait for. */
     uint64_t replays;
     int64_t replays_until_ns;
-    uint64_t granted; /* fs->uses at the grant */
+    uint64_t granted; /* the counter fs->uses at the grant */
     struct fs_timer recheck;
 
     /* For a close, the handler to call after the unlock. Otherwise NULL. */
@@ -293,18 +294,20 @@ void fs_lock_enqueue(struct fs_call *c);
 /* Queues a request for a fencing token: a revision that is committed while the
  * file's locks are held. fs_lock_token_made() receives the revision. */
 void fs_lock_enqueue_token(struct fs_call *c);
-/* Queues a request for a mapping lock. fs_mapping_granted() continues it. */
+/* Queues a request for the lock that a writable mapping needs. Once it is
+ * granted, fs_mapping_granted() continues the call. */
 void fs_lock_enqueue_mapping(struct fs_call *c, const struct fs_lock *lock);
 
-/* fs/lock/mapping.c */
+/* --- Defined in mapping.c --- */
 
 /* Returns the mapping lock that blocks `wanted`, or NULL. `own` holds this
  * mount's locks. */
 const struct fs_lock *fs_mapping_blocker(const struct fs_locked *l,
                                          const struct fs_lock_table *own,
                                          const struct fs_lock *wanted);
-/* Makes this mount's mapping locks exclusive, begins to give them up, or
- * releases them, as their pages and the waiters require. */
+/* Updates this mount's locks for writable mappings of the file. A lock becomes
+ * exclusive once a page was written back. Until then, a waiter causes the pages
+ * to be dropped and the lock to be released. Unused locks are released too. */
 void fs_mapping_update(struct fs_locked *l);
 void fs_mapping_granted(struct fs_call *c, const struct fs_lock *lock);
 /* Called when the mapping lock was lost with the lease. */
@@ -333,8 +336,9 @@ void fs_lock_token_made(struct fs_call *c, int64_t revision);
 
 /* --- Defined in session.c --- */
 
-/* Whether the session is ready for lock requests. If not, starts it; all files
- * are processed once it is ready. */
+/* Whether lock requests can be decided: the mount has a lease for its locks,
+ * and has loaded the lock records. If not, starts those steps, and processes
+ * all files when they are done. */
 bool fs_lock_session_is_ready(struct fs *fs);
 /* Whether the lease is certain to be valid, by this machine's clock. */
 bool fs_lock_session_is_valid(const struct fs *fs);

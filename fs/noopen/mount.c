@@ -47,7 +47,7 @@ static bool set_flag(int context, const char *key)
 
 static bool configure(int context, int device, const struct fs_options *o)
 {
-    char source[256]; /* fsconfig() accepts no longer string */
+    char source[256]; /* the longest string that fsconfig() accepts */
     (void)snprintf(source, sizeof source, "%s",
                    o->source != NULL ? o->source : "keelfs");
     return set_text(context, "source", source) &&

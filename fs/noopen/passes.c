@@ -81,7 +81,7 @@ static struct pass *pass_of(const struct fs *fs, const struct fs_node *n)
     return NULL;
 }
 
-/* --- the order --- */
+/* --- sorting names by their hash --- */
 
 static const char *name_at(const struct pass *p, const struct position *at)
 {
@@ -125,7 +125,7 @@ static void order_new_entries(struct pass *p)
     }
 }
 
-/* --- replies --- */
+/* --- replying to READDIR --- */
 
 /* Returns false if the entry does not fit in the reply. */
 static bool add_entry(struct fs_call *c, const char *name, uint64_t number,
@@ -179,7 +179,7 @@ static bool add_dots(struct fs_call *c, const struct pass *p)
                       S_IFDIR, p->order.count > 0 ? FS_DOTS : OFFSET_END));
 }
 
-/* Replies with the entries after c->offset. The pass must be in
+/* Replies with the entries after c->offset. The cached listing `p` must be in
  * fs->noopen->passes, and is freed if this reply includes its last entry. */
 static void reply(struct fs_call *c, struct pass *p)
 {
@@ -201,7 +201,7 @@ static void reply(struct fs_call *c, struct pass *p)
     fs_reply_bytes(c, buf_bytes(&c->data));
 }
 
-/* --- reading the names --- */
+/* --- reading the names from the store --- */
 
 /* Adds the entries that are not in the directory's key range, such as empty
  * directories, which are listed until a replay removes them. */

@@ -29,7 +29,7 @@ void fs_noopen_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
                        struct fuse_file_info *file);
 void fs_noopen_drop_passes(struct fs *fs);
 
-/* reports.c: the files of .keelfs. */
+/* --- Defined in reports.c, for the files of .keelfs --- */
 void fs_report_lookup(fuse_req_t req, const char *name);
 void fs_report_list(fuse_req_t req, size_t size, off_t offset);
 void fs_report_attr(const struct fs *fs, const struct fs_node *n,

@@ -1,4 +1,5 @@
-/* Events for the `%+` directories that continue a long name.
+/* Events for `%+` directories. A key component that is too long for a file name
+ * is split into nested directories, which are marked with `%+`.
  *
  * These directories exist only in the mount, so no store event reports that one
  * has appeared or vanished. Watchers of the parent are instead notified of lost

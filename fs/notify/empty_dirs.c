@@ -6,7 +6,8 @@
 #include "fs/notify/replay.h"
 #include "lib/base/must.h"
 
-/* The interval between scans for a directory's holders doubles each time. */
+/* The shortest and longest interval between scans for processes that use an
+ * empty directory. The interval doubles after each scan. */
 #define LEAST_NS 1000000000LL
 #define MOST_NS  30000000000LL
 
@@ -95,8 +96,8 @@ bool fs_linger_any_below(const struct fs *fs, struct bytes prefix)
 static void end_one(struct fs *fs, struct fs_node *n, bool notifies)
 {
     struct kv_status status;
-    /* A `%+` directory gets no replay, because its key does not end in '/' and
-     * would be treated as a file's. */
+    /* A `%+` directory (one part of an overlong name) gets no replay, because
+     * its key does not end in '/' and would be treated as a file's. */
     struct fs_op *op =
         notifies && !fs_path_is_continued(fs_node_key(n))
             ? fs_op_new(fs, FS_OP_RMDIR, fs_node_key(n), false, n)
@@ -210,7 +211,8 @@ static void add(struct fs *fs, struct fs_look *look, struct fs_node *n)
     }
 }
 
-/* Starts a scan for the holders of the directories that are due. */
+/* Starts a scan of /proc for processes that use empty directories. It covers
+ * the directories whose next check is due. */
 static void scan(struct fs *fs)
 {
     struct fs_linger *l = fs->linger;

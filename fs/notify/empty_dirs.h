@@ -42,8 +42,8 @@ void fs_linger_fini(struct fs *fs);
 bool fs_linger_begin(struct fs *fs, struct bytes prefix, bool own) MUST_USE;
 /* Keeps a directory that has no key, whether or not a process holds it. */
 void fs_linger_keep(struct fs *fs, struct bytes prefix);
-/* Whether a kept directory or a local name is below the prefix, at any depth.
- */
+/* Whether the prefix contains, at any depth, a directory kept by
+ * fs_linger_keep() or a name that exists only on this mount. */
 bool fs_linger_any_below(const struct fs *fs, struct bytes prefix);
 /* Iterates over the empty directories below the prefix. Pass NULL as `after` to
  * get the first; returns NULL after the last. */
@@ -63,8 +63,8 @@ void fs_linger_back(struct fs *fs, struct fs_node *n);
  * subdirectories is always replayed, and that of `n` only if `notifies` is
  * set. */
 void fs_linger_end(struct fs *fs, struct fs_node *n, bool notifies);
-/* Returns false if a scan for the directory's holders is due. That scan wakes
- * the calls in n->waiters. */
+/* Returns false if it is time to check again whether any process uses the empty
+ * directory. That check wakes the calls in n->waiters. */
 bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n);
 /* Called when the worker has finished the scan for holders. */
 void fs_linger_looked(struct fs *fs);

@@ -52,7 +52,9 @@ void fs_invalidate_for_event(struct fs *fs, const struct kv_event *e)
     if (e->type == KV_EVENT_PUT && fs->lacks_root_name &&
         !bytes_starts_with(key, buf_bytes(&fs->prefix))) {
         fs->lacks_root_name = false;
-        fs_replay_lost(fs, fs->root); /* %root has appeared */
+        /* The directory %root, for keys without a leading slash, has
+         * appeared. */
+        fs_replay_lost(fs, fs->root);
         fs_replay_dispatch(fs);
     }
 }
@@ -87,9 +89,9 @@ static bool takes_name_away(enum fs_op_type type)
            type == FS_OP_EXCHANGE;
 }
 
-/* Whether the inode may be marked as lost. On a writable mount that is allowed
- * only for a file that is not open, because it would break open descriptors and
- * working directories. */
+/* Whether the inode may be set to FS_NODE_LOST, which makes requests for it
+ * fail. That would break open descriptors and working directories, so a
+ * writable mount allows it only for a file that is not open. */
 static bool may_lose(const struct fs *fs, const struct fs_node *n)
 {
     return fs->options.no_open ||

@@ -23,8 +23,8 @@ static struct fs_node *inode_of(struct fs *fs, const struct kv_event *e,
                : fs_links_find(fs, link);
 }
 
-/* Reports a new link count to the file's own watchers. ATTRIB is replayed in
- * the hidden stand-in directory, so that no directory's watchers get it. */
+/* Reports a new link count to the file's own watchers. ATTRIB is replayed under
+ * a name in a hidden directory, so that no directory's watchers get it. */
 static void report_count(const struct fs_revision *t, struct fs_node *inode)
 {
     if (!t->raised && fs_replays(t->fs) && fs_node_is_seen(t->fs, inode) &&
@@ -57,9 +57,9 @@ static void take_count(const struct fs_revision *t, struct fs_node *inode,
     }
 }
 
-/* Enters the name in the table, so that the inode can continue under it if its
- * other names are removed. An unpublished file of that name joins the inode
- * (fs-F22). */
+/* Adds a hard link to the inode table, so that the inode still has a name if
+ * its other names are removed. An unpublished new file with that name is merged
+ * into the inode (fs-F22). */
 static void learn_name(struct fs *fs, struct fs_node *inode,
                        const struct kv_item *item)
 {
@@ -80,9 +80,9 @@ static bool is_other_file(struct fs_node *n, const struct kv_item *item)
                          n->special != fs_item_special(item));
 }
 
-/* Takes the names that the event removes or replaces away from their inodes.
- * The rest of the revision then treats them as unknown files, so that their
- * replays do not make the kernel count the inode as deleted. */
+/* If the event removes or replaces hard links, detaches those names from their
+ * inodes. The rest of the revision then treats them as unknown files, so that
+ * their replays do not make the kernel count the inode as deleted. */
 static void forget_names(struct fs_revision *t, const struct kv_event *e)
 {
     struct fs *fs = t->fs;

@@ -1,5 +1,5 @@
-/* Reconciles the store's events with local names and holds
- * (fs/core/local.h). */
+/* Reconciles the store's events with the names that exist only on this mount,
+ * and with delayed renames (fs/core/local.h). */
 
 #include "fs/core/local.h"
 #include "fs/core/target.h"
@@ -81,8 +81,8 @@ static void take_own_put(struct fs *fs, struct kv_event *e)
     }
 }
 
-/* Ends a hold because its key has changed in the store. The key becomes visible
- * on this mount again. */
+/* Ends a delayed rename because its key has changed in the store. The key
+ * becomes visible on this mount again. */
 static void end_hold(struct fs *fs, struct fs_hold *h, struct kv_event *e)
 {
     struct fs_node *empty = fs_local_find(fs, e->item.key);

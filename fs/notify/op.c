@@ -1,4 +1,4 @@
-/* Creates and frees the operations of replays. */
+/* Creates and frees struct fs_op, which describes one replay. */
 
 #include "fs/notify/op.h"
 
@@ -106,8 +106,8 @@ struct fs_op *fs_op_new(struct fs *fs, enum fs_op_type type, struct bytes key,
         return op;
     }
     /* No program has looked up the directory, but the inode itself may be
-     * watched: a watch keeps its inode in the kernel, but not the parent.
-     * Replay in the stand-in directory (fs-F15). */
+     * watched: a watch keeps its inode in the kernel, but not the parent. So
+     * replay the change under a name in a hidden directory (fs-F15). */
     if (fs_node_is_seen(fs, node) && node != fs->root && type != FS_OP_CREATE) {
         fs_place_away(fs, op, &op->place);
         return op;
@@ -145,7 +145,8 @@ struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
     fs_op_set_node(fs, &op->node, node);
     fs_op_set_node(fs, &op->other_node, replaced);
     /* An inode that the kernel holds is moved to its real directory, not to the
-     * stand-in directory (fs-F15), so that getcwd() and ".." stay right. */
+     * hidden one that stands in for unknown directories (fs-F15), so that
+     * getcwd() and ".." stay right. */
     const bool source = place_set(fs, op, &op->place, from.key, from.value,
                                   exchange && fs_node_is_seen(fs, replaced));
     const bool target = place_set(fs, op, &op->other, to.key, to.value,

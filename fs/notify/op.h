@@ -20,16 +20,18 @@ bool fs_op_opens_for_writing(const struct fs_op *op);
 /* Whether `op` is one of the two operations with which fs_replay_lost() reports
  * lost events. */
 bool fs_op_is_notice(const struct fs_op *op);
-/* Makes a modification raise the events of another one too. */
+/* Merges two replays of modifications: `op` then also raises the inotify events
+ * of `other`. */
 void fs_op_merge(struct fs_op *op, const struct fs_op *other);
 /* Queues the operation even if the queues are full, without dispatching it. */
 void fs_replay_add_notice(struct fs *fs, struct fs_op *op);
 
 void fs_place_in(struct fs_op *op, struct fs_place *p, struct fs_node *in,
                  struct bytes name);
-/* Sets the place to a name in the stand-in directory (fs-F15). */
+/* Sets `p` to a name in the stand-in directory, a hidden directory that replays
+ * use when they cannot use the real one (fs-F15). */
 void fs_place_away(struct fs *fs, struct fs_op *op, struct fs_place *p);
-/* Removes the place from its directory's queue. */
+/* Removes the replay from the queue of the directory p->in. */
 void fs_place_leave(struct fs *fs, struct fs_place *p);
 void fs_place_fini(struct fs *fs, struct fs_place *p);
 

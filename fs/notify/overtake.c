@@ -28,8 +28,8 @@ static void move_to_stand_in(struct fs *fs, struct fs_op *op,
     fs_place_away(fs, op, p);
 }
 
-/* Replaces the first or second name of a rename or exchange by a name in the
- * stand-in directory. Returns false if no real name would be left to replay. */
+/* Replaces the first or second name of a rename or exchange by a name in a
+ * hidden directory. Returns false if no real name would be left to replay. */
 static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
 {
     if (op->other.in == NULL || (first && second) ||
@@ -37,7 +37,8 @@ static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
         return false;
     }
     move_to_stand_in(fs, op, first ? &op->place : &op->other);
-    /* The inode whose name a local call has changed was moved or removed. */
+    /* The local call has moved or removed the inode that had the name, so the
+     * replay must no longer use that inode. */
     if (second) {
         fs_op_set_node(fs, &op->node, fs_node_ghost(fs, op->node->directory));
     }
@@ -50,9 +51,10 @@ static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
     return true;
 }
 
-/* If an overtaken or failed operation was to remove an inode, replays the
- * removal in the stand-in directory, so that watchers of that inode are still
- * notified. `second` means that the new name of a rename was overtaken. */
+/* Called for a replay that has failed, or whose name a local call has changed
+ * first. If it was to remove an inode, replays the removal in a hidden
+ * directory, so that watchers of that inode are still notified. `second` means
+ * that the name concerned is the new name of a rename. */
 static void keep_removal(struct fs *fs, const struct fs_op *op, bool second)
 {
     const bool removes = op->type == FS_OP_UNLINK || op->type == FS_OP_RMDIR ||
@@ -74,8 +76,8 @@ static struct fs_op *change_of(struct fs *fs, struct fs_node *n, bool writes)
     if (op != NULL) {
         struct kv_status status;
         kv_status(fs->kv, &status);
-        /* Use the current revision, so that the local rename does not overtake
-         * this operation too. */
+        /* Use the current revision, so that the local rename does not cancel
+         * this replay as outdated too. */
         op->revision = status.header.revision;
     }
     return op;

@@ -154,7 +154,8 @@ void fs_ops_carry(struct fs_carry *c)
     size_t count = 0;
     struct fs_op **all =
         c->loads || fs->replay == NULL ? NULL : all_of(fs->replay, &count);
-    /* The next process queues its own FS_OP_POLL. */
+    /* Leave out FS_OP_POLL operations, because the next process queues its
+     * own. */
     size_t carried = 0;
     for (size_t i = 0; i < count; i++) {
         if (all[i]->type != FS_OP_POLL) {

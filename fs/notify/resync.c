@@ -94,7 +94,8 @@ void fs_resync(struct fs *fs, bool has_missed)
     /* Iterate backwards, so that a directory is handled after its contents. */
     for (size_t i = count; i > 0; i--) {
         struct fs_node *n = all[i - 1];
-        /* A linked file that loses its name continues under another one. */
+        /* If a file with hard links loses its name, its inode switches to
+         * another name, which must be checked too. */
         uint64_t checked = 0;
         while (fs_node_exists(n) && n->state != FS_NODE_LOCAL &&
                n->name_id != checked) {

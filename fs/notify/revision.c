@@ -27,7 +27,7 @@
 #include "fs/notify/watch.h"
 #include "lib/base/must.h"
 
-/* --- operations --- */
+/* --- queuing replays --- */
 
 static void replay(struct fs_revision *t, struct fs_op *op)
 {
@@ -47,7 +47,8 @@ static void replay_write(struct fs_revision *t, struct fs_op *op,
     replay(t, op);
 }
 
-/* Whether the file is shown as %value or %, inside a directory of its name. */
+/* Whether the key's name is also a directory, so that the file appears inside
+ * that directory, as %value or %. */
 static bool is_value(struct fs_revision *t, struct bytes key)
 {
     return fs_key_is_marker(key) ||
@@ -221,8 +222,9 @@ static void directories_removed(struct fs_revision *t, const struct kv_event *e)
             replay(t, fs_op_new(t->fs, FS_OP_RMDIR, group, false, n));
             replay_own_value(t, FS_OP_CREATE, group, false);
         } else if (t->raised && n != NULL && n->stray) {
-            /* The local rmdir removed only the directory's alias in the kernel
-             * (fs-F46). */
+            /* The local rmdir removed only a second inode that the kernel had
+             * for the directory (fs-F46), so replay the removal of the real
+             * one. */
             fs_replay_remove_away(t->fs, n);
         }
         if (n != NULL) {
@@ -284,8 +286,9 @@ static void directory_moves(struct fs_revision *t)
         fs_new_file_end_at(fs, t->to);
         fs_new_files_end_below(fs, t->to, FS_NODE_NOT_CREATED);
         if (!fs_local_any_below(fs, t->to)) {
-            /* Without local names, the directories below the new name are
-             * replaced instead of merged. */
+            /* Remove the empty directories below the new name. They are merged
+             * with the moved tree only if there are names that exist only on
+             * this mount. */
             fs_linger_end_below(fs, t->to);
         }
         if (there != NULL) {
@@ -298,8 +301,8 @@ static void directory_moves(struct fs_revision *t)
         replay_directory_move(t, there);
     }
     if (t->raised && !t->swaps && there != NULL && there->stray) {
-        /* The local rename replaced only the directory's alias in the kernel
-         * (fs-F46). */
+        /* The local rename replaced only a second inode that the kernel had for
+         * the directory (fs-F46), so replay the removal of the real one. */
         fs_replay_remove_away(fs, there);
     }
     /* Mark the directories as renamed only now, because queuing the replay may
@@ -324,9 +327,10 @@ static void revoke_attributes(const struct fs_revision *t, struct fs_node *n)
 
 /* Returns the final state for a file that the event deletes or replaces. The
  * file may really have moved: a key from outside the prefix may be half of an
- * exchange, and a summary event may hide a rename. Writes cannot follow such a
- * move, so a file that is open for writing becomes FS_NODE_LOST, which makes
- * them fail. The same holds if it may have another name outside the prefix. */
+ * exchange, and an event that summarizes missed revisions may hide a rename.
+ * Writes cannot follow such a move, so a file that is open for writing becomes
+ * FS_NODE_LOST, which makes them fail. The same holds if it may have another
+ * name outside the prefix. */
 static enum fs_node_state end_by(const struct fs_revision *t,
                                  const struct kv_event *e,
                                  const struct fs_node *n)
@@ -344,9 +348,9 @@ static enum fs_node_state end_by(const struct fs_revision *t,
     return FS_NODE_REMOVED;
 }
 
-/* Ends the inodes that are displaced by a directory from outside the prefix.
- * That directory has no inodes yet, so any inode with one of its keys belongs
- * to the directory that it was exchanged with. */
+/* Removes the inodes that are displaced when a directory moves in from outside
+ * the mount's prefix. That directory has no inodes yet, so any inode with one
+ * of its keys belongs to the directory that it was exchanged with. */
 static void end_displaced_below(const struct fs_revision *t)
 {
     for (size_t i = 0; i < t->count && fs_is_outside(t->fs, t->from); i++) {
@@ -408,7 +412,7 @@ static void marker_changed(struct fs_revision *t, const struct kv_event *e,
     replay(t, op);
 }
 
-/* --- files --- */
+/* --- applying puts and deletions of files --- */
 
 /* Returns the type of replay that reports a new value. A symbolic link or
  * special file cannot be written, so it is replaced. */
@@ -560,8 +564,8 @@ static void put(struct fs_revision *t, size_t at)
     const bool is_move = e->moved_from.size > 0;
     /* An unpublished file with this name counts as created after the event,
      * unless the event is a local rename that replaces it. Other local calls
-     * can race with the file's creation, because a directory and its alias have
-     * separate locks in the kernel. */
+     * can race with the file's creation, because the kernel may have two inodes
+     * for one directory, each with its own lock. */
     const bool made_later = n != NULL && n->state == FS_NODE_NEW &&
                             !fs_revision_replaces_here(t, e);
     const bool alike = n == NULL || (n->special == fs_item_special(&e->item) &&

@@ -11,7 +11,8 @@ struct fs_revision {
     int64_t revision;
     bool own;    /* a call on this mount made the revision */
     bool raised; /* the kernel has already raised its inotify events */
-    /* The name through which a linked file was changed is among the events. */
+    /* For a file with hard links, the events include the name through which it
+     * was changed. */
     bool shows_writer;
     /* The old and new prefix of a moved directory; empty if none moved. */
     struct bytes from, to;
@@ -41,14 +42,14 @@ void fs_root_refresh(struct fs *fs);
  * above it that contain no key, as the deletion of their last key would. */
 void fs_local_name_left(struct fs *fs, struct bytes key);
 
-/* resync.c: makes the inode table match the store. If the two differed, or if
+/* Makes the inode table match the store (resync.c). If the two differed, or if
  * `has_missed`, it reports lost events. */
 void fs_resync(struct fs *fs, bool has_missed);
 
 /* --- continued.c --- */
 
-/* Applies the event to the `%+` directories in its path, which continue a long
- * name. */
+/* Applies the event to the `%+` directories in its path, into which an overlong
+ * name is split. */
 void fs_revision_take_continued(const struct fs_revision *t,
                                 const struct kv_event *e);
 
@@ -64,9 +65,10 @@ bool fs_revision_is_echo(const struct fs_revision *t, const struct kv_event *e);
 
 /* Whether moving the directory t->from to t->to would replace a local name. */
 bool fs_revision_collides(const struct fs_revision *t);
-/* Ends the holds and local names that the revision supersedes. Points t->events
- * to a copy that is adjusted for local names, and returns that copy for the
- * caller to free. Returns NULL if there are no local names or holds. */
+/* Ends the delayed renames and local names (fs/core/local.h) that the revision
+ * supersedes. Points t->events to a copy that is adjusted for local names, and
+ * returns that copy for the caller to free. Returns NULL if the mount has no
+ * local names or delayed renames. */
 struct kv_event *fs_revision_filter(struct fs_revision *t);
 /* Marks each directory that is local or contains local names as FS_NODE_EMPTY
  * if it has no key, and clears that state if it has one. This is needed after

@@ -35,9 +35,11 @@ struct fs_feed {
     struct fs_timer retry;
 };
 
-/* The kernel raises a local call's events when it gets the reply. The first
- * reply of a loop iteration commits all of its revisions to the journal, so a
- * crash could lose the events of the others. */
+/* Marks the directories for which crash recovery may have to report lost
+ * inotify events. The kernel raises a local call's events when it gets the
+ * reply. But the first reply of a loop iteration saves all revisions of that
+ * iteration to the journal. After a crash before the other replies, their
+ * events would be neither raised nor replayed. */
 static void note_unanswered(struct fs_feed *feed, const struct fs_revision *t)
 {
     for (size_t i = 0; feed->has_raised && i < t->count; i++) {
@@ -89,7 +91,7 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
     }
 }
 
-/* --- the watch --- */
+/* --- starting, restarting and stopping the watch --- */
 
 static void begin(struct fs_feed *feed, int64_t start_revision)
 {
@@ -112,8 +114,9 @@ static void begin(struct fs_feed *feed, int64_t start_revision)
     }
 }
 
-/* Ends all inodes, because the inode table may have missed changes. Open files
- * keep their contents, and all other names are looked up again. */
+/* Detaches all inodes from their names, because the inode table may have missed
+ * changes. Open files keep their contents, and all other names are looked up
+ * again. */
 static void lose_all(struct fs *fs)
 {
     for (struct omap_node *at = omap_from(&fs->nodes_by_key, BYTES_NONE);

@@ -31,8 +31,9 @@ void fs_feed_published(struct fs *fs, struct fs_node *n,
 /* Raises CLOSE_WRITE, for a close whose own event may have missed the watchers.
  */
 void fs_feed_closed(struct fs *fs, struct fs_node *n);
-/* A commit of this mount created the key after its inode had ended: another
- * mount created and removed the name meanwhile. Reports the new file. */
+/* Replays the creation of a file that local watchers last saw removed. For
+ * example, another mount may create and remove the name while this mount's
+ * commit of the key is in flight. */
 void fs_feed_recreated(struct fs *fs, const struct kv_item *created);
 /* Reports the removal of a new file that will never be published. */
 void fs_feed_unmade(struct fs *fs, struct fs_node *n);

@@ -58,16 +58,17 @@ void fs_local_copy_end(struct fs *fs, struct fs_local_copy *copy, bool stored)
     fs_node_drop(fs, n);
 }
 
-/* Whether a file is open under the hold's key. Publishing that file will end
- * the hold. */
+/* Whether a file is open under the old name of the delayed rename. Publishing
+ * that file will cancel the rename. */
 static bool is_being_written(struct fs *fs, const struct fs_hold *h)
 {
     const struct fs_node *n = fs_node_find(fs, false, buf_bytes(&h->key));
     return n != NULL && !list_is_empty(&n->handles);
 }
 
-/* Returns the local file to commit for the hold: the empty file that has taken
- * the key's name, or else the backup. Returns NULL if neither exists. */
+/* Returns the local file to commit for the delayed rename: the empty file that
+ * has taken the key's name, or else the backup. Returns NULL if neither
+ * exists. */
 static struct fs_node *file_to_store(const struct fs *fs,
                                      const struct fs_hold *h)
 {
@@ -187,8 +188,8 @@ bool fs_waits_for_holds(struct fs_call *c, struct bytes directory,
         if (bytes_starts_with(buf_bytes(&h->key), directory)) {
             any = true;
             if (c->resume != next) {
-                /* Only on the call's first wait, so that a failed commit keeps
-                 * its retry delay. */
+                /* Make the rename due now, but only on the call's first wait,
+                 * so that a failed commit keeps its retry delay. */
                 fs_hold_schedule(fs, h, fs->now_ns);
             }
         }

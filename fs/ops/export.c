@@ -65,8 +65,8 @@ static void find_parent(struct fs_call *c)
 static void lookup(fuse_req_t req, fuse_ino_t id, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
-    /* A replay opens directories by handle too, but it wants only those that
-     * the kernel has. */
+    /* A replay worker also uses open_by_handle_at(2), but needs only
+     * directories that the kernel still has, so its request is refused. */
     if (fs_control_has(id) || fs->hooks->is_replay(fs, req)) {
         /* The reply fails only if the request was aborted. */
         (void)fuse_reply_err(req, ESTALE);

@@ -51,7 +51,8 @@ static bool may_change(const struct fs_call *c, struct bytes key)
     fs_attr_of(fs, fs->root, &in);
     bool may = fs_attr_allows(&in, &c->who, X_OK);
     if (!is_inside) {
-        /* The key is in %root, which has the default attributes. */
+        /* The key has no leading slash, so it appears in the directory %root,
+         * which has the default attributes. */
         in = directory_attr(fs, BYTES_NONE);
     }
     for (size_t i = is_inside ? prefix.size : 0; i < key.size && may; i++) {

@@ -54,7 +54,7 @@ static void compares_failed(struct fs_call *c)
     }
 }
 
-/* --- copies --- */
+/* --- emulating a link by a copy (links=copy) --- */
 
 static void copied(struct fs_call *c)
 {

@@ -19,8 +19,8 @@
 bool fs_local_may_change(struct fs_call *c, struct bytes key)
 {
     const struct kv_keys keys = {.key = key};
-    /* A local change counts as newer than all revisions so far, so it overtakes
-     * their queued replays (fs-F24). */
+    /* A local change counts as newer than all revisions so far, so it cancels
+     * their queued replays for the same name (fs-F24). */
     c->request.call.header = fs_status(c->fs).header;
     return !fs_call_fails(c, fs_users_may(&c->who, AUTH_WRITE, &keys) ? 0
                                                                       : EACCES);
@@ -255,8 +255,9 @@ static void fetched(struct fs_call *c)
 }
 
 /* Reads the value of a key that is being renamed to a temporary name. The read
- * is nested in a transaction, so that it is fenced by the caller's locks like a
- * write. If the temporary name is a key in the store, that key is deleted. */
+ * is nested in a transaction, so that, like a write, it fails if the caller has
+ * lost a file lock. If the temporary name is a key in the store, that key is
+ * deleted. */
 static void fetch(struct fs_call *c, fs_step *again)
 {
     const struct kv_keys to = fs_target_key(&c->other);

@@ -1,4 +1,5 @@
-/* LOOKUP, MKDIR and RMDIR of the `%+` directories that continue a long name.
+/* LOOKUP, MKDIR and RMDIR of the `%+` directories into which a key component is
+ * split if it is too long for a file name.
  *
  * Such a directory has no marker key. It exists while it holds a key or is in
  * the inode table, and a new one is kept like an emptied directory. Not every

@@ -49,7 +49,7 @@ void fs_lookup_deny(struct fs_call *c)
     fs_reply_errno(c, EACCES);
 }
 
-/* --- detours --- */
+/* --- detours: making a path walk wait at a symbolic link --- */
 
 /* Returns the lookup state to save for the thread's next request after a
  * detour. */
@@ -110,7 +110,7 @@ bool fs_lookup_reads_detour(fuse_req_t req, struct fs_node *link)
     return true;
 }
 
-/* --- the reply --- */
+/* --- choosing the reply to the LOOKUP --- */
 
 static void retry_lookup(struct fs_call *c, struct fs_node *n)
 {
@@ -124,8 +124,9 @@ static struct fs_node *alias_of(const struct fs_call *c, struct fs_node *n)
     return fs_node_alias(c->fs, n, t->alias != 0 ? t->alias : t->parent->id);
 }
 
-/* Replies with the directory, an alias or a detour, or retries later. `does`
- * has the FS_DOES_... flags of the caller's system call. */
+/* Replies with the directory, a second inode for it (an alias) or a symbolic
+ * link to the same name (a detour), or retries later. `does` has the
+ * FS_DOES_... flags of the caller's system call. */
 static void reply(struct fs_call *c, struct fs_node *n, int does)
 {
     struct fs *fs = c->fs;
@@ -148,8 +149,9 @@ static void reply(struct fs_call *c, struct fs_node *n, int does)
     }
     if (moved == n->id) {
         moved = 0;
-        /* If the dentry cannot be moved now, use an alias, except for a new
-         * watch: an error is better than a watch that gets no events. */
+        /* If the dentry cannot be moved now, reply with a second inode for the
+         * directory, except for a new watch: an error is better than a watch
+         * that gets no events. */
         n = contended && (does & FS_DOES_WATCH) == 0 ? alias_of(c, n) : n;
     } else if (n->renamed_ns != 0) {
         moved = n->id;
@@ -205,9 +207,10 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
         fs_lookup_deny(c);
     } else if (c->target.alias != 0 ? (does & FS_DOES_WATCH) == 0
                                     : due && (does & FS_DOES_NAME) != 0) {
-        /* Use an alias, because the kernel would otherwise have to move the
-         * directory into an alias, or while the caller holds the locks that a
-         * move needs. */
+        /* Reply with a second inode for the directory (an alias). Otherwise the
+         * kernel would have to move the dentry, either into a parent that is
+         * itself an alias, or while the caller holds the locks that a move
+         * needs. */
         fs_reply_entry(c, alias_of(c, n));
     } else {
         reply(c, n, does);

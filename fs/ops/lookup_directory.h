@@ -8,8 +8,9 @@
  * caller's system call. */
 #define FS_SIGHTS_MAX 5
 
-/* How long replays pause for a repeated walk, and how long that walk waits for
- * the locks that made the first one fail. */
+/* When the kernel repeats a path walk after ESTALE, replays pause for this
+ * long. The walk waits at most as long for the locks that made its first
+ * attempt fail. */
 #define FS_YIELD_NS 100000000LL
 #define FS_SIGHT_NS 1000000
 
@@ -17,8 +18,8 @@
 void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n);
 /* Replies EACCES, whether the name is a file or a directory. */
 void fs_lookup_deny(struct fs_call *c);
-/* Returns true if the link is a detour. It then replies to the READLINK, now or
- * later. */
+/* Returns true if the mount made up this symbolic link to delay a path walk
+ * (see lookup_directory.c). It then replies to the READLINK, now or later. */
 bool fs_lookup_reads_detour(fuse_req_t req, struct fs_node *link);
 
 #endif

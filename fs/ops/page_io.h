@@ -9,10 +9,11 @@ void fs_read_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
 void fs_write_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
                     struct bytes data, off_t offset);
 
-/* Publishes buffers of a mapped file until `own`, or the committed value if
- * that is NULL, has all that the file's pages show. Each edit waits for that,
- * so that the edits of different processes are committed in their order.
- * Returns true if the call waits for that, and continues with `next`. */
+/* Publishes the write buffers of a mapped file until the buffer `own` (or the
+ * committed value, if `own` is NULL) contains everything that the mappings
+ * show. Called before each edit, so that the edits of different processes are
+ * committed in order. Returns true if the call must wait; it then continues
+ * with `next`. */
 bool fs_pages_wait_for_edits(struct fs_call *c, const struct fs_writing *own,
                              fs_step *next);
 

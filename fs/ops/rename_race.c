@@ -9,7 +9,8 @@
 #include "fs/notify/replay.h"
 #include "fs/ops/lookup_directory.h"
 
-/* Two requests of one system call are less than this far apart. */
+/* FUSE requests that are less than this far apart are assumed to belong to one
+ * system call. */
 #define WALK_NS 1000000000LL
 
 /* Whether the caller may have found the file under its old name. */
@@ -72,8 +73,9 @@ static uint64_t source_of(const struct fs_call *c)
 }
 
 /* Called when the mount has received every change from before the rename. Fails
- * with ESTALE if one of them displaced a renamed name. Their replays are still
- * queued, because the rename holds the directories' locks. */
+ * with ESTALE if one of them moved, removed or replaced the source, or either
+ * name of an exchange. Their replays are still queued, because the rename holds
+ * the directories' locks. */
 static void caught_up(struct fs_call *c)
 {
     if (!fs_replay_displaces(c->fs, &c->target) &&

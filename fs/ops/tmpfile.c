@@ -59,7 +59,7 @@ void fs_tmpfile_open(fuse_req_t req, fuse_ino_t parent, mode_t mode,
     fs_call_ask_or_fail(c, create);
 }
 
-/* The state of a LINK whose inode is FS_NODE_LINKING. */
+/* The state of a LINK that is giving an O_TMPFILE file its first name. */
 struct linking {
     struct fs *fs;
     struct fs_node *node;  /* a counted reference */
@@ -69,7 +69,9 @@ struct linking {
     struct fs_inheritance *inheritance;
 };
 
-/* Converts a count of the unnamed file's writes into a revision of its key. */
+/* While a file has no name, its revisions only count its writes. Converts such
+ * a count into a store revision: the one that created the key for the newest
+ * count, and the revision before that for any other. */
 static int64_t revision_of(const struct linking *l, int64_t writes)
 {
     return l->node->create_revision - (writes == l->writes ? 0 : 1);
@@ -166,7 +168,8 @@ static int obstacle(const struct fs_call *c)
     return c->node->size > fs_value_size_max(c->fs, key) ? EFBIG : 0;
 }
 
-/* Publishes every write buffer to the inode, and then stores its value. */
+/* Applies every write buffer to the unnamed file's value in memory, and then
+ * puts that value in the store. */
 static void gather(struct fs_call *c)
 {
     struct fs_node *n = c->node;

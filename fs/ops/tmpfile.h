@@ -5,7 +5,8 @@
 #include "fs/core/inode.h"
 
 /* Turns a TMPFILE request into a CREATE, which has the same body and reply.
- * libfuse 3.14 does not know the former. O_TMPFILE stays among its flags. */
+ * libfuse 3.14 does not know TMPFILE. The request's open flags still include
+ * O_TMPFILE. */
 void fs_tmpfile_translate(struct fuse_buf *request);
 /* Handles a CREATE request that has the flag O_TMPFILE. */
 void fs_tmpfile_open(fuse_req_t req, fuse_ino_t parent, mode_t mode,

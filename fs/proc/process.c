@@ -210,7 +210,7 @@ bool fs_process_is_older(uint32_t process, int64_t age_ns)
            now.tv_sec * 1000000000LL + now.tv_nsec - start * tick_ns >= age_ns;
 }
 
-/* --- children --- */
+/* --- finding a process's children --- */
 
 /* Whether the process may be younger than age_ns. The ctime of /proc/PID is
  * that of the first access, which is never before the process started. */
@@ -284,7 +284,7 @@ static size_t children(uint32_t group, int64_t age_ns, uint32_t *ret,
     return count;
 }
 
-/* --- descriptors --- */
+/* --- finding a process's descriptors of a file --- */
 
 /* Returns the device of the mount with the ID `mount` in the process's mount
  * namespace, or 0. */
@@ -339,9 +339,9 @@ static void add_sighting(struct buf *to, struct sighting s)
     buf_append(to, (struct bytes){(const uint8_t *)&s, sizeof s});
 }
 
-/* Returns false, and uses the budget up, if it cannot cover the rest of a scan.
- * Since Linux 6.2 the size of /proc/PID/fd is the number of descriptors;
- * before, it is 0. */
+/* Returns false, and sets *budget to 0, if the budget is too small to scan the
+ * remaining descriptors. Since Linux 6.2 the size of /proc/PID/fd is the number
+ * of descriptors; before, it is 0. */
 static bool can_finish_scan(int directory, size_t scanned, size_t *budget)
 {
     struct stat fds;
@@ -362,7 +362,9 @@ static bool scan_descriptors(uint32_t group, const struct fs_file *file,
     const size_t before = to->size;
     struct fs_proc fds = fs_proc_reopen(thread, FS_PROC_FD);
     bool seen = spend(file->budget, FS_FILE_COST);
-    enum { FEW = 16 }; /* most processes are spared the extra system call */
+    /* can_finish_scan() costs a system call, so it runs only after this many
+     * descriptors, which most processes do not have. */
+    enum { FEW = 16 };
     for (uint32_t fd, scanned = 0; seen && fs_proc_next_id(&fds, &fd);) {
         struct sighting s = {.group = group, .descriptor = (int)fd};
         if (may_be_of(fds.fd, file, follows, &s)) {
@@ -385,8 +387,8 @@ static bool scan_descriptors(uint32_t group, const struct fs_file *file,
     return seen;
 }
 
-/* Returns the first sighting of the process, or NULL if the process was not
- * scanned. */
+/* Returns the process's first entry in the scan results `seen`, or NULL if the
+ * process was not scanned. */
 static const struct sighting *sightings_of(const struct buf *seen,
                                            uint32_t group)
 {
@@ -463,7 +465,7 @@ static size_t descriptors(uint32_t group, const struct fs_file *file,
     return count;
 }
 
-/* --- system calls --- */
+/* --- finding which system call a thread is in --- */
 
 #define SYSCALL_SIZE 256
 

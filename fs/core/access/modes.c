@@ -12,7 +12,7 @@ struct fs_asker fs_asker_of(fuse_req_t req)
                              .thread = (uint32_t)ctx->pid};
 }
 
-/* --- the rules --- */
+/* --- checking credentials against a file's mode --- */
 
 static bool is_member(const struct fs_credentials *c, uint32_t gid)
 {
@@ -86,7 +86,7 @@ bool fs_credentials_allow(const struct fs_credentials *c,
     return mode_allows(c, attr, want) || overrides(c, attr, want);
 }
 
-/* --- for the caller of a request --- */
+/* --- checking the caller of a FUSE request --- */
 
 static void add_groups(const struct fs_asker *who, struct fs_credentials *c)
 {

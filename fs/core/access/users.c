@@ -38,7 +38,7 @@ struct fs_users {
     char refusal[KEY_SHOWN * 4 + 400];
 };
 
-/* --- the map --- */
+/* --- rereading the usermap file --- */
 
 static void check_map(struct fs *fs)
 {
@@ -49,7 +49,7 @@ static void check_map(struct fs *fs)
     }
 }
 
-/* --- from local users to users of the store --- */
+/* --- mapping local users to users of the store --- */
 
 static struct user *known(struct fs_users *us, struct bytes name)
 {
@@ -108,7 +108,7 @@ const struct kv_caller *fs_users_caller(struct fs *fs, uint32_t uid,
     return caller_of(u, facts_of(fs, u).revision, ret);
 }
 
-/* --- missing permissions, for the log --- */
+/* --- recording missing permissions for the log --- */
 
 static void note(struct fs_users *us, struct bytes user,
                  enum auth_access access, const struct kv_keys *keys)

@@ -41,8 +41,9 @@ bool fs_users_may_list(const struct fs_asker *who, struct bytes directory);
 bool fs_users_may_use(const struct fs_node *n, const struct fs_asker *who,
                       int want);
 
-/* Selects the file's name with this ID (fs/core/links.h). If the roles of the
- * local user `uid` deny `access` to that name, selects one that they allow. */
+/* Chooses which hard link of the file is used for store requests: the name with
+ * `name_id` or, if the roles of the local user `uid` deny `access` to it, a
+ * name that they allow. */
 void fs_users_select_name(struct fs *fs, struct fs_node *inode,
                           uint64_t name_id, uint32_t uid,
                           enum auth_access access);
