@@ -187,6 +187,13 @@ int ctl_log(const struct args *a)
             last_revision(&h) >= last_revision(&of_file) ? &h : &of_file;
         print_event(a, &next->changes[--next->count]);
     }
+    struct selection below;
+    if (count > 0 && selection_below(&s, &below)) {
+        (void)fflush(stdout);
+        (void)fputs("this is the history of the directory's own key; for the "
+                    "files in it, add --prefix\n",
+                    stderr);
+    }
     if (h.from != 0 && print_form(a) == FORM_SIMPLE) {
         (void)fflush(stdout);
         (void)fprintf(stderr,

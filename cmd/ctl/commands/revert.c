@@ -371,6 +371,23 @@ static void revert_in_batches(void)
     free(s.list);
 }
 
+/* A key that ends in '/' looks like a directory, but does not select the files
+ * in it. Returns advice if those files differ from the revision, and otherwise
+ * NULL. */
+static const char *advice_for_marker(void)
+{
+    static struct revert_plan below;
+    below.to = plan.to;
+    if (!selection_below(&plan.selection, &below.selection)) {
+        return NULL;
+    }
+    revert_plan_make(&below);
+    return below.changes_count == 0
+               ? NULL
+               : "the files in this directory were not reverted, because the "
+                 "name is the directory's own key: add --prefix";
+}
+
 int ctl_revert(const struct args *a)
 {
     const bool is_atomic = !args_bool(a, "non-atomic");
@@ -391,6 +408,7 @@ int ctl_revert(const struct args *a)
     revert_plan_make(&plan);
     if (plan.changes_count == 0) {
         const char *why = selection_why_unknown(&plan.selection);
+        why = why != NULL ? why : advice_for_marker();
         if (why != NULL) {
             ctl_fail(CTL_ERROR, "%s", why);
         }
@@ -412,6 +430,10 @@ int ctl_revert(const struct args *a)
     (void)fflush(stdout);
     if (plan.warnings.size > 0) {
         (void)fwrite(plan.warnings.data, 1, plan.warnings.size, stderr);
+    }
+    const char *advice = advice_for_marker();
+    if (advice != NULL) {
+        (void)fprintf(stderr, "Warning: %s\n", advice);
     }
     return 0;
 }

@@ -114,6 +114,16 @@ bool selection_file_key(const struct selection *s, ProtobufCBinaryData *ret)
     return read_first(&file, 0) != NULL;
 }
 
+bool selection_below(const struct selection *s, struct selection *ret)
+{
+    if (s->kind != SELECT_KEY || s->key.size == 0 ||
+        s->key.data[s->key.size - 1] != '/') {
+        return false;
+    }
+    *ret = select_keys(s->argument, s->key, SELECT_PREFIX);
+    return read_first(ret, 0) != NULL;
+}
+
 const char *selection_why_unknown(const struct selection *s)
 {
     static struct buf text;

@@ -50,4 +50,8 @@ bool selection_file_key(const struct selection *s, ProtobufCBinaryData *ret);
  * history. */
 const char *selection_why_unknown(const struct selection *s);
 
+/* If `s` is a single key that ends in '/', selects all keys with that prefix.
+ * Returns false otherwise, or if the user may not read those keys. */
+bool selection_below(const struct selection *s, struct selection *ret);
+
 #endif

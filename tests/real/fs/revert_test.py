@@ -95,6 +95,19 @@ def a_key_that_is_restored_without_its_lease_is_named(base):
 
 
 @test(limit=60)
+def the_key_of_a_directory_does_not_pass_for_its_files(base):
+    with served(base) as (server, (root, _)):
+        shell("mkdir d; echo good >d/f", root)
+        words = ["revert", "/d/", "--to", calls.revision(root)]
+        for change, status in (("echo bad >d/f", 1), ("rm -r d", 0)):
+            shell(change, root)
+            expect("add --prefix" in run(server, *words, status=status).stderr, change)
+        expect("add --prefix" in run(server, "log", "/d/").stderr, "the log")
+        run(server, *words, "--prefix")
+        expect("nothing differs" in run(server, *words).stdout, "a directory that is already reverted")
+
+
+@test(limit=60)
 def log_and_diff_show_a_file_that_became_a_directory(base):
     with served(base) as (server, (root, _)):
         revisions = []
