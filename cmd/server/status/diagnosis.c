@@ -1,12 +1,16 @@
 /* Turns the machines' states into problems, each with its fix. A fix names a
  * machine by its ID, because machines choose their own names. */
 
+#include <errno.h>
 #include <inttypes.h>
+#include <netdb.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cmd/server/status/overview.h"
 #include "lib/base/text.h"
+#include "lib/net/peer/peer_address.h"
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
 
@@ -110,6 +114,32 @@ static bool is_certificate_failure(const struct machine_row *m)
     return strstr(m->failure, "certificate") != NULL;
 }
 
+/* Returns true if HOST:PORT has an IP address that this machine lacks. A host
+ * name is not resolved, because that could take long. */
+static bool is_address_gone(const char *address)
+{
+    const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST,
+                                   .ai_socktype = SOCK_DGRAM};
+    char url[PEER_ADDRESSES_SIZE_MAX];
+    struct peer_address parsed;
+    struct addrinfo *found;
+    struct fault unused;
+    (void)snprintf(url, sizeof url, "https://%s", address);
+    if (peer_address_parse(url, &parsed, &unused) != ST_OK ||
+        getaddrinfo(parsed.host, NULL, &hints, &found) != 0) {
+        return false;
+    }
+    const int fd = socket(found->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    const bool is_gone = fd >= 0 &&
+                         bind(fd, found->ai_addr, found->ai_addrlen) != 0 &&
+                         errno == EADDRNOTAVAIL;
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    freeaddrinfo(found);
+    return is_gone;
+}
+
 static void diagnose_absence(struct overview *o, const struct machine_row *m)
 {
     char removal[128] = "";
@@ -121,7 +151,12 @@ static void diagnose_absence(struct overview *o, const struct machine_row *m)
                        "remove %s",
                        pki_is_id(m->id) ? "machine" : "member", m->id);
     }
-    if (strstr(m->failure, "not signed by a CA") != NULL) {
+    if (m->is_self && is_address_gone(m->address)) {
+        warning(o, "address_gone",
+                "this machine no longer has the member's address, %s\nrestore "
+                "the address, or to use the new one: keelfs move",
+                m->address);
+    } else if (strstr(m->failure, "not signed by a CA") != NULL) {
         warning(o, "certificate_refused",
                 "no TLS connection to %s: %s\nafter a restore, copy "
                 "/etc/keelfs/pki/ca.crt from the restored member to each "

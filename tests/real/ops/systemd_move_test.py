@@ -33,6 +33,7 @@ def all_addresses_change(n1, n2, n3, web):
     mount = main_pid(web, "keelfs-mount")
     for number, m in enumerate((n1, n2, n3), 11):
         readdress(m, number)
+    say(n1, "! keelfs status", "no longer has the member's address")
     reboot(n3)
     command = re.search(r"keelfs move --member \S+", say(n1, "keelfs move", "waits for a quorum"))[0]
     for m in (n2, n3):
