@@ -49,7 +49,7 @@ static void warn_if_unknown(const struct selection *s)
     }
 }
 
-/* --- log --- */
+/* --- the command `log` --- */
 
 /* Prints the change's time and author, if they are known, as the end of a line
  * of text or as further members of a JSON object. */
@@ -203,7 +203,7 @@ int ctl_log(const struct args *a)
     return 0;
 }
 
-/* --- diff --- */
+/* --- the command `diff` --- */
 
 static int compare_keys(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
 {
@@ -239,14 +239,16 @@ static void print_change(const struct args *a, const Mvccpb__KeyValue *old,
                         (struct bytes){to.data, to.len});
 }
 
-/* A range of keys at two revisions, and a position in each list. */
+/* The keys of one range at revision `from` (`old`) and at revision `to`
+ * (`new`), with the index of the next key to compare in each list. */
 struct comparison {
     int64_t from, to;
     Etcdserverpb__RangeResponse *old, *new;
     size_t old_at, new_at;
 };
 
-/* A key at both revisions. It is NULL where the key does not exist. */
+/* One key at the old and at the new revision. A pointer is NULL if the key does
+ * not exist at that revision. */
 struct pair {
     const Mvccpb__KeyValue *old, *new;
 };
@@ -326,7 +328,8 @@ static void print_run(const struct args *a, struct comparison *keys,
     buf_fini(&end);
 }
 
-/* Prints the changes in a range. Returns the number of keys in both lists. */
+/* Prints the changes in a range. Returns the number of keys at the old revision
+ * plus the number at the new one. */
 static size_t print_changes(const struct args *a, struct comparison *c,
                             ProtobufCBinaryData key, ProtobufCBinaryData end)
 {

@@ -61,7 +61,7 @@ static ProtobufCBinaryData copy_of(struct bytes b)
     return data_of(buf_bytes(&copy));
 }
 
-/* --- one transaction --- */
+/* --- building and committing one transaction --- */
 
 static void add_compare(Etcdserverpb__TxnRequest *t,
                         const struct revert_entry *e)
@@ -196,7 +196,7 @@ static enum outcome commit(const struct step *steps, size_t count,
     return COMMITTED;
 }
 
-/* --- the whole revert --- */
+/* --- ordering the changes and grouping them into transactions --- */
 
 static void add_step(struct steps *s, struct revert_entry *e, bool closes)
 {
@@ -259,7 +259,7 @@ static bool goes_first(const struct revert_entry *e)
            (e->now.kv == NULL || revert_opens(&e->old, &e->now));
 }
 
-/* Sorts steps by key, but keeps the names of a linked file together. */
+/* Sorts steps by key, but keeps the hard links of one file together. */
 static int by_file(const void *a, const void *b)
 {
     const struct revert_entry *x = ((const struct step *)a)->entry;
@@ -316,8 +316,9 @@ static size_t batch_size(const struct step *steps, size_t count_max)
     return count;
 }
 
-/* A change of a linked file gives its other names a version too. Those that are
- * still to be reverted directly follow the first `done` steps. */
+/* Writing one hard link of a file also changes the mod revision of its other
+ * links. This function sets the expected revision of the links that are still
+ * to be reverted, whose steps directly follow the first `done` steps. */
 static void update_other_names(const struct steps *s, size_t done,
                                int64_t revision)
 {

@@ -40,9 +40,10 @@ struct selection_options {
 struct selection selection_of(const char *argument,
                               const struct selection_options *options);
 
-/* The path of a directory also selects the key of a file of the same name,
- * which is outside the range s->from to s->end. Returns false if `s` is not
- * such a path, or if the user may not read that key. */
+/* If `s` selects a directory by its path, such as "a/", sets *ret to the key
+ * "a" that a file at that path would have. That key is outside the range
+ * s->from to s->end. Returns false for other selections, or if the user may not
+ * read the key. */
 bool selection_file_key(const struct selection *s, ProtobufCBinaryData *ret);
 
 /* Returns NULL if a selected key exists or has history. Otherwise returns a

@@ -21,8 +21,9 @@
 /* Without --all, the table has at most this many mount-only machines. */
 #define MOUNT_ROWS_MAX 8
 #define LINE_WIDTH     80
-/* How long to wait for the members to decide whether this machine is a copy. It
- * exceeds the time between a mount's renewal requests in a small cluster. */
+/* How long to wait for the members to decide whether this machine is a clone.
+ * They detect a running original by its mount's periodic requests, so this
+ * exceeds the time between two of those in a small cluster. */
 #define ORIGINAL_WAIT_NS INT64_C(4000000000)
 
 const struct ctl_flag ctl_status_flags[] = {
@@ -31,7 +32,7 @@ const struct ctl_flag ctl_status_flags[] = {
     {0},
 };
 
-/* --- this machine --- */
+/* --- local checks of this machine --- */
 
 /* The argument and result of read_health(). They are static, because its thread
  * outlives the caller's wait if the mount hangs. */
@@ -102,8 +103,8 @@ static void add_dead_mount(struct overview *o, const char *mount, int error,
 }
 
 /* Checks two things that this member's report cannot show: whether this machine
- * is a copy, so that the report came from the original, and whether its mounts
- * respond. The mounts are skipped if a configuration file overrides
+ * is a clone (the report then came from the original machine), and whether its
+ * mounts respond. The mounts are skipped if a configuration file overrides
  * KEELFS_MOUNT. */
 static void check_member(const struct machine *m, const struct buf *settings,
                          int64_t timeout_ms, struct overview *o)
@@ -220,7 +221,7 @@ static void collect(const struct args *a, struct overview *ret)
     buf_fini(&settings);
 }
 
-/* --- the screen --- */
+/* --- printing the status --- */
 
 static const char *or_dash(const char *text)
 {

@@ -1,5 +1,6 @@
-/* Turns the machines' states into problems, each with its fix. A fix names a
- * machine by its ID, because machines choose their own names. */
+/* Turns the machines' states into problems, each with its fix. A suggested
+ * command identifies a machine by its ID, because machines choose their own
+ * names, which need not be unique. */
 
 #include <errno.h>
 #include <inttypes.h>
@@ -105,10 +106,10 @@ static const char *members_with(struct overview *o, const char *field)
     return found.count > 0 ? take_names(o, &found) : NULL;
 }
 
-/* --- members --- */
+/* --- problems of individual members --- */
 
-/* Searches the error message, because a connection failure has no more specific
- * code. */
+/* Returns true if the connection to the member failed because of a certificate.
+ * No status code shows that, so the error message is searched. */
 static bool is_certificate_failure(const struct machine_row *m)
 {
     return strstr(m->failure, "certificate") != NULL;
@@ -268,7 +269,7 @@ static void diagnose_member(struct overview *o, const struct machine_row *m)
     }
 }
 
-/* --- the cluster --- */
+/* --- problems of the whole cluster --- */
 
 static void diagnose_quorum(struct overview *o)
 {
@@ -340,7 +341,8 @@ static void diagnose_space(struct overview *o)
     }
 }
 
-/* The fix names the files on one member, preferably on this one. */
+/* Reports backups of another cluster in the members' backup directories. The
+ * suggested fix names the files on only one member, preferably this one. */
 static void diagnose_foreign_backups(struct overview *o)
 {
     struct names holders = {.count = 0};
