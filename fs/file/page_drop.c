@@ -64,6 +64,7 @@ static void on_drop_timer(struct fs *fs, struct fs_timer *timer)
     fs->page_drops[worker] =
         (struct fs_page_drop){.id = p->id, .number = ++fs->uses};
     fs_helpers_drop_pages(fs, worker);
+    p->dropping_size = p->node->size;
 }
 
 static void schedule(struct fs_pages *p)
@@ -106,6 +107,10 @@ void fs_pages_settle(const struct fs_writing *w, int64_t revision)
 {
     list_each (at, &w->node->file->pages) {
         struct fs_pages *p = container_of(at, struct fs_pages, node_link);
+        if (revision != 0 && !w->rebased && w->had <= p->known_size) {
+            /* The kernel knows the size that local calls have produced. */
+            p->known_size = p->dropping_size = w->node->size;
+        }
         if (revision != 0 && pages_have(p, w)) {
             p->revision = revision;
         } else if (revision == 0 && w->sources != 0) {
@@ -165,6 +170,7 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
     }
     if (p != NULL) {
         p->last_drop = drop.number;
+        p->known_size = drop.number != 0 ? p->dropping_size : p->known_size;
         /* The worker fails after a lazy unmount. The next look-up of the file
          * then drops the pages. */
         p->node->file->stale_pages |= !drop.has_opened;

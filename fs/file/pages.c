@@ -36,8 +36,11 @@ struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id)
     struct fs_pages *p = find_in(n, id);
     if (p == NULL) {
         p = xmalloc(sizeof *p);
-        *p = (struct fs_pages){
-            .fs = fs, .node = n, .id = id, .revision = n->mod_revision};
+        *p = (struct fs_pages){.fs = fs,
+                               .node = n,
+                               .id = id,
+                               .revision = n->mod_revision,
+                               .known_size = n->size};
         list_init(&p->readers);
         list_push(&fs->pages, &p->link);
         list_push(&n->file->pages, &p->node_link);
@@ -196,8 +199,8 @@ void fs_baseline_set(struct fs_pages *p, uint64_t offset, size_t size,
     const size_t first = offset / FS_BLOCK_SIZE;
     const size_t end = first + (size + FS_BLOCK_SIZE - 1) / FS_BLOCK_SIZE;
     if (end > p->baseline_count) {
-        p->baseline = (uint8_t **)xrealloc((void *)p->baseline,
-                                           2 * end * sizeof *p->baseline);
+        p->baseline = (struct fs_baseline **)xrealloc(
+            (void *)p->baseline, 2 * end * sizeof *p->baseline);
         while (p->baseline_count < 2 * end) {
             p->baseline[p->baseline_count++] = NULL;
         }
@@ -206,18 +209,31 @@ void fs_baseline_set(struct fs_pages *p, uint64_t offset, size_t size,
         const struct bytes block =
             fs_slice(data, (i - first) * FS_BLOCK_SIZE, FS_BLOCK_SIZE);
         free(p->baseline[i]);
-        p->baseline[i] = xcalloc(1, FS_BLOCK_SIZE);
+        p->baseline[i] = xcalloc(1, sizeof **p->baseline);
+        p->baseline[i]->cleared_from = FS_BLOCK_SIZE;
         if (block.size > 0) {
-            memcpy(p->baseline[i], block.data, block.size);
+            memcpy(p->baseline[i]->bytes, block.data, block.size);
         }
     }
 }
 
-uint8_t *fs_baseline_at(const struct fs_pages *p, uint64_t offset)
+struct fs_baseline *fs_baseline_at(const struct fs_pages *p, uint64_t offset)
 {
     const uint64_t i = offset / FS_BLOCK_SIZE;
     return offset % FS_BLOCK_SIZE == 0 && i < p->baseline_count ? p->baseline[i]
                                                                 : NULL;
+}
+
+void fs_baseline_doubt(const struct fs_pages *p, uint64_t from, uint64_t to)
+{
+    while (from < to) {
+        const uint32_t skip = (uint32_t)(from % FS_BLOCK_SIZE);
+        struct fs_baseline *block = fs_baseline_at(p, from - skip);
+        if (block != NULL && skip < block->cleared_from) {
+            block->cleared_from = skip;
+        }
+        from += FS_BLOCK_SIZE - skip;
+    }
 }
 
 void fs_baseline_zero(const struct fs_node *n, uint64_t offset, uint64_t size)
@@ -230,9 +246,9 @@ void fs_baseline_zero(const struct fs_node *n, uint64_t offset, uint64_t size)
             const uint64_t left = size - (from - offset);
             const uint64_t skip = from % FS_BLOCK_SIZE;
             const uint64_t room = FS_BLOCK_SIZE - skip;
-            uint8_t *block = fs_baseline_at(p, from - skip);
+            struct fs_baseline *block = fs_baseline_at(p, from - skip);
             if (block != NULL) {
-                memset(block + skip, 0, left < room ? left : room);
+                memset(block->bytes + skip, 0, left < room ? left : room);
             }
             from += room;
         }
@@ -261,10 +277,13 @@ static void carry_baseline(struct fs_carry *c, struct fs_pages *p)
                 fs_baseline_set(p, i * FS_BLOCK_SIZE, FS_BLOCK_SIZE, block);
             }
         } else {
-            write_sized(c->to,
-                        p->baseline[i] != NULL
-                            ? (struct bytes){p->baseline[i], FS_BLOCK_SIZE}
-                            : BYTES_NONE);
+            write_sized(c->to, p->baseline[i] != NULL
+                                   ? (struct bytes){p->baseline[i]->bytes,
+                                                    FS_BLOCK_SIZE}
+                                   : BYTES_NONE);
+        }
+        if (fs_baseline_at(p, i * FS_BLOCK_SIZE) != NULL) {
+            CARRY(c, p->baseline[i]->cleared_from);
         }
     }
 }
@@ -287,6 +306,7 @@ static void carry_files(struct fs_carry *c)
         p = fs_pages_of(c->fs, n, id);
         CARRY(c, p->use);
         CARRY(c, p->revision);
+        CARRY(c, p->known_size);
         carry_baseline(c, p);
         fs_pages_check(n);
         at = &p->link;

@@ -29,6 +29,15 @@ enum fs_pages_yield {
     FS_YIELD_DROPPED   /* the kernel has no page, so the lock can be released */
 };
 
+/* The bytes of a block that the kernel last read or wrote back. */
+struct fs_baseline {
+    uint8_t bytes[FS_BLOCK_SIZE];
+    /* The kernel clears a page beyond its own file size, which lags behind
+     * appends from elsewhere. It may have done so from this offset in the
+     * block. */
+    uint32_t cleared_from;
+};
+
 struct fs_pages {
     struct fs *fs;
     struct fs_node *node;
@@ -46,13 +55,14 @@ struct fs_pages {
     /* No cached page is older than this revision, once a running drop has
      * finished. It is -1 if the pages must be dropped in any case. */
     int64_t revision;
+    uint64_t known_size; /* the file's size when the kernel was last given it */
     struct fs_timer drop_timer;
-    uint64_t last_drop; /* the number of the last drop that has finished */
+    uint64_t dropping_size; /* the size that the running drop gives it */
+    uint64_t last_drop;     /* the number of the last drop that has finished */
 
-    /* For each block, the bytes that the kernel last read or wrote back, or
-     * NULL if they are unknown. A write-back changes only the bytes that differ
-     * from this baseline. */
-    uint8_t **baseline;
+    /* A write-back changes only the bytes that differ from their block's
+     * baseline. An entry is NULL if the kernel's bytes are unknown. */
+    struct fs_baseline **baseline;
     size_t baseline_count;
 
     /* The following fields are maintained by fs/lock/mapping.c. */
@@ -120,7 +130,10 @@ struct fs_writing *fs_pages_buffer(const struct fs_node *n);
 void fs_baseline_set(struct fs_pages *p, uint64_t offset, size_t size,
                      struct bytes data);
 /* Returns the baseline of the block that begins at `offset`, or NULL. */
-uint8_t *fs_baseline_at(const struct fs_pages *p, uint64_t offset);
+struct fs_baseline *fs_baseline_at(const struct fs_pages *p, uint64_t offset);
+/* Records that the kernel's file size may be as small as `from`, for the blocks
+ * up to the offset `to`. */
+void fs_baseline_doubt(const struct fs_pages *p, uint64_t from, uint64_t to);
 /* Records that fallocate(2) makes the kernel zero this range of its pages. */
 void fs_baseline_zero(const struct fs_node *n, uint64_t offset, uint64_t size);
 /* Forgets the baseline, so that no cached page can be written back. */

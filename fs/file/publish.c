@@ -585,8 +585,16 @@ static void attempt(struct fs_writing *w)
         (w->before.size > 0 || w->base_revision != n->mod_revision)) {
         set_base(w, &n->local->item);
     }
+    /* A mapping cannot extend its file, which another writer may have
+     * truncated. */
+    const size_t size_max =
+        w->sources == FS_FROM_PAGES ? payload_bytes(w->base).size : SIZE_MAX;
+    w->rebased |= w->draft.content.size > size_max;
     if (w->rebased) {
         fs_draft_merge(&w->draft, payload_bytes(w->base), &p->merged);
+        if (p->merged.size > size_max) {
+            buf_resize(&p->merged, size_max);
+        }
     }
     const struct bytes value = value_of(w);
     if (w->before.size + value.size >

@@ -164,7 +164,13 @@ static void reply_pages(struct fs_call *c, struct bytes value)
         data = with_tail(c, data);
     }
     if (fs_node_may_map(h->node)) {
-        fs_baseline_set(pages_of(c), offset, c->size, data);
+        struct fs_pages *p = pages_of(c);
+        const uint64_t from = offset > p->known_size ? offset : p->known_size;
+        fs_baseline_set(p, offset, c->size, data);
+        if (p->known_size < h->node->size && from < offset + data.size) {
+            fs_baseline_doubt(p, from, offset + data.size);
+            fs_pages_discard(p); /* the next read will leave no doubt */
+        }
     }
     fs_reply_bytes(c, data);
 }
@@ -353,13 +359,18 @@ static bool has_baseline(const struct fs_call *c, const struct fs_pages *p)
     return true;
 }
 
-/* Writes the bytes of the block that differ from its baseline. */
+/* Writes the bytes of the block that differ from its baseline. Trailing zeros
+ * that the kernel may have produced are no change. */
 static void write_changes(struct fs_draft *d, uint64_t offset,
-                          struct bytes block, uint8_t *baseline)
+                          struct bytes block, struct fs_baseline *baseline)
 {
+    while (block.size > baseline->cleared_from &&
+           block.data[block.size - 1] == 0) {
+        block.size--;
+    }
     for (size_t from = 0; from < block.size; from++) {
         size_t to = from;
-        while (to < block.size && block.data[to] != baseline[to]) {
+        while (to < block.size && block.data[to] != baseline->bytes[to]) {
             to++;
         }
         if (to > from) {
@@ -367,7 +378,7 @@ static void write_changes(struct fs_draft *d, uint64_t offset,
         }
         from = to;
     }
-    memcpy(baseline, block.data, block.size);
+    memcpy(baseline->bytes, block.data, block.size);
 }
 
 /* The kernel writes back through the handle of any one mapping. So that each
@@ -460,6 +471,12 @@ static void write_step(struct fs_call *c)
         write_changes(&w->draft, offset,
                       fs_slice(buf_bytes(&c->data), at, FS_BLOCK_SIZE),
                       fs_baseline_at(p, offset));
+    }
+    /* A write-back ends inside a page only at the kernel's file size. */
+    const uint64_t end = (uint64_t)c->offset + c->size;
+    const uint64_t page = (uint64_t)getpagesize();
+    if (end < h->node->size && !w->draft.cut) {
+        fs_baseline_doubt(p, end, (end + page - 1) / page * page);
     }
     buf_fini(&c->data);
     c->data = (struct buf){.size = 0};

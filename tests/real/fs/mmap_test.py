@@ -192,6 +192,38 @@ def a_mapping_keeps_writes_from_elsewhere(tree):
         tap.wait_until(lambda: p("m[:21]") == b"ab" * 10 + b".", 10, "the update of the mapping")
 
 
+@test(limit=120, plain=True)
+def a_busy_mapping_keeps_appends_from_elsewhere(tree):
+    for number in range(20 if tap.SOAK else 2):
+        a, b = files(tree, "append%d" % number, b"." * 200)[::1 if number % 2 else -1]
+        with Program(a) as p:
+            p("m = shared()")
+            p.send("while m[1] != ord('!'): m[0] ^= 1; m.flush()")
+            for _ in range(30):
+                with open(b, "ab") as f:
+                    f.write(b"a")
+            with open(b, "r+b", 0) as f:
+                os.pwrite(f.fileno(), b"!", 1)
+            expect_equal(p.receive(), None)
+            expect_equal(read(b)[200:], b"a" * 30)
+            p("fcntl.flock(fd, fcntl.LOCK_EX); m = shared(); m[200:] = bytes(30); m.flush()")
+            expect_equal(read(b)[200:], bytes(30), "zeros that the program has stored")
+
+
+@test(limit=60, plain=True)
+def a_write_back_does_not_undo_a_truncation(tree):
+    for number in range(6):
+        a, b = files(tree, "cut%d" % number)[::1 if number % 2 else -1]
+        with Program(a) as p:
+            p("m = shared()")
+            p.send("while True: m[PAGE] ^= 1; m.flush()")
+            tap.wait_until(lambda: read(b)[PAGE] != ord("."), 20, "the first write")
+            os.truncate(b, 10)
+            tap.wait_until(lambda: p.pipe.poll() or len(read(b)) != 10, 20, "the end of the program")
+            expect_equal(len(read(b)), 10, "the size")
+            expect_equal(p.receive(), "SIGBUS")
+
+
 @test(plain=True)
 def an_older_size_does_not_cut_off_dirty_pages(tree):
     a, b = files(tree, "size", b"old")
@@ -356,11 +388,15 @@ def a_running_program_survives_a_rewrite_on_another_machine(tree):
     tree.need_records()
     a, b = tree.fresh("program")
     shutil.copy("/bin/sh", a + "/run")
+    for name in ("/before", "/then"):
+        os.link(a + "/run", a + name)
+        os.stat(b + name)
     with subprocess.Popen([b + "/run", "-c", "echo; read x; printf '%x' $((x * 6))"], stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE) as old:
         old.stdout.readline()
         put(a + "/run", read("/bin/echo"))
-        expect_equal(subprocess.check_output([b + "/run", "new"]), b"new\n")
+        for name in ("/before", "/run", "/then"):
+            expect_equal(subprocess.check_output([b + name, "new"]), b"new\n")
         expect_equal(old.communicate(b"7\n")[0], b"2a")
 
 
