@@ -35,8 +35,10 @@ static size_t worker_for(const struct fs *fs, uint64_t id)
     return i;
 }
 
-/* Whether the cached pages already have all that the buffer will commit. A new
- * file's pages do not count, because they were read without a mapping lock. */
+/* Whether the kernel's cached pages already contain everything that the write
+ * buffer will commit. Always false for a new file, whose pages were read
+ * without the lock that keeps other mounts from mapping it
+ * (fs/lock/mapping.c). */
 static bool pages_have(const struct fs_pages *p, const struct fs_writing *w)
 {
     return w->sources == FS_FROM_PAGES && w->base_revision == p->revision &&
@@ -138,7 +140,8 @@ bool fs_pages_delay_grant(const struct fs *fs, uint64_t granted)
     return false;
 }
 
-/* The kernel ignores the attributes in a reply that follows an invalidation. */
+/* Invalidating the inode makes the kernel ignore the attributes in the reply
+ * that follows, so they cannot make it drop the pages. */
 void fs_pages_hide_replay(const struct fs_node *n)
 {
     list_each (at, &n->file->pages) {
@@ -183,7 +186,7 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
     fs_call_wake(&fs->replay->execs);
 }
 
-/* --- the workers' requests; a reply fails only if it was aborted --- */
+/* --- answering the workers (a reply fails only for an aborted request) --- */
 
 static struct fs_page_drop *drop_of(fuse_req_t req)
 {

@@ -1,4 +1,5 @@
-/* The state of a file's cached pages, and their baseline; see pages.h. */
+/* Tracks a file's pages in the kernel's cache, and keeps a copy of them to find
+ * the bytes that a write-back changes; see pages.h. */
 
 #include "fs/file/pages.h"
 
@@ -87,7 +88,7 @@ void fs_pages_join(struct fs_node *made, struct fs_node *to)
     fs_pages_check(to);
 }
 
-/* --- how the file is used --- */
+/* --- whether a file is mapped or being executed --- */
 
 void fs_pages_set_use(struct fs_pages *p, enum fs_pages_use use)
 {
@@ -191,7 +192,7 @@ struct fs_writing *fs_pages_buffer(const struct fs_node *n)
     return NULL;
 }
 
-/* --- the baseline --- */
+/* --- the baseline: a copy of what the kernel last read or wrote back --- */
 
 void fs_baseline_set(struct fs_pages *p, uint64_t offset, size_t size,
                      struct bytes data)
@@ -319,7 +320,7 @@ void fs_pages_carry(struct fs_carry *c)
     list_each (at, &c->fs->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, link);
         if (is_saved) {
-            /* Write-backs are published in the opener's name. */
+            /* Dirty pages are published as the user who opened the file. */
             CARRY(c, h->opener.uid);
             CARRY(c, h->opener.gid);
             if (fs_writing_is_first(h)) {

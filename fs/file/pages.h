@@ -20,7 +20,8 @@ enum fs_pages_use {
     FS_PAGES_WRITTEN   /* the kernel has written a dirty page back */
 };
 
-/* The steps by which a mount gives up its mapping lock (fs/lock/mapping.c). */
+/* The steps by which a mount releases its mapping lock, the cluster-wide lock
+ * that it needs for a writable mapping of the file (fs/lock/mapping.c). */
 enum fs_pages_yield {
     FS_YIELD_NONE,
     FS_YIELD_WANTED,   /* a drop of the pages is about to start */
@@ -41,8 +42,9 @@ struct fs_baseline {
 struct fs_pages {
     struct fs *fs;
     struct fs_node *node;
-    /* The kernel's inode. It is not node->id if a new file has joined another
-     * (fs-F22); the file then has two page caches. */
+    /* The FUSE node ID that the pages belong to. It differs from node->id if a
+     * new file was merged with another file of the same name (fs-F22); the file
+     * then has two page caches. */
     uint64_t id;
     struct list link;      /* in fs->pages */
     struct list node_link; /* in fs_file_part.pages */
@@ -79,9 +81,10 @@ struct fs_pages {
     } run; /* the latest write-backs of single pages, in ascending order */
 };
 
-/* Returns the state of the kernel's inode `id`, or NULL. */
+/* Returns the page cache state for the FUSE node ID `id`, or NULL. */
 struct fs_pages *fs_pages_find(struct fs *fs, uint64_t id);
-/* The same, but creates the state if there is none. `n` must have a handle. */
+/* Like fs_pages_find(), but creates the state if there is none. `n` must have a
+ * handle. */
 struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id);
 /* Called when one of the file's handles has been freed. */
 void fs_pages_closed(struct fs_node *n);
@@ -114,8 +117,9 @@ struct fs_writing *fs_peers_buffer(struct fs *fs, const struct fs_node *n,
  * with the newest value, among those and `newest`. */
 const struct fs_handle *fs_peers_join(struct fs_writing *w, uint32_t thread,
                                       const struct fs_handle *newest);
-/* Called before the handle is read. Adds it to a buffer that is older than the
- * mapping of its process. */
+/* Called before a read. If a peer of the thread has a write buffer for the
+ * file, makes the handle share it. This covers buffers that were created before
+ * the two processes became peers. */
 void fs_peers_follow(struct fs_handle *h, uint32_t thread);
 
 /* Returns the list of the file's write buffers. */
@@ -136,11 +140,13 @@ struct fs_baseline *fs_baseline_at(const struct fs_pages *p, uint64_t offset);
 void fs_baseline_doubt(const struct fs_pages *p, uint64_t from, uint64_t to);
 /* Records that fallocate(2) makes the kernel zero this range of its pages. */
 void fs_baseline_zero(const struct fs_node *n, uint64_t offset, uint64_t size);
-/* Forgets the baseline, so that no cached page can be written back. */
+/* Frees the mount's copy of the cached pages. A write-back is compared with
+ * that copy, so none of those pages can be written back afterwards. */
 void fs_baseline_clear(struct fs_pages *p);
 
-/* Saves or restores the state of all files, after their handles. If the saved
- * state has none, it schedules a drop of all pages that handles have read. */
+/* Saves or restores the page cache state of all files; their handles must come
+ * first. If the saved data lacks that state, the kernel is made to drop all
+ * pages that were read through the handles. */
 void fs_pages_carry(struct fs_carry *c);
 
 /* --- dropping outdated pages (fs/file/page_drop.c) --- */
@@ -149,7 +155,8 @@ void fs_pages_carry(struct fs_carry *c);
 void fs_pages_check(struct fs_node *n);
 /* Makes a worker drop the cached pages, even if they are current. */
 void fs_pages_discard(struct fs_pages *p);
-/* Called when the buffer was committed as this revision, or with 0 when it is
+/* Drops the file's cached pages if the write buffer leaves them outdated.
+ * Called when the buffer was committed as `revision`, or with 0 when it is
  * freed. */
 void fs_pages_settle(const struct fs_writing *w, int64_t revision);
 /* Whether the kernel may still have outdated pages of a file that a new lock
@@ -159,7 +166,8 @@ bool fs_pages_delay_grant(const struct fs *fs, uint64_t granted);
  * when `p` is freed. */
 void fs_pages_unname(const struct fs_pages *p);
 /* Called before a reply with the file's attributes to a worker. Keeps a replay
- * from dropping written pages: their write-back would cause the next replay. */
+ * from dropping dirty pages: the kernel would write them back, and that change
+ * would cause yet another replay. */
 void fs_pages_hide_replay(const struct fs_node *n);
 /* Whether any worker is dropping pages. */
 bool fs_pages_are_dropping(const struct fs *fs);

@@ -19,7 +19,8 @@
 /* Write-backs that follow each other this closely are published together. Each
  * byte of the file adds a nanosecond, because its publication costs more. */
 #define BATCH_NS 1000000LL
-/* A page read waits for the appends that begin within this time. */
+/* A page read waits until buffered appends are published, unless they began
+ * more than this long after the read. */
 #define APPENDS_NS 500000000LL
 /* The least number of single-page write-backs, and the longest pause between
  * them, for which continues_run() batches their publication. */
@@ -38,7 +39,7 @@ static struct fs_writing *buffer_at(struct list *at)
     return container_of(at, struct fs_writing, link);
 }
 
-/* --- unpublished edits --- */
+/* --- publishing the write buffers that pages depend on --- */
 
 /* Whether the buffer's contents lack a part of the newest committed value. */
 static bool is_incomplete(const struct fs_writing *w)
@@ -58,8 +59,9 @@ static void continue_if_published(struct fs_call *c)
 }
 
 /* Publishes the buffer as its timer would, and returns true if the call waits
- * for that. The call depends on a buffer of a mapped file, and fails with it.
- * Any other buffer is skipped if it cannot be published now. */
+ * for that. If mappings must show the buffer's edits, the call fails when the
+ * publication fails. Any other buffer is skipped if it cannot be published
+ * now. */
 static bool publishes(struct fs_call *c, struct fs_writing *w, fs_step *next)
 {
     if (fs_pages_share(w)) {
@@ -206,7 +208,7 @@ static bool finds_value(struct fs_pages *p)
     return false;
 }
 
-/* Replies with what the handle itself shows. */
+/* Replies with the contents that read(2) on this handle would return. */
 static void read_own(struct fs_call *c)
 {
     if (fs_handle_before(c->handle)->size > 0) {
@@ -227,7 +229,8 @@ static void fetched(struct fs_call *c)
     const bool found = item != NULL && (is_last || fs_ino_of(item) == n->ino);
     if (found && !is_last && item->mod_revision < n->mod_revision &&
         item->value_sum != n->sum) {
-        /* After a crash, the store is behind until it has replayed its log. */
+        /* After a crash, the store is older than the inode until the WAL has
+         * been replayed. */
         fs_request_retry_in(&c->request, FS_ELECTION_LOOK_NS);
     } else if (found) {
         if (!finds_value(p)) {
@@ -248,9 +251,10 @@ static void fetched(struct fs_call *c)
     }
 }
 
-/* An append that has waited for the same publication is about to raise the
- * kernel's size, so the page must include it. A local store request lets that
- * append go first. */
+/* Continues a page read after a publication. An append may have waited for the
+ * same publication. It is about to increase the kernel's file size, so the page
+ * must include its bytes. The store request here only delays the read until
+ * that append has run. */
 static void read_after_appends(struct fs_call *c)
 {
     fs_call_stat(c);
@@ -291,8 +295,9 @@ static void read_step(struct fs_call *c)
     }
 }
 
-/* An error would mean SIGBUS or lost data, so the call is never refused because
- * too many wait. The kernel limits its number of page requests. */
+/* Begins the call for a page read or write-back. The mount's limit on pending
+ * calls does not apply, because an error would mean SIGBUS or lost data. The
+ * kernel itself limits the number of such requests. */
 static struct fs_call *begin(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
                              size_t size, off_t offset)
 {
@@ -326,9 +331,10 @@ void fs_read_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
 
 /* --- writing back --- */
 
-/* The kernel marks the pages clean even after an error, so their data is lost.
- * Programs must not continue with memory that silently returns to older
- * contents: every further use of their handles fails. */
+/* Fails a write-back with EIO. The kernel marks the pages clean even after an
+ * error, so their data is lost. Programs must not continue with memory that
+ * silently returns to older contents: every further use of their handles
+ * fails. */
 static bool refuse(struct fs_call *c)
 {
     struct fs_node *n = c->handle->node;
@@ -381,8 +387,9 @@ static void write_changes(struct fs_draft *d, uint64_t offset,
     memcpy(baseline->bytes, block.data, block.size);
 }
 
-/* The kernel writes back through the handle of any one mapping. So that each
- * process reads its own writes, all handles that can map the file move on. */
+/* Makes the file's other O_RDWR handles switch to the newest revision at their
+ * next use. The kernel may write a page back through the handle of any mapping,
+ * so a process could otherwise miss its own writes. */
 static void renew_mappers(const struct fs_writing *w)
 {
     for (const struct fs_index_entry *e =
