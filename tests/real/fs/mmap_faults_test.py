@@ -142,7 +142,7 @@ def a_mount_that_lost_its_lease_cannot_write_back(base):
 @test(limit=120, soak="it waits for a lease to expire")
 def a_stopped_machine_loses_its_mapping(base):
     with cluster.Cluster(base, options=cluster.PATIENT) as c:
-        a, b = c.followers()
+        _, (a, b) = c.followers()
         lose_the_lock(a.root, b.root, a.freeze, a.thaw)
 
 
@@ -150,7 +150,7 @@ def a_stopped_machine_loses_its_mapping(base):
 def sqlite_recovers_the_rows_of_a_dead_machine(base):
     need_shared_mappings()
     with cluster.Cluster(base, options=cluster.PATIENT) as c:
-        a, b = c.followers()
+        _, (a, b) = c.followers()
         with Program(a.root + "/db") as p, Program(b.root + "/db") as q:
             p("sql('pragma journal_mode=wal'), sql('create table t (x)'), sql('insert into t values (1)')")
             a.kill()
