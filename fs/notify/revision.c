@@ -447,6 +447,15 @@ static void replay_move(struct fs_revision *t, const struct kv_event *e,
     fs_node_drop(fs, moved);
 }
 
+static void replay_attrib(struct fs_revision *t, const struct kv_event *e,
+                          struct fs_node *n)
+{
+    struct fs_op *op = fs_op_new(t->fs, FS_OP_ATTRIB, e->item.key,
+                                 is_value(t, e->item.key), n);
+    set_node(t, op, &e->item);
+    replay(t, op);
+}
+
 static void replay_put(struct fs_revision *t, const struct kv_event *e,
                        struct fs_node *n)
 {
@@ -468,10 +477,7 @@ static void replay_put(struct fs_revision *t, const struct kv_event *e,
     n = fs_node_hold(op->node);
     replay(t, op);
     if (type == FS_OP_REPLACE && (raises & FS_RAISES_ATTRIB) != 0) {
-        op = fs_op_new(fs, FS_OP_ATTRIB, e->item.key, is_value(t, e->item.key),
-                       n);
-        set_node(t, op, &e->item);
-        replay(t, op);
+        replay_attrib(t, e, n);
     }
     fs_node_drop(fs, n);
 }
@@ -615,6 +621,10 @@ static void put(struct fs_revision *t, size_t at)
                          &e->item);
         }
         replay_put(t, e, n);
+        if (replaced && old != NULL && fs->hooks->is_running(old)) {
+            /* Watchers expect ATTRIB when a running program is changed. */
+            replay_attrib(t, e, NULL);
+        }
     }
     fs_node_drop(fs, old);
 }
