@@ -34,26 +34,38 @@ struct mount {
 
 /* --- detecting a clone of a member --- */
 
-enum status presence_ask(struct agent *a, const char *peer_url, const char *id,
-                         const char *site, struct fault *reterr)
+/* Like presence_ask(), but returns ST_IO if the member does not respond. */
+static enum status ask_site(struct agent *a, const char *peer_url,
+                            const char *id, const char *site,
+                            struct fault *reterr)
 {
     struct buf address = {0}, response = {0};
     struct fault why;
     enum status st = ST_NOT_FOUND;
-    if (pki_write_enrollment(peer_url, &address) &&
-        pki_ask(fields_text(&address),
-                &(struct pki_request){.dir = a->dir,
-                                      .operation = "site",
-                                      .timeout_ms = PKI_SITE_MS},
-                &response, &why) == ST_OK &&
-        fields_has(&response, "id", id)) {
+    if (pki_write_enrollment(peer_url, &address)) {
+        st = pki_ask(fields_text(&address),
+                     &(struct pki_request){.dir = a->dir,
+                                           .operation = "site",
+                                           .timeout_ms = PKI_SITE_MS},
+                     &response, &why);
+    }
+    if (st == ST_OK && fields_has(&response, "id", id)) {
         st = fields_has(&response, "site", site)
                  ? ST_OK
                  : pki_refuse_copy(fields_text(&address), reterr);
+    } else if (st != ST_IO) {
+        st = ST_NOT_FOUND;
     }
     buf_fini(&address);
     buf_fini(&response);
     return st;
+}
+
+enum status presence_ask(struct agent *a, const char *peer_url, const char *id,
+                         const char *site, struct fault *reterr)
+{
+    const enum status st = ask_site(a, peer_url, id, site, reterr);
+    return st == ST_IO ? ST_NOT_FOUND : st;
 }
 
 static enum status check_member(struct agent *a, struct operation *op)
@@ -64,8 +76,14 @@ static enum status check_member(struct agent *a, struct operation *op)
         return st == ST_NOT_FOUND ? ST_OK : st;
     }
     const char *url = relocation_url(a, &member);
-    st = presence_ask(a, url, fields_get(&op->request, "id"),
-                      fields_get(&op->request, "site"), &op->why);
+    st = ask_site(a, url, fields_get(&op->request, "id"),
+                  fields_get(&op->request, "site"), &op->why);
+    /* A member that still takes part in Raft is running, even if it has not
+     * responded in time. The caller may then be a copy of it. */
+    if (st == ST_IO && member.is_connected) {
+        fields_set(&op->response, "undecided", "true");
+    }
+    st = st == ST_IO ? ST_NOT_FOUND : st;
     /* The member did not respond at its old URL, but is still connected there.
      * Refuse the new URL for now, so that a copy cannot replace an original
      * that is only slow. */

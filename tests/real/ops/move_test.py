@@ -13,6 +13,7 @@ import release
 import rig
 import tap
 from joined import machines
+from ports import own_network
 from tap import expect, expect_equal, test
 
 SLOW = "it waits for several members to join"
@@ -172,6 +173,22 @@ def a_member_moves_beside_the_previous_release(_):
     eventually(lambda: n5.url in n1.run("member", "list"), "the member's new client URL")
 
 
+@test(limit=120, needs=["nft"])
+def a_copy_cannot_remove_an_original_that_only_raft_reaches(_):
+    if os.readlink("/proc/self/ns/net") == FIRST_NETWORK:
+        raise tap.Skip("no network namespace can be made here")
+    n1, n2 = machines("n1", "n2")
+    cluster(n1, n2)
+    subprocess.run(["nft", "add table inet t; add chain inet t c { type filter hook input priority 0; }; "
+                    "add rule inet t c tcp dport %d drop" % (n2.port + 2)], check=True)
+    try:
+        status, fields = n1.ask("leave", n2, id=n2.id(), site="of a copy")
+    finally:
+        subprocess.run(["nft", "delete table inet t"], check=True)
+    contains("%d %r" % (status, fields), "may still be running")
+    expect_recorded(n1, n2)
+
+
 @test(limit=120)
 def a_copy_of_a_member_does_not_act_as_the_original(_):
     n1, n2 = machines("n1", "n2")
@@ -267,5 +284,7 @@ def a_cluster_from_a_wrong_clock_can_be_administered(_):
 
 
 if __name__ == "__main__":
+    FIRST_NETWORK = os.readlink("/proc/self/ns/net")
+    own_network()
     OPTIONS = tap.parse(__doc__)
     raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
