@@ -92,8 +92,10 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     const size_t who = sender(cache, req);
     (void)id;
     (void)file;
-    /* After ESTALE the kernel repeats the path walk and ignores the name's
-     * timeout. Any other error ends the system call, whose result is unused. */
+    /* To revoke a lease, the keeper thread must make the kernel look the cached
+     * name up again. ESTALE does that: the kernel repeats the path walk without
+     * trusting its cache. In all other cases, ECANCELED just ends the thread's
+     * system call, whose result is ignored. */
     const bool repeats = who == FS_CACHE_KEEPER && !cache->jobs[who].looked_up;
     (void)fuse_reply_err(req, repeats ? ESTALE : ECANCELED);
 }

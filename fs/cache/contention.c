@@ -1,10 +1,11 @@
 /* Helps to grant leases for names that programs look up constantly.
  *
- * A pinner thread grants a lease by setting the dentry's timeout. If a
- * program's LOOKUP is in flight at that moment, its reply resets the timeout,
- * and a thread in a tight loop nearly always has a LOOKUP in flight. So once a
- * lease was lost that way, the next request of each such thread is delayed
- * until the pinner has retried. This affects only speed. */
+ * A worker grants a lease by opening the name; the reply to its LOOKUP sets the
+ * dentry's timeout. If a program's LOOKUP is in flight at that moment, the
+ * reply to it resets the timeout, and the lease is lost. A program in a tight
+ * loop nearly always has a LOOKUP in flight. So after such a loss, the mount
+ * delays the next request of each program thread involved until the worker has
+ * retried. This affects only speed. */
 
 #include <linux/fuse.h>
 #include <stdlib.h>
@@ -35,9 +36,9 @@ static size_t index_of(const struct fs_contention *c, uint32_t thread)
     return i;
 }
 
-/* Invalidates the attributes of some pinned files below the directory. A path
- * walk that ends at a cached file would otherwise send no further request, so
- * its thread could not be delayed. */
+/* Invalidates the attributes of some leased files below the directory, so that
+ * a program that accesses them must send a FUSE request. The mount can pause a
+ * program only by delaying a request, and a fully cached file causes none. */
 static void provoke_requests(const struct fs_pin *directory)
 {
     struct omap_node *at = omap_next(&directory->by_key);

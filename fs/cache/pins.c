@@ -13,13 +13,15 @@
 #include "fs/cache/state.h"
 #include "fs/core/path.h"
 
-/* How long a pin stays open after its lease has ended. */
+/* How long a name's O_PATH descriptor is kept open after the lease on the name
+ * has ended. */
 #define IDLE_NS 1000000000LL
-/* The longest time that a change waits for pins to be closed. The wait only
- * keeps inotify events in order. */
+/* The longest time that a change in the store waits for the O_PATH descriptors
+ * of the affected names to be closed. It waits only to keep inotify events in
+ * order. */
 #define GRACE_NS 100000000LL
-/* How long a change waits for a pinner thread whose LOOKUP was answered, but
- * whose system call has not returned. */
+/* How long a change in the store waits for a thread that is granting a lease,
+ * if the thread's LOOKUP was answered but its openat() has not returned. */
 #define STUCK_NS 1000000000LL
 
 int64_t fs_cache_now_ns(void)
@@ -360,8 +362,9 @@ void fs_pin_grant(struct fs_pin *p, int64_t term_ns, int64_t limit_ns)
     schedule(p);
 }
 
-/* Sets the end of a new lease. Called when the openat() of the granting thread
- * has returned, which proves that the kernel has recorded the timeout. */
+/* Sets the time at which a new lease ends. Called when the openat() of the
+ * thread that grants the lease has returned, which proves that the kernel has
+ * recorded how long it may cache the name. */
 static void confirm(struct fs_pin *p)
 {
     if (!p->granting) {

@@ -10,9 +10,10 @@
 #include "fs/file/page_cache.h"
 #include "fs/notify/replay.h"
 
-/* How much earlier than the store's limit the kernel's cache timeout ends. The
- * margin covers the kernel's rounding to clock ticks, and the delay between the
- * LOOKUP reply and the start of the timeout. */
+/* The kernel's cache timeout for a name ends this long before the store's
+ * guarantee that the name is unchanged. The margin covers the kernel's rounding
+ * to clock ticks, and the delay between the LOOKUP reply and the start of the
+ * timeout. */
 #define MARGIN_NS   (FS_CACHE_TICKS_NS + 30000000LL)
 #define TERM_MIN_NS 20000000LL
 
@@ -162,10 +163,11 @@ int64_t fs_cache_term_ns(struct fs_cache *cache, const struct fs_node *parent,
     return term_ns;
 }
 
-/* Every change revokes all attribute leases, so none is granted while any
- * change is unapplied. None is granted either if the file's name is about to be
- * leased: revoking the short attribute lease would also invalidate the
- * attributes that are cached under the name's lease. */
+/* No attribute lease is granted while the store has a change to apply, because
+ * any change revokes all attribute leases. Nor is one granted if the file's
+ * name is about to get its own, longer lease. That lease covers the attributes
+ * too, and revoking the attribute lease would remove them from the kernel's
+ * cache early. */
 bool fs_cache_may_lease_attr(struct fs_cache *cache, const struct fs_node *n)
 {
     const struct fs_pin *p = n->cache->pin;
@@ -179,9 +181,10 @@ bool fs_cache_may_lease_attr(struct fs_cache *cache, const struct fs_node *n)
 }
 
 /* Returns how soon a name must be looked up again to be worth a lease of
- * `term_ns`. Pinning a file costs about as much as three look-ups, so its lease
- * must be expected to save more than that. Otherwise a program that scans a
- * large tree repeatedly would pin every file, and find each lease expired. */
+ * `term_ns`. Granting a lease on a file costs about as much as three look-ups,
+ * so the lease must be expected to save more than that. Otherwise a program
+ * that scans a large tree repeatedly would cause a lease on every file, and
+ * each would expire before the next scan. */
 static int64_t window_ns(const struct fs_cache *cache, const struct fs_node *n,
                          int64_t term_ns)
 {

@@ -38,7 +38,9 @@ struct fs_pin {
     int64_t term_ns;  /* the timeout that the kernel was given */
     int64_t limit_ns; /* latest end of the lease that the store allows */
     bool granting;    /* the kernel may not have recorded the timeout yet */
-    bool overtaken; /* a program's LOOKUP reset the timeout during the grant */
+    /* While the lease was being granted, the reply to a program's LOOKUP reset
+     * the kernel's cache timeout for the name. */
+    bool overtaken;
     /* The pin is a leased file, which proves that the directories above it
      * exist. */
     bool is_witness;
@@ -65,7 +67,8 @@ struct fs_contention {
 
 #define FS_ATTR_LEASE_NS 20000000LL
 
-/* The leases of attr_leases.c. A new lease replaces the oldest one. */
+/* The inodes whose attributes the kernel may cache briefly (attr_leases.c).
+ * When the array is full, a new lease replaces the oldest one. */
 struct fs_attr_leases {
     fuse_ino_t inodes[32];
     size_t granted; /* the number of grants since all leases were revoked */
@@ -84,8 +87,9 @@ struct fs_cache {
     struct list pins;
     size_t pins_count, pins_max;
     struct omap by_key; /* the pins whose inodes still have their names */
-    /* The pins that wait for a thread: `wanted` ones to be opened, the others
-     * to be revoked and closed, `urgent` ones first. */
+    /* Three queues of pins that wait for a thread. Pins in `wanted` are to be
+     * opened. Pins in `urgent` and `unused` are to be revoked and closed, and
+     * `urgent` is served first. */
     struct list wanted, urgent, unused;
 
     struct fs_contention contention;

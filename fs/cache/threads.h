@@ -11,8 +11,9 @@
 
 #include "fs/proc/worker_process.h"
 
-/* The index of the keeper. All other threads are pinners. There are several, to
- * keep up with programs that stat in parallel, as git does. */
+/* The index of the keeper, the thread that revokes leases. All other threads
+ * grant leases by opening names. There are several of those, to keep up with
+ * programs that stat in parallel, as git does. */
 #define FS_CACHE_KEEPER  0
 #define FS_CACHE_THREADS 9
 

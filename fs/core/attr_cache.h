@@ -13,10 +13,10 @@
 
 /* Returns the attribute timeout in seconds; 0 makes the kernel send GETATTR. */
 double fs_kept_attr_s(struct fs *fs, struct fs_node *n);
-/* Invalidates the cached attributes. Called when another client has changed the
- * file, and again at an open if the kernel did not have the inode yet at that
- * change. The notification takes no lock that a request may hold, and never
- * blocks. */
+/* Invalidates the file's attributes in the kernel's cache. Called when another
+ * client has changed the file. If the kernel did not have the inode at that
+ * time, it is called again when the file is opened. It never blocks, and takes
+ * no kernel lock that a FUSE request may hold. */
 void fs_kept_attr_end(struct fs *fs, struct fs_node *n);
 
 #endif

@@ -62,8 +62,9 @@ struct fs_record {
                      that any change of the value voids them */
     int64_t changed_ns; /* ctime; 0: not known */
     uint32_t raises;    /* bits of enum fs_raises */
-    /* The key's version for which `changed_ns` and `raises` are valid, or 0 for
-     * any. It is needed because older releases copy those fields unchanged. */
+    /* `changed_ns` and `raises` are valid only while the key has this version;
+     * 0 means any version. The check is needed because older releases copy both
+     * fields unchanged into the key's next version. */
     int64_t version;
     struct bytes xattrs; /* encoded as in xattr_codec.h; borrowed */
     struct bytes others; /* unknown fields, as they were read; borrowed */

@@ -16,8 +16,9 @@ void fs_fence_put(struct fs_fence *f, struct fs_request *r)
                   f->revision, &r->txn.spec);
     r->fence = f;
     if (f->step == FS_FENCE_AUTHORIZES) {
-        /* Without compares the store takes the empty branch, but it still
-         * authorizes both branches. */
+        /* This attempt only checks the user's permissions. Without compares,
+         * the store runs the transaction's empty branch, but still authorizes
+         * the change in the other branch. */
         r->txn.spec.compares_count = 0;
     } else if (f->step == FS_FENCE_AS_MOUNT) {
         fs_author_drop_caller(&r->call, &f->author);

@@ -29,12 +29,14 @@ struct fs_fence {
      * fs_hooks.check_locks. */
     struct buf key;
     int64_t revision;
-    /* The revision of the last lock record that a transaction found missing. */
+    /* The value of `revision` when a transaction last found that the lock
+     * record `key` no longer existed. */
     int64_t refused;
 
-    /* A store user may not be allowed to read the lock record. The mount then
-     * sends the change twice: as the user, only to have it authorized, and as
-     * itself, to commit it. */
+    /* The store user who makes the change may lack permission to read the lock
+     * record. The mount then sends the change twice: first as that user, only
+     * to check the user's permissions, and then with the mount's own
+     * permissions, to commit it. */
     enum { FS_FENCE_AS_USER, FS_FENCE_AUTHORIZES, FS_FENCE_AS_MOUNT } step;
     struct fs_guard_layer layer;
     struct buf author;

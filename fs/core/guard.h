@@ -2,10 +2,11 @@
  *
  * A name created in a directory that was just removed or renamed would recreate
  * that directory, or end up in another one that now has its name. So the change
- * is nested in transactions with two compares: that the directory has no key,
- * and that all its keys were created after the last revision that the mount has
- * received, as they are after a move. The change runs when both compares fail,
- * because the store can stop reading at the first key that fails one. */
+ * is nested in two transactions. One tests whether the directory was removed:
+ * it has no key. The other tests whether it was replaced: all its keys were
+ * created after the last revision that the mount has received. The change runs
+ * only if both tests are false. They are phrased this way round for speed: the
+ * store stops reading at the first key that makes a test false. */
 #ifndef FS_CORE_GUARD_H
 #define FS_CORE_GUARD_H
 
@@ -40,9 +41,10 @@ void fs_guard_unwrap(struct kv_txn_result *response);
  * nothing if the directory cannot be removed, or exists without any key. */
 void fs_guard_put(struct fs *fs, struct fs_guard *g, struct bytes below,
                   struct kv_txn_spec *change);
-/* Unwraps the response, or sets FS_GUARD_MISSED. Returns false if the change
- * did not run although the directory is the same; the caller then resends
- * it. */
+/* Replaces the guarded transaction's response by that of the change inside it.
+ * If the directory was gone, sets g->state to FS_GUARD_MISSED instead. Returns
+ * false if the guard blocked the change although the directory was neither
+ * removed nor replaced; the caller must then resend the change. */
 bool fs_guard_take(struct fs *fs, struct fs_guard *g, struct kv_txn *txn);
 void fs_guard_fini(struct fs_guard *g);
 

@@ -43,8 +43,9 @@ struct head {
     /* The number of attempts to load the journal since the last attempt that
      * ran to its end. */
     uint32_t loads;
-    /* How often the slots were moved. The lowest bit selects the valid extent.
-     */
+    /* How many times the slots that hold the records were relocated. The lowest
+     * bit is the index of the entry in `extents` that gives their current
+     * location. */
     uint64_t moves;
     struct extent extents[2];
 };
@@ -364,7 +365,8 @@ void fs_journal_compact(struct fs_journal *j)
         !make_room(j, end + j->live_bytes)) {
         return;
     }
-    /* A direct move to the front would overwrite committed records. */
+    /* Move the slots to the front in two steps, by way of the free space at the
+     * end. A direct move would overwrite committed records. */
     move_slots(j, end);
     move_slots(j, sizeof(struct head));
     punch(j, extent_of(j)->end, j->size);

@@ -72,7 +72,8 @@ void fs_journal_put(struct fs_journal *j, enum fs_journal_kind kind,
                     struct fs_journal_entry *e, struct bytes record);
 void fs_journal_commit(struct fs_journal *j);
 /* Frees the memory of the unused slots if they take most of the journal. Call
- * it directly after a commit, and only if no earlier records were kept. */
+ * it directly after a commit, and only if fs_journal_begin() was called with
+ * `keeps` false. */
 void fs_journal_compact(struct fs_journal *j);
 bool fs_journal_is_valid(const struct fs_journal *j);
 

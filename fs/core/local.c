@@ -54,8 +54,10 @@ bool fs_key_is_directory(const struct fs *fs, struct bytes key)
     return is;
 }
 
-/* An empty new file also stays local if the key's rename to a backup name is
- * being delayed (local.h), because an editor is about to write its contents. */
+/* Besides files with temporary names, one more kind is kept out of the store:
+ * an empty new file whose name was just renamed to a backup name, while that
+ * rename is still uncommitted (local.h). An editor is about to write that
+ * file's contents. */
 bool fs_local_takes(const struct fs *fs, struct bytes key, uint64_t size)
 {
     struct kv_item item;
@@ -156,8 +158,10 @@ void fs_local_release(struct fs *fs, struct fs_node *n)
     list_each (at, &fs->local.holds) {
         struct fs_hold *h = container_of(at, struct fs_hold, link);
         if (h->backup == l->item.ino) {
-            /* The backup is gone, so commit the rename now: an editor would
-             * have saved the file before removing its backup. */
+            /* This local file is the backup that the delayed rename `h`
+             * created. Commit the rename now, instead of waiting for an editor
+             * to write the original name again: an editor would have done that
+             * before removing its backup. */
             fs_hold_schedule(fs, h, fs->now_ns);
         }
     }

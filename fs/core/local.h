@@ -86,8 +86,9 @@ void fs_local_put(struct fs *fs, struct fs_node *n, struct payload *value,
 /* Like fs_local_put(), but takes the revisions and times from the item. */
 void fs_local_restore(struct fs *fs, struct fs_node *n, struct payload *value,
                       const struct kv_item *item);
-/* Makes the inode non-local. The caller must hold a reference, and then either
- * end the inode or give it a key in the store. */
+/* Frees the state of an inode that existed only on this mount. The caller must
+ * hold a reference to the inode, and must then either mark it as removed or
+ * give it a key in the store. */
 void fs_local_release(struct fs *fs, struct fs_node *n);
 /* The inode table calls fs_local_unindex() before an inode loses its name, and
  * fs_local_index() after it gets one. */

@@ -108,7 +108,7 @@ static void page_read(struct fs_call *c)
 {
     struct fs_number_index *x = c->fs->number_index;
     const struct kv_range_result *r = &c->range.result;
-    /* Another call may have indexed this page meanwhile. */
+    /* Index this batch of keys, unless another call has done so meanwhile. */
     if (x->state == SCANNING &&
         bytes_equal(c->range.spec.keys.key, buf_bytes(&x->next))) {
         struct bytes last = BYTES_NONE;
@@ -147,7 +147,8 @@ bool fs_number_index_grows(struct fs_call *c, fs_step *next)
         .keys_only = true,
         .serializable = true};
     c->after = next;
-    /* The mount's timeout applies to each page. */
+    /* Restart the timeout for each batch of keys, so that it does not limit the
+     * whole scan. */
     fs_request_start(&c->request,
                      fs->now_ns + fs->options.timeout_ms * 1000000);
     fs_call_ask_or_fail(c, page_read);

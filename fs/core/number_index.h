@@ -1,8 +1,9 @@
 /* An index from inode numbers to keys, for open_by_handle_at(2).
  *
  * The store has no such index. A mount starts one when the kernel first asks
- * for an inode that the mount has forgotten. Such requests scan the keys page
- * by page, each continuing the last, and a watch keeps the index current. */
+ * for an inode that the mount has forgotten. Each such request indexes more
+ * keys, starting where the previous request stopped. A watch keeps the index
+ * current. */
 #ifndef FS_CORE_NUMBER_INDEX_H
 #define FS_CORE_NUMBER_INDEX_H
 

@@ -83,9 +83,11 @@ static bool is_current(const struct kv_item *item, const struct fs_record *r)
     if (item->attrs_older) {
         return false;
     }
-    /* A move changes the key's version, so for a moved key the times are
-     * compared instead. The names of a linked file share one record, but not
-     * their versions. */
+    /* Normally `r` is current if it names the key's version, or none. There are
+     * two exceptions. A rename changes the version, so for a renamed key
+     * (written_ns != 0) compare the times instead. Hard links share one
+     * attribute record but have different versions, so skip the version check
+     * for them. */
     return item->written_ns != 0
                ? item->changed_ns == item->written_ns
                : r->version == 0 || r->version == item->version ||
@@ -166,9 +168,10 @@ void fs_times_merge(const struct fs_node *n, const struct fs_record *pending,
     const int64_t ctime_ns = fs_ctime_of(n);
     r->changed_ns = ctime_ns;
     fs_record_give(r, pending);
-    /* Move the pending write's mtime past that of a write committed meanwhile.
-     * An mtime later than the ctime is ignored: a program set it, so it does
-     * not show the order of writes. */
+    /* If another write was committed while `pending` was unpublished, give
+     * `pending` a later mtime than that write. Skip this if the file's mtime is
+     * later than its ctime: a program set that mtime explicitly, so it does not
+     * show the order of writes. */
     if (fs_node_exists(n) && (pending->given & FS_GIVEN_WRITTEN) != 0 &&
         pending->mtime_ns <= mtime_ns && mtime_ns <= ctime_ns) {
         r->mtime_ns = r->atime_ns = after(ctime_ns);

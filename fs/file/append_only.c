@@ -52,11 +52,12 @@ static int64_t revision_of(const struct fs_handle *h)
     return h->writing != NULL ? h->writing->base_revision : h->pinned_revision;
 }
 
-/* Handles the response to a fetch. If the handle's revision was compacted, or
- * the file had another name then, the newest value is fetched instead. If that
- * value begins with the expected bytes, by checksum, only those are used.
- * Otherwise the whole value is used, provided that nothing was read through the
- * handle. */
+/* Handles the response to a fetch of the value that a handle appends to. So far
+ * the handle knows only that value's size and checksum. If the fetched value
+ * begins with bytes that match them, the handle gets those bytes. If not, as
+ * after a compaction or a rename, the file's newest value is fetched and tested
+ * in the same way. If that does not match either, the handle gets the whole
+ * newest value, but only if nothing was read through the handle. */
 static void fetched(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;

@@ -37,9 +37,10 @@ bool fs_close_notices_are_idle(const struct fs *fs);
 void fs_close_notices_end(struct fs *fs);
 void fs_close_notices_fini(struct fs *fs);
 
-/* These save or restore close notices for a reload: the first function an open
- * handle's notice, the second the notices that await a retry. Waiting notices
- * come last in the saved state, and take no bytes if there are none. */
+/* These functions save or restore close notices for a reload. The first handles
+ * the notice of one open handle. The second handles all notices that await a
+ * retry; they come last in the saved state, and take no bytes if there are
+ * none. */
 void fs_close_notice_carry(struct fs_carry *c, struct fs_handle *h);
 void fs_close_notices_carry(struct fs_carry *c);
 /* These keep each close notice in the crash recovery journal, from the close

@@ -99,8 +99,9 @@ static bool is_current_reader(const struct fs_handle *h)
            !fs_handle_is_cut(h) && !fs_handle_is_renewing(h);
 }
 
-/* A handle that fails the check stays first in `unchecked`, so that the next
- * call finds it at once. */
+/* `unchecked` lists the handles that is_current_reader() has yet to accept. A
+ * handle that it rejects is kept at the front of that list, so that the next
+ * call can return false without testing the others. */
 bool fs_node_has_only_current_readers(const struct fs_node *n)
 {
     struct fs_file_part *file = n->file;

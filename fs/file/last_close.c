@@ -40,9 +40,11 @@ struct search {
     size_t groups_count;
     struct fs_descriptor found[DESCRIPTORS_MAX];
     size_t found_count;
-    size_t descriptors; /* counts even those with equal flags and offset */
-    /* Thread IDs up to this one have been checked. It is 0 if the newest ID is
-     * unknown. */
+    /* The number of descriptors found. Unlike `found_count`, it includes
+     * duplicates that have the same flags and offset. */
+    size_t descriptors;
+    /* The search for child processes has checked all thread IDs up to this one.
+     * It is 0 if the system's most recently assigned thread ID is unknown. */
     uint32_t newest;
     size_t budget;
     bool incomplete; /* a process or its descriptors could not be read */
@@ -215,11 +217,12 @@ static void add_ancestors(struct search *s, uint32_t closer)
     }
 }
 
-/* Searches the processes that started after the open and were not found as
- * children. Most are unrelated, and a busy machine has too many to check, so
- * requiring a full search would keep every close from publishing. So an
- * unfinished search counts as FS_HELD_NOT, unless the write buffer empties the
- * file. */
+/* Searches for a descriptor in processes whose parent may have exited: those
+ * that started after the file was opened and have not been searched yet. A busy
+ * machine has too many to check them all. If the budget runs out, the result is
+ * therefore FS_HELD_NOT, so that a close can still publish. The exception is a
+ * write buffer that would empty the file: the result is then
+ * FS_HELD_UNKNOWN. */
 static enum fs_held held_by_orphan(struct search *s)
 {
     const struct fs_system *system = &s->fs->system;

@@ -27,8 +27,9 @@ struct fs_orphans {
     } queue[QUEUE_MAX];
 };
 
-/* Returns the inode if its value is still needed and fits the memory limit, and
- * otherwise NULL. */
+/* Returns the removed file with this inode ID if its last value should still be
+ * fetched. Returns NULL if the value is not needed, or would exceed the memory
+ * limit. */
 static struct fs_node *wanted(struct fs *fs, uint64_t id)
 {
     struct fs_node *n = fs_node_numbered(fs, id);
@@ -89,8 +90,9 @@ void fs_orphan_add(struct fs *fs, struct fs_node *n)
         (fs->options.no_open && (!n->seen || n->last_value != NULL))) {
         return;
     }
-    /* On a noopen mount, fetch at once: the file may be open, and no handle
-     * keeps its value. */
+    /* With the mount option noopen, fetch the removed file's value at once.
+     * Such a mount has no handles, so a program may have the file open although
+     * the mount has no copy of its value. */
     const int64_t delay_ns = fs->options.no_open ? 0 : DELAY_NS;
     if (fs->orphans == NULL) {
         fs->orphans = xcalloc(1, sizeof *fs->orphans);

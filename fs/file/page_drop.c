@@ -91,7 +91,8 @@ void fs_pages_discard(struct fs_pages *p)
 }
 
 /* Makes a worker remove the hidden name by which it opened a removed file. If
- * no worker is idle, that name stays until the kernel needs the memory. */
+ * no worker is idle, the name is left in the kernel's dentry cache until the
+ * kernel evicts it. */
 void fs_pages_unname(const struct fs_pages *p)
 {
     struct fs *fs = p->fs;
@@ -110,7 +111,8 @@ void fs_pages_settle(const struct fs_writing *w, int64_t revision)
     list_each (at, &w->node->file->pages) {
         struct fs_pages *p = container_of(at, struct fs_pages, node_link);
         if (revision != 0 && !w->rebased && w->had <= p->known_size) {
-            /* The kernel knows the size that local calls have produced. */
+            /* The new size results only from system calls on this mount, so the
+             * kernel already knows it. */
             p->known_size = p->dropping_size = w->node->size;
         }
         if (revision != 0 && pages_have(p, w)) {
@@ -140,8 +142,9 @@ bool fs_pages_delay_grant(const struct fs *fs, uint64_t granted)
     return false;
 }
 
-/* Invalidating the inode makes the kernel ignore the attributes in the reply
- * that follows, so they cannot make it drop the pages. */
+/* The kernel drops a file's cached pages when a reply shows a new size or
+ * mtime. Invalidating the inode just before the reply prevents that, because
+ * the kernel then does not adopt the reply's attributes. */
 void fs_pages_hide_replay(const struct fs_node *n)
 {
     list_each (at, &n->file->pages) {
@@ -174,8 +177,9 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
     if (p != NULL) {
         p->last_drop = drop.number;
         p->known_size = drop.number != 0 ? p->dropping_size : p->known_size;
-        /* The worker fails after a lazy unmount. The next look-up of the file
-         * then drops the pages. */
+        /* A worker drops the pages by opening the file, which fails after a
+         * lazy unmount. In that case, let the next look-up of the file drop
+         * them. */
         p->node->file->stale_pages |= !drop.has_opened;
     }
     if (p != NULL && p->yield == FS_YIELD_DROPPING) {

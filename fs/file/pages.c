@@ -117,8 +117,9 @@ bool fs_node_may_map(const struct fs_node *n)
             return true;
         }
     }
-    /* A released handle is not in the index, but still counts while its
-     * written-back pages are being published. */
+    /* The loop above misses handles whose RELEASE has arrived. Return true for
+     * such a handle too, as long as the pages written through its mapping are
+     * still being published. */
     return fs_pages_buffer(n) != NULL;
 }
 
@@ -142,9 +143,10 @@ bool fs_handle_writes_pages(const struct fs_handle *h)
     return false;
 }
 
-/* Whether the handle belongs to a running binary, as opposed to a script, which
- * the kernel does not map. Page reads also prove that, which matters after a
- * crash, when the handle's contents are not loaded. */
+/* Whether the kernel opened the handle to execute a binary, which it maps, as
+ * opposed to a script, which it does not. A binary is recognized by its ELF
+ * header, or by page reads through the handle. The second test is needed after
+ * a crash, when the handle's contents are not loaded. */
 static bool runs_binary(const struct fs_handle *h)
 {
     return (h->flags & FS_OPEN_EXEC) != 0 &&

@@ -12,8 +12,9 @@
 
 #define FS_BLOCK_SIZE 4096 /* every page size is a multiple of it */
 
-/* How a file's cached pages are used. The state only advances, until it is
- * reset when the file's last O_RDWR handle is freed. */
+/* Whether programs can write, or have written, to a file's cached pages. A file
+ * moves through these states only in the order listed, and starts over when its
+ * last O_RDWR handle is freed. */
 enum fs_pages_use {
     FS_PAGES_READ_ONLY,
     FS_PAGES_WRITABLE, /* pages were read through an O_RDWR handle */
@@ -30,12 +31,13 @@ enum fs_pages_yield {
     FS_YIELD_DROPPED   /* the kernel has no page, so the lock can be released */
 };
 
-/* The bytes of a block that the kernel last read or wrote back. */
+/* A baseline: the mount's copy of one block of a file, as the kernel last read
+ * it or wrote it back. */
 struct fs_baseline {
     uint8_t bytes[FS_BLOCK_SIZE];
-    /* The kernel clears a page beyond its own file size, which lags behind
-     * appends from elsewhere. It may have done so from this offset in the
-     * block. */
+    /* From this offset in the block on, the kernel may have zeroed its copy. It
+     * zeroes the part of a page that lies beyond the end of the file, and after
+     * a remote append it may still assume the old file size. */
     uint32_t cleared_from;
 };
 
@@ -54,16 +56,20 @@ struct fs_pages {
     struct payload *value;
     int64_t value_revision;
 
-    /* No cached page is older than this revision, once a running drop has
-     * finished. It is -1 if the pages must be dropped in any case. */
+    /* The kernel's cached pages show this revision or a later one, not counting
+     * pages that a worker is already dropping. The value -1 forces the pages to
+     * be dropped. */
     int64_t revision;
     uint64_t known_size; /* the file's size when the kernel was last given it */
     struct fs_timer drop_timer;
-    uint64_t dropping_size; /* the size that the running drop gives it */
-    uint64_t last_drop;     /* the number of the last drop that has finished */
+    /* The value for `known_size` once a worker has finished dropping the
+     * pages. */
+    uint64_t dropping_size;
+    uint64_t last_drop; /* the number of the last drop that has finished */
 
-    /* A write-back changes only the bytes that differ from their block's
-     * baseline. An entry is NULL if the kernel's bytes are unknown. */
+    /* A copy of each block in the kernel's cache, or NULL where the block's
+     * contents are unknown. When the kernel writes a page back, only the bytes
+     * that differ from this copy are written to the file. */
     struct fs_baseline **baseline;
     size_t baseline_count;
 
@@ -106,15 +112,17 @@ bool fs_node_is_running(const struct fs_node *n);
 /* Changes p->use, and keeps mapped files at the front of fs->pages. */
 void fs_pages_set_use(struct fs_pages *p, enum fs_pages_use use);
 
-/* Processes that map one file for writing are peers. They can order their reads
- * and writes of other files through that memory, without any request, as SQLite
- * does in WAL mode. So peers share their write buffers (fs-M6). */
+/* Processes that map the same file for writing are called peers. They can use
+ * that shared memory to coordinate their reads and writes of other files,
+ * unnoticed by the mount, as SQLite does in WAL mode. Each must then see the
+ * others' unpublished writes, so peers share their write buffers (fs-M6). */
 
 /* Returns the file's buffer that a peer of the thread has edited, or NULL. */
 struct fs_writing *fs_peers_buffer(struct fs *fs, const struct fs_node *n,
                                    uint32_t thread);
-/* Adds the handles of the thread's peers to a new buffer. Returns the handle
- * with the newest value, among those and `newest`. */
+/* Makes the thread's peers (processes that map a file in common with it) share
+ * the new write buffer, by adding their handles to it. Returns the handle with
+ * the newest value, among the added handles and `newest`. */
 const struct fs_handle *fs_peers_join(struct fs_writing *w, uint32_t thread,
                                       const struct fs_handle *newest);
 /* Called before a read. If a peer of the thread has a write buffer for the
@@ -135,8 +143,9 @@ void fs_baseline_set(struct fs_pages *p, uint64_t offset, size_t size,
                      struct bytes data);
 /* Returns the baseline of the block that begins at `offset`, or NULL. */
 struct fs_baseline *fs_baseline_at(const struct fs_pages *p, uint64_t offset);
-/* Records that the kernel's file size may be as small as `from`, for the blocks
- * up to the offset `to`. */
+/* Records that the kernel may have zeroed its cached bytes between the offsets
+ * `from` and `to`, because it may assume that the file ends as early as
+ * `from`. */
 void fs_baseline_doubt(const struct fs_pages *p, uint64_t from, uint64_t to);
 /* Records that fallocate(2) makes the kernel zero this range of its pages. */
 void fs_baseline_zero(const struct fs_node *n, uint64_t offset, uint64_t size);

@@ -59,8 +59,10 @@ static bool belongs_to_peer(const struct fs_handle *h, uint32_t process)
     return false;
 }
 
-/* Databases open their files with O_RDWR. A file that is only written, as by a
- * shell redirection, stays private until it is published. */
+/* Whether processes that share a mapping with the handle's writer may see its
+ * unpublished writes. That requires O_RDWR, which databases use. Writes through
+ * an O_WRONLY handle, as from a shell redirection, are not shared before they
+ * are published. */
 static bool is_shareable(const struct fs_handle *editor)
 {
     return editor->shows == FS_SHOWS_EDITED && fs_handle_may_map(editor);

@@ -25,11 +25,13 @@ struct fs_reading {
     /* The handle moves to the newest revision at its next use, for example
      * after a lock was granted. */
     bool renews;
-    /* A stat by name has moved the handle to a new value, which is not a
-     * continuation of the bytes read so far. A handover clears this flag. */
+    /* The handle had read to the end of the file, and then a stat by path
+     * switched it to a newer value that does not begin with the old one. A
+     * handover clears this flag. */
     bool cut;
 
-    /* A handover keeps only whether any pages were read. */
+    /* The progress of the handle's reads through the page cache. A handover
+     * preserves only whether there were any. */
     enum fs_page_reads pages;
     /* One bit for each of a few sample offsets in the file, set once the
      * current pass through the file has read that offset. */

@@ -118,13 +118,14 @@ bool fs_writing_takes_bits(const struct fs_writing *w)
 void fs_writing_drop_setid(struct fs_writing *w)
 {
     w->unprivileged = true;
-    /* The write also clears the bits that an unpublished chmod has set. */
+    /* Also clear any setuid and setgid bits that an unpublished chmod has
+     * set. */
     w->given.mode = fs_mode_unprivileged(w->given.mode);
 }
 
 /* Makes the write clear the setuid and setgid bits unless the writer may keep
- * them. The privileges of the writing process count, not those of the
- * opener. */
+ * them. That depends on the privileges of the writing process, not of the
+ * process that opened the file. */
 static void note_privilege(struct fs_handle *h, const struct fs_asker *who)
 {
     struct fs_writing *w = h->writing;
@@ -308,8 +309,9 @@ bool fs_writing_is_dirty(const struct fs_writing *w)
     if (fs_draft_is_dirty(&w->draft)) {
         return true;
     }
-    /* The buffer may have emptied a file that another client has created since.
-     * It then counts as dirty, so that its handles do not move to that client's
+    /* `fresh` means that the buffer replaces the whole value. Such a buffer is
+     * dirty even without edits: another client may have created the file
+     * meanwhile, and the buffer's handles must not switch to that client's
      * value. */
     if (fs_node_exists(n)) {
         return w->draft.fresh;
@@ -431,8 +433,9 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
 {
     const bool empties = size == 0 && w->had > 0;
     const bool emptied = w->edits == FS_EDITS_EMPTY;
-    /* A truncation to the buffer's size changes no bytes, unless the buffer is
-     * outdated: the file may then have another size. */
+    /* Truncating the write buffer to its current size changes no bytes. This
+     * shortcut requires that the buffer is based on the file's newest revision,
+     * because a newer revision may have another size. */
     if (size == fs_writing_size(w) && (!empties || emptied) &&
         w->base_revision >= w->node->mod_revision) {
         if (size == 0 && !fs_draft_is_dirty(&w->draft)) {

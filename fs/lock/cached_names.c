@@ -3,9 +3,9 @@
  *
  * If the kernel caches names and attributes, only replays update them. Most
  * queued replays need no wait: either the kernel has not cached their names, or
- * invalidating the attributes makes it send a new request. The reply to a grant
- * waits only for replays that remove a cached name from an inode that would
- * still serve requests. */
+ * invalidating the attributes makes it send a new request. The reply that
+ * grants a lock waits for a replay only if an outdated name in the kernel's
+ * cache would otherwise still give access to its old inode. */
 
 #include "fs/core/attr.h"
 #include "fs/file/pages.h"
@@ -73,8 +73,10 @@ static void scan(struct fs *fs, const struct fs_node *directory)
          at != fs_replay_queue(directory); at = at->prev) {
         const struct fs_op *op = op_at(at);
         if (op->added <= s->scanned && op->rested == 0) {
-            /* The earlier entries were scanned at the last grant, because only
-             * rate-limited replays are queued out of order. */
+            /* Stop here: this replay and all before it in the queue were
+             * scanned when the previous lock was granted. A rate-limited replay
+             * (op->rested != 0) would not prove that, because it is queued out
+             * of order. */
             break;
         }
         const bool is_correct = correct(fs, op, op->node) &&
@@ -116,9 +118,10 @@ static void on_recheck(struct fs *fs, struct fs_timer *timer)
         container_of(timer, struct fs_lock_request, recheck)->call);
 }
 
-/* Replies that the lock is granted, unless replays or drops of outdated pages
- * must finish first. A reload ends that wait: it pauses the replays and waits
- * for this call, which would otherwise stall it. */
+/* Replies that the lock is granted, once replays and page drops have removed
+ * outdated data from the kernel's cache. During a reload it replies without
+ * waiting, because the reload pauses replays and cannot continue until this
+ * call ends. */
 static void reply(struct fs_call *c)
 {
     struct fs *fs = c->fs;

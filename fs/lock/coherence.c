@@ -13,8 +13,8 @@
 #include "fs/file/handle.h"
 #include "fs/lock/state.h"
 
-/* After this many new grants, those whose locks are no longer held are
- * freed. */
+/* Each time this many struct fs_grant entries have been added, the entries
+ * whose locks are no longer held are freed. */
 #define IDLE_GRANTS_MAX 1024
 
 struct fs_grant {
@@ -24,8 +24,8 @@ struct fs_grant {
     uint32_t holders[FS_USERS_MAX]; /* holders[0] is `process` */
     size_t holders_count;
     uint64_t locked; /* the locked inode's ID; 0 after the unlock */
-    /* The value of the counter fs->uses at the grant. The lock covers the
-     * writes with a higher count. */
+    /* The value of the counter fs->uses when the lock was granted. Writes with
+     * a higher value were made under the lock. */
     uint64_t sequence;
     /* A temporary mark of forget_idle(): the lock is still held. */
     bool holds;

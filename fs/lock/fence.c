@@ -113,8 +113,8 @@ static bool has_inherited(struct subject *s, const struct fs_lock_table *t,
             ? 0
             : fs->system.descriptors(s->process, &file, &any, 1);
     if (count == FS_UNSEEN) {
-        /* Skip the remaining files, because the process's descriptors cannot be
-         * read. */
+        /* The process's descriptors cannot be read. Clearing `waits` keeps
+         * later calls from trying again for other locked files. */
         s->waits = 0;
     }
     lock->stranger = count == 1 ? lock->stranger : s->process;

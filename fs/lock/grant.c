@@ -100,9 +100,9 @@ enum conflict {
     CONFLICT_LOCAL,  /* with a lock on this mount */
     CONFLICT_REMOTE, /* with a lock on another mount */
     CONFLICT_MAPPED, /* with an exclusive mapping lock */
-    /* Another mount has yet to record its locks, or to decide whether it
-     * releases the lock for a mapping that it has not written to
-     * (mapping.c). */
+    /* The result depends on another mount. Either that mount has not yet
+     * written its locks to the store, or it has a mapping of the file with no
+     * known writes and may still release the lock for it (mapping.c). */
     CONFLICT_UNKNOWN,
     CONFLICT_QUEUED /* an earlier waiter on another mount goes first */
 };
@@ -126,8 +126,10 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
                               const struct fs_lock_table *own)
 {
     const int64_t now_ns = l->fs->now_ns;
-    /* A mount that has given up its mapping lock must not take it straight
-     * back. */
+    /* Normally a request lets other mounts go first only once it is itself
+     * recorded as a waiter (a->revision != 0). A request for a writable
+     * mapping's lock does so from the start, or a mount that has just released
+     * that lock would take it straight back. */
     const bool maps = a->lock.kind == FS_LOCK_MAPPING;
     if ((a->revision == 0 && !maps) ||
         (a->defers_until_ns != 0 && now_ns >= a->defers_until_ns)) {
@@ -158,11 +160,12 @@ static bool is_blank(const struct fs_locked *l)
     return l->mod_revision == 0 && list_is_empty(&l->others);
 }
 
-/* Whether the mount must probe for hidden lock records (fs-L6). A file that was
- * moved into the mount's prefix may have records only under its old name. The
- * server sends those once this mount has a record too, so the mount writes one
- * as a waiter. It probes after taking a lock has failed for no visible reason,
- * and for every F_GETLK. */
+/* Whether the server may be withholding lock records of the file, so that the
+ * mount must ask for them (fs-L6). A remote mount of a prefix does not receive
+ * records that were written before the file moved into that prefix. The server
+ * sends them once the mount has its own record for the file, so the mount
+ * records itself as a waiter. It does so for F_GETLK, and after a transaction
+ * to take a lock has failed although no other record is known. */
 static bool must_probe(const struct fs_locked *l,
                        const struct fs_lock_request *a)
 {
@@ -314,8 +317,9 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
         a->checked = true;
     } else if (conflict == CONFLICT_UNKNOWN ||
                (maps && conflict == CONFLICT_QUEUED)) {
-        /* Another mount decides the file's locks alone. Wait until it records
-         * them, or its lease expires. */
+        /* Another mount has been granting the file's locks without the store.
+         * Wait until it writes them to its lock record, or its lease
+         * expires. */
         if (!a->recorded) {
             fs_timer_set(l->fs, &a->call->request.deadline,
                          l->fs->now_ns + 2 * FS_LOCK_TTL_S * 1000000000LL);
@@ -599,8 +603,9 @@ static void handle_failure(struct fs_locked *l, enum status st,
         const bool was = a->in_txn;
         a->in_txn = false;
         if (was && a->action == FS_LOCK_UNLOCK) {
-            /* The unlock succeeds anyway: a retry or the lease's expiry
-             * releases the lock in the store. */
+            /* Report success for an unlock even though the transaction failed.
+             * The lock is released in the store later, by a retry or when the
+             * mount's lease expires. */
             conclude(a, 0, over);
         } else if (is_limit && (was || (a->recorded && a->revision == 0))) {
             conclude(a, ENOLCK, over);

@@ -70,9 +70,10 @@ static void all_processes(struct groups *ret)
     fs_proc_close(&all);
 }
 
-/* Adds the processes that requested the file's locks, or opened the file for
- * them, to `holders`, and the file's other users to `others`. Returns the
- * inode's ID, or 0 if the file is not open. */
+/* Sorts the processes that use the file into two sets. `holders` gets each
+ * process that requested a lock, or opened the descriptor through which one was
+ * requested. `others` gets the rest. Returns the inode's ID, or 0 if the file
+ * is not open. */
 static uint64_t classify_users(const struct fs_locked *l,
                                struct groups *holders, struct groups *others)
 {

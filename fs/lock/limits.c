@@ -190,8 +190,8 @@ bool fs_lock_has_room(const struct fs_locked *l,
     if (growth <= 0) {
         return true;
     }
-    /* The limits are checked as if only the last new range were being added, so
-     * count the other new ranges as already locked. */
+    /* The request adds `growth` ranges, but the checks below test whether one
+     * more range fits. So treat all new ranges except one as already locked. */
     const size_t others = (size_t)growth - 1;
     size_t own = others;
     for (size_t i = 0; i < held->count; i++) {
@@ -204,8 +204,10 @@ bool fs_lock_has_room(const struct fs_locked *l,
                  FS_LOCK_READER_BYTES));
 }
 
-/* The store refuses a record above KV_LOCK_RECORD_MAX from a user who may only
- * read the file, and a remote mount does not know its user's permissions. */
+/* The store refuses a lock record larger than KV_LOCK_RECORD_MAX from a user
+ * who may only read the file. A remote mount does not know its user's
+ * permissions, so assume that the limit applies until the store has accepted a
+ * larger record. */
 bool fs_lock_may_outgrow(const struct fs_locked *l)
 {
     const struct fs_lock_record r = {.held = l->own,

@@ -41,7 +41,8 @@ void fs_lock_dismiss(struct fs_lock_request *a);
 void fs_lock_charge(const struct fs_locked *l);
 void fs_lock_users_free(struct fs *fs);
 
-/* Whether the user's limits let the request change `held`. */
+/* Whether the requesting user would still be within the limits on locked ranges
+ * if the request were applied to the table `held`. */
 bool fs_lock_has_room(const struct fs_locked *l,
                       const struct fs_lock_table *held,
                       const struct fs_lock_request *a);

@@ -51,8 +51,9 @@ bool fs_lock_has_lost(struct fs *fs, const struct fs_asker *who);
  * and then /proc no longer shows its ancestors. */
 void fs_lock_note(struct fs *fs, struct fs_fence *f,
                   const struct fs_asker *who);
-/* Like fs_lock_note(), for the processes that share the writers' descriptors,
- * and for locks that were granted after they wrote. */
+/* Like fs_lock_note(), but for a write buffer. Adds the locks of processes that
+ * share a descriptor with the buffer's writers, and locks that were granted
+ * after the writes. */
 void fs_lock_note_writers(struct fs_writing *w);
 /* Returns the state of the fence's locks, and chooses the lock record that the
  * transaction must compare. */
@@ -65,8 +66,8 @@ void fs_coherence_fini(struct fs *fs);
 /* Takes the lock that lets only one mount map the file for writing (mapping.c),
  * for a page request of c->handle. Returns false if the request can proceed at
  * once. Otherwise the call waits, and continues with `next`, which must call
- * this function again. If the lock is refused, c->fallback handles that, or
- * else the call fails. */
+ * this function again. If the lock is refused, the call continues with
+ * c->fallback, or fails if that is NULL. */
 bool fs_mapping_waits(struct fs_call *c, struct fs_pages *p,
                       void (*next)(struct fs_call *c));
 /* Updates or releases this mount's lock for writable mappings of the file,

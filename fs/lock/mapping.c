@@ -15,8 +15,9 @@
 #include "fs/file/pages.h"
 #include "fs/lock/state.h"
 
-/* A mount keeps a new lock for this long, so that its program makes progress.
- */
+/* After taking a file's mapping lock, a mount keeps it for at least this long
+ * even if other mounts wait, so that the program that mapped the file makes
+ * progress. */
 #define KEEP_NS 20000000LL
 /* The longest time that page reads are delayed while the file's cached pages
  * are being dropped. The limit avoids a deadlock: the kernel locks a page while
@@ -79,8 +80,9 @@ const struct fs_lock *fs_mapping_blocker(const struct fs_locked *l,
     return found;
 }
 
-/* Whether a request waits for this lock, and for no other lock of this mount.
- */
+/* Whether a lock request is waiting for the mapping lock `held`. Another
+ * mount's request is ignored if a different lock of this mount blocks it
+ * anyway. */
 static bool is_wanted(const struct fs_locked *l, const struct fs_lock *held)
 {
     list_each (at, &l->queue) {
@@ -108,7 +110,8 @@ static void mark_changed(struct fs_locked *l)
     l->unwritten = true;
 }
 
-/* Ends an attempt to give up the lock, and lets the page reads continue. */
+/* Ends any attempt to release the file's mapping lock to a waiter, and resumes
+ * the page reads that were delayed during that attempt. */
 static void on_yield_timer(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_pages *p = container_of(timer, struct fs_pages, yield_timer);
@@ -136,9 +139,10 @@ static void begin_yield(struct fs_pages *p)
     }
 }
 
-/* Makes the mapping lock exclusive if a page was written back, or else starts
- * dropping the pages if another request waits for the lock. Returns false if
- * the lock must be released now. */
+/* Updates one mapping lock, and returns false if it must be released now. The
+ * lock becomes exclusive once the kernel has written a page back. Until then, a
+ * waiting lock request makes the mount drop the file's cached pages, so that
+ * the lock can be released. */
 static bool update(struct fs_locked *l, struct fs_lock *lock)
 {
     struct fs_pages *p = fs_pages_find(l->fs, lock->owner);

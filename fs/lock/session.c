@@ -166,8 +166,9 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
     } else if (there) {
         l->mod_revision = item->mod_revision;
         l->create_revision = item->create_revision;
-        /* Rewrite the lock record if this is not the write in flight: an
-         * earlier write that timed out was committed after all. */
+        /* The event should come from the transaction that is in flight. If it
+         * does not, an earlier write that timed out was committed after all, so
+         * this mount's lock record must be rewritten. */
         l->dirty |= !l->request.sent || !has_value(item, buf_bytes(&l->value));
     } else {
         l->mod_revision = l->create_revision = 0;
@@ -379,9 +380,10 @@ static bool has_records(const struct fs *fs)
     return false;
 }
 
-/* Schedules a write of the lock record for idle files whose locks this mount
- * has granted without the store. The record then shows the holders to other
- * mounts, or is deleted if there are none. */
+/* Schedules a lock record update for each file whose locks this mount grants
+ * without the store, once they have gone unused for FS_LOCK_IDLE_NS. The update
+ * shows the current holders to other mounts, or deletes the record if there are
+ * no holders. */
 static void record_idle_files(struct fs *fs)
 {
     list_each (at, &fs->locks->all) {
@@ -476,7 +478,8 @@ static void leased(struct fs_request *request, enum status st)
         }
         schedule_all(fs);
     } else if (s->lease.lease.op == KV_LEASE_REVOKE) {
-        /* No lock was held, so no program is affected. */
+        /* The mount has revoked its own lease. It held no lock, so ending the
+         * lock session affects no program. */
         fs_lock_session_is_lost(fs);
         return;
     } else if (r->ttl_s > 0) {
@@ -523,8 +526,9 @@ bool fs_lock_session_is_ready(struct fs *fs)
 bool fs_lock_session_is_valid(const struct fs *fs)
 {
     const struct fs_locks *s = fs->locks;
-    /* With lost_locks=kill, the session counts as invalid once the killing
-     * starts, because a new holder might be killed too late. */
+    /* With lost_locks=kill, lock holders are killed FS_LOCK_KILL_NS before the
+     * lease can expire. Return false from then on, because a process that got a
+     * lock later might not be killed in time. */
     const int64_t margin_ns = fs->options.kills_holders ? FS_LOCK_KILL_NS : 0;
     return s->session != 0 && s->loaded &&
            fs_lock_clock_ns(fs) < s->renewed_ns + s->lasts_ns - margin_ns;

@@ -26,9 +26,10 @@
  * may have closed the file already: the RELEASE that unlocks it arrives after
  * close() has returned. */
 #define FS_LOCK_GRACE_NS 50000000LL
-/* How long a non-blocking lock request, and a page fault, wait before they fail
- * when another mount has written to a mapping of the file. A page fault waits
- * longer, because its failure kills the program. */
+/* If another mount has written to a mapping of the file, a non-blocking lock
+ * request or a page fault waits for a while and then fails. These are the two
+ * waiting times. A page fault waits longer, because its failure kills the
+ * program. */
 #define FS_LOCK_MAPPED_GRACE_NS 250000000LL
 #define FS_LOCK_FAULT_GRACE_NS  1000000000LL
 /* How long a request defers to an earlier waiter on another mount. */
@@ -170,11 +171,12 @@ struct fs_locks {
     size_t requests_count; /* pending requests of all users */
     size_t killed_count;   /* processes killed by lost_locks=kill */
     uint64_t arrivals;
-    /* How many locks were granted, counting from 1, and how many times locks
-     * were lost. */
+    /* Two counters: `grants` starts at 1 and is incremented when a lock is
+     * granted, and `losses` is incremented each time locks are lost. */
     uint64_t grants, losses;
     bool may_have_lost; /* false if no file has lost locks */
-    /* The number of grants that remained after idle ones were last freed. */
+    /* The number of struct fs_grant entries that remained when coherence.c last
+     * freed the entries of released locks. */
     size_t grants_kept;
     struct list places; /* interrupted waiters' queue positions, oldest first */
     size_t places_count;
@@ -305,9 +307,10 @@ void fs_lock_enqueue_mapping(struct fs_call *c, const struct fs_lock *lock);
 const struct fs_lock *fs_mapping_blocker(const struct fs_locked *l,
                                          const struct fs_lock_table *own,
                                          const struct fs_lock *wanted);
-/* Updates this mount's locks for writable mappings of the file. A lock becomes
- * exclusive once a page was written back. Until then, a waiter causes the pages
- * to be dropped and the lock to be released. Unused locks are released too. */
+/* Updates this mount's locks for writable mappings of the file. Such a lock
+ * becomes exclusive once the kernel has written a page back. If another request
+ * waits for it before then, the mount drops the file's cached pages and
+ * releases the lock. It also releases a lock that no mapping needs any more. */
 void fs_mapping_update(struct fs_locked *l);
 void fs_mapping_granted(struct fs_call *c, const struct fs_lock *lock);
 /* Called when the mapping lock was lost with the lease. */
@@ -317,8 +320,8 @@ void fs_mapping_lose(struct fs *fs, const struct fs_lock *lock);
 void fs_lock_kill_holders(struct fs *fs);
 
 /* --- Defined in fence.c --- */
-/* Whether the fence includes a lock that the process `holder` took, or opened
- * the file for. */
+/* Whether the fence includes a lock that the process `holder` requested, or one
+ * that was requested through a descriptor that `holder` opened. */
 bool fs_lock_is_noted(const struct fs_fence *f, uint32_t holder);
 /* Adds this mount's lock record of the file to the fence. */
 void fs_lock_note_file(struct fs_fence *f, const struct fs_locked *l);

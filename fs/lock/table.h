@@ -83,8 +83,9 @@ void fs_lock_table_clear(struct fs_lock_table *t, const struct fs_lock *range);
  * cleared. */
 ptrdiff_t fs_lock_table_growth(const struct fs_lock_table *t,
                                const struct fs_lock *range, bool is_set);
-/* Whether a request for `range` would release part of its owner's locks: any
- * lock if `unlocks` is set, and otherwise a write lock that is downgraded. */
+/* Whether a request for `range` would release or weaken a lock that the same
+ * owner holds. An unlock (`unlocks`) does so if it overlaps any such lock. A
+ * lock request does so if it downgrades a write lock to a read lock. */
 bool fs_lock_table_gives_up(const struct fs_lock_table *t,
                             const struct fs_lock *range, bool unlocks);
 /* Removes all locks that were taken through the handle. */
