@@ -9,6 +9,7 @@
 #include "store/hash/hash_compacted.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
+#include "store/mvcc/file_numbers.h"
 #include "store/mvcc/link_cost.h"
 #include "store/mvcc/links.h"
 #include "store/mvcc/steps.h"
@@ -121,6 +122,13 @@ enum status apply_command(struct store *s, const struct command *c,
                           uint64_t term, struct store_outcome *ret,
                           struct fault *reterr)
 {
+    /* Authorization must not depend on whether this member has already loaded
+     * the inode numbers. */
+    const enum status st =
+        guard_scans(s, c) ? file_numbers_load(s, reterr) : ST_OK;
+    if (st != ST_OK) {
+        return st;
+    }
     ret->status = auth_check_command(s, c);
     if (ret->status == ST_CORRUPT || ret->status == ST_IO) {
         return fault_set(reterr, ret->status, "a lease's keys cannot be read");

@@ -7,6 +7,7 @@
 #include "store/backend/authors.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
+#include "store/mvcc/file_numbers.h"
 
 #define FORMAT_USER_LOCKS 3
 
@@ -195,6 +196,23 @@ static enum status allows_session(const struct store *s,
                : ST_DENIED;
 }
 
+/* Whether the user may lock a file that has no key yet (O_TMPFILE). This gives
+ * no new right: the user could create `name` with that inode number, and lock
+ * it. The lease's owner must be known, or else the lock record would keep the
+ * user from giving the number to a key later. */
+static enum status allows_unnamed(const struct store *s,
+                                  const struct auth_context *c,
+                                  const struct lock *l, struct bytes name)
+{
+    if (store_format(s) < STORE_GUARDS_FORMAT ||
+        (l->session.live && owner_of(c, &l->session) != OWNER_CALLER)) {
+        return ST_DENIED;
+    }
+    const enum status st = auth_allows_key(c, AUTH_WRITE, name);
+    return st == ST_OK ? file_numbers_check_unused(s, c->user->name, l->file)
+                       : st;
+}
+
 enum status auth_allows_lock_put(const struct store *s,
                                  const struct auth_context *c,
                                  const struct kv_put *p)
@@ -213,6 +231,9 @@ enum status auth_allows_lock_put(const struct store *s,
         st = allows_record(s, c, p->key, l, p->value);
     } else {
         st = names_file(s, p->value, l.file);
+        if (st == ST_DENIED) {
+            st = allows_unnamed(s, c, &l, kv_lock_name(p->value));
+        }
         st = st == ST_OK ? allows_session(s, c, &l.session) : st;
     }
     /* A lock session (a mount's lease) that the user owns has only this user's

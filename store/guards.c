@@ -49,11 +49,18 @@ static bool checks_numbers(const struct store *s,
            any_op(txn, sets_number);
 }
 
+static bool puts_lock(const struct kv_op *op)
+{
+    return op->type == KV_OP_PUT && kv_is_lock(op->put.key);
+}
+
 bool guard_scans(const struct store *s, const struct command *c)
 {
     return s->file_numbers == NULL && c->type == COMMAND_TXN &&
            store_format(s) >= STORE_GUARDS_FORMAT &&
-           checks_numbers(s, command_caller(c), &c->txn);
+           (checks_numbers(s, command_caller(c), &c->txn) ||
+            (store_trust(s, command_caller(c)) == STORE_TRUST_WRITER &&
+             any_op(&c->txn, puts_lock)));
 }
 
 /* --- moves and lock sessions --- */
@@ -147,7 +154,7 @@ enum status store_guard_txn(struct store *s, const struct kv_caller *caller,
 {
     const enum status st = check_ops(s, caller, *txn, reterr);
     return st == ST_OK && checks_numbers(s, caller, *txn)
-               ? file_numbers_filter(s, arena, txn, reterr)
+               ? file_numbers_filter(s, caller->user, arena, txn, reterr)
                : st;
 }
 

@@ -35,7 +35,7 @@ bool store_txn_needs_guards(const struct kv_txn_spec *txn);
 struct command;
 struct path;
 
-/* Whether store_guard_txn() would read all keys for this command. */
+/* Whether the inode numbers of all keys must be read to check this command. */
 bool guard_scans(const struct store *s, const struct command *c);
 /* Checks the operations that are about to run. Returns ST_INVALID if a branch
  * has moves with `along` set that do not amount to exactly the exchange of two

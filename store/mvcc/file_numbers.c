@@ -5,6 +5,12 @@
 #include "lib/base/hmap.h"
 #include "lib/base/must.h"
 #include "lib/kv/locks.h"
+#include "store/lease.h"
+
+/* An unnamed file has one lock record, and briefly more if its mount has lost a
+ * lease. This limit bounds the work of a check, and is part of the data format.
+ */
+#define OWN_RECORDS_MAX 8
 
 /* --- the set --- */
 
@@ -90,7 +96,7 @@ void file_numbers_change(struct store *s, const struct version *from,
 /* Builds the set from all live keys. It reads at the next revision, to include
  * the changes made so far by a command that is being applied in steps
  * (steps.h). */
-static enum status load(struct store *s, struct fault *reterr)
+enum status file_numbers_load(struct store *s, struct fault *reterr)
 {
     struct file_numbers *set = xcalloc(1, sizeof *set);
     struct arena keys = {0};
@@ -129,13 +135,16 @@ struct claim {
 struct filter {
     const struct store *store;
     struct arena *arena;
+    struct bytes user;
     const struct claim *claims;
     struct fault *reterr;
 };
 
-/* Sets *ret if a lock record exists for the inode number. That is possible even
- * for a removed file, which can be locked through an open descriptor. */
-static enum status is_locked(const struct filter *f, uint64_t number, bool *ret)
+/* Sets *ret if the inode number has a lock record that may be another user's.
+ * Even a removed or unnamed file can be locked, through an open descriptor. */
+static enum status is_locked_by_others(const struct store *s, struct bytes user,
+                                       uint64_t number, bool *ret,
+                                       struct fault *reterr)
 {
     uint8_t key[KV_LOCK_FILE_SIZE], end[KV_LOCK_FILE_SIZE];
     memcpy(key, KV_LOCKS_PREFIX.data, KV_LOCKS_PREFIX.size);
@@ -146,15 +155,34 @@ static enum status is_locked(const struct filter *f, uint64_t number, bool *ret)
     }
     const struct kv_range_spec spec = {
         .keys = kv_lock_file_keys((struct bytes){key, sizeof key}, end),
-        .limit = 1,
+        .limit = OWN_RECORDS_MAX + 1,
         .keys_only = true,
         .count_bounded = true};
     struct kv_range_result r = {.count = 0};
-    const enum status st =
-        range_run(f->store, &spec, f->store->state.numbers.revision, f->arena,
-                  false, &r, f->reterr);
-    *ret = r.count > 0;
+    struct arena scratch = {0};
+    const struct lease_owner owner = lease_owner_of(user);
+    enum status st = range_run(s, &spec, s->state.numbers.revision, &scratch,
+                               false, &r, reterr);
+    *ret = r.items_count > OWN_RECORDS_MAX;
+    for (size_t i = 0; i < r.items_count && st == ST_OK && !*ret; i++) {
+        struct lease_row row = {.live = false};
+        st = lease_find(s, r.items[i].lease, &row, reterr);
+        *ret = !row.live || !lease_owner_is(&row.owner, &owner);
+    }
+    arena_fini(&scratch);
     return st;
+}
+
+enum status file_numbers_check_unused(const struct store *s, struct bytes user,
+                                      uint64_t number)
+{
+    if (!is_chosen(number) ||
+        (s->file_numbers != NULL && find(s->file_numbers, number) != NULL)) {
+        return ST_DENIED;
+    }
+    bool locked = false;
+    const enum status st = is_locked_by_others(s, user, number, &locked, NULL);
+    return st == ST_OK && locked ? ST_DENIED : st;
 }
 
 static enum status may_claim(struct filter *f, struct bytes key,
@@ -179,7 +207,7 @@ static enum status may_claim(struct filter *f, struct bytes key,
         }
     }
     bool locked = false;
-    st = is_locked(f, number, &locked);
+    st = is_locked_by_others(s, f->user, number, &locked, f->reterr);
     if (st == ST_OK && !locked) {
         struct claim *c = arena_get(f->arena, sizeof *c);
         *c = (struct claim){.next = f->claims, .number = number, .key = key};
@@ -239,11 +267,14 @@ static enum status filter_txn(struct filter *f, const struct kv_txn_spec **txn)
                        : st;
 }
 
-enum status file_numbers_filter(struct store *s, struct arena *arena,
+enum status file_numbers_filter(struct store *s, struct bytes user,
+                                struct arena *arena,
                                 const struct kv_txn_spec **txn,
                                 struct fault *reterr)
 {
-    struct filter f = {.store = s, .arena = arena, .reterr = reterr};
-    const enum status st = s->file_numbers == NULL ? load(s, reterr) : ST_OK;
+    struct filter f = {
+        .store = s, .arena = arena, .user = user, .reterr = reterr};
+    const enum status st =
+        s->file_numbers == NULL ? file_numbers_load(s, reterr) : ST_OK;
     return st == ST_OK ? filter_txn(&f, txn) : st;
 }

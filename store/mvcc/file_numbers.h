@@ -8,6 +8,8 @@
 
 #include "store/internal.h"
 
+/* Builds s->file_numbers, which must be NULL. */
+enum status file_numbers_load(struct store *s, struct fault *reterr) MUST_USE;
 void file_numbers_free(struct file_numbers *set); /* accepts NULL */
 
 /* Updates the set when a key's live version changes. `from` is NULL for a new
@@ -15,11 +17,18 @@ void file_numbers_free(struct file_numbers *set); /* accepts NULL */
 void file_numbers_change(struct store *s, const struct version *from,
                          const struct version *to);
 
+/* Returns ST_DENIED unless `user` could give the number to a new key. Keys
+ * count only if the set is loaded. It may be missing when a request is
+ * proposed, but apply_command() loads it before the check that decides. */
+enum status file_numbers_check_unused(const struct store *s, struct bytes user,
+                                      uint64_t number) MUST_USE;
+
 /* Replaces *txn by a copy in the arena. In the copy, a put keeps its inode
  * number in only two cases: its key already has that number; or the number is
- * in the range that mounts choose from, and no key, lock record or other put of
- * the transaction uses it. */
-enum status file_numbers_filter(struct store *s, struct arena *arena,
+ * in the range that mounts choose from, and no key, other put of the
+ * transaction or lock record of another user uses it. */
+enum status file_numbers_filter(struct store *s, struct bytes user,
+                                struct arena *arena,
                                 const struct kv_txn_spec **txn,
                                 struct fault *reterr) MUST_USE;
 

@@ -306,6 +306,54 @@ TEST(guards, a_user_cannot_take_the_inode_number_of_another_file)
     end(&r);
 }
 
+static enum status lock_unnamed(struct rig *r, const char *user,
+                                uint64_t number, int64_t lease)
+{
+    return txn(r, user, OPS(lock(number, lease, "name /t/a/#unnamed")));
+}
+
+TEST(guards, a_writer_locks_an_unused_number_and_then_gives_it_a_key)
+{
+    struct rig r;
+    begin(&r, 3);
+    add_user(&r, "other", AUTH_READWRITE, "/t/a/");
+    grant(&r, "writer", 1, 10, FOR_LOCKS);
+    EXPECT_INT(lock_unnamed(&r, "writer", NUMBER, 1), ST_DENIED);
+    r.format = STORE_GUARDS_FORMAT;
+    grant(&r, "writer", 2, 10, FOR_LOCKS);
+    grant(&r, "reader", 3, 10, FOR_LOCKS);
+    grant(&r, "other", 4, 10, FOR_LOCKS);
+    EXPECT_INT(lock_unnamed(&r, "writer", NUMBER, 1), ST_DENIED); /* no owner */
+    EXPECT_INT(lock_unnamed(&r, "reader", NUMBER, 3), ST_DENIED);
+    EXPECT_INT(lock_unnamed(&r, "writer", NUMBER, 9), ST_LEASE_NOT_FOUND);
+    EXPECT_INT(lock_unnamed(&r, "writer", NUMBER, 2), ST_OK);
+    EXPECT_INT(lock_unnamed(&r, "other", NUMBER, 4), ST_DENIED);
+    EXPECT_INT(txn(&r, "other", OPS(put_number("/t/a/g", NUMBER))), ST_OK);
+    EXPECT(number_of(&r, "/t/a/g") != NUMBER);
+    EXPECT_INT(txn(&r, "writer", OPS(put_number("/t/a/f", NUMBER))), ST_OK);
+    EXPECT_INT(number_of(&r, "/t/a/f"), NUMBER);
+    end(&r);
+}
+
+TEST(guards, a_number_in_use_cannot_be_locked_as_an_unnamed_file)
+{
+    struct rig r;
+    begin(&r, STORE_GUARDS_FORMAT);
+    grant(&r, "writer", 1, 10, FOR_LOCKS);
+    grant(&r, NULL, 2, 10, FOR_LOCKS);
+    EXPECT_INT(txn(&r, NULL,
+                   OPS(put_number("/t/b/f", NUMBER),
+                       lock(NUMBER + 1, 2, "name /t/b/removed"))),
+               ST_OK);
+    for (int round = 0; round < 2; round++) { /* a restart discards the set */
+        EXPECT_INT(lock_unnamed(&r, "writer", NUMBER, 1), ST_DENIED);
+        EXPECT_INT(lock_unnamed(&r, "writer", NUMBER + 1, 1), ST_DENIED);
+        rig_flush(&r);
+        rig_restart(&r);
+    }
+    end(&r);
+}
+
 /* The set of numbers is in memory, so a member that has restarted must decide
  * as one that has not.  The expected answer comes from looking at every key. */
 TEST(guards, numbers_in_use_follow_every_kind_of_change)

@@ -364,6 +364,28 @@ def locks_follow_a_file_across_the_prefix(base):
 
 
 @test(limit=120)
+def a_user_of_one_prefix_locks_an_unnamed_file(base):
+    with Site(base) as site:
+        site.run("put", "/app/other", "1")
+        site.add_users()
+        root, second = site.mount(arguments=APP), site.mount("second", arguments=APP)
+        for lock in (fcntl.flock, fcntl.lockf):
+            name = "/" + lock.__name__
+            fd = os.open(root, os.O_TMPFILE | os.O_RDWR, 0o600)
+            with open(fd, "r+b", buffering=0) as f:
+                lock(f, fcntl.LOCK_EX)
+                f.write(b"value")
+                os.link(f"/proc/self/fd/{fd}", root + name, src_dir_fd=fd)
+                for there in (second, site.own + "/app"):
+                    with open(there + name, "r+b") as other:
+                        expect_equal(calls.errno_of(lock, other, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN", there + name)
+                lock(f, fcntl.LOCK_UN)
+                with open(second + name, "r+b") as other:
+                    lock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    expect_equal(other.read(), b"value")
+
+
+@test(limit=120)
 def a_user_of_one_prefix_locks_files_however_they_were_made(base):
     with Site(base) as site:
         site.add_users()
