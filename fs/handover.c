@@ -45,8 +45,9 @@
 
 /* --- pausing --- */
 
-/* Whether the call waits without limit, as for a lock. The new process repeats
- * such a request from its bytes. */
+/* Whether the call may wait indefinitely, as for a file lock. A handover saves
+ * the raw FUSE request of such a call, and the new process executes it
+ * again. */
 static bool may_be_saved(const struct fs_call *c)
 {
     return c->kind == FS_CALL_WAITS && !fs_request_is_busy(&c->request) &&

@@ -9,10 +9,11 @@
 
 #include "lib/base/buf.h"
 
-/* Whether the kernel's INIT request offers the flag. */
+/* Whether the kernel's INIT request offers FUSE_DIRECT_IO_ALLOW_MMAP. */
 bool fs_init_offers_mappings(struct bytes request);
-/* Adds the flag to the message if that is the reply to `request`, which must
- * have offered it. */
+/* If the outgoing message `parts` is the reply to the INIT request `request`,
+ * sets FUSE_DIRECT_IO_ALLOW_MMAP in it. The request must have offered that
+ * flag. */
 void fs_init_accept_mappings(struct bytes request, struct iovec *parts,
                              int count);
 

@@ -11,8 +11,8 @@
 #include "lib/proto/wire.h"
 
 /* Lock records, the keys that hold file locks, can be written even if the store
- * is over its quota. Any user who may read a file can lock it, so the excess is
- * limited to this many bytes plus an eighth of the quota. */
+ * is over its quota. Any user who may read a file can lock it, so they may
+ * exceed the quota only by this many bytes plus an eighth of the quota. */
 #define LOCK_RESERVE_BYTES (UINT64_C(16) << 20)
 
 bool api_has_lock_reserve(struct api *a)

@@ -12,9 +12,10 @@
 /* The entries dropped per step. This is less than MOVES_MAX, because each drop
  * misses the CPU cache. */
 #define DROPS_MAX 4096
-/* With a limit, the sorter drops the items beyond the limit in batches. It does
- * so when these surplus items outnumber the result by SPARE_ITEMS, take
- * SPARE_BYTES more than the result, or take SPARE_BYTES_MAX. */
+/* With a limit, the sorter drops the items beyond the limit in batches. A batch
+ * is dropped when any of these holds: the surplus items outnumber the result by
+ * SPARE_ITEMS; they are SPARE_BYTES larger than the result; or their size
+ * exceeds SPARE_BYTES_MAX. */
 #define SPARE_ITEMS     2048
 #define SPARE_BYTES     ((uint64_t)8 << 20)
 #define SPARE_BYTES_MAX ((uint64_t)32 << 20)
@@ -128,8 +129,8 @@ static uint64_t size_of(const struct kv_item *i)
     return i->key.size + i->value.size + i->attrs.size + i->author.size;
 }
 
-/* Returns true if an earlier truncation has left `limit` items that all sort
- * before this entry, so that it cannot be in the result. */
+/* Returns true if the entry cannot be in the result: the list was already cut
+ * down to `limit` items, and all of those sort before the entry. */
 static bool is_beyond(const struct api_sorted *s, const struct entry *e)
 {
     return s->truncated && !is_before(s, e, &s->list[s->limit - 1]);

@@ -149,9 +149,10 @@ static void remove_sentinel(struct fs_log *l)
     }
 }
 
-/* A remote cluster may be restored from a backup during the pause, and only the
- * end of a watch reports that. A sentinel watch therefore stays open, and its
- * events are ignored. */
+/* Pauses the log's watch. A remote cluster may be restored from a backup during
+ * the pause, and the mount detects a restore only when it ends a watch. So a
+ * second watch, l->sentinel, is open during the pause; its events are
+ * ignored. */
 static void pause_watch(struct fs_log *l)
 {
     struct kv_status status;
@@ -302,8 +303,9 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
 
 /* --- reading --- */
 
-/* Whether three quarters of the mount's call slots are in use. Reads of a log
- * can wait forever, so they must leave the rest to other requests. */
+/* Whether the mount has more than three quarters of its maximum number of
+ * pending calls. Reads of a log can wait forever, so they must leave the last
+ * quarter to other requests. */
 static bool calls_are_scarce(const struct fs *fs)
 {
     return fs->calls_count > fs->calls_max - fs->calls_max / 4;
@@ -403,9 +405,9 @@ static struct fs_log *find_followed(struct fs *fs, fuse_ino_t id,
     return found;
 }
 
-/* Returns the size of a log. A process that asks for the size of a log it has
- * open is assumed to follow it like a growing file, and may do so by path,
- * without the handle. All other callers get size 0, as in /proc. */
+/* Returns the size of a log. A process that has the log open gets the real
+ * size, whether it asks by descriptor or by path, and is then assumed to follow
+ * the log like a growing file. All other callers get size 0, as in /proc. */
 static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
                         const struct fuse_file_info *file)
 {

@@ -108,8 +108,8 @@ static void pin(struct fs_present *p)
     send_read(p, 0);
 }
 
-/* Reads the first directory above the name that is not known to be searchable,
- * or else the name itself. */
+/* Reads the next entry on the path p->name: the topmost directory whose search
+ * permission has not been checked yet or, if none is left, p->name itself. */
 static void read_next(struct fs_present *p)
 {
     const struct bytes name = buf_bytes(&p->name);
@@ -181,9 +181,10 @@ static void begin(struct fs_present *p)
 
 /* --- checking the store's responses --- */
 
-/* Called for a path component that no longer exists. Sets p->name to the
- * parent's present path plus the component's old name. Returns false if that
- * path is the one that was just read. */
+/* Called when a component of the old path no longer exists, to check the entry
+ * that has taken its name. Sets p->name to the parent's present path plus the
+ * component's old name. Returns false if the new p->name is empty or was just
+ * read (p->step). */
 static bool try_old_name(struct fs_present *p)
 {
     set(&p->name, p->from == 0 ? BYTES_NONE : buf_bytes(&p->parent));

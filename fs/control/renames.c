@@ -277,10 +277,10 @@ static void count_keys(struct fs_renames *r, struct kv_range_spec spec)
     fs_request_send(&r->request);
 }
 
-/* Starts to check whether the watch has reached revision `now`, because a
- * remote server does not report its progress. No event is outstanding if no key
- * is newer than the last event, and the number of keys is the same as at that
- * event. */
+/* Starts to check whether the watch has delivered all events up to revision
+ * `now`, which a remote server does not report. The check compares the store at
+ * `now` with the store at r->last. If no key is newer than r->last, no put is
+ * missing. If the number of keys is also the same, no deletion is missing. */
 static void compare_states(struct fs_renames *r, int64_t now)
 {
     r->compared = r->last;

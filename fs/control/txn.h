@@ -18,7 +18,7 @@
 
 #include "fs/core/internal.h"
 
-/* The memory limit for all open transaction files. */
+/* The memory limit for all open handles of .keelfs/txn together. */
 #define FS_TXNS_BYTES_MAX (UINT64_C(256) << 20)
 
 struct fs_txn;

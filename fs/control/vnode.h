@@ -24,8 +24,8 @@ enum fs_vkind {
     FS_V_LOCKS,    /* a line for each lock holder and waiter */
     FS_V_METRICS,  /* the same as /metrics */
     FS_V_TXN,      /* runs transactions; see txn.h */
-    /* Implemented in lease_dir.c. The node IDs of the first two count from
-     * FS_LEASES_ID_FIRST. */
+    /* Implemented in lease_dir.c. FS_V_LEASES has the node ID
+     * FS_LEASES_ID_FIRST, and FS_V_GRANT has the next. */
     FS_V_LEASES,
     FS_V_GRANT,
     /* A lease's directory. Its three files have the next node IDs, and share

@@ -25,8 +25,8 @@ void fs_report_attr(const struct fs *fs, const struct fs_node *n,
 static void reply_entry(struct fs *fs, fuse_req_t req, enum fs_vkind kind)
 {
     if (fs->last_values_bytes > 2 * fs->views_max) {
-        /* File values alone never reach this limit, so it bounds only the
-         * texts of .keelfs. */
+        /* Cached file values share this counter, but never reach the limit by
+         * themselves. Only too many texts of .keelfs files do. */
         /* The reply fails only if the request was aborted. */
         (void)fuse_reply_err(req, ENOMEM);
         return;

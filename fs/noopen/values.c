@@ -12,9 +12,9 @@
 /* This many values are cached even if they exceed CACHE_BYTES_MAX. */
 #define CACHE_COUNT_MIN 4
 
-/* Removes the oldest value from the cache. The value of a replaced or removed
- * file stays with its inode while memory allows, because after a compaction it
- * could not be fetched again. */
+/* Removes the oldest entry from the cache of values, and frees its value. The
+ * value of a replaced or removed file is freed only if the memory limit is
+ * exceeded, because after a compaction it could not be fetched again. */
 static void evict_oldest(struct fs *fs)
 {
     struct fs_noopen *s = fs->noopen;

@@ -163,8 +163,10 @@ static void show(struct fs *fs, struct fs_node *n)
 static void apply_scan(struct fs *fs, struct fs_look *look)
 {
     bool any = true;
-    /* With hidden processes, /proc does not show all holders. Make the kernel
-     * drop the name instead; it forgets the inode once no process holds it. */
+    /* The scan of /proc misses hidden processes, which may still use a
+     * directory. So do not remove the directory yet, but make the kernel drop
+     * its cached name. The kernel then forgets the inode once no process uses
+     * it. */
     for (size_t i = 0; fs->has_hidden_users && i < look->count; i++) {
         struct fs_looked_at *at = &look->at[i];
         if (!at->held && at->node->seen && can_scan(fs)) {
@@ -237,7 +239,8 @@ static void scan(struct fs *fs)
         l->look.device = fs->device;
         fs->replay->crew->look(fs->replay->crew, &l->look);
     } else {
-        /* Without a worker to scan /proc, no directory counts as held. */
+        /* No worker can scan /proc, so assume that no process uses the
+         * directories. */
         apply_scan(fs, &l->look);
         fs_timer_set(fs, &l->alarm, fs->now_ns);
     }

@@ -27,10 +27,13 @@
 #define FS_EMPTY_KEPT_MAX 4096
 
 struct fs_linger {
-    struct list kept;  /* directories kept without a holder, oldest first */
-    struct list nodes; /* the other empty directories */
+    /* Empty directories that remain visible even if no process uses them,
+     * oldest first. */
+    struct list kept;
+    /* Empty directories that are removed once no process uses them. */
+    struct list nodes;
     struct fs_timer alarm;
-    bool scanning; /* a worker is searching for holders */
+    bool scanning; /* a worker is scanning /proc for such processes */
     struct fs_look look;
 };
 
@@ -38,9 +41,10 @@ void fs_linger_init(struct fs *fs);
 void fs_linger_fini(struct fs *fs);
 
 /* Called when the directory's last key was deleted. `own` means that a call of
- * this mount deleted it. Returns whether the directory stays. */
+ * this mount deleted it. Returns true if the mount keeps showing it as an empty
+ * directory. */
 bool fs_linger_begin(struct fs *fs, struct bytes prefix, bool own) MUST_USE;
-/* Keeps a directory that has no key, whether or not a process holds it. */
+/* Keeps showing a directory that has no key, even if no process uses it. */
 void fs_linger_keep(struct fs *fs, struct bytes prefix);
 /* Whether the prefix contains, at any depth, a directory kept by
  * fs_linger_keep() or a name that exists only on this mount. */
@@ -52,10 +56,11 @@ struct fs_node *fs_linger_next_below(const struct fs *fs, struct bytes prefix,
 /* Removes the empty directories below the prefix, with replays. */
 void fs_linger_end_below(struct fs *fs, struct bytes prefix);
 /* Called when the kernel has forgotten the empty directory. Removes the
- * directory unless it is kept. */
+ * directory, unless the mount keeps it regardless of use (see
+ * fs_linger_keep()). */
 void fs_linger_forgotten(struct fs *fs, struct fs_node *n);
-/* Adds an empty directory to the list `kept` or `nodes`. For `nodes`, also
- * schedules a scan for its holders. */
+/* Adds an empty directory to fs_linger.kept or fs_linger.nodes. In the second
+ * case, also schedules a scan of /proc for processes that use the directory. */
 void fs_linger_go_on(struct fs *fs, struct fs_node *n);
 /* Called when the empty directory has a key again. */
 void fs_linger_back(struct fs *fs, struct fs_node *n);
@@ -66,7 +71,8 @@ void fs_linger_end(struct fs *fs, struct fs_node *n, bool notifies);
 /* Returns false if it is time to check again whether any process uses the empty
  * directory. That check wakes the calls in n->waiters. */
 bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n);
-/* Called when the worker has finished the scan for holders. */
+/* Called when the worker has finished scanning /proc for processes that use
+ * empty directories. */
 void fs_linger_looked(struct fs *fs);
 
 #endif

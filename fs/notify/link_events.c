@@ -50,8 +50,9 @@ static void take_count(const struct fs_revision *t, struct fs_node *inode,
         return;
     }
     fs_links_update(fs, inode, *link);
-    /* Only a LOOKUP shows which name a program uses, so the kernel must stop
-     * caching the first name. */
+    /* The file now has hard links, and only a LOOKUP shows the mount which of
+     * them a program uses. So make the kernel drop the file's original name
+     * from its cache. */
     if (fs_names_cache_s(fs) > 0 && !fs->options.no_open) {
         fs_replay_add(fs, fs_op_on(fs, FS_OP_PRUNE, inode));
     }

@@ -145,10 +145,10 @@ static bool arrives(const struct fs *fs, const struct kv_event *e,
                 m->to.size);
 }
 
-/* kv_event.along identifies the moved directory. But another client can move a
- * prefix into an existing directory, or over the mount's root. That does not
- * count as a rename of the directory, so its subdirectories are tried in
- * turn. */
+/* The first candidate for the moved directory is the one that kv_event.along
+ * identifies. But another client can move a prefix into an existing directory,
+ * or over the mount's root, and neither is a rename of a directory. In that
+ * case each deeper directory on the key's path is tried in turn. */
 bool fs_revision_finds_move(struct fs_revision *t, const struct kv_event *e)
 {
     const struct bytes from = e->moved_from;
@@ -228,9 +228,9 @@ const struct kv_event *fs_revision_move_back(struct fs_revision *t,
     if (!kv_peek(t->fs->kv, e->moved_from, &item)) {
         return NULL;
     }
-    /* Search an index, not all events. While the mount catches up, the store is
-     * ahead of this revision, so any number of moved keys may pass the check
-     * above. */
+    /* Use a binary search, because this point can be reached for every event of
+     * the revision: while the mount catches up, kv_peek() sees later revisions,
+     * in which any of the old names may exist again. */
     if (t->moves == NULL) {
         index_moves(t);
     }

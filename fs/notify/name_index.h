@@ -13,8 +13,9 @@
 void fs_name_index_add(struct fs_replay *r, struct fs_place *p);
 /* Does nothing if the place is not in the index. */
 void fs_name_index_remove(struct fs_replay *r, struct fs_place *p);
-/* Return the oldest place with the target's name, and the one after `p`, or
- * NULL. An iteration may remove a place once it has fetched the next. */
+/* These two functions iterate, oldest first, over the places (struct fs_place)
+ * of the replays that act on the target's name. They return NULL at the end.
+ * The caller may remove a place once it has fetched the next. */
 struct fs_place *fs_name_index_first(const struct fs *fs,
                                      const struct fs_target *t);
 struct fs_place *fs_name_index_next(const struct fs_place *p);

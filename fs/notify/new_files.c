@@ -57,8 +57,9 @@ bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
     return true;
 }
 
-/* Ends an unpublished new file. Its creation raised an inotify event on this
- * mount, so its removal is replayed. */
+/* Removes an unpublished new file, and gives its inode the final state `why`.
+ * Its creation raised an inotify event on this mount, so its removal is
+ * replayed. */
 static void end(struct fs *fs, struct fs_node *n, enum fs_node_state why)
 {
     fs_replay_add(fs, fs_op_on(fs, FS_OP_UNLINK, fs_node_hold(n)));

@@ -5,14 +5,16 @@
 
 #include "fs/core/inode.h"
 
-/* Whether the handles of the new file `n` may continue on `item`, the file that
- * now has its name. */
+/* Called when the stored file `item` has taken the name of the unpublished new
+ * file `n`. Returns whether the open handles of `n` may become handles of that
+ * stored file. */
 bool fs_new_file_may_join(const struct fs *fs, const struct fs_node *n,
                           const struct kv_item *item);
-/* If an unpublished new file has the name of `directory`, which was just
- * created or moved there, ends that file. */
+/* Called when `directory` was just created or moved to its name. Removes the
+ * unpublished new file with the same name, if there is one. */
 void fs_new_file_end_at(struct fs *fs, struct bytes directory);
-/* Ends the new files below a directory that was removed or replaced. */
+/* Removes the unpublished new files below a directory that was removed or
+ * replaced. Their inodes get the final state `why`. */
 void fs_new_files_end_below(struct fs *fs, struct bytes directory,
                             enum fs_node_state why);
 

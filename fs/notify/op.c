@@ -17,7 +17,8 @@ void fs_place_in(struct fs_op *op, struct fs_place *p, struct fs_node *in,
 }
 
 /* Sets `p` to the key's directory and name. Returns false if no local program
- * has looked up that directory, unless `always` is set and it exists. */
+ * has looked up that directory. With `always`, it is enough that the directory
+ * exists. */
 static bool place_set(struct fs *fs, struct fs_op *op, struct fs_place *p,
                       struct bytes key, bool value, bool always)
 {
@@ -144,9 +145,10 @@ struct fs_op *fs_op_new_move(struct fs *fs, enum fs_op_type type,
     op->type = type;
     fs_op_set_node(fs, &op->node, node);
     fs_op_set_node(fs, &op->other_node, replaced);
-    /* An inode that the kernel holds is moved to its real directory, not to the
-     * hidden one that stands in for unknown directories (fs-F15), so that
-     * getcwd() and ".." stay right. */
+    /* If no program has looked up the destination directory, a rename is
+     * normally replayed into a hidden directory (fs-F15). But an inode that a
+     * program may be using is moved to its real destination, so that getcwd()
+     * and ".." remain correct. */
     const bool source = place_set(fs, op, &op->place, from.key, from.value,
                                   exchange && fs_node_is_seen(fs, replaced));
     const bool target = place_set(fs, op, &op->other, to.key, to.value,

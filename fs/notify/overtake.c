@@ -28,8 +28,9 @@ static void move_to_stand_in(struct fs *fs, struct fs_op *op,
     fs_place_away(fs, op, p);
 }
 
-/* Replaces the first or second name of a rename or exchange by a name in a
- * hidden directory. Returns false if no real name would be left to replay. */
+/* Reduces the replay of a rename or exchange to one of its two names. The other
+ * name, selected by `first` or `second`, is replaced by a name in a hidden
+ * directory. Returns false if no real name would be left to replay. */
 static bool reduce(struct fs *fs, struct fs_op *op, bool first, bool second)
 {
     if (op->other.in == NULL || (first && second) ||
@@ -121,8 +122,8 @@ bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t)
         }
         p = fs_name_index_next(p);
     }
-    /* If the search stopped at FS_SEARCH_MAX, assume that such an operation is
-     * queued. */
+    /* If the search stopped early, at FS_SEARCH_MAX, assume that one of the
+     * remaining replays removes, moves or replaces the name. */
     return p != NULL;
 }
 
@@ -156,8 +157,9 @@ bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
     }
     bool displaced = false;
     const char *name = (const char *)t->name.data;
-    /* The modification and the change of attributes to replay under the inode's
-     * new name. */
+    /* If the local call renamed the file, its cancelled replays are repeated
+     * under the new name: [0] for a modification, [1] for a change of
+     * attributes. */
     struct fs_op *follows[2] = {NULL, NULL};
     for (struct fs_place *p = fs_name_index_first(fs, t); p != NULL;) {
         struct fs_op *op = p->op;
@@ -165,8 +167,9 @@ bool fs_replay_overtake(struct fs *fs, const struct fs_target *t,
         const bool first = fs_place_is(&op->place, t->parent, name);
         const bool second =
             op->other.in != NULL && fs_place_is(&op->other, t->parent, name);
-        /* An operation that has raised its event is over, unless the worker may
-         * open the name once more; see close_with_name(). */
+        /* A replay that has raised its inotify event no longer needs the name.
+         * The exceptions are replays whose worker may open the name once more;
+         * see close_with_name(). */
         const bool over = op->told && !fs_op_opens_for_writing(op) &&
                           op->type != FS_OP_ATTRIB;
         if ((!first && !second) || over || op->revision >= revision ||
@@ -227,10 +230,11 @@ static bool retries(struct fs *fs, struct fs_op *op,
         fs_replay_lost(fs, op->other.in);
         return false;
     }
-    /* After repeated failures, assume that local calls have moved the old
-     * parent into the renamed directory. Moving a placeholder inode instead
-     * avoids that cycle. This is not done if names are cached, because the
-     * placeholder would then replace the real directory. */
+    /* After repeated failures, assume that local calls have moved the
+     * directory's old parent into the directory itself, so that the replay
+     * would create a cycle. Replay the rename with a placeholder inode instead.
+     * This is not done if the kernel caches names, because the placeholder
+     * would then take the real directory's place in that cache. */
     if (op->failures == RENAME_ATTEMPTS / 2 && op->type == FS_OP_RENAME &&
         op->node->directory && fs_names_cache_s(fs) == 0) {
         *ret_unmoved = fs_node_hold(op->node);
@@ -243,8 +247,9 @@ static bool retries(struct fs *fs, struct fs_op *op,
            reduce(fs, op, first, second);
 }
 
-/* Records that the kernel has the directory's current name, unless a later
- * replay moves it again. */
+/* Called after `op` has replayed a move of the directory `n`. Records that the
+ * kernel now has the directory's current name. Does nothing if a later replay
+ * will move the directory again. */
 static void note_moved(const struct fs_op *op, const struct fs_place *to,
                        struct fs_node *n)
 {

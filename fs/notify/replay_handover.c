@@ -102,9 +102,11 @@ void fs_ops_touch(struct fs *fs)
 
 static void requeue(struct fs *fs, struct fs_op *op)
 {
-    /* The process crashed during this replay, so its events may have been
-     * raised. Repeating a modification is harmless. A move must not be
-     * repeated, nor a replay whose name a local call has changed since. */
+    /* If op->told is set, the previous process crashed during this replay, and
+     * may have raised its events. Repeating a modification is harmless, but
+     * repeating a move is not. So drop such a move, and report lost events
+     * instead. Do the same for a replay whose name a local call has changed
+     * since. */
     if ((op->told && op->other.in != NULL) || fs_op_is_overtaken(op)) {
         fs_replay_lost(fs, op->place.in);
         fs_replay_lost(fs, op->other.in);

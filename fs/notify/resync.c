@@ -1,8 +1,7 @@
-/* Brings the inode table up to date without the store's history.
- *
- * An inode stays if its key still exists, so watches, working directories and
+/* Brings the inode table up to date without the store's history. An inode
+ * remains valid if its key still exists, so watches, working directories and
  * bind mounts keep working. Renames and new names cannot be found this way, so
- * each directory also gets the notice of lost events. */
+ * the watchers of each directory are notified that they have missed events. */
 
 #include <stdlib.h>
 

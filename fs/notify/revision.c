@@ -109,8 +109,9 @@ static void replay_mkdir(struct fs_revision *t, struct bytes group)
     replay(t, op);
 }
 
-/* How many directories appear or vanish with the key. An exchange removes none,
- * although the directories and their parents may briefly have no key. */
+/* Returns how many directories the event creates or removes by adding their
+ * first key or deleting their last. For an exchange the result is 0, even if a
+ * directory has no key between two of the exchange's events. */
 static size_t groups_changed(const struct fs_revision *t,
                              const struct kv_event *e)
 {
@@ -133,10 +134,10 @@ static void directories_made(struct fs_revision *t, const struct kv_event *e)
     }
 }
 
-/* Keeps a directory that has lost its last key as FS_NODE_EMPTY if it should
- * stay, and returns whether it does. It does not stay if its marker was deleted
- * in the same revision, if it has left the prefix, or if a file has its name
- * now. */
+/* Called when the directory `group` has lost its last key. Returns true if the
+ * mount keeps showing it, as FS_NODE_EMPTY. It is never kept if its marker was
+ * deleted in the same revision, if it has moved out of the mount's prefix, or
+ * if a file has its name now. */
 static bool lingers(const struct fs_revision *t, const struct kv_event *e,
                     struct bytes group, const struct fs_node *n)
 {
@@ -151,9 +152,10 @@ static bool lingers(const struct fs_revision *t, const struct kv_event *e,
            fs_linger_begin(t->fs, group, t->own);
 }
 
-/* Keeps a directory that contains local names, or a local directory that this
- * mount has emptied, and returns true. A local directory that another client
- * has emptied stops being local. */
+/* Called when the directory `group` has lost its last key. Keeps the directory
+ * visible and returns true in two cases: it contains local names, which exist
+ * only on this mount, or it is itself local and this mount has emptied it.
+ * Otherwise returns false, and the directory is no longer local. */
 static bool stays_local(const struct fs_revision *t, const struct kv_event *e,
                         struct bytes group)
 {
@@ -170,8 +172,9 @@ static bool stays_local(const struct fs_revision *t, const struct kv_event *e,
     return false;
 }
 
-/* Whether the directory must stay for the sake of local or unpublished files in
- * it, even though a file now has its name. */
+/* Whether the directory contains unpublished files, or files that exist only on
+ * this mount. If so, it must not be removed, even though a file now has its
+ * name. */
 static bool has_local_files(const struct fs *fs, struct bytes directory)
 {
     const struct fs_node *n = NULL;
@@ -286,9 +289,9 @@ static void directory_moves(struct fs_revision *t)
         fs_new_file_end_at(fs, t->to);
         fs_new_files_end_below(fs, t->to, FS_NODE_NOT_CREATED);
         if (!fs_local_any_below(fs, t->to)) {
-            /* Remove the empty directories below the new name. They are merged
-             * with the moved tree only if there are names that exist only on
-             * this mount. */
+            /* Remove the empty directories below the new name. This is skipped
+             * if any name there exists only on this mount; the empty
+             * directories then become part of the moved tree. */
             fs_linger_end_below(fs, t->to);
         }
         if (there != NULL) {
@@ -325,12 +328,12 @@ static void revoke_attributes(const struct fs_revision *t, struct fs_node *n)
     }
 }
 
-/* Returns the final state for a file that the event deletes or replaces. The
- * file may really have moved: a key from outside the prefix may be half of an
- * exchange, and an event that summarizes missed revisions may hide a rename.
- * Writes cannot follow such a move, so a file that is open for writing becomes
- * FS_NODE_LOST, which makes them fail. The same holds if it may have another
- * name outside the prefix. */
+/* Returns the final state for a file that the event deletes or replaces,
+ * normally FS_NODE_REMOVED. In three cases the file may still exist under an
+ * unknown name: a key from outside the mount's prefix replaced it, perhaps in
+ * an exchange; the event summarizes missed revisions, which may include a
+ * rename; or it may have a hard link outside the prefix. In these cases a file
+ * that is open for writing becomes FS_NODE_LOST, so that its writes fail. */
 static enum fs_node_state end_by(const struct fs_revision *t,
                                  const struct kv_event *e,
                                  const struct fs_node *n)
@@ -348,9 +351,10 @@ static enum fs_node_state end_by(const struct fs_revision *t,
     return FS_NODE_REMOVED;
 }
 
-/* Removes the inodes that are displaced when a directory moves in from outside
- * the mount's prefix. That directory has no inodes yet, so any inode with one
- * of its keys belongs to the directory that it was exchanged with. */
+/* When a directory moves in from outside the mount's prefix, removes the inodes
+ * whose names its keys take over. The arriving directory has no inodes yet, so
+ * these inodes must belong to another directory, with which it was
+ * exchanged. */
 static void end_displaced_below(const struct fs_revision *t)
 {
     for (size_t i = 0; i < t->count && fs_is_outside(t->fs, t->from); i++) {
@@ -495,9 +499,10 @@ static bool is_moving(const struct fs_revision *t, const struct fs_node *n)
     return false;
 }
 
-/* On a noopen mount an inode's value never changes, so a new value ends the old
- * inode and gets a new one (fs-O1). Returns true if that has happened and the
- * replay is queued; the event then needs no further handling. */
+/* On a noopen mount an inode's value never changes (fs-O1). So if the event
+ * gives the file a new value, this marks the inode `n` as removed, queues the
+ * replay that replaces it, and returns true. The event then needs no further
+ * handling. */
 static bool retires(struct fs_revision *t, const struct kv_event *e,
                     struct fs_node *n)
 {
@@ -568,10 +573,11 @@ static void put(struct fs_revision *t, size_t at)
     end_empty(t, e->item.key);
     directories_made(t, e);
     const bool is_move = e->moved_from.size > 0;
-    /* An unpublished file with this name counts as created after the event,
-     * unless the event is a local rename that replaces it. Other local calls
-     * can race with the file's creation, because the kernel may have two inodes
-     * for one directory, each with its own lock. */
+    /* If this mount has an unpublished new file with the event's name, treat
+     * that file as created after the event. The exception is a local rename
+     * that replaces the file. Even a local event can race with the file's
+     * creation, because the kernel may have two inodes for one directory, each
+     * with its own lock. */
     const bool made_later = n != NULL && n->state == FS_NODE_NEW &&
                             !fs_revision_replaces_here(t, e);
     const bool alike = n == NULL || (n->special == fs_item_special(&e->item) &&
@@ -612,8 +618,9 @@ static void put(struct fs_revision *t, size_t at)
     if (!t->raised && is_move && fs->options.events != FS_EVENTS_WRITE) {
         replay_move(t, e, old);
     } else if (!t->raised && !fs_revision_is_echo(t, e)) {
-        /* Replace the old inode first. Otherwise the replay of the put would
-         * reach it through the kernel's cached name. */
+        /* First replay the replacement of `old`, the inode that had this name.
+         * Otherwise the kernel, which has cached the name, would direct the
+         * put's replay to `old`. */
         if (old != NULL && old->seen && (replaced || fs_cache_s(fs) > 0)) {
             replay_write(t,
                          fs_op_new(fs, FS_OP_REPLACE, e->item.key,
@@ -675,8 +682,8 @@ static void deleted(struct fs_revision *t, const struct kv_event *e)
                             is_value(t, e->item.key), n));
     }
     if (n != NULL && fs_node_exists(n)) {
-        /* Writes cannot follow the file out of the prefix, so close must fail.
-         */
+        /* If an open file has moved out of the mount's prefix, its writes can
+         * no longer be published. Mark it as lost, so that close fails. */
         const bool is_lost = leaves && !list_is_empty(&n->handles);
         fs_node_end(fs, n, is_lost ? FS_NODE_LOST : end_by(t, e, n));
     }
@@ -711,8 +718,9 @@ static void find_moved_files(struct fs_revision *t)
     }
 }
 
-/* Whether the event can be skipped: it affects only a file, in a directory that
- * stays and has no inodes. That is true of most events of a large revision. */
+/* Whether the event can be skipped: it creates or removes no directory, and the
+ * inode table has nothing in the directory of its file. That is true of most
+ * events of a large revision. */
 static bool is_irrelevant(struct fs_revision *t, const struct kv_event *e)
 {
     const struct bytes in = fs_key_group(e->item.key, 0);

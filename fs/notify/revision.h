@@ -11,8 +11,8 @@ struct fs_revision {
     int64_t revision;
     bool own;    /* a call on this mount made the revision */
     bool raised; /* the kernel has already raised its inotify events */
-    /* For a file with hard links, the events include the name through which it
-     * was changed. */
+    /* For a change of a file with hard links: true if one of the events is for
+     * the name that the writer used. */
     bool shows_writer;
     /* The old and new prefix of a moved directory; empty if none moved. */
     struct bytes from, to;
@@ -57,8 +57,9 @@ void fs_revision_take_continued(const struct fs_revision *t,
 
 /* Adds and removes the names of linked files, before the events are applied. */
 void fs_revision_take_links(struct fs_revision *t);
-/* Whether the put only repeats a change that is reported under another name of
- * its file. */
+/* A change of a file with hard links has a put for each name. Returns true if
+ * this put needs no replay, because the change is reported under another
+ * name. */
 bool fs_revision_is_echo(const struct fs_revision *t, const struct kv_event *e);
 
 /* --- local_events.c --- */
@@ -70,9 +71,10 @@ bool fs_revision_collides(const struct fs_revision *t);
  * returns that copy for the caller to free. Returns NULL if the mount has no
  * local names or delayed renames. */
 struct kv_event *fs_revision_filter(struct fs_revision *t);
-/* Marks each directory that is local or contains local names as FS_NODE_EMPTY
- * if it has no key, and clears that state if it has one. This is needed after
- * the inode table was loaded or has lost its watch. */
+/* Updates each directory that exists only on this mount, or contains names that
+ * do. Its state becomes FS_NODE_EMPTY if it has no key; otherwise that state is
+ * cleared. This is needed after the inode table was loaded, or the mount has
+ * lost its watch on the store. */
 void fs_local_keep_directories(struct fs *fs);
 
 /* --- moves.c --- */

@@ -36,10 +36,11 @@ struct fs_feed {
 };
 
 /* Marks the directories for which crash recovery may have to report lost
- * inotify events. The kernel raises a local call's events when it gets the
- * reply. But the first reply of a loop iteration saves all revisions of that
- * iteration to the journal. After a crash before the other replies, their
- * events would be neither raised nor replayed. */
+ * inotify events. Several local calls can complete in one loop iteration, and
+ * the kernel raises each call's events only when it gets that call's reply. But
+ * the journal records the revisions of all these calls as handled before the
+ * first reply. After a crash between the replies, the events of the unanswered
+ * calls would be neither raised nor replayed. */
 static void note_unanswered(struct fs_feed *feed, const struct fs_revision *t)
 {
     for (size_t i = 0; feed->has_raised && i < t->count; i++) {
@@ -189,9 +190,10 @@ void fs_feed_resume(struct fs *fs)
     if (is_member && after + 1 >= status.compact_revision) {
         begin(feed, after + 1);
     } else if (!feed->is_deferred) {
-        /* A remote mount loads its keys at revision `after` if the cluster
-         * still has that revision. After a restore, that revision may have
-         * other contents. */
+        /* Compare the inode table with the store, even if the store is at
+         * revision `after`. A remote mount loads its keys at that revision if
+         * it can, but a cluster that was restored from a backup may have other
+         * contents there. */
         fs->plain = status.plain;
         begin(feed, 0);
         fs_resync(fs, status.header.revision > after);

@@ -14,13 +14,15 @@
 void fs_feed_begin(struct fs *fs, int64_t after);
 /* The last revision delivered, or 0 while there is no watch. */
 int64_t fs_feed_revision(const struct fs *fs);
-/* Begins the watch if fs_feed_begin() had to defer that. */
+/* Starts the watch if fs_feed_begin() could not, because the remote mount had
+ * not loaded its keys yet. */
 void fs_feed_resume(struct fs *fs);
 /* Records and returns the revision that the inode table has reached. Do not
  * call it from a callback of the store. */
 int64_t fs_feed_settle(struct fs *fs);
-/* Returns false while a revision is only partly applied to the inode table. It
- * may be called at any time. */
+/* Sets *ret_revision to the last revision recorded for the inode table. Returns
+ * false while a revision is only partly applied to the table. Unlike
+ * fs_feed_settle(), this function may be called at any time. */
 bool fs_feed_is_settled(const struct fs *fs, int64_t *ret_revision);
 void fs_feed_end(struct fs *fs);
 
@@ -28,8 +30,8 @@ void fs_feed_end(struct fs *fs);
  */
 void fs_feed_published(struct fs *fs, struct fs_node *n,
                        enum fs_publish_cause cause, bool after_close);
-/* Raises CLOSE_WRITE, for a close whose own event may have missed the watchers.
- */
+/* Replays a close of the file to raise IN_CLOSE_WRITE. Called when the kernel's
+ * event for the real close may not have reached the file's watchers. */
 void fs_feed_closed(struct fs *fs, struct fs_node *n);
 /* Replays the creation of a file that local watchers last saw removed. For
  * example, another mount may create and remove the name while this mount's

@@ -1,7 +1,8 @@
-/* Commits delayed renames, one at a time. The rename of a key to a temporary
- * name is delayed by a hold (fs/core/local.h), and is committed here unless the
- * old name is written again first. The commit's event ends the hold
- * (fs/notify/local_events.c). */
+/* Commits delayed renames, one at a time. When a key is renamed to a temporary
+ * name, as for an editor's backup, the mount at first only hides the key, with
+ * a struct fs_hold (fs/core/local.h). Writing the old name again cancels the
+ * delayed rename. Otherwise it is committed here, and the commit's event
+ * removes the fs_hold (fs/notify/local_events.c). */
 
 #include "fs/core/target.h"
 #include "fs/notify/watch.h"
@@ -66,9 +67,9 @@ static bool is_being_written(struct fs *fs, const struct fs_hold *h)
     return n != NULL && !list_is_empty(&n->handles);
 }
 
-/* Returns the local file to commit for the delayed rename: the empty file that
- * has taken the key's name, or else the backup. Returns NULL if neither
- * exists. */
+/* Returns the local file to commit for the delayed rename `h`. If an empty
+ * local file was created under the old name, it is that file. Otherwise it is
+ * the renamed file (an editor's backup), or NULL if that no longer exists. */
 static struct fs_node *file_to_store(const struct fs *fs,
                                      const struct fs_hold *h)
 {

@@ -2,8 +2,9 @@
  *
  * Revoking a lease removes its files, and attaching a file to it gives the
  * right to renew it. So a user may do these things only if it can write or
- * remove every file of the lease. `touch` needs access only to its own file:
- * otherwise one inaccessible file would make a service lose all the others. */
+ * remove every file of the lease. Renewing with `touch` needs access only to
+ * the touched file. Otherwise one inaccessible file would stop a service from
+ * renewing its lease, and all its files would expire. */
 
 #include <errno.h>
 #include <unistd.h>

@@ -226,8 +226,9 @@ void fs_link(fuse_req_t req, fuse_ino_t id, fuse_ino_t parent, const char *name)
         return;
     }
     fs_call_hold_node(c, n);
-    /* A removed source gives ESTALE once, so that the kernel repeats the path
-     * walk. If the same inode arrives again, it came from a descriptor. */
+    /* If the source was removed, the first LINK fails with ESTALE, so that the
+     * kernel resolves the path again. A second LINK of the same inode means
+     * that the caller named it by a descriptor, not by a path. */
     c->by_path = !n->told_stale;
     if (fs_call_fails(c, is_protected(c) ? EPERM : 0) || fs_names_refused(c)) {
         return;

@@ -19,8 +19,9 @@
 bool fs_local_may_change(struct fs_call *c, struct bytes key)
 {
     const struct kv_keys keys = {.key = key};
-    /* A local change counts as newer than all revisions so far, so it cancels
-     * their queued replays for the same name (fs-F24). */
+    /* A change that stays on this mount has no revision, so give the call the
+     * store's current one. The change then cancels the replays that are already
+     * queued for the same name (fs-F24). */
     c->request.call.header = fs_status(c->fs).header;
     return !fs_call_fails(c, fs_users_may(&c->who, AUTH_WRITE, &keys) ? 0
                                                                       : EACCES);
@@ -275,7 +276,8 @@ static void fetch(struct fs_call *c, fs_step *again)
     fs_call_ask_or_fail(c, fetched);
 }
 
-/* Whether the rename can be delayed. Otherwise the key moves in the store. */
+/* Whether the rename of a key to a temporary name can be made on this mount
+ * only, and committed later. If not, it must be committed at once. */
 static bool can_hold(const struct fs_call *c)
 {
     struct fs *fs = c->fs;

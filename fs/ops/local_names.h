@@ -39,9 +39,10 @@ void fs_delayed_renames_init(struct fs *fs);
 void fs_delayed_renames_end(struct fs *fs);
 void fs_delayed_renames_fini(struct fs *fs);
 bool fs_delayed_renames_are_idle(const struct fs *fs);
-/* Makes the call wait for the delayed renames below the directory, whose keys
- * keep it from being empty in the store. Returns false if there are none.
- * Otherwise `next` is called when one of them is committed. */
+/* Makes the call wait for the delayed renames below the directory. Until they
+ * are committed, the store still has their old keys, so the directory is not
+ * empty there. Returns false if there are no such renames. Otherwise `next` is
+ * called when one of them is committed. */
 bool fs_waits_for_holds(struct fs_call *c, struct bytes directory,
                         fs_step *next);
 

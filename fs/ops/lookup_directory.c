@@ -32,9 +32,9 @@
 #include "fs/notify/replay.h"
 #include "lib/base/payload.h"
 
-/* Older kernels drop a cached name whose look-up fails, even if other users may
- * access it. A replay restores a directory's name, so that getcwd() keeps
- * working. */
+/* When a LOOKUP fails, older kernels drop the name from their cache, even if
+ * other users may access it. For a directory, that breaks getcwd() in the
+ * processes inside it, so a replay puts the name back in the cache. */
 void fs_lookup_deny(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -184,9 +184,11 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
      * mount no request but this LOOKUP, so the permission is checked here. */
     const bool private = !fs->kernel_checks && !fs_may(fs, n, &c->who, X_OK) &&
                          !fs_may(fs, n, &c->who, R_OK);
-    /* Whether the kernel has the directory under another name; a failed first
-     * walk also proves that. If no program has looked it up, a replay in any
-     * queue may have given it a name. */
+    /* `due` means that the kernel may have the directory under another name,
+     * and would have to move its dentry. The evidence is a path walk that has
+     * already failed, or a queued replay that will move the directory. For a
+     * directory that no program has looked up, any queued replay is enough,
+     * because it may have given the directory a name. */
     const bool due = c->op.lookup.moved == n->id ||
                      (n->renamed_ns != 0 &&
                       (c->op.lookup.moved != 0 || !fs_replays(fs) ||

@@ -8,9 +8,10 @@
  * caller's system call. */
 #define FS_SIGHTS_MAX 5
 
-/* When the kernel repeats a path walk after ESTALE, replays pause for this
- * long. The walk waits at most as long for the locks that made its first
- * attempt fail. */
+/* A path walk fails with ESTALE if the kernel cannot get the locks to move a
+ * renamed directory's dentry. The kernel then repeats the walk. Replays pause
+ * for this long to let the second walk succeed, and that walk waits at most
+ * this long for the locks. */
 #define FS_YIELD_NS 100000000LL
 #define FS_SIGHT_NS 1000000
 

@@ -16,14 +16,16 @@
 #include "fs/file/pages.h"
 #include "fs/lock/lock.h"
 
-/* Write-backs that follow each other this closely are published together. Each
- * byte of the file adds a nanosecond, because its publication costs more. */
+/* Write-backs that follow each other within this interval are published
+ * together. The interval grows by a nanosecond for each byte of the file,
+ * because a larger file costs more to publish. */
 #define BATCH_NS 1000000LL
-/* A page read waits until buffered appends are published, unless they began
- * more than this long after the read. */
+/* A page read waits until buffered appends to the file are published. It does
+ * not wait for a buffer whose first write came more than this long after the
+ * read began. */
 #define APPENDS_NS 500000000LL
-/* The least number of single-page write-backs, and the longest pause between
- * them, for which continues_run() batches their publication. */
+/* continues_run() publishes single-page write-backs together once RUN_MIN of
+ * them have followed each other, with pauses shorter than RUN_NS. */
 #define RUN_MIN 4
 #define RUN_NS  100000000LL
 /* A buffer with this many changed ranges is published before it gets more. */
@@ -58,10 +60,11 @@ static void continue_if_published(struct fs_call *c)
     }
 }
 
-/* Publishes the buffer as its timer would, and returns true if the call waits
- * for that. If mappings must show the buffer's edits, the call fails when the
- * publication fails. Any other buffer is skipped if it cannot be published
- * now. */
+/* Starts to publish the buffer, as its timer would. Returns true if the call
+ * now waits for the publication, and will continue with `next`. If memory
+ * mappings must show the buffer's edits, the call always waits, and fails if
+ * the publication fails. For any other buffer, returns false if it cannot be
+ * published now. */
 static bool publishes(struct fs_call *c, struct fs_writing *w, fs_step *next)
 {
     if (fs_pages_share(w)) {
@@ -112,9 +115,9 @@ static struct fs_writing *shown_buffer(const struct fs_handle *h)
 
 static void read_step(struct fs_call *c);
 
-/* Whether the read must wait until the buffer is published. Appended bytes
- * count in the kernel's file size at once, but get their offset only when they
- * are committed. */
+/* Whether the read must wait until the buffer is published. Appends are one
+ * reason: they increase the kernel's file size at once, but their offset in the
+ * file is not known until they are committed. */
 static bool comes_first(const struct fs_call *c, const struct fs_writing *w,
                         const struct fs_writing *shown)
 {
@@ -128,9 +131,9 @@ static bool comes_first(const struct fs_call *c, const struct fs_writing *w,
             (uint64_t)c->offset + c->size > w->node->size);
 }
 
-/* The kernel's size includes other processes' unpublished writes, and the
- * kernel shows zeros for bytes that a reply lacks. So a short reply is extended
- * from the buffers that have grown the file. */
+/* Extends `data`, a reply that is shorter than requested, with bytes from the
+ * write buffers that have grown the file. The kernel's file size includes those
+ * unpublished bytes, so it would otherwise show zeros in their place. */
 static struct bytes with_tail(struct fs_call *c, struct bytes data)
 {
     buf_clear(&c->data);
@@ -158,8 +161,8 @@ static void reply_pages(struct fs_call *c, struct bytes value)
     struct fs_handle *h = c->handle;
     const uint64_t offset = (uint64_t)c->offset;
     struct bytes data = fs_slice(value, offset, c->size);
-    /* Record how far the handle has read. That is measured in the value that
-     * the handle shows, which may be older than the pages. */
+    /* Record how far the handle has read. Limit that to the size of the
+     * handle's own copy of the file, which may be older than `value`. */
     fs_handle_pages_were_read(
         h, offset, fs_slice(fs_handle_content(h), offset, c->size).size);
     if (data.size < c->size) {
@@ -171,7 +174,9 @@ static void reply_pages(struct fs_call *c, struct bytes value)
         fs_baseline_set(p, offset, c->size, data);
         if (p->known_size < h->node->size && from < offset + data.size) {
             fs_baseline_doubt(p, from, offset + data.size);
-            fs_pages_discard(p); /* the next read will leave no doubt */
+            /* The kernel may zero the bytes beyond the file size that it knows.
+             * Drop the cached pages, so that it reads them again. */
+            fs_pages_discard(p);
         }
     }
     fs_reply_bytes(c, data);
@@ -238,8 +243,9 @@ static void fetched(struct fs_call *c)
         }
         read_step(c);
     } else if (is_last && p->value_revision > c->handle->pinned_revision) {
-        reply_pages(c,
-                    payload_bytes(p->value)); /* the last value is compacted */
+        /* The removed file's final value is compacted, so reply with the copy
+         * in memory. */
+        reply_pages(c, payload_bytes(p->value));
     } else if (is_last) {
         read_own(c);
     } else if (st == ST_OK &&
@@ -251,10 +257,11 @@ static void fetched(struct fs_call *c)
     }
 }
 
-/* Continues a page read after a publication. An append may have waited for the
- * same publication. It is about to increase the kernel's file size, so the page
- * must include its bytes. The store request here only delays the read until
- * that append has run. */
+/* Continues a page read that has waited for a publication. An append may have
+ * waited for the same publication. Such an append is about to increase the
+ * kernel's file size, so the page must include the appended bytes. The only
+ * purpose of the store request here is to delay the read until the append has
+ * run. */
 static void read_after_appends(struct fs_call *c)
 {
     fs_call_stat(c);
@@ -365,8 +372,10 @@ static bool has_baseline(const struct fs_call *c, const struct fs_pages *p)
     return true;
 }
 
-/* Writes the bytes of the block that differ from its baseline. Trailing zeros
- * that the kernel may have produced are no change. */
+/* Writes to the draft the bytes of `block` that differ from `baseline`, the
+ * mount's copy of the block's earlier contents. Trailing zeros from
+ * baseline->cleared_from on are skipped, because the kernel, not a program, may
+ * have written them. */
 static void write_changes(struct fs_draft *d, uint64_t offset,
                           struct bytes block, struct fs_baseline *baseline)
 {
@@ -402,10 +411,12 @@ static void renew_mappers(const struct fs_writing *w)
     }
 }
 
-/* When the kernel drops dirty pages, it writes them back one by one, and waits
- * for each reply. A publication for each page would take quadratic time, and no
- * program has asked for one. So after its first few pages, such a run is
- * answered at once and published when it ends. */
+/* Whether this write-back continues a long run of single-page write-backs. Such
+ * a run occurs when the kernel drops dirty pages: it writes them back one by
+ * one, and waits for each reply. Publishing after each page would take
+ * quadratic time, and no program has asked for it. So after RUN_MIN pages, each
+ * write-back is answered at once, and the file is published when the run
+ * ends. */
 static bool continues_run(const struct fs_call *c, struct fs_pages *p,
                           const struct fs_writing *w)
 {
@@ -425,8 +436,10 @@ static void reply_written(struct fs_call *c)
     fs_reply_write(c, c->size);
 }
 
-/* A buffer that could not be published keeps its data for the next attempt,
- * unless a lock was lost. */
+/* Answers a write-back after the attempt to publish it. After a failure, the
+ * write buffer normally keeps the data for the next attempt. If the buffer was
+ * discarded because a file lock was lost, refuse() reports the loss of the
+ * data. */
 static void published(struct fs_call *c)
 {
     if (c->outcome == ST_OK) {

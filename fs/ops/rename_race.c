@@ -48,8 +48,9 @@ bool fs_rename_takes_lookup(struct fs_call *c, struct fs_node *n)
     struct fs_node *second = fs_node_ghost(fs, false);
     fs_node_joins(fs, second, n);
     fs_reply_entry(c, second);
-    /* If this lookup only revalidated the name, another follows. It must get a
-     * second inode too. */
+    /* If the kernel sent this LOOKUP only to revalidate a cached name, it sends
+     * another one next. Make sure that the next one is also answered with a
+     * substitute inode instead of `n`. */
     fs_last_lookup_of(fs, thread)->node = n->id;
     fs_last_lookup_of(fs, thread)->renamed_in = 0;
     return true;

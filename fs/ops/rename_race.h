@@ -17,7 +17,7 @@
 #include "fs/core/call.h"
 
 /* Called when a lookup has found the file `n`. Returns true if it has replied
- * with a second inode, or has scheduled a retry. */
+ * with a substitute inode for the same file, or has scheduled a retry. */
 bool fs_rename_takes_lookup(struct fs_call *c, struct fs_node *n);
 /* Whether the lookup may belong to the kernel's retry of a rename that failed
  * with ESTALE. */

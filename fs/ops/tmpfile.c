@@ -69,9 +69,10 @@ struct linking {
     struct fs_inheritance *inheritance;
 };
 
-/* While a file has no name, its revisions only count its writes. Converts such
- * a count into a store revision: the one that created the key for the newest
- * count, and the revision before that for any other. */
+/* While a file has no name, its revision fields hold a count of its writes.
+ * Converts such a count, `writes`, into a store revision. The final count
+ * becomes the revision that created the key, and any earlier count becomes the
+ * revision before that. */
 static int64_t revision_of(const struct linking *l, int64_t writes)
 {
     return l->node->create_revision - (writes == l->writes ? 0 : 1);

@@ -101,9 +101,10 @@ bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c)
             set = root ? sets[0].permitted : 0;
         }
     }
-    /* Any user has all capabilities in a new user namespace, so they count only
-     * if the thread's namespace can be inspected. Root's capabilities are
-     * accepted as the kernel reports them. */
+    /* Any user can gain all capabilities by creating a user namespace. So
+     * ignore the capabilities of a thread that may be in another namespace if
+     * its ID maps cannot be read. Root's capabilities are accepted even
+     * then. */
     if (set != 0 && !fs_proc_shares_users(thread) &&
         !(read_map(thread, "uid_map", &c->uids, &c->nested) &&
           read_map(thread, "gid_map", &c->gids, &c->nested)) &&

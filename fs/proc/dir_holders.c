@@ -1,6 +1,6 @@
 /* Reading the /proc links of a process blocks while that process closes a file
  * in execve(), on any mount. The scan therefore pauses until execve() is over.
- * If the process hangs there, every directory counts as held. */
+ * If the process hangs there, the scan reports every directory as in use. */
 
 #include "fs/proc/dir_holders.h"
 

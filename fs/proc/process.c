@@ -69,8 +69,8 @@ static uint32_t thread_group(uint32_t thread)
     }
     uint32_t group = (uint32_t)status_of(thread, "Tgid:", 10, 0);
     for (size_t i = 0; group == 0 && i < count_of(leaders); i++) {
-        /* With hidepid, "status" cannot be read, so try the processes that
-         * called recently. */
+        /* With hidepid, "status" cannot be read, so test whether the thread
+         * belongs to a process that has used the mount recently. */
         group = is_in_group(thread, leaders[i]) ? leaders[i] : 0;
     }
     seen[at].thread = thread;
@@ -162,10 +162,12 @@ static bool was_killed(uint32_t thread)
     if ((all.flags & EXITING) == 0 || all.code != 0) {
         return (all.flags & EXITING) != 0 && (all.code & 0x7f) != 0;
     }
-    /* Without permission to trace the process, its exit code reads as 0.
-     * PF_SIGNALED alone proves nothing, because exit() also ends the other
-     * threads by a signal. If there were other threads, the process has more
-     * page faults than this thread. */
+    /* Without permission to trace the process, its exit code reads as 0, so
+     * rely on the thread's PF_SIGNALED flag. But a normal exit() also sets that
+     * flag in the process's other threads. The flag therefore proves a kill
+     * only if a fatal signal is pending, or if this was the only thread. It was
+     * the only thread if its count of page faults equals that of the
+     * process. */
     struct fs_proc traced = fs_proc_open_thread(thread, "syscall");
     (void)fs_proc_next(&traced, '\n');
     const bool hidden = traced.error == EACCES || traced.error == EPERM;
@@ -309,7 +311,7 @@ struct sighting {
 };
 
 /* A cheap first test of whether the descriptor may refer to the file. `follows`
- * says whether its link may be followed. */
+ * says whether its link in /proc/PID/fd may be followed. */
 static bool may_be_of(int directory, const struct fs_file *file, bool follows,
                       struct sighting *s)
 {
@@ -447,8 +449,9 @@ static size_t descriptors(uint32_t group, const struct fs_file *file,
         file->seen != NULL && file->waits != 0 ? file->seen : &own;
     size_t count = 0;
     if (sightings_of(seen, group) == NULL) {
-        /* A process that waits for our reply cannot begin an execve()
-         * meanwhile. */
+        /* Following the links in /proc/PID/fd blocks during an execve(). It is
+         * safe if the process is not in one now and waits for our reply,
+         * because it cannot begin one meanwhile. */
         const bool follows = file->waits != 0 &&
                              memory_of_caller(file->waits) != FS_MEMORY_EXECVE;
         /* If the links are not followed, the scan filters by this file's access

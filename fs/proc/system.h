@@ -16,9 +16,9 @@ struct fs_file {
     mode_t rights;   /* the access mode, from fs_rights_of(); 0 matches any */
     uint32_t waits; /* a thread of the process that waits for our reply, or 0 */
     size_t *budget; /* system calls left, counted down; NULL for no limit */
-    /* A cache of the descriptors that waiting processes have on this device. It
-     * starts empty, and is valid only for requests that arrived before its
-     * first use. NULL disables it. */
+    /* Caches which descriptors a process has on `device`, for searches in which
+     * `waits` is set. The buffer starts empty. Reuse it only for FUSE requests
+     * that arrived before it was first filled. NULL disables the cache. */
     struct buf *seen;
 };
 struct fs_descriptor {

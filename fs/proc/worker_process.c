@@ -53,7 +53,8 @@ static int child_main(void *arg)
         case COMMAND_THREAD:
             p->error = pthread_create(p->thread, NULL, p->run, p->arg);
             break;
-        /* On a system where this command fails, no worker can have started. */
+        /* Failure can be ignored: on a system where close_range() fails, no
+         * worker can have started. */
         case COMMAND_SEAL:
             (void)close_range(0, ~0U, CLOSE_RANGE_UNSHARE);
             break;

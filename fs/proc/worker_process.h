@@ -1,10 +1,11 @@
 /* A child process for a mount's worker threads. It shares this one's memory.
  *
  * A worker makes system calls on the mount, and may wait there for a directory
- * lock, which no signal interrupts. If the mount outlives a killed process, the
- * lock's holder waits for the next process. The service manager starts that one
- * only when the last thread of the old one has exited, so the workers must not
- * be among those threads (fs-H8). They are killed when this process ends.
+ * lock, which no signal interrupts. If the server is killed and its mount
+ * survives, the program that holds the lock waits for a new server. But the
+ * service manager starts a new server only when all threads of the old one have
+ * exited. To avoid this deadlock, the workers are not threads of the server
+ * (fs-H8). They are killed when this process ends.
  *
  * All functions accept NULL, which stands for this process. */
 #ifndef FS_PROC_WORKER_PROCESS_H
