@@ -202,8 +202,9 @@ enum status store_allows_user(const struct store *s,
     return check(s, caller, &c);
 }
 
-/* Unlike check(), this accepts a caller with an old auth revision: it uses only
- * the user's current roles. */
+/* Unlike check(), this does not refuse a caller that was authenticated before
+ * the last change to users or roles. Only the user's current roles decide the
+ * result. */
 enum status store_allows_root(const struct store *s,
                               const struct kv_caller *caller)
 {
@@ -255,9 +256,9 @@ static enum status allows_delete(const struct store *s,
 }
 
 /* A move needs read access to the source, whose values become readable at the
- * target, and write access to both. A move that has kv_move.along set is part
- * of an exchange of two directories, so it needs read and write access to all
- * keys of both. */
+ * target, and write access to the source and the target. A move that has
+ * kv_move.along set is part of an exchange of two directories, so it needs read
+ * and write access to all keys of both. */
 static enum status allows_move(const struct auth_context *c,
                                const struct kv_move *m)
 {

@@ -12,8 +12,9 @@
 struct store_budget {
     enum kv_budget_mode mode; /* UNSET in data from older releases or etcd */
     int64_t min_age_s;
-    /* `compacted` is the revision of the budget's last compaction. `requested`
-     * is the highest compact revision that clients had requested by then. */
+    /* `compacted` is the revision up to which the history budget last
+     * compacted. `requested` is the highest revision up to which any client had
+     * requested a compaction at that time. */
     int64_t compacted, requested;
 };
 /* Returns the stored budget. If its record is malformed, the mode is OFF. */
@@ -23,10 +24,10 @@ struct store_budget store_budget(const struct store *s);
 enum store_budget_op {
     STORE_BUDGET_SET,
     STORE_BUDGET_DEFAULT, /* like SET, but only if the mode is still unset */
-    /* Compacts up to `revision`, which the proposer chose using
-     * change.min_age_s. It fails with ST_BUSY if the budget is now off or has a
-     * higher minimum age; a lagging proposer may not have applied that change
-     * yet. */
+    /* Compacts up to `revision`. change.min_age_s is the minimum age of history
+     * that the proposing member assumed when it chose that revision. Because a
+     * lagging member may assume outdated settings, this fails with ST_BUSY if
+     * the budget is now off or has a higher minimum age. */
     STORE_BUDGET_COMPACT
 };
 struct store_budget_command {
@@ -41,10 +42,10 @@ void store_encode_budget(const struct store_stamp *stamp,
  * must then perform the compaction. */
 enum status budget_apply(struct store *s,
                          const struct store_budget_command *c) MUST_USE;
-/* Applies a client's compaction of an already compacted revision. Returns
- * ST_COMPACTED if a client had compacted that far. If only the history budget
- * had, it returns ST_OK, so that a client that deletes keys and then compacts
- * gets no unexpected error. */
+/* Handles a client's request to compact a revision that is already compacted.
+ * Returns ST_COMPACTED if an earlier client request had compacted that far.
+ * Returns ST_OK if only the history budget had, so that a client that deletes
+ * keys and then compacts gets no unexpected error. */
 enum status budget_apply_overtaken(struct store *s, int64_t revision) MUST_USE;
 
 /* Returns what the compact revision would be if the budget had never

@@ -1,5 +1,6 @@
-/* During a capture, descriptor 2 refers to a memfd. A permanent pipe would be
- * simpler, but would lose the last output of a process that crashes. */
+/* While a child process's standard error is being captured, descriptor 2 refers
+ * to a memfd. A permanent pipe would be simpler, but would lose the last output
+ * of a process that crashes. */
 
 #include "lib/base/stderr.h"
 

@@ -68,8 +68,8 @@ struct auth_result {
     /* Set by AUTH_STATUS and AUTH_LOGIN: the auth revision, which counts
      * changes to users and roles. */
     uint64_t revision;
-    /* Set by AUTH_LOGIN. A member accepts the token once it has applied this
-     * log index. */
+    /* Set by AUTH_LOGIN. A member accepts the login's token once it has applied
+     * this log index. */
     uint64_t index;
     const struct bytes *names; /* sorted */
     size_t names_count;

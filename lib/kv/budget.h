@@ -25,8 +25,8 @@ struct kv_history {
     /* The reporting member's store is near its quota; see
      * kv_quota_warning(). */
     bool near_quota;
-    /* If near_quota is set: compacting the history would not free enough
-     * space. */
+    /* Valid if near_quota is set. True if the store would still be near its
+     * quota after compacting the history. */
     bool live_data_fills;
     /* True if an automatic compaction may soon clear the NOSPACE alarm. */
     bool ends_alarm;

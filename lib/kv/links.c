@@ -36,9 +36,10 @@ struct kv_link kv_link_of(struct bytes attrs, int64_t mod_revision)
     const int64_t since = read_svarint(&r);
     const uint64_t count = read_varint(&r);
     const uint8_t cause = read_u8(&r);
-    /* Before data format 4, any client could write the link field. Requiring
-     * since <= mod_revision keeps a field that was forged then from matching a
-     * file that got its hard links later. */
+    /* Before data format 4, a client could forge the link field, with a future
+     * revision as `since`. The key could then pass for a name of a file that is
+     * first hard-linked at that revision. Requiring since <= mod_revision
+     * prevents this. */
     if (!reader_done(&r) || since < 1 || since > mod_revision || count < 1 ||
         count > KV_LINKS_MAX || cause > KV_LINK_RENAMED) {
         return (struct kv_link){.count = 0};

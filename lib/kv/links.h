@@ -49,9 +49,10 @@ static inline bool kv_link_is_same_file(const struct kv_link *a,
 }
 
 /* Returns true if the put modifies the hard-linked file `link`, and false if it
- * replaces the key with another file. If the put sets attributes, the link
- * field in those attributes identifies the file that it means. Otherwise
- * keep_lease, which only mounts set, indicates a modification. */
+ * replaces the key with another file. A put that sets attributes modifies the
+ * file if their link field identifies that file. A put without attributes
+ * modifies the file if it has keep_lease, which only mounts set. A put with
+ * ignore_value always modifies the file. */
 static inline bool kv_put_writes_in_place(const struct kv_put *put,
                                           const struct kv_link *link)
 {

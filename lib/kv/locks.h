@@ -23,14 +23,15 @@
 /* The size limit for a lock record from a user whose roles do not cover the
  * keys of lock records. The store would split a larger value into chunks. */
 #define KV_LOCK_RECORD_MAX (((size_t)64 << 10) - 1)
-/* The TTL that a mount requests for its lock session, and the highest TTL to
- * which a member may raise it: 1.5 times the longest allowed election
- * timeout. */
+/* KV_LOCK_TTL_S is the TTL that a mount requests for the lease of its lock
+ * records. A member may grant a longer TTL, up to KV_LOCK_TTL_MAX_S, which is
+ * 1.5 times the longest allowed election timeout. */
 #define KV_LOCK_TTL_S     10
 #define KV_LOCK_TTL_MAX_S 75
 
-/* The limits that each member applies to a user who has no write permission. A
- * lock record or a lease counts as its size plus KV_READER_OVERHEAD. */
+/* The limits that each member applies to a user who has no write permission.
+ * Each lock record or lease is charged against them with its size plus
+ * KV_READER_OVERHEAD bytes. */
 #define KV_READER_OVERHEAD    256
 #define KV_READER_BYTES_PER_S (32 << 10)
 #define KV_READER_BURST_BYTES (256 << 10)

@@ -2,8 +2,8 @@
  * change for a few milliseconds, so that a remote mount can serve linearizable
  * reads from its own copy. node/replica/lease/README.md has the protocol.
  *
- * A lease does not cover a change that reaches a key through one of its other
- * hard links. */
+ * The promise has one exception: a hard-linked key can still change through a
+ * write to another name of the same file. */
 #ifndef LIB_KV_RANGE_LEASE_H
 #define LIB_KV_RANGE_LEASE_H
 
@@ -11,8 +11,9 @@
 
 #include "lib/base/bytes.h"
 
-/* The longest lease. With 10% added for clock drift, and with the precision of
- * timers, a write waits less than 50 ms for it. */
+/* The longest duration of a range lease. A write waits less than 50 ms for such
+ * a lease to expire, including a 10% margin for clock drift and the imprecision
+ * of timers. */
 #define KV_RANGE_LEASE_NS (42 * INT64_C(1000000))
 /* After a write, no range lease that covers the written key is granted for this
  * long. Only the first write of a burst then waits for a lease to expire. */
@@ -32,14 +33,15 @@ enum kv_range_scope {
     KV_RANGE_SCOPES
 };
 
-/* A request for a lease, which is part of a linearizable read. */
+/* A request for a range lease. It is sent as part of a linearizable read. */
 struct kv_range_lease {
     struct bytes directory; /* ends in '/' */
     enum kv_range_scope scope;
     int64_t wanted_ns; /* 0: no lease is requested */
     /* The duration of the granted lease, or 0 if it was refused. For this long
-     * after the read was submitted, the range stays as it is at the revision of
-     * the response. The caller must use a clock that runs during suspend. */
+     * after the read was submitted, the leased keys keep the state that they
+     * have at the response's revision. The caller must use a clock that runs
+     * during suspend. */
     int64_t granted_ns;
 };
 

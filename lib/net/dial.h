@@ -33,8 +33,8 @@ struct dial {
     /* The fields below are private to dial.c. */
     struct loop *loop;
     struct loop_timer *timer;
-    /* The name lookup, which may keep running after its attempt has timed
-     * out. */
+    /* The name lookup. It may still be running after the connection attempt
+     * that started it has timed out. */
     struct dial_lookup *lookup;
     union peer_socket_address candidates[PEER_LOOKUP_MAX];
     size_t count, next;

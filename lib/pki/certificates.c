@@ -378,8 +378,9 @@ bool pki_ca_redate(struct pki_ca *ca)
             return false;
         }
     }
-    /* The original certificate stays ahead of its copy in the list, because
-     * join tokens and the registry's records contain its hash. */
+    /* Keep the original certificate in the list, ahead of the copy with new
+     * dates, because join tokens and the cluster's enrollment records identify
+     * the CA by the original's hash. */
     X509 *copy = X509_dup(newest(ca));
     must(copy != NULL);
     set_ca_dates(copy);

@@ -48,8 +48,8 @@ int64_t pki_ca_generation(const struct pki_ca *ca);
 int64_t pki_ca_oldest(const struct pki_ca *ca); /* oldest trusted generation */
 const char *pki_ca_hash(const struct pki_ca *ca);
 /* If the newest CA's certificate is not valid at this time, adds a copy with
- * the same key and valid dates, and returns true. Release 0.3.0 took those
- * dates from a clock that may have been wrong. */
+ * the same key and valid dates, and returns true. Release 0.3.0 took a CA's
+ * validity dates from a clock that may have been wrong. */
 bool pki_ca_redate(struct pki_ca *ca);
 /* Stops trusting the CAs of earlier generations than the given one. The newest
  * CA always stays trusted. */

@@ -16,20 +16,22 @@
 
 void pki_site(const char *dir, char ret[PKI_HASH_SIZE]);
 
-/* Adds two fields to the request: "site", the hash described above, and
- * "uptime", in milliseconds. */
+/* Adds two fields to the request: "site", the hash that pki_site() computes,
+ * and "uptime", in milliseconds. */
 void pki_describe_caller(const char *dir, int64_t started_ns,
                          struct buf *request);
 
 /* Returns ST_EXISTS, with a message that says how to join as a new machine.
- * `address` is the original's, or NULL if it is not known. */
+ * `address` is the address of the machine from which this one was cloned, or
+ * NULL if it is not known. */
 enum status pki_refuse_copy(const char *address, struct fault *reterr) MUST_USE;
 
 /* Checks whether this machine is a copy of the member `id`, whose files are in
  * `dir`. Returns ST_EXISTS if that member responds at one of these enrollment
  * addresses with a different site (the hash that pki_site() computes), and
- * ST_OK otherwise. A server of 0.3.0 reports no site, and counts as the
- * original unless `runs_here` is set. The call blocks. */
+ * ST_OK otherwise. A server of 0.3.0 reports no site. If such a server has this
+ * machine's key and `runs_here` is false, the result is also ST_EXISTS. The
+ * call blocks. */
 enum status pki_find_original(const char *dir, const char *id,
                               const char *addresses, bool runs_here,
                               struct fault *reterr) MUST_USE;

@@ -19,8 +19,8 @@
 #define PKI_ENDPOINTS "endpoints"
 /* While this file exists, the member is a learner that must promote itself. */
 #define PKI_JOINING "joining"
-/* This prefix and a token's ID name the file for a join token that has not been
- * added to the cluster's registry yet. */
+/* A join token that is not yet registered in the cluster is kept in a file
+ * whose name is this prefix followed by the token's ID. */
 #define PKI_TOKEN "token."
 /* The public half of a new recovery key that has not been registered in the
  * cluster yet. */

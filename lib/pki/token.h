@@ -1,6 +1,6 @@
-/* Join tokens have the form keelfs1-KIND-ID-SECRET-CAHASH. KIND is used only
- * for better error messages; the cluster uses the kind in its own record of the
- * token. */
+/* Join tokens have the form keelfs1-KIND-ID-SECRET-CAHASH. KIND only improves
+ * error messages. The cluster does not trust it, and reads the token's kind
+ * from its own record of the token. */
 #ifndef LIB_PKI_TOKEN_H
 #define LIB_PKI_TOKEN_H
 

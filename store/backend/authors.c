@@ -62,8 +62,8 @@ bool authors_has_key(struct bytes key)
            (key.data[8] == ROW_BY_NUMBER || key.data[8] == ROW_BY_RECORD);
 }
 
-/* Decodes the row's head: a reference count or an author number. Returns 0 if
- * the head is malformed. */
+/* Decodes row->head, which holds a reference count in a ROW_BY_NUMBER and an
+ * author number in a ROW_BY_RECORD. Returns 0 if it is malformed. */
 static uint64_t head_of(const struct row *row)
 {
     struct reader r = reader_of(row->head);

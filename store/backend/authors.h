@@ -45,8 +45,8 @@ enum status authors_write(struct author_counts *c, struct tree *t,
 /* --- in an import, after all versions were counted --- */
 
 bool authors_has_key(struct bytes key);
-/* Whether a row of the author table is consistent with the counted versions and
- * with the rows checked before it. */
+/* Checks a row of an imported author table. Returns false if it contradicts the
+ * reference counts collected in `c`, or a row that was checked earlier. */
 bool authors_check_row(struct author_counts *c, const struct row *row) MUST_USE;
 /* Whether every author that a version refers to has both of its rows: the one
  * keyed by number and the one keyed by record. */

@@ -22,8 +22,9 @@ void deletion_scan_begin(const struct store *s, struct store_flush *f)
 {
     struct deletion_span span;
     f->summarized = deletions_horizon(s);
-    /* Restart the summary if a client has compacted beyond it, because no watch
-     * may resume from before a client's compaction. */
+    /* If a client has compacted past the last revision that the summary of
+     * deletions covers, start an empty summary. The old one is useless, because
+     * no watch may resume from before a client's compaction. */
     if (deletions_span(&f->records, &span)
             ? span.until < f->summarized
             : f->summarized < f->numbers.compact_revision) {
@@ -93,8 +94,9 @@ enum status deletion_scan_run(struct store_flush *f, struct fault *reterr)
     enum status st =
         deletions_read(&f->records, &d) ? scan_slice(f, &d, reterr) : ST_OK;
     deletions_fini(&d);
-    /* On damage, restart the summary instead of failing the flush, because
-     * garbage collection may remove the damaged rows. */
+    /* If a row is damaged, start an empty summary of deletions instead of
+     * failing the flush. The flush can then go on to garbage collection, which
+     * may remove the damaged row. */
     if (st == ST_CORRUPT) {
         f->summarized = f->numbers.compact_revision;
         deletions_reset(&f->records, f->summarized);

@@ -8,8 +8,8 @@
 #include "lib/base/array.h"
 #include "lib/base/codec.h"
 
-/* The first data format that has the summary. Releases that support only
- * earlier formats collect garbage without updating it. */
+/* The first data format that has a summary of deletions. Releases that support
+ * only earlier formats collect garbage without updating it. */
 #define FORMAT_DELETIONS 4
 
 /* Added keys are merged in batches of this size. */

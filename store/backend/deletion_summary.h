@@ -2,11 +2,11 @@
  *
  * A watch can resume from a compacted revision if none of its keys has changed
  * since. For a key that is live at the oldest readable revision, its mod
- * revision answers that. The summary covers the other cases: keys that were
- * deleted before the oldest readable revision, and versions that were replaced
- * exactly at it. It is a list of key intervals, each with the newest revision
- * of such a change. Merging two intervals may report a change that never
- * happened, but never hides one.
+ * revision shows whether it has changed. The summary covers the other cases:
+ * keys that were deleted before the oldest readable revision, and versions that
+ * were replaced exactly at it. It is a list of key intervals, each with the
+ * newest revision of such a change. Merging two intervals may report a change
+ * that never happened, but never hides one.
  *
  * Each member builds its own summary in its flushes, ahead of garbage
  * collection (store-S19). The summary is a named record of the state, so it is
@@ -32,8 +32,8 @@ bool deletions_overlap(const struct state_records *r,
                        const struct kv_keys *keys, int64_t revision);
 /* Starts an empty summary at the revision. */
 void deletions_reset(struct state_records *r, int64_t revision);
-/* Resets the summary if it is damaged or out of date. Call this after loading
- * the state. */
+/* Resets the summary of deletions if it is damaged or out of date. Call this
+ * after loading the state. */
 void deletions_validate(struct state *s);
 
 /* --- extending the summary --- */
@@ -51,8 +51,8 @@ struct deletion_summary {
     size_t count, capacity;
 };
 
-/* Returns false if the summary is missing or damaged. Call deletions_fini() in
- * either case. */
+/* Returns false if the stored summary of deletions is missing or damaged. Call
+ * deletions_fini() in either case. */
 bool deletions_read(const struct state_records *r,
                     struct deletion_summary *ret);
 void deletions_add(struct deletion_summary *d, struct bytes key,

@@ -10,8 +10,10 @@
 
 #include "store/backend/record.h"
 
-#define PERIOD         64  /* a key is repacked once in this many versions */
-#define OLDER_ROWS     256 /* rows repacked in addition to the new ones */
+#define PERIOD 64 /* a key is repacked once in this many versions */
+/* How many of a key's existing history rows are repacked together with the rows
+ * that a flush has just added. */
+#define OLDER_ROWS     256
 #define VALUE_SIZE_MAX 256
 
 enum pass { PASS_DELETE, PASS_SPARSE, PASS_FILL };

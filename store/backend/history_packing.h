@@ -5,8 +5,9 @@
 
 #include "store/backend/flush.h"
 
-/* Runs in the flush's transaction, after its versions were written. The
- * contents of the rows do not change. */
+/* Repacks the history pages of keys that have many versions. Runs in the
+ * flush's transaction, after the new versions are written. The contents of the
+ * rows do not change. */
 enum status history_pack(struct store_flush *f, struct fault *reterr) MUST_USE;
 
 #endif

@@ -233,9 +233,9 @@ static void read_ahead(struct glance *g)
     }
 }
 
-/* Whether the header of the current row is resident. If not, prefetches that
- * row and, for the sake of range scans, the following ones, and leaves the
- * cursor undefined. */
+/* Returns true if the header of the current row is resident in memory.
+ * Otherwise prefetches that row, and the following rows in case a range is
+ * being read, and returns false. The cursor's position is then undefined. */
 static bool row_is_resident(struct glance *g)
 {
     const struct file_map *m = g->map;

@@ -9,11 +9,13 @@
 /* Size of LMDB's and the store's headers, plus the short key of a row in
  * `leases`. */
 #define ROW_OVERHEAD 52u
-/* A flush measures the sizes of up to this many times as many keys as it may
- * garbage-collect rows, because measuring is much faster than deleting. */
+/* The number of keys whose size one flush may measure, as a multiple of the
+ * number of rows that it may garbage-collect. Measuring is much faster than
+ * deleting. */
 #define SURVEY_FACTOR 8u
-/* The database `leases` is not measured while it takes less than 1/50 of the
- * quota. */
+/* While the LMDB database `leases`, which holds the chunks of large values,
+ * takes less than 1/50 of the quota, flushes do not measure how much of it is
+ * history. */
 #define NEGLIGIBLE_PART 50u
 
 /* Estimates a row's size in the file. A large row takes whole pages; smaller

@@ -2,10 +2,10 @@
  *
  * LMDB reports the size of the databases `history` and `events`. But the chunks
  * of large values, old and current alike, are all in the database `leases`. To
- * find the current share, flushes add up the bytes that the live keys have
- * there. This "survey" visits every key once, a slice per flush, and afterwards
- * the sum is adjusted for each key that a flush writes. The sum is kept only in
- * memory. */
+ * tell how much of that database is current data rather than history, flushes
+ * add up the bytes that the live keys have there. This "survey" visits every
+ * key once, a slice per flush, and afterwards the sum is adjusted for each key
+ * that a flush writes. The sum is kept only in memory. */
 #ifndef STORE_BACKEND_USAGE_H
 #define STORE_BACKEND_USAGE_H
 

@@ -121,9 +121,9 @@ static int write_chunks(int fd)
     if (file.st_size < CHUNKS_MIN * CHUNK_SIZE) {
         return 0;
     }
-    /* An urgent flush syncs larger chunks. In a large file, a normal chunk has
-     * only a few dirty pages, and syncing them one by one would keep writers
-     * waiting for seconds. */
+    /* When the flush is urgent, sync larger ranges of the file per call. In a
+     * large file, a range of the normal size has only a few dirty pages, and
+     * syncing so little at a time would keep writers waiting for seconds. */
     off_t urgent_size = URGENT_SIZE_MIN;
     while (file.st_size / urgent_size > URGENT_CHUNKS) {
         urgent_size *= 2;

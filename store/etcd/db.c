@@ -202,8 +202,10 @@ struct loading {
 
     struct bolt_cursor metadata; /* a cursor over the bucket "keelfs" */
     struct bolt_item next;
-    bool has_next, is_used; /* is_used: `next` has matched a version */
-    int64_t revision;       /* the newest revision read so far */
+    /* has_next: `next` holds a row. is_used: find_metadata() has already
+     * returned that row, so the cursor must advance. */
+    bool has_next, is_used;
+    int64_t revision; /* the newest revision read so far */
     uint64_t bytes;
 };
 
@@ -576,9 +578,10 @@ struct counting {
     uint64_t bytes;
 };
 
-/* Updates the count of live keys for one row of the bucket "key". Each row up
- * to the compact revision stands for one key that was live at that revision,
- * unless it is a tombstone of exactly that revision. */
+/* Updates the count of live keys for one row of the bucket "key". Up to the
+ * compact revision, each key has only one row left, so every put adds a key and
+ * tombstones are ignored. After that revision, a put of version 1 adds a key
+ * and a tombstone subtracts one. */
 static void count_version(struct counting *c, const struct bolt_item *row)
 {
     struct etcd_revision r;

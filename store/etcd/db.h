@@ -42,7 +42,7 @@ struct etcd_db_how {
     uint64_t index, term;   /* the new store's last applied Raft entry */
     uint64_t bump_revision; /* added to the revision */
     bool mark_compacted;    /* compact up to the bumped revision */
-    bool with_alarms;       /* keep alarms, if the cluster is the same */
+    bool with_alarms;       /* load the alarms; only for the same cluster */
     bool with_settings;     /* keep cluster settings that keelfs saved */
     bool shares;            /* let versions of large values share chunks */
     int64_t time_ns;        /* the time given to keys that have no saved time */

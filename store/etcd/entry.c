@@ -14,8 +14,8 @@ enum request {
     LEASE_GRANT = 8,
     LEASE_REVOKE = 9,
     ALARM = 10,
-    /* Requests about users and roles. The requests listed between AUTH_FIRST
-     * and AUTH_LAST are read-only. */
+    /* The range AUTH_FIRST to AUTH_LAST holds all requests about users and
+     * roles. Only the read-only ones are named here. */
     AUTH_FIRST = 1000,
     AUTHENTICATE = 1012,
     AUTH_STATUS = 1013,
@@ -189,8 +189,9 @@ static enum status encode(const struct store *s, uint32_t request,
     }
 }
 
-/* Whether the request changes users or roles, or needs authorization. Such
- * requests cannot be replayed here. */
+/* Returns true if the request changes users or roles, or if it is a write and
+ * authentication is enabled (`auth`). keelfs cannot replay such a request from
+ * etcd's WAL. */
 static bool needs_auth(uint32_t request, bool auth)
 {
     static const uint32_t read_only[] = {AUTHENTICATE, AUTH_STATUS, USER_GET,

@@ -80,9 +80,9 @@ static enum status is_any_live(const struct store *s, int64_t revision,
     return st;
 }
 
-/* Records the hash of the versions between the two compactions. If no key is
- * live at the latest compaction, the hash must include the older versions
- * too. */
+/* Records the hash of the versions written between the previous compaction
+ * (c->from) and the latest one (c->to). If no key is live at the latest
+ * compaction, the hash must include the older versions too. */
 static enum status finish(struct store_hasher *h, struct compacted *c,
                           struct fault *reterr)
 {

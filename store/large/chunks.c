@@ -323,10 +323,11 @@ static void add_piece(struct list_builder *m, const struct piece *p)
     m->list[m->count++] = *p;
 }
 
-/* Turns the `fresh` bytes into chunks. Each preceding chunk that is no larger
- * than the bytes after it is merged with them. A value that grows in small
- * steps thus has few chunks, and a byte is rewritten only when the data after
- * it has doubled. */
+/* Turns the bytes in m->fresh into chunks. First, the list's last chunk is
+ * repeatedly merged into those bytes, as long as it is no larger than they are
+ * and the result fits in one chunk. A value that grows in small steps thus has
+ * few chunks, and each rewrite of a byte at least doubles the size of its
+ * chunk. */
 static enum status close_fresh(struct list_builder *m)
 {
     struct apply *a = m->a;

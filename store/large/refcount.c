@@ -137,8 +137,9 @@ static struct mem_piece *pieces_to_write(struct store_flush *f,
     struct mem_piece *list = xmalloc(count * sizeof *list);
     *ret_count = 0;
     *ret_valid = true;
-    /* Visit the newest chunks first, so that a nested list comes before the new
-     * chunks that it refers to. */
+    /* Visit the newest chunks first. A chunk may itself hold a list of older
+     * chunks, and such a nested list must be visited before the chunks that it
+     * refers to. */
     for (const struct mem_piece *m = memtable_pieces(f->frozen); m != NULL;
          m = m->next) {
         struct counted_piece *p = counted_find(f->counted, m->id);
@@ -263,9 +264,9 @@ static enum status write_counts(struct tree *t, const struct count_change *list,
     return st;
 }
 
-/* If `p` is a nested list with no references left, drops the references that
- * its entries hold. Repeats this for the first entry, which may be another
- * nested list. */
+/* If the chunk `p` holds a list of other chunks and is no longer referenced,
+ * subtracts one reference from each chunk in that list. Then does the same for
+ * the list's first chunk, which may hold a list too. */
 static enum status release_lists(struct counted *c, const struct tree *t,
                                  struct counted_piece *p, struct fault *reterr)
 {

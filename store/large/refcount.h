@@ -9,10 +9,10 @@
 struct counted_piece {
     struct hmap_node node;
     struct counted_piece *next; /* the next entry in the list counted.all */
-    struct piece piece;         /* the longest prefix of the chunk in use */
+    struct piece piece;         /* the chunk's longest referenced prefix */
     struct piece row; /* in an import: what the chunk's row contains */
-    /* True for a nested list whose references to its entries have been
-     * dropped. */
+    /* True if this chunk holds a list of other chunks, and its references to
+     * them have already been subtracted from their counts. */
     bool released;
     int64_t count; /* references added; negative if removed */
     unsigned rows; /* the chunk's rows found so far (enum piece_row bits) */

@@ -1,6 +1,6 @@
 /* The index from a linked file (lib/kv/links.h) to its names.
  *
- * A file with several names has one row for each in the database `leases`,
+ * A file with several names has one row per name in the LMDB database `leases`,
  * between the authors and the first lease (store/FORMAT.md). */
 #ifndef STORE_MVCC_LINK_INDEX_H
 #define STORE_MVCC_LINK_INDEX_H
@@ -23,8 +23,9 @@ struct bytes link_id(const struct kv_link *link, uint8_t to[LINK_ID_SIZE]);
  * removes it. */
 void link_index_set(struct apply *a, const struct kv_link *link,
                     struct bytes key, bool live);
-/* Reads the link field of the key's live version. *ret is all zeros unless the
- * index had the key as a name of that file before the current command. */
+/* Finds the hard-linked file to which `key` belongs, from the link field of its
+ * live version `v`. Sets *ret to that field if the index listed the key under
+ * that file before the current command, and otherwise to all zeros. */
 enum status link_index_find(const struct store *s, struct bytes key,
                             const struct version *v, struct kv_link *ret,
                             struct fault *reterr) MUST_USE;

@@ -11,8 +11,8 @@
 struct touched {
     struct omap_node node; /* in apply.linked */
     uint8_t id[LINK_ID_SIZE];
-    /* The file's link field. Its `cause` applies to the names that the command
-     * changes only indirectly. */
+    /* The file's link field. Its `cause` is written to those names of the file
+     * that the command does not itself operate on. */
     struct kv_link link;
     struct version shared; /* the value, attributes and times of all names */
     /* The file's size summed over all its names (link_cost.h), before and after
@@ -51,10 +51,10 @@ static void set_field(struct apply *a, struct version *v, struct kv_link link)
     buf_fini(&attrs);
 }
 
-/* Removes the hard link field from the attributes of `v`, a version of a file
- * with only one name. `left` is the hard-linked file to which the key belonged
- * until now, if any. That file keeps its inode number, so `v` gets a different
- * one. */
+/* Removes the link field from the attributes of `v`, a version of a key that is
+ * not hard-linked. If the key was a hard link until now, `left` describes its
+ * former file; otherwise left->count is 0. The former file keeps its inode
+ * number, so `v` gets a different one. */
 static void clear_field(struct apply *a, struct version *v,
                         const struct kv_link *left)
 {
@@ -165,10 +165,10 @@ enum status links_add(struct apply *a, const struct kv_move *m,
         st = link_index_names(a->s, &link, a->revision, a->arena, &names,
                               a->reterr);
     }
-    /* Refuse the link if the file has too many names, or if this is its first
-     * link but the index already has names for it. That happens if root gave
-     * two files the same inode number and one command links both, which would
-     * merge them into one file. */
+    /* Refuse the link if the file has too many names. Also refuse a file's
+     * first link if the index already lists names under the file's ID, because
+     * two files would be merged into one. IDs collide in this way if root gave
+     * two files the same inode number and one command links both. */
     if (st != ST_OK || names.count >= (is_first ? 1 : KV_LINKS_MAX)) {
         return st;
     }
@@ -246,8 +246,9 @@ enum status links_leave(struct apply *a, struct bytes key,
 /* --- updating all names of the changed files when a command ends --- */
 
 /* Copies a hard-linked file's final value, attributes and times to one of its
- * names. `live` is the name's newest version, which is amended if this command
- * has written it (store-S2). */
+ * names. `live` is the name's newest version. If this command wrote `live`, it
+ * is modified in place, because a key has only one version per revision
+ * (store-S2). */
 static void update_name(struct apply *a, struct touched *t, struct bytes key,
                         const struct version *live)
 {
@@ -280,8 +281,10 @@ static void update_name(struct apply *a, struct touched *t, struct bytes key,
     buf_fini(&attrs);
 }
 
-/* Reads a name's newest version, and raises the file's commit time so that it
- * is later than the name's previous one (store-S11). */
+/* Reads the newest version of `key`, a name of the hard-linked file `t`. If
+ * necessary, raises t->shared.mtime_ns, the commit time that all names will
+ * get, so that it is later than this key's commit time before the command
+ * (store-S11). */
 static enum status read_name(struct apply *a, struct touched *t,
                              struct bytes key, struct version *ret)
 {

@@ -2,7 +2,8 @@
  *
  * Each operation changes only the keys that it names, and notes here which
  * files it has touched. At the end of the command, links_finish() gives every
- * name of those files a version with the final value, attributes and count. */
+ * name of those files a version with the file's final value, attributes and
+ * link count. */
 #ifndef STORE_MVCC_LINKS_H
 #define STORE_MVCC_LINKS_H
 

@@ -48,9 +48,9 @@ bool steps_go_on(struct store *s);
 void steps_free(struct store *s);
 
 enum status steps_wait(struct steps *t) MUST_USE;
-/* Accounts for work on `keys` keys, and yields when the step's budget is used
- * up. Does nothing outside the fiber. Returns ST_STOPPED if the command was
- * aborted. */
+/* Records that the command has processed `keys` more keys, and yields to the
+ * event loop once steps.keys_left is used up. Does nothing unless it is called
+ * on the command's fiber. Returns ST_STOPPED if the command was aborted. */
 static inline enum status steps_pass(const struct store *s, uint64_t keys)
 {
     struct steps *t = s->steps;

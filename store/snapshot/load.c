@@ -109,8 +109,8 @@ enum status store_load_lease(struct store_load *l,
     return flush_when_full(s, reterr);
 }
 
-/* Detaches keys from leases that do not exist. As in etcd, the keys themselves
- * stay. */
+/* Detaches keys from leases that do not exist. As in etcd, the keys are not
+ * deleted. */
 static enum status detach_strays(struct store *s, struct fault *reterr)
 {
     struct lease_scan scan = {0};
@@ -299,9 +299,9 @@ static enum status find_linked_value(struct apply *a, const struct version *v,
     return st;
 }
 
-/* Stores the value as a running member would have: it shares chunks with the
- * key's previous value, with the source key's value after a move, or with
- * another name of the same file. */
+/* Stores the value in shared chunks, as a running member would have. The chunks
+ * may come from the key's previous value, from the source key of a move, or
+ * from another hard link to the same file. */
 static enum status share_value(struct apply *a, struct bytes key,
                                const struct version *prev, struct version *v)
 {

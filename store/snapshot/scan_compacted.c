@@ -1,5 +1,5 @@
-/* Collects the old versions that are still live, and sorts them by revision, in
- * several passes over the keys. */
+/* Collects the versions that were written up to a given revision and are still
+ * live at it, and sorts them by revision, in several passes over the keys. */
 
 #include "store/snapshot/scan_compacted.h"
 

@@ -12,8 +12,9 @@ struct lock_change {
     struct kv_range_result before, after;
 };
 
-/* Reads all lock records of one file, before and after `revision`. `key` is one
- * of these records, which `revision` changed. The items are allocated in the
+/* Reads all lock records of one file twice: as they were just before
+ * `revision`, and just after it. `key` is the key of a lock record that changed
+ * in `revision`, and identifies the file. The items are allocated in the
  * arena. */
 enum status lock_change_read(const struct store *s, struct arena *a,
                              struct bytes key, int64_t revision,
@@ -22,8 +23,9 @@ enum status lock_change_read(const struct store *s, struct arena *a,
  * of keys that a mount shows. */
 bool lock_records_are_in(const struct kv_range_result *records,
                          const struct kv_keys *scope);
-/* Returns an event for the lock record at `revision`: a put if the record
- * becomes visible to the watcher, and otherwise a deletion. */
+/* Returns an event for the lock record at `revision`: a put if `is_visible`,
+ * meaning that the watcher now starts to receive this record, and otherwise a
+ * deletion. */
 struct kv_event lock_event_of(const struct kv_item *record, int64_t revision,
                               bool is_visible);
 

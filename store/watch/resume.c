@@ -9,8 +9,9 @@
 #include "store/budget.h"
 #include "store/internal.h"
 
-/* Limits the total size of the watched keys that were put at the start
- * revision. A watcher that exceeds it is canceled. */
+/* When a watch resumes from a compacted revision, the watched keys that were
+ * put in that revision are collected in memory. The watch is canceled if they
+ * take more than this many bytes. */
 #define PUT_KEYS_BYTES_MAX ((size_t)64 << 10)
 
 bool resume_is_possible(const struct store *s, const struct watcher *w)
@@ -30,19 +31,21 @@ void resume_reset(struct watcher *w)
     w->resume = (struct resume){0};
 }
 
-/* Returns true if the event for version `v` does not need the key's previous
- * version, which has been compacted. */
+/* Returns true if the watcher's event for version `v` can be built without the
+ * key's previous version, which has been compacted. */
 static bool is_complete(const struct watcher *w, const struct version *v)
 {
-    /* A key that a move created may have replaced another, so it does not count
-     * as new. */
+    /* A key that a move created has version 1, but the move may have
+     * overwritten an existing key, so a previous version may exist. */
     const bool is_new = v->version == 1 && !v->moved;
     return !w->prev_kv || (!v->tombstone && (is_new || w->no_puts));
 }
 
-/* Checks a key that is live at the horizon, the oldest readable revision. If
- * the key changed exactly at that revision, the summary of deletions covers its
- * previous version. */
+/* Returns ST_COMPACTED if the watcher has missed the put of `v`, the key's live
+ * version at `horizon` (the oldest readable revision). A put at exactly
+ * w->next_revision may still be deliverable; if so, its key is saved for
+ * read_puts(). A put at exactly `horizon` passes, because check_deletions()
+ * checks the version that it replaced. */
 static enum status check_live(struct watcher *w, int64_t horizon,
                               struct bytes key, const struct version *v)
 {
@@ -125,8 +128,8 @@ static int by_position(const void *a, const void *b)
            (x->version.sub < y->version.sub);
 }
 
-/* Reads the changes of the start revision, for the keys that check_live()
- * noted. */
+/* Reads the puts made at w->next_revision, the revision from which the watch
+ * resumes. check_live() has collected their keys in w->resume.put_keys. */
 static enum status read_puts(struct store *s, struct watcher *w,
                              int64_t horizon, struct changes *ret)
 {
@@ -144,8 +147,8 @@ static enum status read_puts(struct store *s, struct watcher *w,
             return st;
         }
         if (!found || c->version.mod_revision != w->next_revision) {
-            /* The key changed again later, and that revision has been compacted
-             * meanwhile. */
+            /* The key changed again after w->next_revision, and that change was
+             * compacted after check_live() had examined the key. */
             return ST_COMPACTED;
         }
     }
@@ -175,10 +178,11 @@ static enum status check_previous(struct store *s, const struct watcher *w,
     return st;
 }
 
-/* Checks the watcher's keys, and then advances it past the compacted revisions.
- * The horizon (the oldest readable revision) may move between slices, and the
- * first slice was checked only up to the horizon at that time. The watcher
- * therefore skips only to that revision, and may need another check. */
+/* Checks the next batch of watched keys for missed changes. After the last
+ * batch, advances the watcher to the revision that was `horizon` (the oldest
+ * readable revision) during the first batch, because that batch was checked no
+ * further. If the horizon has moved since, the watcher needs another round of
+ * checks. */
 static enum status skip(struct store *s, struct watcher *w, int64_t horizon,
                         struct changes *ret, int64_t *ret_next)
 {

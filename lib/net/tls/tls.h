@@ -79,10 +79,10 @@ void tls_anchor_paths(struct tls *t);
  * there is none. */
 const char *tls_shown(const struct tls *t);
 
-/* Checks the dates of t's own certificate, if it has one.  Unless `lists` is
- * NULL, checks that the crl_file of `lists` does not revoke it.  Unless `host`
- * is NULL, checks that a server at that host can use it.  Returns ST_INVALID if
- * a check fails. */
+/* Returns ST_INVALID if t's own certificate, if it has one, fails one of three
+ * checks: it must be valid at this time, it must not be revoked by the crl_file
+ * of `lists`, and it must suit a server at `host`. Pass NULL as `lists` or
+ * `host` to skip that check. */
 enum status tls_check_shown(const struct tls *t, const struct tls *lists,
                             const char *host, struct fault *reterr) MUST_USE;
 /* Returns the number of handshakes in which the other side refused t's
@@ -150,9 +150,10 @@ void tls_session_send(struct tls_session *s, struct bytes plain,
 bool tls_session_has_output(const struct tls_session *s);
 /* Queues a close_notify alert. */
 void tls_session_end(struct tls_session *s);
-/* Returns the other side's common name or public key; see takes_names and
- * takes_keys. Returns "" before the session is open, and if the other side has
- * no certificate. */
+/* Returns the common name in the other side's certificate if
+ * tls_options.takes_names is set, or its public key if takes_keys is set.
+ * Returns "" before the session is open, and if the other side has no
+ * certificate. */
 const char *tls_session_name(const struct tls_session *s);
 
 /* These examine the other side's certificate.  tls_session_is_for() returns

@@ -267,8 +267,8 @@ int tls_check_chain(const struct tls_context *c, X509_STORE_CTX *store,
     (void)ERR_set_mark();
     bool ok = passes(&s, leaf, check_contents(leaf)) &&
               passes(&s, leaf, tls_check_revoked(c, leaf));
-    /* As in etcd, any revoked certificate in the presented chain is an error,
-     * even if the path does not need it. */
+    /* As in etcd, it is an error if any certificate that the peer presented is
+     * revoked, even one that is not needed to reach a trusted CA. */
     for (int i = 0; ok && i < sk_X509_num(presented); i++) {
         X509 *one = sk_X509_value(presented, i);
         ok = is_self_issued(one) || passes(&s, one, tls_check_revoked(c, one));

@@ -229,9 +229,9 @@ static enum status set_protocol(struct tls_context *c,
      * store. */
     (void)SSL_CTX_set_mode(c->ssl,
                            SSL_MODE_RELEASE_BUFFERS | SSL_MODE_NO_AUTO_CHAIN);
-    /* A resumed session inherits the verification of the original.  Each
-     * context has its own ticket keys, so reloading the files ends
-     * resumption. */
+    /* A resumed session's certificates are not verified again. Each context has
+     * its own ticket keys, so a session cannot be resumed after the certificate
+     * files have been reloaded. */
     (void)SSL_CTX_set_timeout(c->ssl, RESUMPTION_S);
     (void)SSL_CTX_set_num_tickets(c->ssl, 1);
     must(SSL_CTX_set_session_id_context(c->ssl, id, sizeof id - 1));

@@ -21,8 +21,9 @@ struct tls_resumed {
     SSL_SESSION *session; /* NULL if no session is saved */
 };
 
-/* The loaded files, from which sessions are created.  It is replaced as a whole
- * when the files change. */
+/* The certificates, key and revocation lists that were loaded from files, and
+ * from which sessions are created. When a file changes, a new tls_context
+ * replaces this one. */
 struct tls_context {
     atomic_uint users; /* references from the struct tls and its sessions */
     SSL_CTX *ssl;

@@ -127,9 +127,9 @@ struct tls_session *tls_session_new(struct tls *t, const char *host)
     must(pthread_once(&once, make_method) == 0);
     struct tls_session *s = xcalloc(1, sizeof *s);
     s->gate = t->gate;
-    /* Take the time before the CA file is checked, so that a concurrent removal
-     * of a CA counts as later than the session's start, and so ends the
-     * session. */
+    /* Read the clock before checking the CA file. If a CA is removed
+     * concurrently, the time of the removal is then later than began_ns, which
+     * causes this session to be revoked. */
     s->began_ns = loop_now_ns();
     s->context = tls_context_acquire(t);
     s->ssl = SSL_new(s->context->ssl);

@@ -23,9 +23,9 @@ void tls_time_text(const ASN1_TIME *time, char *to, size_t size)
     }
 }
 
-/* As in Go, the last of several common names counts.  A name that is too long
- * or contains a NUL is ignored, because truncating it could yield another
- * user's name. */
+/* If the certificate has several common names, this writes the last one, as Go
+ * does. A name that is too long or contains a NUL is ignored, because
+ * truncating it could yield another user's name. */
 void tls_name_of(X509 *cert, char *to, size_t size)
 {
     const X509_NAME *subject = X509_get_subject_name(cert);
@@ -228,9 +228,10 @@ int tls_verify(X509_STORE_CTX *store, void *unused)
     return error == X509_V_OK;
 }
 
-/* A client whose certificate has expired or is no longer admitted gets a full
- * handshake.  That fails with an alert that names the cause, whereas a closed
- * connection would look like an outage. */
+/* Refuses to resume the session if the client's certificate has expired or the
+ * tls_gate no longer admits it. The full handshake that follows fails with an
+ * alert that names the cause. Just closing the connection would look like an
+ * outage to the client. */
 SSL_TICKET_RETURN tls_check_ticket(SSL *ssl, SSL_SESSION *session,
                                    const unsigned char *key_name, size_t size,
                                    SSL_TICKET_STATUS status, void *unused)

@@ -8,8 +8,9 @@
  *
  * bbolt needs two children in every branch page. A full leaf is therefore
  * written only when another row follows, and a full branch page only when two
- * more children follow. At the end, the pending page of the lowest level that
- * has written no page becomes the root. */
+ * more children follow. After the last row, each level still has one unwritten
+ * page in memory. These are written from the leaves up, until a level is
+ * reached that has only this one page: it is the root. */
 
 #include "store/etcd/bolt/write.h"
 
@@ -32,8 +33,10 @@ struct page_builder {
     size_t count;
     struct buf first; /* the page's smallest key */
     bool written;     /* a page of this level has been written */
-    /* A child that is held back because the branch page is full. held_page is 0
-     * if there is none. */
+    /* The first key and page number of a child that arrived when this branch
+     * page was full. If a second child follows, the two start the next page;
+     * otherwise this child is added to the full page. held_page is 0 if there
+     * is no such child. */
     struct buf held_key;
     uint64_t held_page;
 };
@@ -50,7 +53,7 @@ struct tree {
 struct bolt_writer {
     struct tree trees[BOLT_BUCKETS_MAX];
     size_t count;
-    size_t fill;          /* a page is closed at this size */
+    size_t fill;          /* a page is full at this many bytes */
     uint64_t next;        /* number of the next page to write */
     uint64_t roots_begin; /* number of the first root page */
     uint64_t pages_count;
@@ -167,9 +170,10 @@ static void builder_fini(struct page_builder *f)
 
 /* --- planning the file's layout --- */
 
-/* Returns an upper bound on the file pages that `bytes` of elements need, if
- * every tree page but the first and last holds at least `fill` bytes. One tree
- * page can span several file pages; *ret_count is the bound on tree pages. */
+/* Returns an upper bound on the PAGE_SIZE pages needed for `bytes` of elements,
+ * and sets *ret_count to an upper bound on the B+tree nodes. One node can span
+ * several pages. Every node but the first and last is assumed to hold at least
+ * `fill` bytes. */
 static uint64_t pages_for(uint64_t bytes, size_t fill, uint64_t *ret_count)
 {
     *ret_count = bytes / fill + 2;
@@ -427,8 +431,10 @@ bool bolt_writer_put(struct bolt_writer *w, size_t plan, struct bytes key,
     t->rows_left--;
     t->bytes_left -= size;
     struct page_builder *f = &t->levels[0];
-    /* The first leaf may become the root, whose space is fixed, so it may
-     * exceed the fill size only if it has a single row. */
+    /* If a bucket has only one leaf, that leaf is its root and must fit in the
+     * space reserved for the root. The first leaf is therefore written before a
+     * further row takes it to w->fill bytes. Later leaves are written only
+     * after they reach that size. */
     const uint64_t growth = f->written ? 0 : BOLT_ELEMENT_SIZE + size;
     if (f->count > 0 && builder_size(f) + growth >= w->fill &&
         !close_page(w, t, 0, to)) {

@@ -47,12 +47,13 @@ void bolt_writer_free(struct bolt_writer *w); /* accepts NULL */
 /* Returns the size of the finished file. */
 uint64_t bolt_writer_size(const struct bolt_writer *w);
 
-/* Adds a row to the large bucket with index `plan`; keys must ascend. Appends
- * full pages to `to`. Returns false if the row exceeds the plan. */
+/* Adds a row to a large bucket; keys must ascend. `plan` is the bucket's index
+ * in the plans given to bolt_writer_new(). Appends full pages to `to`. Returns
+ * false if the row would exceed a bound in that plan. */
 bool bolt_writer_put(struct bolt_writer *w, size_t plan, struct bytes key,
                      struct bytes value, struct buf *to) MUST_USE;
 /* After the last row, call this repeatedly until *ret_done. Returns false if
- * the rows exceeded the plan. */
+ * the rows exceeded the bounds in their bucket's bolt_plan. */
 bool bolt_writer_end(struct bolt_writer *w, struct buf *to,
                      bool *ret_done) MUST_USE;
 
