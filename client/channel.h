@@ -92,9 +92,9 @@ void channel_begin(struct channel *ch, struct loop *l);
 void channel_end(struct channel *ch);
 /* Tries each endpoint once, unless the channel is connected or connecting. */
 void channel_connect(struct channel *ch);
-/* Replaces the list of endpoints; the login remains valid. The connection is
- * closed, unless `endpoints` points into the old list, at the endpoint that is
- * connected. */
+/* Replaces the list of endpoints; the login remains valid. If `endpoints`
+ * points to the connected endpoint's element of the old list, the connection
+ * stays open. Otherwise it is closed. */
 void channel_use(struct channel *ch, char *const *endpoints, size_t count);
 void channel_accept(struct channel *ch);
 /* Abandons the connection, and tries the next endpoint. */

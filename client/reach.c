@@ -76,8 +76,8 @@ void reach_round_failed(struct channel *ch)
 {
     struct client *c = container_of(ch, struct client, channel);
     if (c->failure == CLIENT_UNTRUSTED_SERVER && !c->met_untrusted) {
-        /* Clear the refusal: the server whose certificate was not trusted has
-         * not responded in this pass over the endpoints. */
+        /* Forget the earlier certificate error: no server presented an
+         * untrusted certificate in this pass over the endpoints. */
         c->refusal = ST_OK;
     }
     c->met_untrusted = false;

@@ -80,7 +80,8 @@ static void connected(void *scout)
 static void disconnected(void *scout, const char *why)
 {
     struct scout *s = scout;
-    /* The channel reports the failure when it tries this endpoint itself. */
+    /* Do not report this failure. The client's main connection (its channel)
+     * reports it when it tries this endpoint. */
     (void)why;
     s->is_up = false;
 }

@@ -18,7 +18,8 @@ struct cache_record {
     int64_t offset_ns; /* CLOCK_MONOTONIC offset of the time namespace */
     struct lane lane;
     struct cache_record_value wanted;
-    /* A lower bound on the end time that the file holds. */
+    /* The file is known to hold a cache lease end time that is at least this
+     * late. */
     int64_t written_ns;
 
     /* The worker thread owns the fields below while the job runs. */
@@ -29,15 +30,17 @@ struct cache_record {
 };
 
 void cache_record_init(struct cache_record *c, struct loop *loop);
-/* Reads the end time and log index that the previous process recorded, for
- * replica_options.cached_until_ns and cached_index. */
+/* Reads what the previous process recorded: the time at which its cache leases
+ * end, and its applied log index. These become replica_options.cached_until_ns
+ * and cached_index. */
 void cache_record_read(struct cache_record *c, const struct data_dir *d,
                        int64_t *ret_until_ns, uint64_t *ret_index);
 /* Records the end time of the cache leases, asynchronously. This is the
  * callback for replica_options.record_caches. */
 int64_t cache_record_write(struct cache_record *c, int64_t until_ns,
                            uint64_t index);
-/* Waits until the last value is written. */
+/* Waits until the end time from the last cache_record_write() is in the
+ * file. */
 void cache_record_close(struct cache_record *c);
 
 #endif

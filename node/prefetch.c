@@ -208,10 +208,11 @@ static bool start_threads(struct fetcher *f)
     return true;
 }
 
-/* The kernel also counts a major fault when the page was resident but briefly
- * locked, which a concurrent flush causes many times a second. So after a fault
- * that read no blocks, residency is checked only briefly; finding a
- * non-resident page extends the checking. */
+/* Polls this thread's count of major page faults. After a new fault, reads
+ * check for a while that their pages are resident. If the fault read no disk
+ * blocks, that period is short: the kernel also counts a major fault for a
+ * resident page that was briefly locked, which a concurrent flush causes many
+ * times a second. Finding a non-resident page extends the period. */
 void fetcher_turn(struct fetcher *f, int64_t now_ns)
 {
     struct rusage used;

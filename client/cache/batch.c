@@ -103,8 +103,8 @@ static bool drop(struct mirror_gate *gate)
         kv_cancel(c->mirror->remote, &f->range.call);
     }
     c->fetches_count = 0;
-    /* If the dropped batch was already sent to the writer, the file holds a
-     * newer state than the mirror. */
+    /* If the batch c->busy, dropped below, was already sent to the process that
+     * writes the cache file, the file holds a newer state than the mirror. */
     c->is_saved &= c->busy == NULL || !c->busy->is_sent;
     batch_free(c->open);
     batch_free(c->busy);

@@ -17,8 +17,9 @@ struct cache;
 struct cache_options {
     int directory;     /* from cache_open_directory(); -1: memory only */
     uint64_t size_max; /* limit for the total size of keys and values */
-    /* A saved state is used only if it has the same owner (user and key prefix)
-     * and at least one of these comma-separated endpoints. Both strings are
+    /* `owner` is the mount's user and key prefix; `endpoints` is a
+     * comma-separated list. The cache file is loaded only if it was saved with
+     * the same owner and at least one of these endpoints. Both strings are
      * borrowed. */
     struct bytes owner, endpoints;
     /* If true, `owner` alone identifies the cluster, so the endpoints are not

@@ -73,8 +73,8 @@ void cache_check_contact(void *cache)
     const bool is_calm = reach == CLIENT_CONNECTED && c->unanswered_ns == 0 &&
                          c->gate.unreachable_since_ns == 0 &&
                          !c->gate.is_refused && list_is_empty(&m->requests);
-    /* Time during which this process was suspended does not count towards
-     * MIRROR_UNREACHABLE_MS. */
+    /* A long gap between ticks means that this process was suspended. Exclude
+     * that time from the MIRROR_UNREACHABLE_MS timeout. */
     if (c->unanswered_ns != 0 && now_ns - c->ticked_ns > 4 * TICK_NS) {
         c->unanswered_ns += now_ns - c->ticked_ns;
     }

@@ -10,7 +10,8 @@
 struct cache_change {
     struct omap_node node;
     struct kv_item *item; /* NULL if the key was deleted */
-    /* Only the value is fetched: the mirror already has this version. */
+    /* The mirror already has this version of the key, but has evicted its
+     * value. The batch only fetches that value again. */
     bool is_refill;
 };
 
@@ -105,7 +106,7 @@ void cache_log(const struct cache *c, bool is_warning, const char *format, ...)
 bool cache_file_is_due(const struct cache *c);
 /* Starts writing the state that results from batch `b` to the cache file.
  * Erases the file instead if `b` is NULL or the state may not be written.
- * Returns true if the caller must wait for the writer. */
+ * Returns true if the caller must wait for c->writer to finish a request. */
 bool cache_save(struct cache *c, const struct cache_batch *b);
 
 /* --- contact.c --- */

@@ -150,7 +150,7 @@ static void abandon_process(struct cache_writer *w)
 /* Handles the death of the child process. The cache file is erased before the
  * failure is reported, because the mount then applies newer changes, and after
  * a restart the file would bring back an older state. A new child erases the
- * file; if that child dies too, the event loop does. */
+ * file; if that child dies too, this process erases it on the event loop. */
 static void crashed(struct cache_writer *w)
 {
     const bool is_second = w->has_crashed;

@@ -84,9 +84,9 @@ static void remove_entry(struct mirror *m, struct deletions *gone,
 }
 
 /* Finds the directories that were removed or moved away: their marker key is
- * gone, or has another inode number or create revision. Deletes their changed
- * keys first, so that watchers see a directory that now has the same name as a
- * new one. */
+ * gone, or has another inode number or create revision. Deletes the changed
+ * keys in those directories before any put is applied. If another directory has
+ * taken the name, watchers then see it as newly created. */
 static void remove_replaced_directories(struct mirror *m,
                                         struct deletions *gone, int64_t now_ns)
 {

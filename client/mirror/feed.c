@@ -7,9 +7,9 @@
  * restored from a backup, and may have reused revisions for other contents. So
  * the keys are reloaded at the copy's own revision. The watch then always
  * resumes from a correct state, and misses no event unless there was a restore.
- * No key is read if a native member (client_is_native()) confirms that
- * revision's commit time. If the cluster does not have that revision, its
- * newest one is loaded.
+ * The keys need not be read if a native member (client_is_native()) confirms
+ * that the copy's revision still has the same commit time. If the cluster does
+ * not have that revision, its newest one is loaded.
  *
  * Requests wait until a load is complete and watchers have been notified of the
  * differences.
@@ -158,24 +158,26 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
  * directory is removed before a stat has fetched its real times. */
 struct moved_group {
     struct bytes from, to;
-    /* True if the directory's marker key moved. If false, the directory counts
-     * as moved only if no key is left under `from`. */
+    /* True if the directory's marker key moved, which shows that the directory
+     * moved. If false, the directory has moved only if no key is left under
+     * `from` after the events are applied. */
     bool by_marker;
     int64_t mtime_ns;
     uint64_t ino;
 };
 
 /* Appends to `all` the directories that may have moved with the key of event
- * `e`: the key's own directory if the key is a marker, and its parents that do
- * not exist yet. Skips those already added for `before`, the previous move. */
+ * `e`. If the key is a directory marker, that directory is one. The others are
+ * the parents of the key's new name that the mirror does not have yet. Skips
+ * the directories already added for `before`, the previous move event. */
 static void add_moved_groups(struct mirror *m, const struct kv_event *e,
                              const struct kv_event *before, struct buf *all)
 {
     struct bytes from = e->moved_from;
     struct bytes to = e->item.key;
     const struct mirror_entry *moved = mirror_find(&m->keys, from);
-    /* A marker that moves without its directory gets another inode
-     * number. */
+    /* If the key's inode number has changed, no directory moved with it: a
+     * directory marker that moves on its own gets a new number. */
     if (moved == NULL || moved->ino != e->item.ino) {
         return;
     }
@@ -334,9 +336,9 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
 
 static void report_failure(struct mirror *m, enum status st)
 {
-    /* No callback reports that a watch has started, so nothing could clear the
-     * "denied" status. It therefore has an expiry time, which each denied retry
-     * extends. */
+    /* Report kv_status.denied for a limited time, which each denied retry
+     * extends. The flag cannot simply be cleared on success, because no
+     * callback reports that a watch has started. */
     if (st == ST_DENIED || st == ST_USER_EMPTY) {
         m->denied_until_ns = loop_now_ns() + (RETRY_MS + 2000) * NS_PER_MS;
     }
@@ -427,9 +429,10 @@ static void load_item(struct mirror *m, const struct kv_item *item,
         old->load = m->load;
         return;
     }
-    /* A key that differs shows that the cluster was restored from a backup. The
-     * record of a file lock is an exception, because servers of different
-     * versions send different sets of those records. */
+    /* The loaded key differs from the mirror's copy, which shows that the
+     * cluster was restored from a backup. A differing file lock record does not
+     * show that, because servers of different versions send different sets of
+     * those records. */
     m->is_intact &= loads_locks(m);
     if (m->was_loaded || old != NULL || m->gate != NULL) {
         mirror_difference_add(&m->difference, item);
@@ -550,8 +553,9 @@ static void skip_keys(struct mirror *m)
     continue_load(m);
 }
 
-/* Handles the check of the last revision's commit time. If the server confirms
- * the time, the copy is valid. Otherwise all keys are loaded and compared. */
+/* Handles the response to a request that checks whether the mirror's last
+ * revision still has the same commit time on the server. If it does, the
+ * mirror's keys are valid. Otherwise all keys are loaded and compared. */
 static void stamp_done(struct kv_call *call)
 {
     struct mirror *m = container_of(call, struct mirror, page.call);
@@ -703,13 +707,14 @@ void mirror_feed_verify(struct mirror *m)
 {
     mirror_feed_stop(m);
     if (m->loads) {
-        /* The canceled request's callback restarts the load. */
+        /* Cancel the request that is loading keys. Its callback then starts
+         * loading them again. */
         kv_cancel(m->remote, &m->page.call);
     } else if (m->is_loaded) {
         m->is_loaded = false;
         /* Delay the next load of the keys, so that a server that ends every
-         * watch does not cause a tight loop. A mirror that was not loaded has
-         * already scheduled its retry. */
+         * watch does not cause a tight loop. (If is_loaded was already false, a
+         * retry is already scheduled.) */
         retry_at(m, m->loaded_ns + RETRY_MS * NS_PER_MS);
     }
 }

@@ -100,9 +100,9 @@ uint32_t mirror_remove(struct mirror_keys *k, struct mirror_entry *e,
                        int64_t now_ns);
 void mirror_keep_value(struct mirror_keys *k, struct mirror_entry *e,
                        struct bytes value);
-/* Caches the entry's new value, which is the first `shared` bytes of its
- * outdated value followed by `rest`. If the result has the wrong checksum, the
- * entry is left without a value. */
+/* Caches the entry's new value, which is the first `shared` bytes of the older
+ * value that is still cached in e->value, followed by `rest`. If the result has
+ * the wrong checksum, the entry is left without a value. */
 void mirror_extend_value(struct mirror_keys *k, struct mirror_entry *e,
                          uint64_t shared, struct bytes rest);
 void mirror_drop_value(struct mirror_keys *k, struct mirror_entry *e);
@@ -141,9 +141,9 @@ struct mirror_change {
 struct mirror_level {
     const struct kv_txn_spec *spec;
     bool holds;
-    /* True for a nested transaction that is next to other writes. Those writes
-     * do not depend on its outcome, so the plan stays valid whichever of its
-     * branches the server takes. */
+    /* True for a nested transaction whose enclosing branch also contains other
+     * writes. Those writes do not depend on its outcome, so the server may take
+     * either of its branches without invalidating the mirror_plan. */
     bool is_independent;
 };
 
@@ -208,8 +208,9 @@ enum mirror_stage {
 struct mirror_request {
     struct list link; /* in mirror.requests */
     struct mirror *mirror;
-    /* NULL if the call has been completed while the write still waits for its
-     * events. */
+    /* The call that this request serves, or NULL if that call has already
+     * completed. A write request can outlive its call, to wait for the watch
+     * events of its changes. */
     struct kv_call *call;
     const void *maker;
     enum mirror_stage stage;
@@ -265,16 +266,18 @@ struct mirror_difference {
 
 #define MIRROR_UNREACHABLE_MS 5000
 
-/* The interface of a cache (client/cache/). The feed passes its events,
- * progress reports and completed loads to the cache, which later hands them to
- * the mirror_apply_...() functions in the same order. */
+/* The callbacks through which a cache (client/cache/) delays changes to the
+ * mirror. Watch events, progress notifications and completed loads of the keys
+ * go to the cache first. The cache later passes them to the mirror_apply_...()
+ * functions in the same order. */
 struct mirror_gate {
     void (*on_events)(struct mirror_gate *gate, const struct kv_event *events,
                       size_t count, struct kv_header header);
     void (*on_progress)(struct mirror_gate *gate, int64_t revision);
     void (*on_load)(struct mirror_gate *gate);
-    /* Discards the input that is not applied yet. Returns true if that
-     * included a load. */
+    /* Discards whatever the three callbacks above have received and not yet
+     * applied to the mirror. Returns true if that included an on_load()
+     * call. */
     bool (*drop)(struct mirror_gate *gate);
     /* Reports the result of a linearizable read, or a failure of the feed. */
     void (*on_response)(struct mirror_gate *gate, enum status st);
@@ -298,8 +301,9 @@ struct mirror {
     bool plain; /* the server has no keelfs extensions (stock etcd) */
     /* Whether client_is_native() was true when the keys were last loaded. */
     bool is_native;
-    /* The mirror would have to watch all keys (see `is_native`), but the user
-     * may not read them all. It then watches only options.keys[0], and no lock
+    /* True if the server is not native (see `is_native`) and the user may not
+     * read all keys. On such a server the mirror normally watches all keys.
+     * With this flag it watches only options.keys[0], and no file lock
      * records. */
     bool is_narrow;
     /* Whether lock records have been requested, and whether they are loaded.
@@ -330,8 +334,9 @@ struct mirror {
     struct buf page_key;
     bool feeds, loads, is_loaded, was_loaded;
     int64_t denied_until_ns; /* kv_status.denied is true until this time */
-    /* The copy is the complete state at `revision`, although a restore may have
-     * discarded that revision since. */
+    /* True if the mirror's keys are the complete state at `revision`. The
+     * cluster may no longer have that revision, if it was restored from a
+     * backup since. */
     bool is_intact;
     struct client_stamp stamp;
     uint64_t page_epoch;
@@ -347,7 +352,8 @@ struct mirror {
     /* When a failed load or watch is retried, or 0 if no retry is scheduled. */
     int64_t retry_ns;
 
-    /* Until this time, serializable reads do not fetch directory times. */
+    /* After a failed fetch of directory timestamps, serializable reads return
+     * estimated timestamps until this time, instead of fetching them. */
     int64_t times_ns;
 
     struct mirror_leases leases;
@@ -388,7 +394,8 @@ void mirror_revision_advanced(struct mirror *m);
 struct mirror_request *mirror_written(struct mirror *m, int64_t revision);
 /* Completes a write after its events have been delivered. */
 void mirror_finish_write(struct mirror_request *req);
-/* After a load, fails the writes whose events will never arrive. */
+/* After the mirror has loaded all keys again, fails the writes that wait for
+ * watch events which that load has skipped. */
 void mirror_end_lost_writes(struct mirror *m);
 /* Starts verifying the mirror's keys after a reconnection, because the cluster
  * may have been restored from a backup. */
@@ -453,8 +460,9 @@ void mirror_feed_stop(struct mirror *m);
 void mirror_feed_on_time(struct mirror *m, int64_t now_ns);
 /* Stops the watch until the copy has been compared with the cluster. */
 void mirror_feed_verify(struct mirror *m);
-/* Applies and reports attribute changes on stock etcd, which make no
- * revision. */
+/* Applies the request's attribute changes to the mirror, and notifies the
+ * watchers. This is for stock etcd, which stores no attributes, so such changes
+ * create no revision and no event. */
 void mirror_feed_attrs(struct mirror *m, struct mirror_request *req);
 
 #endif

@@ -228,10 +228,11 @@ static struct mirror_entry *entry_new(struct mirror_keys *k, struct bytes key)
     return e;
 }
 
-/* Assigns inode numbers to the `made` new parent directories of the item's key,
- * because events carry none for a directory without a marker. A directory keeps
- * its number when a marker is added or deleted. The first load derives the
- * numbers from the names alone, so they are the same each time. */
+/* Assigns inode numbers to the directories that adding the item's key has
+ * created; `made` is their count. This is needed because events carry no inode
+ * number for a directory without a marker. A directory keeps its number when a
+ * marker is added or deleted. While the keys are first loaded, the numbers
+ * depend only on the names, so they are the same at every mount. */
 static void number_groups(struct mirror_keys *k, const struct kv_item *item,
                           uint32_t made)
 {

@@ -10,7 +10,7 @@
 /* The first lease on a range lasts a few round trips, which is enough for a
  * system call or two. A longer lease would delay the mount's own writes,
  * because the lookups before a write take a lease, and the write must wait for
- * it to expire. Leases grow while reads continue. */
+ * it to expire. While reads continue, later leases on the range last longer. */
 #define FIRST_ROUND_TRIPS 4
 #define FIRST_EXTRA_NS    NS_PER_MS
 #define GROWTH            4
@@ -117,8 +117,9 @@ static struct bytes choose_directory(struct mirror *m, struct bytes key)
                : root;
 }
 
-/* Returns the directory whose lease would cover the read, or nothing. The
- * result is valid until the next call. */
+/* Returns the directory whose range lease would cover the read, or an empty
+ * name if the read cannot use a lease. The result is valid until the next
+ * call. */
 static struct bytes directory_for(const struct mirror_request *req)
 {
     struct mirror *m = req->mirror;
@@ -240,8 +241,9 @@ static void note_round_trip(struct mirror_leases *l, int64_t took_ns)
     l->round_trip_ns = limit_ns > 0 && limit_ns < took_ns ? limit_ns : took_ns;
 }
 
-/* Records the response to a lease request. The lease is counted from when the
- * request was sent, so it ends here before it ends at the leader. */
+/* Records the response to a request for a range lease. The lease's duration is
+ * measured from when the request was sent, so the lease expires on this mount
+ * before it expires at the leader. */
 static void record(struct mirror_leases *l,
                    const struct mirror_lease_request *q,
                    const struct kv_range *read, int64_t now_ns)

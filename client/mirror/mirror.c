@@ -137,7 +137,8 @@ static void respond(struct mirror_request *req, enum status st)
 }
 
 /* Completes the call at the end of the loop iteration, because `done` must not
- * run while the owner is inside a mirror function. The request is not freed. */
+ * run while the mirror's caller is inside a mirror function. The request is not
+ * freed. */
 static void end_soon(struct mirror_request *req, enum status st)
 {
     req->call->status = st;
@@ -263,8 +264,9 @@ static void fetched(struct kv_call *call)
             distrust(m);
         }
     }
-    /* If the fetched versions may differ from the copy's, wait until the copy
-     * has reached the revision of the response. */
+    /* The fetched keys may be newer than the mirror's. Unless they are known to
+     * be the same versions, wait until the mirror has reached the response's
+     * revision. */
     is_same &= req->holds || keys_single(&req->inner.range.spec.keys);
     wait_for(req, is_same ? 0 : call->header.revision);
 }
@@ -280,8 +282,9 @@ static void send_range(struct mirror_request *req, struct kv_range_spec spec,
     spec.lock_scope = mirror_lock_scope(req->mirror, spec.keys);
     int64_t ms = left_ms(req);
     if ((spec.group_itself || spec.grouped) && spec.serializable) {
-        /* Use a short timeout, because the estimated times are an
-         * acceptable fallback. */
+        /* This request fetches directory timestamps. Use a short timeout,
+         * because a serializable read can fall back on the mirror's estimates
+         * of them. */
         ms = ms / 2 < TIMES_MS ? (ms + 1) / 2 : TIMES_MS;
     }
     req->inner.range = (struct kv_range){
@@ -290,10 +293,10 @@ static void send_range(struct mirror_request *req, struct kv_range_spec spec,
     kv_range(req->mirror->remote, &req->inner.range);
 }
 
-/* Fetches values that are not cached. Events from a native member carry no
- * values, so a key that changes often could be outdated again after every
- * fetch. From the second attempt on, the mirror's watch is therefore paused
- * during the fetch. */
+/* Fetches values that are not cached. Watch events from a keelfs member
+ * (m->is_native) carry no values, so a key that changes often could be outdated
+ * again after every fetch. From the second attempt on, the mirror's watch is
+ * therefore paused during the fetch. */
 static void fetch(struct mirror_request *req, struct kv_keys keys,
                   int64_t limit)
 {
@@ -422,8 +425,9 @@ static void accept_times(struct mirror *m, struct bytes name,
         return;
     }
     g->exact = true;
-    /* A directory that has been deleted meanwhile is returned without an inode
-     * number and with an inexact time. Keep the estimate then. */
+    /* If the directory has been deleted meanwhile, the server returns it
+     * without an inode number and with an inexact time. In that case, keep the
+     * timestamps that `g` has estimated from events. */
     if (item != NULL && item->mtime_ns != 0 && item->ino != 0) {
         g->mtime_ns = item->mtime_ns;
         g->written_ns = item->written_ns;
@@ -432,7 +436,8 @@ static void accept_times(struct mirror *m, struct bytes name,
 }
 
 /* Handles the response to a request for directory times. If the server returns
- * none, or denies the request, the estimated times stay in use. */
+ * none, or denies the request, reads keep returning the times that the mirror
+ * estimated from events. */
 static void times_done(struct kv_call *call)
 {
     struct mirror_request *req =
@@ -470,11 +475,12 @@ static bool is_estimate(const struct mirror *m, struct bytes name)
     return g != NULL && !g->exact;
 }
 
-/* Returns true if the times of the directories in a listing should be fetched
- * with it. A serializable listing needs them all. A linearizable one needs
- * none, but fetching them saves a program such as find one round trip per
- * directory. The response also lists the files, so this is worthwhile only if
- * many of the entries are directories. */
+/* Returns true if a listing should fetch the timestamps of its subdirectories
+ * from the server. A serializable listing needs them all. A linearizable
+ * listing needs none, but fetching them now saves a program such as find one
+ * round trip per subdirectory. The server's response also lists the files, so a
+ * linearizable listing fetches them only if many of its entries are
+ * directories. */
 static bool wants_listed_times(struct mirror *m,
                                const struct kv_range_spec *page)
 {
@@ -490,10 +496,11 @@ static bool wants_listed_times(struct mirror *m,
                               : estimates > 2 && 4 * estimates >= r.items_count;
 }
 
-/* Fetches the times of directories, which events do not carry, and returns true
- * if the request must wait for them. They are fetched for a read of a single
- * directory, and for some listings. Serializable reads fetch them while a
- * server responds, because the kernel caches the results of such reads. */
+/* Starts fetching directory timestamps, which watch events do not carry, if the
+ * request needs them. Returns true if the request must wait for them. They are
+ * fetched for a read of a single directory, and for the listings that
+ * wants_listed_times() selects. As long as a server responds, even serializable
+ * reads fetch them, because the kernel caches the results of such reads. */
 static bool fetches_times(struct mirror_request *req,
                           const struct kv_range_spec *spec, bool serializable)
 {
@@ -523,9 +530,9 @@ static bool fetches_times(struct mirror_request *req,
     return req->requested_times;
 }
 
-/* Loads the lock records for the first request that needs them. They are read
- * at the copy's revision, which must not be compacted, so the copy first
- * catches up with the cluster. */
+/* Loads the file lock records for the first request that needs them. They are
+ * read at the mirror's revision. The mirror first catches up with the cluster,
+ * because an old revision may have been compacted. */
 static void load_locks(struct mirror_request *req)
 {
     struct mirror *m = req->mirror;
@@ -654,8 +661,8 @@ void mirror_finish_write(struct mirror_request *req)
     if (req->call != NULL && req->is_txn &&
         !mirror_plan_results(&m->keys, &req->arena, &req->plan,
                              &txn_of(req)->result, &missing)) {
-        /* The write was committed, but the values for its reads are not
-         * cached. */
+        /* The transaction was committed, but the results of its read operations
+         * cannot be built, because the values are not cached. */
         st = ST_TIMEOUT;
     }
     respond(req, st);
@@ -710,7 +717,8 @@ static void run_txn(struct mirror_request *req)
         }
     }
     if (!m->has_locks && compares_locks(&txn->spec)) {
-        /* Without the lock records, other mounts' locks cannot be checked. */
+        /* The transaction compares file lock records, but the mirror has not
+         * loaded them, so it cannot check other mounts' locks. */
         respond(req, ST_DENIED);
         return;
     }
@@ -732,17 +740,17 @@ static void run_txn(struct mirror_request *req)
     } else if (req->plan.writes) {
         send(req);
     } else if (req->sync == SYNC_NONE) {
-        /* The transaction writes nothing, so the server will not check its
-         * compares. The mirror must therefore catch up with the cluster
-         * first. */
+        /* The transaction writes nothing, so it is not sent to the server, and
+         * its compares are evaluated only on the mirror. The mirror must
+         * therefore catch up with the cluster first. */
         sync(req);
     } else if (!mirror_plan_results(&m->keys, &req->arena, &req->plan,
                                     &txn->result, &missing)) {
         fetch(req, missing, 0);
     } else {
         mirror_feed_attrs(m, req);
-        /* Build the results again, so that their items have the new
-         * attributes. */
+        /* mirror_feed_attrs() may have changed the keys' attributes. Build the
+         * results again to include those changes. */
         must(mirror_plan_results(&m->keys, &req->arena, &req->plan,
                                  &txn->result, &missing));
         respond(req, ST_OK);
@@ -762,8 +770,9 @@ void mirror_on_gap(void *mirror)
     list_each (at, &m->requests) {
         struct mirror_request *req =
             container_of(at, struct mirror_request, link);
-        /* Withdraw a write that is being sent: it may contain values and
-         * revisions that a restore has discarded. */
+        /* Withdraw a write that is being sent. If the cluster was restored from
+         * a backup, the write may be based on values and revisions that no
+         * longer exist. */
         if (m->options.client != NULL && req->stage == REQUEST_SENT &&
             req->inner.txn.call.done == written) {
             client_withdraw(&req->inner.txn.call);
@@ -771,7 +780,8 @@ void mirror_on_gap(void *mirror)
     }
     mirror_feed_verify(m);
     if (m->options.client != NULL) {
-        /* Watches resume when the copy has been verified. */
+        /* Watches resume when the mirror's keys have been verified against the
+         * cluster. */
         client_suspend_watches(m->options.client);
     }
     mirror_schedule(m);
@@ -849,16 +859,18 @@ static void send_syncs(struct mirror *m)
     if (s != NULL) {
         kv_range(m->remote, &s->range);
     }
-    /* Writes to unwatched keys raise the cluster's revision without sending the
-     * mirror an event. Request the watch's progress now, so that catching up
-     * does not use up a second round trip of the short range lease. */
+    /* The mirror must reach the cluster's revision before it can use a range
+     * lease, but writes to unwatched keys raise that revision without sending
+     * it an event. Request a progress notification now. Requesting it after the
+     * response would waste a round trip of the lease's short duration. */
     if (s != NULL && s->range.lease.wanted_ns > 0 && m->feeds) {
         client_ask_progress(m->options.client);
     }
 }
 
-/* Makes the request wait for a current revision. Only its first attempt may
- * take that revision from a range lease. */
+/* Makes the request wait until the mirror has reached the cluster's current
+ * revision. On the request's first attempt, a range lease may supply that
+ * revision. Otherwise it is read from the cluster. */
 static void sync(struct mirror_request *req)
 {
     const int64_t leased = mirror_leased_revision(req);
@@ -879,7 +891,8 @@ static void sync(struct mirror_request *req)
 static void run(struct mirror_request *req)
 {
     req->epoch = req->mirror->epoch;
-    /* Event delivery resumes after this loop hook has returned. */
+    /* Resume the mirror's watch if this request paused it. No event is
+     * delivered until control returns to the event loop. */
     hold_events(req, false);
     if (req->done) {
         mirror_finish_write(req);
@@ -929,7 +942,9 @@ static bool can_run(const struct mirror_request *req)
            (!req->is_txn || message_txn_is_read(&txn_of(req)->spec));
 }
 
-/* Serves a read from the unverified copy. Returns false if it cannot. */
+/* Serves a read from the mirror's keys, without checking that they are current.
+ * Returns false if the read needs something that only the cluster can
+ * supply. */
 static bool read_last_known(struct mirror_request *req)
 {
     struct mirror *m = req->mirror;
@@ -989,7 +1004,9 @@ static bool run_one(struct mirror *m)
         }
         if (req->stage == REQUEST_WAITING && req->needs > 0 &&
             req->epoch != m->epoch) {
-            /* A restore may have discarded the revision in req->needs. */
+            /* The client has reconnected, and the cluster may have been
+             * restored to a state before revision req->needs. Ask for its
+             * current revision again. */
             sync(req);
         }
         if (req->stage == REQUEST_WAITING && can_run(req)) {

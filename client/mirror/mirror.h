@@ -59,15 +59,17 @@ struct mirror_options {
      * empty, none are. Borrowed until mirror_free(). */
     struct bytes lease_root;
     int64_t request_ms; /* the default timeout */
-    /* If not 0, the first load reads this revision if the cluster has it, so
-     * that watchers get the changes since then. */
+    /* If not 0, the mirror starts by loading the keys at this revision, so that
+     * watchers get the changes since then. If the cluster does not have this
+     * revision, its newest one is loaded. */
     int64_t first_revision;
     /* Called with ST_OK when a load is complete, or with the error of a load
      * or watch, which is retried. May be NULL. */
     void (*on_state)(void *arg, enum status st);
     void *arg;
-    /* Called after the keys were loaded again, if the cluster no longer had the
-     * copy's revision, or had different keys at that revision. May be NULL. */
+    /* Called when the mirror has loaded its keys again and found that the
+     * cluster no longer has old_revision, or has different keys at that
+     * revision. May be NULL. */
     void (*on_history_lost)(int64_t old_revision, int64_t new_revision);
 };
 

@@ -99,9 +99,10 @@ static bool all_keys_move(const struct mirror_keys *k,
     return true;
 }
 
-/* Infers which directory another client's revision has moved. It is the topmost
- * directory whose keys all move, and whose new name is unused or whose marker
- * moves too. */
+/* Infers from the events of another client's revision which directory it moved.
+ * The result is the topmost directory that meets two conditions. First, all of
+ * its keys move. Second, either no key exists under its new name yet, or its
+ * marker is one of the moved keys. */
 static struct mirror_move infer_directory(const struct mirror_keys *k,
                                           const struct kv_event *events,
                                           size_t count)
@@ -111,8 +112,9 @@ static struct mirror_move infer_directory(const struct mirror_keys *k,
         const struct bytes from = events[i].moved_from;
         const struct bytes to = events[i].item.key;
         size_t same = 0; /* size of the two names' common suffix */
-        /* Skip a key with written_ns: only data format 3 sets that on a move,
-         * and such a server sets `along` itself. */
+        /* Skip an event that has written_ns. Only a server with data format 3
+         * or later sets that field on a move, and such a server already reports
+         * directory moves in kv_event.along. */
         while (events[i].item.written_ns == 0 && same < from.size &&
                same < to.size &&
                from.data[from.size - 1 - same] == to.data[to.size - 1 - same]) {

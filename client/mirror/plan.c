@@ -459,8 +459,9 @@ static struct kv_op nested(struct arena *a, const struct kv_txn_spec *inside)
     return (struct kv_op){.type = KV_OP_TXN, .txn = txn};
 }
 
-/* Returns a transaction with the compares of level `l`, whose chosen branch
- * contains only `inside`. */
+/* Returns a transaction that has the compares of l->spec. The branch that
+ * l->holds selects contains `inside` as a nested transaction; the other branch
+ * is empty. */
 static struct kv_txn_spec wrap(struct arena *a, const struct mirror_level *l,
                                const struct kv_txn_spec *inside)
 {
@@ -558,7 +559,8 @@ static size_t count_writes(const struct kv_op *ops, size_t count)
     return writes;
 }
 
-/* Copies the compares, and the writes of the chosen branch. */
+/* Evaluates the compares of `spec` on the mirror, and builds *ret from those
+ * compares and the writes of the branch that they select. */
 static enum status copy(struct planning *p, const struct kv_txn_spec *spec,
                         struct kv_txn_spec *ret)
 {

@@ -11,8 +11,9 @@
 
 #define RETRY_NS (200 * NS_PER_MS)
 
-/* Handles the response to check(). If no key has changed, it sets
- * m->same_until, which stays valid until the next event. */
+/* Handles the response to check(), which asks whether any mirrored key has
+ * changed. If none has, records in m->same_until the revision up to which the
+ * mirror is current. That record is valid until the next watch event. */
 static void checked(struct kv_call *call)
 {
     struct mirror *m = container_of(call, struct mirror, check.call);

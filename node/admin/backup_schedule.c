@@ -62,15 +62,20 @@ struct backup_schedule {
     struct fault error; /* why the last attempt failed; "" if it succeeded */
     struct backup_file save;
     char path[PATH_MAX + NAME_SIZE_MAX];
-    char foreign[PATH_MAX + NAME_SIZE_MAX]; /* admin_backups.foreign */
+    /* A glob pattern that matches another cluster's backups; "" if there are
+     * none. Reported as admin_backups.foreign. */
+    char foreign[PATH_MAX + NAME_SIZE_MAX];
 
     /* The worker thread owns the fields below during a scan. */
     struct lane_job job;
     uint64_t *members; /* the IDs of the cluster's current members */
     size_t members_count, members_capacity;
     struct {
-        int64_t newest_s;    /* of this member's own backups */
-        uint64_t foreign_id; /* a member of another cluster; 0: none */
+        /* The Unix time of this member's newest backup. */
+        int64_t newest_s;
+        /* The member ID of a backup that another cluster saved, or 0 if none
+         * was found. */
+        uint64_t foreign_id;
         uint64_t free_bytes, reserve_bytes;
         bool shares_disk;
         enum status status;
@@ -239,8 +244,8 @@ static uint64_t size_limit(const struct backup_schedule *s, DIR *dir,
     return available < s->bytes_max ? available : s->bytes_max;
 }
 
-/* Removes the backups that exceed the count or size limit. The newest backup
- * stays, whatever its size. */
+/* Removes the backups that exceed the count or size limit. The newest backup is
+ * never removed, whatever its size. */
 static void prune(struct backup_schedule *s, DIR *dir, struct backups *t)
 {
     if (t->count == 0) {

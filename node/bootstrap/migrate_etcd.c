@@ -502,8 +502,8 @@ static enum status prepare_to_join(const struct migration *t,
 
 /* --- running the migration --- */
 
-/* Sets *ret to whether the directory already has a keelfs member. A store that
- * has no member ID yet does not count. */
+/* Sets *ret to true if the directory already has a keelfs store with a member
+ * ID. */
 static enum status was_migrated(const struct data_dir *dir, bool *ret,
                                 struct fault *reterr)
 {

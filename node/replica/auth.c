@@ -121,9 +121,9 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
         }
         return ST_OK;
     }
-    /* When a log entry is applied, a revoked token is refused only for requests
-     * about keys and leases. For other requests, only the root role is checked
-     * then, so their token must be checked here. */
+    /* Check for a revoked token here, unless the request is about keys or
+     * leases. Those requests have their token checked when their log entry is
+     * applied; the others are then checked only for the root role. */
     if (p->kind != PENDING_TXN && p->kind != PENDING_LEASE &&
         p->kind != PENDING_STAGE && p->kind != PENDING_UNSTAGE &&
         store_auth_is_revoked(r->store, p->call->caller)) {

@@ -16,8 +16,9 @@
 #define WARN_FROM     80
 #define WARN_RESET    75
 
-/* A waiting write is refused after all history has been compacted this many
- * times for it, because members with a larger quota may keep adding history. */
+/* The most times that all history is compacted to make space for one write.
+ * After that the write is refused. Without a limit it could wait forever,
+ * because members with a larger quota may keep adding history. */
 #define WAIT_ROUNDS_MAX 8
 
 #define WARN_EVERY_NS (3600 * SECOND_NS)
@@ -242,9 +243,11 @@ static bool holds_alarm_up(const struct replica *r,
            stats->used_bytes > replica_alarm_ends_at(stats);
 }
 
-/* A compaction step is due when usage is above the threshold and history takes
- * more than a third of the quota that live data leaves free. Followers allow a
- * little more history. */
+/* Returns true if more history should be compacted. On a leader, that is when
+ * usage exceeds LEADER_STEP percent of the quota and history takes more than a
+ * third of the space that live data leaves free. A follower's limits are a
+ * little higher. Also returns true while usage keeps a NOSPACE alarm from
+ * clearing. */
 static bool is_step_due(const struct replica *r,
                         const struct store_stats *stats)
 {

@@ -31,8 +31,8 @@ struct budget {
     /* These sizes are measured each tick. They are 0 while the store is far
      * from full or its history cannot be measured. */
     uint64_t live_bytes, history_bytes; /* neither counts the memtables */
-    /* The amount by which the history is overestimated, measured when the store
-     * had no history. */
+    /* The error in the estimate of the history's size: the bytes that were
+     * attributed to history when the store had none. */
     uint64_t excess_bytes;
 
     /* The revision of the latest compaction whose garbage collection has
@@ -43,8 +43,8 @@ struct budget {
 
     /* The free space that the oldest write waiting for a compaction needs. */
     uint64_t wait_room;
-    /* The revision up to which history is being compacted for the waiting
-     * write. */
+    /* The revision up to which history is being compacted to free `wait_room`
+     * bytes. */
     int64_t wait_revision;
     unsigned wait_rounds;
     /* Set by replica_no_room(), so that replica_refuse() delays the write
@@ -68,7 +68,8 @@ void replica_encode_budget(struct replica *r, const struct store_stamp *stamp,
 /* Call this when the quota or an alarm leaves no space for a write of `room`
  * bytes, and then pass that write to replica_refuse(). */
 void replica_no_room(struct replica *r, uint64_t room);
-/* Fails a queued write with `st`, unless it should wait for space. */
+/* Fails a queued write with `st`. If replica_no_room() has just found that a
+ * compaction may free enough space, delays the write instead. */
 void replica_refuse(struct replica *r, struct pending *p, enum status st);
 
 struct kv_history replica_history(struct replica *r,

@@ -71,8 +71,9 @@ static bool find_follower(const struct replica *r, uint64_t id,
     return false;
 }
 
-/* Returns false once the follower has caught up, or cannot do so from this
- * log. */
+/* Updates the progress of a follower that was sent a snapshot. Returns true
+ * while the leader should retain its log for that follower, and false once the
+ * follower has caught up or cannot catch up from the log. */
 static bool update_catch_up(const struct replica *r, struct catch_up *c)
 {
     struct raft_peer_status p;
@@ -81,8 +82,8 @@ static bool update_catch_up(const struct replica *r, struct catch_up *c)
     }
     if (p.match > c->index || p.state == RAFT_SENDING_SNAPSHOT) {
         c->index = p.match > c->index ? p.match : c->index;
-        /* Sending a snapshot counts as progress, because the transfer has its
-         * own timeout. */
+        /* Restart the IDLE_NS timeout. It does not run while a snapshot is
+         * being sent, because the transfer has its own timeout. */
         c->moved_ns = r->clock.now_ns;
     }
     const bool transfer_failed = p.next <= c->index;
@@ -136,9 +137,9 @@ void replica_tick_lag(struct replica *r)
         l->is_slow |= l->target_age_ns > BEHIND_NS;
         return;
     }
-    /* A slow member counts as caught up only once it applies l->target, an
-     * earlier commit index, within BEHIND_NS, or has applied everything
-     * committed. */
+    /* l->target is the commit index as of target_age_ns ago. Clear is_slow if
+     * this member reached that index within BEHIND_NS, or has applied
+     * everything committed. Then start timing the current commit index. */
     l->is_slow = l->target_age_ns > BEHIND_NS && applied < l->committed;
     l->target = l->committed;
     l->target_age_ns = 0;

@@ -27,8 +27,8 @@
  * progress for this long, or for up to twice as long if several values are
  * being uploaded. */
 #define IDLE_NS (20 * INT64_C(1000000000))
-/* Other clients count as active for this long after their last request was
- * served. */
+/* The upload of a large value pauses between chunks if another client's request
+ * was served within this time. */
 #define OTHERS_NS (100 * INT64_C(1000000))
 /* The disk counts as fast if committing one chunk of a large value takes less
  * than this. Most of that time is then spent on the chunk's bytes, not on the
@@ -230,11 +230,13 @@ static void chunk_done(struct kv_call *call)
     }
 }
 
-/* Finds out whether the caller has permission, which a member that may lag
- * cannot decide itself. Before anything is staged, the transaction is proposed
- * with a reference to chunks that do not exist. If the caller is authorized,
- * applying it fails with ST_BUSY and it is rebuilt (replica_begin_again()). By
- * then this member has applied the entry that granted the permission. */
+/* Checks the caller's permission through the Raft log, because this member's
+ * own users and roles may be outdated. Before any chunk of the large value is
+ * uploaded, the transaction is proposed with a reference to chunks that do not
+ * exist. An unauthorized caller is refused when that entry is applied. For an
+ * authorized caller, the entry fails with ST_BUSY and the transaction is
+ * rebuilt (replica_begin_again()). By then this member has applied the entry
+ * that granted the permission. */
 static void probe_permission(struct replica *r, struct large *l,
                              const struct kv_put *put)
 {
@@ -268,7 +270,8 @@ bool replica_stages(struct replica *r, struct pending *p)
             r, &(struct kv_txn_spec){.success = &op, .success_count = 1});
     }
     if (st != ST_OK) {
-        /* If the write waits for space, its retry must repeat these checks. */
+        /* replica_refuse() may delay the write until there is space. Clear
+         * `known`, so that the retry repeats the checks above. */
         l->known = false;
         replica_refuse(r, p, st);
         return true;

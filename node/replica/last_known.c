@@ -74,8 +74,9 @@ static bool too_many_have_failed(const struct replica *r)
 void replica_note_leader_contact(struct replica *r)
 {
     if (r->contact.silent_ticks >= r->options.election_ticks) {
-        /* Restart this count, because there was no leader that could have
-         * confirmed a read. */
+        /* Restart the count of ticks for which a read has waited for
+         * confirmation: until now there was no leader that could have confirmed
+         * it. */
         r->contact.unconfirmed_ticks = 0;
     }
     r->contact.silent_ticks = 0;

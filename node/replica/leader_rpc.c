@@ -258,9 +258,10 @@ static bool needs_no_store(struct question *q)
                 ->with_keys;
 }
 
-/* Returns true if the response may be delivered. Lease responses do not wait
- * for a stalled disk, because the client would then send its next renewal too
- * late. */
+/* Returns true if the response may be delivered. A lease response normally
+ * waits until this member has applied as many entries as the leader had. On a
+ * slow disk, a response that does not need the store skips that wait, because
+ * the client would otherwise send its next renewal too late. */
 static bool is_due(const struct replica *r, struct question *q)
 {
     if (q->order != NULL) {
@@ -342,8 +343,9 @@ static void send_refusal(struct replica *r, uint64_t to, uint64_t number,
     r->options.say(r->options.host, to, &frame);
 }
 
-/* Refuses a request that is already recorded for deduplication. The refusal is
- * remembered, so that it can be repeated if the request is resent. */
+/* Refuses a request whose ID the leader has already recorded as seen (dedup.h).
+ * A resent copy will be dropped as a duplicate, so the refusal is saved, to be
+ * sent again in that case. */
 static void refuse_accepted(struct replica *r, uint64_t from, uint64_t number,
                             enum status st)
 {
@@ -353,7 +355,9 @@ static void refuse_accepted(struct replica *r, uint64_t from, uint64_t number,
     send_refusal(r, from, number, st);
 }
 
-/* Repeats the refusal of this request, if there was one in this term. */
+/* Handles a resent membership request. If this leader refused the request
+ * earlier in this term, sends the same refusal again; otherwise does
+ * nothing. */
 static void repeat_refusal(struct replica *r,
                            const struct membership_stamp *stamp)
 {

@@ -7,8 +7,8 @@
 #include "lib/kv/locks.h"
 
 #define NS_PER_S INT64_C(1000000000)
-/* A lease that is not in the store stays in the user's list for this long,
- * because its grant may be in flight. */
+/* A lease that is missing from the store still counts against its user's limit
+ * for this long, because its grant may be in flight. */
 #define GRANT_NS (10 * NS_PER_S)
 /* Recounting a user's lock records takes time, so the rate limit treats it like
  * a write of this size. */
@@ -204,8 +204,9 @@ static void add_ops(struct bill *b, const struct kv_op *ops, size_t count)
     }
 }
 
-/* Whether the transaction only releases a lock. That is exempt from the limits,
- * because it undoes a put and must not be delayed. */
+/* Returns true if the transaction only releases a file lock. Such a transaction
+ * is exempt from a read-only user's limits, because it only undoes the put that
+ * took the lock, and must not be delayed. */
 static bool is_unlock(struct store *s, const struct kv_txn_spec *t,
                       uint64_t entry_bytes)
 {
@@ -279,8 +280,9 @@ enum status reader_limits_renew(struct reader_limits *l, struct store *s,
         return ST_LOCK_LIMIT;
     }
     if (r->leases_count != known) {
-        /* The lease is new to this member, and may have lock records. Assume
-         * the maximum, which forces a recount. */
+        /* This member has not seen the lease before, so lock records that it
+         * has not counted may be attached to it. Assume that the user is at the
+         * limit, which forces a recount of the user's records. */
         r->held = KV_READER_HELD_BYTES;
     }
     return ST_OK;

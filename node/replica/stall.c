@@ -8,9 +8,9 @@
 #include "node/replica/replica_internal.h"
 
 #define REPORT_NS INT64_C(1000000000)
-/* A flush may sync for seconds on a healthy disk. As long as no write waits for
- * the flush, it counts as stalled only after this many times the limit for a
- * WAL save. */
+/* A memtable flush may sync for seconds on a healthy disk. So a flush that
+ * delays no write may take this many times as long as a WAL save before the
+ * disk is considered stalled. */
 #define FLUSH_FACTOR 5
 
 /* Returns the shortest time in which this many ticks can occur. The first tick

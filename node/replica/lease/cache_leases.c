@@ -124,9 +124,10 @@ static void find_conflict(void *arg, const struct kv_change *change)
                 keys_overlap(&change->keys, &c->unless->keys);
 }
 
-/* Returns true if an unapplied entry may make the change that `unless`
- * describes. No lease may then be granted: this member may have acknowledged
- * the entry already, and does not revoke caches for it a second time. */
+/* Returns true if an unapplied entry may put or delete keys as `unless`
+ * describes. No cache lease may then be granted. Caches are invalidated for an
+ * entry only once, before this member acknowledges it, and that may have
+ * happened already. */
 static bool may_be_pending(const struct replica *r,
                            const struct kv_change *unless)
 {
@@ -143,10 +144,11 @@ static bool is_only_voter(const struct replica *r)
            conf.voters[0] == r->options.member_id;
 }
 
-/* Returns the end of a new cache lease, or 0 if none can be granted. Until that
- * time, the change that `unless` describes cannot commit without this member.
- * The end time in the file (node/cache_record.h) advances in large steps, so
- * that few leases have to write it. */
+/* Returns when a new cache lease would end, or 0 if none can be granted. Until
+ * that time, no change that matches `unless` can commit without this member. An
+ * end time is also saved in a file for crash recovery (node/cache_record.h).
+ * The saved time advances in large steps, so that most leases need no write to
+ * the file. */
 static int64_t lease_end(struct replica *r, const struct kv_change *unless)
 {
     const int64_t now_ns = now(r);
@@ -271,9 +273,10 @@ bool replica_empty_caches(struct replica *r)
     return !is_waiting(&r->caches);
 }
 
-/* Only the acknowledgement with the highest index is kept, since it implies the
- * others. An acknowledgement without an index is not withheld: it only reports
- * the term to an earlier leader. */
+/* Delays an append response until this member's caches have been invalidated.
+ * Of several delayed responses, only the one with the highest index is kept,
+ * since it implies the others. A response with index 0 is never delayed: it
+ * only reports the term to an earlier leader. */
 bool replica_withholds(struct replica *r, struct raft_message *response)
 {
     struct raft_message *ack = &r->caches.ack;
@@ -348,8 +351,9 @@ void replica_tick_caches(struct replica *r)
     const int64_t now_ns = now(r);
     if (c->recorded_ns > now_ns &&
         c->recorded_index < store_applied_index(r->store)) {
-        /* Record the newer applied index, so that a restarted member need not
-         * delay the entries up to it. */
+        /* Save the current applied index with the cache leases' end time. After
+         * a crash, only entries after that index have to wait for the leases to
+         * expire. */
         (void)record(r, c->recorded_ns);
     }
     list_each_safe (link, &c->caches) {

@@ -12,12 +12,13 @@ struct replica;
 struct cache_leases {
     struct list caches; /* the caches that may hold data */
     size_t revoking;    /* caches that have yet to call kv_cache_revoked() */
-    /* The end time of the leases of caches that were closed or whose process
-     * crashed; 0 if there are none. */
+    /* A cache that was closed, or whose process crashed, cannot have its lease
+     * revoked. This is when the last such lease expires, or 0 if there is
+     * none. */
     int64_t orphaned_ns;
     uint64_t term; /* the term in which the leases were granted */
-    /* The first log index that must not commit until the caches are revoked; 0
-     * if there is none. */
+    /* Log entries from this index on must not commit until the caches have been
+     * invalidated; 0 if no entry is waiting. */
     uint64_t held_from;
     /* The acknowledgement that is being withheld from the leader. ack.to is
      * RAFT_NONE if there is none. */

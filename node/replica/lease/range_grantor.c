@@ -147,7 +147,8 @@ static void check_term(struct replica *r)
         return;
     }
     r->ranges.term = term;
-    /* Wait for the leases that were granted in the earlier term. */
+    /* Delay writes until the range leases that this member granted in its
+     * earlier term have expired. */
     replica_outwait(r, r->ranges.until_ns);
     list_each (link, &r->ranges.held) {
         if (held_of(link)->is_reserved) {
@@ -166,9 +167,10 @@ void replica_guard_ranges(struct replica *r, const struct raft_message *save)
     }
 }
 
-/* Range leases are not saved to disk, so the previous process may have granted
- * one just before it ended. Its log can have entries that were waiting for that
- * lease: a membership change, or the entries of a later leader. */
+/* At startup, delays writes for the duration of one range lease. Range leases
+ * are not saved to disk, so the previous process may have granted one just
+ * before it ended. Uncommitted entries already in the log may have to wait for
+ * that lease too: a membership change, or the entries of a later leader. */
 void replica_begin_ranges(struct replica *r)
 {
     if (r->options.range_lease_ns == 0 || r->read_leases == NULL ||

@@ -53,9 +53,9 @@ void replica_begin_ranges(struct replica *r);
 /* Returns true if the lease is granted for lease->wanted_ns. This member must
  * be the leader, and its read lease must outlast the range lease. */
 bool replica_grant_range(struct replica *r, const struct kv_range_lease *lease);
-/* These are like raft_propose(), and like raft_step() for a leader's
- * RAFT_MSG_PROPOSE. Writes to leased ranges count as accepted, but enter the
- * log later in the same term, or never. */
+/* Use these in place of raft_propose() and, for a RAFT_MSG_PROPOSE on a leader,
+ * raft_step(). A write to a leased range is delayed, although ST_OK is
+ * returned. It enters the log later in the same term, or is dropped. */
 enum status replica_propose(struct replica *r, struct payload *const *commands,
                             size_t count) MUST_USE;
 enum status replica_propose_forwarded(struct replica *r,
@@ -63,8 +63,9 @@ enum status replica_propose_forwarded(struct replica *r,
 /* Proposes the delayed writes whose range leases have expired. Call it at the
  * start of each loop iteration. */
 void replica_release_writes(struct replica *r);
-/* Makes a membership change in `save`, a batch for the WAL, wait for all
- * leases. Call it before replica_revoke_for(). */
+/* If `save`, a batch for the WAL, has a membership change, delays that change
+ * until all range leases that this member granted have expired. Call it before
+ * replica_revoke_for(). */
 void replica_guard_ranges(struct replica *r, const struct raft_message *save);
 /* Forgets all leased ranges, and drops the writes that wait for them. */
 void replica_drop_ranges(struct replica *r);

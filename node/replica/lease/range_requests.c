@@ -109,9 +109,10 @@ static void free_request(struct replica *r, struct request *q)
     free(q);
 }
 
-/* The leader needs a read lease of its own to grant a range lease, but has none
- * while it is idle. The request then makes it confirm its leadership with a
- * quorum. Returns true until that confirmation has ended. */
+/* Makes the leader confirm its leadership with a quorum on behalf of request
+ * `q`, and returns true until that confirmation has ended. The confirmation
+ * gives the leader a read lease, which it needs to grant a range lease and does
+ * not hold while idle. */
 static bool awaits_read_lease(struct replica *r, struct request *q)
 {
     struct read_lease_grantor *g = &r->read_leases->grantor;
@@ -120,7 +121,8 @@ static bool awaits_read_lease(struct replica *r, struct request *q)
     }
     if (g->round < q->round) {
         g->wants_own = true;
-        /* Request another loop iteration, which begins the round. */
+        /* Request another loop iteration, which starts the confirmation, unless
+         * one is in progress. */
         r->submitted |= !g->confirming;
     }
     return g->round < q->round || (g->round == q->round && g->confirming);

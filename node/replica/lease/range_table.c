@@ -102,12 +102,11 @@ static bool reaches_into(const struct kv_keys *keys, struct bytes directory)
 }
 
 /* Returns true if a change that begins in the subdirectory may create or remove
- * it, change its marker, or extend beyond it.
- *
- * A subdirectory exists as long as its first key does. Deletions of keys that
- * sort after that key therefore cannot remove it, in any number or order: the
- * first key can only become a lower one, until a deletion for which this
- * function returns true. */
+ * it, change its marker, or extend beyond it. Deleting keys that sort after the
+ * subdirectory's first key cannot remove the subdirectory, because the first
+ * key remains. This holds for any number and order of such deletions: a put can
+ * only add a lower first key, and deleting the first key makes this function
+ * return true. */
 static bool affects_subdirectory(const struct range_visitor *v,
                                  const struct kv_change *change,
                                  struct bytes subdirectory)

@@ -103,7 +103,8 @@ leader_state(struct read_leases *l, const struct raft *r, uint64_t applied)
         if (!p.is_voter || p.id == s.id) {
             continue;
         }
-        /* Only a joint configuration can have more voters than fit. */
+        /* l->voters is full, which can happen only in a joint configuration.
+         * Mark the list as incomplete. */
         if (v.voters_count == RAFT_MEMBERS_MAX) {
             v.settled = false;
             break;

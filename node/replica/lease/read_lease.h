@@ -27,9 +27,9 @@
 int64_t read_lease_change_delay_ns(int64_t earlier_ns, int64_t lease_ns);
 
 enum read_lease_message_type {
-    /* Sent by a follower. IDLE and WANTED also promise that, if the follower
-     * becomes the leader, it will wait for earlier leaders' leases to
-     * expire. */
+    /* A follower sends the next three types. By sending IDLE or WANTED it also
+     * promises that, if it becomes the leader, it will wait for earlier
+     * leaders' leases to expire. */
     READ_LEASE_IDLE = 0,   /* the follower holds no lease */
     READ_LEASE_WANTED = 1, /* the follower requests or renews a lease */
     /* The follower holds no lease, and stops participating in read leases. */

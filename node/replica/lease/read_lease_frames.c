@@ -21,7 +21,8 @@ static void send_message(void *arg, const struct read_lease_message *m)
     if (replica_peer_version(r, m->member) == 0) {
         return; /* the recipient is not connected */
     }
-    /* A follower's new message supersedes the one that it has deferred. */
+    /* A follower's new message supersedes any earlier one that is still waiting
+     * in `deferred` for the caches to be emptied. */
     if (m->type <= READ_LEASE_LEFT) {
         r->read_leases->deferred.member = RAFT_NONE;
     }
@@ -140,8 +141,9 @@ void replica_hear_about_reads(struct replica *r, uint64_t from,
         if (type > READ_LEASE_LEFT) {
             return;
         }
-        /* Treat the sender as not participating. This overrides what it sent
-         * before it restarted with another duration. */
+        /* The sender has another lease duration, so record that it does not
+         * participate in read leases. Just ignoring the message would leave in
+         * effect what it sent before it restarted with that duration. */
         m.type = READ_LEASE_LEFT;
     }
     read_leases_receive(r->read_leases, r->raft, &m, now(r));

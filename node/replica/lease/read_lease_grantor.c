@@ -117,7 +117,9 @@ static void begin_term(struct read_lease_grantor *g,
     }
     if (!v->settled) {
         g->holds[g->holds_count++] = h;
-        return; /* the holders are unknown, so commits wait the full time */
+        /* The holders of earlier leases are unknown, so commits wait until
+         * those leases must have expired. */
+        return;
     }
     for (size_t i = 0; i < v->voters_count; i++) {
         must(g->holds_count < RAFT_MEMBERS_MAX);
@@ -126,11 +128,12 @@ static void begin_term(struct read_lease_grantor *g,
     }
 }
 
-/* Whether commits can stop waiting for this holder. Besides expiry, there are
- * two cases. A member that is no longer a voter cannot use its lease: it has
- * acknowledged the membership change, or its grant requires it to apply the
- * change first. And a member that has acknowledged any entry in this term has
- * dropped the leases of earlier terms. */
+/* Returns true if commits can stop waiting for this holder of a read lease.
+ * There are three cases. (1) The lease has expired. (2) The holder is no longer
+ * a voter. It then cannot use the lease: either it has acknowledged the
+ * membership change, or its grant requires it to apply that change first. (3)
+ * The lease is from an earlier term, and the holder has acknowledged an entry
+ * in this term, so it has dropped the lease. */
 static bool is_over(const struct read_lease_hold *h,
                     const struct read_lease_leader_state *v, int64_t now_ns)
 {
