@@ -23,9 +23,11 @@ static const char *const roles[FDSTORE_ROLES] = {"device", "journal",
 
 static struct {
     enum { ABSENT, UNKNOWN, PRESENT } store;
-    bool is_ignored; /* the service manager still ignores this process */
-    /* The mounts (dev_t) to remove from the descriptor store once is_ignored is
-     * false. */
+    /* True during a reload, while the service manager ignores this process's
+     * messages because it is not the service's main process yet. */
+    bool is_ignored;
+    /* The device numbers (dev_t) of mounts whose descriptors must be removed
+     * from the service manager's descriptor store once is_ignored is false. */
     struct buf removals;
     struct loop *loop;
     struct loop_poll *poll;
@@ -172,8 +174,9 @@ static int send_pipe(const char *text)
     return ends[0];
 }
 
-/* Called once the service manager has handled the test pipe that it was asked
- * to store. If it has closed the pipe, it has no descriptor store. */
+/* Completes the test of whether the service has a descriptor store. The service
+ * manager was asked to store the write end of a pipe, and has now handled that
+ * request. If it has closed that end, there is no descriptor store. */
 static void on_barrier(void *arg, int fd)
 {
     struct pollfd probe = {.fd = state.probe};

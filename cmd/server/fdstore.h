@@ -34,11 +34,11 @@ bool fdstore_is_possible(void);
  * descriptors now. */
 bool fdstore_is_ready(void);
 
-/* After a reload, the service manager ignores this process until the old
- * process has declared it the main process; the old process then closes its end
- * of `link`. This function takes ownership of `link` and polls it. Once the
- * other end is closed, it tests whether the service has a descriptor store,
- * unless that is already known. */
+/* Waits in the background until the service manager accepts this process's
+ * messages. In a reload, that begins when the old process declares this one the
+ * service's main process, which it signals by closing its end of the socket
+ * `link`. A test then finds out whether the service has a descriptor store,
+ * unless that is already known. Takes ownership of `link`. */
 void fdstore_await(struct loop *loop, int link, bool was_used);
 /* Cancels fdstore_await(). Call it before the loop is freed. */
 void fdstore_cancel(void);

@@ -27,8 +27,9 @@ struct handover_mount {
      * mount waits in systemd's descriptor store. */
     int fd;
 
-    /* The fields below describe a mount in the descriptor store (restart.h). In
-     * a reload, `stored` has only the journal's descriptor. */
+    /* The fields below describe a mount whose descriptors systemd keeps across
+     * restarts (restart.h). In a reload, only the field `journal` of `stored`
+     * holds a descriptor. */
     bool is_stored;
     struct fs_stored stored;
     dev_t device;
@@ -54,8 +55,8 @@ void handover_fini(struct handover *h);
 
 /* --- the old process --- */
 
-/* How long the old process waits for the new one to report that it is ready,
- * and again that it serves the mounts. */
+/* The time limit for each of the old process's two waits in a reload: until the
+ * new process is ready, and until it serves the mounts. */
 #define HANDOVER_TIMEOUT_S 30
 
 /* The new process. It is deliberately not a child of this process: systemd
@@ -75,8 +76,9 @@ struct successor {
 enum status handover_begin(const char *others, const char *own_urls,
                            const char *listen_urls, struct successor *ret,
                            struct fault *reterr) MUST_USE;
-/* Reads the new process's first report. Returns true if that process is ready
- * for the mounts; otherwise kills it and returns false. */
+/* Reads the first message from the new process of a reload. Returns true if
+ * that process is ready for the mounts; otherwise kills it and returns
+ * false. */
 bool handover_is_wanted(struct successor *s);
 /* Kills the new process before it has received the mounts. It does not wait for
  * the exit, because the process may be blocked on a mount that this one
@@ -115,10 +117,10 @@ void handover_close_inherited(void);
 /* Reports that this process is ready, and waits for the mounts. */
 enum status handover_receive(struct handover *ret,
                              struct fault *reterr) MUST_USE;
-/* Reports that the mounts are served. Returns false if the old process has
- * timed out and is taking them back. The old process closes its end of
- * *ret_link once it has told the service manager that this is the main
- * process. */
+/* Tells the old process that this one now serves the mounts. Returns false if
+ * the old process has timed out and is taking them back. *ret_link is a socket
+ * to the old process, which closes its end once it has told the service manager
+ * that this is the main process. */
 bool handover_done(int *ret_link);
 
 #endif

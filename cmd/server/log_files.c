@@ -283,8 +283,8 @@ static void rotate(struct log_files *f)
         (void)rename(backup, f->path);
         return;
     }
-    /* The switch is atomic, so a concurrent write goes to one of the two
-     * files. */
+    /* The descriptor is replaced atomically, so a concurrent write goes to
+     * either the old or the new log file. */
     must((f->fd == STDERR_FILENO ? stderr_replace(fd)
                                  : dup3(fd, f->fd, O_CLOEXEC)) >= 0);
     (void)close(fd);

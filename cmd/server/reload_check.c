@@ -327,9 +327,10 @@ static bool accepts_any(const char *listeners, const char *urls)
     return false;
 }
 
-/* Returns true if the old --listen-peer-urls covered this member's peer URLs
- * and the new ones do not. Behind a proxy, neither list covers them, so the
- * result is false. */
+/* Returns true if the reload would stop this member from listening where the
+ * other members connect to it: the old --listen-peer-urls match one of its peer
+ * URLs, and the new ones match none. Behind a proxy, even the old ones match
+ * none, so the result is false. */
 static bool drops_peer_urls(const struct server_options *o)
 {
     const char *urls = handover_own_urls(), *old = handover_listen_urls();

@@ -128,8 +128,8 @@ static bool hides_a_path(const struct restart_settings *s, const char *point)
     return hides;
 }
 
-/* If `why` is NULL, keeps the mount by adding it to `to`. Otherwise `why` is
- * the reason for discarding the mount. */
+/* If `why` is NULL, keeps the mount by adding it to `to`. Otherwise discards
+ * the mount, and `why` is the reason. */
 static void decide(const struct fdstore_mount *stored, struct candidate *c,
                    const char *path, const char *why, struct handover *to)
 {
@@ -220,8 +220,8 @@ void restart_leave(struct handover *h)
                       m->path, fault.text);
             restart_discard(m);
         } else {
-            /* If this descriptor cannot be stored, the waiting lock requests
-             * fail, but the mount survives. */
+            /* If systemd cannot store this descriptor, requests that are
+             * waiting for a file lock fail, but the mount survives. */
             (void)fdstore_add(m->device, FDSTORE_REQUESTS, m->fd);
             log_info("'%s' stays mounted, and its calls wait for the next "
                      "process",

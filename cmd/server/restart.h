@@ -36,8 +36,9 @@ void restart_warn(const char *path, const char *why);
 /* Unmounts the mount, and closes its descriptors both in this process and in
  * the descriptor store. */
 void restart_discard(struct handover_mount *m);
-/* For a process that exits: leaves the stored mounts to the next process, and
- * unmounts the others. After any signal but SIGTERM, it unmounts all. */
+/* Call it when the process exits. Mounts whose descriptors systemd holds stay
+ * mounted for the next process, and the others are unmounted. If a signal other
+ * than SIGTERM caused the exit, all are unmounted. */
 void restart_leave(struct handover *h);
 
 #endif

@@ -21,8 +21,8 @@ void notify_ready(struct notify *n);
  * that. */
 void notify_stale(struct notify *n);
 void notify_stopping(struct notify *n);
-/* These two need no struct notify. notify_alive() pings the watchdog.
- * notify_successor() makes `pid` the service's main process. */
+/* The next two functions work without a struct notify. notify_alive() pings the
+ * watchdog. notify_successor() makes `pid` the service's main process. */
 void notify_alive(void);
 void notify_successor(pid_t pid);
 /* Sends any notification text, and attaches the descriptor unless it is -1. It

@@ -43,9 +43,10 @@
 #define CACHED_START_NS INT64_C(1000000000)
 
 /* After a restart, system calls on the mount that the previous process left
- * (cmd/server/restart.h) block until this process has loaded the keys. The
- * first limit on that wait applies while the cluster is unreachable, and the
- * second while it is connected. Afterwards the calls fail as in any outage. */
+ * (cmd/server/restart.h) block until this process has loaded the keys. They
+ * block for at most UNREACHABLE_START_NS if the cluster is unreachable, or
+ * LOADING_START_NS if it is connected. Afterwards they fail as in any
+ * outage. */
 #define UNREACHABLE_START_NS INT64_C(5000000000)
 #define LOADING_START_NS     INT64_C(60000000000)
 
@@ -83,7 +84,8 @@ struct mounting {
     struct buf cache_owner, cache_endpoints;
     int64_t cached_start_ns;
     struct mounts *mounts;
-    /* Holds the mount while no process serves it, during a restart. */
+    /* After a restart, this holds the mount that the previous process left,
+     * until this process begins to serve it. */
     struct handover waiting;
     struct buf identity;
     int64_t started_ns;
@@ -111,7 +113,8 @@ struct mounting {
     bool loaded, stopping;
     int exit_status;
     char error[256]; /* why the last connection failed; "" while connected */
-    /* The new connection's endpoint, until "connected to" is logged. */
+    /* The endpoint of a new connection, saved until the message "connected to"
+     * has been logged for it. */
     char endpoint[256];
     struct buf outage;       /* the lines logged during the current outage */
     enum status load_status; /* result of the last attempt to read the keys */
@@ -224,8 +227,9 @@ static bool awaits_renewal(void *arg)
            !renewal_is_denied(m->renewal);
 }
 
-/* Called when the cluster refuses access. A mount that is still starting exits.
- * A running mount stays, because its credentials can be repaired. */
+/* Called when the cluster refuses access. If the mount is still starting, the
+ * process exits. A running mount stays mounted, because its credentials can be
+ * repaired. */
 static void on_refused(void *arg, const char *why)
 {
     struct mounting *m = arg;
@@ -345,10 +349,10 @@ static void on_waiting_timer(void *arg)
     }
 }
 
-/* Takes over the mount that the previous process left. It does nothing until
- * the keys are loaded at the revision that the mount last showed, or loading
- * has timed out. After the takeover, the mount is either in m->mounts or
- * unmounted. */
+/* Takes over the mount that the previous process left. It returns without doing
+ * so while the local copy of the keys has not reached the revision that the
+ * mount last showed, but only up to a time limit. After the takeover, the mount
+ * is either in m->mounts or unmounted. */
 static void take_waiting(struct mounting *m)
 {
     const int64_t limit_ns = client_reach(m->client, NULL) == CLIENT_CONNECTED
@@ -415,8 +419,8 @@ static bool after_iteration(void *arg)
     m->expiry_log = expiry_log_new(m->loop, certificates_of(m));
     notify_parent(m);
     log_info("mounted at %s", m->path);
-    /* Make the event loop run its hooks again, because the hook of the new
-     * mount has not run yet. */
+    /* Returning true makes the event loop run its per-iteration callbacks
+     * again. The new mount has just registered one, which has not run yet. */
     return true;
 }
 
@@ -451,11 +455,11 @@ static void begin_cache(struct mounting *m, const struct args *a)
     if (m->user == NULL && m->tls != NULL) {
         tls_expiry_each(m->tls, add_subject, &m->cache_owner);
     }
-    /* A saved cache is reused only if it lists one of these endpoints. With
-     * --pki-dir, release 0.3.0 saved the mount point in place of the endpoints,
-     * so add that too. Without --user the endpoints are not compared at all,
-     * because the random name in a joined machine's certificate identifies the
-     * cluster. */
+    /* A saved cache is reused only if it shares an endpoint with
+     * m->cache_endpoints. With --pki-dir, release 0.3.0 saved the mount point
+     * in place of the endpoints, so add the mount point too. A mount with
+     * --pki-dir and no --user skips the comparison, because the random name in
+     * the machine's certificate already identifies the cluster. */
     const bool has_joined = args_given(a, "pki-dir");
     buf_puts(&m->cache_endpoints, m->options.source);
     if (has_joined) {

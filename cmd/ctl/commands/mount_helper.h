@@ -12,7 +12,7 @@
 
 #include <stdbool.h>
 
-/* Returns true if the program was run under one of those names. */
+/* Returns true if the program was run as mount.keelfs or mount.fuse.keelfs. */
 bool mount_helper_is(const char *program);
 /* Returns the translated command line, which is never freed. Returns NULL if
  * there is nothing to do (*ret_status is 0), or after printing an error. */

@@ -8,7 +8,8 @@
 struct mount_options {
     char *cache_dir; /* NULL if not set */
     uint64_t cache_max;
-    /* The remaining options, which struct fs_options points into. */
+    /* The mount options other than those of the cache. The strings in struct
+     * fs_options point into this buffer. */
     struct buf others;
 };
 

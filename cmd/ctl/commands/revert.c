@@ -12,8 +12,8 @@
 #include "lib/base/array.h"
 
 #define REVERTS_MAX 64 /* the most keys in one transaction */
-/* With several transactions, the limit for the total size of the values in
- * each. A larger value gets a transaction of its own. */
+/* If the revert is split into several transactions, this limits the total size
+ * of the values in each. A larger value gets a transaction of its own. */
 #define BATCH_BYTES ((size_t)1 << 20)
 /* Unless --command-timeout is given, each request may take this long, because
  * a value can have 256 MiB. */
@@ -317,8 +317,9 @@ static size_t batch_size(const struct step *steps, size_t count_max)
 }
 
 /* Writing one hard link of a file also changes the mod revision of its other
- * links. This function sets the expected revision of the links that are still
- * to be reverted, whose steps directly follow the first `done` steps. */
+ * links, and a revert writes a key only if its mod revision is as planned. So
+ * after the first `done` steps, this updates the planned mod revision of the
+ * last file's remaining links, whose steps come next. */
 static void update_other_names(const struct steps *s, size_t done,
                                int64_t revision)
 {
@@ -372,9 +373,9 @@ static void revert_in_batches(void)
     free(s.list);
 }
 
-/* A key that ends in '/' looks like a directory, but does not select the files
- * in it. Returns advice if those files differ from the revision, and otherwise
- * NULL. */
+/* Reverting a key that ends in '/' reverts only that directory marker, and not
+ * the files in the directory. Returns a hint to add --prefix if those files
+ * differ from the target revision, and otherwise NULL. */
 static const char *advice_for_marker(void)
 {
     static struct revert_plan below;

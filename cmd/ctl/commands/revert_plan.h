@@ -53,8 +53,8 @@ struct revert_plan {
     struct revert_entry *entries; /* sorted by key */
     size_t count, capacity;
     size_t changes_count; /* the number of selected keys that change */
-    /* Whether any response came with attribute records, and whether any came
-     * without. */
+    /* Whether any response from the cluster included the keys' file attributes
+     * (mode and owner), and whether any lacked them. */
     bool has_records, lacks_records;
     struct buf warnings; /* lines to print after a successful revert */
 };

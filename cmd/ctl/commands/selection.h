@@ -30,8 +30,9 @@ struct selection_options {
     /* Whether an argument that is a file's path selects only its key, or is a
      * prefix. */
     enum selection_kind of_file;
-    /* A path that was a directory at either revision selects that directory.
-     * A revision of 0 is ignored. */
+    /* If the argument is a path that was a directory at either of these
+     * revisions, it selects all keys in that directory. A revision of 0 is
+     * ignored. */
     int64_t revision, other_revision;
 };
 

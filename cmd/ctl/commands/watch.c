@@ -263,9 +263,10 @@ static void handle_response(const struct args *a,
         w->next = r->events[r->n_events - 1]->kv->mod_revision + 1;
         print_events(a, w, r);
     } else if (!r->created && r->n_events == 0) {
-        /* This is a progress notification. One that answers the `progress`
-         * command has no watch ID, and must not advance any watch, because
-         * older servers may report too high a revision in it. */
+        /* This is a progress notification. Move the watch's resume revision
+         * past it. A response to the `progress` command has no watch ID, and
+         * must not move any watch, because older servers may report too high a
+         * revision in it. */
         if (w != NULL && revision >= w->next) {
             w->next = revision + 1;
         }

@@ -22,9 +22,9 @@
  * to the cluster succeeds for this long. */
 #define CONTACT_S 20
 #define HEALTH_NS SECOND_NS
-/* A machine that catches up with the stable release (the last one deployed
- * successfully) keeps it once the `health` command has passed this many
- * times. */
+/* When a machine installs the last successfully deployed release to catch up,
+ * the `health` command must pass this many times before the installation is
+ * final. */
 #define STABLE_PASSES  3
 #define LAST_REPORT_NS (5 * SECOND_NS)
 
@@ -45,8 +45,8 @@ struct job {
     /* When the machine switched to the release; 0 if it does not run the
      * release. */
     int64_t switched_ns;
-    /* The last step of the deployment in which the machine was healthy and
-     * reached the cluster. */
+    /* The number of the latest deployment step during which the machine passed
+     * its health check and could connect to the cluster. */
     uint64_t step;
 };
 
@@ -56,7 +56,8 @@ struct agent {
     struct contact contact;
     bool joins_trials;
     struct job job;
-    /* The deployment whose release has passed the `check` command. */
+    /* The deployment whose release has passed the `check` command on this
+     * machine; zeroed if there is none. */
     struct trial checked;
 };
 
@@ -151,8 +152,9 @@ static void wait_for_event(struct agent *a, int64_t until_ns)
                                           : until_ns);
 }
 
-/* Returns ST_OK, or the reason why the job cannot continue. ST_CANCELED does
- * not count as a failure of the release. */
+/* Returns ST_OK, or the reason why the current installation (a->job) cannot
+ * continue. ST_CANCELED means that it was called off, and not that the release
+ * is faulty. */
 static enum status check_job(const struct agent *a, struct fault *reterr)
 {
     const struct job *job = &a->job;
@@ -234,9 +236,10 @@ static void save(struct agent *a)
     }
 }
 
-/* Checks for local edits when the machine already runs the job's release.
- * Edited files are kept as a separate release, which stays in use until the
- * deployment reaches this machine. */
+/* Checks for local edits when the machine is asked to install the release that
+ * it already runs. If the files were edited, they are saved as a separate
+ * release, which the service runs until the deployment switches this
+ * machine. */
 static enum status notice_changes(struct agent *a, const struct release *files,
                                   struct fault *reterr)
 {
@@ -291,10 +294,11 @@ static enum status check(struct agent *a, struct fault *reterr)
     if (!has_trial(a) || a->job.cause == FOR_TRIAL) {
         a->checked = (struct trial){0};
     }
-    /* Do not unpack a release that has already passed the `check` command. A
-     * failed switch can leave the service's symbolic link pointing to another
-     * release than the confirmed (last good) one. Do not unpack either of those
-     * two. */
+    /* In two cases, use the release's files that are on disk instead of
+     * unpacking them again. One is that the release has already passed the
+     * `check` command. The other follows a failed switch, which can leave the
+     * target of the service's symbolic link different from the confirmed (last
+     * good) release: neither of those two is unpacked again. */
     const bool keeps_files =
         equal(release, i->record.confirmed) != equal(release, i->linked) ||
         equal(release, a->checked.release);
@@ -319,9 +323,10 @@ static void note_failure(struct local_record *record, const struct job *job,
     record_printable(bytes_of(error), f->error, sizeof f->error);
 }
 
-/* Switches to the job's release and reloads the service. It first saves the
- * attempt as failed, so that an agent that crashes from here on rolls back when
- * it restarts (invariant cmd-D3 in README.md). */
+/* Switches to the release that is being installed, and reloads the service.
+ * Before the switch, it records the installation on disk as failed, so that an
+ * agent that crashes from here on rolls back when it restarts (invariant cmd-D3
+ * in README.md). */
 static enum status go_live(struct agent *a, struct fault *reterr)
 {
     struct installation *i = &a->installation;
@@ -342,10 +347,11 @@ static enum status go_live(struct agent *a, struct fault *reterr)
     return st == ST_OK && switches ? reload(a, reterr) : st;
 }
 
-/* Runs the `health` command repeatedly until the job ends. The agent
- * acknowledges a step of the deployment only after that command, and then a
- * read over a new connection to the cluster, have succeeded. Both must have
- * begun after the agent learned of the step (invariant cmd-D2 in README.md). */
+/* Runs the `health` command repeatedly until this installation of a release
+ * ends. The agent acknowledges a step of the deployment only after two checks
+ * have succeeded in order: the `health` command, and a read over a new
+ * connection to the cluster. Both must have begun after the agent learned of
+ * the step (invariant cmd-D2 in README.md). */
 static enum status supervise(struct agent *a, struct fault *reterr)
 {
     const struct command health = {.name = "health",

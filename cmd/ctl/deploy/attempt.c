@@ -166,9 +166,10 @@ enum status attempt_advance(struct attempt *t, struct bytes machines,
     return write_trial(t, reterr);
 }
 
-/* Finds out from the key `stable` whether the commit has succeeded. This is
- * needed after a lost response: the retry then fails, because the first try has
- * deleted `trial`. */
+/* Reads the key `stable` to find out whether attempt_commit()'s transaction has
+ * succeeded. If the response to a successful transaction is lost, its retry
+ * fails, because the key `trial` is already deleted. A failure therefore does
+ * not show the outcome. */
 static enum status find_commit(struct attempt *t, struct fault *reterr)
 {
     const struct kv_item *item;
@@ -237,9 +238,9 @@ bool attempt_end(struct attempt *t)
         service_wait(c, NEVER_NS);
     }
     if (t->owns_archive) {
-        /* Delete the archive that this attempt uploaded. If the deployment has
-         * succeeded, the archive stays: the write is conditional on the key
-         * `trial`, which the commit has deleted. */
+        /* Delete the archive that this attempt uploaded. After a successful
+         * deployment this deletes nothing, because write_as_holder() requires
+         * the key `trial`, which attempt_commit() has deleted. */
         st = write_as_holder(t, ops, count_of(ops), NULL);
     }
     if (t->lease != 0 && st != ST_NO_LEADER && st != ST_TIMEOUT) {

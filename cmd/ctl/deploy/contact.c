@@ -141,9 +141,9 @@ static void probe_done(struct kv_call *call)
         c->reached_ns = c->probe_ns;
         if (call->header.revision > c->orders.revision) {
             accept_orders(c, &c->probe);
-            /* The test connection saw a newer revision than the main
-             * connection, which may therefore be hanging. Check the main
-             * connection with a read. */
+            /* This probe's new connection returned a newer revision than the
+             * agent's long-lived connection has seen. The long-lived connection
+             * may be hanging, so test it with a read. */
             reread(c);
         }
         wake(c);

@@ -114,8 +114,9 @@ static enum status print_releases(struct service *c, struct arena *arena,
     for (size_t i = 0; i < count; i++) {
         char size[32];
         print_size(all[i].item->value_size, size);
-        /* A successful deployment rewrites the archive's key, so version 1
-         * means that the release was never deployed. */
+        /* The upload creates the key that holds a release's archive, and each
+         * successful deployment rewrites it. A key that is still at version 1
+         * was therefore never deployed. */
         (void)printf("  %.8s  %6s  %s%s\n", all[i].id, size,
                      all[i].item->version > 1 ? "deployed" : "uploaded",
                      inventory_origin(all[i].item, arena));

@@ -13,7 +13,8 @@
 enum cause { FOR_TRIAL, FOR_STABLE };
 
 struct failure {
-    /* The failed attempt, which is not retried; "" if none. */
+    /* The ID of an installation attempt that failed and must not be retried; ""
+     * if none. */
     char attempt[ATTEMPT_ID_SIZE];
     char error[REPORT_ERROR_SIZE];
 };
@@ -21,13 +22,16 @@ struct failure {
 /* The agent's state that persists across restarts, in the file STATE/record. */
 struct local_record {
     char confirmed[RELEASE_ID_SIZE];
-    bool needs_reload; /* the service may have loaded an unconfirmed release */
+    /* The service may have loaded a release other than `confirmed`, the last
+     * good one. */
+    bool needs_reload;
     struct failure failures[FOR_STABLE + 1];
 };
 
 struct installation {
     const struct agent_settings *settings;
-    char linked[RELEASE_ID_SIZE]; /* the release that the link points to */
+    /* The release that the service's symbolic link points to. */
+    char linked[RELEASE_ID_SIZE];
     struct local_record record;
 
     char original[PATH_MAX], spare[PATH_MAX], releases[PATH_MAX];
@@ -35,15 +39,16 @@ struct installation {
 };
 
 /* Locks the state directory and reads i->record. i->linked is "" if the
- * service's directory is not yet the agent's link. Returns ST_BUSY if an agent
- * is running. Call installation_close() even after a failure. */
+ * service's directory has not yet been replaced with a symbolic link to a
+ * release. Returns ST_BUSY if an agent is running. Call installation_close()
+ * even after a failure. */
 enum status installation_open(struct installation *i,
                               const struct agent_settings *settings,
                               struct fault *reterr) MUST_USE;
 void installation_close(struct installation *i);
 
-/* Replaces the service's directory with the agent's link, if that has not been
- * done yet. */
+/* Replaces the service's directory with a symbolic link, through which the
+ * agent switches releases, unless that has been done already. */
 enum status installation_take_over(struct installation *i,
                                    struct fault *reterr) MUST_USE;
 /* Replaces the service's symbolic link with an ordinary directory that holds
@@ -65,15 +70,16 @@ enum status installation_unpack(struct installation *i, const char *release,
  * restored. */
 enum status installation_verify(struct installation *i,
                                 struct fault *reterr) MUST_USE;
-/* Preserves local edits. `files` is the confirmed (last good) release, to which
- * the service's symbolic link must point. If the directory differs from
- * `files`, a copy of the directory becomes the confirmed release, with an ID of
- * its own. */
+/* Preserves edits that were made on this machine to the confirmed (last good)
+ * release. The service's symbolic link must point to that release's directory,
+ * and `files` holds the release's unedited contents. If the directory differs
+ * from `files`, it is copied, and the copy becomes the confirmed release under
+ * a new ID. */
 enum status installation_keep_changes(struct installation *i,
                                       const struct release *files,
                                       struct fault *reterr) MUST_USE;
-/* Points the link to a release, atomically and durably. Switching back to the
- * previous release needs no free disk space. */
+/* Points the service's symbolic link to a release, atomically and durably.
+ * Switching back to the previous release needs no free disk space. */
 enum status installation_switch(struct installation *i, const char *release,
                                 struct fault *reterr) MUST_USE;
 /* Writes `record` durably to the state directory. It does not change

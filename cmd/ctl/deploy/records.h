@@ -16,8 +16,9 @@
  * deployment. */
 #define RELEASE_ORIGINAL "original"
 
-/* The first two steps of a deployment. Each later step makes more machines run
- * the release, or makes those that run it report their health again. */
+/* The numbers of a deployment's first two steps. In each later step, either
+ * more machines switch to the new release, or the machines that already run it
+ * report their health again. */
 enum { STEP_UPLOAD, STEP_CHECK };
 
 struct trial {
@@ -42,8 +43,8 @@ struct report {
     /* The release that a rollback would restore. */
     char confirmed[RELEASE_ID_SIZE];
     char attempt[ATTEMPT_ID_SIZE]; /* the deployment attempt's ID, or "" */
-    /* The last step of the deployment in which the machine was healthy and
-     * reached the cluster. */
+    /* The number of the latest deployment step during which the machine passed
+     * its health check and could connect to the cluster. */
     uint64_t step;
     char error[REPORT_ERROR_SIZE];
 };

@@ -225,8 +225,9 @@ enum status release_unpack(struct bytes archive, struct release *ret,
             : archive_failed(a, reterr);
     for (int got; st == ST_OK &&
                   (got = archive_read_next_header(a, &e)) != ARCHIVE_EOF;) {
-        /* The archive is not compressed, so its files cannot be larger than it
-         * is in total. Sparse files that exceed this limit are rejected. */
+        /* The archive is not compressed, so the total size of its files cannot
+         * exceed the archive's size unless some are sparse. Reject an archive
+         * whose files do. */
         const size_t left =
             archive.size > ret->size_bytes ? archive.size - ret->size_bytes : 0;
         st = got == ARCHIVE_OK ? unpack_file(a, e, left, ret, reterr)

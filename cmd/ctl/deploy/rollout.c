@@ -179,10 +179,10 @@ static enum status check_trial(const struct rollout *r, size_t failed,
                                 : ST_OK;
 }
 
-/* Waits until every machine has reached the goal or failed. The time limit is
- * --timeout while any machine is working, and --offline-after if only
- * unresponsive ones remain. For GOAL_CHECKED and GOAL_HEALTHY, the first
- * failure ends the wait. */
+/* Waits until every machine has reached `goal` or failed. For GOAL_CHECKED and
+ * GOAL_HEALTHY, the first failure ends the wait. The time limit is --timeout
+ * while any machine is still working, and --offline-after once all unfinished
+ * machines are unresponsive. */
 static enum status await(struct rollout *r, enum goal goal,
                          struct fault *reterr)
 {
@@ -393,8 +393,8 @@ static enum status run_stage(struct rollout *r, size_t size,
     if (st == ST_OK && asks) {
         st = ask_to_continue(r, reterr);
     }
-    /* Verify again: a machine that lost its connection during the pause could
-     * not report a failure. */
+    /* After a wait or a prompt, ask the machines for their health again: one
+     * that lost its connection meanwhile could not report a failure. */
     return st == ST_OK && (wait_ms > 0 || asks) ? verify(r, reterr) : st;
 }
 

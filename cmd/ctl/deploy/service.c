@@ -294,9 +294,9 @@ enum status service_write(struct service *c, struct kv_txn_spec spec,
                           struct fault *reterr)
 {
     const struct kv_op *first = &spec.success[0];
-    /* Only a release's archive can exceed the request size limit. A put that
-     * may hold one is recognized by set_attrs, which service_private_put()
-     * sets. */
+    /* Only a put of a release's archive may need to exceed the request size
+     * limit. Archives are written with service_private_put(), which sets
+     * set_attrs, so treat every put with that flag as large. */
     const bool is_large = first->type == KV_OP_PUT && first->put.set_attrs;
     const int64_t timeout_ms =
         c->timeout_ms +

@@ -16,8 +16,9 @@ struct source_watch {
     char *path;
     struct loop_poll *poll;
     int fd;
-    /* inotify watch descriptors: that of the source's parent directory, and the
-     * highest one so far, which grows when a new directory is watched. */
+    /* inotify watch descriptors. `parent` watches the source's parent
+     * directory. `newest` is the highest descriptor so far, so a higher one
+     * reveals a directory that was not watched before. */
     int parent, newest;
     /* When to read the source next; NEVER_NS if it has not changed. */
     int64_t due_ns;

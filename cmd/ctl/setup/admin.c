@@ -75,9 +75,10 @@ const struct ctl_flag ctl_token_create_flags[] = {
     {0},
 };
 
-/* Adds the services of --agent to the request. Without --mount-only, the token
- * also admits a read-only mount of the first service's keys, because
- * keelfs-mount.service is what renews the machine's certificate. */
+/* Adds the services named by --agent to a request for a join token. A machine
+ * that runs agents needs a mount, because keelfs-mount.service renews its
+ * certificate. So without --mount-only, the request also asks for a read-only
+ * mount of the first service's keys. */
 static void describe_agents(const struct args *a, struct buf *request)
 {
     struct buf list = {0}, prefix = {0};

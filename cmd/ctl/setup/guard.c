@@ -188,8 +188,8 @@ void guard_remove(const struct machine *m, const char *unit)
     mount_points_set(m, unit, NULL, 0);
 }
 
-/* Creates and protects the service's mount points. They are named in
- * KEELFS_MOUNT or, for a member, also in its configuration file. Invalid
+/* Creates the service's mount points and makes them immutable. They are named
+ * in KEELFS_MOUNT or, for a member, also in its configuration file. Invalid
  * settings are ignored here, because the service itself reports them. */
 static void prepare(const struct machine *m, const char *unit)
 {

@@ -4,8 +4,8 @@
 
 #include "cmd/ctl/setup/machine.h"
 
-/* Unmounts the service's dead mounts, and makes its mount points ordinary
- * directories again. */
+/* Unmounts the service's mounts that no process serves, and clears the
+ * immutable attribute of its mount points. */
 void guard_remove(const struct machine *m, const char *unit);
 
 #endif

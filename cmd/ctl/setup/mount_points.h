@@ -12,8 +12,9 @@
 /* Sets `ret` to the service's canonical paths, each followed by a NUL. */
 void mount_points_read(const struct machine *m, const char *unit,
                        struct buf *ret);
-/* Creates and protects these directories, and makes the service's former mount
- * points ordinary directories again.  Failures are logged. */
+/* Creates these directories and makes them immutable, so that writes fail while
+ * nothing is mounted. Clears the immutable attribute of the service's former
+ * mount points. Failures are logged. */
 void mount_points_set(const struct machine *m, const char *unit,
                       const char *const *paths, size_t count);
 /* Returns an O_PATH descriptor of the keelfs mount at the canonical `path`, or

@@ -8,9 +8,9 @@
 
 #define REQUEST_MS (PKI_SITE_MS + 3000)
 /* How long to retry while the members cannot tell whether this machine is a
- * clone. The members detect a running original by its mount's periodic
- * certificate renewal requests, so this exceeds the time between two of
- * those. */
+ * clone. They notice that the original machine is running when its mount sends
+ * a periodic certificate renewal request, so this time exceeds the interval of
+ * those requests. */
 #define UNDECIDED_NS INT64_C(40000000000)
 
 static void ask_original(const struct machine *m, const char *id,
@@ -32,10 +32,10 @@ static void ask_original(const struct machine *m, const char *id,
     buf_fini(&addresses);
 }
 
-/* Asks the members whether this machine is a clone of a running one. They can
- * tell from the original's current address if it is a member, or from its last
- * request if it is mount-only. Returns ST_EXISTS for a clone, and ST_BUSY if a
- * member cannot tell yet. */
+/* Asks the members whether this machine is a clone of a running one. They
+ * detect an original that is a member by contacting its current address, and a
+ * mount-only original by the time of its last request. Returns ST_EXISTS for a
+ * clone, and ST_BUSY if a member cannot tell yet. */
 static enum status ask_members(const struct machine *m, const char *id,
                                const char *members, int64_t started_ns,
                                struct fault *reterr)

@@ -91,9 +91,10 @@ static void use_settings(struct install *i, const struct args *a,
     (void)snprintf(ret_host, NI_MAXHOST, "%s", url.host);
     i->host = ret_host;
     i->port = port;
-    /* install_check() creates the mount point and the backup directory. Skip a
-     * path that member.env does not use, and a mount point that exists; the
-     * server checks those itself. */
+    /* install_check() creates the mount point and the backup directory, unless
+     * their paths are "". Clear each path that member.env does not name. Also
+     * clear the mount point if it exists already. The server checks those cases
+     * itself. */
     if (!fields_has(&all, "KEELFS_MOUNT", i->mount) ||
         access(i->mount, F_OK) == 0 || errno != ENOENT) {
         i->mount[0] = '\0';

@@ -22,8 +22,9 @@
 #define MOUNT_ROWS_MAX 8
 #define LINE_WIDTH     80
 /* How long to wait for the members to decide whether this machine is a clone.
- * They detect a running original by its mount's periodic requests, so this
- * exceeds the time between two of those in a small cluster. */
+ * They notice that the original machine is running when its mount sends a
+ * periodic request, so this time exceeds the interval of those requests in a
+ * small cluster. */
 #define ORIGINAL_WAIT_NS INT64_C(4000000000)
 
 const struct ctl_flag ctl_status_flags[] = {
@@ -102,10 +103,10 @@ static void add_dead_mount(struct overview *o, const char *mount, int error,
         mount, error == ENOENT ? "it is not mounted" : strerror(error), unit);
 }
 
-/* Checks two things that this member's report cannot show: whether this machine
- * is a clone (the report then came from the original machine), and whether its
- * mounts respond. The mounts are skipped if a configuration file overrides
- * KEELFS_MOUNT. */
+/* Checks two things that this member's status report cannot show. The first is
+ * whether this machine is a clone, in which case the report came from the
+ * original machine. The second is whether the mounts in KEELFS_MOUNT respond;
+ * that check is skipped if a configuration file overrides the variable. */
 static void check_member(const struct machine *m, const struct buf *settings,
                          int64_t timeout_ms, struct overview *o)
 {
@@ -169,7 +170,8 @@ static void check_mount(const struct machine *m, const char *mount,
         return;
     }
     if (overview_severity(o) == SEVERITY_CRITICAL) {
-        /* The mount's health file would only repeat the cluster's problem. */
+        /* A critical problem is already listed, and the mount's health file
+         * would only repeat it. */
         return;
     }
     char *rest = health.text;

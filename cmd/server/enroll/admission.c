@@ -97,9 +97,10 @@ static enum status describe(struct operation *op, const struct buf *token)
 
 /* --- the steps of a join --- */
 
-/* Removes another machine that has the new member's name or URL, if its join
- * was abandoned: it has never become a voter, and does not respond. Returns
- * ST_EXISTS if that machine stays. */
+/* Handles machine `id`, which has the same name or URL as the joining member.
+ * If that machine never became a voter and does not respond, its join was
+ * abandoned, and it is removed. Otherwise the result is ST_EXISTS. It is
+ * ST_BUSY if the machine may still be starting. */
 static enum status replace_abandoned(struct agent *a, struct operation *op,
                                      const char *id, const struct buf *other)
 {
@@ -114,9 +115,10 @@ static enum status replace_abandoned(struct agent *a, struct operation *op,
         presence_ask(a, url, id, "", &unused) != ST_NOT_FOUND) {
         return ST_EXISTS;
     }
-    /* A machine that has only just joined may still be starting. It gets time
-     * for that unless it has the same URL as the machine that is joining now,
-     * which has just found those ports unused. */
+    /* The other machine does not respond, but if it has only just joined, it
+     * may still be starting, so do not remove it yet. The exception is when
+     * both machines have the same URL: the machine that is joining now has just
+     * found that nothing listens there. */
     if (!fields_has(&op->machine, "url", url) &&
         llabs(pki_now_s() - fields_number(other, "joined")) < STARTING_S) {
         return fault_set(&op->why, ST_BUSY,
@@ -127,10 +129,11 @@ static enum status replace_abandoned(struct agent *a, struct operation *op,
     return machine_remove(a, id);
 }
 
-/* Removes the joining machine's record from an earlier attempt with another
- * token, and refuses a name or address that another member has. A machine that
- * runs deployment agents needs a name that no other machine has, because its
- * agents write to keys that are named after it. */
+/* Checks the joining machine against the registered machines. If it left a
+ * record in an earlier attempt with another token, that record is removed. A
+ * new member is refused if another member has its name or address. A machine
+ * that runs deployment agents needs a name that no other machine has, because
+ * its agents write to keys that contain the name. */
 static enum status check_unique(struct agent *a, struct operation *op)
 {
     struct buf ids = {0}, other = {0};
@@ -258,8 +261,9 @@ static enum status grant_agents(struct agent *a, const struct buf *machine,
         struct auth_spec grant = {.op = AUTH_ROLE_GRANT,
                                   .role = role,
                                   .permission.access = AUTH_READ};
-        /* Skip the grant if the machine mounts this very prefix: it would
-         * replace the mount's permission, which may allow writes. */
+        /* Grant read access to /deploy/SERVICE/, unless the machine mounts
+         * exactly this prefix. In that case the read permission would replace
+         * the mount's own permission, which may allow writes. */
         if (!fields_has(machine, "prefix", fields_text(&key))) {
             grant.permission.keys = (struct kv_keys){
                 buf_bytes(&key), prefix_end(&scratch, buf_bytes(&key))};
@@ -335,8 +339,9 @@ static enum status add_initial_cluster(struct agent *a, struct operation *op)
     size_t count;
     const enum status st = registry_members(a->registry, &all, &count);
     for (size_t i = 0; i < count; i++) {
-        /* The initial cluster groups URLs by name, so each member needs a
-         * unique name. */
+        /* In --initial-cluster, URLs with the same name belong to one member.
+         * So a member whose name is empty or a duplicate is listed under its
+         * ID. */
         char by_id[32];
         bool is_unique = all[i].name[0] != '\0' &&
                          !fields_has(&op->machine, "name", all[i].name);

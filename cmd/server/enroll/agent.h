@@ -27,15 +27,15 @@ struct agent {
     /* The state of relocation.c, which handles changes of address. */
     char url[NODE_HINT_SIZE]; /* the first advertised peer URL */
     bool is_settled;          /* `url` has been seen in the member list */
-    /* The earliest times for the next attempt to put `url` into the member
-     * list, and for the next log message that tells the administrator how to
-     * finish the move. */
+    /* settle_ns is the earliest time to retry putting `url` into the member
+     * list. advise_ns is the earliest time to log again how the administrator
+     * can complete the change of address. */
     int64_t settle_ns, advise_ns;
     struct buf contacts; /* addresses that other members reported */
 
-    /* A hash of the newest CA's record and the oldest CA's generation, as of
-     * the last recovery_report(). That function compares it to detect a change
-     * of the CAs. */
+    /* A hash over two inputs: the newest CA's record, and the oldest CA's
+     * generation (sequence number). recovery_report() compares the current hash
+     * with this saved one to detect a change of the CAs. */
     char recovery_version[PKI_HASH_SIZE];
 };
 
@@ -161,8 +161,9 @@ OPERATION(issue);
 OPERATION(ca_key);
 OPERATION(rotate_begin);
 OPERATION(rotate_finish);
-/* Sets the recovery key's public half if the request has one, and responds with
- * the previous one (recovery.c). */
+/* Responds with the public half of the cluster's recovery key as it was before
+ * the request. If the request has a new public half, stores it; overwriting an
+ * existing key needs the field "replace" (recovery.c). */
 OPERATION(recovery_key);
 
 /* Asks the member at `url` for its machine ID and its site, the hash that

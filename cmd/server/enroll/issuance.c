@@ -78,8 +78,9 @@ enum status operation_renew(struct agent *a, struct operation *op)
         fields_number(&op->machine, "generation") >= generation) {
         return st;
     }
-    /* The request included a current certificate, so record that the machine
-     * now uses the new CA. */
+    /* No certificate was issued, so the machine already has one from the
+     * current CA. Store that CA's generation (sequence number) in the machine's
+     * record. */
     fields_set_number(&op->machine, "generation", generation);
     return registry_update(a->registry, RECORD_MACHINE, id, &op->machine);
 }
@@ -215,9 +216,9 @@ enum status operation_rotate_begin(struct agent *a, struct operation *op)
     if (st == ST_OK) {
         st = is_exposed(a, all.newest, &exposed);
     }
-    /* The records alone do not prove that a rotation is unfinished, because a
-     * restore can bring back the record of a retired CA. This member must also
-     * still trust an older CA. */
+    /* A CA rotation is unfinished if an older CA still has a record and this
+     * member still trusts an older CA. The record alone is no proof, because a
+     * restore can bring back the record of a retired CA. */
     const bool is_unfinished =
         all.oldest < all.newest && pki_ca_oldest(a->ca) < all.newest;
     if (st == ST_OK && (!is_unfinished || exposed ||

@@ -141,9 +141,9 @@ enum status machine_remove(struct agent *a, const char *id)
     }
     if (st == ST_OK) {
         st = machine_own_member(a, &record, &member);
-        /* When removing another machine, never remove this member. After a
-         * restore, the other machine's record can have this member's name, and
-         * so match it. */
+        /* Remove the local member only if `id` is the local machine. After a
+         * restore, another machine's record can have the local member's name,
+         * so the lookup above can return the local member by mistake. */
         if (st == ST_OK && (!member.is_self || strcmp(id, a->id) == 0)) {
             st = registry_change_member(a->registry, ADMIN_MEMBER_REMOVE,
                                         member.id, "");

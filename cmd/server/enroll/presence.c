@@ -16,8 +16,9 @@
 
 #define SECOND_NS INT64_C(1000000000)
 
-/* Remote mounts contact a member periodically. The interval grows with their
- * number, within the bounds below, to keep to this total rate. */
+/* Remote mounts contact a member periodically. The interval is chosen so that
+ * all mounts together send CALLS_PER_S requests per second, but is kept between
+ * INTERVAL_S_MIN and INTERVAL_S_MAX. */
 #define CALLS_PER_S    10
 #define INTERVAL_S_MIN 3
 #define INTERVAL_S_MAX 30
@@ -84,9 +85,9 @@ static enum status check_member(struct agent *a, struct operation *op)
         fields_set(&op->response, "undecided", "true");
     }
     st = st == ST_IO ? ST_NOT_FOUND : st;
-    /* The member did not respond at its old URL, but is still connected there.
-     * Refuse the new URL for now, so that a copy cannot replace an original
-     * that is only slow. */
+    /* The request announces a new URL for a member. That member did not respond
+     * at its old URL, but its peer connection is still open, so it may only be
+     * slow and the sender may be a clone. Refuse the new URL for now. */
     if (st == ST_NOT_FOUND && member.is_connected &&
         !fields_has(&op->request, "url", "") &&
         !fields_has(&op->request, "url", url)) {
@@ -139,9 +140,10 @@ static struct mount describe_caller(const struct agent *a,
     return m;
 }
 
-/* Checks whether a mount-only machine is a copy; ST_BUSY means that this is not
- * known yet. Only a request from a running mount has an instance number; one
- * from another command does not. */
+/* Checks whether the mount-only machine that sent the request is a clone of a
+ * running one. ST_BUSY means that this is not known yet. caller.instance
+ * identifies the sender's mount process, and is 0 if another command sent the
+ * request. */
 static enum status check_mount(struct agent *a, struct operation *op)
 {
     struct mount caller = describe_caller(a, op);

@@ -68,8 +68,9 @@ static struct pki_ca *fetch_from(struct agent *a, const char *address,
                                          .timeout_ms = FETCH_MS},
                    &response, &why);
     if (*ret == ST_DENIED) {
-        /* Report the refusal. It may mean that this member was removed so long
-         * ago that the record of its removal is gone. */
+        /* Pass the other member's "access denied" error to the caller. It may
+         * mean that this member was removed so long ago that the cluster no
+         * longer has a record of the removal. */
         *reterr = why;
     }
     struct pki_ca *ca = pki_ca_parse(bytes_of(fields_get(&response, PKI_CA)));
@@ -306,9 +307,10 @@ enum status reconcile_self(struct agent *a, struct fault *reterr)
             registry_get(a->registry, RECORD_MACHINE, a->id, &stored, &is_root);
         is_new = st == ST_NOT_FOUND;
     }
-    /* Read the member list after the machine record. A removal changes the
-     * membership before it deletes the record, so a removed member cannot
-     * mistake itself for a new one. */
+    /* Read the member list only after this machine's record. A missing record
+     * means that this member is either new or removed. A removal updates the
+     * member list before it deletes the record, so in this order a removed
+     * member always finds itself unlisted. */
     if (st == ST_OK || is_new) {
         st = find_self(a, &self);
     }

@@ -55,10 +55,10 @@ static enum status find_member(struct agent *a, uint64_t id,
 
 /* --- changing the member list --- */
 
-/* Commits `url`, at which member `id` has responded, as its peer URL. If
- * another member is recorded at that URL, it must have moved too, as when two
- * members swap addresses. URLs must be unique, so that member gets a
- * placeholder until it announces its own. */
+/* Sets the peer URL of member `id` in the member list to `url`, at which it has
+ * responded. If the list has another member at that URL, that member must have
+ * moved too, as when two members swap addresses. URLs must be unique, so it
+ * gets a placeholder URL until it announces its new one. */
 static enum status commit(struct agent *a, uint64_t id, const char *url)
 {
     const struct registry_member *all;
@@ -156,9 +156,9 @@ static enum status accept_announcement(struct agent *a, struct operation *op)
     if (st == ST_OK && strcmp(other.peer_url, url) != 0) {
         st = registry_status(a->registry, &now);
     }
-    /* Commit the new URL on the caller's behalf. A leader that runs 0.3.0
-     * connects only to committed URLs, so the caller could never commit the URL
-     * itself. */
+    /* Write the sender's new peer URL to the member list on its behalf. A
+     * leader that runs 0.3.0 connects only to URLs in that list, so the sender
+     * could never commit the change itself. */
     if (now.has_leader &&
         presence_ask(a, url, fields_get(&op->request, "id"),
                      fields_get(&op->request, "site"), &unused) == ST_OK) {
@@ -216,8 +216,8 @@ static void list_contacts(struct agent *a, struct buf *to)
     buf_fini(&own);
 }
 
-/* Logs what the administrator has to do, if this member has moved and no other
- * member has accepted its announcement. */
+/* Logs what the administrator has to do if this member's address has changed
+ * and no other member has accepted the new address. */
 static void advise(struct agent *a, const struct registry_member *self,
                    bool has_old_members)
 {
@@ -289,9 +289,9 @@ enum status relocation_check_start(const struct agent *a, struct fault *reterr)
     struct buf addresses = {0}, members = {0};
     (void)pki_write_enrollment(a->options->advertise_peer_urls, &addresses);
     /* If this machine is a clone, the original may run at any address in the
-     * saved member list. Search those only if this machine's own address is not
-     * in the list, because a member that is down would otherwise delay every
-     * restart. */
+     * saved member list. Trying an address is slow if its member is down. To
+     * keep ordinary restarts fast, try the listed addresses only if this
+     * machine's own address is not among them. */
     if (pki_read(a->dir, PKI_MEMBERS, &members, NULL) == ST_OK &&
         !flag_value_has_part(fields_text(&members), fields_text(&addresses),
                              addresses.size)) {

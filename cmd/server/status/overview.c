@@ -279,10 +279,10 @@ static void assess_member(const struct collection *c, const struct buf *row,
     }
 }
 
-/* Whether the reports cover every request that mounts made in the last
- * `seconds`. Only the member that received a request knows of it, and forgets
- * it in a restart. So each member that ran in that time must have reported, and
- * must not have restarted. */
+/* Whether the members' status reports cover every request that remote mounts
+ * made in the last `seconds`. Only the member that received a request knows of
+ * it, and a restart erases that knowledge. So each member that ran in that time
+ * must have sent a report, and must not have restarted. */
 static bool has_all_calls(const struct overview *o, int64_t seconds)
 {
     bool has_all = true;

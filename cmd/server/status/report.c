@@ -138,8 +138,9 @@ void reporter_note_call(struct reporter *r, const struct buf *request,
                    version[0] == '\0' ? REPORT_OLD_VERSION
                    : is_valid         ? version
                                       : "invalid");
-    /* Take the expiry from the new certificate in the response. If none was
-     * issued, the certificate in the request has been verified, so use that. */
+    /* Record when the machine's certificate expires. Use the newly issued
+     * certificate if the response has one, and otherwise the certificate in the
+     * request, which has been verified. */
     const struct buf *holder =
         fields_has(response, PKI_CERT, "") ? request : response;
     m->expires_s = pki_cert_expiry(bytes_of(fields_get(holder, PKI_CERT)));
@@ -239,9 +240,10 @@ static void describe_member(const struct reporter *r, const struct kv_member *m,
 }
 
 /* Returns the index of the member that a machine record describes, or
- * members_count if there is none. Records of 0.3.0 have no member ID. Such a
- * record matches a member that is not marked in is_claimed and has the same
- * name or, because it has never started, no name. */
+ * members_count if there is none. A record normally matches by member ID, but
+ * records of 0.3.0 have none. They match a member with the same name or,
+ * failing that, one that has no name because it never started. Members marked
+ * in is_claimed match only by ID. */
 static size_t find_member(const struct kv_status *s, const bool *is_claimed,
                           const struct buf *record)
 {
