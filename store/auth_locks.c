@@ -65,7 +65,8 @@ struct lock {
     struct version version; /* a large value's chunks are not loaded */
 };
 
-/* Returns ST_DENIED unless the key is a lock record that users may access. */
+/* Looks up the lock record at `key`, and its lease. Returns ST_DENIED if `key`
+ * is not a lock record's key, or the data format predates FORMAT_USER_LOCKS. */
 static enum status find_lock(const struct store *s, struct bytes key,
                              struct lock *ret)
 {
@@ -115,10 +116,10 @@ static enum status names_file(const struct store *s, struct bytes record,
         s, name, seen > n->compact_revision ? seen : n->compact_revision, file);
 }
 
-/* Returns ST_DENIED unless the lock record belongs to the user. A record
- * belongs to the owner of its lease or, if the owner is unknown, to its author.
- * If the author is anonymous, it belongs to every user who can still read the
- * file under the name in the record. */
+/* Returns ST_DENIED unless the lock record belongs to the user. It normally
+ * belongs to the owner of its lease. If that owner is unknown, it belongs to
+ * the user who wrote it. If the writer is unknown too, it belongs to every user
+ * who can still read the file under the name in the record. */
 static enum status is_own(const struct store *s, const struct auth_context *c,
                           const struct lock *l)
 {
@@ -135,9 +136,10 @@ static enum status is_own(const struct store *s, const struct auth_context *c,
                                    : ST_DENIED;
 }
 
-/* Checks a lock record that replaces the existing record `l`. If it has a
- * different file name, that name must refer to the same file. Otherwise a user
- * could keep a lock after losing read access to the file. */
+/* Checks `record`, which is to replace the lock record `l`. If it contains a
+ * different file name than `l`, the new name must refer to the locked file too.
+ * Without this check, a user who has lost read access to the file could keep
+ * the lock by naming another file. */
 static enum status allows_successor(const struct store *s,
                                     const struct auth_context *c,
                                     const struct lock *l, struct bytes record)
@@ -178,9 +180,10 @@ static enum status allows_session(const struct store *s,
     if (c->rules == AUTH_RULES_RELEASED) {
         return ST_OK;
     }
-    /* The lease does not exist. In data formats before STORE_GUARDS_FORMAT,
-     * refuse the put now: the lease could be granted with a long TTL before the
-     * put is applied. */
+    /* A put under a missing lease fails when it is applied, unless the lease is
+     * granted in the meantime, perhaps with a long TTL. From
+     * STORE_GUARDS_FORMAT on, this check is repeated at that point, so the put
+     * can pass now. Earlier data formats must refuse it here. */
     if (!row->live) {
         return store_format(s) >= STORE_GUARDS_FORMAT ? ST_OK
                                                       : ST_LEASE_NOT_FOUND;
@@ -244,8 +247,9 @@ enum status auth_allows_lock_put(const struct store *s,
                : auth_allows_lease(s, c, AUTH_WRITE, p->lease);
 }
 
-/* If the lock record does not exist, access to the lease named in its key
- * decides, so that a refusal does not reveal which files are locked. */
+/* A lock record that does not exist is not simply allowed, because a refusal
+ * would then reveal that a file is locked. Instead, the user needs write access
+ * to the lease whose ID is in `key`. */
 enum status auth_allows_lock(const struct store *s,
                              const struct auth_context *c, struct bytes key)
 {
@@ -259,8 +263,9 @@ enum status auth_allows_lock(const struct store *s,
                : auth_allows_lease(s, c, AUTH_WRITE, l.lease);
 }
 
-/* A transaction may compare either a single lock record, or all lock records of
- * the file for which its first operation puts a record. */
+/* A compare may cover a single lock record, or all lock records of one file. In
+ * the second case, the first operation of the success branch must put a lock
+ * record for that file. */
 enum status auth_allows_lock_compare(const struct store *s,
                                      const struct auth_context *c,
                                      const struct kv_txn_spec *txn,
@@ -294,10 +299,11 @@ static enum status allows_leased_lock(const struct store *s,
                                    : st;
 }
 
-/* Checks the use of a lease that another user owns. As in etcd, any user with a
- * write permission may use it while it has no keys. A read-only user never may.
- * If the lease is a lock session, the user needs write access to all lock
- * records. */
+/* Checks whether the user may use lease `id` although another user owns it. A
+ * read-only user may not. If a mount holds its locks under the lease, the user
+ * needs write access to all lock records. For any other lease, any write
+ * permission suffices, as in etcd. auth_allows_lease() checks the attached keys
+ * separately. */
 static enum status allows_sharing(const struct store *s,
                                   const struct auth_context *c, int64_t id)
 {

@@ -76,9 +76,9 @@ static enum status check_along(const struct kv_move *m)
                : ST_INVALID;
 }
 
-/* Whether lock records are attached to the lease. That is the only way to
- * recognize a mount's lease for locks if an earlier release or data format
- * granted it. */
+/* Whether lock records are attached to the lease. Earlier releases and data
+ * formats did not mark the leases that mounts use for locks, so this is the
+ * only way to recognize such an older lease. */
 static enum status has_lock_records(const struct store *s, int64_t id,
                                     bool *ret, struct fault *reterr)
 {
@@ -177,9 +177,10 @@ static enum status add_count(const struct store *s, struct kv_keys keys,
     return st;
 }
 
-/* Checks that the moves exchange two directories completely. No two moves name
- * the same key (claims.c), so it suffices that the directories hold exactly as
- * many keys as the moves cover. */
+/* Checks that the moves with `along` set move every key of the two directories
+ * that they exchange. No two moves name the same key (claims.c), so it suffices
+ * to compare the number of moved keys with the number of keys in the
+ * directories. */
 static enum status check_exchange(const struct store *s,
                                   const struct path *path, struct arena *arena,
                                   struct fault *reterr)

@@ -1,6 +1,6 @@
-/* Checks, in addition to roles, that keep one user's transactions from
- * affecting another user's files (store-S20). Unless noted, they apply with or
- * without authentication.
+/* These checks keep one user's transactions from affecting another user's files
+ * in ways that roles alone do not prevent (store-S20). Unless noted, they apply
+ * with or without authentication.
  *
  * From STORE_GUARDS_FORMAT on, the store enforces them when it applies a
  * transaction. With an older data format, each member enforces them before it
@@ -37,9 +37,9 @@ struct path;
 
 /* Whether the inode numbers of all keys must be read to check this command. */
 bool guard_scans(const struct store *s, const struct command *c);
-/* Checks the operations that are about to run. Returns ST_INVALID if a branch
- * has moves with `along` set that do not amount to exactly the exchange of two
- * whole directories. */
+/* Checks the operations that are about to run. If a branch has moves with
+ * kv_move.along set, those moves together must exchange two whole directories
+ * and nothing else. Returns ST_INVALID if they do not. */
 enum status guard_exchanges(const struct store *s, const struct path *path,
                             struct fault *reterr) MUST_USE;
 

@@ -12,8 +12,8 @@
 enum status file_numbers_load(struct store *s, struct fault *reterr) MUST_USE;
 void file_numbers_free(struct file_numbers *set); /* accepts NULL */
 
-/* Updates the set when a key's live version changes. `from` is NULL for a new
- * key, and `to` for a deleted one. */
+/* Updates the set of inode numbers in use when a key's live version changes.
+ * `from` is NULL for a new key, and `to` for a deleted one. */
 void file_numbers_change(struct store *s, const struct version *from,
                          const struct version *to);
 
