@@ -8,6 +8,7 @@
 
 #include "cmd/common/progress.h"
 #include "cmd/ctl/password.h"
+#include "cmd/ctl/setup/defaults.h"
 #include "cmd/ctl/tls.h"
 #include "cmd/ctl/top/screen.h"
 #include "lib/proto/json_write.h"
@@ -390,8 +391,8 @@ static int prepare(char *ret_why, size_t size)
     struct channel *ch = &cluster->channel;
     struct channel_call *login = &ch->login;
     if (!connect_with_retries(ch)) {
-        (void)snprintf(ret_why, size, "context deadline exceeded (%s)",
-                       cluster->why);
+        (void)snprintf(ret_why, size, "context deadline exceeded (%s)%s",
+                       cluster->why, defaults_advice(session.args));
         return GRPC_UNAVAILABLE;
     }
     if (ch->is_logged_in || cluster->credentials.user == NULL) {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/defaults.h"
 #include "fs/core/path.h"
 #include "lib/base/array.h"
 #include "lib/base/text.h"
@@ -315,7 +316,8 @@ static void add_parents(struct revert_plan *plan)
     for (size_t size = 1; size <= path.size; size++) {
         const struct bytes key = {path.data, size};
         if (revert_is_marker(key) && size != s->key.size &&
-            !add_single(plan, key, false) && size < s->key.size) {
+            !add_single(plan, key, false) && size < s->key.size &&
+            !defaults_is_above_prefix(key)) {
             buf_printf(
                 &plan->warnings,
                 "Warning: the key %.*s may be a parent directory of the "

@@ -1,8 +1,14 @@
 #include "cmd/ctl/setup/defaults.h"
 
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/ctl/tls.h"
+
+static bool uses_machine_certificate;
 
 static void apply(struct args *a, const char *flag, const struct buf *settings,
                   const char *variable)
@@ -63,7 +69,41 @@ void defaults_apply(struct args *a)
         if (!args_given(a, "cert") && !args_given(a, "key")) {
             apply(a, "cert", &settings, "ETCDCTL_CERT");
             apply(a, "key", &settings, "ETCDCTL_KEY");
+            uses_machine_certificate = true;
         }
     }
     buf_fini(&settings);
+}
+
+const char *defaults_advice(const struct args *a)
+{
+    char path[PATH_MAX];
+    struct machine m;
+    machine_open(&m);
+    if (args_given(a, "endpoints") ||
+        access(pki_path(m.etc, CLIENT_SETTINGS, path), R_OK) == 0 ||
+        errno != EACCES) {
+        return "";
+    }
+    return "; cannot read this machine's credentials: run the command as root, "
+           "or give --endpoints and your own credentials";
+}
+
+bool defaults_is_above_prefix(struct bytes key)
+{
+    struct buf settings = {0};
+    struct machine m;
+    bool is_above = false;
+    machine_open(&m);
+    if (uses_machine_certificate &&
+        settings_read(m.etc, MOUNT_SETTINGS, &settings)) {
+        /* `keelfs join` writes the prefix as the first option. */
+        const char *options = fields_get(&settings, "KEELFS_MOUNT_OPTIONS");
+        const size_t start = strlen("prefix=");
+        is_above = strncmp(options, "prefix=", start) == 0 &&
+                   key.size < strcspn(options + start, ",") &&
+                   memcmp(options + start, key.data, key.size) == 0;
+    }
+    buf_fini(&settings);
+    return is_above;
 }

@@ -231,6 +231,11 @@ def a_mount_only_machine_gets_its_prefix_until_it_is_removed(_):
     with open(web.mount + "/a") as f:
         fcntl.flock(f, fcntl.LOCK_EX)
     expect_equal((n1.read("cluster/app/web/a"), reader.read("cluster/app/web/a")), ("1", "1"))
+    good = web.read("cluster/.keelfs/revision").strip()
+    for name in (web.mount + "/a", "/app/web/a", web.mount):
+        web.write("cluster/a", "bad")
+        done = web.attempt("revert", name, "--to", good)
+        expect_equal((done.stderr, n1.read("cluster/app/web/a")), ("", "1"), "the revert of " + name)
     fails_with(errno.EROFS, lambda: reader.write("cluster/b", "2"))
     contains(reader.run("put", "/b", "2", status=1), "permission denied")
     for words in (["get", "/secret"], ["put", "/app/b", "2"], ["user", "list"], ["auth", "disable"],
