@@ -29,7 +29,17 @@ static void add_warning(void *to, const char *why)
     buf_printf(to, "warning: %s; " REMEDY "\n", why);
 }
 
+static void add_lost_warning(void *to, const char *host)
+{
+    buf_printf(to,
+               "warning: this machine no longer has the address %s, on which "
+               "the member listens; restore the address, or give the member a "
+               "new one ('keelfs move', or the --listen-...-urls settings)\n",
+               host);
+}
+
 void addresses_warnings(const struct loop *l, struct buf *to)
 {
     listeners_each_waiting(l, add_warning, to);
+    listeners_each_lost(l, add_lost_warning, to);
 }

@@ -1,6 +1,7 @@
 #include "lib/net/listener.h"
 
 #include <errno.h>
+#include <netdb.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -355,6 +356,59 @@ void listeners_each_waiting(const struct loop *loop,
             container_of(link, struct listener, loop_link);
         if (l->waiting != NULL) {
             visit(arg, l->waiting->why.text);
+        }
+    }
+}
+
+/* --- addresses that the machine has lost --- */
+
+/* Returns false unless the listener has a socket at an IP address. */
+static bool host_of(const struct listener *l, char ret[NI_MAXHOST])
+{
+    const union peer_socket_address *at = &l->options.at;
+    return l->poll != NULL && at->any.sa_family != AF_UNIX &&
+           getnameinfo(&at->any, peer_address_size(at), ret, NI_MAXHOST, NULL,
+                       0, NI_NUMERICHOST) == 0;
+}
+
+static const struct listener *first_at(const struct loop *loop,
+                                       const char *host)
+{
+    list_each (link, &loop->listeners) {
+        const struct listener *l =
+            container_of(link, struct listener, loop_link);
+        char other[NI_MAXHOST];
+        if (host_of(l, other) && strcmp(host, other) == 0) {
+            return l;
+        }
+    }
+    return NULL;
+}
+
+/* A listening socket gets no error when its address is removed, so bind another
+ * socket there. That fails with EADDRINUSE while the address exists. */
+static bool is_lost(const union peer_socket_address *at)
+{
+    const int fd = socket(at->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return false;
+    }
+    const int error =
+        bind(fd, &at->any, peer_address_size(at)) == 0 ? 0 : errno;
+    (void)close(fd);
+    return error == EADDRNOTAVAIL;
+}
+
+void listeners_each_lost(const struct loop *loop,
+                         void (*visit)(void *arg, const char *host), void *arg)
+{
+    list_each (link, &loop->listeners) {
+        const struct listener *l =
+            container_of(link, struct listener, loop_link);
+        char host[NI_MAXHOST];
+        if (host_of(l, host) && first_at(loop, host) == l &&
+            is_lost(&l->options.at)) {
+            visit(arg, host);
         }
     }
 }

@@ -48,6 +48,10 @@ void listeners_allow_waiting(struct loop *l, listener_report *report);
 void listeners_each_waiting(const struct loop *l,
                             void (*visit)(void *arg, const char *why),
                             void *arg);
+/* Calls `visit` once for each IP address that the loop listens on, but that the
+ * machine no longer has. The listeners work again if the address returns. */
+void listeners_each_lost(const struct loop *l,
+                         void (*visit)(void *arg, const char *host), void *arg);
 
 /* Closes all listeners in the list, and removes the files of unix sockets. */
 void listeners_close(struct list *all);

@@ -3,6 +3,7 @@
 
 import contextlib
 import os
+import shutil
 import socket
 import subprocess
 
@@ -98,6 +99,39 @@ def members_mount_without_their_addresses_and_listen_when_they_come(base):
         expect_equal([accepts(address, port) for port in own], [True] * 3, address)
     calls.put(nodes[1].mounts[0] + "/conf", b"two")
     expect_equal(calls.read(nodes[0].mounts[0] + "/conf"), b"two")
+
+
+@test(limit=90, needs=["ip"])
+def health_names_an_address_that_a_running_member_has_lost(base):
+    need_own_network()
+    address = "192.0.2.7"
+    ip("add", address)
+    (node,), _ = members(base, [address])
+    node.start()
+    ip("del", address + "/32")
+    tap.wait_until(lambda: "no longer has the address " + address in health(node), 15, "the warning")
+    expect_equal(health(node).count(address), 1, "warnings for an address with several ports")
+    ip("add", address)
+    tap.wait_until(lambda: health(node) == "ok\n", 30, "the end of the warning")
+
+
+@test(limit=90)
+def a_failed_connection_names_the_credentials_that_the_user_cannot_read(base):
+    need_own_network()  # The command connects to the default endpoint.
+    os.chmod(base, 0o755)
+    os.makedirs(base + "/etc/keelfs")
+    program = shutil.copy(rig.keelfs(), base + "/keelfs")
+
+    def expect_advice(is_expected, *flags):
+        error = subprocess.run([program, "log", "/a", "--dial-timeout=100ms", *flags], user=65534, cwd="/",
+                               env=dict(os.environ, KEELFS_ROOT=base), capture_output=True, text=True).stderr
+        expect("127.0.0.1:2379" in error, error)
+        expect_equal("cannot read this machine's credentials" in error and "as root" in error, is_expected, error)
+
+    expect_advice(False)
+    os.close(os.open(base + "/etc/keelfs/client.env", os.O_CREAT, 0o600))
+    expect_advice(True)
+    expect_advice(False, "--endpoints=127.0.0.1:2379")
 
 
 @test(limit=90, needs=["unshare"])
