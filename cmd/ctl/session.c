@@ -556,8 +556,8 @@ bool stream_try(struct stream *s, const char *path, bool needs_leader)
 void stream_open(struct stream *s, const char *path)
 {
     while (!stream_try(s, path, true)) {
-        /* If the member is connected, the login may have failed only for lack
-         * of a leader, so retry. */
+        /* Retry only if the connection is up and the error is temporary, as
+         * when the login failed because the cluster has no leader. */
         if (!channel_is_ready(&cluster->channel) || !stream_is_lost(s) ||
             session_interrupted) {
             ctl_fail(CTL_ERROR, "%s", s->why);

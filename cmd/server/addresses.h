@@ -12,10 +12,12 @@
 #include "lib/base/buf.h"
 #include "lib/net/loop.h"
 
-/* If the member has mounts, lets its listeners wait for missing addresses. Call
- * this before the loop has any listener. */
+/* If the member has mounts, lets its listeners wait for an IP address that no
+ * network interface has yet, instead of failing. Call this before the loop has
+ * any listener. */
 void addresses_allow_waiting(struct loop *l, const struct server_options *o);
-/* Appends a line for each missing address. */
+/* Appends a warning line for each listen address that no network interface
+ * has. */
 void addresses_warnings(const struct loop *l, struct buf *to);
 
 #endif

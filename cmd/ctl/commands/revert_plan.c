@@ -47,16 +47,17 @@ bool revert_opens(const struct revert_version *before,
             (is->gid != was->gid && (mode >> 3 & 1) != (mode & 1)));
 }
 
-/* The restored attribute record keeps the key's current inode number, or gets a
- * new one, because the old number may now belong to a renamed file. */
+/* The old inode number is not restored, because it may now belong to a renamed
+ * file. The key keeps its current inode number, or gets a new one if it has
+ * none. */
 void revert_record(const struct revert_version *old,
                    const struct revert_version *now, struct buf *to)
 {
     struct fs_record r = old->record;
     r.number = now->record.number;
     if ((r.given & FS_GIVEN_WRITTEN) != 0) {
-        /* The old times were set by a write. Drop them: the revert is a new
-         * write. */
+        /* The old version's timestamps came from a write to the file. Do not
+         * restore them, because the revert is itself a new write. */
         r.given &= ~(uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN);
     }
     r.raises = 0;
@@ -309,8 +310,8 @@ static void add_parents(struct revert_plan *plan)
     struct buf path = {0};
     buf_append(&path, s->key);
     if (s->kind == SELECT_KEY && !revert_is_marker(s->key)) {
-        /* If the key is also a directory, mounts show its value inside that
-         * directory, as the file %value. The directory is then a parent too. */
+        /* If the key "a" and the directory "a/" both exist, mounts show the key
+         * as the file a/%value. So treat "a/" as a parent of the key too. */
         buf_append_byte(&path, '/');
     }
     for (size_t size = 1; size <= path.size; size++) {
@@ -344,8 +345,8 @@ struct revert_entry *revert_plan_parent(const struct revert_plan *plan,
     if (revert_is_marker(key)) {
         path.size--;
     } else {
-        /* If the key is also a directory, mounts show its value inside that
-         * directory, as the file %value. The directory is then a parent too. */
+        /* If the key "a" and the directory "a/" both exist, mounts show the key
+         * as the file a/%value. So treat "a/" as a parent of the key too. */
         buf_append_byte(&path, '/');
     }
     while (found == NULL && *at < path.size) {

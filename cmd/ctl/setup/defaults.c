@@ -51,8 +51,9 @@ void defaults_apply(struct args *a)
     const char *endpoints = is_mount && a->words_count > 0
                                 ? a->words[0]
                                 : args_text(a, "endpoints");
-    /* Explicit endpoints without TLS, or with TLS flags of their own, may
-     * belong to another cluster. The defaults do not apply to them. */
+    /* Endpoints that the user gave may belong to another cluster if they use no
+     * TLS, or if the user also gave --cacert or --insecure-skip-tls-verify. In
+     * those cases, do not apply this machine's client settings. */
     const bool is_other =
         has_endpoints &&
         (!tls_is_in(endpoints) || strstr(endpoints, "http://") != NULL ||
