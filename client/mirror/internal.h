@@ -326,7 +326,7 @@ struct mirror {
     struct list finished;
     /* The mirror's watchers, linked by kv_watch.link. */
     struct list watches;
-    bool is_scheduled; /* a request may be able to proceed */
+    bool is_scheduled; /* the loop hook must check all requests */
 
     /* The watch that keeps the copy up to date; see feed.c. */
     struct kv_watch feed;

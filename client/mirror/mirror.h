@@ -3,7 +3,7 @@
  *
  * The copy holds every key of some ranges with its revisions, size and
  * checksum, and the most recently used values.  It is loaded once, and then
- * updated by a watch, called the feed.  After each gap (client.h) it is
+ * updated by a watch, called the feed.  After each reconnection it is
  * verified against the cluster before it serves a request.  If the feed has
  * missed compacted revisions, or the cluster was restored from a backup, the
  * copy is reloaded, and watchers receive the difference as events.
@@ -15,8 +15,8 @@
  *    compares of everything that they depend on, and it is retried if one
  *    fails.  Stock etcd gets a move as puts and deletions, so at most 60 keys
  *    can move at once (ST_TOO_MANY_OPS).
- *  - A write completes when the copy has its revision.  Reads inside it see the
- *    state after that revision.
+ *  - A write completes when the copy has its revision.  Reads in the same
+ *    transaction see the state after that revision.
  *  - A keelfs member stores attributes and inode numbers itself.  With stock
  *    etcd (kv_status.plain), attributes exist only in this mirror, `ino` is a
  *    hash of the key and its create revision, and `mtime_ns` is the time at
@@ -29,7 +29,7 @@
  *
  * Reads, and watches with kv_watch.first, must lie inside the copied ranges.
  * Reads of older revisions and other watches are forwarded to the cluster.
- * After a gap those watches wait for the verification, and end with
+ * After a reconnection those watches wait for the verification, and end with
  * ST_COMPACTED if it fails.
  *
  * Threads: only the event loop may use a mirror.

@@ -44,7 +44,7 @@ static void store(struct fs *fs, struct fs_node *n, struct kv_event *e,
         if (h->pinned_revision >= FS_LOCAL_REVISION_MIN) {
             const bool current = same && h->pinned_revision == n->mod_revision;
             h->pinned_revision = e->item.mod_revision - (current ? 0 : 1);
-            fs_handle_touch(h);
+            fs_journal_touch(fs, FS_JOURNAL_HANDLE, &h->journal);
         }
     }
     e->moved_from = from;

@@ -68,7 +68,7 @@ struct fs_system {
     /* Whether the thread is exiting while /proc hides the reason. If this is
      * NULL, the result is taken as false. */
     bool (*exits_unseen)(uint32_t thread);
-    /* Whether the thread is in a system call that changes the file at its path.
+    /* Whether the thread is in a system call that changes a file given by path.
      * Returns false if that is hidden. The thread must be waiting for a
      * reply. */
     bool (*is_writing)(uint32_t thread);

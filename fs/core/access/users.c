@@ -290,8 +290,8 @@ static size_t ranges_of(const struct fs_call *c,
 }
 
 /* Authorizes a request that reads only names. A range that can return several
- * names needs READ for the whole range. A single name needs any permission on a
- * key in its range. */
+ * names needs READ for the whole range. Looking up one name needs at least one
+ * permission on that key or on a key below it. */
 static bool may_read_names(struct fs_call *c, struct user *u, uint64_t revision,
                            const struct kv_range_spec *const *ranges,
                            size_t count)

@@ -152,8 +152,8 @@ void replica_drop_range_requests(struct replica *r)
 
 /* --- on the member that serves the read: requesting a lease --- */
 
-/* A range lease delays writes to its keys, so a user may lease only keys that
- * the user may read. */
+/* Whether the user may read all keys of the range. Without this check, a user
+ * could delay writes to other users' keys by leasing them. */
 static bool is_allowed(const struct replica *r, const struct kv_range *read)
 {
     const struct bytes prefix = range_prefix(&read->lease);
