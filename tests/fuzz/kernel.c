@@ -74,12 +74,13 @@ bool kernel_has_room(const struct kernel *k)
 
 /* --- answers --- */
 
-static void take_entry(struct kernel *k, struct bytes body)
+static void take_entry(struct kernel *k, const struct kernel_request *q,
+                       struct bytes body)
 {
     struct fuse_entry_out entry;
     must(body.size >= sizeof entry);
     memcpy(&entry, body.data, sizeof entry);
-    must(entry.nodeid != 0 && entry.nodeid != FUSE_ROOT_ID);
+    must(entry.nodeid != 0 && (entry.nodeid != FUSE_ROOT_ID || q->is_dot));
     must(entry.attr.ino != 0 && entry.attr.nlink > 0);
     k->answer.node = entry.nodeid;
     count_lookup(k, entry.nodeid);
@@ -183,10 +184,10 @@ static void take_success(struct kernel *k, const struct kernel_request *q,
     case FUSE_MKDIR:
     case FUSE_SYMLINK:
         must(body.size == sizeof(struct fuse_entry_out));
-        take_entry(k, body);
+        take_entry(k, q, body);
         break;
     case FUSE_CREATE:
-        take_entry(k, body);
+        take_entry(k, q, body);
         take_open(k, q, bytes_after(body, sizeof(struct fuse_entry_out)),
                   k->answer.node);
         break;
@@ -352,6 +353,10 @@ uint64_t kernel_ask(struct kernel *k, const struct kernel_request *q,
     }
     place->unique = k->unique += 2;
     place->pid = k->pid;
+    place->is_dot =
+        q->opcode == FUSE_LOOKUP &&
+        (bytes_equal(tail, (struct bytes){(const uint8_t *)".", 2}) ||
+         bytes_equal(tail, (struct bytes){(const uint8_t *)"..", 3}));
     if (q->handle != NULL && q->handle->open) {
         q->handle->in_flight++;
     } else if (q->handle != NULL) {

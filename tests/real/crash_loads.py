@@ -278,9 +278,9 @@ class FileModel:
         return other
 
     def outcomes(self, operation):
-        """A close after fsync makes a second revision, but succeeds even if the disk refuses that one."""
+        """A close may make a second revision, but succeeds even if the disk refuses that one."""
         states = [self.after(operation)]
-        if operation[0] == "sync":
+        if history.revisions_of(operation) == 2:
             states.append(states[0].after(operation))
         return states
 

@@ -60,8 +60,8 @@ def perform(root, operation):
 
 
 def revisions_of(operation):
-    """A close after fsync makes a revision of its own, which raises CLOSE_WRITE (guarantee E3)."""
-    return 2 if operation[0] == "sync" else 1
+    """A close after fsync or O_EXCL makes a revision of its own, which raises CLOSE_WRITE (guarantee E3)."""
+    return 2 if operation[0] in ("sync", "excl") else 1
 
 
 class State:

@@ -36,7 +36,7 @@ real_tests = {
   'fs/restart': [900, []],
   'ops/reload': [400, []],
   'fs/copies': [400, []],
-  'fs/links': [600, []],
+  'fs/hard_links': [600, []],
   'fs/tools': [300, []],
   'fs/saves': [300, []],
   'fs/plain_keys': [600, []],

@@ -108,6 +108,15 @@ static void read_again(struct fuse_asker *a, int error, struct bytes body)
     finish(p, error);
 }
 
+/* The request of read(2). Without a lock owner it would be a page read. */
+static struct fuse_read_in read_request(const struct process *p)
+{
+    return (struct fuse_read_in){.fh = p->handle,
+                                 .size = 4096,
+                                 .read_flags = FUSE_READ_LOCKOWNER,
+                                 .lock_owner = 1};
+}
+
 static void read_once(struct fuse_asker *a, int error, struct bytes body)
 {
     struct process *p = process_of(a);
@@ -120,7 +129,7 @@ static void read_once(struct fuse_asker *a, int error, struct bytes body)
     if (r->key < KEYS) {
         r->listed[r->key] = r->value;
     }
-    const struct fuse_read_in in = {.fh = p->handle, .size = 4096};
+    const struct fuse_read_in in = read_request(p);
     ask(p, FUSE_READ, p->node, BYTES_OF(in), BYTES_NONE, read_again);
 }
 
@@ -135,7 +144,7 @@ static void read_opened(struct fuse_asker *a, int error, struct bytes body)
     memcpy(&out, body.data, sizeof out);
     p->handle = out.fh;
     record_of(p)->end_ns = p->sim->now_ns; /* open decides */
-    const struct fuse_read_in in = {.fh = p->handle, .size = 4096};
+    const struct fuse_read_in in = read_request(p);
     ask(p, FUSE_READ, p->node, BYTES_OF(in), BYTES_NONE, read_once);
 }
 
