@@ -94,6 +94,10 @@ static void finish(struct process *p, int error)
 
 /* --- reading: what was there at open stays, whatever happens --- */
 
+/* A read of the beginning after a complete pass may get a newer value. So the
+ * first read ends inside the value, after the low bytes of its number. */
+#define FIRST_READ_SIZE 7
+
 static void read_again(struct fuse_asker *a, int error, struct bytes body)
 {
     struct process *p = process_of(a);
@@ -109,10 +113,10 @@ static void read_again(struct fuse_asker *a, int error, struct bytes body)
 }
 
 /* The request of read(2). Without a lock owner it would be a page read. */
-static struct fuse_read_in read_request(const struct process *p)
+static struct fuse_read_in read_request(const struct process *p, uint32_t size)
 {
     return (struct fuse_read_in){.fh = p->handle,
-                                 .size = 4096,
+                                 .size = size,
                                  .read_flags = FUSE_READ_LOCKOWNER,
                                  .lock_owner = 1};
 }
@@ -125,11 +129,16 @@ static void read_once(struct fuse_asker *a, int error, struct bytes body)
         return;
     }
     struct record *r = record_of(p);
+    uint8_t number[FIRST_READ_SIZE + 1] = {0};
     r->value = value_number(body);
+    if (body.size == FIRST_READ_SIZE) {
+        memcpy(number, body.data, body.size);
+        r->value = get_u64(number);
+    }
     if (r->key < KEYS) {
         r->listed[r->key] = r->value;
     }
-    const struct fuse_read_in in = read_request(p);
+    const struct fuse_read_in in = read_request(p, 4096);
     ask(p, FUSE_READ, p->node, BYTES_OF(in), BYTES_NONE, read_again);
 }
 
@@ -144,7 +153,7 @@ static void read_opened(struct fuse_asker *a, int error, struct bytes body)
     memcpy(&out, body.data, sizeof out);
     p->handle = out.fh;
     record_of(p)->end_ns = p->sim->now_ns; /* open decides */
-    const struct fuse_read_in in = read_request(p);
+    const struct fuse_read_in in = read_request(p, FIRST_READ_SIZE);
     ask(p, FUSE_READ, p->node, BYTES_OF(in), BYTES_NONE, read_once);
 }
 
