@@ -95,6 +95,13 @@ static void check_read(struct sim *s, struct record *r, int64_t since,
         r->vanished = true;
         return;
     }
+    /* A new file was still empty at the open. A read at its end then gets the
+     * bytes that were published since, as on a local disk. */
+    if (c != NULL && c->revision > until && is_being_made(s, r, r->key) &&
+        was_absent(all, r->key, since, until)) {
+        r->listed[r->key] = VALUE_EMPTY;
+        return;
+    }
     if (c == NULL || c->revision > until) {
         sim_fail(s, "a process read %llu from key %u, which was not there yet",
                  (unsigned long long)r->value, r->key);
