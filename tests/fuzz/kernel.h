@@ -28,7 +28,6 @@ struct kernel_handle {
     bool directory;
     uint64_t node, handle;
     uint32_t flags, pid;
-    bool is_dot;        /* a LOOKUP of "." or "..", which may find the root */
     uint32_t in_flight; /* requests that name it */
     bool shares;        /* with somebody on this mount who writes the file */
     uint8_t seen[KERNEL_VALUE];
@@ -40,6 +39,7 @@ struct kernel_request {
     uint32_t opcode, size;
     uint64_t node, offset;
     uint32_t flags, pid;
+    bool is_dot; /* a LOOKUP of "." or "..", which may find the root */
     struct kernel_handle *handle, *other; /* named, or to be given */
 };
 
