@@ -336,6 +336,9 @@ class Episode:
             how = os.O_CREAT | os.O_NOFOLLOW
             return link and link.type == stat.S_IFLNK and flags(c.arguments[2]) & how == how and bool(
                 os.lstat(self.local.path(link.parent.path)).st_mode & stat.S_ISVTX)  # allowed: errors
+        if c.operation == "link" and (wanted, got) == (Failed("EACCES"), Failed("EPERM")):
+            found = self.local.run(call(c.mount, "stat" if "FOLLOW" in c.arguments else "lstat", c.arguments[0]))
+            return not isinstance(found, Failed) and stat.S_ISDIR(found.st_mode)  # allowed: errors
         if c.operation == "mknod" and c.user and c.arguments[1] == "CHR":
             if (wanted, got) == (Failed("EACCES"), Failed("EPERM")):
                 return True  # allowed: errors

@@ -367,10 +367,15 @@ static void raw(void)
     struct buf body = {0};
     buf_append(&body, fuzz_bytes(&in, fuzz_byte(&in) % 80));
     buf_resize(&body, body.size + 128); /* whatever is read there has an end */
-    if (q.opcode == FUSE_OPENDIR) {
+    const bool opens = q.opcode == FUSE_OPENDIR || q.opcode == FUSE_TMPFILE;
+    if (q.opcode == FUSE_TMPFILE) { /* its body begins with the flags */
+        q.flags = O_TMPFILE | O_RDWR;
+        memcpy(body.data, &q.flags, sizeof q.flags);
+    }
+    if (opens) {
         q.handle = kernel_handle_free(&kernel);
     }
-    if (q.opcode != FUSE_OPENDIR || q.handle != NULL) {
+    if (!opens || q.handle != NULL) {
         (void)kernel_ask(&kernel, &q, NULL, 0, buf_bytes(&body));
     }
     buf_fini(&body);

@@ -81,7 +81,8 @@ static void take_entry(struct kernel *k, const struct kernel_request *q,
     must(body.size >= sizeof entry);
     memcpy(&entry, body.data, sizeof entry);
     must(entry.nodeid != 0 && (entry.nodeid != FUSE_ROOT_ID || q->is_dot));
-    must(entry.attr.ino != 0 && entry.attr.nlink > 0);
+    must(entry.attr.ino != 0 &&
+         (entry.attr.nlink > 0 || q->opcode == FUSE_TMPFILE));
     k->answer.node = entry.nodeid;
     count_lookup(k, entry.nodeid);
 }
@@ -183,10 +184,12 @@ static void take_success(struct kernel *k, const struct kernel_request *q,
     case FUSE_MKNOD:
     case FUSE_MKDIR:
     case FUSE_SYMLINK:
+    case FUSE_LINK:
         must(body.size == sizeof(struct fuse_entry_out));
         take_entry(k, q, body);
         break;
     case FUSE_CREATE:
+    case FUSE_TMPFILE:
         take_entry(k, q, body);
         take_open(k, q, bytes_after(body, sizeof(struct fuse_entry_out)),
                   k->answer.node);
