@@ -509,12 +509,14 @@ static bool take_record(struct fs_writing *w)
     buf_clear(&p->attrs);
     fs_record_write(&r, &p->attrs);
     buf_fini(&xattrs);
-    /* A record needs a compare of the revision.  A writer that replaces the
-     * value and has lost that race once takes the commit time instead, so that
-     * faster writers cannot starve it.  That implies the usual events, so a
-     * writer that keeps the file open tries for longer. */
+    /* A record needs a compare of the revision. A writer that replaces the
+     * value and keeps losing that race takes the commit time instead, so that
+     * faster writers cannot starve it. It does so at once if that loses
+     * nothing: its events are the usual ones, and a later write has forced its
+     * mtime to move anyway. */
+    const bool loses_nothing = is_usual && r.mtime_ns != w->given.mtime_ns;
     const bool yields = w->rebased && fs_draft_replaces(&w->draft) &&
-                        (is_usual || p->lost_races >= FS_RACES_MAX) &&
+                        (loses_nothing || p->lost_races >= FS_RACES_MAX) &&
                         w->given.given == (FS_GIVEN_TIMES | FS_GIVEN_WRITTEN) &&
                         !n->timed && w->xattrs.size == 0 && r.mode == mode &&
                         n->record.kind == 0;
