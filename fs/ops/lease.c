@@ -17,6 +17,7 @@
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/ops/local_names.h"
+#include "fs/ops/used_name.h"
 #include "lib/base/must.h"
 
 enum fs_lease_attribute fs_lease_attribute_of(const char *name)
@@ -66,6 +67,12 @@ static void got_lease(struct fs_call *c)
     fs_call_ask_or_fail(c, got_ttl);
 }
 
+static void read_lease(struct fs_call *c)
+{
+    fs_call_stat(c);
+    fs_call_ask_or_fail(c, got_lease);
+}
+
 void fs_lease_get(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
 {
     struct fs_call *c = fs_call_begin_on(req, FS_CALL_READS, id);
@@ -79,8 +86,7 @@ void fs_lease_get(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
         fs_reply_errno(c, ENODATA);
     } else {
         c->size = size;
-        fs_call_stat(c);
-        fs_call_ask_or_fail(c, got_lease);
+        fs_used_name_select(c, read_lease);
     }
 }
 
@@ -191,7 +197,7 @@ void fs_lease_set(fuse_req_t req, fuse_ino_t id, const char *name,
         fs_reply_errno(c, EROFS);
     } else {
         fs_call_locks(c, c->node); /* the kernel keeps the inode's lock */
-        set_when_published(c);
+        fs_used_name_select(c, set_when_published);
     }
 }
 

@@ -23,6 +23,7 @@
 #include "fs/ops/lease.h"
 #include "fs/ops/local_names.h"
 #include "fs/ops/page_io.h"
+#include "fs/ops/used_name.h"
 
 #define OWNERSHIP (FUSE_SET_ATTR_MODE | FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)
 #define TIMES_NOW (FUSE_SET_ATTR_ATIME_NOW | FUSE_SET_ATTR_MTIME_NOW)
@@ -529,10 +530,6 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
     }
     struct fs *fs = c->fs;
     struct fs_node *n = c->node;
-    if (n->link != NULL && !c->by_path) {
-        const struct fs_handle *h = fs_handle_meant(fs, n, c->who.thread);
-        fs_call_use_name(c, h != NULL ? h->name_id : c->name_id);
-    }
     c->op.attr = *attr;
     c->flags = to_set;
     const bool sizes = (to_set & FUSE_SET_ATTR_SIZE) != 0;
@@ -567,12 +564,14 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
         fs_call_locks(c, n); /* the kernel keeps the inode's lock */
         if (file != NULL) {
             c->handle = fs_handle_of(fs, file);
+            c->by_path = false;
+            fs_call_use_name(c, c->handle->name_id);
             truncate_handle_begin(c);
         } else {
-            truncate_path(c);
+            fs_used_name_select(c, truncate_path);
         }
     } else {
         fs_call_locks(c, n);
-        change(c);
+        fs_used_name_select(c, change);
     }
 }

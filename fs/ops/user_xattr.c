@@ -20,6 +20,7 @@
 #include "fs/file/handle.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/local_names.h"
+#include "fs/ops/used_name.h"
 #include "lib/base/must.h"
 
 /* The requested change. */
@@ -209,5 +210,5 @@ void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
     buf_fini(&one);
     fs_call_keep(c, request, free);
     fs_call_locks(c, n); /* the kernel holds the inode's lock during the call */
-    change(c);
+    fs_used_name_select(c, change);
 }

@@ -20,6 +20,7 @@
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
+#include "fs/ops/used_name.h"
 #include "fs/ops/user_xattr.h"
 #include "lib/base/must.h"
 
@@ -284,7 +285,7 @@ static void begin(fuse_req_t req, fuse_ino_t id, int attribute,
     if (gone) {
         answer(c, NULL); /* what it had at its end */
     } else {
-        ask(c);
+        fs_used_name_select(c, ask);
     }
 }
 

@@ -181,6 +181,15 @@ int fs_syscall_does(const char *text)
         return holds_unless(c.arguments[2], O_NOFOLLOW | O_CREAT);
     case SYS_chdir:
         return FS_DOES_HOLD;
+    case SYS_fchmod:
+    case SYS_fchown:
+    case SYS_fgetxattr:
+    case SYS_flistxattr:
+    case SYS_fsetxattr:
+    case SYS_fremovexattr:
+        return FS_DOES_USE_DESCRIPTOR;
+    case SYS_utimensat: /* futimens(3) passes no path */
+        return c.arguments[1] == 0 ? FS_DOES_USE_DESCRIPTOR : 0;
     default:
         return is_in(c.number, giving_names, count_of(giving_names))
                    ? FS_DOES_NAME

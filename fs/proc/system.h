@@ -33,7 +33,9 @@ enum {
     /* The call creates a name: mkdir, mknod, symlink, link, bind or rename. */
     FS_DOES_NAME = 1,
     FS_DOES_WATCH = 2, /* adds an inotify or fanotify watch */
-    FS_DOES_HOLD = 4   /* open, chdir or a watch that follows symbolic links */
+    FS_DOES_HOLD = 4,  /* open, chdir or a watch that follows symbolic links */
+    /* The call reads or changes attributes through a descriptor. */
+    FS_DOES_USE_DESCRIPTOR = 8
 };
 
 /* The mount's access to processes, clocks and the FUSE device. Tests replace

@@ -155,6 +155,22 @@ def events_name_only_the_link_that_was_used(base):
 
 
 @test(limit=60)
+def a_lease_goes_to_the_name_of_the_descriptor_or_path(base):
+    ttl = "user.keelfs.ttl"
+    with running(member(base)) as node:
+        opened, other = node.mounts[0] + "/opened", node.mounts[0] + "/other"
+        put(opened, b"1")
+        os.link(opened, other)
+        with open(opened, "rb") as file:
+            errno_of(os.mkdir, other)  # its only request is a LOOKUP
+            os.setxattr(file.fileno(), ttl, b"1000")
+            expect_equal(errno_of(os.getxattr, other, ttl), "ENODATA")
+            os.setxattr(other, ttl, b"9000")
+            errno_of(os.mkdir, other)
+            expect(int(os.getxattr(file.fileno(), ttl)) <= 1000 < int(os.getxattr(other, ttl)), "wrong leases")
+
+
+@test(limit=60)
 def a_put_through_the_api_detaches_its_key(base):
     with two_mounts(base) as (node, a, b):
         ctl(node, "put", "/f", "old")

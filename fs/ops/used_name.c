@@ -1,0 +1,48 @@
+#include "fs/ops/used_name.h"
+
+#include "fs/core/quorum.h"
+#include "fs/core/target.h"
+#include "fs/file/handle.h"
+#include "fs/ops/lookup_directory.h"
+
+/* Whether the call has more than half of its time left. */
+static bool has_time(const struct fs_call *c)
+{
+    const int64_t now_ns = c->fs->now_ns;
+    return c->request.deadline_ns - now_ns >
+           (fs_call_deadline_ns(c->fs, c->kind) - now_ns) / 2;
+}
+
+static void select_name(struct fs_call *c)
+{
+    struct fs *fs = c->fs;
+    const uint32_t thread = c->who.thread;
+    const struct fs_handle *h =
+        c->node->link != NULL ? fs_handle_meant(fs, c->node, thread) : NULL;
+    /* The thread's last LOOKUP may belong to an earlier system call that sent
+     * no further request, such as a mkdir that failed with EEXIST. */
+    if (h != NULL && c->by_path && h->name_id != c->name_id && thread != 0 &&
+        fs->system.doing != NULL) {
+        const int does = fs->system.doing(thread);
+        if (does == FS_OPENS_UNSEEN && has_time(c)) {
+            /* /proc shows the system call only once the thread sleeps. The
+             * result of this delayed read is not used. */
+            fs_call_stat(c);
+            c->range.spec.serializable = true;
+            c->next = select_name;
+            fs_request_retry_in(&c->request, FS_SIGHT_NS);
+            return;
+        }
+        c->by_path = does != FS_DOES_USE_DESCRIPTOR;
+    }
+    if (h != NULL && !c->by_path) {
+        fs_call_use_name(c, h->name_id);
+    }
+    c->after(c);
+}
+
+void fs_used_name_select(struct fs_call *c, fs_step *next)
+{
+    c->after = next;
+    select_name(c);
+}
