@@ -55,9 +55,11 @@ static const struct fs_hooks hooks = {
     .is_replay = is_replay,
     .pending_attr = fs_attr_pending,
     .adjust_attr = fs_page_cache_adjust,
+    .will_set_size = fs_kernel_size_will_set,
+    .reply_attr = fs_kernel_size_reply_attr,
     .is_starting = fs_node_is_starting,
     .is_running = fs_node_is_running,
-    .check_pages = fs_pages_check,
+    .check_pages = fs_kernel_size_check,
     .pages_dropped = fs_pages_dropped,
     .review_mapping = fs_mapping_review,
     .file_ended = fs_orphan_add,
@@ -129,6 +131,7 @@ static void destroy(struct fs *fs)
     while ((at = list_pop(&fs->handles)) != NULL) {
         fs_handle_free(container_of(at, struct fs_handle, link));
     }
+    fs_pages_fini(fs);
     while ((at = list_pop(&fs->listings)) != NULL) {
         fs_listing_free(container_of(at, struct fs_listing, link));
     }

@@ -65,8 +65,8 @@ static bool awaits_replay(const struct fs_node *parent, const char *name,
  * as a request. */
 static bool has_special_handle(const struct fs *fs, const struct fs_node *n)
 {
-    if (!list_is_empty(&n->handles) &&
-        (!fs_node_has_only_current_readers(n) || fs_page_cache_is_stale(n))) {
+    if (fs_page_cache_is_stale(n) ||
+        (!list_is_empty(&n->handles) && !fs_node_has_only_current_readers(n))) {
         return true;
     }
     list_each (at, &fs->calls) {

@@ -575,6 +575,9 @@ void fs_call_shows(const struct fs_call *c, struct fs_node *n)
 void fs_reply_entry(struct fs_call *c, struct fs_node *n)
 {
     struct fuse_entry_param entry;
+    if (c->kind != FS_CALL_READS) {
+        c->fs->hooks->will_set_size(n, c->who.thread);
+    }
     fs_entry_of(c->fs, n->alias_of != NULL ? n->alias_of : n, c->who.thread,
                 &entry);
     if (n->alias_of != NULL) { /* a second number, for this system call */
@@ -586,7 +589,8 @@ void fs_reply_entry(struct fs_call *c, struct fs_node *n)
     }
     const bool reads = c->kind == FS_CALL_READS;
     bool whole = false;
-    if (reads && entry.attr_timeout == 0) {
+    if (reads && entry.attr_timeout == 0 &&
+        (uint64_t)entry.attr.st_size == n->size) {
         entry.attr_timeout = fs_kept_attr_s(c->fs, n);
         whole = entry.attr_timeout > 0;
     }
@@ -614,16 +618,23 @@ void fs_reply_missing(struct fs_call *c)
     }
 }
 
+static void reply_attr(struct fs_call *c, const struct stat *attr,
+                       double cache_s)
+{
+    if (!c->fs->hooks->reply_attr(c, attr)) {
+        (void)fuse_reply_attr(c->req, attr, cache_s);
+        fs_call_replied(c);
+    }
+}
+
 void fs_reply_attr(struct fs_call *c, const struct stat *attr)
 {
-    (void)fuse_reply_attr(c->req, attr, fs_attr_cache_s(c->fs, c->node));
-    fs_call_replied(c);
+    reply_attr(c, attr, fs_attr_cache_s(c->fs, c->node));
 }
 
 void fs_reply_own_attr(struct fs_call *c, const struct stat *attr)
 {
-    (void)fuse_reply_attr(c->req, attr, 0);
-    fs_call_replied(c);
+    reply_attr(c, attr, 0);
 }
 
 void fs_reply_write(struct fs_call *c, size_t size)

@@ -124,6 +124,12 @@ struct fs_call {
             uint32_t process;
         } settle; /* fs_coherence_settle() */
         struct {
+            struct stat attr;
+            uint64_t size;  /* that the kernel must have before the reply */
+            uint64_t end;   /* of the range that the call has written */
+            uint64_t since; /* fs->uses when the wait began */
+        } growth;           /* the last step, in fs/file/kernel_size.c */
+        struct {
             uint64_t id; /* the kernel's inode */
             int64_t began_ns;
         } pages;             /* READ and WRITE of the page cache */

@@ -514,7 +514,7 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
     }
     n->mod_revision = item->mod_revision;
     n->version = item->version;
-    fs->hooks->check_pages(n);
+    fs->hooks->check_pages(fs, n);
     fs_node_touch(fs, n);
     fs_clock_saw(fs, fs_ctime_of(n));
 }

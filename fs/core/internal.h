@@ -121,6 +121,7 @@ enum fs_phase {
 struct fs_asker;
 struct fs_cache;
 struct fs_fence;
+struct fs_call;
 struct fs_node;
 struct fs_replay;
 struct fs_helpers;
@@ -154,10 +155,14 @@ struct fs_hooks {
     bool (*is_starting)(const struct fs_node *n, int64_t run_ns);
     /* fs_page_cache_adjust() of fs/file/page_cache.h. */
     bool (*adjust_attr)(struct fs_node *n, uint32_t thread, struct stat *attr);
-    /* fs_node_is_running(), fs_pages_check() and fs_pages_dropped() of
+    /* fs_kernel_size_check(), fs_kernel_size_will_set() and
+     * fs_kernel_size_reply_attr() of fs/file/kernel_size.h. */
+    void (*check_pages)(struct fs *fs, struct fs_node *n);
+    void (*will_set_size)(const struct fs_node *n, uint32_t thread);
+    bool (*reply_attr)(struct fs_call *c, const struct stat *attr);
+    /* fs_node_is_running() and fs_pages_dropped() of
      * fs/file/pages.h, and fs_mapping_review() of fs/lock/lock.h. */
     bool (*is_running)(const struct fs_node *n);
-    void (*check_pages)(struct fs_node *n);
     void (*pages_dropped)(struct fs *fs, size_t worker);
     void (*review_mapping)(struct fs_pages *p);
     /* A file has lost its name. */

@@ -90,7 +90,19 @@ static bool lacks_last_value(const struct fs_handle *h)
            (h->writing == NULL || h->writing->before.size == 0);
 }
 
-bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
+/* Whether the handle's size must follow the page cache, which shows the newest
+ * value. While a file has cached pages, a seek to the end uses their size. */
+static bool follows_pages(const struct fs_handle *h, enum fs_use use)
+{
+    const struct fs_node *n = h->node;
+    return n->mod_revision > h->pinned_revision && !is_written(h) &&
+           fs_node_exists(n) && fs_pages_in(n) != NULL &&
+           (use == FS_USE_SEEK || (use == FS_USE_STAT && is_mapped(h))) &&
+           (h->reading->read_ns == 0 || n->size > pinned_size(h));
+}
+
+static bool is_between_passes(const struct fs_handle *h, enum fs_use use,
+                              uint64_t offset)
 {
     const struct fs *fs = h->fs;
     const bool paused = fs->now_ns - h->reading->read_ns >= PAUSE_NS;
@@ -136,6 +148,11 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
                (pinned_size(h) == 0 || (is_at_end(h) && h->reading->in_order));
     }
     return false;
+}
+
+bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
+{
+    return is_between_passes(h, use, offset) || follows_pages(h, use);
 }
 
 void fs_handle_was_read(struct fs_handle *h, uint64_t offset, size_t asked,
@@ -246,6 +263,11 @@ static bool takes(const struct fs_call *c, const struct kv_item *item)
     }
     if (c->op.use == FS_USE_NAME) {
         return fs_handle_moves(h, FS_USE_NAME, 0);
+    }
+    if (follows_pages(h, c->op.use) && !is_between_passes(h, c->op.use, 0)) {
+        return h->reading->read_ns == 0 ||
+               fs_starts_with(item->value, &h->before,
+                              payload_bytes(h->pinned));
     }
     return c->op.use != FS_USE_READ || h->reading->renews ||
            (c->offset != 0 ? continues(h, (uint64_t)c->offset, item->value)

@@ -346,6 +346,13 @@ static void free_kept(void *handle)
     fs_handle_free(handle);
 }
 
+static void note_truncation(const struct fs_call *c, const struct fs_handle *h)
+{
+    if ((c->flags & O_TRUNC) != 0) {
+        fs_kernel_size_set(h->node, c->who.thread, 0);
+    }
+}
+
 static void reply_open(struct fs_call *c)
 {
     struct fs_handle *h = c->kept;
@@ -353,6 +360,7 @@ static void reply_open(struct fs_call *c)
         fs_replay_delays_exec(c, reply_open)) {
         return;
     }
+    note_truncation(c, h);
     if (fuse_reply_open(c->req, file_of(c, h)) == 0) {
         c->kept = NULL;
     }
@@ -362,13 +370,15 @@ static void reply_open(struct fs_call *c)
 void fs_reply_open(struct fs_call *c, struct fs_handle *h)
 {
     fs_call_keep(c, h, free_kept);
-    reply_open(c);
+    fs_kernel_size_open(c, h, reply_open);
 }
 
 void fs_reply_create(struct fs_call *c, struct fs_handle *h)
 {
     struct fuse_entry_param entry;
+    fs_kernel_size_will_set(h->node, c->who.thread);
     fs_entry_of(c->fs, h->node, c->who.thread, &entry);
+    note_truncation(c, h);
     fs_node_add_lookup(c->fs, h->node);
     fs_call_shows(c, h->node);
     if (fuse_reply_create(c->req, &entry, file_of(c, h)) != 0) {

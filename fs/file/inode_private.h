@@ -7,6 +7,10 @@
 struct fs_file_part {
     /* The state of the kernel's page cache for the file (struct fs_pages). */
     struct list pages;
+    /* The file's size when that state was freed, or 0. The kernel keeps the
+     * pages until the next open, and a socket may still be sending from them.
+     */
+    uint64_t closed_size;
     struct fs_handle *latest; /* the handle that last got a value, or NULL */
     /* The value of the counter fs->uses when this mount last replaced the
      * file's value. */

@@ -31,9 +31,9 @@ static uint64_t written_size(const struct fs_node *n)
 static bool shows_committed(const struct fs_node *n, uint32_t thread)
 {
     list_each (at, &n->file->buffers) {
-        if (fs_node_is_mapped(n) &&
+        if (!list_is_empty(&n->file->pages) &&
             !container_of(at, struct fs_writing, link)->draft.cut) {
-            /* The mapped pages still show the committed value. */
+            /* The pages still show the committed value. */
             return true;
         }
     }
@@ -41,12 +41,16 @@ static bool shows_committed(const struct fs_node *n, uint32_t thread)
            (thread != FS_WORKER_THREAD && fs_writing_found(n, thread) == NULL);
 }
 
-bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread, struct stat *attr)
+uint64_t fs_page_cache_size(const struct fs_node *n, uint32_t thread)
 {
     const uint64_t size = written_size(n);
-    const bool resizes =
-        size > (uint64_t)attr->st_size ||
-        (size < (uint64_t)attr->st_size && !shows_committed(n, thread));
+    return size < n->size && shows_committed(n, thread) ? n->size : size;
+}
+
+bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread, struct stat *attr)
+{
+    const uint64_t size = fs_kernel_size_for_reply(n, thread);
+    const bool resizes = size != (uint64_t)attr->st_size;
     /* If the file is not open, the next open drops its pages. */
     const bool stale = n->file->stale_pages && !list_is_empty(&n->handles);
     n->file->stale_pages = false;
@@ -73,22 +77,32 @@ void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n)
     }
 }
 
-void fs_page_cache_guard_size(const struct fs_handle *h, bool is_seek)
+/* Whether the kernel must adopt the handle's size, even if the cached pages
+ * hold more. That would discard dirty pages and cut off mappings, so it is
+ * limited to a truncation, and to a seek that excludes only unpublished bytes.
+ */
+static bool lowers_size(const struct fs_handle *h, bool is_seek)
 {
     const struct fs_node *n = h->node;
     const uint64_t size = fs_handle_size(h);
-    bool keeps;
-    if (fs_node_is_mapped(n)) {
-        keeps = size < written_size(n) ||
-                (h->writing == NULL ? size != n->size
-                                    : size < n->size && !h->writing->draft.cut);
-    } else if (!list_is_empty(&n->file->pages)) {
-        keeps = h->writing == NULL && size != n->size;
-    } else { /* another handle may be about to read pages */
-        keeps = h->writing == NULL && size < n->size && !is_seek &&
-                n->handles.next != n->handles.prev;
+    if (fs_node_is_mapped(n) && size < written_size(n)) {
+        return false;
     }
-    if (keeps) {
+    return (h->writing != NULL && h->writing->draft.cut) ||
+           (is_seek && size >= n->size);
+}
+
+void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
+                              bool is_seek)
+{
+    const struct fs_node *n = h->node;
+    const struct fs_pages *p = fs_pages_in(n);
+    const uint64_t size = fs_handle_size(h);
+    if (p != NULL && size < p->size.given && lowers_size(h, is_seek)) {
+        fs_kernel_size_set(n, thread, size);
+    } else if (p == NULL && h->writing == NULL && size < n->size && !is_seek &&
+               n->handles.next != n->handles.prev) {
+        /* Another handle may be about to read pages. */
         fs_node_invalidate(h->fs, n);
     }
 }
@@ -100,5 +114,6 @@ void fs_page_cache_mark_stale(struct fs_node *n)
 
 bool fs_page_cache_is_stale(const struct fs_node *n)
 {
-    return n->file->stale_pages;
+    return (n->file->stale_pages && !list_is_empty(&n->handles)) ||
+           fs_kernel_size_lags(n);
 }

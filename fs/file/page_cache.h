@@ -13,25 +13,27 @@
  * the only way to allow shared mappings before Linux 6.6. */
 bool fs_handle_is_cached(const struct fs_handle *h);
 
+/* Returns the size that the kernel should have, which covers unpublished
+ * writes. It reflects an unpublished truncation only if no handle shows the
+ * committed value, and the next open by `thread` would not either. */
+uint64_t fs_page_cache_size(const struct fs_node *n, uint32_t thread);
 /* Adjusts the committed attributes in a reply that only the kernel will use, so
- * that the kernel's file size covers unpublished writes and it drops stale
- * pages. The size reflects an unpublished truncation only if no handle shows
- * the committed value, and the next open by `thread` would not either. Returns
- * true if the attributes were changed; they must then not be cached. */
+ * that the kernel gets the right size and drops stale pages. Returns true if
+ * the attributes were changed; they must then not be cached. */
 bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread,
                           struct stat *attr);
 /* Keeps the kernel from shrinking the file's size below that of a write buffer.
  * Called before a reply whose committed attributes are passed to a program, and
  * so cannot be adjusted. */
 void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n);
-/* Called before a reply with the file size that this handle shows. Keeps the
- * kernel from adopting that size if it differs from the size of the cached
- * contents, because that could truncate mappings and lose their dirty pages.
+/* Called before a reply with the file size that this handle shows. Decides
+ * whether the kernel adopts that size if it is smaller than the kernel's own.
  * `is_seek` means that the kernel needs the size itself, for a seek. */
-void fs_page_cache_guard_size(const struct fs_handle *h, bool is_seek);
+void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
+                              bool is_seek);
 /* Makes the next look-up of the file drop its pages. */
 void fs_page_cache_mark_stale(struct fs_node *n);
-/* Whether the kernel has cached pages of an outdated value. */
+/* Whether the kernel has the cached pages or size of an outdated value. */
 bool fs_page_cache_is_stale(const struct fs_node *n);
 
 #endif

@@ -3,7 +3,8 @@
  * FUSE has a notification for that, but it waits for locked pages while it
  * holds the FUSE device, so a killed process could never exit (fs-F12). Instead
  * a worker opens the file. That makes the kernel write dirty pages back, and
- * remove all pages from the cache and from every mapping.
+ * remove all pages from the cache and from every mapping. The worker then
+ * updates the kernel's size of the file (kernel_size.h).
  *
  * The worker opens a name in .keelfs that only it can see. That also reaches a
  * removed file, and raises no event in the file's directory. A second look-up
@@ -35,6 +36,11 @@ static size_t worker_for(const struct fs *fs, uint64_t id)
     return i;
 }
 
+bool fs_pages_have_worker(const struct fs_pages *p)
+{
+    return worker_for(p->fs, p->id) != FS_PAGE_WORKERS;
+}
+
 /* Whether the kernel's cached pages already contain everything that the write
  * buffer will commit. Always false for a new file, whose pages were read
  * without the lock that keeps other mounts from mapping it
@@ -51,7 +57,7 @@ static void on_drop_timer(struct fs *fs, struct fs_timer *timer)
     const struct fs_writing *w = fs_pages_buffer(p->node);
     const size_t worker = worker_for(fs, 0);
     if (!is_outdated(p) || worker == FS_PAGE_WORKERS ||
-        worker_for(fs, p->id) != FS_PAGE_WORKERS ||
+        fs_pages_have_worker(p) ||
         (fs_writing_is_publishing(w) && pages_have(p, w))) {
         /* This check is repeated when the running page drop or publication
          * ends. */
@@ -66,7 +72,8 @@ static void on_drop_timer(struct fs *fs, struct fs_timer *timer)
     fs->page_drops[worker] =
         (struct fs_page_drop){.id = p->id, .number = ++fs->uses};
     fs_helpers_drop_pages(fs, worker);
-    p->dropping_size = p->node->size;
+    p->size.dropping_padding = p->size.padding;
+    p->size.padding = FS_NO_PADDING;
 }
 
 static void schedule(struct fs_pages *p)
@@ -99,8 +106,7 @@ void fs_pages_unname(const struct fs_pages *p)
     const size_t worker = worker_for(fs, 0);
     if (p->last_drop != 0 && fs_node_is_gone(p->node) &&
         worker < FS_PAGE_WORKERS && fs->helpers != NULL &&
-        fs->phase == FS_PHASE_SERVING &&
-        worker_for(fs, p->id) == FS_PAGE_WORKERS) {
+        fs->phase == FS_PHASE_SERVING && !fs_pages_have_worker(p)) {
         fs->page_drops[worker] = (struct fs_page_drop){.id = p->id};
         fs_helpers_drop_pages(fs, worker);
     }
@@ -110,11 +116,6 @@ void fs_pages_settle(const struct fs_writing *w, int64_t revision)
 {
     list_each (at, &w->node->file->pages) {
         struct fs_pages *p = container_of(at, struct fs_pages, node_link);
-        if (revision != 0 && !w->rebased && w->had <= p->known_size) {
-            /* The new size results only from system calls on this mount, so the
-             * kernel already knows it. */
-            p->known_size = p->dropping_size = w->node->size;
-        }
         if (revision != 0 && pages_have(p, w)) {
             p->revision = revision;
         } else if (revision == 0 && w->sources != 0) {
@@ -129,7 +130,7 @@ bool fs_pages_delay_grant(const struct fs *fs, uint64_t granted)
     list_each (at, &fs->pages) {
         const struct fs_pages *p = container_of(at, struct fs_pages, link);
         if (fs->helpers == NULL || p->last_drop > granted ||
-            (!is_outdated(p) && worker_for(fs, p->id) == FS_PAGE_WORKERS)) {
+            (!is_outdated(p) && !fs_pages_have_worker(p))) {
             continue;
         }
         list_each (h, &p->node->handles) {
@@ -149,8 +150,7 @@ void fs_pages_hide_replay(const struct fs_node *n)
 {
     list_each (at, &n->file->pages) {
         const struct fs_pages *p = container_of(at, struct fs_pages, node_link);
-        if (p->use == FS_PAGES_WRITTEN &&
-            worker_for(p->fs, p->id) == FS_PAGE_WORKERS) {
+        if (p->use == FS_PAGES_WRITTEN && !fs_pages_have_worker(p)) {
             fs_node_invalidate(p->fs, n);
         }
     }
@@ -176,7 +176,6 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
     }
     if (p != NULL) {
         p->last_drop = drop.number;
-        p->known_size = drop.number != 0 ? p->dropping_size : p->known_size;
         /* A worker drops the pages by opening the file, which fails after a
          * lazy unmount. In that case, let the next look-up of the file drop
          * them. */
@@ -185,6 +184,12 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
     if (p != NULL && p->yield == FS_YIELD_DROPPING) {
         p->yield = drop.has_opened ? FS_YIELD_DROPPED : FS_YIELD_FAILED;
         fs->hooks->review_mapping(p);
+    }
+    if (p != NULL) {
+        struct fs_node *n = fs_node_hold(p->node);
+        fs_kernel_size_settle(p);
+        fs_pages_closed(n);
+        fs_node_drop(fs, n);
     }
     /* Wake the lock grants that wait for outdated pages to be dropped. */
     fs_call_wake(&fs->replay->execs);
@@ -233,6 +238,13 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     (void)file;
     if (n == NULL) {
         (void)fuse_reply_err(req, ESTALE);
+        return;
+    }
+    const struct fs_page_drop *drop = drop_of(req);
+    struct fs_pages *p = fs_pages_find(fs, id);
+    if (p != NULL && drop->has_opened &&
+        !fs_kernel_size_update(p, drop->number)) {
+        (void)fuse_reply_err(req, EAGAIN);
         return;
     }
     const struct fuse_entry_param entry = entry_of(fs, n);

@@ -32,16 +32,22 @@ struct fs_pages *fs_pages_find(struct fs *fs, uint64_t id)
     return n != NULL ? find_in(n, id) : NULL;
 }
 
+struct fs_pages *fs_pages_in(const struct fs_node *n)
+{
+    struct fs_pages *p = find_in(n, n->id);
+    return p != NULL && p->fs->helpers != NULL ? p : NULL;
+}
+
 struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id)
 {
     struct fs_pages *p = find_in(n, id);
     if (p == NULL) {
         p = xmalloc(sizeof *p);
         *p = (struct fs_pages){.fs = fs,
-                               .node = n,
+                               .node = fs_node_hold(n),
                                .id = id,
-                               .revision = n->mod_revision,
-                               .known_size = n->size};
+                               .revision = n->mod_revision};
+        fs_kernel_size_init(p);
         list_init(&p->readers);
         list_push(&fs->pages, &p->link);
         list_push(&n->file->pages, &p->node_link);
@@ -49,18 +55,34 @@ struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id)
     return p;
 }
 
-/* Frees the state of a file's pages. No call can be waiting in it, because the
- * kernel releases a handle only after its requests were answered. */
+/* Frees the state of a file's pages. No page read can be waiting in it, because
+ * the kernel releases a handle only after its requests were answered. */
 static void pages_free(struct fs_pages *p)
 {
     fs_timer_stop(p->fs, &p->drop_timer);
     fs_timer_stop(p->fs, &p->yield_timer);
     list_remove(&p->link);
     list_remove(&p->node_link);
+    fs_kernel_size_fini(p);
     fs_pages_unname(p);
     fs_baseline_clear(p);
     payload_drop(p->value);
+    fs_node_drop(p->fs, p->node);
     free(p);
+}
+
+void fs_pages_fini(struct fs *fs)
+{
+    list_each_safe (at, &fs->pages) {
+        pages_free(container_of(at, struct fs_pages, link));
+    }
+}
+
+/* Whether a worker is about to give the kernel the file's new size. */
+static bool is_resizing(const struct fs_pages *p)
+{
+    return fs_kernel_size_lags(p->node) && fs_node_exists(p->node) &&
+           (fs_pages_have_worker(p) || p->revision != p->node->mod_revision);
 }
 
 void fs_pages_closed(struct fs_node *n)
@@ -73,7 +95,7 @@ void fs_pages_closed(struct fs_node *n)
             fs_baseline_clear(p);
             p->fs->hooks->review_mapping(p);
         }
-        if (list_is_empty(&n->handles)) {
+        if (list_is_empty(&n->handles) && !is_resizing(p)) {
             pages_free(p); /* the next open drops the pages */
         }
     }
@@ -82,7 +104,8 @@ void fs_pages_closed(struct fs_node *n)
 void fs_pages_join(struct fs_node *made, struct fs_node *to)
 {
     list_each (at, &made->file->pages) {
-        pages_at(at)->node = to;
+        pages_at(at)->node = fs_node_hold(to);
+        fs_node_drop(pages_at(at)->fs, made);
     }
     list_splice(&to->file->pages, &made->file->pages);
     fs_pages_check(to);
@@ -302,14 +325,16 @@ static void carry_files(struct fs_carry *c)
         uint64_t id = p != NULL ? p->id : 0;
         fs_carry_node(c, &n);
         CARRY(c, id);
-        if (n == NULL || list_is_empty(&n->handles)) {
+        if (n == NULL) {
             c->from.failed = true;
             return;
         }
         p = fs_pages_of(c->fs, n, id);
         CARRY(c, p->use);
         CARRY(c, p->revision);
-        CARRY(c, p->known_size);
+        CARRY(c, p->size.given);
+        CARRY(c, p->size.adopted);
+        CARRY(c, p->size.padding);
         carry_baseline(c, p);
         fs_pages_check(n);
         at = &p->link;
@@ -329,7 +354,7 @@ void fs_pages_carry(struct fs_carry *c)
                 CARRY(c, h->writing->sources);
             }
         } else if (c->loads && h->reading->pages != FS_PAGES_UNREAD) {
-            fs_pages_discard(fs_pages_of(c->fs, h->node, h->node->id));
+            fs_kernel_size_forget(fs_pages_of(c->fs, h->node, h->node->id));
         }
     }
     if (is_saved) {

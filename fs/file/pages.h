@@ -4,11 +4,12 @@
  * The mount never sees mmap(2) or a store to memory. It sees only the READ that
  * fills a page, and the WRITE with which the kernel later writes a dirty page
  * back (fs/ops/page_io.c). A file has a struct fs_pages from its first page
- * read until its last handle is freed. */
+ * read until its last handle is freed and the kernel has its size. */
 #ifndef FS_FILE_PAGES_H
 #define FS_FILE_PAGES_H
 
 #include "fs/file/handle.h"
+#include "fs/file/kernel_size.h"
 
 #define FS_BLOCK_SIZE 4096 /* every page size is a multiple of it */
 
@@ -43,7 +44,7 @@ struct fs_baseline {
 
 struct fs_pages {
     struct fs *fs;
-    struct fs_node *node;
+    struct fs_node *node; /* held */
     /* The FUSE node ID that the pages belong to. It differs from node->id if a
      * new file was merged with another file of the same name (fs-F22); the file
      * then has two page caches. */
@@ -60,12 +61,10 @@ struct fs_pages {
      * pages that a worker is already dropping. The value -1 forces the pages to
      * be dropped. */
     int64_t revision;
-    uint64_t known_size; /* the file's size when the kernel was last given it */
     struct fs_timer drop_timer;
-    /* The value for `known_size` once a worker has finished dropping the
-     * pages. */
-    uint64_t dropping_size;
     uint64_t last_drop; /* the number of the last drop that has finished */
+
+    struct fs_kernel_size size;
 
     /* A copy of each block in the kernel's cache, or NULL where the block's
      * contents are unknown. When the kernel writes a page back, only the bytes
@@ -89,11 +88,15 @@ struct fs_pages {
 
 /* Returns the page cache state for the FUSE node ID `id`, or NULL. */
 struct fs_pages *fs_pages_find(struct fs *fs, uint64_t id);
-/* Like fs_pages_find(), but creates the state if there is none. `n` must have a
- * handle. */
+/* Returns the state for the inode's own ID. Returns NULL if there is none, or
+ * if the mount has no workers that could drop the pages. */
+struct fs_pages *fs_pages_in(const struct fs_node *n);
+/* Like fs_pages_find(), but creates the state if there is none. */
 struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id);
-/* Called when one of the file's handles has been freed. */
+/* Frees the state that is no longer needed after a handle was freed or a drop
+ * has finished. The caller must hold `n`. */
 void fs_pages_closed(struct fs_node *n);
+void fs_pages_fini(struct fs *fs);
 /* Called when the handles of the new file `made` have moved to `to`. */
 void fs_pages_join(struct fs_node *made, struct fs_node *to);
 
@@ -178,6 +181,8 @@ void fs_pages_unname(const struct fs_pages *p);
  * from dropping dirty pages: the kernel would write them back, and that change
  * would cause yet another replay. */
 void fs_pages_hide_replay(const struct fs_node *n);
+/* Whether a worker is dropping these pages. */
+bool fs_pages_have_worker(const struct fs_pages *p);
 /* Whether any worker is dropping pages. */
 bool fs_pages_are_dropping(const struct fs *fs);
 /* Called when the worker with this index has finished. */

@@ -33,6 +33,12 @@ static void reply_entry(struct fs *fs, fuse_req_t req, struct fs_node *n)
     }
 }
 
+static void will_set_size(fuse_req_t req, const struct fs_node *n)
+{
+    const struct fs *fs = fuse_req_userdata(req);
+    fs->hooks->will_set_size(n, fs_asker_of(req).thread);
+}
+
 static void reply_errno(fuse_req_t req, int error)
 {
     (void)fuse_reply_err(req, error); /* or aborted */
@@ -109,12 +115,11 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     }
 }
 
-static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+static void reply_attr(fuse_req_t req, fuse_ino_t id, bool is_setattr)
 {
     struct fs *fs = fuse_req_userdata(req);
     struct fs_node *n = fs_node_of(fs, id);
     struct stat attr;
-    (void)file;
     /* After ESTALE the kernel looks a cached name up again. */
     if (n == NULL || (op_of(req)->unlinks && n == op_of(req)->node) ||
         (fs->options.no_open && fs_node_is_lost(n) && !n->directory)) {
@@ -125,8 +130,22 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     keep_link(&attr);
     const bool exact =
         !n->directory && !fs->hooks->adjust_attr(n, FS_WORKER_THREAD, &attr);
+    if (is_setattr && !n->directory &&
+        (!exact || !list_is_empty(&n->handles))) {
+        /* The reply may have to wait for the page cache (fs-M5). */
+        struct fs_call *c = fs_call_begin(fs, req, FS_CALL_CLOSES);
+        c->node = fs_node_hold(n);
+        fs_reply_own_attr(c, &attr);
+        return;
+    }
     /* or aborted */
     (void)fuse_reply_attr(req, &attr, exact ? fs_attr_cache_s(fs, n) : 0);
+}
+
+static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
+{
+    (void)file;
+    reply_attr(req, id, false);
 }
 
 static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,
@@ -134,12 +153,13 @@ static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,
 {
     (void)attr;
     (void)to_set;
+    (void)file;
     if (fs_op_is_overtaken(op_of(req))) {
         reply_errno(req, EIO); /* the name has gone since its look-up */
         return;
     }
     fs_op_tell(fuse_req_userdata(req), op_of(req));
-    getattr(req, id, file);
+    reply_attr(req, id, true);
 }
 
 /* A handle of a helper: no file behind it. */
@@ -185,6 +205,7 @@ static void create(fuse_req_t req, fuse_ino_t parent, const char *name,
         return;
     }
     fs_op_tell(fuse_req_userdata(req), op);
+    will_set_size(req, op->node);
     fs_entry_of(fuse_req_userdata(req), op->node, FS_WORKER_THREAD, &entry);
     keep_link(&entry.attr);
     entry.entry_timeout = 0;
@@ -204,6 +225,7 @@ static void make(fuse_req_t req, enum fs_op_type type, fuse_ino_t parent,
         return;
     }
     fs_op_tell(fuse_req_userdata(req), op);
+    will_set_size(req, op->node);
     reply_entry(fuse_req_userdata(req), req, op->node);
 }
 

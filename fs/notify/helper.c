@@ -28,6 +28,8 @@
 
 #define STEP_MAX      3000 /* bytes of a path that are walked in one call */
 #define OPEN_ATTEMPTS 20   /* see close_with_name() */
+#define SIZE_ATTEMPTS 1000 /* see update_size() */
+#define SIZE_RETRY_US 200
 
 /* --- own descriptors --- */
 
@@ -415,6 +417,26 @@ void *fs_mount_holder_main(void *worker)
     return NULL;
 }
 
+/* Asks for the file's size until the kernel has adopted it. The kernel ignores
+ * a reply if the inode changed while the request was in flight. */
+static void update_size(int fd)
+{
+    for (int i = 0; i < SIZE_ATTEMPTS; i++) {
+        struct statx replied, cached;
+        if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_SIZE,
+                  &replied) != 0) {
+            if (errno != EAGAIN) {
+                return;
+            }
+            (void)usleep(SIZE_RETRY_US);
+        } else if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE,
+                         &cached) != 0 ||
+                   cached.stx_size == replied.stx_size) {
+            return;
+        }
+    }
+}
+
 static void drop_pages(const struct fs_worker *w, uint64_t id)
 {
     char name[32];
@@ -429,6 +451,7 @@ static void drop_pages(const struct fs_worker *w, uint64_t id)
     const int fd =
         openat(at, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (fd >= 0) {
+        update_size(fd);
         (void)close(fd);
         refresh(at, name);
     }

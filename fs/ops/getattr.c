@@ -160,7 +160,8 @@ static void ask_by_path(struct fs_call *c)
         fs_attr_take(&attr, w);
         fs_attr_set_size(&attr, fs_writing_size(w));
         fs_page_cache_guard_size(
-            container_of(w->views.next, struct fs_handle, shown), false);
+            container_of(w->views.next, struct fs_handle, shown), c->who.thread,
+            false);
         fs_reply_own_attr(c, &attr);
     } else if (fs_call_was_there(c)) {
         reply(c);
@@ -177,7 +178,9 @@ void fs_getattr_reply(struct fs_call *c)
         return;
     }
     fs_attr_of_handle(c->handle, &attr);
-    fs_page_cache_guard_size(c->handle, true);
+    fs_page_cache_guard_size(c->handle, c->who.thread,
+                             c->kind != FS_CALL_READS ||
+                                 c->op.use == FS_USE_SEEK);
     fs_reply_own_attr(c, &attr);
 }
 
@@ -212,10 +215,11 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         fs_handle_clear_cut(h);
         fs_peers_follow(h, thread);
     }
-    if (h != NULL && !fs_handle_moves(h, use, 0)) {
+    const bool moves = h != NULL && fs_handle_moves(h, use, 0);
+    if (h != NULL && !moves && fs_pages_in(n) == NULL) {
         struct stat attr;
         fs_attr_of_handle(h, &attr);
-        fs_page_cache_guard_size(h, file != NULL);
+        fs_page_cache_guard_size(h, thread, file != NULL);
         (void)fuse_reply_attr(req, &attr, 0); /* not for others to see */
         return;
     }
@@ -225,8 +229,12 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
     fs_call_hold_node(c, n);
     c->by_path = by_path;
-    if (h != NULL) {
+    if (moves) {
         fs_handle_move(c, h, use, fs_getattr_reply);
+    } else if (h != NULL) {
+        c->handle = h;
+        c->op.use = use;
+        fs_getattr_reply(c);
     } else if (n->directory && fs_node_is_removed(n) && !by_path) {
         reply(c);
     } else {

@@ -153,9 +153,14 @@ static void finish_edit(struct fs_call *c, struct fs_writing *w, int open_flags,
 
 /* --- WRITE --- */
 
-static void reply_written(struct fs_call *c)
+static void reply_count(struct fs_call *c)
 {
     fs_reply_write(c, c->size);
+}
+
+static void reply_written(struct fs_call *c)
+{
+    fs_kernel_size_extend(c, (uint64_t)c->offset + c->size, reply_count);
 }
 
 /* True: a publication is under way, behind which `next` is called. */
@@ -287,9 +292,16 @@ void fs_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size,
 
 /* --- FALLOCATE --- */
 
-static void reply_allocated(struct fs_call *c)
+static void reply_done(struct fs_call *c)
 {
     fs_reply_errno(c, 0);
+}
+
+static void reply_allocated(struct fs_call *c)
+{
+    const bool extends = (c->flags & FALLOC_FL_KEEP_SIZE) == 0;
+    fs_kernel_size_extend(c, extends ? (uint64_t)c->offset + c->size : 0,
+                          reply_done);
 }
 
 static void fallocate_step(struct fs_call *c)

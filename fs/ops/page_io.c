@@ -20,10 +20,6 @@
  * together. The interval grows by a nanosecond for each byte of the file,
  * because a larger file costs more to publish. */
 #define BATCH_NS 1000000LL
-/* A page read waits until buffered appends to the file are published. It does
- * not wait for a buffer whose first write came more than this long after the
- * read began. */
-#define APPENDS_NS 500000000LL
 /* continues_run() publishes single-page write-backs together once RUN_MIN of
  * them have followed each other, with pauses shorter than RUN_NS. */
 #define RUN_MIN 4
@@ -125,8 +121,7 @@ static bool comes_first(const struct fs_call *c, const struct fs_writing *w,
         return is_incomplete(w);
     }
     return fs_pages_share(w) ||
-           (w->first_ns <= c->op.pages.began_ns + APPENDS_NS &&
-            w->draft.appended && w->edits == FS_EDITS_GROW &&
+           (fs_writing_is_dirty(w) && w->edits == FS_EDITS_GROW &&
             c->fs->options.publish_idle_ms > 0 &&
             (uint64_t)c->offset + c->size > w->node->size);
 }
@@ -159,6 +154,7 @@ static struct bytes with_tail(struct fs_call *c, struct bytes data)
 static void reply_pages(struct fs_call *c, struct bytes value)
 {
     struct fs_handle *h = c->handle;
+    struct fs_pages *p = pages_of(c);
     const uint64_t offset = (uint64_t)c->offset;
     struct bytes data = fs_slice(value, offset, c->size);
     /* Record how far the handle has read. Limit that to the size of the
@@ -168,11 +164,17 @@ static void reply_pages(struct fs_call *c, struct bytes value)
     if (data.size < c->size) {
         data = with_tail(c, data);
     }
+    if (data.size < c->size) {
+        const uint64_t end = offset + data.size;
+        fs_kernel_size_pad(p, end);
+        /* The kernel takes a short read as the end of the file. */
+        fs_kernel_size_lower(p, end);
+    }
     if (fs_node_may_map(h->node)) {
-        struct fs_pages *p = pages_of(c);
-        const uint64_t from = offset > p->known_size ? offset : p->known_size;
+        const uint64_t from =
+            offset > p->size.adopted ? offset : p->size.adopted;
         fs_baseline_set(p, offset, c->size, data);
-        if (p->known_size < h->node->size && from < offset + data.size) {
+        if (p->size.adopted < h->node->size && from < offset + data.size) {
             fs_baseline_doubt(p, from, offset + data.size);
             /* The kernel may zero the bytes beyond the file size that it knows.
              * Drop the cached pages, so that it reads them again. */
@@ -257,18 +259,6 @@ static void fetched(struct fs_call *c)
     }
 }
 
-/* Continues a page read that has waited for a publication. An append may have
- * waited for the same publication. Such an append is about to increase the
- * kernel's file size, so the page must include the appended bytes. The only
- * purpose of the store request here is to delay the read until the append has
- * run. */
-static void read_after_appends(struct fs_call *c)
-{
-    fs_call_stat(c);
-    c->range.spec.serializable = true;
-    fs_call_ask(c, read_step);
-}
-
 static void read_step(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -280,9 +270,14 @@ static void read_step(struct fs_call *c)
     const struct fs_writing *shown = shown_buffer(h);
     list_each (at, fs_buffers_of(n)) {
         struct fs_writing *w = buffer_at(at);
-        if (comes_first(c, w, shown) &&
-            publishes(c, w,
-                      w->draft.appended ? read_after_appends : read_step)) {
+        if (!comes_first(c, w, shown)) {
+            continue;
+        }
+        /* Make further appends wait, or the read could wait forever. */
+        if (w->edits == FS_EDITS_GROW) {
+            fs_kernel_size_pad(p, p->size.given);
+        }
+        if (publishes(c, w, read_step)) {
             return;
         }
     }
@@ -495,6 +490,9 @@ static void write_step(struct fs_call *c)
     /* A write-back ends inside a page only at the kernel's file size. */
     const uint64_t end = (uint64_t)c->offset + c->size;
     const uint64_t page = (uint64_t)getpagesize();
+    if (end % page != 0) {
+        fs_kernel_size_pad(p, end);
+    }
     if (end < h->node->size && !w->draft.cut) {
         fs_baseline_doubt(p, end, (end + page - 1) / page * page);
     }

@@ -227,6 +227,14 @@ enum fs_memory fs_proc_memory(uint32_t id)
     return memory;
 }
 
+bool fs_proc_is_runnable(uint32_t thread)
+{
+    struct fs_proc status = fs_proc_open_thread(thread, "status");
+    const bool is = fs_proc_find(&status, "State:\t")[0] == 'R';
+    fs_proc_close(&status);
+    return is;
+}
+
 bool fs_proc_shares_users(uint32_t thread)
 {
     static _Thread_local char ours[32];

@@ -73,6 +73,8 @@ enum fs_memory fs_statm_memory(const char *statm);
 /* Returns the number after the first `skip` space-separated fields, or 0. */
 uint64_t fs_proc_column(const char *text, int skip);
 
+/* Whether the thread is known to be running or waiting for a CPU. */
+bool fs_proc_is_runnable(uint32_t thread);
 /* Whether the thread is known to be in our user namespace. */
 bool fs_proc_shares_users(uint32_t thread);
 /* Whether /proc hides processes of our pid namespace, as with hidepid. */

@@ -16,6 +16,7 @@ real_tests = {
   'fs/descriptors': [120, []],
   'fs/mmap on two nodes': [900, ['--nodes']],
   'fs/mmap_faults': [600, []],
+  'fs/page_race on two nodes': [900, ['--nodes']],
   'fs/reading': [240, []],
   'fs/writing': [240, []],
   'fs/views': [240, []],
@@ -132,7 +133,8 @@ endforeach
 alone = ['cluster', 'hostile', 'large']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
-  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units']
+  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units',
+  'page_race on two nodes']
 
 foreach path, how : real_tests
   name = path.split('/')[1]

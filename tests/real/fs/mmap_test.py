@@ -339,6 +339,31 @@ def an_old_descriptor_does_not_spoil_a_new_ones_pages(tree):
             expect_equal(late("sent(20000)"), value)
 
 
+@test(plain=True)
+def a_rewrite_does_not_change_what_sendfile_has_queued(tree):
+    """A pipe or socket refers to the cached page until its reader has taken the bytes."""
+    a, b = tree.fresh("queued")
+    for then in ("pass", "os.close(fd)"):
+        put(a + "/f", b"the old value")
+        with Program(b + "/f") as p:
+            p("fd = os.open(path, os.O_RDONLY); r, w = os.pipe(); os.sendfile(w, fd, 0, 100); " + then)
+            put(a + "/f", b"new")
+            expect_equal(os.stat(b + "/f").st_size, 3, "the new size")
+            expect_equal(p("os.read(r, 100)"), b"the old value", then)
+
+
+@test(plain=True)
+def a_mapped_descriptor_sees_the_file_grow(tree):
+    a, b = files(tree, "grown", b"." * 200 * PAGE + b"end")
+    with Program(b) as p:
+        p("m = shared(os.O_RDONLY); m.madvise(mmap.MADV_RANDOM); m[-1]")
+        with open(a, "ab") as f:
+            f.write(b"more")
+        size = os.stat(b).st_size
+        expect_equal(p("os.lseek(fd, 0, os.SEEK_END), os.fstat(fd).st_size"), (size, size))
+        expect_equal(p("mmap.mmap(fd, 0, access=mmap.ACCESS_READ)[-7:]"), b"endmore")
+
+
 @test(limit=60)
 def a_lock_holders_mapping_is_current(tree):
     def check(a, b):

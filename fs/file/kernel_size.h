@@ -1,0 +1,78 @@
+/* Controls the size that the kernel has for a file with cached pages (fs-M5).
+ *
+ * When a reply brings a new size, the kernel adopts it, zeroes the last page
+ * beyond it, and only then drops the pages. If the file grew, a mapping or
+ * sendfile in between would get the old last page's padding as data. If it
+ * shrank, a socket that still refers to the page would send zeros.
+ *
+ * So replies keep the old size until a worker has dropped the pages. The worker
+ * then asks for the new size until the kernel has adopted it. Calls that need
+ * the new size wait for the worker.
+ *
+ * The functions that take an inode or a call change nothing for a file without
+ * cached pages. */
+#ifndef FS_FILE_KERNEL_SIZE_H
+#define FS_FILE_KERNEL_SIZE_H
+
+#include "fs/file/handle.h"
+
+#define FS_NO_PADDING UINT64_MAX
+
+struct fs_pages;
+
+struct fs_kernel_size {
+    uint64_t given; /* the size that replies carry */
+    /* The size that the kernel is known to have. It differs from `given` while
+     * a worker changes the size. */
+    uint64_t adopted;
+    /* The lowest offset at which a cached page may be padded, and the same for
+     * the pages that a worker is dropping. */
+    uint64_t padding, dropping_padding;
+    /* A thread that may not have processed a reply that overwrites the size, or
+     * 0. Changing the size waits for it, but only until `setter_until_ns`. */
+    uint32_t setter;
+    int64_t setter_until_ns;
+    struct list waiters; /* calls that wait for the worker */
+};
+
+void fs_kernel_size_init(struct fs_pages *p);
+/* `p` must already be removed from its inode. */
+void fs_kernel_size_fini(struct fs_pages *p);
+
+/* Called when the file's committed value has changed. Makes a worker drop its
+ * pages, and also those of a closed file that has shrunk. */
+void fs_kernel_size_check(struct fs *fs, struct fs_node *n);
+/* Makes a worker set the size, because the kernel's size is unknown. */
+void fs_kernel_size_forget(struct fs_pages *p);
+/* Records that the kernel may pad a page from this offset on. */
+void fs_kernel_size_pad(struct fs_pages *p, uint64_t offset);
+/* Records that the kernel's size is at most `size`. */
+void fs_kernel_size_lower(struct fs_pages *p, uint64_t size);
+
+/* Called when the drop with this number has removed the pages. Changes the size
+ * that replies carry, or returns false if the worker must ask again later. */
+bool fs_kernel_size_update(struct fs_pages *p, uint64_t drop);
+/* Called when the worker has finished. */
+void fs_kernel_size_settle(struct fs_pages *p);
+
+/* These two call `reply` once the kernel's size covers the new handle's, or
+ * once a write up to `end` may extend it. */
+void fs_kernel_size_open(struct fs_call *c, const struct fs_handle *h,
+                         fs_step *reply);
+void fs_kernel_size_extend(struct fs_call *c, uint64_t end, fs_step *reply);
+
+/* Returns the size to put into a reply that only the kernel will use. */
+uint64_t fs_kernel_size_for_reply(const struct fs_node *n, uint32_t thread);
+/* Whether the kernel has yet to be given the size of the committed value. */
+bool fs_kernel_size_lags(const struct fs_node *n);
+/* Called for a reply to SETATTR, LINK or CREATE. The kernel adopts
+ * the size in such a reply even if it has received a newer one meanwhile. */
+void fs_kernel_size_will_set(const struct fs_node *n, uint32_t thread);
+/* Records that the reply to this thread makes `size` the kernel's size. */
+void fs_kernel_size_set(const struct fs_node *n, uint32_t thread,
+                        uint64_t size);
+/* Replies to a GETATTR or SETATTR. Returns false, without a reply, if the file
+ * has no cached pages. */
+bool fs_kernel_size_reply_attr(struct fs_call *c, const struct stat *attr);
+
+#endif

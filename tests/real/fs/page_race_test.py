@@ -1,0 +1,169 @@
+#!/usr/bin/env python3
+"""Readers of the page cache race appends. On a local disk they only ever get bytes that were written.
+
+The races depend on scheduling, so this program runs in the soak. RACE_SECONDS is the duration of each race."""
+
+import contextlib
+import itertools
+import mmap
+import multiprocessing
+import os
+import random
+import tempfile
+import time
+
+import harness  # noqa: F401
+import cluster
+import tap
+from calls import put, read
+from mapper import need_shared_mappings
+from tap import expect, expect_equal, test
+
+SECONDS = float(os.environ.get("RACE_SECONDS", "5"))
+TAIL = 2000  # the number of bytes that a reader takes from the end of the file
+
+
+def rounds(pause=0):
+    end = time.monotonic() + SECONDS
+    for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
+        yield number
+        time.sleep(random.random() * pause)
+
+
+def line(number):
+    return b"%d %d %s\n" % (os.getpid(), number, b"x" * random.randrange(40))
+
+
+# --- writers and bystanders ---
+
+def append_and_close(path):
+    for number in rounds(0.004):
+        with open(path, "ab", 0) as f:
+            f.write(line(number))
+
+
+def append_and_sync(path):
+    with open(path, "ab", 0) as f:
+        for number in rounds(0.004):
+            f.write(line(number))
+            if number % 3 == 0:
+                os.fsync(f.fileno())
+
+
+def write_and_sync(path):
+    with open(path, "r+b", 0) as f:
+        f.seek(0, os.SEEK_END)
+        for number in rounds(0.002):
+            f.write(line(number))
+            if number % 3 == 0:
+                os.fsync(f.fileno())
+
+
+def look_and_touch(path):
+    for number in rounds(0.002):
+        os.stat(path)
+        os.listdir(os.path.dirname(path))
+        if number % 10 == 0:
+            os.chmod(path, 0o644)
+        with open(path, "rb", 0) as f:
+            f.seek(0, os.SEEK_END)
+
+
+# --- readers, which yield (offset, expected size, bytes) ---
+
+def send(fd, offset, size):
+    with open(os.memfd_create("sent"), "rb") as out:
+        return os.pread(out.fileno(), os.sendfile(out.fileno(), fd, offset, size), 0)
+
+
+def follow(path):
+    offset = 0
+    with open(path, "rb", 0) as f:
+        for _ in rounds(0.0001):
+            data = send(f.fileno(), offset, 1 << 20)
+            yield offset, len(data), data
+            offset += max(len(data) - 10, 0)
+
+
+def serve(path):
+    for _ in rounds(0.001):
+        with open(path, "rb", 0) as f:
+            offset = os.fstat(f.fileno()).st_size - TAIL
+            yield offset, TAIL, send(f.fileno(), offset, TAIL)
+
+
+def remap(path):
+    with open(path, "rb", 0) as f:
+        for _ in rounds(0.001):
+            with mmap.mmap(f.fileno(), 0, access=mmap.ACCESS_READ) as m:
+                yield len(m) - TAIL, TAIL, m[-TAIL:]
+
+
+def run(*jobs):
+    """Runs each (function, path) in a process. Returns what they yield, each with its function's name."""
+    started, results = [], []
+    for function, path in jobs:
+        ours, theirs = multiprocessing.Pipe()
+        process = multiprocessing.Process(target=lambda: theirs.send(set(function(path) or ())))
+        process.start()
+        theirs.close()
+        started.append((function.__name__, process, ours))
+    for name, process, pipe in started:
+        with contextlib.suppress(EOFError):
+            results += [(name, *result) for result in pipe.recv()]
+        process.join()
+    expect_equal([(name, p.exitcode) for name, p, _ in started if p.exitcode != 0], [], "failed processes")
+    return results
+
+
+def race(here, *writers, readers=(follow, serve, remap)):
+    need_shared_mappings()
+    put(here + "/log", b"." * TAIL)
+    jobs = [*writers, *((function, here) for function in (*readers, look_and_touch))]
+    results = run(*((function, directory + "/log") for function, directory in jobs))
+    final = read(here + "/log")
+    wrong = [(name, offset, size, len(data), data.count(0), data[-30:]) for name, offset, size, data in results
+             if data != final[offset:offset + size]]
+    print("# %d reads, %d lines" % (len(results), final.count(b"\n")))
+    expect(len(results) > 10 and 0 not in final, "the readers saw the log grow, and it has no zeros")
+    expect(not wrong, "%d wrong (reader, offset, size, received, zeros, end): %r" % (len(wrong), wrong[:5]))
+
+
+@test(limit=600)
+def a_local_disk_passes(_tree):
+    with tempfile.TemporaryDirectory() as a:
+        race(a, (append_and_close, a), (append_and_sync, a))
+
+
+@test(limit=600)
+def appends_from_another_machine(tree):
+    a, b = tree.fresh("remote")
+    race(a, (append_and_close, b), (append_and_sync, b))
+
+
+@test(limit=600)
+def appends_from_this_machine(tree):
+    a, _ = tree.fresh("local")
+    race(a, (append_and_close, a), (append_and_sync, a), (append_and_sync, a))
+
+
+@test(limit=600)
+def appends_from_both_machines(tree):
+    a, b = tree.fresh("both")
+    race(a, (append_and_close, a), (append_and_sync, a), (append_and_sync, b))
+
+
+@test(limit=600)
+def writes_at_the_end(tree):
+    a, _ = tree.fresh("writes")
+    race(a, (write_and_sync, a))
+
+
+@test(limit=600)
+def readers_that_keep_no_descriptor(tree):
+    a, b = tree.fresh("reopened")
+    race(a, (append_and_close, a), (append_and_close, b), readers=(serve, serve))
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, cluster.two_mounts, cluster.on_two_nodes)
