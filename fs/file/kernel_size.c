@@ -2,6 +2,8 @@
 
 #include "fs/file/kernel_size.h"
 
+#include <errno.h>
+
 #include "fs/core/quorum.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/page_cache.h"
@@ -25,14 +27,18 @@ static uint64_t larger(uint64_t a, uint64_t b)
     return a > b ? a : b;
 }
 
+void fs_kernel_size_release(struct fs_pages *p)
+{
+    p->size.given = fs_page_cache_size(p->node, FS_WORKER_THREAD);
+    p->size.adopted = p->size.given;
+}
+
 void fs_kernel_size_init(struct fs_pages *p)
 {
-    const uint64_t size = fs_page_cache_size(p->node, FS_WORKER_THREAD);
-    p->size = (struct fs_kernel_size){.given = size,
-                                      .adopted = size,
-                                      .padding = FS_NO_PADDING,
+    p->size = (struct fs_kernel_size){.padding = FS_NO_PADDING,
                                       .dropping_padding = FS_NO_PADDING};
     list_init(&p->size.waiters);
+    fs_kernel_size_release(p);
 }
 
 void fs_kernel_size_fini(struct fs_pages *p)
@@ -138,7 +144,7 @@ void fs_kernel_size_settle(struct fs_pages *p)
 
 /* --- calls that wait for the worker --- */
 
-static bool end_wait(struct fs_call *c)
+static void end_wait(struct fs_call *c)
 {
     struct fs_pages *p = fs_pages_in(c->node);
     if (p != NULL && c->op.growth.end > p->size.given) {
@@ -147,7 +153,29 @@ static bool end_wait(struct fs_call *c)
     c->fallback = NULL;
     fs_request_start(&c->request, fs_call_deadline_ns(c->fs, c->kind));
     c->after(c);
+}
+
+/* The call has done its work by now, so a timeout does not fail it. */
+static bool on_timeout(struct fs_call *c)
+{
+    struct fs_pages *p = fs_pages_in(c->node);
+    if (p != NULL && c->request.canceled == ST_TIMEOUT) {
+        fs_kernel_size_release(p);
+    }
+    end_wait(c);
     return true;
+}
+
+/* The reply to an OPEN has no size, so make the kernel repeat its LOOKUP. */
+static void reply_stale(struct fs_call *c)
+{
+    fs_reply_errno(c, ESTALE);
+}
+
+static bool on_open_timeout(struct fs_call *c)
+{
+    c->after = reply_stale;
+    return on_timeout(c);
 }
 
 static bool must_wait(const struct fs_call *c, const struct fs_kernel_size *s)
@@ -166,7 +194,7 @@ static void wait_step(struct fs_call *c)
     struct fs_pages *p = fs_pages_in(c->node);
     if (p == NULL || c->fs->phase != FS_PHASE_SERVING ||
         p->last_drop > c->op.growth.since || !must_wait(c, &p->size)) {
-        (void)end_wait(c);
+        end_wait(c);
         return;
     }
     if (!fs_pages_have_worker(p)) {
@@ -176,9 +204,9 @@ static void wait_step(struct fs_call *c)
 }
 
 /* Calls `reply` once the kernel has `size`, and a write may extend the file to
- * `end`. The call has done its work by now, so a timeout does not fail it. */
+ * `end`. */
 static void wait_for(struct fs_call *c, struct fs_node *n, uint64_t size,
-                     uint64_t end, fs_step *reply)
+                     uint64_t end, fs_step *reply, fs_fallback *timed_out)
 {
     if (fs_pages_in(n) == NULL) {
         reply(c);
@@ -192,7 +220,7 @@ static void wait_for(struct fs_call *c, struct fs_node *n, uint64_t size,
     c->op.growth.end = end;
     c->op.growth.since = ++c->fs->uses;
     c->after = reply;
-    c->fallback = end_wait;
+    c->fallback = timed_out;
     fs_request_start(&c->request, c->fs->now_ns + WAIT_NS);
     wait_step(c);
 }
@@ -206,19 +234,22 @@ void fs_kernel_size_open(struct fs_call *c, const struct fs_handle *h,
         reply(c);
         return;
     }
-    wait_for(c, n, fs_handle_size(h), 0, reply);
+    wait_for(c, n, fs_handle_size(h), 0, reply, on_open_timeout);
 }
 
 void fs_kernel_size_extend(struct fs_call *c, uint64_t end, fs_step *reply)
 {
-    wait_for(c, c->handle->node, 0, end, reply);
+    wait_for(c, c->handle->node, 0, end, reply, on_timeout);
 }
 
 /* --- replies with a size --- */
 
 uint64_t fs_kernel_size_for_reply(const struct fs_node *n, uint32_t thread)
 {
-    const struct fs_pages *p = fs_pages_in(n);
+    struct fs_pages *p = fs_pages_in(n);
+    if (p != NULL && p->fs->phase != FS_PHASE_SERVING) {
+        fs_kernel_size_release(p); /* no drop starts before a handover */
+    }
     return p != NULL ? p->size.given : fs_page_cache_size(n, thread);
 }
 
@@ -281,9 +312,10 @@ bool fs_kernel_size_reply_attr(struct fs_call *c, const struct stat *attr)
     }
     c->op.growth.attr = *attr;
     if (c->kind == FS_CALL_READS) {
-        wait_for(c, c->node, (uint64_t)attr->st_size, 0, reply_getattr);
+        wait_for(c, c->node, (uint64_t)attr->st_size, 0, reply_getattr,
+                 on_timeout);
     } else if ((c->flags & FUSE_SET_ATTR_SIZE) == 0) {
-        wait_for(c, c->node, 0, 0, reply_setattr);
+        wait_for(c, c->node, 0, 0, reply_setattr, on_timeout);
     } else {
         fs_kernel_size_set(c->node, c->who.thread, (uint64_t)attr->st_size);
         send_attr(c);

@@ -42,6 +42,9 @@ void fs_kernel_size_fini(struct fs_pages *p);
 /* Called when the file's committed value has changed. Makes a worker drop its
  * pages, and also those of a closed file that has shrunk. */
 void fs_kernel_size_check(struct fs *fs, struct fs_node *n);
+/* Lets replies carry the file's current size without a drop of the pages, for
+ * when no worker can drop them. */
+void fs_kernel_size_release(struct fs_pages *p);
 /* Makes a worker set the size, because the kernel's size is unknown. */
 void fs_kernel_size_forget(struct fs_pages *p);
 /* Records that the kernel may pad a page from this offset on. */

@@ -63,7 +63,9 @@ static void on_drop_timer(struct fs *fs, struct fs_timer *timer)
          * ends. */
         return;
     }
-    if (fs->phase != FS_PHASE_SERVING) {
+    /* Before a handover, a drop starts only for calls that already wait. */
+    if (fs->phase != FS_PHASE_SERVING &&
+        (fs->phase != FS_PHASE_DRAINING || list_is_empty(&p->size.waiters))) {
         fs_timer_set(fs, timer, fs->now_ns + PAUSED_RETRY_NS);
         return;
     }
@@ -163,6 +165,12 @@ bool fs_pages_are_dropping(const struct fs *fs)
             return true;
         }
     }
+    list_each (at, &fs->pages) {
+        if (!list_is_empty(
+                &container_of(at, struct fs_pages, link)->size.waiters)) {
+            return true;
+        }
+    }
     return false;
 }
 
@@ -179,7 +187,10 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
         /* A worker drops the pages by opening the file, which fails after a
          * lazy unmount. In that case, let the next look-up of the file drop
          * them. */
-        p->node->file->stale_pages |= !drop.has_opened;
+        if (!drop.has_opened) {
+            p->node->file->stale_pages = true;
+            fs_kernel_size_release(p);
+        }
     }
     if (p != NULL && p->yield == FS_YIELD_DROPPING) {
         p->yield = drop.has_opened ? FS_YIELD_DROPPED : FS_YIELD_FAILED;

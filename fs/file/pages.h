@@ -183,7 +183,7 @@ void fs_pages_unname(const struct fs_pages *p);
 void fs_pages_hide_replay(const struct fs_node *n);
 /* Whether a worker is dropping these pages. */
 bool fs_pages_have_worker(const struct fs_pages *p);
-/* Whether any worker is dropping pages. */
+/* Whether any worker is dropping pages, or a call waits for that. */
 bool fs_pages_are_dropping(const struct fs *fs);
 /* Called when the worker with this index has finished. */
 void fs_pages_dropped(struct fs *fs, size_t worker);

@@ -117,6 +117,19 @@ def an_api_put_shows_in_a_mapping_and_is_kept(base):
         tap.wait_until(lambda: p("m[:1], m[2:5]") == (b"0", b"23\0"), 10, "the update of the mapping")
 
 
+@test(limit=60)
+def a_mapped_file_gets_its_new_size_after_a_lazy_unmount(base):
+    """No worker can reach the file to drop its pages."""
+    rig.need_root("umount")
+    with member(base) as node, Program(new_file(node.mounts[0])) as p:
+        p("os.chdir(os.path.dirname(path)); m = shared(os.O_RDONLY); m[0]")
+        subprocess.run(["umount", "-l", node.mounts[0]], check=True)
+        for size in (2 * PAGE, 3 * PAGE, 10):
+            ctl(node, "put", "/f", "x" * size)
+            p("os.stat('f'); fd = os.open('f', os.O_RDONLY)")
+            expect_equal(p("len(sent(4 * PAGE))"), size, "the size")
+
+
 @until_pages_are_lost
 def lose_the_lock(a, b, cut, heal):
     with Program(new_file(a)) as p, Program(b + "/f") as q:
