@@ -71,8 +71,7 @@ bool fs_cache_reply_attr(struct fs *fs, fuse_req_t req, struct fs_node *n)
 {
     const struct fs_pin *p = n->cache->pin;
     struct stat attr;
-    if (p == NULL || n->directory || p->end_ns == 0 || p->granting ||
-        p->dropping) {
+    if (n->directory || !fs_pin_is_leased(p)) {
         return false;
     }
     const int64_t left_ns = p->valid_ns - fs_cache_now_ns();

@@ -41,6 +41,13 @@ bool fs_cache_lease_attr(struct fs *fs, const struct fs_node *n);
 /* Replies to a GETATTR from the inode table and returns true, if the file is
  * leased. */
 bool fs_cache_reply_attr(struct fs *fs, fuse_req_t req, struct fs_node *n);
+/* Keeps a reference to the file's whole value, if the file is leased and the
+ * memory limit allows it. `revision` is the value's mod_revision. */
+void fs_cache_keep_value(const struct fs_node *n, struct payload *value,
+                         int64_t revision);
+/* Returns the kept value if a linearizable read would return it now, and
+ * otherwise NULL. The value is borrowed, and `ret` gets its metadata. */
+struct payload *fs_cache_value(const struct fs_node *n, struct kv_item *ret);
 /* Whether the kernel may have resolved a path to the inode from its cache,
  * without sending a LOOKUP. */
 bool fs_cache_hides_lookups(const struct fs *fs, const struct fs_node *n);

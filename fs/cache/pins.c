@@ -231,6 +231,7 @@ static void pin_free(struct fs_pin *p)
     cache->pins_count--;
     fs_timer_stop(cache->fs, &p->timer);
     fs_node_drop(cache->fs, p->node);
+    fs_pin_drop_value(p);
     buf_fini(&p->key);
     buf_fini(&p->name);
     free(p);

@@ -51,6 +51,10 @@ struct fs_pin {
     /* A change waits for this lease, so it is counted in cache->blocking. */
     bool blocks;
     bool revoke_failed;
+
+    /* The file's value as of `value_revision`, or NULL (values.c). */
+    struct payload *value;
+    int64_t value_revision;
 };
 
 /* Private to contention.c. */
@@ -94,6 +98,7 @@ struct fs_cache {
 
     struct fs_contention contention;
     struct fs_attr_leases attr_leases;
+    size_t values_bytes; /* the total size of the pins' values */
 
     size_t blocking;       /* number of leases that a change waits for */
     bool owes;             /* the store waits for kv_cache_revoked() */
@@ -138,6 +143,17 @@ static inline bool fs_pin_is_named(const struct fs_pin *p)
 {
     return p->node->cache->pin == p;
 }
+
+/* Whether the pin, which may be NULL, has a lease that is neither being granted
+ * nor being revoked. */
+static inline bool fs_pin_is_leased(const struct fs_pin *p)
+{
+    return p != NULL && p->end_ns != 0 && !p->granting && !p->dropping;
+}
+
+/* --- values.c --- */
+
+void fs_pin_drop_value(struct fs_pin *p);
 
 /* --- contention.c --- */
 

@@ -122,6 +122,12 @@ static void open_gone(struct fs_call *c)
     }
 }
 
+/* Whether the new handle will show exactly the committed value. */
+static bool reads_committed(const struct fs_call *c)
+{
+    return !is_for_writing(c->flags) && writing_for(c, c->node) == NULL;
+}
+
 static void opened(struct fs_call *c)
 {
     struct fs_node *n = c->node;
@@ -147,7 +153,25 @@ static void opened(struct fs_call *c)
     if (fs_call_fails(c, lack_of_room(c, &r->items[0]))) {
         return;
     }
-    fs_reply_open(c, open_handle(c, n, &r->items[0]));
+    struct fs_handle *h = open_handle(c, n, &r->items[0]);
+    if (reads_committed(c)) {
+        fs_cache_keep_value(n, h->pinned, h->pinned_revision);
+    }
+    fs_reply_open(c, h);
+}
+
+/* Answers the open with the value that was kept for a leased file. Returns
+ * false if there is none. */
+static bool open_leased(struct fs_call *c)
+{
+    struct kv_item item;
+    struct payload *value = fs_cache_value(c->node, &item);
+    if (value != NULL && !fs_call_fails(c, may_open(c, c->node))) {
+        struct fs_handle *h = open_handle(c, c->node, &item);
+        h->pinned = payload_hold(value);
+        fs_reply_open(c, h);
+    }
+    return value != NULL;
 }
 
 static void ask_for_value(struct fs_call *c)
@@ -170,9 +194,9 @@ static void open_ask(struct fs_call *c)
     }
     if (fs_node_is_gone(n)) {
         open_gone(c);
-        return;
+    } else if (!reads_committed(c) || !open_leased(c)) {
+        ask_for_value(c);
     }
-    ask_for_value(c);
 }
 
 /* /proc/self/fd/N, /dev/stdin: a new description that begins with what that one

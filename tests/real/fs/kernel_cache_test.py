@@ -6,6 +6,7 @@ import contextlib
 import fcntl
 import itertools
 import os
+import re
 import subprocess
 import time
 
@@ -50,6 +51,27 @@ def unchanged_files_need_few_requests(base):
     with cached.Single(base, options="") as node:
         root = node.mounts[0]
         expect_few_requests(root, prepare(root, node.api))
+
+
+@test(limit=120)
+def a_leased_file_is_opened_without_a_store_read_and_is_not_stale(base):
+    def store_reads():
+        return int(re.search(rb"^etcd_mvcc_range_total (\d+)$", calls.read(root + "/.keelfs/metrics"), re.M)[1])
+
+    def is_kept(value):
+        before = store_reads()
+        for _ in range(50):
+            expect_equal(calls.read(path), value, "the value")
+        return store_reads() - before < 25
+
+    with cached.Single(base) as node:
+        root = node.mounts[0]
+        path = prepare(root, node.api)
+        tap.wait_until(lambda: is_kept(OLD), 60, "opens without reads from the store")
+        for value, write in ((b"api", lambda v: node.api.put(NAME, v)), (b"own", lambda v: calls.put(path, v))):
+            write(value)
+            warm(root, path)
+            tap.wait_until(lambda: is_kept(value), 60, "opens without reads from the store")
 
 
 @test(limit=120)
