@@ -1,8 +1,8 @@
 /* The inode table.
  *
- * A node is in nodes_by_id for as long as it is; in nodes_by_key while it has a
- * name. It is freed when neither the kernel nor a call, a handle or a replay
- * holds it.
+ * A node is in nodes_by_id for as long as it is; in nodes_by_key and
+ * nodes_by_hash while it has a name. It is freed when neither the kernel nor a
+ * call, a handle or a replay holds it.
  */
 
 #include "fs/core/inode.h"
@@ -75,8 +75,14 @@ static struct fs_node *first_with(const struct fs *fs, bool directory,
 
 struct fs_node *fs_node_find(struct fs *fs, bool directory, struct bytes key)
 {
-    struct fs_node *n = first_with(fs, directory, key);
-    return n != NULL && fs_node_key(n).size == key.size ? n : NULL;
+    struct hmap_node *at = hmap_first(&fs->nodes_by_hash, hash_bytes(key, 0));
+    for (; at != NULL; at = hmap_next(at)) {
+        struct fs_node *n = container_of(at, struct fs_node, by_hash);
+        if (n->directory == directory && bytes_equal(fs_node_key(n), key)) {
+            return n;
+        }
+    }
+    return NULL;
 }
 
 bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning)
@@ -148,6 +154,7 @@ static void unname(struct fs *fs, struct fs_node *n)
     if (is_named(n)) {
         fs_local_unindex(fs, n);
         omap_remove(&fs->nodes_by_key, &n->by_key);
+        hmap_remove(&fs->nodes_by_hash, &n->by_hash);
         n->by_key.key = BYTES_NONE;
     }
 }
@@ -167,6 +174,7 @@ static void enter_name(struct fs *fs, struct fs_node *n)
     n->by_key.key = buf_bytes(&n->name);
     struct omap_node *other = omap_insert(&fs->nodes_by_key, &n->by_key);
     must(other == NULL);
+    hmap_insert(&fs->nodes_by_hash, &n->by_hash, hash_bytes(fs_node_key(n), 0));
     fs_node_touch(fs, n);
     index_empty(fs, n);
     fs_local_index(fs, n);
@@ -356,6 +364,7 @@ void fs_nodes_fini(struct fs *fs)
         node_free(fs, container_of(at, struct fs_node, by_id));
     }
     hmap_fini(&fs->nodes_by_id);
+    hmap_fini(&fs->nodes_by_hash);
     hmap_fini(&fs->linked);
 }
 

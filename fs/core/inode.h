@@ -107,7 +107,7 @@ struct fs_node {
 
     /* Private to inode.c. */
     struct fs_journal_entry journal;
-    struct hmap_node by_id;
+    struct hmap_node by_id, by_hash;
     struct omap_node by_key;
     struct buf name;          /* 'd' or 'f', and the key */
     uint32_t holds;           /* by calls, handles and replays */

@@ -223,6 +223,8 @@ struct fs {
 
     struct hmap nodes_by_id;
     struct omap nodes_by_key;
+    /* The same inodes as nodes_by_key, for finding an exact key faster. */
+    struct hmap nodes_by_hash;
     struct hmap linked; /* inodes with several names (fs/core/links.h) */
     /* Directories without keys, by key; [true]: with FS_SHOWN_ALWAYS. */
     struct omap empty_dirs[2];

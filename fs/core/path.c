@@ -33,10 +33,17 @@ static bool is(struct bytes b, const char *text)
     return bytes_equal(b, bytes_of(text));
 }
 
+/* A quick test that rules out most names: every name and component in
+ * `specials` is empty, or begins with '%' or '.'. */
+static bool may_be_special(struct bytes text)
+{
+    return text.size == 0 || text.data[0] == '%' || text.data[0] == '.';
+}
+
 /* What a name means; NULL: itself.  `top`: in the mount's root. */
 static const struct special *special_of(struct bytes name, bool top)
 {
-    for (size_t i = 0; i < count_of(specials); i++) {
+    for (size_t i = 0; i < count_of(specials) && may_be_special(name); i++) {
         const struct special *s = &specials[i];
         const bool begins = s->meaning == ESCAPED || s->meaning == CONTINUED;
         if ((begins ? bytes_starts_with(name, bytes_of(s->name))
@@ -105,6 +112,12 @@ static void name_part(struct bytes part, bool top, struct fs_name *ret)
 {
     ret->size = 0;
     ret->covered = ret->alike = part.size;
+    if (!may_be_special(part) && part.size <= FS_NAME_MAX &&
+        memchr(part.data, 0, part.size) == NULL) {
+        ret->more = false;
+        add(ret, part);
+        return;
+    }
     const size_t fits = fitting(part, FS_NAME_MAX, 0);
     ret->more = fits < part.size;
     if (ret->more) {
@@ -158,7 +171,7 @@ bool fs_path_name(struct bytes prefix, struct bytes directory, struct bytes key,
     const size_t start = fs_path_component(directory);
     const size_t at = directory.size - start;
     const struct bytes component = component_at(key, start);
-    if (!is_continued_at(component, at) || is_reserved(key)) {
+    if ((at > 0 && !is_continued_at(component, at)) || is_reserved(key)) {
         return false;
     }
     name_part(bytes_after(component, at), bytes_equal(directory, prefix),

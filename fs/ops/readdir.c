@@ -131,6 +131,17 @@ static void pass_found(struct fs_call *c)
     c->after(c);
 }
 
+/* Whether the first READDIR can use the names that OPENDIR has read, provided
+ * that the store's revision has not changed. */
+static bool can_reuse_names(const struct fs *fs)
+{
+    return !fs->options.plain_keys &&
+           (fs->options.consistency == FS_SERIALIZABLE ||
+            fs_status(fs).role == KV_LEADER);
+}
+
+static void opened(struct fs_call *c);
+
 /* Begins a pass; c->after goes on. */
 static void pass_ask(struct fs_call *c)
 {
@@ -140,6 +151,10 @@ static void pass_ask(struct fs_call *c)
     fs_listing_begin(l);
     fs_listing_question(l, &c->target.key, &c->target.end,
                         &c->success[0].range);
+    if (c->after == opened && !can_reuse_names(fs)) {
+        /* One key proves that the directory exists. */
+        c->success[0].range.limit = 1;
+    }
     c->success[0].type = KV_OP_RANGE;
     c->success[0].range.serializable =
         fs->options.consistency == FS_SERIALIZABLE;
@@ -524,9 +539,7 @@ static bool is_present(const struct fs_listing *l)
     struct kv_status status;
     kv_status(fs->kv, &status);
     return l->untouched && status.header.revision == l->revision &&
-           (status.role == KV_LEADER ||
-            fs->options.consistency == FS_SERIALIZABLE) &&
-           !shows_empty(l) && !fs->options.plain_keys &&
+           can_reuse_names(fs) && !shows_empty(l) &&
            !fs_has_pending_below(fs, buf_bytes(&l->below));
 }
 
