@@ -38,6 +38,7 @@ api_lib = static_library('api',
   'services/sorted.c',
   'services/urls.c',
   'services/watch.c',
+  'services/watch_backlog.c',
   'services/watch_feed.c',
   include_directories: root, dependencies: [base_dep, kv_dep, proto_dep, net_dep, ui_dep, libcrypto, json_c, math])
 api_dep = declare_dependency(link_with: api_lib, include_directories: root,

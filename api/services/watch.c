@@ -258,6 +258,7 @@ void watch_free(struct watch_stream *s)
         watch_drop(container_of(node, struct watcher, node));
     }
     hmap_fini(&s->watchers);
+    watch_backlog_free(s->backlog);
     api_early_drop(&s->early);
     loop_timer_free(s->progress_timer);
     list_remove(&s->link);
@@ -270,6 +271,10 @@ void watch_end(struct watch_stream *s, struct api_error why)
 {
     struct api_method *m = s->method;
     struct grpc_call *grpc = s->grpc;
+    if (s->backlog != NULL) {
+        watch_backlog_end(s->backlog, why);
+        return;
+    }
     watch_free(s);
     api_finish(m, grpc, why);
 }
@@ -320,6 +325,9 @@ static void on_message(struct grpc_call *grpc, struct bytes message)
 static void on_writable(struct grpc_call *grpc)
 {
     struct watch_stream *s = grpc_call_state(grpc);
+    if (!watch_send_backlog(s)) {
+        return;
+    }
     s->full = false;
     grpc_resume_reading(grpc);
     if (!list_is_empty(&s->parked) || s->owes_notices) {

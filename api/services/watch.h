@@ -4,7 +4,8 @@
  * Nothing waits in memory for a slow client but what its connection holds: when
  * grpc says to pause, the watcher whose turn it would be is parked (unwatched,
  * with the revision it needs next), and taken up again from history when there
- * is room.  So nothing is lost, and nothing comes twice.
+ * is room.  So nothing is lost, and nothing comes twice.  Only the rest of a
+ * response with large hard-linked files waits elsewhere (watch_backlog.h).
  *
  *   feeding --events, no room--> parked --room--> feeding
  *   feeding --compacted, cancelled--> gone
@@ -13,6 +14,7 @@
 #define API_SERVICES_WATCH_H
 
 #include "api/internal.h"
+#include "api/services/watch_backlog.h"
 #include "lib/base/hmap.h"
 #include "lib/proto/kv_response.h"
 
@@ -26,6 +28,7 @@ struct watch_stream {
     struct list parked;
     int64_t next_id;
     struct watcher *feed;              /* a remote mount's; NULL: none */
+    struct watch_backlog *backlog;     /* NULL unless the stream is full */
     bool full;                         /* until on_writable */
     bool wants_leader;                 /* metadata hasleader */
     bool wants_progress;               /* a WatchProgressRequest to answer */
@@ -69,6 +72,9 @@ void watch_work(struct api_work *w);
 void watch_feed(struct watcher *w);
 /* Sends one response. */
 void watch_send(struct watch_stream *s, const struct kv_watch_response *r);
+/* Continues to send the backlog, if there is one. Returns false if the stream
+ * is full again, or has ended and is freed. */
+bool watch_send_backlog(struct watch_stream *s);
 struct kv_header watch_header(const struct watch_stream *s, int64_t revision);
 /* The timer of notices begins as soon as somebody wants them, and goes on. */
 void watch_want_notices(struct watch_stream *s);

@@ -35,6 +35,9 @@ struct kv_header watch_header(const struct watch_stream *s, int64_t revision)
 static void add_stamp(struct buf *to, const struct watcher *feed,
                       const struct kv_watch_response *r)
 {
+    if (feed == NULL || feed->id != r->id || r->canceled) {
+        return;
+    }
     const int64_t revision =
         r->created            ? feed->next_revision - 1
         : r->events_count > 0 ? r->events[r->events_count - 1].item.mod_revision
@@ -45,19 +48,50 @@ static void add_stamp(struct buf *to, const struct watcher *feed,
         (uint64_t)api_revision_time(api_of(feed->stream), revision));
 }
 
-void watch_send(struct watch_stream *s, const struct kv_watch_response *r)
+static void set_full(struct watch_stream *s)
 {
-    struct buf *message = grpc_begin_message(s->grpc);
-    kv_response_watch(message, r);
-    if (s->feed != NULL && s->feed->id == r->id && !r->canceled) {
-        add_stamp(message, s->feed, r);
-    }
-    s->method->sent++;
-    if (!grpc_end_message(s->grpc) && !s->full) {
+    if (!s->full) {
         /* What it asks for next would be answered: not before it has read. */
         s->full = true;
         grpc_pause_reading(s->grpc);
     }
+}
+
+void watch_send(struct watch_stream *s, const struct kv_watch_response *r)
+{
+    s->method->sent++;
+    if (s->backlog != NULL) {
+        struct buf stamp = {.size = 0};
+        add_stamp(&stamp, s->feed, r);
+        watch_backlog_add(s->backlog, r, buf_bytes(&stamp));
+        buf_fini(&stamp);
+        return;
+    }
+    struct buf *message = grpc_begin_message(s->grpc);
+    kv_response_watch(message, r);
+    add_stamp(message, s->feed, r);
+    if (!grpc_end_message(s->grpc)) {
+        set_full(s);
+    }
+}
+
+bool watch_send_backlog(struct watch_stream *s)
+{
+    struct watch_backlog *b = s->backlog;
+    if (b == NULL) {
+        return true;
+    }
+    if (!watch_backlog_send(b)) {
+        set_full(s);
+        return false;
+    }
+    const bool ends = b->end.code != GRPC_OK;
+    s->backlog = NULL;
+    if (ends) {
+        watch_end(s, b->end);
+    }
+    watch_backlog_free(b);
+    return !ends;
 }
 
 /* --- parking --- */
@@ -244,6 +278,9 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
         w->watch.with_locks || w->extended) {
         events = filtered(w, events, count, &arena, &count);
     }
+    if (watch_backlog_is_needed(events, count)) {
+        s->backlog = watch_backlog_new(s->grpc);
+    }
     if (count > 0) {
         a->counts.events += count;
         w->progress_due = false;
@@ -255,6 +292,7 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
                                                   .events_count = count});
     }
     arena_fini(&arena);
+    (void)watch_send_backlog(s);
 }
 
 static void on_end(struct kv_watch *watch, enum status why,
@@ -266,12 +304,12 @@ static void on_end(struct kv_watch *watch, enum status why,
         park(w); /* it did not keep up: from history, then */
         return;
     }
+    const int64_t id = w->id;
+    watch_drop(w);
     if (why != ST_COMPACTED) {
         watch_end(s, api_error_of(why));
         return;
     }
-    const int64_t id = w->id;
-    watch_drop(w);
     watch_send(
         s, &(struct kv_watch_response){.header = watch_header(s, 0),
                                        .id = id,

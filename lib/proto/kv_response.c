@@ -364,6 +364,16 @@ void kv_response_watch(struct buf *b, const struct kv_watch_response *w)
         at = put_event(at, &w->events[i]);
     }
     written(b, at);
+    kv_response_watch_extras(b, w);
+}
+
+void kv_response_event(struct buf *b, const struct kv_event *e)
+{
+    written(b, put_event(begin(b, kv_response_event_size(e)), e));
+}
+
+void kv_response_watch_extras(struct buf *b, const struct kv_watch_response *w)
+{
     if (w->extended) {
         extension_add_events(b, w->events, w->events_count);
     }

@@ -45,5 +45,9 @@ size_t kv_response_watch_size(const struct kv_watch_response *w);
 void kv_response_watch(struct buf *b, const struct kv_watch_response *w);
 /* What one event adds to it. */
 size_t kv_response_event_size(const struct kv_event *e);
+/* These append the last parts of such a response separately: each event, and
+ * then the fields that `extended` and `authors` ask for. */
+void kv_response_event(struct buf *b, const struct kv_event *e);
+void kv_response_watch_extras(struct buf *b, const struct kv_watch_response *w);
 
 #endif

@@ -32,8 +32,7 @@ static enum status prev_of(struct store *s, const struct change *c,
     enum status st = find_live(s, c->key, before, &found, &v, NULL);
     if (st == ST_OK && found) {
         struct kv_item *item = arena_get(&h->arena, sizeof *item);
-        st = item_of_version(s, &h->arena, c->key, &v, (struct item_shape){0},
-                             item, NULL);
+        st = event_item_of(s, &h->arena, &h->values, c->key, v, item, NULL);
         *ret = item;
     }
     return st;
@@ -108,8 +107,9 @@ static void offer_to(struct offer *o, struct watcher *w)
     if (!o->known || (o->lacks_value && !no_value && o->st == ST_OK)) {
         o->known = true;
         o->lacks_value = no_value && !o->bare;
-        o->st = event_of_change(o->s, &o->s->hub.arena, o->change,
-                                o->bare || no_value, &o->event, NULL);
+        o->st =
+            event_of_change(o->s, &o->s->hub.arena, &o->s->hub.values,
+                            o->change, o->bare || no_value, &o->event, NULL);
     }
     if (w->with_locks && !keys_contain(&w->keys, o->change->key)) {
         offer_lock(o, w);
@@ -537,6 +537,7 @@ bool store_tell(struct store *s, struct kv_header header, const void *maker)
     h->delivering = false;
     hub_bury(h);
     arena_clear(&h->arena);
+    h->values = (struct omap){0};
     return h->told < s->state.numbers.revision;
 }
 
@@ -590,6 +591,7 @@ bool store_deliver(struct store *s, struct kv_header header)
     h->delivering = false;
     hub_bury(h);
     arena_clear(&h->arena);
+    h->values = (struct omap){0};
     if (s->ready != NULL && h->delivered >= s->ready->revision) {
         ready_free(s);
     }

@@ -17,6 +17,7 @@
 #include "lib/base/arena.h"
 #include "lib/base/hmap.h"
 #include "lib/base/list.h"
+#include "lib/base/omap.h"
 
 #define HUB_STEM_MAX 128u
 #define HUB_HEAD_MAX 16u
@@ -43,6 +44,7 @@ struct hub {
      */
     struct difference *difference;
     struct arena arena; /* of the delivery under way */
+    struct omap values; /* in `arena`, for event_item_of() */
 };
 
 void hub_init(struct hub *h, int64_t revision);

@@ -3,11 +3,43 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "lib/kv/links.h"
 #include "store/mvcc/steps.h"
 
+struct shared_value {
+    struct omap_node node; /* its key is the value's list of chunks */
+    struct bytes value;
+};
+
+enum status event_item_of(const struct store *s, struct arena *a,
+                          struct omap *values, struct bytes key,
+                          struct version v, struct kv_item *ret,
+                          struct fault *reterr)
+{
+    const struct bytes chunks = v.value;
+    const bool shares =
+        v.pieced && kv_link_of(v.attrs, v.mod_revision).count > 1;
+    struct omap_node *known = shares ? omap_find(values, chunks) : NULL;
+    enum status st = known != NULL ? version_check(key, &v, reterr) : ST_OK;
+    if (st == ST_OK) {
+        st = item_of_version(s, a, key, &v,
+                             (struct item_shape){.keys_only = known != NULL},
+                             ret, reterr);
+    }
+    if (st == ST_OK && known != NULL) {
+        ret->value = container_of(known, struct shared_value, node)->value;
+    } else if (st == ST_OK && shares) {
+        struct shared_value *first = arena_get(a, sizeof *first);
+        *first = (struct shared_value){.node = {.key = arena_copy(a, chunks)},
+                                       .value = ret->value};
+        (void)omap_insert(values, &first->node);
+    }
+    return st;
+}
+
 enum status event_of_change(const struct store *s, struct arena *a,
-                            struct change *c, bool bare, struct kv_event *ret,
-                            struct fault *reterr)
+                            struct omap *values, struct change *c, bool bare,
+                            struct kv_event *ret, struct fault *reterr)
 {
     struct version *v = &c->version;
     *ret = (struct kv_event){
@@ -21,11 +53,12 @@ enum status event_of_change(const struct store *s, struct arena *a,
     } else if (v->moved) {
         ret->moved_from = v->other;
     }
-    const bool leaves_out =
-        bare && v->pieced && v->value_size >= STORE_LARGE_MIN;
-    return item_of_version(s, a, c->key, v,
-                           (struct item_shape){.keys_only = leaves_out},
-                           &ret->item, reterr);
+    if (bare && v->pieced && v->value_size >= STORE_LARGE_MIN) {
+        return item_of_version(s, a, c->key, v,
+                               (struct item_shape){.keys_only = true},
+                               &ret->item, reterr);
+    }
+    return event_item_of(s, a, values, c->key, *v, &ret->item, reterr);
 }
 
 static enum status add(const struct store *s, struct ready *r,
@@ -40,8 +73,8 @@ static enum status add(const struct store *s, struct ready *r,
         r->greatest = key;
     }
     r->whole = r->whole && !mv->v.pieced;
-    const enum status st =
-        event_of_change(s, &r->arena, &c, true, &r->events[r->count], NULL);
+    const enum status st = event_of_change(s, &r->arena, &r->values, &c, true,
+                                           &r->events[r->count], NULL);
     r->count++;
     return st == ST_OK ? steps_pass(s, 1) : st;
 }

@@ -18,12 +18,22 @@ struct ready {
     struct bytes least, greatest; /* the smallest and largest key */
     bool whole; /* false if the events may lack their large values */
     struct arena arena;
+    struct omap values; /* for event_item_of() */
 };
+
+/* Like item_of_version(), but assembles a chunked value only once for all hard
+ * links of a file. `values` indexes those values in `a`, so it must be emptied
+ * together with that arena. */
+enum status event_item_of(const struct store *s, struct arena *a,
+                          struct omap *values, struct bytes key,
+                          struct version v, struct kv_item *ret,
+                          struct fault *reterr) MUST_USE;
 
 /* Converts a change to an event without `prev`. With `bare`, large values are
  * omitted. */
 enum status event_of_change(const struct store *s, struct arena *a,
-                            struct change *c, bool bare, struct kv_event *ret,
+                            struct omap *values, struct change *c, bool bare,
+                            struct kv_event *ret,
                             struct fault *reterr) MUST_USE;
 
 /* Prepares s->ready for the revision that the command has just created.

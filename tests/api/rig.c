@@ -279,6 +279,18 @@ void grpc_drop_message(struct grpc_call *c)
     buf_clear(&c->messages[c->messages_count]);
 }
 
+bool grpc_call_is_local(const struct grpc_call *c)
+{
+    (void)c;
+    return false;
+}
+
+void grpc_call_set_held(struct grpc_call *c, size_t size)
+{
+    (void)c;
+    (void)size;
+}
+
 void grpc_begin_pieces(struct grpc_call *c, size_t size)
 {
     must(c->pieces_size == 0);

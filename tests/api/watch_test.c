@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "lib/kv/links.h"
 #include "lib/proto/rpc.pb-c.h"
 #include "tests/api/rig.h"
 
@@ -381,4 +382,60 @@ TEST(watch, a_lost_leader_ends_streams_that_need_one)
     call_fini(&careful);
     rig_pass(1000);
     rig_end(&r);
+}
+
+/* Delivers one revision that changes `count` names of a file of 16 MiB. */
+static void change_links(struct stream *s, uint32_t count)
+{
+    const size_t size = 16 << 20;
+    uint8_t *value = xcalloc(1, size);
+    struct kv_event *events = xcalloc(count, sizeof *events);
+    struct buf attrs = {.size = 0};
+    kv_link_write(BYTES_NONE, &(struct kv_link){1, 7, count, KV_LINK_WRITTEN},
+                  &attrs);
+    for (size_t i = 0; i < count; i++) {
+        events[i].item = (struct kv_item){.key = bytes_of("a"),
+                                          .value = {value, size},
+                                          .attrs = buf_bytes(&attrs),
+                                          .mod_revision = 10};
+    }
+    struct kv_watch *w = rig_watch(&s->rig, 0);
+    w->on_events(w, events, count, s->rig.status.header);
+    buf_fini(&attrs);
+    free(events);
+    free(value);
+}
+
+TEST(watch, other_responses_and_the_end_wait_for_the_events_of_hard_links)
+{
+    struct stream s;
+    stream_begin(&s);
+    create(&s, request("a"));
+    create(&s, request("b"));
+    (void)heard(&s);
+    s.call.choked = true;
+    change_links(&s, 2);
+    for (size_t i = 0; i < 2; i++) {
+        struct kv_watch *w = rig_watch(&s.rig, 0);
+        list_remove(&w->link);
+        w->state = NULL;
+        w->on_end(w, i == 0 ? ST_COMPACTED : ST_IO, 9);
+    }
+    EXPECT_TEXT(heard(&s), "");
+    EXPECT(s.call.paused && !s.call.finished);
+    call_unchoke(&s.call);
+    EXPECT_TEXT(heard(&s), "0 at 10 a@10 a@10\n0 at 0 canceled compacted 9\n");
+    EXPECT(s.call.finished);
+    stream_end(&s);
+}
+
+TEST(watch, hard_links_that_exceed_a_message_end_the_stream)
+{
+    struct stream s;
+    stream_begin(&s);
+    create(&s, request("a"));
+    change_links(&s, 256);
+    EXPECT_TEXT(heard(&s), "0 at 10 created\n");
+    EXPECT_INT(s.call.code, GRPC_RESOURCE_EXHAUSTED);
+    stream_end(&s);
 }

@@ -166,6 +166,8 @@ struct bytes grpc_call_metadata(const struct grpc_call *c, const char *name);
 const char *grpc_call_peer_name(const struct grpc_call *c);
 /* The client's IP address without the port, or "unix"; empty: not known. */
 struct bytes grpc_call_address(const struct grpc_call *c);
+/* Whether this process made the call itself (struct grpc_local). */
+bool grpc_call_is_local(const struct grpc_call *c);
 /* Monotonic deadline from grpc-timeout; INT64_MAX: none. The server itself ends
  * a call whose deadline passed (DEADLINE_EXCEEDED, on_cancel). */
 int64_t grpc_call_deadline_ns(const struct grpc_call *c);
@@ -183,6 +185,10 @@ bool grpc_send(struct grpc_call *c, struct bytes message);
  * each piece is begun and ended as a message is, and the call does not finish
  * before the last one. */
 void grpc_begin_pieces(struct grpc_call *c, size_t size);
+/* States how much memory the service holds for responses that it has not
+ * encoded yet. From the next piece on, the limits on unread responses count
+ * this size instead of the remaining pieces, unless it is 0. */
+void grpc_call_set_held(struct grpc_call *c, size_t size);
 /* Ends the call with a gRPC code; c is the server's from then on.  text: the
  * grpc-message, NULL for none. Without a message before, trailers only. */
 void grpc_finish(struct grpc_call *c, int code, const char *text);

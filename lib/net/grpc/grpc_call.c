@@ -35,7 +35,8 @@ void grpc_call_count_waiting(struct grpc_call *c)
 {
     struct grpc_session *s = c->session;
     const bool was_full = grpc_session_is_full(s);
-    const size_t waiting = c->stream.waiting + c->pieces_left;
+    const size_t waiting =
+        c->stream.waiting + (c->held > 0 ? c->held : c->pieces_left);
     s->waiting = s->waiting - c->waiting_counted + waiting;
     s->host->waiting = s->host->waiting - c->waiting_counted + waiting;
     c->waiting_counted = waiting;
@@ -101,6 +102,7 @@ static void detach(struct grpc_call *c)
 {
     c->finished = true;
     c->handler = NULL;
+    c->held = 0;
     heap_remove(&c->session->host->deadlines, &c->deadline);
     list_remove(&c->parked);
     list_remove(&c->throttled);
@@ -352,6 +354,11 @@ struct bytes grpc_call_address(const struct grpc_call *c)
     return (struct bytes){(const uint8_t *)a->text, a->size};
 }
 
+bool grpc_call_is_local(const struct grpc_call *c)
+{
+    return grpc_local_is(c);
+}
+
 int64_t grpc_call_deadline_ns(const struct grpc_call *c)
 {
     return heap_has(&c->deadline) ? c->deadline.at : INT64_MAX;
@@ -402,6 +409,11 @@ void grpc_begin_pieces(struct grpc_call *c, size_t size)
     must(size > 0);
     put_prefix(buf_extend(begin_body(c), GRPC_PREFIX_SIZE), size);
     c->pieces_left = size;
+}
+
+void grpc_call_set_held(struct grpc_call *c, size_t size)
+{
+    c->held = size;
 }
 
 size_t grpc_message_size(struct grpc_call *c)

@@ -72,6 +72,7 @@ struct grpc_call {
     size_t message_at; /* in the body, between begin and end of a message */
     bool encoding_message;
     size_t pieces_left;     /* bytes to come of a message in pieces */
+    size_t held;            /* see grpc_call_set_held() */
     size_t waiting_counted; /* with stream.waiting, in session.waiting */
 
     struct grpc_http_request page; /* when it is no call: grpc_page.c */

@@ -171,6 +171,30 @@ def a_lease_goes_to_the_name_of_the_descriptor_or_path(base):
 
 
 @test(limit=60)
+def a_watcher_costs_no_memory_for_each_name(base):
+    def peak_bytes():
+        return int(read("/proc/%d/status" % node.pid).split(b"VmHWM:")[1].split()[0]) * 1024
+
+    rig.need_program("etcdctl")
+    value, names = os.urandom(1 << 18).hex().encode(), 128
+    with running(member(base)) as node:
+        path = node.mounts[0] + "/f"
+        put(path, value)
+        for number in range(1, names):
+            os.link(path, path + str(number))
+        os.chmod(path, 0o600)
+        revision, before = os.getxattr(path, "user.keelfs.mod_revision"), peak_bytes()
+        with subprocess.Popen(["etcdctl", "--endpoints", node.endpoint, "--dial-timeout=60s", "watch", "--prefix", "/f",
+                               "--rev", revision], stdout=subprocess.PIPE) as watcher:
+            lines = [watcher.stdout.readline() for _ in range(3 * names)]
+            watcher.kill()
+        expect_equal(lines.count(value + b"\n"), names)
+        # Sanitizers keep freed memory.
+        if b"__asan_init" not in read(rig.keelfs()):
+            expect(peak_bytes() - before < len(value) * names / 2, "grew by %d bytes" % (peak_bytes() - before))
+
+
+@test(limit=60)
 def a_put_through_the_api_detaches_its_key(base):
     with two_mounts(base) as (node, a, b):
         ctl(node, "put", "/f", "old")
