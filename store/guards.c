@@ -22,19 +22,6 @@ static bool any_op(const struct kv_txn_spec *txn,
     return false;
 }
 
-static bool needs_guards(const struct kv_op *op)
-{
-    return (op->type == KV_OP_MOVE && op->move.along != 0) ||
-           (op->type == KV_OP_PUT && kv_is_lock(op->put.key)) ||
-           (op->type == KV_OP_DELETE_RANGE &&
-            kv_is_lock(op->delete_range.keys.key));
-}
-
-bool store_txn_needs_guards(const struct kv_txn_spec *txn)
-{
-    return any_op(txn, needs_guards);
-}
-
 static bool sets_number(const struct kv_op *op)
 {
     return op->type == KV_OP_PUT && op->put.set_attrs &&

@@ -25,11 +25,6 @@ enum status store_guard_txn(struct store *s, const struct kv_caller *caller,
                             struct arena *arena, const struct kv_txn_spec **txn,
                             struct fault *reterr) MUST_USE;
 
-/* Whether the transaction puts or deletes a lock record, or exchanges two
- * directories (kv_move.along). Only such a transaction is authorized
- * differently in data formats before STORE_GUARDS_FORMAT. */
-bool store_txn_needs_guards(const struct kv_txn_spec *txn);
-
 /* --- for the store itself --- */
 
 struct command;

@@ -1,16 +1,14 @@
 /* Users and roles in the replica, and the permission checks of calls.
  *
- * The store checks a write when it applies it. An up-to-date leader also checks
- * it before proposing, so that a refused write never reaches the log. A read is
- * checked when it is served. A write that was proposed without a caller, before
- * this member had applied the enabling of authentication, has no effect and is
- * proposed again. */
+ * The store checks a write when it applies it. The member also checks it before
+ * proposing, so that a refused write never reaches the log, where it would end
+ * range leases and cache leases. A read is checked when it is served. A write
+ * that was proposed without a caller, before this member had applied the
+ * enabling of authentication, has no effect and is proposed again. */
 
 #include "store/auth.h"
 #include "lib/base/must.h"
-#include "lib/kv/author.h"
 #include "node/replica/replica_internal.h"
-#include "store/guards.h"
 
 static struct auth_call *call_of(const struct pending *p)
 {
@@ -81,7 +79,7 @@ enum status replica_allows(const struct replica *r, const struct pending *p)
     return store_allows_root(r->store, caller);
 }
 
-bool replica_may_be_behind(const struct replica *r)
+static bool may_be_behind(const struct replica *r)
 {
     struct raft_status s;
     raft_status(r->raft, &s);
@@ -89,24 +87,15 @@ bool replica_may_be_behind(const struct replica *r)
            store_applied_index(r->store) != s.hard.commit;
 }
 
-/* Returns true if a request that this member would refuse may be proposed
- * anyway, to be checked against newer state when it is applied. In data formats
- * before STORE_GUARDS_FORMAT, the check at apply time is weaker than this
- * member's own, so some requests must be refused here. */
-static bool log_decides(const struct replica *r, const struct pending *p,
-                        enum status refusal)
+bool replica_defers_denial(struct replica *r, struct pending *p)
 {
-    if (!replica_may_be_behind(r) || p->kind == PENDING_MEMBERS) {
+    if (p->confirmed || p->kind == PENDING_MEMBERS || !may_be_behind(r) ||
+        replica_allows(r, p) == ST_OK) {
         return false;
     }
-    if (store_format(r->store) >= STORE_GUARDS_FORMAT) {
-        return true;
-    }
-    return p->kind == PENDING_TXN
-               ? !store_txn_needs_guards(
-                     &container_of(p->call, struct kv_txn, call)->spec)
-               : p->kind != PENDING_LEASE || refusal != ST_DENIED ||
-                     p->call->caller->user.size < KV_AUTHOR_FIELD_MAX;
+    pending_queue_as_read(&r->pending, p);
+    r->submitted = true;
+    return true;
 }
 
 enum status replica_name_caller(struct replica *r, const struct pending *p)
@@ -130,21 +119,10 @@ enum status replica_name_caller(struct replica *r, const struct pending *p)
         return ST_AUTH_TOKEN;
     }
     const enum status st = replica_allows(r, p);
-    if (st != ST_OK && !log_decides(r, p, st)) {
-        /* A lagging member may not have applied the lease's grant yet. It
-         * returns a retryable error instead of "not found", which a mount would
-         * take for the loss of its locks. */
-        return st == ST_LEASE_NOT_FOUND && replica_may_be_behind(r)
-                   ? ST_TOO_MANY
-                   : st;
-    }
-    /* Even a request that failed the check above is proposed here, because
-     * entries that this member has not applied yet may allow it. The check at
-     * apply time decides. */
-    if (p->kind != PENDING_MEMBERS) {
+    if (st == ST_OK && p->kind != PENDING_MEMBERS) {
         store_encode_caller(p->call->caller, &r->command);
     }
-    return ST_OK;
+    return st;
 }
 
 bool replica_name_later(struct replica *r, struct pending *p, enum status st)

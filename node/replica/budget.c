@@ -286,7 +286,7 @@ void replica_refuse(struct replica *r, struct pending *p, enum status st)
     if (r->budget.must_wait) {
         r->budget.must_wait = false;
         pending_set_waiting(&r->pending, p);
-    } else {
+    } else if (!replica_defers_denial(r, p)) {
         pending_finish(&r->pending, p, st);
     }
 }

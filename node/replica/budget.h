@@ -69,7 +69,8 @@ void replica_encode_budget(struct replica *r, const struct store_stamp *stamp,
  * bytes, and then pass that write to replica_refuse(). */
 void replica_no_room(struct replica *r, uint64_t room);
 /* Fails a queued write with `st`. If replica_no_room() has just found that a
- * compaction may free enough space, delays the write instead. */
+ * compaction may free enough space, delays the write instead. It does so too
+ * if the member's permissions may be outdated (replica_defers_denial()). */
 void replica_refuse(struct replica *r, struct pending *p, enum status st);
 
 struct kv_history replica_history(struct replica *r,

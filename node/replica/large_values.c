@@ -230,22 +230,6 @@ static void chunk_done(struct kv_call *call)
     }
 }
 
-/* Checks the caller's permission through the Raft log, because this member's
- * own users and roles may be outdated. Before any chunk of the large value is
- * uploaded, the transaction is proposed with a reference to chunks that do not
- * exist. An unauthorized caller is refused when that entry is applied. For an
- * authorized caller, the entry fails with ST_BUSY and the transaction is
- * rebuilt (replica_begin_again()). By then this member has applied the entry
- * that granted the permission. */
-static void probe_permission(struct replica *r, struct large *l,
-                             const struct kv_put *put)
-{
-    l->known = true;
-    l->splice = (struct store_splice){.member = r->options.member_id,
-                                      .staged = ++r->pending.ticket_last,
-                                      .staged_size = put->value.size};
-}
-
 bool replica_stages(struct replica *r, struct pending *p)
 {
     const struct kv_put *put =
@@ -257,10 +241,6 @@ bool replica_stages(struct replica *r, struct pending *p)
     l = l != NULL ? l : begin(r, p);
     const bool begins = !l->known;
     enum status st = replica_allows(r, p);
-    if (st != ST_OK && replica_may_be_behind(r)) {
-        probe_permission(r, l, put);
-        return false;
-    }
     st = st == ST_OK ? compute_splice(r, l, put) : st;
     const struct bytes fresh = st == ST_OK ? fresh_of(l, put) : BYTES_NONE;
     if (st == ST_OK && begins && !p->call->essential) {

@@ -194,7 +194,7 @@ void replica_release_last_known(struct replica *r, struct list *reads)
     for (size_t i = 0; i < count_of(from); i++) {
         list_each_safe (link, from[i]) {
             const struct pending *p = container_of(link, struct pending, link);
-            if (p->call->last_known && reads_state(p->kind)) {
+            if (p->call->last_known && !p->is_write && reads_state(p->kind)) {
                 list_remove(link);
                 list_push(reads, link);
             }

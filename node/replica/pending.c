@@ -44,8 +44,10 @@ struct pending *pending_add(struct pending_table *t, struct kv_call *call,
     struct list *link = list_pop(&t->spare);
     struct pending *p = link != NULL ? container_of(link, struct pending, link)
                                      : xmalloc(sizeof *p);
-    *p = (struct pending){
-        .call = call, .kind = kind, .ticket = ++t->ticket_last};
+    *p = (struct pending){.call = call,
+                          .kind = kind,
+                          .is_write = is_write,
+                          .ticket = ++t->ticket_last};
     list_init(&p->link);
     list_init(&p->question.link);
     call->state = p;
@@ -201,9 +203,16 @@ void pending_end_waiting(struct pending_table *t)
     list_splice(&t->queued_writes, &t->waiting);
 }
 
+void pending_queue_as_read(struct pending_table *t, struct pending *p)
+{
+    must(p->place == PENDING_QUEUED);
+    move_to(p, &t->queued_reads, PENDING_QUEUED);
+}
+
 void pending_requeue(struct pending_table *t, struct pending *p)
 {
-    must(p->place == PENDING_STAGING || p->place == PENDING_PROPOSED);
+    must(p->place == PENDING_STAGING || p->place == PENDING_PROPOSED ||
+         (p->is_write && p->confirmed));
     if (p->place == PENDING_PROPOSED) {
         forget_ticket(t, p);
         p->ticket = ++t->ticket_last; /* a leader takes each one once */

@@ -19,6 +19,7 @@
  *   any    -> FINISHED -> done      (refused, timed out, cancelled, stopped)
  *
  *   PROPOSED  -> QUEUED      (its entry is lost for good: made again)
+ *   READING   -> QUEUED      (a denied write is checked again: auth.c)
  *
  * A call that ends while PROPOSED leaves the ticket table: its entry may still
  * be applied, and then nobody is told.
@@ -85,7 +86,8 @@ struct pending {
     struct payload *command; /* while PROPOSED: what was; held */
     enum pending_kind kind;
     enum pending_place place;
-    uint8_t fetches;          /* how often it was FETCHING */
+    uint8_t fetches; /* how often it was FETCHING */
+    bool is_write;
     bool confirmed;           /* QUEUED, and needs no read index any more */
     struct question question; /* while ASKING */
 };
@@ -155,8 +157,10 @@ void pending_end_waiting(struct pending_table *t);
 void pending_set_fetching(struct pending_table *t, struct pending *p);
 /* Returns a FETCHING or ASKING read to the queue. */
 void pending_set_fetched(struct pending_table *t, struct pending *p);
-/* Back to the queue: all pieces are there, or its entry did nothing and it
- * becomes another. */
+/* Moves a queued write among the reads, so that it waits for a read index. */
+void pending_queue_as_read(struct pending_table *t, struct pending *p);
+/* Back to the queue: all pieces are there, it has its read index, or its entry
+ * did nothing and it becomes another. */
 void pending_requeue(struct pending_table *t, struct pending *p);
 void pending_set_deadline(struct pending_table *t, struct pending *p,
                           int64_t deadline_ns);

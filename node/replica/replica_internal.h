@@ -263,13 +263,13 @@ enum status replica_allows(const struct replica *r,
                            const struct pending *p) MUST_USE;
 enum status replica_allows_lease(const struct replica *r,
                                  const struct kv_lease *lease) MUST_USE;
-/* Others may have applied more: what is refused here may be allowed by that,
- * and the log decides. */
-bool replica_may_be_behind(const struct replica *r);
 /* The same; r->command begins with the name of who asks, where one is needed.
  */
 enum status replica_name_caller(struct replica *r,
                                 const struct pending *p) MUST_USE;
+/* If the queued write lacks a permission that an unapplied entry may grant,
+ * makes it wait for a read index and returns true. It is then checked again. */
+bool replica_defers_denial(struct replica *r, struct pending *p);
 /* True: its entry did nothing for want of a name, and is made again. */
 bool replica_name_later(struct replica *r, struct pending *p, enum status st);
 void replica_encode_auth(struct replica *r, const struct store_stamp *stamp,

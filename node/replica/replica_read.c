@@ -15,7 +15,7 @@
  * a read index like any other. */
 static bool is_serializable(const struct replica *r, const struct pending *p)
 {
-    if (p->kind == PENDING_ALARM || p->kind == PENDING_LEASE ||
+    if (p->is_write || p->kind == PENDING_ALARM || p->kind == PENDING_LEASE ||
         p->kind == PENDING_AUTH) {
         return false;
     }
@@ -89,6 +89,12 @@ static void run(struct replica *r, struct pending *p)
     struct fault fault;
     enum status st;
     const struct store_memory *asks = NULL;
+    if (p->is_write) { /* see replica_defers_denial() */
+        p->confirmed = true;
+        pending_requeue(&r->pending, p);
+        r->submitted = true;
+        return;
+    }
     fault.text[0] = '\0'; /* who may not be judged says nothing */
     store_results_clear(r->results);
     if ((st = replica_allows(r, p)) != ST_OK) {

@@ -1,6 +1,8 @@
 /* Permission checks in a replica, including writes that are in flight when
  * authentication is enabled. */
 
+#include "lib/base/codec.h"
+#include "node/replica/replica_internal.h"
 #include "tests/node/rig.h"
 
 #include "lib/base/must.h"
@@ -148,7 +150,7 @@ static void add_change(struct raft_entries *to, const struct auth_spec *spec,
 
 /* Danger: a user that the leader has just authorized is refused by this member
  * if the value is large. */
-TEST(auth, the_log_decides_about_large_values_too)
+TEST(auth, a_follower_catches_up_before_it_denies_a_large_value)
 {
     struct rig r = {.of_three = true, .large_bytes_min = 1000};
     struct rig_put put;
@@ -177,25 +179,32 @@ TEST(auth, the_log_decides_about_large_values_too)
     put.txn.call.caller = &caller;
     rig_turn(&r);
     EXPECT_TEXT(rig_trace(&r), "");
-    EXPECT_TEXT(rig_sent(&r), "to 8: MsgProp index 0 commit 0 +1\n");
-    /* The log first makes her root, and then has her request. */
+    EXPECT_TEXT(rig_sent(&r), "to 8: MsgReadIndex index 0 commit 0\n");
+    /* The entry at the read index makes her root. */
     const struct pending *p = put.txn.call.state;
-    EXPECT(p->command->size < 1000);
+    struct payload *context = payload_new(16);
+    put_u64(context->data, r.life);
+    put_u64(context->data + 8, r.replica->read_batch);
+    rig_hear(&r, (struct raft_message){.type = RAFT_MSG_READ_INDEX_RESPONSE,
+                                       .from = 8,
+                                       .term = 1,
+                                       .index = 5,
+                                       .context = context});
+    rig_settle(&r);
     struct raft_message more = {.type = RAFT_MSG_APPEND,
                                 .from = 8,
                                 .term = 1,
                                 .index = 4,
                                 .log_term = 1,
-                                .commit = 6};
+                                .commit = 5};
     struct raft_entries list = {.count = 0};
     add_change(
         &list,
         &(struct auth_spec){.op = AUTH_USER_GRANT, .user = alice, .role = root},
         true);
     const struct raft_entry entries[] = {
-        {.term = 1, .index = 5, .payload = list.list[0].payload},
-        {.term = 1, .index = 6, .payload = p->command}};
-    raft_entries_add(&more.entries, entries, 2);
+        {.term = 1, .index = 5, .payload = list.list[0].payload}};
+    raft_entries_add(&more.entries, entries, 1);
     raft_entries_fini(&list);
     rig_hear(&r, more);
     rig_settle(&r);

@@ -130,6 +130,23 @@ def only_writes_to_the_directory_that_is_read_wait(base):
         tap.wait_until(lambda: delays(calls.put, w + "/read/file", b"") > before, 60, "a delayed write")
 
 
+@test(limit=180)
+def a_denied_write_stays_out_of_the_log(base):
+    """A write that reaches the leader stops the leases of its range, and a change of roles stops all."""
+    def ctl(member, user, words):
+        return remote.run("--endpoints", member.url, "--command-timeout", "60s", *user.split(), *words.split())
+
+    with served.Running(served.members_of(base, 3, ("--bcrypt-cost", "4"))) as members:
+        for words in ("user add root:pw", "user grant-role root root", "user add guest:pw", "auth enable"):
+            expect_equal(ctl(members[0], "", words).returncode, 0, words)
+        for member in members:
+            for words in ("put /denied-name v", "role add denied-name"):
+                expect("permission denied" in ctl(member, "--user guest:pw", words).stderr, words)
+        expect_equal(ctl(members[0], "--user root:pw", "put /allowed-name v").returncode, 0)
+        for name, status in (("allowed-name", 0), ("denied-name", 1)):
+            expect_equal(subprocess.call(["grep", "-rqF", name, *(m.data for m in members)]), status, name)
+
+
 def expect_no_leases(base, members, options=""):
     with served.Running(members):
         put(members[0], "/etc/file")
