@@ -23,6 +23,9 @@
 
 #define HELD_SIZE_MAX ((size_t)32 << 20)
 #define AGAIN_MS      100
+/* The most pairs of a write and an event that must_wait() compares. They take
+ * about a millisecond. */
+#define COMPARISONS_MAX 32768
 
 enum entry_state { ENTRY_NEW, ENTRY_CREATING, ENTRY_ACTIVE, ENTRY_ENDED };
 
@@ -328,9 +331,18 @@ static bool must_wait(const struct client *c, const struct message_watch *m)
     if (c->holds > 0) {
         return m->events_count > 0;
     }
+    size_t comparisons = 0;
     list_each (link, &c->writes) {
         const struct client_request *write =
             container_of(link, struct client_request, write_link);
+        if (m->events_count == 0 ||
+            write->seen >= m->events[m->events_count - 1].item.mod_revision) {
+            continue;
+        }
+        comparisons += m->events_count;
+        if (comparisons > COMPARISONS_MAX) {
+            return true; /* waiting is always correct */
+        }
         for (size_t i = 0; i < m->events_count; i++) {
             if (may_have_made(write, &m->events[i].item)) {
                 return true;

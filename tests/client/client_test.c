@@ -341,6 +341,41 @@ TEST(client, events_wait_for_the_answer_of_their_write)
     free(t);
 }
 
+static unsigned events_after_done;
+
+static void count_after_done(struct kv_watch *watch,
+                             const struct kv_event *events, size_t count,
+                             struct kv_header header)
+{
+    (void)events;
+    (void)header;
+    EXPECT(container_of(watch, struct traced, watch)->done);
+    events_after_done += (unsigned)count;
+}
+
+TEST(client, events_that_are_too_many_to_compare_wait_for_any_write)
+{
+    struct world *w = world_begin();
+    const struct kv_op op = {.type = KV_OP_PUT, .put = {.key = bytes_of("k")}};
+    EXPECT_INT(rig_range(&w->rig, &one, NULL, 0), ST_OK);
+    struct traced *t = traced_new(w, 0);
+    t->watch.on_events = count_after_done;
+    w->fake.on_txn = fake_hold;
+    t->txn = (struct kv_txn){.call = {.done = traced_done},
+                             .spec = {.success = &op, .success_count = 1}};
+    until_count(w, &w->fake.starts_count, 1);
+    kv_txn(w->rig.kv, &t->txn);
+    until_count(w, &w->fake.txns, 1);
+    fake_events(&w->fake, 0, "other", 11, 40000);
+    rig_for_ms(&w->rig, 50);
+    static const uint8_t succeeded[] = {0x10, 1, 0x1a, 2, 0x12, 0};
+    fake_reply(&w->fake, w->fake.held,
+               (struct bytes){succeeded, sizeof succeeded});
+    until_count(w, &events_after_done, 40000);
+    world_end(w);
+    free(t);
+}
+
 /* From a revision too low events come twice, from one too high some are lost.
  */
 TEST(client, a_lost_watch_is_asked_for_where_it_was)

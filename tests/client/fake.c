@@ -132,15 +132,23 @@ static void watch_came(struct grpc_call *c, struct bytes message)
 
 void fake_event(struct fake *f, int64_t id, const char *key, int64_t revision)
 {
+    fake_events(f, id, key, revision, 1);
+}
+
+void fake_events(struct fake *f, int64_t id, const char *key, int64_t revision,
+                 size_t count)
+{
     struct buf *b = grpc_begin_message(f->watch);
     f->revision = revision;
     add_header(f, b);
     wire_add_number(b, 2, (uint64_t)id);
-    const size_t event = wire_begin(b, 11), kv = wire_begin(b, 2);
-    wire_add_text(b, 1, key);
-    wire_add_number(b, 3, (uint64_t)revision);
-    wire_end(b, kv);
-    wire_end(b, event);
+    for (size_t i = 0; i < count; i++) {
+        const size_t event = wire_begin(b, 11), kv = wire_begin(b, 2);
+        wire_add_text(b, 1, key);
+        wire_add_number(b, 3, (uint64_t)revision);
+        wire_end(b, kv);
+        wire_end(b, event);
+    }
     (void)grpc_end_message(f->watch);
 }
 

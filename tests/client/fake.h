@@ -38,6 +38,9 @@ void fake_hold(struct fake *f, struct grpc_call *c, struct bytes message);
 void fake_reply(struct fake *f, struct grpc_call *c, struct bytes more);
 /* "put key" at that revision, to a watch. */
 void fake_event(struct fake *f, int64_t id, const char *key, int64_t revision);
+/* Sends that event `count` times in one response. */
+void fake_events(struct fake *f, int64_t id, const char *key, int64_t revision,
+                 size_t count);
 void fake_watch_canceled(struct fake *f, int64_t id, int64_t compact_revision,
                          const char *reason);
 
