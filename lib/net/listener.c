@@ -385,20 +385,6 @@ static const struct listener *first_at(const struct loop *loop,
     return NULL;
 }
 
-/* A listening socket gets no error when its address is removed, so bind another
- * socket there. That fails with EADDRINUSE while the address exists. */
-static bool is_lost(const union peer_socket_address *at)
-{
-    const int fd = socket(at->any.sa_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd < 0) {
-        return false;
-    }
-    const int error =
-        bind(fd, &at->any, peer_address_size(at)) == 0 ? 0 : errno;
-    (void)close(fd);
-    return error == EADDRNOTAVAIL;
-}
-
 void listeners_each_lost(const struct loop *loop,
                          void (*visit)(void *arg, const char *host), void *arg)
 {
@@ -407,7 +393,7 @@ void listeners_each_lost(const struct loop *loop,
             container_of(link, struct listener, loop_link);
         char host[NI_MAXHOST];
         if (host_of(l, host) && first_at(loop, host) == l &&
-            is_lost(&l->options.at)) {
+            peer_address_is_missing(&l->options.at)) {
             visit(arg, host);
         }
     }

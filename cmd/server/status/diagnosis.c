@@ -2,12 +2,9 @@
  * command identifies a machine by its ID, because machines choose their own
  * names, which need not be unique. */
 
-#include <errno.h>
 #include <inttypes.h>
-#include <netdb.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <unistd.h>
 
 #include "cmd/server/status/overview.h"
 #include "lib/base/text.h"
@@ -119,26 +116,14 @@ static bool is_certificate_failure(const struct machine_row *m)
  * name is not resolved, because that could take long. */
 static bool is_address_gone(const char *address)
 {
-    const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST,
-                                   .ai_socktype = SOCK_DGRAM};
     char url[PEER_ADDRESSES_SIZE_MAX];
     struct peer_address parsed;
-    struct addrinfo *found;
+    union peer_socket_address at;
     struct fault unused;
     (void)snprintf(url, sizeof url, "https://%s", address);
-    if (peer_address_parse(url, &parsed, &unused) != ST_OK ||
-        getaddrinfo(parsed.host, NULL, &hints, &found) != 0) {
-        return false;
-    }
-    const int fd = socket(found->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    const bool is_gone = fd >= 0 &&
-                         bind(fd, found->ai_addr, found->ai_addrlen) != 0 &&
-                         errno == EADDRNOTAVAIL;
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    freeaddrinfo(found);
-    return is_gone;
+    return peer_address_parse(url, &parsed, &unused) == ST_OK &&
+           peer_address_is_numeric(&parsed, &at) &&
+           peer_address_is_missing(&at);
 }
 
 static void diagnose_absence(struct overview *o, const struct machine_row *m)

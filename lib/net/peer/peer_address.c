@@ -2,9 +2,11 @@
 
 #include "lib/net/peer/peer_address.h"
 
+#include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 #include <uv.h>
 
 #include "lib/base/must.h"
@@ -180,6 +182,27 @@ enum status peer_address_parse(const char *text, struct peer_address *ret,
     return all.count == 1 ? ST_OK
                           : fault_set(reterr, ST_INVALID,
                                       "'%s' is more than one address", text);
+}
+
+bool peer_address_is_missing(const union peer_socket_address *a)
+{
+    /* Use any free port, so that a starting server is not disturbed. */
+    union peer_socket_address at = *a;
+    if (at.any.sa_family == AF_INET) {
+        at.v4.sin_port = 0;
+    } else if (at.any.sa_family == AF_INET6) {
+        at.v6.sin6_port = 0;
+    } else {
+        return false;
+    }
+    const int fd = socket(at.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return false;
+    }
+    const int error =
+        bind(fd, &at.any, peer_address_size(&at)) == 0 ? 0 : errno;
+    (void)close(fd);
+    return error == EADDRNOTAVAIL;
 }
 
 bool peer_address_is_numeric(const struct peer_address *address,

@@ -25,6 +25,9 @@ uint16_t peer_address_port(const union peer_socket_address *a); /* 0: none */
 
 /* 0.0.0.0 or [::]. */
 bool peer_address_is_any(const union peer_socket_address *a);
+/* Whether this is an IP address that the machine does not have. A listening
+ * socket gets no error when its address is removed. */
+bool peer_address_is_missing(const union peer_socket_address *a);
 
 struct peer_address {
     char host[256]; /* also the name that a certificate must have */
