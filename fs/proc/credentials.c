@@ -30,7 +30,9 @@ void fs_read_groups(uint32_t thread, struct fs_credentials *c)
 {
     struct fs_proc p = fs_proc_open_thread(thread, "status");
     add_numbers(&c->groups, fs_proc_find(&p, "Groups:"));
-    c->has_groups = !p.ended;
+    /* A kernel thread has no memory. One such as nfsd acts for a user whose
+     * groups /proc does not show. */
+    c->has_groups = *fs_proc_find(&p, "VmSize:") != '\0';
     fs_proc_close(&p);
 }
 
