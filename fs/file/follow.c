@@ -144,8 +144,8 @@ static bool is_between_passes(const struct fs_handle *h, enum fs_use use,
                (h->reading->waited_ns != 0 || (saw_end(h) && paused) ||
                 outdated);
     case FS_USE_SEEK:
-        return !is_mapped(h) &&
-               (pinned_size(h) == 0 || (is_at_end(h) && h->reading->in_order));
+        return pinned_size(h) == 0 || (is_at_end(h) && h->reading->in_order) ||
+               pages_passed;
     }
     return false;
 }

@@ -30,7 +30,7 @@ static uint64_t larger(uint64_t a, uint64_t b)
 void fs_kernel_size_release(struct fs_pages *p)
 {
     p->size.given = fs_page_cache_size(p->node, FS_WORKER_THREAD);
-    p->size.adopted = p->size.given;
+    p->size.adopted = p->size.offered = p->size.given;
 }
 
 void fs_kernel_size_init(struct fs_pages *p)
@@ -53,7 +53,7 @@ void fs_kernel_size_check(struct fs *fs, struct fs_node *n)
     if (size > n->size && n->lookups > 0 && fs->helpers != NULL &&
         fs_pages_in(n) == NULL) {
         struct fs_pages *p = fs_pages_of(fs, n, n->id);
-        p->size.given = p->size.adopted = size;
+        p->size.given = p->size.adopted = p->size.offered = size;
         fs_pages_discard(p);
     }
     n->file->closed_size = size == n->size ? size : 0;
@@ -75,6 +75,7 @@ void fs_kernel_size_lower(struct fs_pages *p, uint64_t size)
 {
     p->size.given = smaller(p->size.given, size);
     p->size.adopted = smaller(p->size.adopted, size);
+    p->size.offered = smaller(p->size.offered, size);
 }
 
 /* --- the worker changes the size --- */
@@ -131,14 +132,14 @@ bool fs_kernel_size_update(struct fs_pages *p, uint64_t drop)
         fs_proc_is_runnable(s->setter)) {
         return false;
     }
-    s->given = size;
+    s->given = s->offered = size;
     return true;
 }
 
 void fs_kernel_size_settle(struct fs_pages *p)
 {
     p->size.dropping_padding = FS_NO_PADDING;
-    p->size.adopted = p->size.given;
+    p->size.adopted = p->size.offered;
     fs_call_wake(&p->size.waiters);
 }
 
@@ -148,7 +149,8 @@ static void end_wait(struct fs_call *c)
 {
     struct fs_pages *p = fs_pages_in(c->node);
     if (p != NULL && c->op.growth.end > p->size.given) {
-        p->size.given = p->size.adopted = c->op.growth.end;
+        p->size.given = c->op.growth.end;
+        p->size.writer = c->who.thread;
     }
     c->fallback = NULL;
     fs_request_start(&c->request, fs_call_deadline_ns(c->fs, c->kind));
@@ -182,8 +184,9 @@ static bool must_wait(const struct fs_call *c, const struct fs_kernel_size *s)
 {
     /* While the kernel adopts a size, it zeroes the page beyond that size. A
      * reply to a write or a SETATTR could expose those zeros. */
-    return (c->kind != FS_CALL_READS && s->adopted != s->given) ||
-           (c->op.growth.end == 0 && exceeds_file(c->node, s->adopted)) ||
+    return (c->kind != FS_CALL_READS && s->adopted != s->offered) ||
+           (c->op.growth.end == 0 &&
+            exceeds_file(c->node, larger(s->adopted, s->given))) ||
            c->op.growth.size > s->adopted ||
            c->op.growth.end >
                larger(s->given, smaller(s->padding, s->dropping_padding));
@@ -208,9 +211,15 @@ static void wait_step(struct fs_call *c)
 static void wait_for(struct fs_call *c, struct fs_node *n, uint64_t size,
                      uint64_t end, fs_step *reply, fs_fallback *timed_out)
 {
-    if (fs_pages_in(n) == NULL) {
+    struct fs_pages *p = fs_pages_in(n);
+    if (p == NULL) {
         reply(c);
         return;
+    }
+    struct fs_kernel_size *s = &p->size;
+    if (s->writer != 0 && s->writer == c->who.thread &&
+        s->adopted == s->offered) {
+        s->adopted = s->offered = s->given;
     }
     if (c->node == NULL) {
         c->node = fs_node_hold(n);
@@ -256,7 +265,8 @@ uint64_t fs_kernel_size_for_reply(const struct fs_node *n, uint32_t thread)
 bool fs_kernel_size_lags(const struct fs_node *n)
 {
     const struct fs_pages *p = fs_pages_in(n);
-    return p != NULL && p->size.adopted != n->size;
+    return p != NULL &&
+           (p->size.adopted != n->size || p->size.given != n->size);
 }
 
 void fs_kernel_size_will_set(const struct fs_node *n, uint32_t thread)
@@ -272,7 +282,7 @@ void fs_kernel_size_set(const struct fs_node *n, uint32_t thread, uint64_t size)
 {
     struct fs_pages *p = fs_pages_in(n);
     if (p != NULL) {
-        p->size.given = p->size.adopted = size;
+        p->size.given = p->size.adopted = p->size.offered = size;
         fs_kernel_size_will_set(n, thread);
     }
 }

@@ -21,10 +21,13 @@
 struct fs_pages;
 
 struct fs_kernel_size {
-    uint64_t given; /* the size that replies carry */
-    /* The size that the kernel is known to have. It differs from `given` while
-     * a worker changes the size. */
-    uint64_t adopted;
+    uint64_t given;   /* the size that replies carry */
+    uint64_t adopted; /* the size that the kernel is known to have reached */
+    /* The size that a worker is making the kernel adopt, or else `adopted`. */
+    uint64_t offered;
+    /* The thread whose write last raised `given`, or 0. Its next request proves
+     * that the kernel has that size. */
+    uint32_t writer;
     /* The lowest offset at which a cached page may be padded, and the same for
      * the pages that a worker is dropping. */
     uint64_t padding, dropping_padding;

@@ -77,19 +77,17 @@ void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n)
     }
 }
 
-/* Whether the kernel must adopt the handle's size, even if the cached pages
- * hold more. That would discard dirty pages and cut off mappings, so it is
- * limited to a truncation, and to a seek that excludes only unpublished bytes.
- */
-static bool lowers_size(const struct fs_handle *h, bool is_seek)
+/* Whether a seek to the end may make the kernel adopt the handle's smaller
+ * size. That discards dirty pages and cuts off mappings, so the size must
+ * result from a truncation or exclude only unpublished bytes. */
+static bool lowers_size(const struct fs_handle *h)
 {
     const struct fs_node *n = h->node;
     const uint64_t size = fs_handle_size(h);
     if (fs_node_is_mapped(n) && size < written_size(n)) {
         return false;
     }
-    return (h->writing != NULL && h->writing->draft.cut) ||
-           (is_seek && size >= n->size);
+    return (h->writing != NULL && h->writing->draft.cut) || size >= n->size;
 }
 
 void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
@@ -98,7 +96,7 @@ void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
     const struct fs_node *n = h->node;
     const struct fs_pages *p = fs_pages_in(n);
     const uint64_t size = fs_handle_size(h);
-    if (p != NULL && size < p->size.given && lowers_size(h, is_seek)) {
+    if (p != NULL && size < p->size.given && is_seek && lowers_size(h)) {
         fs_kernel_size_set(n, thread, size);
     } else if (p == NULL && h->writing == NULL && size < n->size && !is_seek &&
                n->handles.next != n->handles.prev) {

@@ -334,6 +334,7 @@ static void carry_files(struct fs_carry *c)
         CARRY(c, p->revision);
         CARRY(c, p->size.given);
         CARRY(c, p->size.adopted);
+        CARRY(c, p->size.offered);
         CARRY(c, p->size.padding);
         carry_baseline(c, p);
         fs_pages_check(n);

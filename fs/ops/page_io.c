@@ -171,10 +171,11 @@ static void reply_pages(struct fs_call *c, struct bytes value)
         fs_kernel_size_lower(p, end);
     }
     if (fs_node_may_map(h->node)) {
-        const uint64_t from =
-            offset > p->size.adopted ? offset : p->size.adopted;
+        const uint64_t known =
+            p->size.adopted < p->size.offered ? p->size.adopted : p->size.given;
+        const uint64_t from = offset > known ? offset : known;
         fs_baseline_set(p, offset, c->size, data);
-        if (p->size.adopted < h->node->size && from < offset + data.size) {
+        if (known < h->node->size && from < offset + data.size) {
             fs_baseline_doubt(p, from, offset + data.size);
             /* The kernel may zero the bytes beyond the file size that it knows.
              * Drop the cached pages, so that it reads them again. */

@@ -31,7 +31,7 @@ def rounds(pause=0):
 
 
 def line(number):
-    return b"%d %d %s\n" % (os.getpid(), number, b"x" * random.randrange(40))
+    return b"%d %d %s\n" % (os.getpid(), number, b"x" * random.randrange(40 if number % 4 else 3000))
 
 
 # --- writers and bystanders ---
@@ -92,6 +92,13 @@ def serve(path):
             yield offset, TAIL, send(f.fileno(), offset, TAIL)
 
 
+def send_tail(path):
+    with open(path, "rb", 0) as f:
+        for _ in rounds(0.001):
+            offset = os.fstat(f.fileno()).st_size - TAIL
+            yield offset, TAIL, send(f.fileno(), offset, TAIL)
+
+
 def remap(path):
     with open(path, "rb", 0) as f:
         for _ in rounds(0.001):
@@ -116,7 +123,7 @@ def run(*jobs):
     return results
 
 
-def race(here, *writers, readers=(follow, serve, remap)):
+def race(here, *writers, readers=(follow, serve, remap, send_tail)):
     need_shared_mappings()
     put(here + "/log", b"." * TAIL)
     jobs = [*writers, *((function, here) for function in (*readers, look_and_touch))]
