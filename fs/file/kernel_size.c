@@ -122,6 +122,9 @@ bool fs_kernel_size_update(struct fs_pages *p, uint64_t drop)
         }
     }
     const uint64_t all = fs_page_cache_size(p->node, FS_WORKER_THREAD);
+    if (fs_page_cache_cuts_mapping(p->node, size)) {
+        size = larger(size, smaller(all, s->padding));
+    }
     if (!exceeds_file(p->node, s->given)) {
         size = larger(s->given, smaller(size, all));
     } else {
@@ -317,7 +320,10 @@ static void reply_setattr(struct fs_call *c)
 
 bool fs_kernel_size_reply_attr(struct fs_call *c, const struct stat *attr)
 {
-    if (c->node == NULL || fs_pages_in(c->node) == NULL) {
+    if (c->node == NULL ||
+        (fs_pages_in(c->node) == NULL &&
+         (c->kind == FS_CALL_READS ||
+          !fs_page_cache_cuts_mapping(c->node, (uint64_t)attr->st_size)))) {
         return false;
     }
     c->op.growth.attr = *attr;

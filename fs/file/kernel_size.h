@@ -9,8 +9,7 @@
  * then asks for the new size until the kernel has adopted it. Calls that need
  * the new size wait for the worker.
  *
- * The functions that take an inode or a call change nothing for a file without
- * cached pages. */
+ * Nothing waits if the file has no cached pages. */
 #ifndef FS_FILE_KERNEL_SIZE_H
 #define FS_FILE_KERNEL_SIZE_H
 
@@ -78,7 +77,7 @@ void fs_kernel_size_will_set(const struct fs_node *n, uint32_t thread);
 void fs_kernel_size_set(const struct fs_node *n, uint32_t thread,
                         uint64_t size);
 /* Replies to a GETATTR or SETATTR. Returns false, without a reply, if the file
- * has no cached pages. */
+ * has no cached pages and the size cannot cut off a mapping. */
 bool fs_kernel_size_reply_attr(struct fs_call *c, const struct stat *attr);
 
 #endif

@@ -77,6 +77,11 @@ void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n)
     }
 }
 
+bool fs_page_cache_cuts_mapping(const struct fs_node *n, uint64_t size)
+{
+    return size < written_size(n) && fs_node_may_map(n);
+}
+
 /* Whether a seek to the end may make the kernel adopt the handle's smaller
  * size. That discards dirty pages and cuts off mappings, so the size must
  * result from a truncation or exclude only unpublished bytes. */
@@ -93,13 +98,20 @@ static bool lowers_size(const struct fs_handle *h)
 void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
                               bool is_seek)
 {
-    const struct fs_node *n = h->node;
-    const struct fs_pages *p = fs_pages_in(n);
+    struct fs_node *n = h->node;
+    struct fs_pages *p = fs_pages_in(n);
     const uint64_t size = fs_handle_size(h);
+    const bool cuts_mapping = fs_page_cache_cuts_mapping(n, size);
+    if (p == NULL && is_seek && cuts_mapping) {
+        p = fs_pages_of(h->fs, n, n->id);
+    }
     if (p != NULL && size < p->size.given && is_seek && lowers_size(h)) {
         fs_kernel_size_set(n, thread, size);
-    } else if (p == NULL && h->writing == NULL && size < n->size && !is_seek &&
-               n->handles.next != n->handles.prev) {
+        if (cuts_mapping) {
+            fs_pages_discard(p); /* the worker restores the size */
+        }
+    } else if (p == NULL && !is_seek && n->handles.next != n->handles.prev &&
+               (cuts_mapping || (h->writing == NULL && size < n->size))) {
         /* Another handle may be about to read pages. */
         fs_node_invalidate(h->fs, n);
     }

@@ -26,6 +26,9 @@ bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread,
  * Called before a reply whose committed attributes are passed to a program, and
  * so cannot be adjusted. */
 void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n);
+/* Whether a writer may have extended the file beyond `size` and mapped the new
+ * part. The mount does not see a mapping before its first page read. */
+bool fs_page_cache_cuts_mapping(const struct fs_node *n, uint64_t size);
 /* Called before a reply with the file size that this handle shows. Decides
  * whether the kernel adopts that size if it is smaller than the kernel's own.
  * `is_seek` means that the kernel needs the size itself, for a seek. */

@@ -179,7 +179,7 @@ void fs_getattr_reply(struct fs_call *c)
     }
     fs_attr_of_handle(c->handle, &attr);
     fs_page_cache_guard_size(c->handle, c->who.thread,
-                             c->kind != FS_CALL_READS ||
+                             c->kind == FS_CALL_READS &&
                                  c->op.use == FS_USE_SEEK);
     fs_reply_own_attr(c, &attr);
 }

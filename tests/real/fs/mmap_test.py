@@ -238,6 +238,20 @@ def an_older_size_does_not_cut_off_dirty_pages(tree):
             expect_equal((p("m[-1:]"), read(b)[pages * PAGE - 1:]), (b"x", b"x"), "page %d" % pages)
 
 
+@test()
+def a_reader_does_not_cut_off_a_mapping_that_is_not_used_yet(tree):
+    for number, call in enumerate(("os.fstat(fd)", "os.fchmod(fd, 0o600)", "os.lseek(fd, 0, os.SEEK_END)")):
+        a, b = files(tree, "unused%d" % number, b".")
+        with Program(a) as writer, Program(a) as reader:
+            reader("fd = os.open(path, os.O_RDONLY)")
+            writer("fd = os.open(path, os.O_RDWR); os.ftruncate(fd, 2 * PAGE); m = mmap.mmap(fd, 0)")
+            reader(call)
+            if "lseek" in call:  # it needs the kernel's size for a moment
+                tap.wait_until(lambda: writer("sent(1, PAGE)") == b"\0", 10, "the return of the size")
+            writer("m[PAGE] = 1; m.flush()")
+            expect_equal(read(b)[PAGE], 1, call)
+
+
 @test(plain=True)
 def a_punched_hole_can_be_filled_with_the_old_bytes(tree):
     a, b = files(tree, "hole")
