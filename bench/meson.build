@@ -4,9 +4,10 @@ bench_lib = static_library('bench_lib', 'samples.c', include_directories: root,
 bench_dep = declare_dependency(link_with: bench_lib, include_directories: root,
   dependencies: [base_dep, threads])
 
-executable('bench-calls', 'calls.c', dependencies: [bench_dep])
-executable('bench-events', 'events.c', dependencies: [bench_dep])
-executable('bench-bare-fuse', 'bare_fuse.c', dependencies: [bench_dep, fuse])
-executable('bench-load', 'load.c', 'load_wire.c', 'load_work.c',
-  dependencies: [bench_dep, net_dep])
-executable('bench-fleet', 'fleet.c', dependencies: [bench_dep, client_dep])
+alias_target('bench-programs', keelfs_exe,
+  executable('bench-calls', 'calls.c', dependencies: [bench_dep]),
+  executable('bench-events', 'events.c', dependencies: [bench_dep]),
+  executable('bench-bare-fuse', 'bare_fuse.c', dependencies: [bench_dep, fuse]),
+  executable('bench-load', 'load.c', 'load_wire.c', 'load_work.c',
+    dependencies: [bench_dep, net_dep]),
+  executable('bench-fleet', 'fleet.c', dependencies: [bench_dep, client_dep]))
