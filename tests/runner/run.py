@@ -49,7 +49,8 @@ def targets_of(tests):
 
 def untested_targets(build):
     """Returns targets such as benchmarks and man pages, which must at least build."""
-    return {target["id"] for target in introspect(build, "targets")} - targets_of(introspect(build, "tests"))
+    with_files = {target["id"] for target in introspect(build, "targets") if target["type"] not in ("run", "alias")}
+    return with_files - targets_of(introspect(build, "tests"))
 
 
 def build_job(name, build, needed, after):
