@@ -68,6 +68,9 @@ def a_leased_file_is_opened_without_a_store_read_and_is_not_stale(base):
         root = node.mounts[0]
         path = prepare(root, node.api)
         tap.wait_until(lambda: is_kept(OLD), 60, "opens without reads from the store")
+        with open(path, "rb"):
+            held = re.search(rb"^keelfs_mount_open_files_bytes\S* (\d+)$", calls.read(root + "/.keelfs/metrics"), re.M)[1]
+            expect_equal(int(held), len(OLD), "the bytes of an open file that shares the kept value")
         for value, write in ((b"api", lambda v: node.api.put(NAME, v)), (b"own", lambda v: calls.put(path, v))):
             write(value)
             warm(root, path)
