@@ -74,6 +74,10 @@ const struct ctl_flag ctl_mount_flags[] = {
 
 #define OUTAGE_SIZE_MAX 16384
 
+/* After an event, the loop polls for this long if a core is free, as on a
+ * member. The next request of a path walk then needs no wake-up. */
+#define SPIN_US 50
+
 struct mounting {
     struct loop *loop;
     struct client *client;
@@ -481,7 +485,7 @@ static void begin_cache(struct mounting *m, const struct args *a)
 static enum status begin(struct mounting *m, const struct args *a,
                          struct fault *reterr)
 {
-    const struct loop_options lo = {0};
+    const struct loop_options lo = {.spin_us = SPIN_US};
     /* The extra slot lets client_new() reject a list that is too long. */
     const char *endpoints[CLIENT_ENDPOINTS_MAX + 1];
     char *list = strdup(m->options.source);
