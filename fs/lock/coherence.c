@@ -11,6 +11,7 @@
 
 #include "fs/core/serialize.h"
 #include "fs/file/handle.h"
+#include "fs/file/pages.h"
 #include "fs/lock/state.h"
 
 /* Each time this many struct fs_grant entries have been added, the entries
@@ -151,7 +152,11 @@ void fs_coherence_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
     const struct fs_grant *g = note(fs, locked, fs_group_of(fs, process));
     list_each (at, &fs->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, link);
-        const bool in_a_pass = fs_handle_is_in_pass(h);
+        /* A lock on shared memory guards a database's other files too, which it
+         * reads in parts (fs-M6). */
+        const bool in_a_pass =
+            fs_handle_is_in_pass(h) &&
+            !(fs_node_is_mapped(locked) && fs_handle_may_map(h));
         if (!fs_handle_is_renewing(h) && (h->node == locked || !in_a_pass) &&
             is_theirs(g, h)) {
             fs_handle_renew(h);

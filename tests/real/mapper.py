@@ -87,6 +87,7 @@ def _serve(pipe, file):
         except OSError as error:
             pipe.send(errno.errorcode[error.errno])
         except sqlite3.Error as error:
+            print("# SQLite:", error, getattr(error, "sqlite_errorname", ""), flush=True)
             pipe.send(type(error).__name__)
 
 

@@ -179,6 +179,17 @@ def processes_that_share_a_mapping_share_their_other_writes(tree):
         expect_equal((early("os.pread(log, 1, 1)"), p("os.pread(log, 1, 1)")), (b"2", b"2"), "a published write")
 
 
+@test()
+def a_lock_on_a_mapped_file_shows_changes_to_a_partly_read_one(tree):
+    """SQLite reads the database's header before it maps and locks the index of its WAL."""
+    a, _ = files(tree, "header")
+    put(a + "db", b"old old")
+    with Program(a) as p:
+        p("m = shared(); m[0]; db = os.open(path + 'db', os.O_RDWR); os.pread(db, 3, 0)")
+        put(a + "db", b"new new")
+        expect_equal(p("fcntl.lockf(fd, fcntl.LOCK_SH), os.pread(db, 7, 0)")[1], b"new new")
+
+
 @test(plain=True)
 def a_mapping_keeps_writes_from_elsewhere(tree):
     a, b = files(tree, "merge")
