@@ -365,6 +365,10 @@ void fs_writing_join(struct fs_writing *w, struct fs_handle *h);
  * publication. */
 struct fs_writing *fs_writing_begin(struct fs_handle *h,
                                     const struct fs_asker *who);
+/* Like fs_writing_begin(), for a write-back of pages. As on a local disk, a
+ * write through a mapping keeps the file's setuid and setgid bits. */
+struct fs_writing *fs_writing_begin_pages(struct fs_handle *h,
+                                          const struct fs_asker *who);
 /* Edits by one of its views; `append` ignores the offset. */
 void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
                       uint64_t offset, struct bytes more, bool append);

@@ -253,8 +253,8 @@ static void set_writer(struct fs_writing *w, const struct fs_asker *who)
 /* As on a local disk, a process's writes are visible through all its handles of
  * the file. A new buffer starts from the newest value that any of those handles
  * shows. */
-struct fs_writing *fs_writing_begin(struct fs_handle *h,
-                                    const struct fs_asker *who)
+static struct fs_writing *begin_edit(struct fs_handle *h,
+                                     const struct fs_asker *who)
 {
     struct fs *fs = h->fs;
     const uint32_t thread = who->thread;
@@ -269,7 +269,6 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
         must(!fs_writing_is_publishing(h->writing));
         make_editor(h);
         set_writer(h->writing, who);
-        note_privilege(h, who);
         return h->writing;
     }
     struct fs_writing *w = buffer_new(fs);
@@ -278,7 +277,6 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     set_writer(w, who);
     fs_writing_join(w, h);
     make_editor(h);
-    note_privilege(h, who);
     const struct fs_handle *newest = h;
     const struct fs_index_entry *e =
         thread != 0 && h->node->file->unbuffered > 0
@@ -300,6 +298,24 @@ struct fs_writing *fs_writing_begin(struct fs_handle *h,
     w->base_revision = newest->pinned_revision;
     fs_draft_begin(&w->draft, payload_bytes(w->base));
     w->had = fs_writing_size(w);
+    return w;
+}
+
+struct fs_writing *fs_writing_begin(struct fs_handle *h,
+                                    const struct fs_asker *who)
+{
+    struct fs_writing *w = begin_edit(h, who);
+    note_privilege(h, who);
+    return w;
+}
+
+struct fs_writing *fs_writing_begin_pages(struct fs_handle *h,
+                                          const struct fs_asker *who)
+{
+    struct fs_writing *w = begin_edit(h, who);
+    /* A reload restores w->unprivileged from the buffer's editors. */
+    h->privileged = !w->unprivileged;
+    h->writer = UINT32_MAX;
     return w;
 }
 

@@ -477,7 +477,7 @@ static void write_step(struct fs_call *c)
     if (fs_publish_waits(c, NULL, w, write_step)) {
         return;
     }
-    w = fs_writing_begin(h, &c->who);
+    w = fs_writing_begin_pages(h, &c->who);
     if (w->before.size > 0) {
         fs_handle_fetch(c, h, write_step);
         return;

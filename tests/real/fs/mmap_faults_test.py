@@ -172,7 +172,7 @@ def sqlite_recovers_the_rows_of_a_dead_machine(base):
 
 
 @test(limit=60)
-def a_write_back_has_the_rights_of_its_user(base):
+def a_reader_cannot_map_for_writing_and_takes_no_lock(base):
     rig.need_root("another user")
     os.chmod(base, 0o755)
     with member(base, "timeout=60s,allow_other") as node, Program(new_file(node.mounts[0])) as p:
@@ -180,9 +180,32 @@ def a_write_back_has_the_rights_of_its_user(base):
         p("os.chdir(os.path.dirname(path)); path = 'f'; os.setgid(1234); os.setuid(1234)")
         expect_equal((p.attempt("shared()"), p("shared(os.O_RDONLY)[:1]")), ("EACCES", b"."))
         expect_equal(read(root + "/.keelfs/locks"), b"", "a reader's locks")
-        os.chmod(root + "/f", 0o4777)
-        p("m = shared(); m[:1] = b'a'; m.flush()")
-        expect_equal(os.stat(root + "/f").st_mode & 0o7777, 0o777, "the mode")
+
+
+def modes_after_writes(directory, uid):
+    """The modes of a setuid and setgid file of user 1234 after each kind of write by `uid`."""
+    store, write = "m[0] += 1", "os.pwrite(fd, b'w', 9)"
+    path, modes = new_file(directory), []
+    os.chown(path, 1234, 1234)
+    os.chmod(path, 0o777)
+    with Program(path) as p:
+        p(f"os.chdir(os.path.dirname(path)); os.setgid({uid}); os.setuid({uid})")
+        p("import mmap; fd = os.open('f', os.O_RDWR); m = mmap.mmap(fd, 0)")
+        for steps in ([store], [store, write], [store], [write, store], [store]):
+            os.chmod(path, 0o6777)
+            p("; ".join(steps + ["m.flush()", "os.fsync(fd)"]))
+            modes.append(oct(os.stat(path).st_mode))
+    os.unlink(path)
+    return modes
+
+
+@test(limit=60)
+def mapped_writes_treat_setuid_and_setgid_as_a_local_disk_does(base):
+    rig.need_root("other users")
+    os.chmod(base, 0o755)
+    with member(base, "timeout=60s,allow_other") as node:
+        for uid in (1234, 1235, 0):
+            expect_equal(modes_after_writes(node.mounts[0], uid), modes_after_writes(base, uid), f"modes of user {uid}")
 
 
 if __name__ == "__main__":
