@@ -576,7 +576,7 @@ void fs_reply_entry(struct fs_call *c, struct fs_node *n)
 {
     struct fuse_entry_param entry;
     if (c->kind != FS_CALL_READS) {
-        c->fs->hooks->will_set_size(n, c->who.thread);
+        c->fs->hooks->will_set_size(c->fs, n, c->who.thread);
     }
     fs_entry_of(c->fs, n->alias_of != NULL ? n->alias_of : n, c->who.thread,
                 &entry);

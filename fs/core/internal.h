@@ -39,12 +39,16 @@
  * begins. */
 #define FS_WRITE_MAX (33U * 4096)
 
-#define FS_PAGE_WORKERS 4
+/* The first page workers drop cached pages (fs/file/page_drop.c). The others
+ * are shrink workers (fs/file/short_read.h). */
+#define FS_DROP_WORKERS 4
+#define FS_PAGE_WORKERS 8
 
-/* The job of a worker that drops cached pages (fs/file/page_drop.c). */
-struct fs_page_drop {
-    uint64_t id;     /* the kernel's inode; 0 if the worker is idle */
-    uint64_t number; /* fs->uses at the start */
+/* The job of a page worker. */
+struct fs_page_job {
+    uint64_t id;       /* the kernel's inode; 0 if the worker is idle */
+    uint64_t number;   /* fs->uses at the start */
+    uint32_t shrinker; /* a shrink worker's thread, once it has got the size */
     bool has_opened;
 };
 
@@ -158,7 +162,8 @@ struct fs_hooks {
     /* fs_kernel_size_check(), fs_kernel_size_will_set() and
      * fs_kernel_size_reply_attr() of fs/file/kernel_size.h. */
     void (*check_pages)(struct fs *fs, struct fs_node *n);
-    void (*will_set_size)(const struct fs_node *n, uint32_t thread);
+    void (*will_set_size)(const struct fs *fs, const struct fs_node *n,
+                          uint32_t thread);
     bool (*reply_attr)(struct fs_call *c, const struct stat *attr);
     /* fs_node_is_running() and fs_pages_dropped() of
      * fs/file/pages.h, and fs_mapping_review() of fs/lock/lock.h. */
@@ -283,7 +288,7 @@ struct fs {
 
     bool maps_shared;  /* INIT has allowed shared mappings of all files */
     struct list pages; /* fs/file/pages.h */
-    struct fs_page_drop page_drops[FS_PAGE_WORKERS];
+    struct fs_page_job page_jobs[FS_PAGE_WORKERS];
 
     struct fs_noopen *noopen; /* NULL without that option */
     bool lacks_root_name;     /* the kernel may list the root without %root */

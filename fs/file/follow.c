@@ -20,6 +20,12 @@
  * sendfile shows only as reads of pages, which count as a pass when they reach
  * the end or cover the value.  With data=pages a cached view always shows
  * the newest revision.
+ *
+ * While the file has cached pages, a seek to the end returns the newest size,
+ * and a handle that uses the pages needs that size from fstat too. So the
+ * handle moves then, if it is unread or the file was only appended to.
+ * Otherwise it moves at the first read after the seek that does not continue
+ * the previous read.
  */
 
 #include <fcntl.h>
@@ -98,7 +104,23 @@ static bool follows_pages(const struct fs_handle *h, enum fs_use use)
     return n->mod_revision > h->pinned_revision && !is_written(h) &&
            fs_node_exists(n) && fs_pages_in(n) != NULL &&
            (use == FS_USE_SEEK || (use == FS_USE_STAT && is_mapped(h))) &&
-           (h->reading->read_ns == 0 || n->size > pinned_size(h));
+           (h->reading->read_ns == 0 ||
+            (n->size > pinned_size(h) &&
+             h->reading->newer == FS_NEWER_UNKNOWN));
+}
+
+/* Whether this read relies on the newer size that a seek has returned. */
+static bool follows_seek(const struct fs_handle *h, uint64_t offset)
+{
+    return h->reading->newer == FS_NEWER_SOUGHT &&
+           offset != h->reading->read_to;
+}
+
+void fs_handle_sought_newer(struct fs_handle *h)
+{
+    if (!is_written(h) && h->node->mod_revision > h->pinned_revision) {
+        h->reading->newer = FS_NEWER_SOUGHT;
+    }
 }
 
 static bool is_between_passes(const struct fs_handle *h, enum fs_use use,
@@ -135,6 +157,9 @@ static bool is_between_passes(const struct fs_handle *h, enum fs_use use,
                ((h->reading->end == FS_READ_AT_END && h->reading->in_order) ||
                 (!fs_handle_writes(h) && is_idle(h)));
     case FS_USE_READ:
+        if (follows_seek(h, offset)) {
+            return true;
+        }
         if (offset == 0 && (pinned_size(h) > 0 || saw_end(h))) {
             return is_at_end(h) && h->reading->in_order;
         }
@@ -264,12 +289,17 @@ static bool takes(const struct fs_call *c, const struct kv_item *item)
     if (c->op.use == FS_USE_NAME) {
         return fs_handle_moves(h, FS_USE_NAME, 0);
     }
-    if (follows_pages(h, c->op.use) && !is_between_passes(h, c->op.use, 0)) {
-        return h->reading->read_ns == 0 ||
-               fs_starts_with(item->value, &h->before,
-                              payload_bytes(h->pinned));
+    if (c->op.use != FS_USE_READ && !is_between_passes(h, c->op.use, 0)) {
+        if (h->reading->read_ns != 0 &&
+            !fs_starts_with(item->value, &h->before,
+                            payload_bytes(h->pinned))) {
+            h->reading->newer = FS_NEWER_REWRITTEN;
+            return false;
+        }
+        return true;
     }
     return c->op.use != FS_USE_READ || h->reading->renews ||
+           follows_seek(h, (uint64_t)c->offset) ||
            (c->offset != 0 ? continues(h, (uint64_t)c->offset, item->value)
                            : saw_end(h) || fits(h, c->size, item->value_size));
 }

@@ -135,6 +135,7 @@ void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
                     : (struct fs_before){0};
     h->pinned_revision = item->mod_revision;
     h->pinned_sum = item->value_sum;
+    h->reading->newer = FS_NEWER_UNKNOWN;
     n->file->latest = h;
     fs_handle_touch(h);
 }
@@ -362,7 +363,7 @@ static void free_kept(void *handle)
 static void note_truncation(const struct fs_call *c, const struct fs_handle *h)
 {
     if ((c->flags & O_TRUNC) != 0) {
-        fs_kernel_size_set(h->node, c->who.thread, 0);
+        fs_kernel_size_set(c->fs, h->node, c->who.thread, 0);
     }
 }
 
@@ -389,7 +390,7 @@ void fs_reply_open(struct fs_call *c, struct fs_handle *h)
 void fs_reply_create(struct fs_call *c, struct fs_handle *h)
 {
     struct fuse_entry_param entry;
-    fs_kernel_size_will_set(h->node, c->who.thread);
+    fs_kernel_size_will_set(c->fs, h->node, c->who.thread);
     fs_entry_of(c->fs, h->node, c->who.thread, &entry);
     note_truncation(c, h);
     fs_node_add_lookup(c->fs, h->node);

@@ -323,6 +323,8 @@ bool fs_handle_has_read_pages(const struct fs_handle *h);
 /* Makes it move to the newest revision at its next use. */
 void fs_handle_renew(struct fs_handle *h);
 bool fs_handle_is_renewing(const struct fs_handle *h);
+/* Records that a seek to the end returns the file's size, not the handle's. */
+void fs_handle_sought_newer(struct fs_handle *h);
 /* Whether a stat by name has moved it to a value that does not continue where
  * its last read ended; and whether that was at this offset. */
 bool fs_handle_is_cut(const struct fs_handle *h);

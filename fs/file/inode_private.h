@@ -11,6 +11,12 @@ struct fs_file_part {
      * pages until the next open, and a socket may still be sending from them.
      */
     uint64_t closed_size;
+    uint64_t size_bound; /* the kernel's size of the file is at most this */
+    /* A thread that may not have processed a reply that overwrites the kernel's
+     * size, or 0. Page workers wait for it, but only until `setter_until_ns`.
+     */
+    uint32_t setter;
+    int64_t setter_until_ns;
     struct fs_handle *latest; /* the handle that last got a value, or NULL */
     /* The value of the counter fs->uses when this mount last replaced the
      * file's value. */

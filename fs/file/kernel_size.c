@@ -13,9 +13,6 @@
 /* A thread that has not slept for this long since a reply is assumed to have
  * processed it. */
 #define SETTER_NS 100000000LL
-/* The longest time that a call waits for a drop of the pages. The worker may be
- * blocked by a write-back that has no quorum, or by a kernel lock. */
-#define WAIT_NS 1000000000LL
 
 static uint64_t smaller(uint64_t a, uint64_t b)
 {
@@ -25,6 +22,13 @@ static uint64_t smaller(uint64_t a, uint64_t b)
 static uint64_t larger(uint64_t a, uint64_t b)
 {
     return a > b ? a : b;
+}
+
+/* Records that the kernel may adopt this size, and returns it. */
+static uint64_t allow(const struct fs_node *n, uint64_t size)
+{
+    n->file->size_bound = larger(n->file->size_bound, size);
+    return size;
 }
 
 void fs_kernel_size_release(struct fs_pages *p)
@@ -44,6 +48,7 @@ void fs_kernel_size_init(struct fs_pages *p)
 void fs_kernel_size_fini(struct fs_pages *p)
 {
     p->node->file->closed_size = p->size.given;
+    (void)allow(p->node, p->node->size);
     fs_call_wake(&p->size.waiters);
 }
 
@@ -57,6 +62,9 @@ void fs_kernel_size_check(struct fs *fs, struct fs_node *n)
         fs_pages_discard(p);
     }
     n->file->closed_size = size == n->size ? size : 0;
+    if (fs_pages_in(n) == NULL) {
+        (void)allow(n, n->size);
+    }
     fs_pages_check(n);
 }
 
@@ -69,13 +77,6 @@ void fs_kernel_size_forget(struct fs_pages *p)
 void fs_kernel_size_pad(struct fs_pages *p, uint64_t offset)
 {
     p->size.padding = smaller(p->size.padding, offset);
-}
-
-void fs_kernel_size_lower(struct fs_pages *p, uint64_t size)
-{
-    p->size.given = smaller(p->size.given, size);
-    p->size.adopted = smaller(p->size.adopted, size);
-    p->size.offered = smaller(p->size.offered, size);
 }
 
 /* --- the worker changes the size --- */
@@ -96,6 +97,32 @@ static uint64_t appended_size(const struct fs_node *n)
 static bool exceeds_file(const struct fs_node *n, uint64_t size)
 {
     return size > fs_page_cache_size(n, FS_WORKER_THREAD) + appended_size(n);
+}
+
+bool fs_kernel_size_exceeds_file(const struct fs_pages *p)
+{
+    return exceeds_file(p->node, p->size.given);
+}
+
+/* A reply wakes its thread, which sets the size before it sleeps again. */
+bool fs_kernel_size_is_being_set(const struct fs_pages *p)
+{
+    const struct fs_file_part *file = p->node->file;
+    return file->setter != 0 && p->fs->now_ns < file->setter_until_ns &&
+           fs_proc_thread_state(file->setter) == FS_THREAD_RUNNABLE;
+}
+
+void fs_kernel_size_confirm(const struct fs_pages *p)
+{
+    struct fs_file_part *file = p->node->file;
+    if (file->setter != 0 &&
+        fs_proc_thread_state(file->setter) == FS_THREAD_BLOCKED) {
+        /* A write drops its pages before it raises the size, so it may be
+         * waiting for a page read. */
+        fs_kernel_size_will_set(p->fs, p->node, file->setter);
+    } else {
+        file->size_bound = p->size.given;
+    }
 }
 
 static bool has_unpublished_truncation(const struct fs_node *n)
@@ -128,11 +155,11 @@ bool fs_kernel_size_update(struct fs_pages *p, uint64_t drop)
     if (!exceeds_file(p->node, s->given)) {
         size = larger(s->given, smaller(size, all));
     } else {
-        size = all;
+        /* If the file has shrunk again during the drop, another one follows. */
+        size = larger(all, smaller(s->given, s->filled));
     }
-    /* A reply wakes its thread, which sets the size before it sleeps again. */
-    if (size != s->given && p->fs->now_ns < s->setter_until_ns &&
-        fs_proc_is_runnable(s->setter)) {
+    if (size != s->given &&
+        (fs_short_read_is_shrinking(p) || fs_kernel_size_is_being_set(p))) {
         return false;
     }
     s->given = s->offered = size;
@@ -148,13 +175,24 @@ void fs_kernel_size_settle(struct fs_pages *p)
 
 /* --- calls that wait for the worker --- */
 
-static void end_wait(struct fs_call *c)
+/* Records that the reply to a write raises the kernel's size to `end`. */
+static void extend(const struct fs_call *c, const struct fs_node *n,
+                   uint64_t end)
 {
-    struct fs_pages *p = fs_pages_in(c->node);
-    if (p != NULL && c->op.growth.end > p->size.given) {
-        p->size.given = c->op.growth.end;
+    struct fs_pages *p = fs_pages_in(n);
+    if (allow(n, end) <= (p != NULL ? p->size.given : n->size)) {
+        return;
+    }
+    fs_kernel_size_will_set(c->fs, n, c->who.thread);
+    if (p != NULL) {
+        p->size.given = end;
         p->size.writer = c->who.thread;
     }
+}
+
+static void end_wait(struct fs_call *c)
+{
+    extend(c, c->node, c->op.growth.end);
     c->fallback = NULL;
     fs_request_start(&c->request, fs_call_deadline_ns(c->fs, c->kind));
     c->after(c);
@@ -195,9 +233,17 @@ static bool must_wait(const struct fs_call *c, const struct fs_kernel_size *s)
                larger(s->given, smaller(s->padding, s->dropping_padding));
 }
 
+static void reply_setattr(struct fs_call *c);
+
 static void wait_step(struct fs_call *c)
 {
     struct fs_pages *p = fs_pages_in(c->node);
+    /* The kernel always adopts the size in a reply to SETATTR. */
+    if (p != NULL && c->after == reply_setattr &&
+        !list_is_empty(&p->short_reads.calls)) {
+        fs_call_wait(c, &p->short_reads.calls, wait_step);
+        return;
+    }
     if (p == NULL || c->fs->phase != FS_PHASE_SERVING ||
         p->last_drop > c->op.growth.since || !must_wait(c, &p->size)) {
         end_wait(c);
@@ -216,6 +262,7 @@ static void wait_for(struct fs_call *c, struct fs_node *n, uint64_t size,
 {
     struct fs_pages *p = fs_pages_in(n);
     if (p == NULL) {
+        extend(c, n, end);
         reply(c);
         return;
     }
@@ -233,7 +280,7 @@ static void wait_for(struct fs_call *c, struct fs_node *n, uint64_t size,
     c->op.growth.since = ++c->fs->uses;
     c->after = reply;
     c->fallback = timed_out;
-    fs_request_start(&c->request, c->fs->now_ns + WAIT_NS);
+    fs_request_start(&c->request, c->fs->now_ns + FS_PAGE_WAIT_NS);
     wait_step(c);
 }
 
@@ -251,7 +298,45 @@ void fs_kernel_size_open(struct fs_call *c, const struct fs_handle *h,
 
 void fs_kernel_size_extend(struct fs_call *c, uint64_t end, fs_step *reply)
 {
+    const struct fs_writing *w = c->handle->writing;
+    struct fs_pages *p = fs_pages_in(c->handle->node);
+    /* O_TRUNC resets the size again once the open has the inode's lock, and
+     * sends no request for that. It may have undone a worker's update. */
+    if (p != NULL && w != NULL && w->draft.cut &&
+        fs_writing_size(w) == c->size && c->size < p->size.adopted) {
+        fs_kernel_size_forget(p);
+    }
     wait_for(c, c->handle->node, 0, end, reply, on_timeout);
+}
+
+void fs_kernel_size_fill(struct fs_pages *p, uint64_t offset, size_t size,
+                         size_t got)
+{
+    struct fs_kernel_size *s = &p->size;
+    const uint64_t end = offset + got;
+    s->filled = got > 0 ? larger(s->filled, end) : s->filled;
+    if (got == size) {
+        return;
+    }
+    /* A waiting write beyond `end` is part of an unpublished rewrite, which the
+     * pages do not show. It can safely raise the size now if this read has
+     * locked the first padded page. Otherwise it needs another drop. */
+    const bool is_first = offset <= smaller(s->padding, s->dropping_padding);
+    const uint64_t given = s->given;
+    list_each_safe (at, &s->waiters) {
+        struct fs_call *c = container_of(at, struct fs_call, waiting);
+        c->op.growth.size = smaller(c->op.growth.size, end);
+        if (c->op.growth.end > end && is_first) {
+            list_remove(at);
+            end_wait(c);
+        } else if (c->op.growth.end > end) {
+            c->op.growth.since = ++p->fs->uses;
+        }
+    }
+    fs_kernel_size_pad(p, end);
+    s->given = smaller(given, end);
+    s->adopted = smaller(s->adopted, end);
+    s->offered = smaller(s->offered, end);
 }
 
 /* --- replies with a size --- */
@@ -262,7 +347,10 @@ uint64_t fs_kernel_size_for_reply(const struct fs_node *n, uint32_t thread)
     if (p != NULL && p->fs->phase != FS_PHASE_SERVING) {
         fs_kernel_size_release(p); /* no drop starts before a handover */
     }
-    return p != NULL ? p->size.given : fs_page_cache_size(n, thread);
+    if (p != NULL) {
+        fs_short_read_reserve(p);
+    }
+    return allow(n, p != NULL ? p->size.given : fs_page_cache_size(n, thread));
 }
 
 bool fs_kernel_size_lags(const struct fs_node *n)
@@ -272,21 +360,21 @@ bool fs_kernel_size_lags(const struct fs_node *n)
            (p->size.adopted != n->size || p->size.given != n->size);
 }
 
-void fs_kernel_size_will_set(const struct fs_node *n, uint32_t thread)
+void fs_kernel_size_will_set(const struct fs *fs, const struct fs_node *n,
+                             uint32_t thread)
 {
-    struct fs_pages *p = fs_pages_in(n);
-    if (p != NULL) {
-        p->size.setter = thread;
-        p->size.setter_until_ns = p->fs->now_ns + SETTER_NS;
-    }
+    n->file->setter = thread;
+    n->file->setter_until_ns = fs->now_ns + SETTER_NS;
 }
 
-void fs_kernel_size_set(const struct fs_node *n, uint32_t thread, uint64_t size)
+void fs_kernel_size_set(const struct fs *fs, const struct fs_node *n,
+                        uint32_t thread, uint64_t size)
 {
     struct fs_pages *p = fs_pages_in(n);
+    (void)allow(n, size);
+    fs_kernel_size_will_set(fs, n, thread);
     if (p != NULL) {
         p->size.given = p->size.adopted = p->size.offered = size;
-        fs_kernel_size_will_set(n, thread);
     }
 }
 
@@ -313,27 +401,30 @@ static void reply_getattr(struct fs_call *c)
 
 static void reply_setattr(struct fs_call *c)
 {
-    fs_kernel_size_will_set(c->node, c->who.thread);
+    fs_kernel_size_will_set(c->fs, c->node, c->who.thread);
     fs_attr_set_size(&c->op.growth.attr, size_for(c));
     send_attr(c);
 }
 
 bool fs_kernel_size_reply_attr(struct fs_call *c, const struct stat *attr)
 {
+    const uint64_t size = (uint64_t)attr->st_size;
     if (c->node == NULL ||
-        (fs_pages_in(c->node) == NULL &&
-         (c->kind == FS_CALL_READS ||
-          !fs_page_cache_cuts_mapping(c->node, (uint64_t)attr->st_size)))) {
+        (fs_pages_in(c->node) == NULL && c->kind == FS_CALL_READS)) {
+        return false;
+    }
+    if (fs_pages_in(c->node) == NULL &&
+        !fs_page_cache_cuts_mapping(c->node, size)) {
+        fs_kernel_size_set(c->fs, c->node, c->who.thread, size);
         return false;
     }
     c->op.growth.attr = *attr;
     if (c->kind == FS_CALL_READS) {
-        wait_for(c, c->node, (uint64_t)attr->st_size, 0, reply_getattr,
-                 on_timeout);
+        wait_for(c, c->node, size, 0, reply_getattr, on_timeout);
     } else if ((c->flags & FUSE_SET_ATTR_SIZE) == 0) {
         wait_for(c, c->node, 0, 0, reply_setattr, on_timeout);
     } else {
-        fs_kernel_size_set(c->node, c->who.thread, (uint64_t)attr->st_size);
+        fs_kernel_size_set(c->fs, c->node, c->who.thread, size);
         send_attr(c);
     }
     return true;

@@ -16,6 +16,9 @@
 #include "fs/file/handle.h"
 
 #define FS_NO_PADDING UINT64_MAX
+/* The longest time that a call waits for a page worker. The worker may be
+ * blocked by a write-back that has no quorum, or by a kernel lock. */
+#define FS_PAGE_WAIT_NS 1000000000LL
 
 struct fs_pages;
 
@@ -30,10 +33,8 @@ struct fs_kernel_size {
     /* The lowest offset at which a cached page may be padded, and the same for
      * the pages that a worker is dropping. */
     uint64_t padding, dropping_padding;
-    /* A thread that may not have processed a reply that overwrites the size, or
-     * 0. Changing the size waits for it, but only until `setter_until_ns`. */
-    uint32_t setter;
-    int64_t setter_until_ns;
+    /* The end of the data that pages were given since the last drop began. */
+    uint64_t filled;
     struct list waiters; /* calls that wait for the worker */
 };
 
@@ -51,8 +52,13 @@ void fs_kernel_size_release(struct fs_pages *p);
 void fs_kernel_size_forget(struct fs_pages *p);
 /* Records that the kernel may pad a page from this offset on. */
 void fs_kernel_size_pad(struct fs_pages *p, uint64_t offset);
-/* Records that the kernel's size is at most `size`. */
-void fs_kernel_size_lower(struct fs_pages *p, uint64_t size);
+/* Called before a page read of `size` bytes at `offset` gets `got` bytes. */
+void fs_kernel_size_fill(struct fs_pages *p, uint64_t offset, size_t size,
+                         size_t got);
+/* Records that the kernel has adopted the size that replies carry. */
+void fs_kernel_size_confirm(const struct fs_pages *p);
+/* Whether a thread is about to overwrite the kernel's size. */
+bool fs_kernel_size_is_being_set(const struct fs_pages *p);
 
 /* Called when the drop with this number has removed the pages. Changes the size
  * that replies carry, or returns false if the worker must ask again later. */
@@ -68,14 +74,17 @@ void fs_kernel_size_extend(struct fs_call *c, uint64_t end, fs_step *reply);
 
 /* Returns the size to put into a reply that only the kernel will use. */
 uint64_t fs_kernel_size_for_reply(const struct fs_node *n, uint32_t thread);
+/* Whether the file has shrunk below the size that replies carry. */
+bool fs_kernel_size_exceeds_file(const struct fs_pages *p);
 /* Whether the kernel has yet to be given the size of the committed value. */
 bool fs_kernel_size_lags(const struct fs_node *n);
 /* Called for a reply to SETATTR, LINK or CREATE. The kernel adopts
  * the size in such a reply even if it has received a newer one meanwhile. */
-void fs_kernel_size_will_set(const struct fs_node *n, uint32_t thread);
+void fs_kernel_size_will_set(const struct fs *fs, const struct fs_node *n,
+                             uint32_t thread);
 /* Records that the reply to this thread makes `size` the kernel's size. */
-void fs_kernel_size_set(const struct fs_node *n, uint32_t thread,
-                        uint64_t size);
+void fs_kernel_size_set(const struct fs *fs, const struct fs_node *n,
+                        uint32_t thread, uint64_t size);
 /* Replies to a GETATTR or SETATTR. Returns false, without a reply, if the file
  * has no cached pages and the size cannot cut off a mapping. */
 bool fs_kernel_size_reply_attr(struct fs_call *c, const struct stat *attr);

@@ -105,8 +105,9 @@ void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
     if (p == NULL && is_seek && cuts_mapping) {
         p = fs_pages_of(h->fs, n, n->id);
     }
-    if (p != NULL && size < p->size.given && is_seek && lowers_size(h)) {
-        fs_kernel_size_set(n, thread, size);
+    if (p != NULL && size < p->size.given && is_seek && lowers_size(h) &&
+        !fs_kernel_size_exceeds_file(p)) {
+        fs_kernel_size_set(h->fs, n, thread, size);
         if (cuts_mapping) {
             fs_pages_discard(p); /* the worker restores the size */
         }

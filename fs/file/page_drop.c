@@ -26,11 +26,11 @@ static bool is_outdated(const struct fs_pages *p)
 }
 
 /* Returns the index of the worker for this inode, or of an idle worker if `id`
- * is 0. Returns FS_PAGE_WORKERS if there is none. */
+ * is 0. Returns FS_DROP_WORKERS if there is none. */
 static size_t worker_for(const struct fs *fs, uint64_t id)
 {
     size_t i = 0;
-    while (i < FS_PAGE_WORKERS && fs->page_drops[i].id != id) {
+    while (i < FS_DROP_WORKERS && fs->page_jobs[i].id != id) {
         i++;
     }
     return i;
@@ -38,7 +38,7 @@ static size_t worker_for(const struct fs *fs, uint64_t id)
 
 bool fs_pages_have_worker(const struct fs_pages *p)
 {
-    return worker_for(p->fs, p->id) != FS_PAGE_WORKERS;
+    return worker_for(p->fs, p->id) != FS_DROP_WORKERS;
 }
 
 /* Whether the kernel's cached pages already contain everything that the write
@@ -56,7 +56,7 @@ static void on_drop_timer(struct fs *fs, struct fs_timer *timer)
     struct fs_pages *p = container_of(timer, struct fs_pages, drop_timer);
     const struct fs_writing *w = fs_pages_buffer(p->node);
     const size_t worker = worker_for(fs, 0);
-    if (!is_outdated(p) || worker == FS_PAGE_WORKERS ||
+    if (!is_outdated(p) || worker == FS_DROP_WORKERS ||
         fs_pages_have_worker(p) ||
         (fs_writing_is_publishing(w) && pages_have(p, w))) {
         /* This check is repeated when the running page drop or publication
@@ -71,11 +71,12 @@ static void on_drop_timer(struct fs *fs, struct fs_timer *timer)
     }
     p->revision = p->node->mod_revision;
     p->yield = p->yield == FS_YIELD_WANTED ? FS_YIELD_DROPPING : p->yield;
-    fs->page_drops[worker] =
-        (struct fs_page_drop){.id = p->id, .number = ++fs->uses};
-    fs_helpers_drop_pages(fs, worker);
+    fs->page_jobs[worker] =
+        (struct fs_page_job){.id = p->id, .number = ++fs->uses};
+    fs_helpers_start_page_job(fs, worker);
     p->size.dropping_padding = p->size.padding;
     p->size.padding = FS_NO_PADDING;
+    p->size.filled = 0;
 }
 
 static void schedule(struct fs_pages *p)
@@ -107,10 +108,10 @@ void fs_pages_unname(const struct fs_pages *p)
     struct fs *fs = p->fs;
     const size_t worker = worker_for(fs, 0);
     if (p->last_drop != 0 && fs_node_is_gone(p->node) &&
-        worker < FS_PAGE_WORKERS && fs->helpers != NULL &&
+        worker < FS_DROP_WORKERS && fs->helpers != NULL &&
         fs->phase == FS_PHASE_SERVING && !fs_pages_have_worker(p)) {
-        fs->page_drops[worker] = (struct fs_page_drop){.id = p->id};
-        fs_helpers_drop_pages(fs, worker);
+        fs->page_jobs[worker] = (struct fs_page_job){.id = p->id};
+        fs_helpers_start_page_job(fs, worker);
     }
 }
 
@@ -152,7 +153,8 @@ void fs_pages_hide_replay(const struct fs_node *n)
 {
     list_each (at, &n->file->pages) {
         const struct fs_pages *p = container_of(at, struct fs_pages, node_link);
-        if (p->use == FS_PAGES_WRITTEN && !fs_pages_have_worker(p)) {
+        if (p->use == FS_PAGES_WRITTEN && !fs_pages_have_worker(p) &&
+            !fs_short_read_is_shrinking(p)) {
             fs_node_invalidate(p->fs, n);
         }
     }
@@ -161,7 +163,7 @@ void fs_pages_hide_replay(const struct fs_node *n)
 bool fs_pages_are_dropping(const struct fs *fs)
 {
     for (size_t i = 0; i < FS_PAGE_WORKERS; i++) {
-        if (fs->page_drops[i].id != 0) {
+        if (fs->page_jobs[i].id != 0) {
             return true;
         }
     }
@@ -176,9 +178,15 @@ bool fs_pages_are_dropping(const struct fs *fs)
 
 void fs_pages_dropped(struct fs *fs, size_t worker)
 {
-    const struct fs_page_drop drop = fs->page_drops[worker];
+    const struct fs_page_job drop = fs->page_jobs[worker];
     struct fs_pages *p = fs_pages_find(fs, drop.id);
-    fs->page_drops[worker].id = 0;
+    fs->page_jobs[worker].id = 0;
+    if (worker >= FS_DROP_WORKERS) {
+        if (p != NULL) {
+            fs_short_read_finish(p, &drop);
+        }
+        return;
+    }
     list_each (at, &fs->pages) {
         schedule(container_of(at, struct fs_pages, link));
     }
@@ -208,10 +216,16 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
 
 /* --- answering the workers (a reply fails only for an aborted request) --- */
 
-static struct fs_page_drop *drop_of(fuse_req_t req)
+static struct fs_page_job *drop_of(fuse_req_t req)
 {
     struct fs *fs = fuse_req_userdata(req);
-    return &fs->page_drops[fs_helpers_page_worker(fs, fs_asker_of(req).thread)];
+    return &fs->page_jobs[fs_helpers_page_worker(fs, fs_asker_of(req).thread)];
+}
+
+static bool is_shrink_worker(fuse_req_t req)
+{
+    const struct fs *fs = fuse_req_userdata(req);
+    return drop_of(req) >= &fs->page_jobs[FS_DROP_WORKERS];
 }
 
 static struct fuse_entry_param entry_of(struct fs *fs, struct fs_node *n)
@@ -225,7 +239,7 @@ static struct fuse_entry_param entry_of(struct fs *fs, struct fs_node *n)
 static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
-    const struct fs_page_drop *drop = drop_of(req);
+    const struct fs_page_job *drop = drop_of(req);
     const struct fs_pages *p = fs_pages_find(fs, drop->id);
     (void)parent;
     (void)name;
@@ -236,6 +250,9 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     struct fs_node *inode = fs_node_numbered(fs, p->id);
     struct fuse_entry_param entry = entry_of(fs, p->node);
     entry.ino = p->id;
+    /* If the kernel adopted the attributes, the worker could block on a page
+     * while it holds the name that a shrink worker needs. */
+    fs_node_invalidate(fs, inode);
     fs_node_add_lookup(fs, inode);
     if (fuse_reply_entry(req, &entry) != 0) {
         inode->lookups--;
@@ -251,10 +268,14 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         (void)fuse_reply_err(req, ESTALE);
         return;
     }
-    const struct fs_page_drop *drop = drop_of(req);
+    struct fs_page_job *drop = drop_of(req);
     struct fs_pages *p = fs_pages_find(fs, id);
-    if (p != NULL && drop->has_opened &&
-        !fs_kernel_size_update(p, drop->number)) {
+    if (p != NULL && !drop->has_opened) {
+        fs_node_invalidate(fs, n); /* as in lookup() */
+    } else if (p != NULL &&
+               !(is_shrink_worker(req)
+                     ? fs_short_read_give_size(p, drop, fs_asker_of(req).thread)
+                     : fs_kernel_size_update(p, drop->number))) {
         (void)fuse_reply_err(req, EAGAIN);
         return;
     }
@@ -265,11 +286,12 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 static void open_file(fuse_req_t req, fuse_ino_t id,
                       struct fuse_file_info *file)
 {
-    struct fs_page_drop *drop = drop_of(req);
+    struct fs_page_job *drop = drop_of(req);
     /* Like a replay's open, this one gets no handle. */
     file->fh = 0;
     file->direct_io = 1;
     file->noflush = 1;
+    file->keep_cache = is_shrink_worker(req);
     drop->has_opened = fuse_reply_open(req, file) == 0 && id == drop->id;
 }
 

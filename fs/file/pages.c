@@ -49,6 +49,7 @@ struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id)
                                .revision = n->mod_revision};
         fs_kernel_size_init(p);
         list_init(&p->readers);
+        list_init(&p->short_reads.calls);
         list_push(&fs->pages, &p->link);
         list_push(&n->file->pages, &p->node_link);
     }
@@ -61,9 +62,11 @@ static void pages_free(struct fs_pages *p)
 {
     fs_timer_stop(p->fs, &p->drop_timer);
     fs_timer_stop(p->fs, &p->yield_timer);
+    fs_timer_stop(p->fs, &p->short_reads.timer);
     list_remove(&p->link);
     list_remove(&p->node_link);
     fs_kernel_size_fini(p);
+    fs_call_wake(&p->short_reads.calls);
     fs_pages_unname(p);
     fs_baseline_clear(p);
     payload_drop(p->value);
@@ -347,6 +350,9 @@ void fs_pages_carry(struct fs_carry *c)
     const bool is_saved = c->version >= FS_CARRY_PAGES && !c->is_journal;
     list_each (at, &c->fs->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, link);
+        if (c->loads) {
+            h->node->file->size_bound = UINT64_MAX;
+        }
         if (is_saved) {
             /* Dirty pages are published as the user who opened the file. */
             CARRY(c, h->opener.uid);

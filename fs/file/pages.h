@@ -10,6 +10,7 @@
 
 #include "fs/file/handle.h"
 #include "fs/file/kernel_size.h"
+#include "fs/file/short_read.h"
 
 #define FS_BLOCK_SIZE 4096 /* every page size is a multiple of it */
 
@@ -65,6 +66,7 @@ struct fs_pages {
     uint64_t last_drop; /* the number of the last drop that has finished */
 
     struct fs_kernel_size size;
+    struct fs_short_reads short_reads;
 
     /* A copy of each block in the kernel's cache, or NULL where the block's
      * contents are unknown. When the kernel writes a page back, only the bytes

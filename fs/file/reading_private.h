@@ -16,6 +16,14 @@ enum fs_read_end {
 /* Reads through the page cache, for a mapping or sendfile. */
 enum fs_page_reads { FS_PAGES_UNREAD, FS_PAGES_READING, FS_PAGES_READ };
 
+/* What a partly read handle knows of a newer value of a file with cached pages.
+ */
+enum fs_newer_value {
+    FS_NEWER_UNKNOWN,
+    FS_NEWER_REWRITTEN, /* it does not begin with the handle's value */
+    FS_NEWER_SOUGHT /* likewise, and a seek to the end has returned its size */
+};
+
 struct fs_reading {
     enum fs_read_end end;
     bool in_order;     /* the reads began at offset 0 and skipped nothing */
@@ -36,7 +44,8 @@ struct fs_reading {
     /* One bit for each of a few sample offsets in the file, set once the
      * current pass through the file has read that offset. */
     uint64_t pages_seen;
-    int64_t pages_ns; /* when the last pages were read */
+    int64_t pages_ns;          /* when the last pages were read */
+    enum fs_newer_value newer; /* a handover resets it */
 };
 
 struct fs_carry;

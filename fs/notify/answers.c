@@ -36,7 +36,7 @@ static void reply_entry(struct fs *fs, fuse_req_t req, struct fs_node *n)
 static void will_set_size(fuse_req_t req, const struct fs_node *n)
 {
     const struct fs *fs = fuse_req_userdata(req);
-    fs->hooks->will_set_size(n, fs_asker_of(req).thread);
+    fs->hooks->will_set_size(fs, n, fs_asker_of(req).thread);
 }
 
 static void reply_errno(fuse_req_t req, int error)

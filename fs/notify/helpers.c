@@ -39,10 +39,10 @@ static void begin_look(struct fs_crew *crew, struct fs_look *look)
     must(written == sizeof look);
 }
 
-void fs_helpers_drop_pages(struct fs *fs, size_t worker)
+void fs_helpers_start_page_job(struct fs *fs, size_t worker)
 {
     const ssize_t written = write(fs->helpers->page_workers[worker].orders[1],
-                                  &fs->page_drops[worker].id, sizeof(uint64_t));
+                                  &fs->page_jobs[worker].id, sizeof(uint64_t));
     must(written == sizeof(uint64_t));
 }
 

@@ -178,9 +178,12 @@ void fs_getattr_reply(struct fs_call *c)
         return;
     }
     fs_attr_of_handle(c->handle, &attr);
-    fs_page_cache_guard_size(c->handle, c->who.thread,
-                             c->kind == FS_CALL_READS &&
-                                 c->op.use == FS_USE_SEEK);
+    const bool is_seek = c->kind == FS_CALL_READS && c->op.use == FS_USE_SEEK;
+    if (is_seek && fs_pages_in(c->node) != NULL &&
+        fs_handle_size(c->handle) != c->node->size) {
+        fs_handle_sought_newer(c->handle);
+    }
+    fs_page_cache_guard_size(c->handle, c->who.thread, is_seek);
     fs_reply_own_attr(c, &attr);
 }
 

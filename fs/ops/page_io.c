@@ -164,12 +164,7 @@ static void reply_pages(struct fs_call *c, struct bytes value)
     if (data.size < c->size) {
         data = with_tail(c, data);
     }
-    if (data.size < c->size) {
-        const uint64_t end = offset + data.size;
-        fs_kernel_size_pad(p, end);
-        /* The kernel takes a short read as the end of the file. */
-        fs_kernel_size_lower(p, end);
-    }
+    fs_kernel_size_fill(p, offset, c->size, data.size);
     if (fs_node_may_map(h->node)) {
         const uint64_t known =
             p->size.adopted < p->size.offered ? p->size.adopted : p->size.given;
@@ -182,7 +177,11 @@ static void reply_pages(struct fs_call *c, struct bytes value)
             fs_pages_discard(p);
         }
     }
-    fs_reply_bytes(c, data);
+    if (data.size < c->size) {
+        fs_short_read_reply(c, p);
+    } else {
+        fs_reply_bytes(c, data);
+    }
 }
 
 static void set_value(struct fs_pages *p, struct payload *value,

@@ -227,12 +227,21 @@ enum fs_memory fs_proc_memory(uint32_t id)
     return memory;
 }
 
-bool fs_proc_is_runnable(uint32_t thread)
+enum fs_thread_state fs_proc_thread_state(uint32_t thread)
 {
     struct fs_proc status = fs_proc_open_thread(thread, "status");
-    const bool is = fs_proc_find(&status, "State:\t")[0] == 'R';
+    const char letter = fs_proc_find(&status, "State:\t")[0];
     fs_proc_close(&status);
-    return is;
+    switch (letter) {
+    case '\0':
+        return FS_THREAD_UNKNOWN;
+    case 'R':
+        return FS_THREAD_RUNNABLE;
+    case 'D':
+        return FS_THREAD_BLOCKED;
+    default:
+        return FS_THREAD_ASLEEP;
+    }
 }
 
 bool fs_proc_shares_users(uint32_t thread)

@@ -73,8 +73,14 @@ enum fs_memory fs_statm_memory(const char *statm);
 /* Returns the number after the first `skip` space-separated fields, or 0. */
 uint64_t fs_proc_column(const char *text, int skip);
 
-/* Whether the thread is known to be running or waiting for a CPU. */
-bool fs_proc_is_runnable(uint32_t thread);
+enum fs_thread_state {
+    FS_THREAD_UNKNOWN,  /* it has ended, or /proc hides it */
+    FS_THREAD_RUNNABLE, /* running, or waiting for a CPU */
+    FS_THREAD_BLOCKED,  /* in an uninterruptible wait, as for a locked page */
+    FS_THREAD_ASLEEP    /* in any other wait, as for a FUSE reply */
+};
+
+enum fs_thread_state fs_proc_thread_state(uint32_t thread);
 /* Whether the thread is known to be in our user namespace. */
 bool fs_proc_shares_users(uint32_t thread);
 /* Whether /proc hides processes of our pid namespace, as with hidepid. */

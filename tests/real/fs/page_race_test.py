@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Readers of the page cache race appends. On a local disk they only ever get bytes that were written.
+"""Readers of the page cache race appends and rewrites. On a local disk they only get bytes that were written.
 
 The races depend on scheduling, so this program runs in the soak. RACE_SECONDS is the duration of each race."""
 
@@ -59,6 +59,19 @@ def write_and_sync(path):
                 os.fsync(f.fileno())
 
 
+def rewrite(path):
+    for _ in rounds(0.004):
+        put(path, b"." * random.randrange(2000, 10000))
+
+
+def rewrite_in_parts(path):
+    for _ in rounds(0.004):
+        with open(path, "wb", 0) as f:
+            for _ in range(random.randrange(1, 6)):
+                f.write(b"." * random.randrange(1, random.choice((3000, 90000))))
+                time.sleep(random.random() * 0.001)
+
+
 def look_and_touch(path):
     for number in rounds(0.002):
         os.stat(path)
@@ -69,7 +82,7 @@ def look_and_touch(path):
             f.seek(0, os.SEEK_END)
 
 
-# --- readers, which yield (offset, expected size, bytes) ---
+# --- readers of a log, which yield (offset, expected size, bytes) ---
 
 def send(fd, offset, size):
     with open(os.memfd_create("sent"), "rb") as out:
@@ -106,6 +119,22 @@ def remap(path):
                 yield len(m) - TAIL, TAIL, m[-TAIL:]
 
 
+# --- readers of a whole file, which yield (size, number of zeros) ---
+
+def send_all(path):
+    for _ in rounds(0.001):
+        with open(path, "rb", 0) as f:
+            data = send(f.fileno(), 0, 1 << 20)
+            yield len(data), data.count(0)
+
+
+def send_again(path):
+    with open(path, "rb", 0) as f:
+        for _ in rounds(0.001):
+            data = send(f.fileno(), 0, 1 << 20)
+            yield len(data), data.count(0)
+
+
 def run(*jobs):
     """Runs each (function, path) in a process. Returns what they yield, each with its function's name."""
     started, results = [], []
@@ -136,9 +165,20 @@ def race(here, *writers, readers=(follow, serve, remap, send_tail)):
     expect(not wrong, "%d wrong (reader, offset, size, received, zeros, end): %r" % (len(wrong), wrong[:5]))
 
 
+def race_rewrites(here, *writers, readers=(send_all, send_all, send_again)):
+    put(here + "/page", b".")
+    jobs = [*writers, *((function, here) for function in (*readers, look_and_touch))]
+    results = run(*((function, directory + "/page") for function, directory in jobs))
+    wrong = [result for result in results if result[2] > 0]
+    print("# %d different reads" % len(results))
+    expect(len(results) > 10, "the readers saw the file change")
+    expect(not wrong, "%d wrong (reader, size, zeros): %r" % (len(wrong), wrong[:5]))
+
+
 @test(limit=600)
 def a_local_disk_passes(_tree):
     with tempfile.TemporaryDirectory() as a:
+        race_rewrites(a, (rewrite, a))
         race(a, (append_and_close, a), (append_and_sync, a))
 
 
@@ -170,6 +210,30 @@ def writes_at_the_end(tree):
 def readers_that_keep_no_descriptor(tree):
     a, b = tree.fresh("reopened")
     race(a, (append_and_close, a), (append_and_close, b), readers=(serve, serve))
+
+
+@test(limit=600)
+def rewrites_from_another_machine(tree):
+    a, b = tree.fresh("remote-rewrites")
+    race_rewrites(a, (rewrite, b))
+
+
+@test(limit=600)
+def rewrites_from_this_machine(tree):
+    a, _ = tree.fresh("local-rewrites")
+    race_rewrites(a, (rewrite, a))
+
+
+@test(limit=600)
+def rewrites_in_parts_from_both_machines(tree):
+    a, b = tree.fresh("both-rewrites")
+    race_rewrites(a, (rewrite_in_parts, a), (rewrite_in_parts, b))
+
+
+@test(limit=600)
+def rewrites_for_readers_that_keep_no_descriptor(tree):
+    a, b = tree.fresh("reopened-rewrites")
+    race_rewrites(a, (rewrite, a), (rewrite, b), readers=(send_all, send_all))
 
 
 if __name__ == "__main__":
