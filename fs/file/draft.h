@@ -51,6 +51,15 @@ static inline bool fs_draft_replaces(const struct fs_draft *d)
     return d->cut && d->kept == 0 && !d->appended;
 }
 
+/* Whether the draft replaces the value, and has bytes that were never written.
+ */
+static inline bool fs_draft_has_hole(const struct fs_draft *d)
+{
+    const uint64_t written =
+        d->spans_count > 0 ? d->spans[0].to - d->spans[0].from : 0;
+    return fs_draft_replaces(d) && written < d->content.size;
+}
+
 /* True when it only adds bytes to the `size` that it began with. */
 static inline bool fs_draft_extends(const struct fs_draft *d, uint64_t size)
 {

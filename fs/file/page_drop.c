@@ -6,6 +6,9 @@
  * remove all pages from the cache and from every mapping. The worker then
  * updates the kernel's size of the file (kernel_size.h).
  *
+ * Shrink workers (short_read.h) make the same calls, but their open keeps the
+ * pages.
+ *
  * The worker opens a name in .keelfs that only it can see. That also reaches a
  * removed file, and raises no event in the file's directory. A second look-up
  * then removes the name. A removed file keeps it until the file is closed,

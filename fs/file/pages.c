@@ -190,20 +190,28 @@ bool fs_node_is_running(const struct fs_node *n)
     return false;
 }
 
-/* A write buffer that replaces the whole value is not shown in mappings, unless
- * its writer can map the file too. */
-bool fs_pages_share(const struct fs_writing *w)
+bool fs_writing_may_map(const struct fs_writing *w)
 {
-    if (!fs_node_is_mapped(w->node) || !fs_writing_is_dirty(w) ||
-        fs_writing_spoils(w) != ST_OK) {
-        return false;
-    }
     list_each (at, &w->views) {
         if (fs_handle_may_map(container_of(at, struct fs_handle, shown))) {
             return true;
         }
     }
-    return w->edits != FS_EDITS_EMPTY;
+    return false;
+}
+
+/* A write buffer that replaces the whole value is not shown in mappings, unless
+ * its writer can map the file too. The mount does not see that writer's mapping
+ * if a reader fills the pages first, so it takes a hole as the sign of one. */
+bool fs_pages_share(const struct fs_writing *w)
+{
+    if (!fs_writing_is_dirty(w) || fs_writing_spoils(w) != ST_OK) {
+        return false;
+    }
+    if (!fs_node_is_mapped(w->node)) {
+        return fs_draft_has_hole(&w->draft) && fs_writing_may_map(w);
+    }
+    return w->edits != FS_EDITS_EMPTY || fs_writing_may_map(w);
 }
 
 struct fs_writing *fs_pages_buffer(const struct fs_node *n)

@@ -104,6 +104,8 @@ void fs_pages_join(struct fs_node *made, struct fs_node *to);
 
 /* Whether the handle can have a writable shared mapping. */
 bool fs_handle_may_map(const struct fs_handle *h);
+/* Whether any handle that shows the buffer can have such a mapping. */
+bool fs_writing_may_map(const struct fs_writing *w);
 /* Whether any handle of the file can have a writable shared mapping. */
 bool fs_node_may_map(const struct fs_node *n);
 /* Whether pages of the file were read or written through a handle that can have

@@ -151,6 +151,20 @@ static struct bytes with_tail(struct fs_call *c, struct bytes data)
     return buf_bytes(&c->data);
 }
 
+/* Whether the handle's page reads hide a rewrite whose writer can map the file.
+ */
+static bool hides_rewrite(const struct fs_handle *h)
+{
+    list_each (at, fs_buffers_of(h->node)) {
+        const struct fs_writing *w = buffer_at(at);
+        if (w != h->writing && fs_draft_replaces(&w->draft) &&
+            !fs_pages_share(w) && fs_writing_may_map(w)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void reply_pages(struct fs_call *c, struct bytes value)
 {
     struct fs_handle *h = c->handle;
@@ -165,7 +179,11 @@ static void reply_pages(struct fs_call *c, struct bytes value)
         data = with_tail(c, data);
     }
     fs_kernel_size_fill(p, offset, c->size, data.size);
-    if (fs_node_may_map(h->node)) {
+    if (!fs_node_is_mapped(h->node) && hides_rewrite(h)) {
+        /* A write-back of these pages must fail. It would lose every stored
+         * byte that equals the old value's. */
+        fs_baseline_clear(p);
+    } else if (fs_node_may_map(h->node)) {
         const uint64_t known =
             p->size.adopted < p->size.offered ? p->size.adopted : p->size.given;
         const uint64_t from = offset > known ? offset : known;

@@ -5,6 +5,7 @@ import contextlib
 import fcntl
 import os
 import shutil
+import signal
 import subprocess
 
 import harness  # noqa: F401
@@ -263,6 +264,22 @@ def a_reader_does_not_cut_off_a_mapping_that_is_not_used_yet(tree):
             expect_equal(read(b)[PAGE], 1, call)
 
 
+@test()
+def a_reader_that_fills_the_pages_first_does_not_spoil_a_mapped_rewrite(tree):
+    def rewrite(name, size, extend):
+        a, b = files(tree, name, b"old value")
+        with Program(a) as writer, Program(a) as reader:
+            writer("fd = os.open(path, os.O_RDWR | os.O_TRUNC); %s; m = mmap.mmap(fd, 0)" % extend)
+            reader("shared(os.O_RDONLY)[0]")
+            return writer.attempt("m[:] = b'new value'.ljust(%d); m.flush()" % size) or read(b).rstrip()
+
+    expect_equal(rewrite("same", 9, "os.ftruncate(fd, 9)"), b"new value")
+    expect_equal(rewrite("longer", 2 * PAGE, "os.posix_fallocate(fd, 0, 2 * PAGE)"), b"new value")
+    expect_equal(rewrite("sought", PAGE + 1, "os.pwrite(fd, b'.', PAGE)"), b"new value")
+    result = rewrite("filled", 9, "os.write(fd, bytes(9))")
+    expect(result in (b"new value", "EIO"), "msync acknowledged %r" % result)
+
+
 @test(plain=True)
 def a_punched_hole_can_be_filled_with_the_old_bytes(tree):
     a, b = files(tree, "hole")
@@ -375,6 +392,45 @@ def a_rewrite_does_not_change_what_sendfile_has_queued(tree):
             put(a + "/f", b"new")
             expect_equal(os.stat(b + "/f").st_size, 3, "the new size")
             expect_equal(p("os.read(r, 100)"), b"the old value", then)
+
+
+@test()
+def a_short_page_read_that_is_overtaken_sends_no_zeros(_tree):
+    """The kernel ignores the end of a short READ if it gets attributes while that READ is in flight."""
+    def is_waiting(program):
+        return any(word in read("/proc/%d/wchan" % program.pid) for word in (b"request", b"fuse", b"folio", b"page"))
+
+    with mounted_with("publish_max=10m") as tree:
+        put(path := tree.a + "/f", b"old")
+        with Program(path) as writer, Program(path) as reader:
+            reader("fd = os.open(path, os.O_RDONLY)")
+            writer("fd = os.open(path, os.O_WRONLY | os.O_TRUNC); os.write(fd, b'a longer value')")
+            with Program(path) as other:
+                other("fd = os.open(path, os.O_RDONLY); os.read(fd, 1); sent(1); os.close(os.open(path, os.O_RDONLY))")
+                writer("os.write(fd, b'!')")
+                tree.node.process.send_signal(signal.SIGSTOP)
+                try:
+                    for program, code in ((other, "os.fstat(fd).st_size"), (reader, "sent(100)")):
+                        program.send(code)
+                        tap.wait_until(lambda: is_waiting(program) or program.pipe.poll(), 20, code)
+                finally:
+                    tree.node.process.send_signal(signal.SIGCONT)
+                expect_equal((other.receive(), reader.receive()), (3, b"old"))
+
+
+@test(plain=True)
+def a_seek_to_the_end_gives_the_size_of_what_is_read_next(tree):
+    a, b = files(tree, "seek")
+    for value in (b"new", b"a much longer value"):
+        put(a, b"the old value")
+        with Program(b) as mapper, Program(b) as p, Program(b) as q:
+            mapper("m = shared(os.O_RDONLY); m[0]")
+            for program in (p, q):
+                program("fd = os.open(path, os.O_RDONLY); os.read(fd, 2)")
+            put(a, value)
+            os.stat(b)
+            expect_equal(p("os.pread(fd, os.lseek(fd, 0, os.SEEK_END), 0)"), value)
+            expect_equal(q("os.lseek(fd, 0, os.SEEK_END), os.pread(fd, 99, 2)")[1], b"e old value", "a continued read")
 
 
 @test(plain=True)
