@@ -107,7 +107,7 @@ static enum status replace_abandoned(struct agent *a, struct operation *op,
     struct registry_member member = {.is_learner = true};
     struct fault unused;
     const char *url = fields_get(other, "url");
-    const enum status st = machine_own_member(a, other, &member);
+    const enum status st = machine_own_member(a, id, other, &member);
     if (st != ST_OK && st != ST_NOT_FOUND) {
         return st;
     }

@@ -55,8 +55,9 @@ enum status identity_replace_ca(struct agent *a, struct pki_ca *ca,
 enum status machine_member(struct agent *a, const struct buf *record,
                            struct registry_member *ret) MUST_USE;
 /* Like machine_member(), but returns ST_NOT_FOUND if that member belongs to
- * another machine. Needs a quorum. */
-enum status machine_own_member(struct agent *a, const struct buf *record,
+ * another machine than `id`, whose record this is. Needs a quorum. */
+enum status machine_own_member(struct agent *a, const char *id,
+                               const struct buf *record,
                                struct registry_member *ret) MUST_USE;
 /* Sets the fields "members" and "endpoints" to the members' enrollment
  * addresses and client URLs. */

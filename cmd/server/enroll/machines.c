@@ -43,7 +43,8 @@ enum status machine_member(struct agent *a, const struct buf *record,
     return st == ST_OK && found == NULL ? ST_NOT_FOUND : st;
 }
 
-enum status machine_own_member(struct agent *a, const struct buf *record,
+enum status machine_own_member(struct agent *a, const char *id,
+                               const struct buf *record,
                                struct registry_member *ret)
 {
     enum status st = machine_member(a, record, ret);
@@ -52,9 +53,11 @@ enum status machine_own_member(struct agent *a, const struct buf *record,
     }
     struct buf ids = {0}, other = {0};
     st = registry_list(a->registry, RECORD_MACHINE, &ids);
-    registry_each (id, &ids) {
-        if (st == ST_OK &&
-            registry_get(a->registry, RECORD_MACHINE, id, &other, NULL) ==
+    /* Skip the machine itself. It may have added the member ID to its record
+     * since the caller read it, and would then look like another owner. */
+    registry_each (other_id, &ids) {
+        if (st == ST_OK && strcmp(other_id, id) != 0 &&
+            registry_get(a->registry, RECORD_MACHINE, other_id, &other, NULL) ==
                 ST_OK &&
             (has_member_id(&other, ret->id) ||
              (fields_has(&other, "url", ret->peer_url) &&
@@ -140,7 +143,7 @@ enum status machine_remove(struct agent *a, const char *id)
         st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
     }
     if (st == ST_OK) {
-        st = machine_own_member(a, &record, &member);
+        st = machine_own_member(a, id, &record, &member);
         /* Remove the local member only if `id` is the local machine. After a
          * restore, another machine's record can have the local member's name,
          * so the lookup above can return the local member by mistake. */

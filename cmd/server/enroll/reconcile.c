@@ -363,7 +363,7 @@ static bool is_gone(struct agent *a, const char *id, struct buf *record)
         !fields_has(record, "kind", "member")) {
         return false;
     }
-    const enum status st = machine_own_member(a, record, &member);
+    const enum status st = machine_own_member(a, id, record, &member);
     return st == ST_NOT_FOUND || (st == ST_OK && member.is_self);
 }
 
