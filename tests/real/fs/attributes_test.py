@@ -97,7 +97,9 @@ def fstat_tells_the_pinned_size_to_its_holder_and_the_committed_one_to_others(tr
     a, b = tree.fresh("fstat")
     calls.put(a + "/f", b"x" * 100)
     fd = os.open(a + "/f", os.O_RDONLY)
+    os.read(fd, 1)  # a descriptor that has not been read keeps its value for only 50 ms
     calls.put(b + "/f", b"y" * 7)
+    time.sleep(0.06)
     expect_equal(os.fstat(fd).st_size, 100, "fstat of the handle that pinned 100 bytes")
     sizes, report = os.pipe()
 

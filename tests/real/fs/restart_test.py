@@ -385,6 +385,9 @@ def miss_compacted_changes(service, other):
         os.mkdir(root + name)
     for name in ("/d/changed", "/d/deleted"):
         put(root + name, b"before")
+    # Only files in use get events. Without these descriptors, the kernel could evict the inodes.
+    for name in ("/d/changed", "/d/deleted", "/goes"):
+        os.open(root + name, os.O_PATH)
     watcher, here = watch(root, root + "/d"), directory_fd(root + "/d")
     service.end(SIGKILL)
     with other() as node:
