@@ -136,6 +136,7 @@ tap.AT_END.append(_clean)
 # --- a node ---
 
 PR_SET_PDEATHSIG = 1
+WRITING_LOG = re.compile(rb"\(keelfs-log\) [RD]")
 
 
 def die_with_parent():
@@ -146,12 +147,23 @@ def die_with_parent():
 def await_log(pid):
     """Waits until the process has written the lines that it has logged: its log threads sleep, or it has ended."""
     def is_writing(thread):
-        with open("/proc/%s/task/%s/stat" % (pid, thread)) as f:
-            return re.search(r"\(keelfs-log\) [RD]", f.read())
+        fd = os.open("/proc/%s/task/%s/stat" % (pid, thread), os.O_RDONLY)  # much cheaper than open()
+        try:
+            return WRITING_LOG.search(os.read(fd, 64))
+        finally:
+            os.close(fd)
     end = tap.clock() + tap.SLOW
     with contextlib.suppress(OSError):
         while any(map(is_writing, os.listdir("/proc/%s/task" % pid))) and tap.clock() < end:
-            time.sleep(0.001)
+            time.sleep(0.003)
+
+
+def await_growth(path, size):
+    """Waits until the file's size differs, but at most 0.1 s. That costs far less than reading a node's output."""
+    for _ in range(10):
+        time.sleep(0.01)
+        if os.path.getsize(path) != size:
+            return
 
 
 class Node:
@@ -204,7 +216,10 @@ class Node:
     def wait_ready(self, limit=20):
         started = tap.clock()
         end = started + limit * tap.SLOW
-        while not self.is_ready():
+        while True:
+            size = os.path.getsize(self.log)
+            if self.is_ready():
+                break
             code = self.process.poll()
             if code is not None:
                 raise tap.Failure("the node ended with %d before it was ready:\n%s"
@@ -213,7 +228,7 @@ class Node:
                 text = self.output()[-2000:]
                 self.kill()
                 raise tap.Failure("the node was not ready within %g s:\n%s" % (limit * tap.SLOW, text))
-            time.sleep(0.002)
+            await_growth(self.log, size)
         if self.wrap:
             self.pid = self._server_under_wrapper()
         return tap.clock() - started

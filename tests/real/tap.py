@@ -140,29 +140,37 @@ def note(text):
     sys.stdout.flush()
 
 
-def wait_until(condition, limit, what, pause=0.005):
-    """Polls until condition() is true and returns its value."""
-    end = clock() + limit * SLOW
+def back_off(began):
+    """Sleeps between two polls, for a tenth of the wait so far: 5 ms at first, and at most 50."""
+    time.sleep(min(max((time.monotonic() - began) / 10, 0.005), 0.05))
+
+
+def wait_until(condition, limit, what, pause=None):
+    """Polls until condition() is true and returns its value. To catch a brief state, give a fixed pause."""
+    began, end = time.monotonic(), clock() + limit * SLOW
     while True:
         value = condition()
         if value:
             return value
         if clock() > end:
             raise Failure("%s did not happen within %g s" % (what, limit * SLOW))
-        time.sleep(pause)
+        if pause is None:
+            back_off(began)
+        else:
+            time.sleep(pause)
 
 
 def ended(process, limit=20):
     """A process's exit status, or None when it still runs after the limit."""
-    end = clock() + limit * SLOW
+    began, end = time.monotonic(), clock() + limit * SLOW
     while process.poll() is None and clock() < end:
-        time.sleep(0.002)
+        back_off(began)
     return process.poll()
 
 
 def readable(file, end):
     """Waits until there is something to read, or clock() shows the moment."""
-    while not select.select([file], [], [], TICK)[0]:
+    while not select.select([file], [], [], max(TICK, min(end - clock(), 1)))[0]:
         if clock() >= end:
             return False
     return True

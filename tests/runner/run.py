@@ -12,7 +12,6 @@ import math
 import os
 import random
 import signal
-import subprocess
 import sys
 import time
 
@@ -29,7 +28,8 @@ SOAK_ENV = {"KEELFS_SOAK": "1", "KEELFS_SLOW": "1"}
 
 
 def introspect(build, what):
-    return json.loads(subprocess.run(["meson", "introspect", "--" + what, build], check=True, stdout=subprocess.PIPE).stdout)
+    with open(os.path.join(build, "meson-info", "intro-%s.json" % what), encoding="utf-8") as file:
+        return json.load(file)
 
 
 def suites(test):

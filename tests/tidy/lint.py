@@ -17,6 +17,8 @@ FIRST_RELEASE = "c4a2cd9"
 # The analyzer's default depth takes ten minutes in all, so only the soak uses it.
 DEPTH = [] if os.environ.get("KEELFS_SOAK") == "1" else [
     "--extra-arg=" + argument for argument in ("-Xclang", "-analyzer-config", "-Xclang", "max-nodes=5000")]
+# Huge pages and a larger cache of freed blocks save clang-tidy page faults and time in malloc().
+FAST_MALLOC = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216:glibc.malloc.tcache_count=1000"}
 CONFLICT_MARKER = re.compile(rb"^(?:(?:<{7}|>{7}|\|{7})(?: .*)?|={7})\r?$", re.M)
 
 
@@ -65,7 +67,8 @@ def conflict_markers(root: str, files: list[str]) -> list[str]:
 
 def problems(root: str, *command: str) -> list[str]:
     """The lines of a tool's output that name a place in a file."""
-    done = subprocess.run(command, cwd=root, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    done = subprocess.run(command, cwd=root, env={**FAST_MALLOC, **os.environ},
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     found = [line.replace(root + "/", "") for line in done.stdout.splitlines()
              if re.match(r"\S+:\d+:(\d+:)? (?!note)", line)]
     return found or ((done.stdout.splitlines() or ["%s failed" % command[0]]) if done.returncode != 0 else [])

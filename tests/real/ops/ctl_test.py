@@ -222,7 +222,7 @@ class Pair:
         self.servers = []
         for name in ("theirs", "ours"):
             os.mkdir(os.path.join(base, kind + name))
-            server = remote.Server(base=os.path.join(base, kind + name), kind=kind)
+            server = remote.Server(base=os.path.join(base, kind + name), kind=kind, arguments=["--bcrypt-cost", "4"])
             server.start()
             self.servers.append(server)
 

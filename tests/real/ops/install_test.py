@@ -50,6 +50,7 @@ def build_packages(base, compiles=tap.SOAK):
     env = {**os.environ, "DEB_BUILD_OPTIONS": "noautodbgsym"}
     if not compiles:
         env.update(CC=os.path.join(base, "compiler"), BUILT=os.path.dirname(os.path.dirname(rig.keelfs())))
+        env["DPKG_DEB_COMPRESSOR_LEVEL"] = "0"
         with open(env["CC"], "w") as f:
             f.write(COMPILER)
         os.chmod(env["CC"], 0o755)
