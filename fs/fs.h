@@ -168,6 +168,8 @@ const char *fs_watch_trouble(const struct fs *fs);
 const char *fs_refused(const struct fs *fs, size_t *ret_count);
 /* Why the changed usermap= does not count; NULL: it does. */
 const char *fs_usermap_trouble(const struct fs *fs);
+/* Whether the mount has refused the kernel's NFS server (fs/ops/export.h). */
+bool fs_refused_nfs(const struct fs *fs);
 
 /* What a mount is busy with, and what others' open files make it keep. */
 struct fs_figures {

@@ -31,6 +31,7 @@
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
+#include "fs/ops/export.h"
 #include "fs/ops/local_names.h"
 #include "fs/ops/tmpfile.h"
 #include "fs/proc/worker_process.h"
@@ -292,7 +293,8 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
         fs->requests_read++;
         fs_tmpfile_translate(&fs->input);
         const struct bytes request = {fs->input.mem, fs->input.size};
-        if (!fs_recovery_refuses(fs, request) && !fs_cache_holds(fs, request)) {
+        if (!fs_recovery_refuses(fs, request) &&
+            !fs_export_refuses(fs, request) && !fs_cache_holds(fs, request)) {
             fuse_session_process_buf(fs->session, &fs->input);
         }
         count++;

@@ -25,6 +25,7 @@ struct mount {
     struct fs *fs;       /* NULL: not mounted (any more) */
     bool borrowed;       /* another process may take it back */
     const char *trouble; /* with its watch, as was said last */
+    bool refused_nfs;    /* that has been logged */
     size_t killed;       /* holders of locks, as was said last */
     size_t refused;      /* to users of the store, likewise */
     int64_t refused_ns;
@@ -251,6 +252,13 @@ static void say_trouble(struct mount *m)
                  killed - m->killed, m->path);
     }
     m->killed = killed;
+    if (!m->refused_nfs && fs_refused_nfs(m->fs)) {
+        m->refused_nfs = true;
+        log_warn("mount '%s' refuses the NFS server, because NFS clients would "
+                 "ignore file modes; to export it, mount it as root with the "
+                 "options allow_other,consistency=serializable",
+                 m->path);
+    }
 }
 
 static void say_users(struct mount *m)

@@ -60,8 +60,9 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         return;
     }
     const struct fs_vnode_ops *ops = fs_vkinds[v.kind].ops;
-    if (v.kind >= FS_V_PAST_FILE ? ops->may(req, &v, X_OK) != 0
-                                 : !fs_may(fs, fs->root, &who, X_OK)) {
+    if (v.kind >= FS_V_PAST_FILE
+            ? ops->may(req, &v, X_OK) != 0
+            : !fs_may_indirectly(fs, fs->root, &who, X_OK)) {
         (void)fuse_reply_err(req, EACCES);
     } else if (parent == FUSE_ROOT_ID) {
         fs_vnode_reply_entry(req, &v, 0);

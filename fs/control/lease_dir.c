@@ -30,11 +30,13 @@ static int may(fuse_req_t req, const struct fs_vnode *v, int mask)
 {
     struct fs *fs = fuse_req_userdata(req);
     const struct fs_asker who = fs_asker_of(req);
-    return (mask & X_OK) != 0 && !S_ISDIR(v->attr.st_mode)             ? EACCES
-           : (mask & W_OK) == 0                                        ? 0
-           : v->kind > FS_V_LEASE || !fs_may(fs, fs->root, &who, W_OK) ? EACCES
-           : fs_is_writable(fs)                                        ? 0
-                                                                       : EROFS;
+    return (mask & X_OK) != 0 && !S_ISDIR(v->attr.st_mode) ? EACCES
+           : (mask & W_OK) == 0                            ? 0
+           : v->kind > FS_V_LEASE ||
+                   !fs_may_indirectly(fs, fs->root, &who, W_OK)
+               ? EACCES
+           : fs_is_writable(fs) ? 0
+                                : EROFS;
 }
 
 /* A call with that request about a lease.  NULL: replied, with `error` if that

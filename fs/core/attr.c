@@ -115,12 +115,21 @@ void fs_attr_for(const struct fs *fs, const struct fs_node *n,
     }
 }
 
+bool fs_may_indirectly(const struct fs *fs, const struct fs_node *n,
+                       const struct fs_asker *who, int want)
+{
+    struct stat attr;
+    fs_attr_for(fs, n, who, &attr);
+    return fs_attr_allows(&attr, who, want) &&
+           (fs->users == NULL || fs_users_may_use(n, who, want));
+}
+
 bool fs_may(const struct fs *fs, const struct fs_node *n,
             const struct fs_asker *who, int want)
 {
     struct stat attr;
     fs_attr_for(fs, n, who, &attr);
-    return fs_attr_allows(&attr, who, want) &&
+    return (fs_attr_allows(&attr, who, want) || fs_is_checked_by_nfsd(who)) &&
            (fs->users == NULL || fs_users_may_use(n, who, want));
 }
 

@@ -36,6 +36,10 @@ void fs_attr_for(const struct fs *fs, const struct fs_node *n,
 /* Whether all of R_OK, W_OK, X_OK in `want` are granted on the node. */
 bool fs_may(const struct fs *fs, const struct fs_node *n,
             const struct fs_asker *who, int want);
+/* Like fs_may(), for a node that the request does not name. The kernel has not
+ * checked its mode, so fs_is_checked_by_nfsd() does not count. */
+bool fs_may_indirectly(const struct fs *fs, const struct fs_node *n,
+                       const struct fs_asker *who, int want);
 /* Those of what an answer has, the present one or an old one; of st_ino
  * nothing is known. */
 void fs_attr_of_item(const struct fs *fs, const struct kv_item *item,

@@ -286,6 +286,13 @@ struct fs {
     struct fs_users
         *users; /* fs/core/access/users.h; NULL: the store is asked as us */
 
+    /* Recent callers that are not the NFS server (fs/ops/export.c). */
+    struct fs_known_program {
+        uint32_t thread;
+        int64_t until_ns;
+    } programs[64];
+    bool refused_nfs;
+
     bool maps_shared;  /* INIT has allowed shared mappings of all files */
     struct list pages; /* fs/file/pages.h */
     struct fs_page_job page_jobs[FS_PAGE_WORKERS];

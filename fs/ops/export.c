@@ -1,11 +1,16 @@
 #include "fs/ops/export.h"
 
 #include <errno.h>
+#include <linux/fuse.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "fs/core/local.h"
 #include "fs/core/number_index.h"
 #include "fs/core/target.h"
+
+/* How long a thread counts as a program's, since its ID may be reused. */
+#define PROGRAM_NS 1000000000LL
 
 bool fs_export_is_name(const char *name)
 {
@@ -88,3 +93,53 @@ static void lookup(fuse_req_t req, fuse_ino_t id, const char *name)
 }
 
 const struct fuse_lowlevel_ops fs_export_operations = {.lookup = lookup};
+
+/* --- refusing the NFS server --- */
+
+/* Some requests take no reply. Others finish the work on a file that the NFS
+ * server opened before a reload from 0.3.0. */
+static bool is_always_served(uint32_t opcode)
+{
+    return opcode == FUSE_FORGET || opcode == FUSE_BATCH_FORGET ||
+           opcode == FUSE_INTERRUPT || opcode == FUSE_WRITE ||
+           opcode == FUSE_FSYNC || opcode == FUSE_FLUSH ||
+           opcode == FUSE_RELEASE || opcode == FUSE_RELEASEDIR;
+}
+
+static bool serves_nfs(struct fs *fs, uint32_t thread)
+{
+    struct fs_known_program *known =
+        &fs->programs[thread % count_of(fs->programs)];
+    if (known->thread == thread && fs->now_ns < known->until_ns) {
+        return false;
+    }
+    if (fs->system.serves_nfs != NULL && fs->system.serves_nfs(thread)) {
+        return true;
+    }
+    *known = (struct fs_known_program){thread, fs->now_ns + PROGRAM_NS};
+    return false;
+}
+
+bool fs_export_refuses(struct fs *fs, struct bytes request)
+{
+    struct fuse_in_header in;
+    /* The kernel always checks the modes of a no_open mount. */
+    if (fs->kernel_checks || fs->options.no_open || request.size < sizeof in) {
+        return false;
+    }
+    memcpy(&in, request.data, sizeof in);
+    if (is_always_served(in.opcode) || !serves_nfs(fs, in.pid)) {
+        return false;
+    }
+    fs->refused_nfs = true;
+    const struct fuse_out_header out = {
+        .len = sizeof out, .error = -EACCES, .unique = in.unique};
+    /* The reply fails only if the request was aborted. */
+    (void)!write(fuse_session_fd(fs->session), &out, sizeof out);
+    return true;
+}
+
+bool fs_refused_nfs(const struct fs *fs)
+{
+    return fs->refused_nfs;
+}

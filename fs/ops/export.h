@@ -13,4 +13,10 @@ bool fs_export_is_name(const char *name);
 /* The handler for a LOOKUP of "." or "..". The table has no other operation. */
 extern const struct fuse_lowlevel_ops fs_export_operations;
 
+/* Answers a request of the kernel's NFS server with EACCES and returns true,
+ * unless the kernel checks this mount's modes. Without those checks the server
+ * tells its clients that every user has access, and does not ask the mount. A
+ * client would then show its cached files to all of its users. */
+bool fs_export_refuses(struct fs *fs, struct bytes request);
+
 #endif

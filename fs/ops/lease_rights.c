@@ -80,8 +80,9 @@ int fs_lease_refusal(const struct fs_call *c, int ended)
     if (r->ttl_s < 0) {
         return ended;
     }
-    bool may = !r->for_locks &&
-               (r->keys_count > 0 || fs_may(c->fs, c->fs->root, &c->who, W_OK));
+    bool may =
+        !r->for_locks && (r->keys_count > 0 ||
+                          fs_may_indirectly(c->fs, c->fs->root, &c->who, W_OK));
     for (size_t i = 0; i < r->keys_count && may; i++) {
         /* Permission for the call's own file was already checked, perhaps when
          * it was opened. */

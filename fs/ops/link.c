@@ -191,13 +191,14 @@ static void attempt(struct fs_call *c)
 
 /* Whether fs.protected_hardlinks forbids the link. The kernel checks the file's
  * type and its setuid and setgid bits, but leaves the permissions to the mount.
- */
+ * With NFS, the client applies the setting. */
 static bool is_protected(const struct fs_call *c)
 {
     struct stat attr;
     fs_attr_for(c->fs, c->node, &c->who, &attr);
     if (fs_acts_as_owner(&c->who, &attr) ||
-        fs_attr_allows(&attr, &c->who, R_OK | W_OK)) {
+        fs_attr_allows(&attr, &c->who, R_OK | W_OK) ||
+        fs_is_checked_by_nfsd(&c->who)) {
         return false;
     }
     /* Only root may read the setting. If it is unreadable, it counts as on. */

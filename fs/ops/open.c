@@ -101,7 +101,11 @@ static int may_open(const struct fs_call *c, const struct fs_node *n)
                          ? X_OK
                          : ((c->flags & O_ACCMODE) != O_WRONLY ? R_OK : 0) |
                                (is_for_writing(c->flags) ? W_OK : 0);
-    return fs_may(c->fs, n, &c->who, want) ? 0 : EACCES;
+    /* A CREATE may find a file that the kernel does not know. */
+    const bool may = (c->flags & O_CREAT) != 0
+                         ? fs_may_indirectly(c->fs, n, &c->who, want)
+                         : fs_may(c->fs, n, &c->who, want);
+    return may ? 0 : EACCES;
 }
 
 static void open_ask(struct fs_call *c);

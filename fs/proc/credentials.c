@@ -2,6 +2,7 @@
 
 #include <linux/capability.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -115,6 +116,23 @@ bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c)
     }
     c->capabilities = set;
     return true;
+}
+
+bool fs_thread_serves_nfs(uint32_t thread)
+{
+    /* Any program can take the name. But a kernel thread also has no session
+     * and no memory, and its parent is kthreadd. */
+    if (thread == 0 || getsid((pid_t)thread) > 0) {
+        return false;
+    }
+    struct fs_proc p = fs_proc_open_thread(thread, "status");
+    const char *name = fs_proc_find(&p, "Name:\t");
+    const bool serves =
+        (strcmp(name, "nfsd") == 0 || strcmp(name, "lockd") == 0) &&
+        strcmp(fs_proc_find(&p, "PPid:\t"), "2") == 0 &&
+        *fs_proc_find(&p, "VmSize:") == '\0';
+    fs_proc_close(&p);
+    return serves;
 }
 
 bool fs_caller_is_hidden(uint32_t uid, uint32_t thread)

@@ -25,6 +25,9 @@ void fs_credentials_fini(struct fs_credentials *c);
  * fs_read_capabilities() then returns false. */
 void fs_read_groups(uint32_t thread, struct fs_credentials *c);
 bool fs_read_capabilities(uint32_t thread, struct fs_credentials *c);
+/* Whether the thread belongs to the kernel's NFS server. Returns false if /proc
+ * hides it. For most programs this takes one cheap system call. */
+bool fs_thread_serves_nfs(uint32_t thread);
 /* Whether /proc is certain to hide the caller's descriptors: the caller is
  * outside our pid namespace, or belongs to another user and this process may
  * not trace it. */

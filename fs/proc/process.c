@@ -532,6 +532,7 @@ static uint64_t secret(void)
 const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .groups = fs_read_groups,
                                          .capabilities = fs_read_capabilities,
+                                         .serves_nfs = fs_thread_serves_nfs,
                                          .identity = fs_read_identity,
                                          .wall_ns = wall_ns,
                                          .secret = secret,

@@ -91,6 +91,8 @@ struct fs_system {
      * supplementary groups, and root has all capabilities. */
     void (*groups)(uint32_t thread, struct fs_credentials *c);
     bool (*capabilities)(uint32_t thread, struct fs_credentials *c);
+    /* See fs_thread_serves_nfs(). If this is NULL, no thread does. */
+    bool (*serves_nfs)(uint32_t thread);
     /* See fs/proc/identity.h. If this is NULL, all names are empty. */
     void (*identity)(uint32_t uid, uint32_t thread, int64_t now_ns,
                      struct fs_identity *ret);

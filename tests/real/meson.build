@@ -47,6 +47,7 @@ real_tests = {
   'ops/certificates': [330, []],
   'ops/input': [360, []],
   'fs/close_write': [300, []],
+  'fs/nfs': [600, []],
   'fs/file_handles': [120, []],
   'fs/programs': [600, []],
   'fs/tmpfile': [300, []],
@@ -134,7 +135,7 @@ alone = ['cluster', 'hostile', 'large']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units',
-  'page_race on two nodes']
+  'page_race on two nodes', 'nfs']
 
 foreach path, how : real_tests
   name = path.split('/')[1]

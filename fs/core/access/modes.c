@@ -88,6 +88,13 @@ bool fs_credentials_allow(const struct fs_credentials *c,
 
 /* --- checking the caller of a FUSE request --- */
 
+bool fs_is_checked_by_nfsd(const struct fs_asker *who)
+{
+    const struct fs *fs = who->fs;
+    return fs->kernel_checks && fs->system.serves_nfs != NULL &&
+           fs->system.serves_nfs(who->thread);
+}
+
 static void add_groups(const struct fs_asker *who, struct fs_credentials *c)
 {
     const struct fs *fs = who->fs;
@@ -144,7 +151,7 @@ bool fs_is_in_group(const struct fs_asker *who, uint32_t gid)
     }
     const bool member = is_member(&c, gid);
     fs_credentials_fini(&c);
-    return member;
+    return member || fs_is_checked_by_nfsd(who);
 }
 
 bool fs_is_capable(const struct fs_asker *who, int capability,

@@ -22,9 +22,15 @@ struct fs_asker {
 };
 struct fs_asker fs_asker_of(fuse_req_t req);
 
+/* Whether the caller is the kernel's NFS server, on a mount whose modes the
+ * kernel checks. The mount cannot repeat those checks: /proc does not show an
+ * NFS user's groups, and NFS lets an owner open a file whatever its mode. */
+bool fs_is_checked_by_nfsd(const struct fs_asker *who);
+
 /* Whether all of R_OK, W_OK, X_OK in `want` are granted. */
 bool fs_attr_allows(const struct stat *attr, const struct fs_asker *who,
                     int want);
+/* Whether the caller counts as a member of the group in a chown or chmod. */
 bool fs_is_in_group(const struct fs_asker *who, uint32_t gid);
 /* Whether the caller has the CAP_... capability for the file with `attr`, or
  * for every file if `attr` is NULL. */
