@@ -1,7 +1,7 @@
 # Real processes, real mounts, real disks.  Each file skips with a printed
 # reason where /dev/fuse, a tool or the rights are missing, and runs by itself
 # too: KEELFS=build/cmd/keelfs tests/real/fs/session_test.py [--list] [NAME...]
-python3 = find_program('python3', version: '>=3.9')
+python3 = find_program('/usr/bin/python3', 'python3', version: '>=3.9')
 
 real_env = environment({
   'KEELFS': meson.project_build_root() / 'cmd' / 'keelfs',
