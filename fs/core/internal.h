@@ -49,7 +49,11 @@ struct fs_page_job {
     uint64_t id;       /* the kernel's inode; 0 if the worker is idle */
     uint64_t number;   /* fs->uses at the start */
     uint32_t shrinker; /* a shrink worker's thread, once it has got the size */
-    bool has_opened;
+    enum {
+        FS_JOB_STARTED,
+        FS_JOB_OPENED,
+        FS_JOB_UNNEEDED /* the file was closed before the worker looked it up */
+    } state;
 };
 
 /* Something to do at a time; embedded in what it is for. */

@@ -156,8 +156,7 @@ void fs_pages_hide_replay(const struct fs_node *n)
 {
     list_each (at, &n->file->pages) {
         const struct fs_pages *p = container_of(at, struct fs_pages, node_link);
-        if (p->use == FS_PAGES_WRITTEN && !fs_pages_have_worker(p) &&
-            !fs_short_read_is_shrinking(p)) {
+        if (p->use == FS_PAGES_WRITTEN && !fs_pages_have_worker(p)) {
             fs_node_invalidate(p->fs, n);
         }
     }
@@ -198,13 +197,14 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
         /* A worker drops the pages by opening the file, which fails after a
          * lazy unmount. In that case, let the next look-up of the file drop
          * them. */
-        if (!drop.has_opened) {
+        if (drop.state == FS_JOB_STARTED) {
             p->node->file->stale_pages = true;
             fs_kernel_size_release(p);
         }
     }
     if (p != NULL && p->yield == FS_YIELD_DROPPING) {
-        p->yield = drop.has_opened ? FS_YIELD_DROPPED : FS_YIELD_FAILED;
+        p->yield =
+            drop.state == FS_JOB_OPENED ? FS_YIELD_DROPPED : FS_YIELD_FAILED;
         fs->hooks->review_mapping(p);
     }
     if (p != NULL) {
@@ -242,11 +242,15 @@ static struct fuse_entry_param entry_of(struct fs *fs, struct fs_node *n)
 static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
-    const struct fs_page_job *drop = drop_of(req);
+    struct fs_page_job *drop = drop_of(req);
     const struct fs_pages *p = fs_pages_find(fs, drop->id);
     (void)parent;
     (void)name;
-    if (p == NULL || (drop->has_opened && !fs_node_is_gone(p->node))) {
+    if (p == NULL && drop->state == FS_JOB_STARTED) {
+        drop->state = FS_JOB_UNNEEDED;
+    }
+    if (p == NULL ||
+        (drop->state == FS_JOB_OPENED && !fs_node_is_gone(p->node))) {
         (void)fuse_reply_err(req, ENOENT);
         return;
     }
@@ -273,12 +277,12 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
     struct fs_page_job *drop = drop_of(req);
     struct fs_pages *p = fs_pages_find(fs, id);
-    if (p != NULL && !drop->has_opened) {
+    if (p != NULL && drop->state != FS_JOB_OPENED) {
         fs_node_invalidate(fs, n); /* as in lookup() */
-    } else if (p != NULL &&
-               !(is_shrink_worker(req)
-                     ? fs_short_read_give_size(p, drop, fs_asker_of(req).thread)
-                     : fs_kernel_size_update(p, drop->number))) {
+    } else if (p != NULL && is_shrink_worker(req)) {
+        fs_short_read_getattr(req, p, drop);
+        return;
+    } else if (p != NULL && !fs_kernel_size_update(p, drop->number)) {
         (void)fuse_reply_err(req, EAGAIN);
         return;
     }
@@ -295,7 +299,9 @@ static void open_file(fuse_req_t req, fuse_ino_t id,
     file->direct_io = 1;
     file->noflush = 1;
     file->keep_cache = is_shrink_worker(req);
-    drop->has_opened = fuse_reply_open(req, file) == 0 && id == drop->id;
+    if (fuse_reply_open(req, file) == 0 && id == drop->id) {
+        drop->state = FS_JOB_OPENED;
+    }
 }
 
 const struct fuse_lowlevel_ops fs_page_drop_operations = {

@@ -2,12 +2,17 @@
 
 #include "fs/file/short_read.h"
 
+#include <errno.h>
+
 #include "fs/file/inode_private.h"
 #include "fs/file/pages.h"
 #include "fs/mount.h"
 #include "fs/proc/procfs.h"
 
 #define POLL_NS 100000LL
+/* An invalidation makes the kernel ignore the worker's reply too. After this
+ * many attempts, any thread may therefore adopt the size. */
+#define RESERVED_ATTEMPTS 16
 
 static void reply(struct fs_call *c)
 {
@@ -88,6 +93,7 @@ void fs_short_read_reply(struct fs_call *c, struct fs_pages *p)
         p->node->file->setter = 0;
     }
     p->short_reads.shrinker = 0;
+    p->short_reads.attempts = 0;
     p->short_reads.timer.fire = on_timer;
     fs_timer_set(fs, &p->short_reads.timer, fs->now_ns);
     c->fallback = on_timeout;
@@ -97,24 +103,30 @@ void fs_short_read_reply(struct fs_call *c, struct fs_pages *p)
 
 void fs_short_read_reserve(const struct fs_pages *p)
 {
-    if (!list_is_empty(&p->short_reads.calls) && p->short_reads.shrinker == 0) {
+    if (!list_is_empty(&p->short_reads.calls) &&
+        p->short_reads.attempts < RESERVED_ATTEMPTS) {
         fs_node_invalidate(p->fs, p->node);
     }
 }
 
-bool fs_short_read_give_size(struct fs_pages *p, struct fs_page_job *job,
-                             uint32_t thread)
+void fs_short_read_getattr(fuse_req_t req, struct fs_pages *p,
+                           struct fs_page_job *job)
 {
     if (fs_kernel_size_is_being_set(p)) {
-        return false;
+        (void)fuse_reply_err(req, EAGAIN); /* fails if aborted */
+        return;
     }
-    p->short_reads.shrinker = job->shrinker = thread;
-    return true;
+    struct stat attr;
+    fs_attr_of(p->fs, p->node, &attr);
+    fs_attr_set_size(&attr, p->size.given);
+    p->short_reads.shrinker = job->shrinker = fs_asker_of(req).thread;
+    p->short_reads.attempts++;
+    (void)fuse_reply_attr(req, &attr, 0); /* fails if aborted */
 }
 
 void fs_short_read_finish(struct fs_pages *p, const struct fs_page_job *job)
 {
-    if (!job->has_opened) { /* as after a lazy unmount */
+    if (job->state == FS_JOB_STARTED) { /* as after a lazy unmount */
         fs_call_wake(&p->short_reads.calls);
     } else if (job->shrinker != 0 && job->shrinker == p->short_reads.shrinker) {
         confirm(p);

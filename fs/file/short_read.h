@@ -23,6 +23,7 @@ struct fs_short_reads {
     /* The thread of the worker that got the size after the last of those calls
      * arrived, or 0. */
     uint32_t shrinker;
+    unsigned attempts; /* how often workers have asked for the size */
     struct fs_timer timer;
 };
 
@@ -32,10 +33,9 @@ void fs_short_read_reply(struct fs_call *c, struct fs_pages *p);
  * because the thread that adopts the size later zeroes the page beyond it, and
  * the size must not grow again until then. */
 void fs_short_read_reserve(const struct fs_pages *p);
-/* Called for a shrink worker's GETATTR. Returns false if the worker must ask
- * again later. */
-bool fs_short_read_give_size(struct fs_pages *p, struct fs_page_job *job,
-                             uint32_t thread);
+/* Answers a shrink worker's GETATTR. */
+void fs_short_read_getattr(fuse_req_t req, struct fs_pages *p,
+                           struct fs_page_job *job);
 /* Called when a shrink worker has finished. */
 void fs_short_read_finish(struct fs_pages *p, const struct fs_page_job *job);
 /* Whether a shrink worker is busy with the file, or is about to be. */

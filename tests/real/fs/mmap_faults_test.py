@@ -2,9 +2,10 @@
 """Writable shared mappings while their mount reloads, restarts, crashes or loses its lease."""
 
 import contextlib
+import glob
 import os
 import subprocess
-from signal import SIGKILL, SIGTERM
+from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
 import harness  # noqa: F401
 import cluster
@@ -128,6 +129,21 @@ def a_mapped_file_gets_its_new_size_after_a_lazy_unmount(base):
             ctl(node, "put", "/f", "x" * size)
             p("os.stat('f'); fd = os.open('f', os.O_RDONLY)")
             expect_equal(p("len(sent(4 * PAGE))"), size, "the size")
+
+
+@test(limit=60)
+def readers_get_a_new_size_while_the_page_workers_are_stalled(base):
+    with member(base) as node, Program(new_file(node.mounts[0])) as p:
+        p("m = shared(os.O_RDONLY); m[0]")
+        workers = int(b"".join(map(read, glob.glob("/proc/%d/task/*/children" % node.process.pid))))
+        os.kill(workers, SIGSTOP)
+        try:
+            for value in ("short", "a longer value"):
+                ctl(node, "put", "/f", value)
+                p("fd = os.open(path, os.O_RDONLY)")
+                expect_equal(p("sent(PAGE)"), value.encode())
+        finally:
+            os.kill(workers, SIGCONT)
 
 
 @until_pages_are_lost
