@@ -35,7 +35,7 @@ except ImportError:
 HARMLESS = set("""epoll_wait epoll_pwait epoll_pwait2 epoll_ctl restart_syscall futex sched_yield timerfd_settime
     brk mmap munmap mremap mprotect madvise mincore clone clone3 rt_sigprocmask rt_sigaction rt_sigreturn sigaltstack
     clock_gettime gettimeofday time getrusage getrandom getpid gettid getuid geteuid getgid getegid prlimit64 prctl
-    capget sched_getaffinity sysinfo uname kill tgkill pidfd_open kcmp fcntl dup pipe2 eventfd2 socketpair
+    getsid capget sched_getaffinity sysinfo uname kill tgkill pidfd_open kcmp fcntl dup pipe2 eventfd2 socketpair
     socket bind listen shutdown setsockopt getsockopt getsockname getpeername""".split())
 # The kernel answers for these from memory. The FUSE device is read without blocking, and a reply never waits.
 IN_MEMORY = re.compile(r"/proc(/|$)|/sys/|/dev/fuse|anon_inode:|/memfd:")
