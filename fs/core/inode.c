@@ -514,6 +514,7 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
                                               : (struct kv_link){.count = 0});
     n->lease = item->lease;
     n->create_revision = item->create_revision;
+    const uint64_t old_size = n->size;
     n->size = item->value_size;
     if (item->mtime_ns != 0) {
         n->mtime_ns = item->mtime_ns;
@@ -523,7 +524,7 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
     }
     n->mod_revision = item->mod_revision;
     n->version = item->version;
-    fs->hooks->check_pages(fs, n);
+    fs->hooks->check_pages(fs, n, old_size);
     fs_node_touch(fs, n);
     fs_clock_saw(fs, fs_ctime_of(n));
 }

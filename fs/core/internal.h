@@ -165,7 +165,7 @@ struct fs_hooks {
     bool (*adjust_attr)(struct fs_node *n, uint32_t thread, struct stat *attr);
     /* fs_kernel_size_check(), fs_kernel_size_will_set() and
      * fs_kernel_size_reply_attr() of fs/file/kernel_size.h. */
-    void (*check_pages)(struct fs *fs, struct fs_node *n);
+    void (*check_pages)(struct fs *fs, struct fs_node *n, uint64_t old_size);
     void (*will_set_size)(const struct fs *fs, const struct fs_node *n,
                           uint32_t thread);
     bool (*reply_attr)(struct fs_call *c, const struct stat *attr);

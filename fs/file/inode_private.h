@@ -12,6 +12,9 @@ struct fs_file_part {
      */
     uint64_t closed_size;
     uint64_t size_bound; /* the kernel's size of the file is at most this */
+    /* Until this time, an open cannot rely on its LOOKUP for the kernel's size.
+     */
+    int64_t doubt_until_ns;
     /* A thread that may not have processed a reply that overwrites the kernel's
      * size, or 0. Page workers wait for it, but only until `setter_until_ns`.
      */

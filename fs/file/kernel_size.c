@@ -13,6 +13,8 @@
 /* A thread that has not slept for this long since a reply is assumed to have
  * processed it. */
 #define SETTER_NS 100000000LL
+/* An OPEN is assumed to follow the start of its LOOKUP within this time. */
+#define DOUBT_NS 1000000000LL
 
 static uint64_t smaller(uint64_t a, uint64_t b)
 {
@@ -47,12 +49,17 @@ void fs_kernel_size_init(struct fs_pages *p)
 
 void fs_kernel_size_fini(struct fs_pages *p)
 {
-    p->node->file->closed_size = p->size.given;
+    p->node->file->closed_size = p->is_temporary ? 0 : p->size.given;
     (void)allow(p->node, p->node->size);
     fs_call_wake(&p->size.waiters);
 }
 
-void fs_kernel_size_check(struct fs *fs, struct fs_node *n)
+void fs_kernel_size_doubt(const struct fs *fs, const struct fs_node *n)
+{
+    n->file->doubt_until_ns = fs->now_ns + DOUBT_NS;
+}
+
+void fs_kernel_size_check(struct fs *fs, struct fs_node *n, uint64_t old_size)
 {
     const uint64_t size = n->file->closed_size;
     if (size > n->size && n->lookups > 0 && fs->helpers != NULL &&
@@ -64,6 +71,10 @@ void fs_kernel_size_check(struct fs *fs, struct fs_node *n)
     n->file->closed_size = size == n->size ? size : 0;
     if (fs_pages_in(n) == NULL) {
         (void)allow(n, n->size);
+        if (n->lookups > 0 &&
+            n->size > larger(old_size, fs_page_cache_written_size(n))) {
+            fs_kernel_size_doubt(fs, n);
+        }
     }
     fs_pages_check(n);
 }
@@ -293,6 +304,15 @@ void fs_kernel_size_open(struct fs_call *c, const struct fs_handle *h,
         reply(c);
         return;
     }
+    if (c->fs->now_ns < n->file->doubt_until_ns &&
+        (c->flags & O_ACCMODE) != O_WRONLY && c->fs->helpers != NULL &&
+        c->fs->phase == FS_PHASE_SERVING && fs_node_exists(n)) {
+        if (fs_pages_in(n) == NULL) {
+            fs_pages_of(c->fs, n, n->id)->is_temporary = true;
+        }
+        n->file->doubt_until_ns = 0;
+        fs_kernel_size_forget(fs_pages_in(n));
+    }
     wait_for(c, n, fs_handle_size(h), 0, reply, on_open_timeout);
 }
 
@@ -363,6 +383,7 @@ bool fs_kernel_size_lags(const struct fs_node *n)
 void fs_kernel_size_will_set(const struct fs *fs, const struct fs_node *n,
                              uint32_t thread)
 {
+    n->file->doubt_until_ns = 0;
     n->file->setter = thread;
     n->file->setter_until_ns = fs->now_ns + SETTER_NS;
 }

@@ -9,7 +9,8 @@
  * then asks for the new size until the kernel has adopted it. Calls that need
  * the new size wait for the worker.
  *
- * Nothing waits if the file has no cached pages. */
+ * If the file has no cached pages, only an open just after it has grown waits.
+ */
 #ifndef FS_FILE_KERNEL_SIZE_H
 #define FS_FILE_KERNEL_SIZE_H
 
@@ -44,7 +45,11 @@ void fs_kernel_size_fini(struct fs_pages *p);
 
 /* Called when the file's committed value has changed. Makes a worker drop its
  * pages, and also those of a closed file that has shrunk. */
-void fs_kernel_size_check(struct fs *fs, struct fs_node *n);
+void fs_kernel_size_check(struct fs *fs, struct fs_node *n, uint64_t old_size);
+/* Records that the kernel's size of a file without cached pages is too small. A
+ * LOOKUP that is in flight may not correct that, so the next open has a worker
+ * set the size, unless it comes much later. */
+void fs_kernel_size_doubt(const struct fs *fs, const struct fs_node *n);
 /* Lets replies carry the file's current size without a drop of the pages, for
  * when no worker can drop them. */
 void fs_kernel_size_release(struct fs_pages *p);

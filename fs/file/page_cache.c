@@ -13,8 +13,7 @@ bool fs_handle_is_cached(const struct fs_handle *h)
            (h->flags & (O_ACCMODE | O_DIRECT | FS_OPEN_EXEC)) == O_RDONLY;
 }
 
-/* Returns the size of the file's largest write buffer, or 0 if it has none. */
-static uint64_t written_size(const struct fs_node *n)
+uint64_t fs_page_cache_written_size(const struct fs_node *n)
 {
     uint64_t size = 0;
     list_each (at, &n->file->buffers) {
@@ -43,7 +42,7 @@ static bool shows_committed(const struct fs_node *n, uint32_t thread)
 
 uint64_t fs_page_cache_size(const struct fs_node *n, uint32_t thread)
 {
-    const uint64_t size = written_size(n);
+    const uint64_t size = fs_page_cache_written_size(n);
     return size < n->size && shows_committed(n, thread) ? n->size : size;
 }
 
@@ -71,7 +70,7 @@ bool fs_page_cache_adjust(struct fs_node *n, uint32_t thread, struct stat *attr)
  * invalidation takes no lock. */
 void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n)
 {
-    if (fs->mount_point != NULL && written_size(n) > n->size) {
+    if (fs->mount_point != NULL && fs_page_cache_written_size(n) > n->size) {
         /* The call fails only if the kernel has no such inode. */
         (void)fuse_lowlevel_notify_inval_inode(fs->session, n->id, -1, 0);
     }
@@ -79,7 +78,7 @@ void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n)
 
 bool fs_page_cache_cuts_mapping(const struct fs_node *n, uint64_t size)
 {
-    return size < written_size(n) && fs_node_may_map(n);
+    return size < fs_page_cache_written_size(n) && fs_node_may_map(n);
 }
 
 /* Whether a seek to the end may make the kernel adopt the handle's smaller
@@ -89,7 +88,7 @@ static bool lowers_size(const struct fs_handle *h)
 {
     const struct fs_node *n = h->node;
     const uint64_t size = fs_handle_size(h);
-    if (fs_node_is_mapped(n) && size < written_size(n)) {
+    if (fs_node_is_mapped(n) && size < fs_page_cache_written_size(n)) {
         return false;
     }
     return (h->writing != NULL && h->writing->draft.cut) || size >= n->size;
@@ -115,6 +114,8 @@ void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
                (cuts_mapping || (h->writing == NULL && size < n->size))) {
         /* Another handle may be about to read pages. */
         fs_node_invalidate(h->fs, n);
+    } else if (p == NULL && h->writing == NULL && size < n->size) {
+        fs_kernel_size_doubt(h->fs, n);
     }
 }
 

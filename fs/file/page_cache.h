@@ -13,6 +13,8 @@
  * the only way to allow shared mappings before Linux 6.6. */
 bool fs_handle_is_cached(const struct fs_handle *h);
 
+/* Returns the size of the file's largest write buffer, or 0 if it has none. */
+uint64_t fs_page_cache_written_size(const struct fs_node *n);
 /* Returns the size that the kernel should have, which covers unpublished
  * writes. It reflects an unpublished truncation only if no handle shows the
  * committed value, and the next open by `thread` would not either. */

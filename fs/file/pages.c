@@ -53,6 +53,7 @@ struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id)
         list_push(&fs->pages, &p->link);
         list_push(&n->file->pages, &p->node_link);
     }
+    p->is_temporary = false;
     return p;
 }
 
@@ -98,7 +99,8 @@ void fs_pages_closed(struct fs_node *n)
             fs_baseline_clear(p);
             p->fs->hooks->review_mapping(p);
         }
-        if (list_is_empty(&n->handles) && !is_resizing(p)) {
+        if ((list_is_empty(&n->handles) || p->is_temporary) &&
+            !is_resizing(p)) {
             pages_free(p); /* the next open drops the pages */
         }
     }

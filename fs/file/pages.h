@@ -53,6 +53,9 @@ struct fs_pages {
     struct list link;      /* in fs->pages */
     struct list node_link; /* in fs_file_part.pages */
     enum fs_pages_use use;
+    /* No page was read: the state lasts only until a worker has set the size.
+     */
+    bool is_temporary;
 
     /* The committed value that page reads last used. */
     struct payload *value;

@@ -138,6 +138,9 @@ static void reply_attr(fuse_req_t req, fuse_ino_t id, bool is_setattr)
         fs_reply_own_attr(c, &attr);
         return;
     }
+    if (is_setattr) {
+        will_set_size(req, n);
+    }
     /* or aborted */
     (void)fuse_reply_attr(req, &attr, exact ? fs_attr_cache_s(fs, n) : 0);
 }

@@ -236,5 +236,22 @@ def rewrites_for_readers_that_keep_no_descriptor(tree):
     race_rewrites(a, (rewrite, a), (rewrite, b), readers=(send_all, send_all))
 
 
+@test(limit=600)
+def an_open_after_a_remote_rewrite_gets_the_whole_file(tree):
+    a, b = tree.fresh("whole")
+
+    def check(path):
+        for _ in rounds():
+            put(b + "/f", value := b"." * random.randrange(100000))
+            fd = os.open(path, os.O_RDONLY)  # open() would call fstat, which also sets the kernel's size
+            yield len(value), len(send(fd, 0, 1 << 20))
+            os.close(fd)
+
+    put(b + "/f", b"")
+    os.link(b + "/f", b + "/g")
+    results = run((check, a + "/f"), (send_all, a + "/f"), (send_all, a + "/g"))
+    expect_equal([(size, sent) for name, size, sent in results if name == "check" and sent != size], [], "short files")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, cluster.two_mounts, cluster.on_two_nodes)
