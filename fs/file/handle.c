@@ -91,6 +91,9 @@ void fs_handle_free(struct fs_handle *h)
     }
     struct fs *fs = h->fs;
     fs_close_notice_send(h);
+    if (h->writing != NULL && fs_writing_is_abandoned(h->writing)) {
+        fs_writing_discard(h->writing);
+    }
     fs_writing_leave(h);
     fs_journal_forget(fs, &h->journal);
     fs_opened_remove(fs, h->number);

@@ -396,6 +396,11 @@ bool fs_writing_takes_bits(const struct fs_writing *w);
 void fs_writing_drop_setid(struct fs_writing *w);
 /* The view leaves it, and it is freed when it was the last. */
 void fs_writing_leave(struct fs_handle *h);
+/* Whether the buffer's publication has failed, and its writers are all closed.
+ */
+bool fs_writing_is_abandoned(const struct fs_writing *w);
+/* Frees such a buffer. Its readers show a committed value again. */
+void fs_writing_discard(struct fs_writing *w);
 /* It, and who its views are; NULL is made when it is read. */
 void fs_writing_carry(struct fs_carry *c, struct fs_writing *w);
 /* It will never go out, and its views show what is committed again; those who

@@ -71,7 +71,6 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     struct fs_publication *p = &w->publication;
     struct list waiters, released;
     const bool stays = st == ST_OK && has_only_copy(w);
-    const bool ends = (st == ST_OK && !stays) || lost_lock;
     must(w->state == FS_WRITING_PUBLISHING);
     w->draft.written = w->draft.written && !stays; /* it is done with */
     fs_request_stop(&p->request);
@@ -92,6 +91,8 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
         fs_timer_set(fs, &w->due,
                      fs->now_ns + fs->options.publish_idle_ms * 1000000);
     }
+    const bool is_discarded = lost_lock || fs_writing_is_abandoned(w);
+    const bool ends = (st == ST_OK && !stays) || is_discarded;
     /* The last view that leaves takes the writing with it. */
     struct list *next = w->views.next;
     for (bool last = false; !last;) {
@@ -99,7 +100,7 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
         next = next->next;
         last = next == &w->views;
         h->goes_on = h->shows == FS_SHOWS_EDITED && st == ST_OK;
-        if (lost_lock) {
+        if (is_discarded) {
             fs_handle_renew(h);
         }
         if (lost_lock && h->shows == FS_SHOWS_EDITED &&

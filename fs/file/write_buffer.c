@@ -223,6 +223,33 @@ void fs_writing_leave(struct fs_handle *h)
     }
 }
 
+bool fs_writing_is_abandoned(const struct fs_writing *w)
+{
+    if (!fs_node_exists(w->node) || fs_writing_is_publishing(w) ||
+        !list_is_empty(&w->waiters) ||
+        (w->state != FS_WRITING_FAILED && w->untold == ST_OK)) {
+        return false;
+    }
+    list_each (at, &w->views) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        if (fs_handle_writes(h) && !fs_handle_is_released(h)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void fs_writing_discard(struct fs_writing *w)
+{
+    for (bool last = false; !last;) {
+        struct fs_handle *h =
+            container_of(w->views.next, struct fs_handle, shown);
+        last = h->shown.next == &w->views;
+        fs_handle_renew(h);
+        fs_writing_leave(h);
+    }
+}
+
 void fs_writing_drop(struct fs_writing *w, enum status why)
 {
     must(!fs_writing_is_publishing(w));

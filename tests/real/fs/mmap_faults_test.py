@@ -4,6 +4,7 @@
 import contextlib
 import glob
 import os
+import shlex
 import subprocess
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
@@ -30,7 +31,8 @@ def served(node):
 def member(base, options=rig.PATIENT, mounts=("a",)):
     peer, client = ("127.0.0.1:%d" % port for port in free_ports(2))
     node = rig.Node(base=base, mounts=mounts, mount_options=options,
-                    arguments=["--listen-peer-urls", "http://" + peer, "--listen-client-urls", "http://" + client])
+                    arguments=["--listen-peer-urls", "http://" + peer, "--listen-client-urls", "http://" + client,
+                               "--bcrypt-cost", "4"])
     node.endpoint = client
     return served(node)
 
@@ -196,6 +198,26 @@ def a_reader_cannot_map_for_writing_and_takes_no_lock(base):
         p("os.chdir(os.path.dirname(path)); path = 'f'; os.setgid(1234); os.setuid(1234)")
         expect_equal((p.attempt("shared()"), p("shared(os.O_RDONLY)[:1]")), ("EACCES", b"."))
         expect_equal(read(root + "/.keelfs/locks"), b"", "a reader's locks")
+
+
+@test(limit=120)
+def a_refused_mapped_write_ends_with_its_descriptor(base):
+    with member(base) as server:
+        root = server.mounts[0]
+        new_file(root)
+        for line in ("user add root:p", "user grant-role root root", "user add u:p", "role add r",
+                     "role grant-permission r --prefix read ''", "role grant-permission r --prefix readwrite /other/",
+                     "user grant-role u r", "auth enable"):
+            ctl(server, *shlex.split(line))
+        client = remote.Remote(base + "/remote", server.endpoint, "m", rig.PATIENT, ["--user", "u:p"])
+        with contextlib.closing(client), Program(client.root + "/f") as p:
+            client.start()
+            p("reader = os.open(path, os.O_RDONLY); m = shared(); m[:1] = b'z'")
+            expect(p.attempt("m.flush()") in ("EACCES", "EIO"), "msync succeeded")
+            p.attempt("m.close(); os.close(fd)")
+            wait_until_unmapped(root)
+            p("fd = os.open(path, os.O_RDONLY)")
+            expect_equal(p("sent(2), os.read(reader, 2)"), (b"..", b".."))
 
 
 def modes_after_writes(directory, uid):
