@@ -21,6 +21,7 @@
 #include "fs/core/local.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
+#include "fs/core/unlinking.h"
 #include "lib/base/must.h"
 
 #define DATA_KEPT_MAX 16384 /* bytes */
@@ -578,6 +579,7 @@ void fs_reply_entry(struct fs_call *c, struct fs_node *n)
     if (c->kind != FS_CALL_READS) {
         c->fs->hooks->will_set_size(c->fs, n, c->who.thread);
     }
+    fs_unlinking_guard(c->fs, n);
     fs_entry_of(c->fs, n->alias_of != NULL ? n->alias_of : n, c->who.thread,
                 &entry);
     if (n->alias_of != NULL) { /* a second number, for this system call */
@@ -621,6 +623,9 @@ void fs_reply_missing(struct fs_call *c)
 static void reply_attr(struct fs_call *c, const struct stat *attr,
                        double cache_s)
 {
+    if (c->node != NULL) {
+        fs_unlinking_guard(c->fs, c->node);
+    }
     if (!c->fs->hooks->reply_attr(c, attr)) {
         (void)fuse_reply_attr(c->req, attr, cache_s);
         fs_call_replied(c);

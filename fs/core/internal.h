@@ -297,6 +297,15 @@ struct fs {
     } programs[64];
     bool refused_nfs;
 
+    /* Recent removals of hard links, by inode (fs/core/unlinking.h). */
+    struct fs_unlinking {
+        uint64_t id;
+        int64_t until_ns;
+        uint32_t thread;
+        uint32_t count; /* of the file's names before the removal */
+        bool is_answered;
+    } unlinkings[64];
+
     bool maps_shared;  /* INIT has allowed shared mappings of all files */
     struct list pages; /* fs/file/pages.h */
     struct fs_page_job page_jobs[FS_PAGE_WORKERS];

@@ -13,6 +13,7 @@
 #include "fs/core/path.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
+#include "fs/core/unlinking.h"
 #include "fs/file/handle.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
@@ -222,6 +223,7 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     if (h != NULL && !moves && fs_pages_in(n) == NULL) {
         struct stat attr;
         fs_attr_of_handle(h, &attr);
+        fs_unlinking_guard(fs, n);
         fs_page_cache_guard_size(h, thread, file != NULL);
         (void)fuse_reply_attr(req, &attr, 0); /* not for others to see */
         return;

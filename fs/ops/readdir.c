@@ -20,6 +20,7 @@
 #include "fs/core/local.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
+#include "fs/core/unlinking.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
@@ -303,6 +304,7 @@ static void describe_present(struct fs_call *c, const struct fs_listing *l,
                             : fs_node_of_item(c->fs, item);
     ret->attr.st_ino = e != NULL ? e->number : l->node->id;
     if (n != NULL) {
+        fs_unlinking_guard(c->fs, n);
         fs_entry_of(c->fs, n, c->who.thread, ret);
         fs_node_add_lookup(c->fs, n);
         n->seen = true;

@@ -22,6 +22,7 @@
 #include "fs/core/target.h"
 #include "fs/core/temp_names.h"
 #include "fs/core/times.h"
+#include "fs/core/unlinking.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/notify/empty_dirs.h"
@@ -473,6 +474,7 @@ static void rename_ask(struct fs_call *c)
         move_directory(c);
     } else if (!fs_local_renames(c, rename_ask) &&
                !is_furnished_first(c, there)) {
+        fs_unlinking_begin(c, there);
         move_file(c);
     }
 }

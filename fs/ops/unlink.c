@@ -8,6 +8,7 @@
 #include "fs/core/attr.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
+#include "fs/core/unlinking.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/notify/replay.h"
@@ -77,6 +78,7 @@ static bool name_done(struct fs_call *c, const struct fs_target *t)
 void fs_names_done(struct fs_call *c)
 {
     const bool displaced = name_done(c, &c->target);
+    fs_unlinking_end(c);
     if (c->other.parent != NULL) {
         if (name_done(c, &c->other) && (c->flags & RENAME_EXCHANGE) != 0) {
             fs_replay_renew(c->fs, &c->target);
@@ -142,6 +144,7 @@ static void unlink_ask(struct fs_call *c)
         }
         return;
     }
+    fs_unlinking_begin(c, n);
     (void)fs_call_txn(c);
     fs_call_if_file(c, &c->target);
     /* The directory stays, whose marker's value was the file. */

@@ -14,7 +14,7 @@ import release
 import remote
 import rig
 import tap
-from calls import errno_of, put, read
+from calls import errno_of, in_child, put, read
 from inotify import CHANGES, MASKS, Watcher
 from service import Service
 from tap import expect, expect_equal, test
@@ -348,6 +348,26 @@ def release_0_3_0_refuses_links_but_its_mounts_write_to_all_names(base):
         with running(client):
             expect_equal(run("echo 1 >f; ln f g; echo 2 >>$B/f; cat g $B/g; rm $B/f; stat -c %h g", node.mounts[0],
                              client.root), "1\n2\n1\n2\n1\n")
+
+
+@test(limit=300, soak="it depends on scheduling")
+def a_file_that_keeps_a_name_can_always_be_linked(base):
+    def link_and_unlink(name):
+        for _ in range(500):
+            os.link(path, path + name)
+            os.unlink(path + name)
+
+    def look():
+        while os.path.exists(path):
+            pass
+
+    with running(member(base)) as node:
+        put(path := node.mounts[0] + "/f", b"")
+        watcher = in_child(look)
+        statuses = [os.waitpid(pid, 0)[1] for pid in [in_child(link_and_unlink, name) for name in "12"]]
+        os.unlink(path)
+        os.waitpid(watcher, 0)
+        expect_equal(statuses, [0, 0], "the exit statuses")
 
 
 if __name__ == "__main__":
