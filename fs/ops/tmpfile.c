@@ -92,8 +92,10 @@ static void end_linking(void *linking)
                 h->writing->base_revision =
                     revision_of(l, h->writing->base_revision);
             }
-            /* The link has stored the times of a write that changed no byte. */
-            if (h->writing != NULL && !fs_writing_is_dirty(h->writing)) {
+            /* The link has stored the effect of an edit that changed no byte.
+             */
+            if (h->writing != NULL && !fs_draft_is_dirty(&h->writing->draft)) {
+                h->writing->draft.fresh = false;
                 h->writing->given = (struct fs_record){.given = 0};
             }
             fs_handle_touch(h);
