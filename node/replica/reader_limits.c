@@ -39,9 +39,13 @@ static int64_t duration_of(uint64_t bytes)
     return (int64_t)bytes * (NS_PER_S / KV_READER_BYTES_PER_S);
 }
 
-static bool is_too_fast(const struct reader *r, int64_t now_ns)
+/* Whether a request of this size would exceed the burst. One that is larger
+ * than the whole burst waits until none of the burst is used. */
+static bool is_too_fast(const struct reader *r, uint64_t bytes, int64_t now_ns)
 {
-    return r->paid_ns - now_ns > duration_of(KV_READER_BURST_BYTES);
+    const uint64_t rest =
+        bytes < KV_READER_BURST_BYTES ? KV_READER_BURST_BYTES - bytes : 0;
+    return r->paid_ns - now_ns > duration_of(rest);
 }
 
 static void charge(struct reader *r, uint64_t bytes, int64_t now_ns)
@@ -226,7 +230,7 @@ enum status reader_limits_txn(struct reader_limits *l, struct store *s,
         return ST_OK;
     }
     struct reader *r = reader_of(l, s, txn->call.caller->user, now_ns);
-    if (is_too_fast(r, now_ns)) {
+    if (is_too_fast(r, entry_bytes, now_ns)) {
         return ST_TOO_MANY;
     }
     struct bill b = {
@@ -257,7 +261,7 @@ enum status reader_limits_grant(struct reader_limits *l, struct store *s,
         return ST_OK;
     }
     struct reader *r = reader_of(l, s, caller->user, now_ns);
-    if (is_too_fast(r, now_ns)) {
+    if (is_too_fast(r, KV_READER_OVERHEAD, now_ns)) {
         return ST_TOO_MANY;
     }
     charge(r, KV_READER_OVERHEAD, now_ns);

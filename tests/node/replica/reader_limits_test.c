@@ -137,6 +137,19 @@ TEST(reader_limits, writes_beyond_the_burst_go_at_the_rate)
     end(&s);
 }
 
+TEST(reader_limits, a_large_write_does_not_exceed_the_burst)
+{
+    struct site s;
+    const struct kv_txn txn = {.call.caller = &s.reader};
+    size_t accepted = 0;
+    begin(&s);
+    while (reader_limits_txn(&s.limits, s.rig.store, &txn, 60000, 0) == ST_OK) {
+        accepted++;
+    }
+    EXPECT_INT(accepted, KV_READER_BURST_BYTES / 60000);
+    end(&s);
+}
+
 TEST(reader_limits, records_are_bounded_and_free_their_share)
 {
     struct site s;
@@ -206,7 +219,8 @@ TEST(reader_limits, only_a_small_unlock_is_free)
         .spec = {.success = &unlock, .success_count = 1}};
     struct store *store = s.rig.store;
     EXPECT_INT(
-        reader_limits_txn(&s.limits, store, &txn, KV_READER_BURST_BYTES, 0),
+        reader_limits_txn(&s.limits, store, &txn,
+                          KV_READER_BURST_BYTES - 1024 - KV_READER_OVERHEAD, 0),
         ST_OK);
     EXPECT_INT(reader_limits_txn(&s.limits, store, &txn, 60000, 0),
                ST_TOO_MANY);
