@@ -143,8 +143,8 @@ def a_denied_write_stays_out_of_the_log(base):
             for words in ("put /denied-name v", "role add denied-name"):
                 expect("permission denied" in ctl(member, "--user guest:pw", words).stderr, words)
         expect_equal(ctl(members[0], "--user root:pw", "put /allowed-name v").returncode, 0)
-        for name, status in (("allowed-name", 0), ("denied-name", 1)):
-            expect_equal(subprocess.call(["grep", "-rqF", name, *(m.data for m in members)]), status, name)
+    for name, status in (("allowed-name", 0), ("denied-name", 1)):
+        expect_equal(subprocess.call(["grep", "-rqF", name, *(m.data for m in members)]), status, name)
 
 
 def expect_no_leases(base, members, options=""):
