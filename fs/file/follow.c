@@ -416,11 +416,6 @@ bool fs_handle_is_in_pass(const struct fs_handle *h)
     return h->reading->in_order && h->reading->read_to > 0 && !is_at_end(h);
 }
 
-bool fs_handle_has_read_pages(const struct fs_handle *h)
-{
-    return is_mapped(h);
-}
-
 bool fs_handle_is_renewing(const struct fs_handle *h)
 {
     return h->reading->renews;

@@ -45,8 +45,9 @@ struct fs_before {
  *   PUBLISHING -> (freed)        it succeeded, or its writer lost a lock
  *   PUBLISHING -> FAILED         it failed, and a caller was told
  *   PUBLISHING -> OPEN           it failed, and nobody waited (see `untold`);
+ *                                or it failed, and is retained;
  *                                or it is the only copy of a deleted file
- *   FAILED -> OPEN               the next edit
+ *   FAILED -> OPEN               the next edit, or fs_peers_retain()
  */
 enum fs_writing_state {
     FS_WRITING_OPEN,       /* takes edits; published by itself when dirty */
@@ -104,6 +105,9 @@ struct fs_writing {
     enum status untold;        /* nobody waited for what failed */
 
     uint32_t sources; /* FS_FROM_..., of the edits that are not committed */
+    /* A publication has failed, and shared memory depends on the edits. They
+     * are retried instead of discarded (fs-M10). */
+    bool is_retained;
 
     /* What the edits were so far; both only move forward. */
     enum {
@@ -319,7 +323,6 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
 struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread);
 /* Whether it is being read in order, and has not reached the end. */
 bool fs_handle_is_in_pass(const struct fs_handle *h);
-bool fs_handle_has_read_pages(const struct fs_handle *h);
 /* Makes it move to the newest revision at its next use. */
 void fs_handle_renew(struct fs_handle *h);
 bool fs_handle_is_renewing(const struct fs_handle *h);
@@ -401,6 +404,10 @@ void fs_writing_leave(struct fs_handle *h);
 bool fs_writing_is_abandoned(const struct fs_writing *w);
 /* Frees such a buffer. Its readers show a committed value again. */
 void fs_writing_discard(struct fs_writing *w);
+/* Makes the handle count as a writer of the buffer that it shows. */
+void fs_writing_add_editor(struct fs_handle *h);
+/* Schedules another attempt after a failed publication. */
+void fs_writing_retry_later(struct fs_writing *w);
 /* It, and who its views are; NULL is made when it is read. */
 void fs_writing_carry(struct fs_carry *c, struct fs_writing *w);
 /* It will never go out, and its views show what is committed again; those who

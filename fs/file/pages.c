@@ -165,10 +165,21 @@ bool fs_handle_writes_pages(const struct fs_handle *h)
 {
     list_each (at, &h->node->file->pages) {
         if (pages_at(at)->use == FS_PAGES_WRITTEN) {
-            return fs_handle_may_map(h) && fs_handle_has_read_pages(h);
+            return fs_handle_may_map(h);
         }
     }
     return false;
+}
+
+void fs_pages_lose(struct fs_node *n)
+{
+    list_each (at, &n->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
+        if (fs_handle_may_map(h)) {
+            h->untold = FS_HANDLE_LOST;
+            fs_handle_touch(h);
+        }
+    }
 }
 
 /* Whether the kernel opened the handle to execute a binary, which it maps, as
@@ -369,6 +380,7 @@ void fs_pages_carry(struct fs_carry *c)
             CARRY(c, h->opener.gid);
             if (fs_writing_is_first(h)) {
                 CARRY(c, h->writing->sources);
+                CARRY(c, h->writing->is_retained);
             }
         } else if (c->loads && h->reading->pages != FS_PAGES_UNREAD) {
             fs_kernel_size_forget(fs_pages_of(c->fs, h->node, h->node->id));

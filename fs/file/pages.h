@@ -116,6 +116,10 @@ bool fs_node_may_map(const struct fs_node *n);
 bool fs_node_is_mapped(const struct fs_node *n);
 /* Whether the handle may have a mapping through which the file was written. */
 bool fs_handle_writes_pages(const struct fs_handle *h);
+/* Called when changes that were made through a mapping are lost. Programs must
+ * not continue with memory that silently returns to older contents, so every
+ * further use of a handle that may have such a mapping fails. */
+void fs_pages_lose(struct fs_node *n);
 /* Whether a binary program is running from the file. */
 bool fs_node_is_running(const struct fs_node *n);
 
@@ -139,6 +143,9 @@ const struct fs_handle *fs_peers_join(struct fs_writing *w, uint32_t thread,
  * file, makes the handle share it. This covers buffers that were created before
  * the two processes became peers. */
 void fs_peers_follow(struct fs_handle *h, uint32_t thread);
+/* Keeps a buffer whose publication has failed, and retries it for as long as
+ * any peer has the file open (fs-M10). */
+void fs_peers_retain(struct fs_writing *w);
 
 /* Returns the list of the file's write buffers. */
 struct list *fs_buffers_of(const struct fs_node *n);

@@ -118,3 +118,25 @@ void fs_peers_follow(struct fs_handle *h, uint32_t thread)
         fs_writing_join(w, h);
     }
 }
+
+void fs_peers_retain(struct fs_writing *w)
+{
+    /* As editors, the peers' handles keep the buffer when its writer exits. */
+    list_each (at, &w->node->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
+        if (!fs_handle_may_map(h) || fs_handle_is_released(h)) {
+            continue;
+        }
+        if (h->writing == NULL && fs_node_is_mapped(w->node)) {
+            fs_writing_join(w, h);
+        }
+        if (h->writing == w && h->shows != FS_SHOWS_EDITED) {
+            h->privileged = !w->unprivileged;
+            h->writer = UINT32_MAX;
+            fs_writing_add_editor(h);
+            fs_handle_touch(h);
+        }
+    }
+    w->is_retained = true;
+    fs_writing_retry_later(w);
+}

@@ -69,6 +69,7 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
 {
     struct fs *fs = w->fs;
     struct fs_publication *p = &w->publication;
+    struct fs_node *n = w->node;
     struct list waiters, released;
     const bool stays = st == ST_OK && has_only_copy(w);
     must(w->state == FS_WRITING_PUBLISHING);
@@ -86,10 +87,13 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     list_each (at, &waiters) {
         container_of(at, struct fs_call, waiting)->outcome = st;
     }
-    if (w->untold != ST_OK && fs->options.publish_idle_ms > 0) {
-        w->first_ns = w->last_ns = fs->now_ns; /* tried again */
-        fs_timer_set(fs, &w->due,
-                     fs->now_ns + fs->options.publish_idle_ms * 1000000);
+    const bool has_pages = (w->sources & FS_FROM_PAGES) != 0;
+    if (lost_lock && has_pages) {
+        fs_pages_lose(w->node);
+    } else if (st != ST_OK && (has_pages || w->is_retained)) {
+        fs_peers_retain(w);
+    } else if (w->untold != ST_OK) {
+        fs_writing_retry_later(w);
     }
     const bool is_discarded = lost_lock || fs_writing_is_abandoned(w);
     const bool ends = (st == ST_OK && !stays) || is_discarded;
@@ -104,7 +108,7 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
             fs_handle_renew(h);
         }
         if (lost_lock && h->shows == FS_SHOWS_EDITED &&
-            list_is_empty(&waiters)) {
+            h->untold != FS_HANDLE_LOST && list_is_empty(&waiters)) {
             h->untold = st; /* the write buffer cannot keep the error */
         }
         if (ends || fs_handle_is_released(h)) {
@@ -113,6 +117,9 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
         if (fs_handle_is_released(h)) {
             list_push(&released, &h->shown);
         }
+    }
+    if (lost_lock) {
+        fs_pages_closed(n);
     }
     fs_call_wake(&waiters);
     end_released(fs, &released);

@@ -193,7 +193,7 @@ void fs_writing_join(struct fs_writing *w, struct fs_handle *h)
     list_push(&w->views, &h->shown);
 }
 
-static void make_editor(struct fs_handle *h)
+void fs_writing_add_editor(struct fs_handle *h)
 {
     if (h->shows != FS_SHOWS_EDITED) {
         h->shows = FS_SHOWS_EDITED;
@@ -257,7 +257,9 @@ void fs_writing_drop(struct fs_writing *w, enum status why)
         struct fs_handle *h =
             container_of(w->views.next, struct fs_handle, shown);
         last = h->shown.next == &w->views;
-        h->untold = h->shows == FS_SHOWS_EDITED ? why : h->untold;
+        if (h->shows == FS_SHOWS_EDITED && h->untold != FS_HANDLE_LOST) {
+            h->untold = why;
+        }
         fs_handle_renew(h);
         fs_writing_leave(h);
     }
@@ -294,7 +296,7 @@ static struct fs_writing *begin_edit(struct fs_handle *h,
     }
     if (h->writing != NULL) {
         must(!fs_writing_is_publishing(h->writing));
-        make_editor(h);
+        fs_writing_add_editor(h);
         set_writer(h->writing, who);
         return h->writing;
     }
@@ -303,7 +305,7 @@ static struct fs_writing *begin_edit(struct fs_handle *h,
     list_push(&w->node->file->buffers, &w->link);
     set_writer(w, who);
     fs_writing_join(w, h);
-    make_editor(h);
+    fs_writing_add_editor(h);
     const struct fs_handle *newest = h;
     const struct fs_index_entry *e =
         thread != 0 && h->node->file->unbuffered > 0
@@ -386,6 +388,17 @@ static int64_t due_ns(const struct fs_writing *w)
         return last;
     }
     return w->last_ns + idle < last ? w->last_ns + idle : last;
+}
+
+void fs_writing_retry_later(struct fs_writing *w)
+{
+    struct fs *fs = w->fs;
+    w->state = FS_WRITING_OPEN;
+    if (fs->options.publish_idle_ms > 0) {
+        w->first_ns = w->last_ns = fs->now_ns;
+        fs_timer_set(fs, &w->due,
+                     fs->now_ns + fs->options.publish_idle_ms * 1000000);
+    }
 }
 
 /* Whether the file has an open handle that does not use this write buffer. */
@@ -559,7 +572,7 @@ static void carry_handles(struct fs_carry *c, struct fs_writing *w)
             h = fs_opened(c->fs, number);
             fs_writing_join(w, h);
             if (wrote) {
-                make_editor(h);
+                fs_writing_add_editor(h);
             }
             w->unprivileged |= wrote && !h->privileged;
             at = &h->shown;

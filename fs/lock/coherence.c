@@ -191,7 +191,7 @@ static struct fs_writing *next_of(const struct fs *fs, const struct fs_grant *g,
     list_each (at, &fs->handles) {
         const struct fs_handle *h = container_of(at, struct fs_handle, link);
         struct fs_writing *w = h->writing;
-        if (w != NULL && h->shows == FS_SHOWS_EDITED &&
+        if (w != NULL && h->shows == FS_SHOWS_EDITED && !w->is_retained &&
             (w->state == FS_WRITING_FAILED) == failed &&
             w->sequence > g->sequence &&
             (fs_writing_is_publishing(w) || fs_writing_is_dirty(w)) &&
@@ -203,13 +203,41 @@ static struct fs_writing *next_of(const struct fs *fs, const struct fs_grant *g,
     return NULL;
 }
 
+static bool is_locked_exclusively(struct fs *fs, const struct fs_node *n)
+{
+    const struct fs_locked *l = fs_locked_find(fs, fs_lock_number(n));
+    for (size_t i = 0; l != NULL && i < l->own.count; i++) {
+        if (l->own.locks[i].exclusive) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the writes belong to the shared memory in the file `locked`, as those
+ * to a database's log do. That memory may already refer to them, and the next
+ * holder of its lock shares the buffer (fs-M6). A file with a lock of its own
+ * may go to another machine next. */
+static bool belongs_to_mapping(const struct fs_writing *w,
+                               const struct fs_node *locked)
+{
+    return fs_node_is_mapped(locked) && fs_writing_may_map(w) &&
+           (w->node == locked || !is_locked_exclusively(w->fs, w->node));
+}
+
 /* Ends the grant, and discards the holders' writes that could not be
  * published. */
-static void end_grant(struct fs *fs, struct fs_grant *g, enum status why)
+static void end_grant(const struct fs_call *c, struct fs_grant *g,
+                      enum status why)
 {
+    const struct fs *fs = c->fs;
     struct fs_writing *w;
     while ((w = next_of(fs, g, true)) != NULL) {
-        fs_writing_drop(w, why != ST_OK ? why : ST_IO);
+        if (belongs_to_mapping(w, c->node)) {
+            fs_peers_retain(w);
+        } else {
+            fs_writing_drop(w, why != ST_OK ? why : ST_IO);
+        }
     }
     g->sequence = fs->uses;
     g->locked = 0;
@@ -228,7 +256,7 @@ static void settle(struct fs_call *c, enum status why)
         return;
     }
     if (g != NULL) {
-        end_grant(c->fs, g, why);
+        end_grant(c, g, why);
     }
     c->after(c);
 }

@@ -352,22 +352,14 @@ void fs_read_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
 /* --- writing back --- */
 
 /* Fails a write-back with EIO. The kernel marks the pages clean even after an
- * error, so their data is lost. Programs must not continue with memory that
- * silently returns to older contents: every further use of their handles
- * fails. */
+ * error, so their data is lost. */
 static bool refuse(struct fs_call *c)
 {
     struct fs_node *n = c->handle->node;
     if (c->handle->untold != FS_HANDLE_LOST) {
         c->handle->untold = FS_HANDLE_LOST;
         fs_handle_touch(c->handle);
-        list_each (at, &n->handles) {
-            struct fs_handle *h = container_of(at, struct fs_handle, node_link);
-            if (fs_handle_may_map(h) && fs_handle_has_read_pages(h)) {
-                h->untold = FS_HANDLE_LOST;
-                fs_handle_touch(h);
-            }
-        }
+        fs_pages_lose(n);
     }
     fs_pages_discard(pages_of(c));
     fs_pages_closed(n);

@@ -28,11 +28,11 @@ def served(node):
         yield node
 
 
-def member(base, options=rig.PATIENT, mounts=("a",)):
+def member(base, options=rig.PATIENT, mounts=("a",), flags=()):
     peer, client = ("127.0.0.1:%d" % port for port in free_ports(2))
     node = rig.Node(base=base, mounts=mounts, mount_options=options,
                     arguments=["--listen-peer-urls", "http://" + peer, "--listen-client-urls", "http://" + client,
-                               "--bcrypt-cost", "4"])
+                               "--bcrypt-cost", "4", *flags])
     node.endpoint = client
     return served(node)
 
@@ -218,6 +218,60 @@ def a_refused_mapped_write_ends_with_its_descriptor(base):
             wait_until_unmapped(root)
             p("fd = os.open(path, os.O_RDONLY)")
             expect_equal(p("sent(2), os.read(reader, 2)"), (b"..", b".."))
+
+
+SMALL_STORE = ("--quota-backend-bytes", str(4 << 20), "--history-budget=off")
+
+
+@contextlib.contextmanager
+def full_store(node):
+    with contextlib.suppress(OSError):
+        for _ in range(100):
+            put(node.mounts[0] + "/filler", os.urandom(1 << 19))
+    subprocess.run([rig.keelfs(), "put", "/filler", "--endpoints", node.endpoint], input=bytes(1 << 20), capture_output=True)
+    tap.wait_until(lambda: "NOSPACE" in ctl(node, "alarm", "list"), 20, "the alarm")
+    yield
+    ctl(node, "del", "/filler")
+    ctl(node, "compaction", "--physical", read(node.mounts[0] + "/.keelfs/revision").decode().strip())
+    ctl(node, "defrag")
+    ctl(node, "alarm", "disarm")
+
+
+@test(limit=120)
+def an_sqlite_reader_that_exits_in_a_full_store_loses_no_row(base):
+    need_shared_mappings()
+    with member(base, flags=SMALL_STORE) as node:
+        path = node.mounts[0] + "/db"
+        with Program(path) as p, Program(path) as reader, Program(path) as later:
+            p("sql('pragma journal_mode=wal'), sql('create table t (x)')")
+            reader("sql('select x from t')")
+            p("sql('insert into t values (1)')")
+            with full_store(node):
+                expect_equal(reader("sql('select x from t'), database.close()")[0], [(1,)])
+                node.service.reload()
+            expect_equal(later("sql('select x from t'), database.close()")[0], [(1,)])
+            expect_equal(p("sql('select x from t'), database.close()")[0], [(1,)])
+
+
+@test(limit=120)
+def writes_that_shared_memory_refers_to_outlast_a_failed_unlock(base):
+    """A database commits like this if it does not sync its log. A file with a lock of its own is not such a log."""
+    with member(base, rig.PATIENT + ",publish_idle=0", flags=SMALL_STORE) as node:
+        path = new_file(node.mounts[0])
+        put(path + "-log", b"old")
+        put(path + "-own", b"old")
+        with Program(path) as peer, Program(path) as p:
+            for program in (peer, p):
+                program("m = shared(); m[0]; log, own = (os.open(path + s, os.O_RDWR) for s in ('-log', '-own'))")
+            p("fcntl.flock(own, fcntl.LOCK_EX); fcntl.flock(fd, fcntl.LOCK_EX); os.write(log, b'new'); os.write(own, b'new')")
+            with full_store(node):
+                expect_equal(p.attempt("m[:1] = b'n'; fcntl.flock(fd, fcntl.LOCK_UN)"), "ENOSPC")
+                expect_equal(p.attempt("os.kill(os.getpid(), signal.SIGKILL)"), "SIGKILL")
+                peer("fcntl.flock(fd, fcntl.LOCK_EX)")
+                expect_equal(peer("m[:1], os.pread(log, 3, 0), os.pread(own, 3, 0)"), (b"n", b"new", b"old"))
+            peer.attempt("m.flush()")  # the kernel reports the failed write-back once
+            peer("m.flush(); os.close(log)")
+            expect_equal([ctl(node, "get", "--print-value-only", key)[:3] for key in ("/f", "/f-log")], ["n..", "new"])
 
 
 def modes_after_writes(directory, uid):
