@@ -13,6 +13,7 @@
 #include "fs/cache/cache.h"
 #include "fs/control/control.h"
 #include "fs/core/access/users.h"
+#include "fs/core/attr_replies.h"
 #include "fs/core/fh_table.h"
 #include "fs/core/inode.h"
 #include "fs/core/listing.h"
@@ -293,6 +294,8 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
         fs->requests_read++;
         fs_tmpfile_translate(&fs->input);
         const struct bytes request = {fs->input.mem, fs->input.size};
+        const struct fuse_in_header *header = fs->input.mem;
+        fs_attr_replies_remove(fs, header->pid);
         if (!fs_recovery_refuses(fs, request) &&
             !fs_export_refuses(fs, request) && !fs_cache_holds(fs, request)) {
             fuse_session_process_buf(fs->session, &fs->input);

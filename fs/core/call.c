@@ -16,6 +16,7 @@
 
 #include "fs/core/access/users.h"
 #include "fs/core/attr_cache.h"
+#include "fs/core/attr_replies.h"
 #include "fs/core/author.h"
 #include "fs/core/listing.h"
 #include "fs/core/local.h"
@@ -580,6 +581,7 @@ void fs_reply_entry(struct fs_call *c, struct fs_node *n)
         c->fs->hooks->will_set_size(c->fs, n, c->who.thread);
     }
     fs_unlinking_guard(c->fs, n);
+    fs_attr_replies_add(c->fs, n, c->who.thread);
     fs_entry_of(c->fs, n->alias_of != NULL ? n->alias_of : n, c->who.thread,
                 &entry);
     if (n->alias_of != NULL) { /* a second number, for this system call */
@@ -625,6 +627,7 @@ static void reply_attr(struct fs_call *c, const struct stat *attr,
 {
     if (c->node != NULL) {
         fs_unlinking_guard(c->fs, c->node);
+        fs_attr_replies_add(c->fs, c->node, c->who.thread);
     }
     if (!c->fs->hooks->reply_attr(c, attr)) {
         (void)fuse_reply_attr(c->req, attr, cache_s);

@@ -200,6 +200,9 @@ struct fs_hooks {
     bool (*writer_has_lock)(const struct fs_writing *w);
 };
 
+/* A thread is assumed to process a reply within this time. */
+#define FS_REPLY_NS 100000000LL
+
 struct fs {
     struct kv *kv;
     struct buf temp_names;     /* patterns, each ended by a NUL */
@@ -305,6 +308,13 @@ struct fs {
         uint32_t count; /* of the file's names before the removal */
         bool is_answered;
     } unlinkings[64];
+    /* Recent replies with attributes, by thread (fs/core/attr_replies.h). */
+    struct fs_attr_reply {
+        uint64_t id;
+        uint64_t uses; /* fs->uses at the reply */
+        int64_t until_ns;
+        uint32_t thread;
+    } attr_replies[256];
 
     bool maps_shared;  /* INIT has allowed shared mappings of all files */
     struct list pages; /* fs/file/pages.h */

@@ -5,9 +5,6 @@
 #include "fs/core/links.h"
 #include "fs/proc/procfs.h"
 
-/* A thread is assumed to process a reply within this time. */
-#define REPLY_NS 100000000LL
-
 static struct fs_unlinking *slot_of(struct fs *fs, const struct fs_node *n)
 {
     return &fs->unlinkings[hash_u64(n->id) % count_of(fs->unlinkings)];
@@ -30,7 +27,7 @@ void fs_unlinking_end(const struct fs_call *c)
         struct fs_unlinking *u = &c->fs->unlinkings[i];
         if (u->thread == c->who.thread && !u->is_answered) {
             u->is_answered = true;
-            u->until_ns = c->fs->now_ns + REPLY_NS;
+            u->until_ns = c->fs->now_ns + FS_REPLY_NS;
         }
     }
 }

@@ -15,6 +15,9 @@ struct fs_file_part {
     /* Until this time, an open cannot rely on its LOOKUP for the kernel's size.
      */
     int64_t doubt_until_ns;
+    /* Until this time, the size is expected to change again. It is set only if
+     * `has_read_pages` is. */
+    int64_t changing_until_ns;
     /* A thread that may not have processed a reply that overwrites the kernel's
      * size, or 0. Page workers wait for it, but only until `setter_until_ns`.
      */
@@ -33,6 +36,7 @@ struct fs_file_part {
     struct list unchecked;
     int64_t checked_revision;
     uint32_t unbuffered; /* the number of handles without a write buffer */
+    bool has_read_pages; /* the kernel has ever read a page of the file */
     bool stale_pages;    /* the kernel has cached pages of another value */
     /* The lease that a new file inherits from the previous file of that name,
      * or NULL. */

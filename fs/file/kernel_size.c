@@ -4,15 +4,13 @@
 
 #include <errno.h>
 
+#include "fs/core/attr_replies.h"
 #include "fs/core/quorum.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
 #include "fs/proc/procfs.h"
 
-/* A thread that has not slept for this long since a reply is assumed to have
- * processed it. */
-#define SETTER_NS 100000000LL
 /* An OPEN is assumed to follow the start of its LOOKUP within this time. */
 #define DOUBT_NS 1000000000LL
 
@@ -41,7 +39,8 @@ void fs_kernel_size_release(struct fs_pages *p)
 
 void fs_kernel_size_init(struct fs_pages *p)
 {
-    p->size = (struct fs_kernel_size){.padding = FS_NO_PADDING,
+    p->size = (struct fs_kernel_size){.settled = UINT64_MAX,
+                                      .padding = FS_NO_PADDING,
                                       .dropping_padding = FS_NO_PADDING};
     list_init(&p->size.waiters);
     fs_kernel_size_release(p);
@@ -69,6 +68,9 @@ void fs_kernel_size_check(struct fs *fs, struct fs_node *n, uint64_t old_size)
         fs_pages_discard(p);
     }
     n->file->closed_size = size == n->size ? size : 0;
+    if (n->size != old_size && n->file->has_read_pages) {
+        n->file->changing_until_ns = fs->now_ns + DOUBT_NS;
+    }
     if (fs_pages_in(n) == NULL) {
         (void)allow(n, n->size);
         if (n->lookups > 0 &&
@@ -82,6 +84,8 @@ void fs_kernel_size_check(struct fs *fs, struct fs_node *n, uint64_t old_size)
 void fs_kernel_size_forget(struct fs_pages *p)
 {
     p->size.adopted = 0;
+    p->size.writer = 0;
+    p->size.forgotten = ++p->fs->uses;
     fs_pages_discard(p);
 }
 
@@ -146,6 +150,20 @@ static bool has_unpublished_truncation(const struct fs_node *n)
     return false;
 }
 
+/* Whether a thread may yet zero a page beyond an earlier size (fs-M9). */
+static bool is_being_cut(const struct fs_pages *p, uint64_t drop)
+{
+    unsigned states = 1U << FS_THREAD_RUNNABLE | 1U << FS_THREAD_BLOCKED;
+    /* A waiting write has the inode's lock, and may be what blocks a thread. */
+    list_each (at, &p->size.waiters) {
+        if (container_of(at, struct fs_call, waiting)->kind != FS_CALL_READS) {
+            states = 1U << FS_THREAD_RUNNABLE;
+        }
+    }
+    return fs_attr_replies_pending(p->fs, p->node,
+                                   smaller(p->size.settled, drop), states);
+}
+
 bool fs_kernel_size_update(struct fs_pages *p, uint64_t drop)
 {
     struct fs_kernel_size *s = &p->size;
@@ -169,8 +187,9 @@ bool fs_kernel_size_update(struct fs_pages *p, uint64_t drop)
         /* If the file has shrunk again during the drop, another one follows. */
         size = larger(all, smaller(s->given, s->filled));
     }
-    if (size != s->given &&
-        (fs_short_read_is_shrinking(p) || fs_kernel_size_is_being_set(p))) {
+    if (is_being_cut(p, drop) ||
+        (size != s->given &&
+         (fs_short_read_is_shrinking(p) || fs_kernel_size_is_being_set(p)))) {
         return false;
     }
     s->given = s->offered = size;
@@ -180,7 +199,11 @@ bool fs_kernel_size_update(struct fs_pages *p, uint64_t drop)
 void fs_kernel_size_settle(struct fs_pages *p)
 {
     p->size.dropping_padding = FS_NO_PADDING;
-    p->size.adopted = p->size.offered;
+    if (p->last_drop > p->size.forgotten &&
+        (p->size.adopted != p->size.offered || p->size.settled == UINT64_MAX)) {
+        p->size.settled = ++p->fs->uses;
+        p->size.adopted = p->size.offered;
+    }
     fs_call_wake(&p->size.waiters);
 }
 
@@ -263,6 +286,7 @@ static void wait_step(struct fs_call *c)
     if (!fs_pages_have_worker(p)) {
         fs_pages_discard(p);
     }
+    fs_attr_replies_remove(c->fs, c->who.thread);
     fs_call_wait(c, &p->size.waiters, wait_step);
 }
 
@@ -295,6 +319,34 @@ static void wait_for(struct fs_call *c, struct fs_node *n, uint64_t size,
     wait_step(c);
 }
 
+/* Makes a worker set the kernel's size if it may be too small (fs-M8). */
+static void resolve_doubt(struct fs *fs, struct fs_node *n)
+{
+    if (fs->now_ns < n->file->doubt_until_ns && fs->helpers != NULL &&
+        fs->phase == FS_PHASE_SERVING && fs_node_exists(n)) {
+        if (fs_pages_in(n) == NULL) {
+            fs_pages_of(fs, n, n->id)->is_temporary = true;
+        }
+        n->file->doubt_until_ns = 0;
+        fs_kernel_size_forget(fs_pages_in(n));
+    }
+}
+
+/* The first page read is too late to take control of a size that keeps
+ * changing, so the open does that if the file's readers have used pages before.
+ */
+static void prepare_for_reader(struct fs *fs, struct fs_node *n)
+{
+    const bool expects_pages = fs->now_ns < n->file->changing_until_ns;
+    if (expects_pages && fs_pages_in(n) == NULL) {
+        fs_kernel_size_doubt(fs, n);
+    }
+    resolve_doubt(fs, n);
+    if (expects_pages && fs_pages_in(n) != NULL) {
+        fs_pages_in(n)->is_temporary = false;
+    }
+}
+
 void fs_kernel_size_open(struct fs_call *c, const struct fs_handle *h,
                          fs_step *reply)
 {
@@ -304,28 +356,30 @@ void fs_kernel_size_open(struct fs_call *c, const struct fs_handle *h,
         reply(c);
         return;
     }
-    if (c->fs->now_ns < n->file->doubt_until_ns &&
-        (c->flags & O_ACCMODE) != O_WRONLY && c->fs->helpers != NULL &&
-        c->fs->phase == FS_PHASE_SERVING && fs_node_exists(n)) {
-        if (fs_pages_in(n) == NULL) {
-            fs_pages_of(c->fs, n, n->id)->is_temporary = true;
-        }
-        n->file->doubt_until_ns = 0;
-        fs_kernel_size_forget(fs_pages_in(n));
+    if ((c->flags & O_ACCMODE) != O_WRONLY) {
+        prepare_for_reader(c->fs, n);
     }
     wait_for(c, n, fs_handle_size(h), 0, reply, on_open_timeout);
 }
 
+/* O_TRUNC resets the size again once the open has the inode's lock, and sends
+ * no request for that. So until a rewrite's first write, a worker's update may
+ * be undone. `written` is the size of the write in progress, or 0. */
+static void allow_for_reset(const struct fs_node *n, uint64_t written)
+{
+    struct fs_pages *p = fs_pages_in(n);
+    list_each (at, fs_buffers_of(n)) {
+        const struct fs_writing *w = container_of(at, struct fs_writing, link);
+        if (p != NULL && w->draft.cut && fs_writing_size(w) == written &&
+            written < p->size.given) {
+            fs_kernel_size_forget(p);
+        }
+    }
+}
+
 void fs_kernel_size_extend(struct fs_call *c, uint64_t end, fs_step *reply)
 {
-    const struct fs_writing *w = c->handle->writing;
-    struct fs_pages *p = fs_pages_in(c->handle->node);
-    /* O_TRUNC resets the size again once the open has the inode's lock, and
-     * sends no request for that. It may have undone a worker's update. */
-    if (p != NULL && w != NULL && w->draft.cut &&
-        fs_writing_size(w) == c->size && c->size < p->size.adopted) {
-        fs_kernel_size_forget(p);
-    }
+    allow_for_reset(c->handle->node, c->size);
     wait_for(c, c->handle->node, 0, end, reply, on_timeout);
 }
 
@@ -334,6 +388,7 @@ void fs_kernel_size_fill(struct fs_pages *p, uint64_t offset, size_t size,
 {
     struct fs_kernel_size *s = &p->size;
     const uint64_t end = offset + got;
+    p->node->file->has_read_pages = true;
     s->filled = got > 0 ? larger(s->filled, end) : s->filled;
     if (got == size) {
         return;
@@ -385,7 +440,7 @@ void fs_kernel_size_will_set(const struct fs *fs, const struct fs_node *n,
 {
     n->file->doubt_until_ns = 0;
     n->file->setter = thread;
-    n->file->setter_until_ns = fs->now_ns + SETTER_NS;
+    n->file->setter_until_ns = fs->now_ns + FS_REPLY_NS;
 }
 
 void fs_kernel_size_set(const struct fs *fs, const struct fs_node *n,
@@ -397,6 +452,14 @@ void fs_kernel_size_set(const struct fs *fs, const struct fs_node *n,
     if (p != NULL) {
         p->size.given = p->size.adopted = p->size.offered = size;
     }
+}
+
+void fs_kernel_size_lower(struct fs_pages *p, uint32_t thread, uint64_t size)
+{
+    fs_kernel_size_set(p->fs, p->node, thread, size);
+    fs_kernel_size_pad(p, size);
+    fs_attr_replies_add(p->fs, p->node, thread);
+    p->size.settled = ++p->fs->uses;
 }
 
 static uint64_t size_for(const struct fs_call *c)
@@ -433,6 +496,12 @@ bool fs_kernel_size_reply_attr(struct fs_call *c, const struct stat *attr)
     if (c->node == NULL ||
         (fs_pages_in(c->node) == NULL && c->kind == FS_CALL_READS)) {
         return false;
+    }
+    /* If a reply to SETATTR raises the size, the kernel takes the new part for
+     * a hole, and zeroes it in pages that are being read. */
+    if (c->kind != FS_CALL_READS && (c->flags & FUSE_SET_ATTR_SIZE) == 0) {
+        resolve_doubt(c->fs, c->node);
+        allow_for_reset(c->node, 0);
     }
     if (fs_pages_in(c->node) == NULL &&
         !fs_page_cache_cuts_mapping(c->node, size)) {

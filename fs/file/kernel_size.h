@@ -28,6 +28,12 @@ struct fs_kernel_size {
     uint64_t adopted; /* the size that the kernel is known to have reached */
     /* The size that a worker is making the kernel adopt, or else `adopted`. */
     uint64_t offered;
+    /* fs->uses when the kernel's size last became unknown. Only a drop with a
+     * higher number makes it known again. */
+    uint64_t forgotten;
+    /* fs->uses when it last became known, or UINT64_MAX. Later replies only
+     * repeat it. */
+    uint64_t settled;
     /* The thread whose write last raised `given`, or 0. Its next request proves
      * that the kernel has that size. */
     uint32_t writer;
@@ -68,7 +74,7 @@ bool fs_kernel_size_is_being_set(const struct fs_pages *p);
 /* Called when the drop with this number has removed the pages. Changes the size
  * that replies carry, or returns false if the worker must ask again later. */
 bool fs_kernel_size_update(struct fs_pages *p, uint64_t drop);
-/* Called when the worker has finished. */
+/* Called when the worker of p->last_drop has finished. */
 void fs_kernel_size_settle(struct fs_pages *p);
 
 /* These two call `reply` once the kernel's size covers the new handle's, or
@@ -90,6 +96,8 @@ void fs_kernel_size_will_set(const struct fs *fs, const struct fs_node *n,
 /* Records that the reply to this thread makes `size` the kernel's size. */
 void fs_kernel_size_set(const struct fs *fs, const struct fs_node *n,
                         uint32_t thread, uint64_t size);
+/* Likewise for a size that is smaller than the file's. */
+void fs_kernel_size_lower(struct fs_pages *p, uint32_t thread, uint64_t size);
 /* Replies to a GETATTR or SETATTR. Returns false, without a reply, if the file
  * has no cached pages and the size cannot cut off a mapping. */
 bool fs_kernel_size_reply_attr(struct fs_call *c, const struct stat *attr);

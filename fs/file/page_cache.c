@@ -106,12 +106,12 @@ void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
     }
     if (p != NULL && size < p->size.given && is_seek && lowers_size(h) &&
         !fs_kernel_size_exceeds_file(p)) {
-        fs_kernel_size_set(h->fs, n, thread, size);
+        fs_kernel_size_lower(p, thread, size);
         if (cuts_mapping) {
             fs_pages_discard(p); /* the worker restores the size */
         }
     } else if (p == NULL && !is_seek && n->handles.next != n->handles.prev &&
-               (cuts_mapping || (h->writing == NULL && size < n->size))) {
+               size < fs_page_cache_size(n, FS_WORKER_THREAD)) {
         /* Another handle may be about to read pages. */
         fs_node_invalidate(h->fs, n);
     } else if (p == NULL && h->writing == NULL && size < n->size) {

@@ -3,6 +3,7 @@
 #include <errno.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/attr_replies.h"
 #include "fs/core/target.h"
 #include "fs/notify/replay.h"
 #include "lib/base/must.h"
@@ -22,6 +23,7 @@ static void keep_link(struct stat *attr)
 static void reply_entry(struct fs *fs, fuse_req_t req, struct fs_node *n)
 {
     struct fuse_entry_param entry;
+    fs_attr_replies_add(fs, n, fs_asker_of(req).thread);
     fs_entry_of(fs, n, FS_WORKER_THREAD, &entry);
     keep_link(&entry.attr);
     entry.entry_timeout = 0; /* who looks next is to be seen */
@@ -130,17 +132,20 @@ static void reply_attr(fuse_req_t req, fuse_ino_t id, bool is_setattr)
     keep_link(&attr);
     const bool exact =
         !n->directory && !fs->hooks->adjust_attr(n, FS_WORKER_THREAD, &attr);
+    /* The worker's LOOKUP has set the kernel's size, unless it has changed. */
+    const bool has_size = n->size == op_of(req)->start_size;
+    if (is_setattr && has_size) {
+        will_set_size(req, n);
+    }
     if (is_setattr && !n->directory &&
-        (!exact || !list_is_empty(&n->handles))) {
-        /* The reply may have to wait for the page cache (fs-M5). */
+        (!exact || !has_size || !list_is_empty(&n->handles))) {
+        /* The reply may have to wait for the page cache (fs-M5, fs-M8). */
         struct fs_call *c = fs_call_begin(fs, req, FS_CALL_CLOSES);
         c->node = fs_node_hold(n);
         fs_reply_own_attr(c, &attr);
         return;
     }
-    if (is_setattr) {
-        will_set_size(req, n);
-    }
+    fs_attr_replies_add(fs, n, fs_asker_of(req).thread);
     /* or aborted */
     (void)fuse_reply_attr(req, &attr, exact ? fs_attr_cache_s(fs, n) : 0);
 }

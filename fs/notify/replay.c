@@ -329,6 +329,7 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
     if (op->other.in != NULL) {
         name_place(fs, &op->other, &op->other_path, &op->order.other);
     }
+    op->start_size = op->node != NULL ? op->node->size : 0;
     op->running = true;
     h->op = op;
     fs->replay->crew->perform(fs->replay->crew, h);

@@ -10,6 +10,7 @@
 
 #include "fs/cache/cache.h"
 #include "fs/core/attr.h"
+#include "fs/core/attr_replies.h"
 #include "fs/core/path.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
@@ -224,6 +225,7 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
         struct stat attr;
         fs_attr_of_handle(h, &attr);
         fs_unlinking_guard(fs, n);
+        fs_attr_replies_add(fs, n, thread);
         fs_page_cache_guard_size(h, thread, file != NULL);
         (void)fuse_reply_attr(req, &attr, 0); /* not for others to see */
         return;

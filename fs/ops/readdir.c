@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/attr_replies.h"
 #include "fs/core/fh_table.h"
 #include "fs/core/local.h"
 #include "fs/core/quorum.h"
@@ -305,6 +306,9 @@ static void describe_present(struct fs_call *c, const struct fs_listing *l,
     ret->attr.st_ino = e != NULL ? e->number : l->node->id;
     if (n != NULL) {
         fs_unlinking_guard(c->fs, n);
+        if (!list_is_empty(&n->handles)) {
+            fs_attr_replies_add(c->fs, n, c->who.thread);
+        }
         fs_entry_of(c->fs, n, c->who.thread, ret);
         fs_node_add_lookup(c->fs, n);
         n->seen = true;

@@ -59,6 +59,13 @@ def write_and_sync(path):
                 os.fsync(f.fileno())
 
 
+def append_bytes(path):
+    with open(path, "ab", 0) as f:
+        for _ in rounds(0.001):
+            f.write(b"x" * random.randrange(1, 30))
+            os.fsync(f.fileno())
+
+
 def rewrite(path):
     for _ in rounds(0.004):
         put(path, b"." * random.randrange(2000, 10000))
@@ -119,7 +126,7 @@ def remap(path):
                 yield len(m) - TAIL, TAIL, m[-TAIL:]
 
 
-# --- readers of a whole file, which yield (size, number of zeros) ---
+# --- readers up to the end of the file, which yield (size, number of zeros) ---
 
 def send_all(path):
     for _ in rounds(0.001):
@@ -133,6 +140,16 @@ def send_again(path):
         for _ in rounds(0.001):
             data = send(f.fileno(), 0, 1 << 20)
             yield len(data), data.count(0)
+
+
+def send_rest(path):
+    """The file grows between the open and the first page read."""
+    for _ in rounds(0.001):
+        with open(path, "rb", 0) as f:
+            offset = max(os.fstat(f.fileno()).st_size - TAIL, 0)
+            time.sleep(random.random() * 0.002)
+            data = send(f.fileno(), offset, 1 << 20)
+            yield offset + len(data), data.count(0)
 
 
 def run(*jobs):
@@ -165,7 +182,7 @@ def race(here, *writers, readers=(follow, serve, remap, send_tail)):
     expect(not wrong, "%d wrong (reader, offset, size, received, zeros, end): %r" % (len(wrong), wrong[:5]))
 
 
-def race_rewrites(here, *writers, readers=(send_all, send_all, send_again)):
+def race_for_zeros(here, *writers, readers=(send_all, send_all, send_again)):
     put(here + "/page", b".")
     jobs = [*writers, *((function, here) for function in (*readers, look_and_touch))]
     results = run(*((function, directory + "/page") for function, directory in jobs))
@@ -178,7 +195,7 @@ def race_rewrites(here, *writers, readers=(send_all, send_all, send_again)):
 @test(limit=600)
 def a_local_disk_passes(_tree):
     with tempfile.TemporaryDirectory() as a:
-        race_rewrites(a, (rewrite, a))
+        race_for_zeros(a, (rewrite, a))
         race(a, (append_and_close, a), (append_and_sync, a))
 
 
@@ -213,27 +230,34 @@ def readers_that_keep_no_descriptor(tree):
 
 
 @test(limit=600)
+def appends_that_race_the_first_page_read(tree):
+    a, b = tree.fresh("first-read")
+    race_for_zeros(a, (append_bytes, b), readers=(send_rest,))
+    race_for_zeros(a, (append_bytes, b), (append_and_close, a), readers=(send_rest,))
+
+
+@test(limit=600)
 def rewrites_from_another_machine(tree):
     a, b = tree.fresh("remote-rewrites")
-    race_rewrites(a, (rewrite, b))
+    race_for_zeros(a, (rewrite, b))
 
 
 @test(limit=600)
 def rewrites_from_this_machine(tree):
     a, _ = tree.fresh("local-rewrites")
-    race_rewrites(a, (rewrite, a))
+    race_for_zeros(a, (rewrite, a))
 
 
 @test(limit=600)
 def rewrites_in_parts_from_both_machines(tree):
     a, b = tree.fresh("both-rewrites")
-    race_rewrites(a, (rewrite_in_parts, a), (rewrite_in_parts, b))
+    race_for_zeros(a, (rewrite_in_parts, a), (rewrite_in_parts, b))
 
 
 @test(limit=600)
 def rewrites_for_readers_that_keep_no_descriptor(tree):
     a, b = tree.fresh("reopened-rewrites")
-    race_rewrites(a, (rewrite, a), (rewrite, b), readers=(send_all, send_all))
+    race_for_zeros(a, (rewrite, a), (rewrite, b), readers=(send_all, send_all))
 
 
 @test(limit=600)
