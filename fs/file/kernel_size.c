@@ -319,11 +319,16 @@ static void wait_for(struct fs_call *c, struct fs_node *n, uint64_t size,
     wait_step(c);
 }
 
+static bool workers_can_open(const struct fs *fs, const struct fs_node *n)
+{
+    return fs->helpers != NULL && fs->phase == FS_PHASE_SERVING &&
+           !fs->options.no_open && fs_node_exists(n) && n->special == 0;
+}
+
 /* Makes a worker set the kernel's size if it may be too small (fs-M8). */
 static void resolve_doubt(struct fs *fs, struct fs_node *n)
 {
-    if (fs->now_ns < n->file->doubt_until_ns && fs->helpers != NULL &&
-        fs->phase == FS_PHASE_SERVING && fs_node_exists(n)) {
+    if (fs->now_ns < n->file->doubt_until_ns && workers_can_open(fs, n)) {
         if (fs_pages_in(n) == NULL) {
             fs_pages_of(fs, n, n->id)->is_temporary = true;
         }
@@ -337,27 +342,27 @@ static void resolve_doubt(struct fs *fs, struct fs_node *n)
  */
 static void prepare_for_reader(struct fs *fs, struct fs_node *n)
 {
-    const bool expects_pages = fs->now_ns < n->file->changing_until_ns;
-    if (expects_pages && fs_pages_in(n) == NULL) {
-        fs_kernel_size_doubt(fs, n);
+    if (fs->now_ns < n->file->changing_until_ns && workers_can_open(fs, n)) {
+        if (fs_pages_in(n) == NULL && (n->file->closed_size != n->size ||
+                                       !list_is_empty(fs_buffers_of(n)))) {
+            fs_kernel_size_doubt(fs, n);
+        }
+        (void)fs_pages_of(fs, n, n->id);
     }
     resolve_doubt(fs, n);
-    if (expects_pages && fs_pages_in(n) != NULL) {
-        fs_pages_in(n)->is_temporary = false;
-    }
 }
 
 void fs_kernel_size_open(struct fs_call *c, const struct fs_handle *h,
                          fs_step *reply)
 {
     struct fs_node *n = h->node;
+    if ((c->flags & O_ACCMODE) != O_WRONLY && (c->flags & O_TRUNC) == 0) {
+        prepare_for_reader(c->fs, n);
+    }
     n->file->closed_size = 0;
     if (h->access == FS_ACCESS_APPEND || (c->flags & O_TRUNC) != 0) {
         reply(c);
         return;
-    }
-    if ((c->flags & O_ACCMODE) != O_WRONLY) {
-        prepare_for_reader(c->fs, n);
     }
     wait_for(c, n, fs_handle_size(h), 0, reply, on_open_timeout);
 }

@@ -227,7 +227,8 @@ bool fs_writing_is_abandoned(const struct fs_writing *w)
 {
     if (!fs_node_exists(w->node) || fs_writing_is_publishing(w) ||
         !list_is_empty(&w->waiters) ||
-        (w->state != FS_WRITING_FAILED && w->untold == ST_OK)) {
+        (w->state != FS_WRITING_FAILED && w->untold == ST_OK &&
+         !w->is_retained)) {
         return false;
     }
     list_each (at, &w->views) {

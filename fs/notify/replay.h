@@ -96,8 +96,8 @@ struct fs_op {
     struct fs_node *other_node; /* what a rename replaces or exchanges */
     uint32_t raises;            /* as in fs_order */
     int64_t revision;
-    uint64_t
-        start_size; /* the size of `node` when a worker took the operation */
+    /* The size of `node` when a worker took the operation. */
+    uint64_t start_size;
     int64_t moved_back_ns; /* when a retry gave the directory its old name */
     int64_t deferred_ns;   /* since when programs delay it; 0: they do not */
     uint64_t added;        /* its number among those of replay->added */
