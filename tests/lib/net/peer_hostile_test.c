@@ -336,6 +336,7 @@ TEST(hostile, a_flood_does_not_drown_the_others)
     }
     EXPECT(s.a.messages[PEER_MESSAGES] > 10000);
     (void)close(fd);
+    member_until(&s.a, "closed 7"); /* or the rest would fill the trace */
     buf_fini(&b);
     scene_end(&s);
 }
