@@ -173,6 +173,9 @@ bool fs_handle_writes_pages(const struct fs_handle *h)
 
 void fs_pages_lose(struct fs_node *n)
 {
+    list_each (at, &n->file->pages) {
+        pages_at(at)->had_loss = true;
+    }
     list_each (at, &n->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, node_link);
         if (fs_handle_may_map(h)) {
@@ -355,6 +358,7 @@ static void carry_files(struct fs_carry *c)
         }
         p = fs_pages_of(c->fs, n, id);
         CARRY(c, p->use);
+        CARRY(c, p->had_loss);
         CARRY(c, p->revision);
         CARRY(c, p->size.given);
         CARRY(c, p->size.adopted);
@@ -383,7 +387,9 @@ void fs_pages_carry(struct fs_carry *c)
                 CARRY(c, h->writing->is_retained);
             }
         } else if (c->loads && h->reading->pages != FS_PAGES_UNREAD) {
-            fs_kernel_size_forget(fs_pages_of(c->fs, h->node, h->node->id));
+            struct fs_pages *p = fs_pages_of(c->fs, h->node, h->node->id);
+            p->had_loss |= (h->flags & O_ACCMODE) == O_RDWR;
+            fs_kernel_size_forget(p);
         }
     }
     if (is_saved) {

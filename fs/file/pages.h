@@ -53,6 +53,8 @@ struct fs_pages {
     struct list link;      /* in fs->pages */
     struct list node_link; /* in fs_file_part.pages */
     enum fs_pages_use use;
+    /* A mapping lock or mapped changes were lost, but a mapping may remain. */
+    bool had_loss;
     /* No page was read: the state lasts only until a worker has set the size.
      */
     bool is_temporary;

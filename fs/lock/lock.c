@@ -181,6 +181,15 @@ static void release_locks(struct fs_call *c)
 {
     struct fs_lock_request *a = request_of(c);
     struct fs_locked *l = file_of(c->fs, c->node);
+    /* A conversion fails and keeps the old lock if writes were not published.
+     * Other processes would take a downgrade as proof of those writes. */
+    if (a->action == FS_LOCK_ACQUIRE && c->op.settle.status != ST_OK) {
+        if (l != NULL) {
+            l->must_write = true;
+        }
+        fs_reply_status(c, c->op.settle.status);
+        return;
+    }
     const bool splits = l != NULL && a->action == FS_LOCK_UNLOCK &&
                         fs_lock_table_growth(&l->own, &a->lock, false) > 0;
     if (splits && !fs_lock_has_room(l, &l->own, a)) {

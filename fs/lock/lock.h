@@ -73,6 +73,10 @@ bool fs_mapping_waits(struct fs_call *c, struct fs_pages *p,
 /* Updates or releases this mount's lock for writable mappings of the file,
  * after a change of p->use or p->yield. */
 void fs_mapping_review(struct fs_pages *p);
+/* Whether a process that has lost a lock or its mapped changes may still have a
+ * writable mapping. Its stores to cached pages cause no request, so nothing
+ * from those pages may be published (fs-M11). */
+bool fs_mapping_has_former_holder(const struct fs_node *n);
 /* Keeps the buffer from being committed once the mapping lock is lost. */
 void fs_mapping_fence(const struct fs_pages *p, struct fs_writing *w);
 

@@ -12,6 +12,9 @@
  * could not see the dirty pages. Programs such as SQLite lock a file before
  * they map it, and so get an error instead of SIGBUS. */
 
+#include <fcntl.h>
+
+#include "fs/file/handle_index.h"
 #include "fs/file/pages.h"
 #include "fs/lock/state.h"
 
@@ -186,9 +189,28 @@ void fs_mapping_lose(struct fs *fs, const struct fs_lock *lock)
 {
     struct fs_pages *p = fs_pages_find(fs, lock->owner);
     if (p != NULL) {
+        p->had_loss = true;
         fs_baseline_clear(p);
         fs_pages_discard(p);
     }
+}
+
+bool fs_mapping_has_former_holder(const struct fs_node *n)
+{
+    const struct fs_pages *p = fs_pages_in(n);
+    if (p == NULL || !p->had_loss || !p->fs->maps_shared) {
+        return false;
+    }
+    for (const struct fs_index_entry *e = fs_index_first(n, FS_BY_MODE, O_RDWR);
+         e != NULL; e = fs_index_next(e)) {
+        const struct fs_handle *h = e->handle;
+        const struct fs_asker opener = {.uid = h->opener.uid,
+                                        .thread = h->users[0]};
+        if (fs_lock_is_lost(h) || fs_lock_has_lost(p->fs, &opener)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* --- taking the lock --- */

@@ -23,6 +23,7 @@
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/orphans.h"
+#include "fs/lock/lock.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/local_names.h"
@@ -132,6 +133,21 @@ static bool reads_committed(const struct fs_call *c)
     return !is_for_writing(c->flags) && writing_for(c, c->node) == NULL;
 }
 
+/* A new writable mapping must not share pages with a former lock holder's, so
+ * the file gets a new inode (fs-M11). Returns true if the open was answered. */
+static bool replaces_inode(struct fs_call *c, struct fs_node *n)
+{
+    if ((c->flags & O_ACCMODE) != O_RDWR || n->state != FS_NODE_STORED ||
+        !fs_mapping_has_former_holder(n)) {
+        return false;
+    }
+    fs_node_lose(c->fs, n);
+    fs_replay_remove_away(c->fs, n);
+    fs_replay_dispatch(c->fs);
+    fs_reply_errno(c, ESTALE); /* the kernel repeats the path walk */
+    return true;
+}
+
 static void opened(struct fs_call *c)
 {
     struct fs_node *n = c->node;
@@ -154,7 +170,8 @@ static void opened(struct fs_call *c)
         fs_reply_errno(c, ESTALE); /* the kernel walks again */
         return;
     }
-    if (fs_call_fails(c, lack_of_room(c, &r->items[0]))) {
+    if (fs_call_fails(c, lack_of_room(c, &r->items[0])) ||
+        replaces_inode(c, n)) {
         return;
     }
     struct fs_handle *h = open_handle(c, n, &r->items[0]);
@@ -402,6 +419,9 @@ static void create_looked(struct fs_call *c)
             (void)fs_node_hold(n);
             fs_node_drop(fs, n); /* nobody may want it */
             fs_reply_errno(c, error);
+            return;
+        }
+        if (replaces_inode(c, n)) {
             return;
         }
     } else {

@@ -461,7 +461,8 @@ static void write_step(struct fs_call *c)
     struct fs_handle *h = c->handle;
     struct fs_pages *p = pages_of(c);
     if (!fs_handle_may_map(h) || fs_lock_is_lost(h) ||
-        h->opener.gid == UINT32_MAX || !has_baseline(c, p)) {
+        h->opener.gid == UINT32_MAX || !has_baseline(c, p) ||
+        fs_mapping_has_former_holder(h->node)) {
         (void)refuse(c);
         return;
     }

@@ -274,6 +274,37 @@ def writes_that_shared_memory_refers_to_outlast_a_failed_unlock(base):
             expect_equal([ctl(node, "get", "--print-value-only", key)[:3] for key in ("/f", "/f-log")], ["n..", "new"])
 
 
+@test(limit=120)
+def a_downgrade_fails_if_it_cannot_publish(base):
+    """SQLite empties an outdated WAL index like this. It trusts the index once any process has the shared lock."""
+    with member(base, rig.PATIENT + ",publish_idle=0", flags=SMALL_STORE) as node:
+        path = new_file(node.mounts[0])
+        with Program(path) as p, Program(path) as q:
+            q("fd = os.open(path, os.O_RDWR)")
+            p("fd = os.open(path, os.O_RDWR); fcntl.lockf(fd, fcntl.LOCK_EX); os.ftruncate(fd, 3)")
+            with full_store(node):
+                expect_equal([x.attempt("fcntl.lockf(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)") for x in (p, q)], ["ENOSPC", "EAGAIN"])
+
+
+@test(limit=120)
+def a_former_holders_mapping_cannot_change_the_next_holders_pages(base):
+    with member(base) as node:
+        for crashes in (False, True):
+            path = new_file(node.mounts[0])
+            with Program(path) as former, Program(path) as p:
+                take = "m = shared(); fcntl.flock(fd, fcntl.LOCK_EX); m[:3] = %r; m.flush()"
+                former(take % b"one")
+                if crashes:
+                    node.service.restart(SIGKILL)
+                end_leases(node)
+                wait_until_unmapped(node.mounts[0])
+                p(take % b"two")
+                former.attempt("m[:3] = b'old'")
+                p("m[3:4] = b'!'; m.flush()")
+                expect_equal(ctl(node, "get", "--print-value-only", "/f")[:5], "two!.")
+            os.unlink(path)
+
+
 def modes_after_writes(directory, uid):
     """The modes of a setuid and setgid file of user 1234 after each kind of write by `uid`."""
     store, write = "m[0] += 1", "os.pwrite(fd, b'w', 9)"
