@@ -245,6 +245,15 @@ static void end_grant(const struct fs_call *c, struct fs_grant *g,
 
 static void settled(struct fs_call *c);
 
+/* The writes are retained after any failure but that of a lost lock, so the
+ * unlock succeeds. After an error, SQLite would assume that it still has the
+ * lock. */
+static void settled_for_mapping(struct fs_call *c)
+{
+    c->outcome = c->outcome == ST_IO ? ST_IO : ST_OK;
+    settled(c);
+}
+
 /* Publishes the holders' write buffers one by one. `why` is the error for
  * writers whose buffers must be discarded. */
 static void settle(struct fs_call *c, enum status why)
@@ -252,7 +261,9 @@ static void settle(struct fs_call *c, enum status why)
     struct fs_grant *g = find(c->fs, c->op.settle.process);
     struct fs_writing *w = g == NULL ? NULL : next_of(c->fs, g, false);
     if (w != NULL) {
-        fs_publish_for(c, w, FS_PUBLISH_SYNC, settled);
+        fs_publish_for(c, w, FS_PUBLISH_SYNC,
+                       belongs_to_mapping(w, c->node) ? settled_for_mapping
+                                                      : settled);
         return;
     }
     if (g != NULL) {

@@ -275,6 +275,17 @@ def writes_that_shared_memory_refers_to_outlast_a_failed_unlock(base):
 
 
 @test(limit=120)
+def an_unlock_succeeds_if_its_writes_are_retained(base):
+    with member(base, rig.PATIENT + ",publish_idle=0", flags=SMALL_STORE) as node, Program(new_file(node.mounts[0])) as p:
+        p("m = shared(); m[0]; fcntl.flock(fd, fcntl.LOCK_EX); os.write(fd, b'new')")
+        with full_store(node):
+            p("fcntl.flock(fd, fcntl.LOCK_UN)")
+            expect_equal(p.attempt("os.fsync(fd)"), "ENOSPC")
+        p("os.fsync(fd)")
+        expect_equal(ctl(node, "get", "--print-value-only", "/f")[:4], "new.")
+
+
+@test(limit=120)
 def a_downgrade_fails_if_it_cannot_publish(base):
     """SQLite empties an outdated WAL index like this. It trusts the index once any process has the shared lock."""
     with member(base, rig.PATIENT + ",publish_idle=0", flags=SMALL_STORE) as node:
