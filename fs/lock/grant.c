@@ -310,7 +310,10 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
                     enum conflict conflict, struct list *over)
 {
     const bool maps = a->lock.kind == FS_LOCK_MAPPING;
-    if (a->sleeps) {
+    if (fs_mapping_refuses(l, a)) {
+        l->dirty |= a->recorded;
+        conclude(a, EBUSY, over);
+    } else if (a->sleeps) {
         if (!a->checked && fs_lock_would_deadlock(l, a)) {
             conclude(a, EDEADLK, over);
         }

@@ -79,6 +79,9 @@ static void reply_test(struct fs_call *c)
 static void concluded(struct fs_call *c)
 {
     const struct fs_lock_request a = *request_of(c);
+    if (a.action == FS_LOCK_ACQUIRE && a.handle != NULL) {
+        fs_mapping_note_result(&a);
+    }
     if (a.lock.kind == FS_LOCK_MAPPING) {
         if (a.error == 0) {
             fs_mapping_granted(c, &a.lock);
@@ -258,10 +261,14 @@ static void made(struct fs_call *c)
                                   : fs_reply_status(c, c->outcome);
     } else if (!unlocks && fs_lock_is_lost(a->handle)) {
         fs_reply_errno(c, EIO);
+    } else if (!unlocks && l != NULL && fs_lock_table_has(&l->own, &a->lock)) {
+        fs_mapping_note_result(a);
+        fs_reply_errno(c, 0);
+    } else if (fs_mapping_refuses(l, a)) {
+        a->handle->refusal = FS_REFUSAL_NONE;
+        fs_reply_errno(c, EBUSY);
     } else if (l == NULL) {
         unlocks ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
-    } else if (!unlocks && fs_lock_table_has(&l->own, &a->lock)) {
-        fs_reply_errno(c, 0);
     } else if (fs_lock_table_gives_up(&l->own, &a->lock,
                                       unlocks ||
                                           a->lock.kind == FS_LOCK_WHOLE) ||
@@ -350,6 +357,12 @@ static void handle_request(fuse_req_t req, const struct fuse_file_info *file,
                            bool sleeps)
 {
     sleeps = sleeps && action == FS_LOCK_ACQUIRE;
+    if (action == FS_LOCK_ACQUIRE && lock.exclusive && !sleeps) {
+        /* This remains if the request ends without a decision. */
+        struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
+        h->refusal = FS_REFUSAL_OTHER;
+        h->refused_thread = fs_asker_of(req).thread;
+    }
     if (!sleeps && action != FS_LOCK_UNLOCK &&
         fs_is_cut_off(fuse_req_userdata(req))) {
         (void)fuse_reply_err(req, ETIMEDOUT);

@@ -12,6 +12,7 @@
  * could not see the dirty pages. Programs such as SQLite lock a file before
  * they map it, and so get an error instead of SIGBUS. */
 
+#include <errno.h>
 #include <fcntl.h>
 
 #include "fs/file/handle_index.h"
@@ -81,6 +82,34 @@ const struct fs_lock *fs_mapping_blocker(const struct fs_locked *l,
         }
     }
     return found;
+}
+
+void fs_mapping_note_result(const struct fs_lock_request *a)
+{
+    const struct fs_locked *l = fs_locked_find(a->fs, a->number);
+    if (a->error == 0 || !a->lock.exclusive || a->sleeps) {
+        a->handle->refusal = FS_REFUSAL_NONE;
+    } else if (a->error == EAGAIN &&
+               (l == NULL ||
+                fs_mapping_blocker(l, &l->own, &a->lock) == NULL)) {
+        a->handle->refusal = FS_REFUSAL_LOCKED;
+    }
+}
+
+/* The first user of shared memory gets an exclusive lock and initializes it. If
+ * that lock fails, libraries such as LMDB wait for a shared one and trust the
+ * memory. If the other machine then died, they would get outdated contents. */
+bool fs_mapping_refuses(const struct fs_locked *l,
+                        const struct fs_lock_request *a)
+{
+    if (!a->sleeps || a->lock.exclusive || !fs_handle_may_map(a->handle) ||
+        a->handle->refused_thread != a->thread) {
+        return false;
+    }
+    const struct fs_handle *h = a->handle;
+    return h->refusal == FS_REFUSAL_OTHER ||
+           (h->refusal == FS_REFUSAL_LOCKED && l != NULL &&
+            fs_mapping_blocker(l, &l->own, &a->lock) != NULL);
 }
 
 /* Whether a lock request is waiting for the mapping lock `held`. Another

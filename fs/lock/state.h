@@ -307,6 +307,12 @@ void fs_lock_enqueue_mapping(struct fs_call *c, const struct fs_lock *lock);
 const struct fs_lock *fs_mapping_blocker(const struct fs_locked *l,
                                          const struct fs_lock_table *own,
                                          const struct fs_lock *wanted);
+/* Records the outcome of a program's request to take a lock. */
+void fs_mapping_note_result(const struct fs_lock_request *a);
+/* Whether a blocking request must fail with EBUSY, because its program expects
+ * to join another mount's shared memory (fs-M12). `l` may be NULL. */
+bool fs_mapping_refuses(const struct fs_locked *l,
+                        const struct fs_lock_request *a);
 /* Updates this mount's locks for writable mappings of the file. Such a lock
  * becomes exclusive once the kernel has written a page back. If another request
  * waits for it before then, the mount drops the file's cached pages and

@@ -23,6 +23,7 @@
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/orphans.h"
+#include "fs/file/pages.h"
 #include "fs/lock/lock.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
@@ -141,7 +142,10 @@ static bool replaces_inode(struct fs_call *c, struct fs_node *n)
         !fs_mapping_has_former_holder(n)) {
         return false;
     }
+    fs_pages_lose(n);
+    fs_pages_discard(fs_pages_in(n));
     fs_node_lose(c->fs, n);
+    fs_pages_closed(n);
     fs_replay_remove_away(c->fs, n);
     fs_replay_dispatch(c->fs);
     fs_reply_errno(c, ESTALE); /* the kernel repeats the path walk */

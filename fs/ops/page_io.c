@@ -111,6 +111,14 @@ static struct fs_writing *shown_buffer(const struct fs_handle *h)
 
 static void read_step(struct fs_call *c);
 
+/* Whether page reads apply the buffer's edits to the newest value themselves,
+ * because its publication fails. */
+static bool needs_merge(const struct fs_writing *w)
+{
+    return w != NULL && w->is_retained && !w->draft.appended &&
+           w->before.size == 0 && is_incomplete(w);
+}
+
 /* Whether the read must wait until the buffer is published. Appends are one
  * reason: they increase the kernel's file size at once, but their offset in the
  * file is not known until they are committed. */
@@ -118,7 +126,7 @@ static bool comes_first(const struct fs_call *c, const struct fs_writing *w,
                         const struct fs_writing *shown)
 {
     if (w == shown) {
-        return is_incomplete(w);
+        return is_incomplete(w) && !needs_merge(w);
     }
     return fs_pages_share(w) ||
            (fs_writing_is_dirty(w) && w->edits == FS_EDITS_GROW &&
@@ -299,11 +307,16 @@ static void read_step(struct fs_call *c)
             return;
         }
     }
-    if ((h->flags & FS_OPEN_EXEC) != 0 ||
-        (shown != NULL && shown == h->writing)) {
+    const bool is_whole = shown != NULL && !needs_merge(shown);
+    if ((h->flags & FS_OPEN_EXEC) != 0 || (is_whole && shown == h->writing)) {
         read_own(c);
-    } else if (shown != NULL && shown->before.size == 0) {
+    } else if (is_whole && shown->before.size == 0) {
         reply_pages(c, buf_bytes(&shown->draft.content));
+    } else if (needs_merge(shown) && finds_value(p)) {
+        struct buf merged = {.size = 0};
+        fs_draft_merge(&shown->draft, payload_bytes(p->value), &merged);
+        reply_pages(c, buf_bytes(&merged));
+        buf_fini(&merged);
     } else if (finds_value(p)) {
         reply_pages(c, payload_bytes(p->value));
     } else {

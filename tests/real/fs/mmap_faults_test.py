@@ -286,6 +286,17 @@ def an_unlock_succeeds_if_its_writes_are_retained(base):
 
 
 @test(limit=120)
+def a_mapping_stays_readable_while_its_changes_cannot_be_published(base):
+    with member(base, flags=SMALL_STORE) as node, Program(new_file(node.mounts[0])) as p:
+        p("m = shared(); m[0]; os.read(fd, 1)")
+        ctl(node, "put", "/f", "0123")
+        tap.wait_until(lambda: p("m[:4]") == b"0123", 10, "the update of the mapping")
+        with full_store(node):
+            expect_equal(p.attempt("m[:1] = b'a'; m.flush()"), "ENOSPC")
+            expect_equal(p("os.open(path, os.O_RDONLY), m[:4]")[1], b"a123")  # the open drops the pages
+
+
+@test(limit=120)
 def a_downgrade_fails_if_it_cannot_publish(base):
     """SQLite empties an outdated WAL index like this. It trusts the index once any process has the shared lock."""
     with member(base, rig.PATIENT + ",publish_idle=0", flags=SMALL_STORE) as node:

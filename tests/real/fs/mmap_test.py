@@ -328,6 +328,18 @@ def a_second_machine_is_refused_until_the_first_closes(tree):
     expect_equal(read(a)[:4], b"aac.")
 
 
+@test(limit=60)
+def a_second_machine_cannot_wait_to_join_shared_memory(tree):
+    """LMDB opens its lock file like this. If the first machine died, it would go on from an old transaction."""
+    a, b = files(tree, "join")
+    first, other = "fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)", "fcntl.lockf(fd, fcntl.LOCK_SH)"
+    with Program(a) as p, Program(a) as local, Program(b) as q:
+        p("m = shared(); %s; m[:1] = b'a'; %s" % (first, other))
+        for program, result in ((local, None), (q, "EBUSY")):
+            program("m = shared(); signal.signal(signal.SIGALRM, signal.SIG_DFL); signal.alarm(20)")
+            expect_equal((program.attempt(first), program.attempt(other)), ("EAGAIN", result))
+
+
 @test(limit=60, plain=True)
 def machines_that_only_read_pages_are_not_refused(tree):
     a, b = files(tree, "readers")
