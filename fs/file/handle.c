@@ -522,6 +522,10 @@ static void carry_handle(struct fs_carry *c, struct fs_handle *h)
     if (c->version >= FS_CARRY_NAME_IDS) {
         CARRY(c, h->name_id);
     }
+    if (c->version >= FS_CARRY_PAGES) {
+        CARRY(c, h->refusal);
+        CARRY(c, h->refused_thread);
+    }
     fs_reading_carry(c, h->reading);
     if (c->loads) {
         h->pinned_sum = crc32c(0, payload_bytes(h->pinned));

@@ -382,8 +382,6 @@ void fs_pages_carry(struct fs_carry *c)
             /* Dirty pages are published as the user who opened the file. */
             CARRY(c, h->opener.uid);
             CARRY(c, h->opener.gid);
-            CARRY(c, h->refusal);
-            CARRY(c, h->refused_thread);
             if (fs_writing_is_first(h)) {
                 CARRY(c, h->writing->sources);
                 CARRY(c, h->writing->is_retained);

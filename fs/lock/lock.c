@@ -265,7 +265,7 @@ static void made(struct fs_call *c)
         fs_mapping_note_result(a);
         fs_reply_errno(c, 0);
     } else if (fs_mapping_refuses(l, a)) {
-        a->handle->refusal = FS_REFUSAL_NONE;
+        fs_mapping_note_result(a);
         fs_reply_errno(c, EBUSY);
     } else if (l == NULL) {
         unlocks ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
@@ -362,6 +362,7 @@ static void handle_request(fuse_req_t req, const struct fuse_file_info *file,
         struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
         h->refusal = FS_REFUSAL_OTHER;
         h->refused_thread = fs_asker_of(req).thread;
+        fs_handle_touch(h);
     }
     if (!sleeps && action != FS_LOCK_UNLOCK &&
         fs_is_cut_off(fuse_req_userdata(req))) {

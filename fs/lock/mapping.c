@@ -87,6 +87,9 @@ const struct fs_lock *fs_mapping_blocker(const struct fs_locked *l,
 void fs_mapping_note_result(const struct fs_lock_request *a)
 {
     const struct fs_locked *l = fs_locked_find(a->fs, a->number);
+    if (a->handle->refusal != FS_REFUSAL_NONE) {
+        fs_handle_touch(a->handle);
+    }
     if (a->error == 0 || !a->lock.exclusive || a->sleeps) {
         a->handle->refusal = FS_REFUSAL_NONE;
     } else if (a->error == EAGAIN &&

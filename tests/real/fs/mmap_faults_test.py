@@ -4,6 +4,7 @@
 import contextlib
 import glob
 import os
+import random
 import shlex
 import subprocess
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
@@ -325,6 +326,62 @@ def a_former_holders_mapping_cannot_change_the_next_holders_pages(base):
                 p("m[3:4] = b'!'; m.flush()")
                 expect_equal(ctl(node, "get", "--print-value-only", "/f")[:5], "two!.")
             os.unlink(path)
+
+
+@test(limit=120)
+def a_crash_does_not_let_a_program_join_outdated_shared_memory(base):
+    with member(base) as node, Program(new_file(node.mounts[0])) as p, Program(node.mounts[0] + "/f") as q:
+        first = "m = shared(); fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)"
+        p(first + "; m[:1] = b'a'")
+        with served(remote.Remote(base + "/remote", node.endpoint, "m", rig.PATIENT)) as client:
+            expect_equal(q.attempt("path = %r; %s" % (client.root + "/f", first)), "EAGAIN")
+            os.listdir(client.root)  # by its reply, the refusal is in the journal
+            client.service.restart(SIGKILL)
+            end_leases(node)
+            expect_equal(q.attempt("fcntl.lockf(fd, fcntl.LOCK_SH)"), "EBUSY")
+
+
+@test(limit=900, soak="the kernel decides when pages are written back")
+def sqlite_keeps_its_rows_under_random_faults(base):
+    need_shared_mappings()
+    chance, programs, rows = random.Random(os.environ.get("SEED", "1")), {}, set()
+
+    def end(slot):
+        program = programs.pop(slot)
+        if program.pid is not None:
+            program.attempt("os.kill(os.getpid(), signal.SIGKILL)")
+
+    def work(steps):
+        for slot in chance.choices(range(3), k=steps):
+            p = programs[slot] = programs.get(slot) or Program(node.mounts[0] + "/db")
+            row = chance.getrandbits(60)
+            insert = "sql('insert into t values (%d)')" % row
+            select, close = "sql('select x from t')", "database and database.close()"
+            order = chance.choice([insert, insert, select, select, close, "sql('pragma wal_checkpoint')"])
+            result = p.attempt(order)
+            if isinstance(result, str) or order == close or chance.random() < 0.05:
+                end(slot)
+            if result == [] and order == insert:
+                rows.add((row,))
+            if isinstance(result, list) and order == select:
+                expect_equal(rows - set(result), set(), "lost rows")
+
+    with member(base, flags=SMALL_STORE) as node, Program(node.mounts[0] + "/db") as checker:
+        checker("sql('pragma journal_mode=wal'), sql('create table t (x)'); database = database.close()")
+        try:
+            for _ in range(20):
+                work(10)
+                chance.choice([node.service.reload, lambda: end_leases(node),
+                               lambda: (node.service.restart(SIGKILL), end_leases(node))])()
+                work(10)
+                with full_store(node):
+                    work(3)
+        finally:
+            for slot in list(programs):
+                end(slot)
+        expect(len(rows) > 20, "only %d rows were acknowledged" % len(rows))
+        expect_equal(rows - set(checker("sql('select x from t')")), set(), "lost rows")
+        expect_equal(checker("sql('pragma integrity_check')"), [("ok",)])
 
 
 def modes_after_writes(directory, uid):
