@@ -14,6 +14,7 @@
 #include "fs/core/times.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
+#include "fs/file/pages.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/local_names.h"
 #include "fs/ops/names.h"
@@ -92,13 +93,14 @@ static void end_linking(void *linking)
                 h->writing->base_revision =
                     revision_of(l, h->writing->base_revision);
             }
-            /* The link has stored the effect of an edit that changed no byte.
-             */
-            if (h->writing != NULL && !fs_draft_is_dirty(&h->writing->draft)) {
-                h->writing->draft.fresh = false;
-                h->writing->given = (struct fs_record){.given = 0};
-            }
             fs_handle_touch(h);
+        }
+        /* The link has stored the effect of edits that changed no byte. */
+        list_each_safe (at, fs_buffers_of(n)) {
+            struct fs_writing *w = container_of(at, struct fs_writing, link);
+            if (!fs_draft_is_dirty(&w->draft) && !fs_writing_is_publishing(w)) {
+                fs_writing_discard(w);
+            }
         }
     }
     fs_inheritance_free(l->inheritance);
