@@ -60,11 +60,13 @@ def lock_files_exclude_another_mount(site):
 
 @test(limit=90, needs=["gpg", "gpgconf"])
 def gpg_imports_keys_concurrently(site):
+    """An import that races another can fail on a local disk too. None that succeeds may be lost."""
     run(site, """
         trap 'gpgconf --kill gpg-agent' EXIT
         for i in 1 2 3 4; do gpg -q --batch --passphrase '' --quick-gen-key u$i@example.test ed25519; done
         gpg --homedir $A --no-autostart -k; homes=($A $B)
-        for i in 1 2 3 4; do gpg --export u$i@ | gpg --homedir ${homes[i % 2]} --no-autostart --import & jobs+=" $!"; done
+        import() { gpg --export u$i@ | gpg --homedir ${homes[i % 2]} --no-autostart --import; }
+        for i in 1 2 3 4; do { import || import || import; } & jobs+=" $!"; done
         for job in $jobs; do wait $job; done
         test $(gpg --homedir $B --no-autostart -k | grep -c ^pub) = 4""")
 
