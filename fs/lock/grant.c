@@ -16,6 +16,7 @@
 
 #include "fs/core/path.h"
 #include "fs/core/quorum.h"
+#include "fs/file/pages.h"
 #include "fs/lock/limits.h"
 #include "lib/base/must.h"
 
@@ -310,6 +311,9 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
                     enum conflict conflict, struct list *over)
 {
     const bool maps = a->lock.kind == FS_LOCK_MAPPING;
+    /* A refusal would tell a program that the lock has a holder (fs-M12). */
+    const bool awaits_turn = maps || (a->lock.exclusive && a->handle != NULL &&
+                                      fs_handle_may_map(a->handle));
     if (fs_mapping_refuses(l, a)) {
         l->dirty |= a->recorded;
         conclude(a, EBUSY, over);
@@ -319,7 +323,7 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
         }
         a->checked = true;
     } else if (conflict == CONFLICT_UNKNOWN ||
-               (maps && conflict == CONFLICT_QUEUED)) {
+               (awaits_turn && conflict == CONFLICT_QUEUED)) {
         /* Another mount has been granting the file's locks without the store.
          * Wait until it writes them to its lock record, or its lease
          * expires. */

@@ -7,6 +7,7 @@ import os
 import random
 import shlex
 import subprocess
+import time
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
 import harness  # noqa: F401
@@ -339,6 +340,28 @@ def a_crash_does_not_let_a_program_join_outdated_shared_memory(base):
             client.service.restart(SIGKILL)
             end_leases(node)
             expect_equal(q.attempt("fcntl.lockf(fd, fcntl.LOCK_SH)"), "EBUSY")
+
+
+@test(limit=120, soak="the lease must end while a non-blocking request waits")
+def an_earlier_waiter_does_not_make_shared_memory_look_initialized(base):
+    first = "fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)"
+    with member(base, mounts=("a", "b")) as node, \
+            served(remote.Remote(base + "/remote", node.endpoint, "m", rig.PATIENT)) as slow:
+        a, b = node.mounts
+        with Program(new_file(a)) as dead, Program(slow.root + "/f") as earlier, Program(b + "/f") as p:
+            dead("m = shared(); %s; m[:1] = b'a'; m.flush(); fcntl.lockf(fd, fcntl.LOCK_SH)" % first)
+            lease = ctl(node, "lease", "list").split()[-1]
+            earlier.send("m = shared(); fcntl.lockf(fd, fcntl.LOCK_EX)")
+            tap.wait_until(lambda: b"waits" in read(b + "/.keelfs/locks"), 20, "the first waiter")
+            slow.process.send_signal(SIGSTOP)
+            try:
+                p.send("m = shared(); " + first)
+                time.sleep(0.05)
+                ctl(node, "lease", "revoke", lease)
+                if p.receive() is not None:
+                    expect_equal(p.attempt("fcntl.lockf(fd, fcntl.LOCK_SH)"), "EBUSY", "the shared lock")
+            finally:
+                slow.process.send_signal(SIGCONT)
 
 
 @test(limit=900, soak="the kernel decides when pages are written back")
