@@ -353,7 +353,7 @@ def an_earlier_waiter_does_not_make_shared_memory_look_initialized(base):
             lease = ctl(node, "lease", "list").split()[-1]
             earlier.send("m = shared(); fcntl.lockf(fd, fcntl.LOCK_EX)")
             tap.wait_until(lambda: b"waits" in read(b + "/.keelfs/locks"), 20, "the first waiter")
-            slow.process.send_signal(SIGSTOP)
+            os.kill(slow.process.pid, SIGSTOP)
             try:
                 p.send("m = shared(); " + first)
                 time.sleep(0.05)
@@ -361,7 +361,7 @@ def an_earlier_waiter_does_not_make_shared_memory_look_initialized(base):
                 if p.receive() is not None:
                     expect_equal(p.attempt("fcntl.lockf(fd, fcntl.LOCK_SH)"), "EBUSY", "the shared lock")
             finally:
-                slow.process.send_signal(SIGCONT)
+                os.kill(slow.process.pid, SIGCONT)
 
 
 @test(limit=900, soak="the kernel decides when pages are written back")
