@@ -122,7 +122,8 @@ struct fs_call {
         struct {
             enum status status; /* the first failure */
             uint32_t process;
-        } settle; /* fs_coherence_settle() */
+            uint64_t began; /* fs->uses at the start */
+        } settle;           /* fs_coherence_settle() */
         struct {
             struct stat attr;
             uint64_t size;  /* that the kernel must have before the reply */

@@ -78,6 +78,14 @@ static bool is_renewing(const struct fs_handle *h, enum fs_use use)
     return h->reading->renews && use != FS_USE_NAME;
 }
 
+/* Returns the revision that a value must exceed for the handle to move. */
+static int64_t shown_revision(const struct fs_handle *h)
+{
+    return is_written(h) || (h->writing != NULL && h->reading->renews)
+               ? h->writing->base_revision
+               : h->pinned_revision;
+}
+
 /* Whether its pass through the page cache is over, or it has made none. */
 static bool is_idle(const struct fs_handle *h)
 {
@@ -332,9 +340,11 @@ static void finish_move(struct fs_call *c, enum status st,
         if (item != NULL && item->mod_revision > w->base_revision &&
             !fs_draft_replaces(&w->draft)) {
             fs_writing_rebase(w, item);
+        } else if (!fs_draft_replaces(&w->draft)) {
+            fs_writing_show_base(w);
         }
     } else if (item != NULL && !is_written(h) &&
-               item->mod_revision > h->pinned_revision && takes(c, item)) {
+               item->mod_revision > shown_revision(h) && takes(c, item)) {
         h->reading->cut =
             c->op.use == FS_USE_NAME && is_at_end(h) &&
             h->reading->read_to > 0 &&
@@ -370,9 +380,13 @@ static void got(struct fs_call *c)
         fs_handle_move(c, h, c->op.use, c->after); /* the key was outdated */
         return;
     }
+    /* A lock holder would take an outdated size for the current one. */
+    const bool misleads =
+        is_renewing(h, c->op.use) && h->node->mod_revision > shown_revision(h);
     /* Who waits at the end of a log waits on while there is no leader. */
     if (fs_call_status(c) != ST_OK && !is_last &&
-        ((c->op.use == FS_USE_READ && !reads_on) || fs_handle_is_cached(h))) {
+        ((c->op.use == FS_USE_READ && !reads_on) || misleads ||
+         fs_handle_is_cached(h))) {
         fs_reply_status(c, fs_call_status(c));
         return;
     }
@@ -399,8 +413,7 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
         is_written(h) ? !fs_writing_needs_value(h->writing)
                       : h->access == FS_ACCESS_APPEND && h->before.size > 0;
     /* Who follows a log asks often, and it may be large. */
-    range->min_mod_revision =
-        (is_written(h) ? h->writing->base_revision : h->pinned_revision) + 1;
+    range->min_mod_revision = shown_revision(h) + 1;
     /* A stat by name has just been confirmed. */
     range->serializable =
         c->fs->options.consistency == FS_SERIALIZABLE || use == FS_USE_NAME;

@@ -105,9 +105,10 @@ struct fs_writing {
     enum status untold;        /* nobody waited for what failed */
 
     uint32_t sources; /* FS_FROM_..., of the edits that are not committed */
-    /* A publication has failed, and shared memory depends on the edits. They
-     * are retried instead of discarded (fs-M10). */
-    bool is_retained;
+    /* Nonzero if a publication has failed and shared memory depends on the
+     * edits, which are then retried instead of discarded (fs-M10). The value is
+     * fs->uses at the latest failure. */
+    uint64_t retained;
 
     /* What the edits were so far; both only move forward. */
     enum {
@@ -375,6 +376,9 @@ struct fs_writing *fs_writing_making(const struct fs_node *n);
 struct fs_writing *fs_writing_waiting(const struct fs_node *n);
 /* The view shows it from now on. */
 void fs_writing_join(struct fs_writing *w, struct fs_handle *h);
+/* Like fs_writing_join(), but the handle never returns to an older value. If
+ * the buffer is based on one, the handle's next use rebases it. */
+void fs_writing_share(struct fs_writing *w, struct fs_handle *h);
 /* What the view's edits go to; begun when there is none.  It must not be in
  * publication. */
 struct fs_writing *fs_writing_begin(struct fs_handle *h,
@@ -460,6 +464,8 @@ bool fs_publish_waits(struct fs_call *c, struct fs_node *n,
 void fs_writing_rebase(struct fs_writing *w, const struct kv_item *item);
 /* Whether that takes the value's bytes; else its size and checksum suffice. */
 bool fs_writing_needs_value(const struct fs_writing *w);
+/* Shows the edits over w->base, which a failed publication may have changed. */
+void fs_writing_show_base(struct fs_writing *w);
 extern const struct fs_request_ops fs_publish_ops;
 
 /* Gives the file attributes without a revision of their own, and moves its

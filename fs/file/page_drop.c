@@ -126,6 +126,7 @@ void fs_pages_settle(const struct fs_writing *w, int64_t revision)
             p->revision = revision;
         } else if (revision == 0 && w->sources != 0) {
             p->revision = -1; /* the pages may show the discarded edits */
+            p->had_loss |= (w->sources & FS_FROM_PAGES) != 0;
         }
         schedule(p);
     }

@@ -384,7 +384,7 @@ void fs_pages_carry(struct fs_carry *c)
             CARRY(c, h->opener.gid);
             if (fs_writing_is_first(h)) {
                 CARRY(c, h->writing->sources);
-                CARRY(c, h->writing->is_retained);
+                CARRY(c, h->writing->retained);
             }
         } else if (c->loads && h->reading->pages != FS_PAGES_UNREAD) {
             struct fs_pages *p = fs_pages_of(c->fs, h->node, h->node->id);

@@ -141,9 +141,9 @@ struct fs_writing *fs_peers_buffer(struct fs *fs, const struct fs_node *n,
  * the newest value, among the added handles and `newest`. */
 const struct fs_handle *fs_peers_join(struct fs_writing *w, uint32_t thread,
                                       const struct fs_handle *newest);
-/* Called before a read. If a peer of the thread has a write buffer for the
- * file, makes the handle share it. This covers buffers that were created before
- * the two processes became peers. */
+/* Called before a read or an edit. If a peer of the thread has a write buffer
+ * for the file, makes the handle share it. This covers buffers that were
+ * created before the two processes became peers. */
 void fs_peers_follow(struct fs_handle *h, uint32_t thread);
 /* Keeps a buffer whose publication has failed, and retries it for as long as
  * any peer has the file open (fs-M10). */

@@ -68,6 +68,13 @@ static bool is_shareable(const struct fs_handle *editor)
     return editor->shows == FS_SHOWS_EDITED && fs_handle_may_map(editor);
 }
 
+/* A buffer has nothing to show if it was to create an empty file, and another
+ * mount has created the file first. */
+static bool has_edits(const struct fs_writing *w)
+{
+    return w != NULL && (fs_writing_is_dirty(w) || fs_writing_is_publishing(w));
+}
+
 struct fs_writing *fs_peers_buffer(struct fs *fs, const struct fs_node *n,
                                    uint32_t thread)
 {
@@ -80,7 +87,8 @@ struct fs_writing *fs_peers_buffer(struct fs *fs, const struct fs_node *n,
         list_each (v, &w->views) {
             const struct fs_handle *h =
                 container_of(v, struct fs_handle, shown);
-            if (is_shareable(h) && belongs_to_peer(h, process)) {
+            if (has_edits(w) && is_shareable(h) &&
+                belongs_to_peer(h, process)) {
                 return w;
             }
         }
@@ -113,9 +121,10 @@ const struct fs_handle *fs_peers_join(struct fs_writing *w, uint32_t thread,
 void fs_peers_follow(struct fs_handle *h, uint32_t thread)
 {
     struct fs_writing *w =
-        h->writing == NULL ? fs_peers_buffer(h->fs, h->node, thread) : NULL;
+        has_edits(h->writing) ? NULL : fs_peers_buffer(h->fs, h->node, thread);
     if (w != NULL) {
-        fs_writing_join(w, h);
+        fs_writing_leave(h);
+        fs_writing_share(w, h);
     }
 }
 
@@ -128,7 +137,7 @@ void fs_peers_retain(struct fs_writing *w)
             continue;
         }
         if (h->writing == NULL && fs_node_is_mapped(w->node)) {
-            fs_writing_join(w, h);
+            fs_writing_share(w, h);
         }
         if (h->writing == w && h->shows != FS_SHOWS_EDITED) {
             h->privileged = !w->unprivileged;
@@ -137,6 +146,6 @@ void fs_peers_retain(struct fs_writing *w)
             fs_handle_touch(h);
         }
     }
-    w->is_retained = true;
+    w->retained = ++w->fs->uses;
     fs_writing_retry_later(w);
 }

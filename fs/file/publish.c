@@ -90,7 +90,7 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     const bool has_pages = (w->sources & FS_FROM_PAGES) != 0;
     if (lost_lock && has_pages) {
         fs_pages_lose(w->node);
-    } else if (st != ST_OK && (has_pages || w->is_retained)) {
+    } else if (st != ST_OK && (has_pages || w->retained != 0)) {
         fs_peers_retain(w);
     } else if (w->untold != ST_OK) {
         fs_writing_retry_later(w);
@@ -330,6 +330,15 @@ bool fs_writing_needs_value(const struct fs_writing *w)
     return w->before.size == 0 || w->publication.doubt != NULL;
 }
 
+void fs_writing_show_base(struct fs_writing *w)
+{
+    if (w->rebased) {
+        fs_draft_rebase(&w->draft, payload_bytes(w->base));
+        w->rebased = false;
+        w->had = payload_bytes(w->base).size;
+    }
+}
+
 void fs_writing_rebase(struct fs_writing *w, const struct kv_item *item)
 {
     if (w->rebased && w->publication.doubt != NULL) { /* for took_place() */
@@ -342,10 +351,7 @@ void fs_writing_rebase(struct fs_writing *w, const struct kv_item *item)
     } else {
         set_base(w, item);
     }
-    if (w->rebased) {
-        fs_draft_rebase(&w->draft, item->value);
-        w->rebased = false;
-    }
+    fs_writing_show_base(w);
     w->had = item->value_size;
 }
 

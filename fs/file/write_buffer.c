@@ -193,6 +193,14 @@ void fs_writing_join(struct fs_writing *w, struct fs_handle *h)
     list_push(&w->views, &h->shown);
 }
 
+void fs_writing_share(struct fs_writing *w, struct fs_handle *h)
+{
+    fs_writing_join(w, h);
+    if (w->rebased || w->base_revision < h->pinned_revision) {
+        fs_handle_renew(h);
+    }
+}
+
 void fs_writing_add_editor(struct fs_handle *h)
 {
     if (h->shows != FS_SHOWS_EDITED) {
@@ -228,7 +236,7 @@ bool fs_writing_is_abandoned(const struct fs_writing *w)
     if (!fs_node_exists(w->node) || fs_writing_is_publishing(w) ||
         !list_is_empty(&w->waiters) ||
         (w->state != FS_WRITING_FAILED && w->untold == ST_OK &&
-         !w->is_retained)) {
+         w->retained == 0)) {
         return false;
     }
     list_each (at, &w->views) {
@@ -292,7 +300,7 @@ static struct fs_writing *begin_edit(struct fs_handle *h,
     if (h->writing == NULL) {
         struct fs_writing *w = fs_writing_found(h->node, thread);
         if (w != NULL) {
-            fs_writing_join(w, h);
+            fs_writing_share(w, h);
         }
     }
     if (h->writing != NULL) {

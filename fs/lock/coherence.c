@@ -184,14 +184,15 @@ bool fs_writer_has_lock(const struct fs_writing *w)
 
 /* Returns a write buffer with unpublished writes that the holders made since
  * the grant, or NULL. `failed` selects the buffers whose publication has
- * failed. */
-static struct fs_writing *next_of(const struct fs *fs, const struct fs_grant *g,
-                                  bool failed)
+ * failed. A retained buffer is tried once for each call. */
+static struct fs_writing *next_of(const struct fs_call *c,
+                                  const struct fs_grant *g, bool failed)
 {
-    list_each (at, &fs->handles) {
+    list_each (at, &c->fs->handles) {
         const struct fs_handle *h = container_of(at, struct fs_handle, link);
         struct fs_writing *w = h->writing;
-        if (w != NULL && h->shows == FS_SHOWS_EDITED && !w->is_retained &&
+        if (w != NULL && h->shows == FS_SHOWS_EDITED &&
+            w->retained <= c->op.settle.began &&
             (w->state == FS_WRITING_FAILED) == failed &&
             w->sequence > g->sequence &&
             (fs_writing_is_publishing(w) || fs_writing_is_dirty(w)) &&
@@ -232,7 +233,7 @@ static void end_grant(const struct fs_call *c, struct fs_grant *g,
 {
     const struct fs *fs = c->fs;
     struct fs_writing *w;
-    while ((w = next_of(fs, g, true)) != NULL) {
+    while ((w = next_of(c, g, true)) != NULL) {
         if (belongs_to_mapping(w, c->node)) {
             fs_peers_retain(w);
         } else {
@@ -259,7 +260,7 @@ static void settled_for_mapping(struct fs_call *c)
 static void settle(struct fs_call *c, enum status why)
 {
     struct fs_grant *g = find(c->fs, c->op.settle.process);
-    struct fs_writing *w = g == NULL ? NULL : next_of(c->fs, g, false);
+    struct fs_writing *w = g == NULL ? NULL : next_of(c, g, false);
     if (w != NULL) {
         fs_publish_for(c, w, FS_PUBLISH_SYNC,
                        belongs_to_mapping(w, c->node) ? settled_for_mapping
@@ -283,6 +284,7 @@ static void settled(struct fs_call *c)
 void fs_coherence_settle(struct fs_call *c, uint32_t process, fs_step *next)
 {
     c->op.settle.process = fs_group_of(c->fs, process);
+    c->op.settle.began = c->fs->uses;
     c->after = next;
     settle(c, ST_OK);
 }

@@ -17,6 +17,7 @@
 #include "fs/core/path.h"
 #include "fs/core/quorum.h"
 #include "fs/file/pages.h"
+#include "fs/lock/joiners.h"
 #include "fs/lock/limits.h"
 #include "lib/base/must.h"
 
@@ -314,7 +315,7 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
     /* A refusal would tell a program that the lock has a holder (fs-M12). */
     const bool awaits_turn = maps || (a->lock.exclusive && a->handle != NULL &&
                                       fs_handle_may_map(a->handle));
-    if (fs_mapping_refuses(l, a)) {
+    if (fs_joiners_refuse(l, a)) {
         l->dirty |= a->recorded;
         conclude(a, EBUSY, over);
     } else if (a->sleeps) {
@@ -368,6 +369,9 @@ static void test(struct fs_locked *l, struct fs_lock_request *a,
  * must go through the store. */
 static bool decide(struct fs_locked *l, struct list *over)
 {
+    if (fs_joiners_blocker(l, &l->own) != NULL) {
+        return false;
+    }
     for (bool more = true; more;) {
         more = false;
         list_each_safe (at, &l->queue) {
@@ -487,7 +491,12 @@ static void propose(struct fs_locked *l, const struct fs_lock_record *r,
                           : kv_watched(fs->kv, &fs->locks->watch) + 1};
     }
     buf_clear(&l->value);
-    if (r->held.count == 0 && r->waits.count == 0) {
+    /* Other mounts take the deletion of a record with a mapping lock for the
+     * end of its lease, so such a record is emptied first (fs-M13). */
+    const bool is_empty = r->held.count == 0 && r->waits.count == 0;
+    const bool deletes =
+        is_empty && (!l->has_mapping || list_is_empty(&l->others));
+    if (deletes) {
         /* Deleting this mount's lock record needs no check of the other mounts'
          * records. */
         spec.compares_count = 1;
@@ -508,7 +517,8 @@ static void propose(struct fs_locked *l, const struct fs_lock_record *r,
     l->request.call.maker = l;
     l->request.call.timeout_ms = fs->options.timeout_ms;
     l->request.txn.spec = spec;
-    l->dirty = l->unwritten = false;
+    l->dirty = is_empty && !deletes;
+    l->unwritten = false;
     fs_request_send(&l->request);
 }
 

@@ -16,6 +16,7 @@
 
 #include "fs/core/quorum.h"
 #include "fs/file/handle.h"
+#include "fs/lock/joiners.h"
 #include "fs/lock/limits.h"
 #include "lib/base/must.h"
 
@@ -80,7 +81,7 @@ static void concluded(struct fs_call *c)
 {
     const struct fs_lock_request a = *request_of(c);
     if (a.action == FS_LOCK_ACQUIRE && a.handle != NULL) {
-        fs_mapping_note_result(&a);
+        fs_joiners_note_result(&a);
     }
     if (a.lock.kind == FS_LOCK_MAPPING) {
         if (a.error == 0) {
@@ -212,9 +213,7 @@ static void release_locks(struct fs_call *c)
         fs_lock_table_clear(&l->lost, &a->lock);
     }
     if (l != NULL) {
-        fs_locked_touch(l);
-        l->dirty |= !l->all;
-        l->unwritten = true;
+        fs_locked_mark_changed(l);
         /* After a failed publication, the write may still be in flight. Commit
          * the lock record before the next grant, so that the grant is ordered
          * after that write. */
@@ -262,10 +261,10 @@ static void made(struct fs_call *c)
     } else if (!unlocks && fs_lock_is_lost(a->handle)) {
         fs_reply_errno(c, EIO);
     } else if (!unlocks && l != NULL && fs_lock_table_has(&l->own, &a->lock)) {
-        fs_mapping_note_result(a);
+        fs_joiners_note_result(a);
         fs_reply_errno(c, 0);
-    } else if (fs_mapping_refuses(l, a)) {
-        fs_mapping_note_result(a);
+    } else if (fs_joiners_refuse(l, a)) {
+        fs_joiners_note_result(a);
         fs_reply_errno(c, EBUSY);
     } else if (l == NULL) {
         unlocks ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
@@ -357,12 +356,9 @@ static void handle_request(fuse_req_t req, const struct fuse_file_info *file,
                            bool sleeps)
 {
     sleeps = sleeps && action == FS_LOCK_ACQUIRE;
-    if (action == FS_LOCK_ACQUIRE && lock.exclusive && !sleeps) {
-        /* This remains if the request ends without a decision. */
-        struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
-        h->refusal = FS_REFUSAL_OTHER;
-        h->refused_thread = fs_asker_of(req).thread;
-        fs_handle_touch(h);
+    if (action == FS_LOCK_ACQUIRE && !sleeps) {
+        fs_joiners_note_attempt(fs_handle_of(fuse_req_userdata(req), file),
+                                &lock, fs_asker_of(req).thread);
     }
     if (!sleeps && action != FS_LOCK_UNLOCK &&
         fs_is_cut_off(fuse_req_userdata(req))) {

@@ -12,12 +12,11 @@
  * could not see the dirty pages. Programs such as SQLite lock a file before
  * they map it, and so get an error instead of SIGBUS. */
 
-#include <errno.h>
 #include <fcntl.h>
 
 #include "fs/file/handle_index.h"
 #include "fs/file/pages.h"
-#include "fs/lock/state.h"
+#include "fs/lock/joiners.h"
 
 /* After taking a file's mapping lock, a mount keeps it for at least this long
  * even if other mounts wait, so that the program that mapped the file makes
@@ -54,7 +53,7 @@ static bool needs_lock(const struct fs_pages *p)
 
 static bool blocks(const struct fs_lock *held, const struct fs_lock *wanted)
 {
-    return held->kind == FS_LOCK_MAPPING &&
+    return held->kind == FS_LOCK_MAPPING && !fs_lock_is_guard(held) &&
            (wanted->kind == FS_LOCK_MAPPING ? !fs_lock_same_owner(held, wanted)
                                             : held->mount != wanted->mount);
 }
@@ -81,38 +80,7 @@ const struct fs_lock *fs_mapping_blocker(const struct fs_locked *l,
             found = blocker_in(&fs_lock_other_at(at)->record.held, wanted);
         }
     }
-    return found;
-}
-
-void fs_mapping_note_result(const struct fs_lock_request *a)
-{
-    const struct fs_locked *l = fs_locked_find(a->fs, a->number);
-    if (a->handle->refusal != FS_REFUSAL_NONE) {
-        fs_handle_touch(a->handle);
-    }
-    if (a->error == 0 || !a->lock.exclusive || a->sleeps) {
-        a->handle->refusal = FS_REFUSAL_NONE;
-    } else if (a->error == EAGAIN &&
-               (l == NULL ||
-                fs_mapping_blocker(l, &l->own, &a->lock) == NULL)) {
-        a->handle->refusal = FS_REFUSAL_LOCKED;
-    }
-}
-
-/* The first user of shared memory gets an exclusive lock and initializes it. If
- * that lock fails, libraries such as LMDB wait for a shared one and trust the
- * memory. If the other machine then died, they would get outdated contents. */
-bool fs_mapping_refuses(const struct fs_locked *l,
-                        const struct fs_lock_request *a)
-{
-    if (!a->sleeps || a->lock.exclusive || !fs_handle_may_map(a->handle) ||
-        a->handle->refused_thread != a->thread) {
-        return false;
-    }
-    const struct fs_handle *h = a->handle;
-    return h->refusal == FS_REFUSAL_OTHER ||
-           (h->refusal == FS_REFUSAL_LOCKED && l != NULL &&
-            fs_mapping_blocker(l, &l->own, &a->lock) != NULL);
+    return found != NULL ? found : fs_joiners_blocker(l, own);
 }
 
 /* Whether a lock request is waiting for the mapping lock `held`. Another
@@ -137,13 +105,6 @@ static bool is_wanted(const struct fs_locked *l, const struct fs_lock *held)
 }
 
 /* --- releasing the mapping lock --- */
-
-static void mark_changed(struct fs_locked *l)
-{
-    fs_locked_touch(l);
-    l->dirty |= !l->all;
-    l->unwritten = true;
-}
 
 /* Ends any attempt to release the file's mapping lock to a waiter, and resumes
  * the page reads that were delayed during that attempt. */
@@ -186,7 +147,7 @@ static bool update(struct fs_locked *l, struct fs_lock *lock)
     }
     if (p->use == FS_PAGES_WRITTEN && !lock->exclusive) {
         lock->exclusive = true;
-        mark_changed(l);
+        fs_locked_mark_changed(l);
     }
     if (!lock->exclusive && p->yield == FS_YIELD_NONE && is_wanted(l, lock)) {
         begin_yield(p);
@@ -196,13 +157,21 @@ static bool update(struct fs_locked *l, struct fs_lock *lock)
 
 void fs_mapping_update(struct fs_locked *l)
 {
+    bool is_lost = false;
     for (size_t i = l->own.count; i > 0; i--) {
         struct fs_lock *lock = &l->own.locks[i - 1];
-        if (lock->kind == FS_LOCK_MAPPING && !update(l, lock)) {
+        if (lock->kind == FS_LOCK_MAPPING && !fs_lock_is_guard(lock) &&
+            !update(l, lock)) {
+            const struct fs_pages *p = fs_pages_find(l->fs, lock->owner);
+            is_lost |= p != NULL && p->had_loss && p->use == FS_PAGES_READ_ONLY;
             fs_lock_table_clear(&l->own, lock);
-            mark_changed(l);
+            fs_locked_mark_changed(l);
         }
     }
+    if (is_lost) {
+        fs_joiners_lose(l);
+    }
+    fs_joiners_update(l);
 }
 
 void fs_mapping_review(struct fs_pages *p)

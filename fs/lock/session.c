@@ -12,6 +12,7 @@
 #include "fs/core/quorum.h"
 #include "fs/core/serialize.h"
 #include "fs/file/handle.h"
+#include "fs/lock/joiners.h"
 #include "fs/lock/limits.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
@@ -123,6 +124,7 @@ static void learn_other(struct fs_locked *l, uint64_t session,
             w->arrival = (uint64_t)item->mod_revision; /* a new waiter */
         }
     }
+    fs_joiners_note_change(l, &was.held, &o->record.held);
     fs_lock_table_fini(&was.held);
     fs_lock_table_fini(&was.waits);
     l->shared_until_ns = l->fs->now_ns + FS_LOCK_SHARED_NS;
@@ -136,6 +138,16 @@ static bool has_value(const struct kv_item *item, struct bytes value)
                ? item->value_size == value.size &&
                      item->value_sum == crc32c(0, value)
                : bytes_equal(item->value, value);
+}
+
+static bool may_list_mapping(const struct kv_item *item)
+{
+    struct fs_lock_record r = {.all = false};
+    fs_lock_record_read(item->value, &r);
+    const bool lists = fs_lock_table_mapping(&r.held) != NULL;
+    fs_lock_table_fini(&r.held);
+    fs_lock_table_fini(&r.waits);
+    return lists || item->value.size < item->value_size;
 }
 
 static void learn(struct fs *fs, const struct kv_item *item, bool there)
@@ -159,6 +171,7 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
         if (there) {
             learn_other(l, session, item);
         } else if (o != NULL) {
+            fs_joiners_note_end(l, &o->record.held);
             fs_lock_other_free(o);
         }
     } else if (l->mod_revision > item->mod_revision) {
@@ -166,6 +179,7 @@ static void learn(struct fs *fs, const struct kv_item *item, bool there)
     } else if (there) {
         l->mod_revision = item->mod_revision;
         l->create_revision = item->create_revision;
+        l->has_mapping = may_list_mapping(item);
         /* The event should come from the transaction that is in flight. If it
          * does not, an earlier write that timed out was committed after all, so
          * this mount's lock record must be rewritten. */

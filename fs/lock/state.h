@@ -138,7 +138,8 @@ struct fs_locked {
     /* The record says that no other mount uses the file's locks, so this mount
      * grants them without the store. */
     bool all;
-    bool dirty; /* the record must be rewritten */
+    bool dirty;       /* the record must be rewritten */
+    bool has_mapping; /* the record may list a mapping lock */
     /* `own` has changes that were made without the store, and are not in the
      * record. */
     bool unwritten;
@@ -228,6 +229,14 @@ static inline void fs_locked_touch(struct fs_locked *l)
     fs_journal_touch(l->fs, FS_JOURNAL_LOCKS, &l->journal);
 }
 
+/* Call it after changing l->own without a transaction. */
+static inline void fs_locked_mark_changed(struct fs_locked *l)
+{
+    fs_locked_touch(l);
+    l->dirty |= !l->all;
+    l->unwritten = true;
+}
+
 static inline struct fs_lock_request *fs_lock_request_at(struct list *at)
 {
     return container_of(at, struct fs_call, waiting)->kept;
@@ -256,8 +265,9 @@ void fs_coherence_renew(struct fs *fs, struct fs_node *locked,
                         uint32_t process);
 /* Before an unlock, publishes what the holders have written since the grant.
  * Writes that cannot be published are discarded, because another process may
- * get the lock next. Then calls `next`, with any failure in
- * c->op.settle.status, unless the call has ended early. */
+ * get the lock next, unless shared memory depends on them (fs-M10). Then calls
+ * `next`, with any failure in c->op.settle.status, unless the call has ended
+ * early. */
 void fs_coherence_settle(struct fs_call *c, uint32_t process, fs_step *next);
 
 /* --- Defined in deadlock.c --- */
@@ -307,12 +317,6 @@ void fs_lock_enqueue_mapping(struct fs_call *c, const struct fs_lock *lock);
 const struct fs_lock *fs_mapping_blocker(const struct fs_locked *l,
                                          const struct fs_lock_table *own,
                                          const struct fs_lock *wanted);
-/* Records the outcome of a program's request to take a lock. */
-void fs_mapping_note_result(const struct fs_lock_request *a);
-/* Whether a blocking request must fail with EBUSY, because its program expects
- * to join another mount's shared memory (fs-M12). `l` may be NULL. */
-bool fs_mapping_refuses(const struct fs_locked *l,
-                        const struct fs_lock_request *a);
 /* Updates this mount's locks for writable mappings of the file. Such a lock
  * becomes exclusive once the kernel has written a page back. If another request
  * waits for it before then, the mount drops the file's cached pages and

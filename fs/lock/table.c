@@ -31,6 +31,17 @@ void fs_lock_table_add(struct fs_lock_table *t, const struct fs_lock *lock)
     t->locks[t->count++] = *lock;
 }
 
+const struct fs_lock *fs_lock_table_mapping(const struct fs_lock_table *t)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->locks[i].kind == FS_LOCK_MAPPING &&
+            !fs_lock_is_guard(&t->locks[i])) {
+            return &t->locks[i];
+        }
+    }
+    return NULL;
+}
+
 static bool overlap(const struct fs_lock *a, const struct fs_lock *b)
 {
     return a->start <= b->end && b->start <= a->end;

@@ -61,6 +61,15 @@ static inline bool fs_lock_same_owner(const struct fs_lock *a,
     return a->kind == b->kind && a->owner == b->owner && a->mount == b->mount;
 }
 
+/* A guard is a mapping lock that belongs to no page cache (joiners.h). */
+static inline bool fs_lock_is_guard(const struct fs_lock *lock)
+{
+    return lock->kind == FS_LOCK_MAPPING && lock->owner == 0;
+}
+
+/* Returns a mapping lock that is not a guard, or NULL. */
+const struct fs_lock *fs_lock_table_mapping(const struct fs_lock_table *t);
+
 bool fs_lock_conflicts(const struct fs_lock *a, const struct fs_lock *b);
 /* Returns the first lock at or after index `from` that conflicts with `wanted`,
  * or NULL. */

@@ -166,6 +166,7 @@ static void reply_written(struct fs_call *c)
 /* True: a publication is under way, behind which `next` is called. */
 static bool waits(struct fs_call *c, void (*next)(struct fs_call *c))
 {
+    fs_peers_follow(c->handle, c->who.thread);
     struct fs_writing *w = fs_writing_of(c->handle, c->who.thread);
     if (fs_node_is_mapped(c->handle->node)) {
         fs_call_hold_node(c, c->handle->node);

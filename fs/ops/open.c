@@ -51,6 +51,17 @@ static struct fs_writing *writing_for(const struct fs_call *c,
                : w;
 }
 
+/* Whether a handle that joins the buffer must show the newest value below the
+ * edits. Otherwise the buffer keeps its base, which its writer may be reading.
+ */
+static bool must_be_current(const struct fs_call *c, const struct fs_writing *w)
+{
+    return !fs_writing_is_dirty(w) ||
+           fs_handle_is_renewing(
+               container_of(w->views.next, struct fs_handle, shown)) ||
+           fs_peers_buffer(c->fs, w->node, c->who.thread) == w;
+}
+
 /* A view of the file, which has this value (NULL: none yet); or of what its own
  * process has written to it. */
 static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
@@ -61,7 +72,9 @@ static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
     if (item != NULL) {
         fs_handle_pin(h, item);
     }
-    if (w != NULL) {
+    if (w != NULL && must_be_current(c, w)) {
+        fs_writing_share(w, h);
+    } else if (w != NULL) {
         fs_writing_join(w, h);
     }
     if ((c->flags & O_TRUNC) != 0) {

@@ -111,11 +111,11 @@ static struct fs_writing *shown_buffer(const struct fs_handle *h)
 
 static void read_step(struct fs_call *c);
 
-/* Whether page reads apply the buffer's edits to the newest value themselves,
- * because its publication fails. */
+/* Whether a page read must rebase the buffer itself, because its publication
+ * fails. */
 static bool needs_merge(const struct fs_writing *w)
 {
-    return w != NULL && w->is_retained && !w->draft.appended &&
+    return w != NULL && w->retained != 0 && !w->draft.appended &&
            w->before.size == 0 && is_incomplete(w);
 }
 
@@ -251,6 +251,22 @@ static void read_own(struct fs_call *c)
     }
 }
 
+static void read_rebased(struct fs_call *c, struct fs_writing *w,
+                         const struct fs_pages *p)
+{
+    const struct kv_item item = {.value = payload_bytes(p->value),
+                                 .value_size = payload_bytes(p->value).size,
+                                 .mod_revision = p->value_revision};
+    if (fs_writing_is_publishing(w)) {
+        /* The retry has its own deadline, and its failure is not the read's. */
+        fs_timer_stop(c->fs, &c->request.deadline);
+        fs_call_wait(c, &w->waiters, read_step);
+        return;
+    }
+    fs_writing_rebase(w, &item);
+    reply_pages(c, buf_bytes(&w->draft.content));
+}
+
 static void fetched(struct fs_call *c)
 {
     const struct fs_node *n = c->handle->node;
@@ -293,7 +309,7 @@ static void read_step(struct fs_call *c)
     if (fs_handle_may_map(h) && fs_mapping_waits(c, p, read_step)) {
         return;
     }
-    const struct fs_writing *shown = shown_buffer(h);
+    struct fs_writing *shown = shown_buffer(h);
     list_each (at, fs_buffers_of(n)) {
         struct fs_writing *w = buffer_at(at);
         if (!comes_first(c, w, shown)) {
@@ -313,10 +329,7 @@ static void read_step(struct fs_call *c)
     } else if (is_whole && shown->before.size == 0) {
         reply_pages(c, buf_bytes(&shown->draft.content));
     } else if (needs_merge(shown) && finds_value(p)) {
-        struct buf merged = {.size = 0};
-        fs_draft_merge(&shown->draft, payload_bytes(p->value), &merged);
-        reply_pages(c, buf_bytes(&merged));
-        buf_fini(&merged);
+        read_rebased(c, shown, p);
     } else if (finds_value(p)) {
         reply_pages(c, payload_bytes(p->value));
     } else {

@@ -36,6 +36,7 @@
 static void truncate_handle(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
+    fs_peers_follow(h, c->who.thread);
     struct fs_writing *w = fs_writing_of(h, c->who.thread);
     if (fs_publish_waits(c, NULL, w, truncate_handle) ||
         fs_pages_wait_for_edits(c, w, truncate_handle)) {

@@ -16,6 +16,7 @@ real_tests = {
   'fs/descriptors': [120, []],
   'fs/mmap on two nodes': [900, ['--nodes']],
   'fs/mmap_faults': [600, []],
+  'fs/mmap_takeover': [600, []],
   'fs/page_race on two nodes': [900, ['--nodes']],
   'fs/reading': [240, []],
   'fs/writing': [240, []],
