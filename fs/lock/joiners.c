@@ -98,6 +98,7 @@ static void refuse_waiting(struct fs_locked *l)
         const struct fs_lock_request *a = fs_lock_request_at(at);
         if (a->action == FS_LOCK_ACQUIRE && !a->sleeps && !a->lock.exclusive &&
             a->handle != NULL && fs_handle_may_map(a->handle)) {
+            list_remove(at);
             fs_reply_errno(a->call, EAGAIN);
         }
     }

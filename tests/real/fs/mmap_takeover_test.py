@@ -6,13 +6,16 @@ import os
 import random
 import subprocess
 import time
+from signal import SIGCONT, SIGSTOP
 
 import harness  # noqa: F401
+import cluster
+import remote
 import rig
 import tap
 from calls import put, read
 from mapper import Program, need_shared_mappings, wait_until_unmapped
-from mapping_faults import SMALL_STORE, ctl, full_store, member, new_file
+from mapping_faults import SMALL_STORE, ctl, full_store, member, new_file, served
 from tap import expect, expect_equal, test
 
 NO_TIMER = rig.PATIENT + ",publish_idle=0"
@@ -91,6 +94,24 @@ def shared_memory_that_was_closed_in_a_full_store_is_unusable_too(base):
 
 
 @test(limit=120)
+def a_shared_lock_that_waited_for_a_dead_machines_mapping_fails(base):
+    with member(base, mounts=("a", "b")) as node, \
+            served(remote.Remote(base + "/remote", node.endpoint, "m", rig.PATIENT)) as dead, \
+            Program(new_file(dead.root)) as first, Program(node.mounts[0] + "/f") as p:
+        first(JOIN + "; m[0]")
+        lease = ctl(node, "lease", "list").split()[-1]
+        tap.wait_until(lambda: b"has mmap" in read(node.mounts[1] + "/.keelfs/locks"), 20, "the mapping lock")
+        os.kill(dead.process.pid, SIGSTOP)
+        try:
+            p.send(JOIN)
+            tap.wait_until(lambda: b"waits" in read(node.mounts[1] + "/.keelfs/locks"), 20, "the request")
+            ctl(node, "lease", "revoke", lease)
+            expect_equal((p.receive(), p.attempt(JOIN)), ("EAGAIN", None))
+        finally:
+            os.kill(dead.process.pid, SIGCONT)
+
+
+@test(limit=120)
 def shared_memory_passes_to_the_next_machine_after_a_close(base):
     with started_together(base) as (node, first, second, _):
         node.service.reload()
@@ -115,16 +136,17 @@ def an_unlock_publishes_writes_that_were_added_to_a_retained_buffer(base):
 def sqlite_keeps_the_rows_of_machines_that_start_together(base):
     need_shared_mappings()
     chance, end = random.Random(os.environ.get("SEED", "1")), time.monotonic() + 90
-    with member(base, mounts=("a", "b", "c")) as node:
+    with cluster.Cluster(base, options=cluster.PATIENT) as c:
+        roots = [follower.root for follower in c.followers()[1]]
         while time.monotonic() < end:
             name = "/%d" % chance.getrandbits(60)
 
             def start(sql):
-                return subprocess.Popen(["sqlite3", chance.choice(node.mounts) + name, ".timeout 20000", sql],
+                return subprocess.Popen(["sqlite3", chance.choice(roots) + name, ".timeout 20000", sql],
                                         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
 
             start("pragma journal_mode=wal; create table t (x primary key)").communicate()
-            endings = chance.choices(["", "vacuum", "pragma wal_checkpoint(truncate)"], k=4)
+            endings = chance.choices(["", "vacuum", "pragma wal_checkpoint(truncate)"], k=8)
             programs = [start("insert into t values (%d); select 'done'; %s" % each) for each in enumerate(endings)]
             rows = {str(row) for row, p in enumerate(programs) if "done" in p.communicate()[0]}
             expect(rows, "every machine was refused")
