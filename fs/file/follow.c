@@ -75,13 +75,13 @@ static bool is_written(const struct fs_handle *h)
 /* Whether this use must see what the previous holder of a lock wrote. */
 static bool is_renewing(const struct fs_handle *h, enum fs_use use)
 {
-    return h->reading->renews && use != FS_USE_NAME;
+    return fs_handle_is_renewing(h) && use != FS_USE_NAME;
 }
 
 /* Returns the revision that a value must exceed for the handle to move. */
 static int64_t shown_revision(const struct fs_handle *h)
 {
-    return is_written(h) || (h->writing != NULL && h->reading->renews)
+    return is_written(h) || (h->writing != NULL && fs_handle_is_renewing(h))
                ? h->writing->base_revision
                : h->pinned_revision;
 }
@@ -185,6 +185,10 @@ static bool is_between_passes(const struct fs_handle *h, enum fs_use use,
 
 bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
 {
+    if (h->reading->renewal == FS_RENEWAL_AFTER_PASS && use != FS_USE_NAME &&
+        (use != FS_USE_READ || offset != h->reading->read_to)) {
+        fs_handle_renew(h);
+    }
     return is_between_passes(h, use, offset) || follows_pages(h, use);
 }
 
@@ -306,7 +310,7 @@ static bool takes(const struct fs_call *c, const struct kv_item *item)
         }
         return true;
     }
-    return c->op.use != FS_USE_READ || h->reading->renews ||
+    return c->op.use != FS_USE_READ || fs_handle_is_renewing(h) ||
            follows_seek(h, (uint64_t)c->offset) ||
            (c->offset != 0 ? continues(h, (uint64_t)c->offset, item->value)
                            : saw_end(h) || fits(h, c->size, item->value_size));
@@ -355,8 +359,8 @@ static void finish_move(struct fs_call *c, enum status st,
         fs_writing_leave(h);
         fs_handle_pin(h, item);
     }
-    if (c->op.use != FS_USE_NAME) {
-        h->reading->renews = h->reading->renews && st != ST_OK;
+    if (is_renewing(h, c->op.use) && st == ST_OK) {
+        h->reading->renewal = FS_RENEWAL_NONE;
     }
     c->after(c);
 }
@@ -366,7 +370,7 @@ static void got(struct fs_call *c)
     struct fs_handle *h = c->handle;
     const struct kv_range_result *r = &c->range.result;
     const bool reads_on =
-        c->op.use == FS_USE_READ && !h->reading->renews && c->offset != 0;
+        c->op.use == FS_USE_READ && !fs_handle_is_renewing(h) && c->offset != 0;
     if (!fs_call_has_handle(c)) {
         move_again(c);
         return;
@@ -424,19 +428,22 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
     fs_call_ask(c, got);
 }
 
-bool fs_handle_is_in_pass(const struct fs_handle *h)
+void fs_handle_renew_after_pass(struct fs_handle *h)
 {
-    return h->reading->in_order && h->reading->read_to > 0 && !is_at_end(h);
+    const bool is_in_pass =
+        h->reading->in_order && h->reading->read_to > 0 && !is_at_end(h);
+    h->reading->renewal = is_in_pass ? FS_RENEWAL_AFTER_PASS : FS_RENEWAL_NOW;
+    fs_handle_touch(h);
 }
 
 bool fs_handle_is_renewing(const struct fs_handle *h)
 {
-    return h->reading->renews;
+    return h->reading->renewal == FS_RENEWAL_NOW;
 }
 
 void fs_handle_renew(struct fs_handle *h)
 {
-    h->reading->renews = true;
+    h->reading->renewal = FS_RENEWAL_NOW;
     fs_handle_touch(h);
 }
 
@@ -460,14 +467,20 @@ void fs_reading_carry(struct fs_carry *c, struct fs_reading *r)
     bool at_end = r->end != FS_READ_INSIDE;
     bool is_short = r->end == FS_READ_SHORT;
     bool mapped = r->pages != FS_PAGES_UNREAD;
+    bool renews = r->renewal == FS_RENEWAL_NOW;
     CARRY(c, r->in_order);
     CARRY(c, at_end);
     CARRY(c, is_short);
-    CARRY(c, r->renews);
+    CARRY(c, renews);
     CARRY(c, r->read_to);
     CARRY(c, r->read_ns);
     CARRY(c, r->waited_ns);
     CARRY(c, mapped);
+    if (c->version >= FS_CARRY_PAGES) {
+        CARRY(c, r->renewal);
+    } else if (renews) {
+        r->renewal = FS_RENEWAL_NOW;
+    }
     if (c->loads) {
         r->end = is_short ? FS_READ_SHORT
                  : at_end ? FS_READ_AT_END

@@ -331,10 +331,10 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
                     void (*next)(struct fs_call *c));
 /* A view of the thread's process that a stat by name moves; NULL: none. */
 struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread);
-/* Whether it is being read in order, and has not reached the end. */
-bool fs_handle_is_in_pass(const struct fs_handle *h);
 /* Makes it move to the newest revision at its next use. */
 void fs_handle_renew(struct fs_handle *h);
+/* Likewise, but a sequential read from the start first finishes its value. */
+void fs_handle_renew_after_pass(struct fs_handle *h);
 bool fs_handle_is_renewing(const struct fs_handle *h);
 /* Records that a seek to the end returns the file's size, not the handle's. */
 void fs_handle_sought_newer(struct fs_handle *h);

@@ -24,15 +24,20 @@ enum fs_newer_value {
     FS_NEWER_SOUGHT /* likewise, and a seek to the end has returned its size */
 };
 
+/* When the handle moves to the newest revision, as it must after a lock. */
+enum fs_renewal {
+    FS_RENEWAL_NONE,
+    FS_RENEWAL_AFTER_PASS, /* at any use but a read that continues the last */
+    FS_RENEWAL_NOW         /* at its next use */
+};
+
 struct fs_reading {
     enum fs_read_end end;
     bool in_order;     /* the reads began at offset 0 and skipped nothing */
     uint64_t read_to;  /* the offset after the last read */
     int64_t read_ns;   /* time of the last read; 0 if there was none */
     int64_t waited_ns; /* when reads began to hit the end of file, or 0 */
-    /* The handle moves to the newest revision at its next use, for example
-     * after a lock was granted. */
-    bool renews;
+    enum fs_renewal renewal;
     /* The handle had read to the end of the file, and then a stat by path
      * switched it to a newer value that does not begin with the old one. A
      * handover clears this flag. */

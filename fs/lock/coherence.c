@@ -147,19 +147,26 @@ static bool is_theirs(const struct fs_grant *g, const struct fs_handle *h)
     return false;
 }
 
+static bool has_lock(const struct fs_handle *h)
+{
+    const struct fs_locked *l = fs_locked_find(h->fs, fs_lock_number(h->node));
+    return l != NULL && fs_lock_table_has_handle(&l->own, h->number);
+}
+
 void fs_coherence_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
 {
     const struct fs_grant *g = note(fs, locked, fs_group_of(fs, process));
     list_each (at, &fs->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, link);
-        /* A lock on shared memory guards a database's other files too, which it
-         * reads in parts (fs-M6). */
-        const bool in_a_pass =
-            fs_handle_is_in_pass(h) &&
-            !(fs_node_is_mapped(locked) && fs_handle_may_map(h));
-        if (!fs_handle_is_renewing(h) && (h->node == locked || !in_a_pass) &&
-            is_theirs(g, h)) {
+        if (fs_handle_is_renewing(h) || !is_theirs(g, h)) {
+            continue;
+        }
+        /* A file that is only being read may have nothing to do with the lock.
+         */
+        if (h->node == locked || fs_handle_writes(h) || has_lock(h)) {
             fs_handle_renew(h);
+        } else {
+            fs_handle_renew_after_pass(h);
         }
     }
 }

@@ -259,8 +259,8 @@ void fs_lock_reply_granted(struct fs_call *c);
 /* Called when `process` was granted a lock on `locked`. `process` is a thread
  * ID from a request, or 0 in another pid namespace. The open files of that
  * process, and of processes that share the locked descriptor, show the newest
- * revision from their next use on. But a file other than `locked` keeps its
- * value while it is being read sequentially from its start. */
+ * revision from their next use on. But a read-only handle of an unlocked file
+ * keeps its value while it is being read sequentially from its start. */
 void fs_coherence_renew(struct fs *fs, struct fs_node *locked,
                         uint32_t process);
 /* Before an unlock, publishes what the holders have written since the grant.

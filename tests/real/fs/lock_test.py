@@ -69,6 +69,26 @@ def a_counter_under_fcntl_is_exact(tree):
     expect_equal(int(calls.read(a + "/n")), 100, "increments under fcntl")
 
 
+@test(limit=60, plain=True)
+def a_lock_file_updates_partly_read_descriptors(tree):
+    a, b = tree.fresh("partly")
+    calls.put(a + "/f", b"0000")
+    fds = [os.open(a + "/f", flags) for flags in [os.O_RDWR] + [os.O_RDONLY] * 5]
+    writer, locked, again, skips, stats, continues = fds
+    fcntl.flock(locked, fcntl.LOCK_SH)
+    for fd in fds:
+        os.read(fd, 1)
+    calls.put(b + "/f", b"11111")
+    with open(a + "/lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        expect_equal([os.read(writer, 1), os.read(locked, 1), os.pread(again, 1, 0), os.pread(skips, 1, 2)], [b"1"] * 4)
+        expect_equal(os.lseek(stats, 0, os.SEEK_END), 5)
+        if tree.node:
+            expect_equal(os.read(continues, 9), b"000", "the rest of a value")
+    for fd in fds:
+        os.close(fd)
+
+
 @test(plain=True)
 def ranges_are_exact_and_independent_of_flock(tree):
     a, b = tree.fresh("ranges")

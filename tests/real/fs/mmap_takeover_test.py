@@ -142,13 +142,15 @@ def sqlite_keeps_the_rows_of_machines_that_start_together(base):
             name = "/%d" % chance.getrandbits(60)
 
             def start(sql):
-                return subprocess.Popen(["sqlite3", chance.choice(roots) + name, ".timeout 20000", sql],
+                return subprocess.Popen(["sqlite3", chance.choice(roots) + name, ".timeout 20000", ".log stdout", sql],
                                         stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
 
             start("pragma journal_mode=wal; create table t (x primary key)").communicate()
             endings = chance.choices(["", "vacuum", "pragma wal_checkpoint(truncate)"], k=8)
             programs = [start("insert into t values (%d); select 'done'; %s" % each) for each in enumerate(endings)]
-            rows = {str(row) for row, p in enumerate(programs) if "done" in p.communicate()[0]}
+            outputs = [p.communicate()[0] for p in programs]
+            rows = {str(row) for row, output in enumerate(outputs) if "done" in output.splitlines()}
+            expect("(522)" not in "".join(outputs), "SQLITE_IOERR_SHORT_READ")
             expect(rows, "every machine was refused")
             found = start("select x from t; pragma integrity_check").communicate()[0].split()
             expect_equal((rows | {"ok"}) - set(found), set(), "lost rows")
