@@ -133,7 +133,9 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
      * mapping's lock does so from the start, or a mount that has just released
      * that lock would take it straight back. */
     const bool maps = a->lock.kind == FS_LOCK_MAPPING;
+    const struct fs_lock *mapping = fs_lock_table_mapping(own);
     if ((a->revision == 0 && !maps) ||
+        (mapping != NULL && mapping->exclusive) ||
         (a->defers_until_ns != 0 && now_ns >= a->defers_until_ns)) {
         return false;
     }
@@ -147,8 +149,9 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
                 held_elsewhere(l, w) == NULL) {
                 if (a->defers_until_ns == 0) {
                     a->defers_until_ns = now_ns + FS_LOCK_DEFER_NS;
-                    fs_request_retry_in(&l->request, FS_LOCK_DEFER_NS);
                 }
+                /* Any other retry or transaction resets this timer. */
+                fs_request_retry_in(&l->request, a->defers_until_ns - now_ns);
                 return true;
             }
         }

@@ -6,7 +6,7 @@ import os
 import random
 import subprocess
 import time
-from signal import SIGCONT, SIGSTOP
+from signal import SIGCONT, SIGKILL, SIGSTOP
 
 import harness  # noqa: F401
 import cluster
@@ -120,6 +120,29 @@ def shared_memory_passes_to_the_next_machine_after_a_close(base):
         expect_equal(second("m[:1]"), b"2")
         second(CLOSE)
         tap.wait_until(lambda: not ctl(node, "lease", "list").splitlines()[1:], 60, "the removal of all lock records")
+
+
+@test(limit=60)
+def a_waiter_that_is_killed_does_not_stall_the_others(base):
+    """Both waiters of one mount defer to an earlier one, whose machine is stopped."""
+    with member(base, mounts=("a", "b")) as node, \
+            served(remote.Remote(base + "/remote", node.endpoint, "m", rig.PATIENT)) as slow:
+        path, take = new_file(node.mounts[0]), "fd = os.open(path, os.O_RDWR); fcntl.flock(fd, fcntl.LOCK_EX)"
+        with Program(path) as holder, Program(slow.root + "/f") as earlier, Program(path) as killed, Program(path) as p:
+            holder(take)
+            for count, waiter in enumerate((earlier, killed, p), 1):
+                waiter.send(take + "; os.close(fd)")
+                tap.wait_until(lambda: read(node.mounts[1] + "/.keelfs/locks").count(b"waits") == count, 20, "the waiter")
+            os.kill(slow.process.pid, SIGSTOP)
+            try:
+                holder("fcntl.flock(fd, fcntl.LOCK_UN)")
+                os.kill(killed.pid, SIGKILL)
+                while killed.receive() != "SIGKILL":
+                    pass
+                p.receive()
+                expect(b"waits" in read(node.mounts[1] + "/.keelfs/locks"), "only the end of a lease woke the waiter")
+            finally:
+                os.kill(slow.process.pid, SIGCONT)
 
 
 @test(limit=120)
