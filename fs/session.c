@@ -61,6 +61,7 @@ static const struct fs_hooks hooks = {
     .reply_attr = fs_kernel_size_reply_attr,
     .is_starting = fs_node_is_starting,
     .is_running = fs_node_is_running,
+    .file_stored = fs_writing_end_creation,
     .check_pages = fs_kernel_size_check,
     .pages_dropped = fs_pages_dropped,
     .review_mapping = fs_mapping_review,

@@ -495,7 +495,8 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
                     const struct kv_item *item)
 {
     must(!fs_node_is_gone(n));
-    if (n->state == FS_NODE_NEW) {
+    const bool was_new = n->state == FS_NODE_NEW;
+    if (was_new) {
         list_remove(&n->state_link);
     }
     n->state = n->local != NULL ? FS_NODE_LOCAL : FS_NODE_STORED;
@@ -525,6 +526,9 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
     n->mod_revision = item->mod_revision;
     n->version = item->version;
     fs->hooks->check_pages(fs, n, old_size);
+    if (was_new) {
+        fs->hooks->file_stored(n);
+    }
     fs_node_touch(fs, n);
     fs_clock_saw(fs, fs_ctime_of(n));
 }

@@ -159,6 +159,8 @@ struct fs_hooks {
     /* Applies the unpublished attributes that this thread sees. */
     void (*pending_attr)(const struct fs_node *n, uint32_t thread,
                          struct stat *attr);
+    /* fs_writing_end_creation() of fs/file/handle.h. */
+    void (*file_stored)(struct fs_node *n);
     /* fs_node_is_starting() of fs/file/handle.h. */
     bool (*is_starting)(const struct fs_node *n, int64_t run_ns);
     /* fs_page_cache_adjust() of fs/file/page_cache.h. */

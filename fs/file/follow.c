@@ -385,8 +385,7 @@ static void got(struct fs_call *c)
         return;
     }
     /* A lock holder would take an outdated size for the current one. */
-    const bool misleads =
-        is_renewing(h, c->op.use) && h->node->mod_revision > shown_revision(h);
+    const bool misleads = c->op.use != FS_USE_NAME && fs_handle_is_behind(h);
     /* Who waits at the end of a log waits on while there is no leader. */
     if (fs_call_status(c) != ST_OK && !is_last &&
         ((c->op.use == FS_USE_READ && !reads_on) || misleads ||
@@ -426,6 +425,22 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
         range->serializable = true;
     }
     fs_call_ask(c, got);
+}
+
+bool fs_handle_is_behind(const struct fs_handle *h)
+{
+    return fs_handle_is_renewing(h) &&
+           h->node->mod_revision > shown_revision(h) &&
+           is_between_passes(h, FS_USE_STAT, 0);
+}
+
+void fs_handle_catch_up(struct fs_call *c, struct fs_handle *h, fs_step *next)
+{
+    if (fs_handle_is_behind(h)) {
+        fs_handle_move(c, h, FS_USE_STAT, next);
+    } else {
+        next(c);
+    }
 }
 
 void fs_handle_renew_after_pass(struct fs_handle *h)

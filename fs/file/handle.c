@@ -224,6 +224,7 @@ void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
     list_splice(&to->waiters, &made->waiters);
     fs_node_joins(fs, made, to);
     fs_pages_join(made, to);
+    fs_writing_end_creation(to);
     fs_node_drop(fs, made);
 }
 

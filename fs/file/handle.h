@@ -336,6 +336,12 @@ void fs_handle_renew(struct fs_handle *h);
 /* Likewise, but a sequential read from the start first finishes its value. */
 void fs_handle_renew_after_pass(struct fs_handle *h);
 bool fs_handle_is_renewing(const struct fs_handle *h);
+/* Whether it must move at its next use, and the mount knows of a newer value.
+ */
+bool fs_handle_is_behind(const struct fs_handle *h);
+/* Moves such a handle, as an edit under a lock needs. Then calls `next`, unless
+ * the call has failed. Overwrites c->op. */
+void fs_handle_catch_up(struct fs_call *c, struct fs_handle *h, fs_step *next);
 /* Records that a seek to the end returns the file's size, not the handle's. */
 void fs_handle_sought_newer(struct fs_handle *h);
 /* Whether a stat by name has moved it to a value that does not continue where
@@ -374,6 +380,9 @@ struct fs_writing *fs_writing_making(const struct fs_node *n);
 /* One that has something to publish, and can; none is being published.  NULL:
  * none. */
 struct fs_writing *fs_writing_waiting(const struct fs_node *n);
+/* Called when a new file has got its key. Frees the other buffers that would
+ * only have created it, because they would keep showing an empty file. */
+void fs_writing_end_creation(struct fs_node *n);
 /* The view shows it from now on. */
 void fs_writing_join(struct fs_writing *w, struct fs_handle *h);
 /* Like fs_writing_join(), but the handle never returns to an older value. If

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <stdlib.h>
 
+#include "fs/core/attr.h"
 #include "fs/core/author.h"
 #include "fs/core/serialize.h"
 #include "fs/core/times.h"
@@ -256,6 +257,33 @@ void fs_writing_discard(struct fs_writing *w)
         last = h->shown.next == &w->views;
         fs_handle_renew(h);
         fs_writing_leave(h);
+    }
+}
+
+static bool changes_attributes(const struct fs_writing *w)
+{
+    struct stat before;
+    fs_attr_of(w->fs, w->node, &before);
+    struct stat after = before;
+    fs_attr_take(&after, w);
+    return after.st_mode != before.st_mode || after.st_uid != before.st_uid ||
+           after.st_gid != before.st_gid || w->xattrs.size > 0;
+}
+
+void fs_writing_end_creation(struct fs_node *n)
+{
+    list_each_safe (at, &n->file->buffers) {
+        struct fs_writing *w = container_of(at, struct fs_writing, link);
+        if (!w->makes || fs_writing_is_publishing(w) ||
+            fs_writing_is_dirty(w)) {
+            continue;
+        }
+        if (changes_attributes(w)) {
+            w->draft.written = true;
+            fs_timer_set(w->fs, &w->due, w->fs->now_ns);
+        } else {
+            fs_writing_discard(w);
+        }
     }
 }
 

@@ -172,6 +172,21 @@ static void ask_by_path(struct fs_call *c)
     }
 }
 
+/* The caller's write buffer may be older than a lock that it has taken. */
+static void renew_and_ask_by_path(struct fs_call *c)
+{
+    const struct fs_node *n = c->node;
+    const struct fs_writing *w =
+        n->directory ? NULL : fs_writing_found(n, c->who.thread);
+    if (w != NULL) {
+        fs_handle_catch_up(c,
+                           container_of(w->views.next, struct fs_handle, shown),
+                           ask_by_path);
+    } else {
+        ask_by_path(c);
+    }
+}
+
 void fs_getattr_reply(struct fs_call *c)
 {
     struct stat attr;
@@ -245,6 +260,6 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     } else if (n->directory && fs_node_is_removed(n) && !by_path) {
         reply(c);
     } else {
-        ask_by_path(c);
+        renew_and_ask_by_path(c);
     }
 }

@@ -263,6 +263,12 @@ static void write_step(struct fs_call *c)
     finish_edit(c, w, c->flags, reply_written);
 }
 
+static void write_first(struct fs_call *c)
+{
+    c->op.has_room = false;
+    write_step(c);
+}
+
 static void write_begin(fuse_req_t req, struct fs_handle *h, struct bytes data,
                         off_t offset, int flags)
 {
@@ -276,7 +282,7 @@ static void write_begin(fuse_req_t req, struct fs_handle *h, struct bytes data,
     c->size = data.size;
     buf_clear(&c->data);
     buf_append(&c->data, data);
-    write_step(c);
+    fs_handle_catch_up(c, h, write_first);
 }
 
 void fs_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size,
@@ -358,7 +364,7 @@ void fs_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
     c->flags = mode;
     c->offset = offset;
     c->size = (size_t)size;
-    fallocate_step(c);
+    fs_handle_catch_up(c, h, fallocate_step);
 }
 
 /* --- COPY_FILE_RANGE --- */
@@ -379,7 +385,7 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
     if (is_refused(req, from) || is_refused(req, fs_handle_of(from->fs, out))) {
         return;
     }
-    if (fs_handle_before(from)->size > 0) {
+    if (fs_handle_before(from)->size > 0 || fs_handle_is_behind(from)) {
         (void)fuse_reply_err(req, EXDEV); /* it is read and written instead */
         return;                           /* or aborted */
     }

@@ -567,7 +567,7 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
             c->handle = fs_handle_of(fs, file);
             c->by_path = false;
             fs_call_use_name(c, c->handle->name_id);
-            truncate_handle_begin(c);
+            fs_handle_catch_up(c, c->handle, truncate_handle_begin);
         } else {
             fs_used_name_select(c, truncate_path);
         }

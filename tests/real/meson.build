@@ -15,6 +15,7 @@ real_tests = {
   'fs/mapping': [180, []],
   'fs/descriptors': [120, []],
   'fs/mmap on two nodes': [900, ['--nodes']],
+  'fs/lock_coherence': [600, []],
   'fs/mmap_faults': [600, []],
   'fs/mmap_takeover': [600, []],
   'fs/page_race on two nodes': [900, ['--nodes']],
