@@ -127,7 +127,9 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
 
 static void over(struct fs_writing *w, enum status st)
 {
-    finish(w, st, false);
+    /* Mapped writes that the user's roles forbid must not keep other mounts
+     * from mapping the file, so they end like those under a lost lock. */
+    finish(w, st, st == ST_DENIED && (w->sources & FS_FROM_PAGES) != 0);
 }
 
 /* The checksum of what the file becomes, and its size. */

@@ -168,7 +168,7 @@ def a_reader_cannot_map_for_writing_and_takes_no_lock(base):
 
 
 @test(limit=120)
-def a_refused_mapped_write_ends_with_its_descriptor(base):
+def a_mapped_write_without_the_role_ends_the_mapping_lock(base):
     with member(base) as server:
         root = server.mounts[0]
         new_file(root)
@@ -181,7 +181,6 @@ def a_refused_mapped_write_ends_with_its_descriptor(base):
             client.start()
             p("reader = os.open(path, os.O_RDONLY); m = shared(); m[:1] = b'z'")
             expect(p.attempt("m.flush()") in ("EACCES", "EIO"), "msync succeeded")
-            p.attempt("m.close(); os.close(fd)")
             wait_until_unmapped(root)
             p("fd = os.open(path, os.O_RDONLY)")
             expect_equal(p("sent(2), os.read(reader, 2)"), (b"..", b".."))
