@@ -171,11 +171,16 @@ static void change(struct fs_call *c)
     fs_xattrs_shown(n, &c->who, &set);
     const int error = may_change(c, buf_bytes(&set));
     buf_clear(&set);
-    if (error == 0 && w != NULL && (fs_node_exists(n) || w->xattrs.size > 0)) {
+    /* A new file's buffer needs the change too, because another mount may
+     * create the file first. */
+    if (error == 0 && w != NULL &&
+        (!fs_node_is_gone(n) || w->xattrs.size > 0)) {
         fs_xattrs_change_more(buf_bytes(&w->xattrs), one_of(c), &set);
         buf_clear(&w->xattrs);
         buf_append(&w->xattrs, buf_bytes(&set));
-    } else if (error == 0) {
+    }
+    if (error == 0 && !fs_node_exists(n)) {
+        buf_clear(&set);
         fs_xattrs_change(n->record.xattrs, one_of(c), &set);
         fs_node_give_xattrs(n, buf_bytes(&set));
     }

@@ -80,5 +80,18 @@ def each_holder_sees_what_a_local_disk_shows(base):
                 expect_equal(got, expected, "seed %d" % seed)
 
 
+@test(limit=60)
+def a_second_creator_keeps_the_attributes_that_it_has_set(base):
+    with contextlib.closing(rig.Node(base=base, mount_options=rig.PATIENT + ",publish_idle=0")) as node:
+        node.start()
+        a, b = (root + "/f" for root in node.mounts)
+        with open(a, "a") as second, open(b, "a") as first:
+            os.setxattr(first.fileno(), "user.first", b"1")
+            os.setxattr(second.fileno(), "user.second", b"2")
+            os.fchmod(second.fileno(), 0o600)
+        expect_equal([os.getxattr(b, name) for name in ("user.first", "user.second")], [b"1", b"2"])
+        expect_equal(os.stat(b).st_mode & 0o777, 0o600)
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda _: rig.NoNode())
