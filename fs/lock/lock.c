@@ -351,6 +351,21 @@ static bool only_trims(const struct fs_call *c)
            fs_lock_table_growth(&l->own, range, false) >= 0;
 }
 
+/* The kernel delays a RELEASE while many background requests are pending. A
+ * flock(2) owner has one handle, so another one with its ID must be closed. */
+static void disown_closed_flock(const struct fs_call *c)
+{
+    struct fs_locked *l = file_of(c->fs, c->node);
+    const struct fs_lock *lock = &request_of(c)->lock;
+    for (size_t i = 0; l != NULL && i < l->own.count; i++) {
+        const struct fs_lock *held = &l->own.locks[i];
+        if (held->kind == FS_LOCK_WHOLE && fs_lock_same_owner(held, lock) &&
+            held->handle != lock->handle) {
+            fs_lock_table_disown(&l->own, held->handle);
+        }
+    }
+}
+
 static void handle_request(fuse_req_t req, const struct fuse_file_info *file,
                            struct fs_lock lock, enum fs_lock_action action,
                            bool sleeps)
@@ -370,6 +385,7 @@ static void handle_request(fuse_req_t req, const struct fuse_file_info *file,
         return;
     }
     set_user(c);
+    disown_closed_flock(c);
     if (action == FS_LOCK_UNLOCK &&
         !(request_of(c)->lock.is_reader && only_trims(c))) {
         make(c);
@@ -442,9 +458,11 @@ void fs_lock_release(fuse_req_t req, const struct fuse_file_info *file,
                      fs_close_handler *close)
 {
     struct fs_handle *h = fs_handle_of(fuse_req_userdata(req), file);
-    const struct fs_locked *l = file_of(h->fs, h->node);
+    struct fs_locked *l = file_of(h->fs, h->node);
     if (l != NULL && (fs_lock_table_has_handle(&l->own, file->fh) ||
                       fs_lock_table_has_handle(&l->lost, file->fh))) {
+        /* The locks last until their holder's writes are published. */
+        fs_lock_table_disown(&l->own, file->fh);
         close_after(req, file, (struct fs_lock){.end = FS_LOCK_END}, close,
                     true);
     } else {

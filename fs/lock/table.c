@@ -158,6 +158,15 @@ bool fs_lock_table_gives_up(const struct fs_lock_table *t,
     return false;
 }
 
+void fs_lock_table_disown(struct fs_lock_table *t, uint64_t handle)
+{
+    for (size_t i = 0; i < t->count; i++) {
+        if (t->locks[i].handle == handle) {
+            t->locks[i].owner += handle; /* the kernel's IDs are scrambled */
+        }
+    }
+}
+
 void fs_lock_table_drop_handle(struct fs_lock_table *t, uint64_t handle)
 {
     size_t kept = 0;

@@ -97,6 +97,10 @@ ptrdiff_t fs_lock_table_growth(const struct fs_lock_table *t,
  * lock request does so if it downgrades a write lock to a read lock. */
 bool fs_lock_table_gives_up(const struct fs_lock_table *t,
                             const struct fs_lock *range, bool unlocks);
+/* Gives the locks of a closed handle other owner IDs. The ID of a flock(2) or
+ * OFD lock is derived from an address, which the kernel reuses for the next
+ * open file. */
+void fs_lock_table_disown(struct fs_lock_table *t, uint64_t handle);
 /* Removes all locks that were taken through the handle. */
 void fs_lock_table_drop_handle(struct fs_lock_table *t, uint64_t handle);
 

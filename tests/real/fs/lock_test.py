@@ -69,6 +69,25 @@ def a_counter_under_fcntl_is_exact(tree):
     expect_equal(int(calls.read(a + "/n")), 100, "increments under fcntl")
 
 
+@test(limit=120, plain=True)
+def a_reopened_lock_file_does_not_inherit_the_closed_lock(tree):
+    a, _ = tree.fresh("reopened")
+
+    def count(take):
+        fd = os.open(a + "/n", os.O_RDWR)
+        for _ in range(200):
+            lock = os.open(a + "/lock", os.O_RDWR | os.O_CREAT)
+            take(lock)
+            os.pwrite(fd, b"%08d" % (int(os.pread(fd, 9, 0)) + 1), 0)
+            os.close(lock)
+        return True
+
+    for take in (lambda fd: fcntl.flock(fd, fcntl.LOCK_EX), lambda fd: ofd(fd, fcntl.F_WRLCK, wait=True)):
+        calls.put(a + "/n", b"%08d" % 0)
+        all_well([child(lambda: count(take)) for _ in range(3)])
+        expect_equal(int(calls.read(a + "/n")), 600, "increments")
+
+
 @test(limit=60, plain=True)
 def a_lock_file_updates_partly_read_descriptors(tree):
     a, b = tree.fresh("partly")
