@@ -184,13 +184,12 @@ struct fs_handle {
     bool privileged;    /* that process had CAP_FSETID */
     bool goes_on;       /* it has only appended since its last publication */
     enum status untold; /* why its writes under a lock were discarded */
-    /* Whether its last lock request was exclusive, non-blocking and failed
-     * (fs-M12). */
+    /* What its last lock request has run into, if that was F_GETLK or exclusive
+     * and non-blocking (fs-M12). */
     enum {
         FS_REFUSAL_NONE,
-        FS_REFUSAL_LOCKED, /* on an ordinary lock, as it could on a local disk
-                            */
-        FS_REFUSAL_OTHER   /* on another mount's mapping lock, or a timeout */
+        FS_REFUSAL_LOCKED, /* an ordinary lock, as on a local disk */
+        FS_REFUSAL_OTHER   /* a remote or lost mapping, or a timeout */
     } refusal;
     uint32_t refused_thread;
 

@@ -318,10 +318,7 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
     /* A refusal would tell a program that the lock has a holder (fs-M12). */
     const bool awaits_turn = maps || (a->lock.exclusive && a->handle != NULL &&
                                       fs_handle_may_map(a->handle));
-    if (fs_joiners_refuse(l, a)) {
-        l->dirty |= a->recorded;
-        conclude(a, EBUSY, over);
-    } else if (a->sleeps) {
+    if (a->sleeps) {
         if (!a->checked && fs_lock_would_deadlock(l, a)) {
             conclude(a, EDEADLK, over);
         }
@@ -689,8 +686,10 @@ static bool needs_store(const struct fs_locked *l)
 static bool wants_commit(const struct fs_locked *l)
 {
     list_each (at, &l->queue) {
-        const enum fs_lock_action action = fs_lock_request_at(at)->action;
-        if (action == FS_LOCK_TOKEN || action == FS_LOCK_SPLIT) {
+        const struct fs_lock_request *a = fs_lock_request_at(at);
+        /* Other mounts must know if a record ends with a mapping (fs-M12). */
+        if (a->action == FS_LOCK_TOKEN || a->action == FS_LOCK_SPLIT ||
+            (a->lock.kind == FS_LOCK_MAPPING && !l->has_mapping)) {
             return true;
         }
     }
@@ -713,6 +712,18 @@ static bool is_in_use(const struct fs_locked *l)
            !list_is_empty(&l->others) || !list_is_empty(&l->queue);
 }
 
+static void refuse_joiners(struct fs_locked *l, struct list *over)
+{
+    list_each_safe (at, &l->queue) {
+        struct fs_lock_request *a = fs_lock_request_at(at);
+        const int error = fs_joiners_refuse(l, a);
+        if (error != 0) {
+            l->dirty |= a->recorded;
+            conclude(a, error, over);
+        }
+    }
+}
+
 void fs_lock_process(struct fs_locked *l)
 {
     struct fs *fs = l->fs;
@@ -724,6 +735,7 @@ void fs_lock_process(struct fs_locked *l)
     }
     l->depth++;
     fs_mapping_update(l);
+    refuse_joiners(l, &over);
     const bool is_decided = l->all && !l->must_write && !wants_commit(l) &&
                             list_is_empty(&l->others) &&
                             fs_lock_session_is_valid(fs) &&

@@ -23,6 +23,16 @@ static bool has_exclusive_guard(const struct fs_lock_table *t)
     return guard != NULL && guard->exclusive;
 }
 
+/* Whether the lock may announce a user of shared memory. SQLite and LMDB lock a
+ * single byte for that, and SQLite does so through read-only descriptors too.
+ */
+static bool may_join(const struct fs_handle *h, const struct fs_lock *lock)
+{
+    return h != NULL && !lock->exclusive &&
+           (lock->start == lock->end ||
+            (h->fs->maps_shared && (h->flags & O_ACCMODE) == O_RDWR));
+}
+
 /* --- programs that are about to join (fs-M12) --- */
 
 /* LMDB locks the first byte, and takes any error for another user's lock. So
@@ -30,7 +40,7 @@ static bool has_exclusive_guard(const struct fs_lock_table *t)
 void fs_joiners_note_attempt(struct fs_handle *h, const struct fs_lock *lock,
                              uint32_t thread)
 {
-    if (lock->exclusive && lock->end == 0) {
+    if (lock->exclusive && lock->end == 0 && fs_handle_may_map(h)) {
         h->refusal = FS_REFUSAL_OTHER;
         h->refused_thread = thread;
         fs_handle_touch(h);
@@ -41,10 +51,17 @@ void fs_joiners_note_result(const struct fs_lock_request *a)
 {
     const struct fs_locked *l = fs_locked_find(a->fs, a->number);
     struct fs_handle *h = a->handle;
-    if (h->refusal != FS_REFUSAL_NONE || a->error == EAGAIN) {
+    if (h->refusal != FS_REFUSAL_NONE || a->error == EAGAIN || a->found) {
         fs_handle_touch(h);
     }
-    if (a->error == 0 || !a->lock.exclusive || a->sleeps) {
+    if (a->action == FS_LOCK_TEST) {
+        const bool is_guarded =
+            l != NULL && fs_joiners_blocker(l, &l->own) != NULL;
+        h->refusal = !a->found    ? FS_REFUSAL_NONE
+                     : is_guarded ? FS_REFUSAL_OTHER
+                                  : FS_REFUSAL_LOCKED;
+        h->refused_thread = a->thread;
+    } else if (a->error == 0 || !a->lock.exclusive || a->sleeps) {
         h->refusal = FS_REFUSAL_NONE;
     } else if (a->error == EAGAIN) {
         const bool is_mapped =
@@ -71,52 +88,46 @@ static bool waits_for_itself(const struct fs_locked *l,
     return false;
 }
 
-bool fs_joiners_refuse(const struct fs_locked *l,
-                       const struct fs_lock_request *a)
+int fs_joiners_refuse(const struct fs_locked *l,
+                      const struct fs_lock_request *a)
 {
     const struct fs_handle *h = a->handle;
-    if (!a->sleeps) {
-        return false;
+    if (a->sleeps && waits_for_itself(l, a)) {
+        return EBUSY;
     }
-    if (waits_for_itself(l, a)) {
-        return true;
-    }
-    if (a->lock.exclusive || !fs_handle_may_map(h) ||
+    if (a->action != FS_LOCK_ACQUIRE || !may_join(h, &a->lock) ||
         h->refused_thread != a->thread) {
-        return false;
+        return 0;
     }
-    return h->refusal == FS_REFUSAL_OTHER ||
-           (h->refusal == FS_REFUSAL_LOCKED && l != NULL &&
-            fs_mapping_blocker(l, &l->own, &a->lock) != NULL);
+    if (h->refusal == FS_REFUSAL_OTHER) {
+        return a->sleeps ? EBUSY : EAGAIN;
+    }
+    const bool waits = a->sleeps && h->refusal == FS_REFUSAL_LOCKED &&
+                       l != NULL &&
+                       fs_mapping_blocker(l, &l->own, &a->lock) != NULL;
+    return waits ? EBUSY : 0;
 }
 
-/* Fails the non-blocking shared requests that a lost mapping has delayed. Their
- * programs may have seen the lock of its user. */
-static void refuse_waiting(struct fs_locked *l)
+void fs_joiners_distrust(const struct fs_locked *l)
 {
-    list_each_safe (at, &l->queue) {
-        const struct fs_lock_request *a = fs_lock_request_at(at);
-        if (a->action == FS_LOCK_ACQUIRE && !a->sleeps && !a->lock.exclusive &&
-            a->handle != NULL && fs_handle_may_map(a->handle)) {
-            list_remove(at);
-            fs_reply_errno(a->call, EAGAIN);
+    list_each (at, &l->fs->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, link);
+        if (h->refusal == FS_REFUSAL_LOCKED &&
+            fs_lock_number(h->node) == l->number) {
+            h->refusal = FS_REFUSAL_OTHER;
+            fs_handle_touch(h);
         }
     }
 }
 
 /* --- programs that have joined (fs-M13) --- */
 
-/* Returns an O_RDWR handle through which a shared lock is held, or NULL. */
-static const struct fs_handle *find_joiner(const struct fs_locked *l)
+static const struct fs_lock *find_joiner(const struct fs_locked *l)
 {
-    for (size_t i = 0; l->fs->maps_shared && i < l->own.count; i++) {
+    for (size_t i = 0; i < l->own.count; i++) {
         const struct fs_lock *lock = &l->own.locks[i];
-        const struct fs_handle *h =
-            lock->kind != FS_LOCK_MAPPING && !lock->exclusive
-                ? fs_opened(l->fs, lock->handle)
-                : NULL;
-        if (h != NULL && (h->flags & O_ACCMODE) == O_RDWR) {
-            return h;
+        if (may_join(fs_opened(l->fs, lock->handle), lock)) {
+            return lock;
         }
     }
     return NULL;
@@ -176,12 +187,17 @@ static void remove_guard(struct fs_locked *l, const struct fs_lock *guard)
 }
 
 /* A tentative mapping lock may belong to a reader, so it counts only if this
- * mount uses the file's pages too. */
+ * mount uses the file's pages too, or locks a single byte. */
 static bool needs_guard(const struct fs_locked *l,
                         const struct fs_lock *mapping)
 {
-    const struct fs_handle *h = mapping != NULL ? find_joiner(l) : NULL;
-    return h != NULL && (mapping->exclusive || fs_node_is_mapped(h->node));
+    const struct fs_lock *lock = mapping != NULL ? find_joiner(l) : NULL;
+    if (lock == NULL) {
+        return false;
+    }
+    const struct fs_handle *h = fs_opened(l->fs, lock->handle);
+    return mapping->exclusive || lock->start == lock->end ||
+           fs_node_is_mapped(h->node);
 }
 
 void fs_joiners_update(struct fs_locked *l)
@@ -207,6 +223,7 @@ void fs_joiners_update(struct fs_locked *l)
 void fs_joiners_lose(struct fs_locked *l)
 {
     set_guard(l, true);
+    fs_joiners_distrust(l);
 }
 
 void fs_joiners_note_end(struct fs_locked *l, const struct fs_lock_table *held)
@@ -218,7 +235,7 @@ void fs_joiners_note_end(struct fs_locked *l, const struct fs_lock_table *held)
     if (needs_guard(l, mapping)) {
         set_guard(l, true);
     }
-    refuse_waiting(l);
+    fs_joiners_distrust(l);
 }
 
 void fs_joiners_note_change(struct fs_locked *l,

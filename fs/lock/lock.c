@@ -80,7 +80,8 @@ static void reply_test(struct fs_call *c)
 static void concluded(struct fs_call *c)
 {
     const struct fs_lock_request a = *request_of(c);
-    if (a.action == FS_LOCK_ACQUIRE && a.handle != NULL) {
+    if ((a.action == FS_LOCK_ACQUIRE || a.action == FS_LOCK_TEST) &&
+        a.handle != NULL) {
         fs_joiners_note_result(&a);
     }
     if (a.lock.kind == FS_LOCK_MAPPING) {
@@ -253,6 +254,7 @@ static void made(struct fs_call *c)
         fs_node_hold(a->handle->node);
     struct fs_locked *l = file_of(c->fs, c->node);
     const bool unlocks = a->action == FS_LOCK_UNLOCK;
+    const int refusal = fs_joiners_refuse(l, a);
     if (a->handle->node->state == FS_NODE_NEW && c->outcome != ST_OK) {
         /* Do not report overload as EAGAIN, which would tell the program that
          * the file is locked. */
@@ -263,9 +265,9 @@ static void made(struct fs_call *c)
     } else if (!unlocks && l != NULL && fs_lock_table_has(&l->own, &a->lock)) {
         fs_joiners_note_result(a);
         fs_reply_errno(c, 0);
-    } else if (fs_joiners_refuse(l, a)) {
+    } else if (refusal != 0) {
         fs_joiners_note_result(a);
-        fs_reply_errno(c, EBUSY);
+        fs_reply_errno(c, refusal);
     } else if (l == NULL) {
         unlocks ? fs_reply_errno(c, 0) : fs_lock_enqueue(c);
     } else if (fs_lock_table_gives_up(&l->own, &a->lock,

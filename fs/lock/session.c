@@ -349,6 +349,7 @@ void fs_locked_lose(struct fs_locked *l)
     for (size_t i = 0; i < l->own.count; i++) {
         if (l->own.locks[i].kind == FS_LOCK_MAPPING) {
             fs_mapping_lose(l->fs, &l->own.locks[i]);
+            fs_joiners_distrust(l);
         } else {
             fs_lock_table_add(&l->lost, &l->own.locks[i]);
         }
@@ -714,6 +715,9 @@ void fs_locked_load(struct fs_carry *c)
     struct fs_locked *l = fs_locked_of(c->fs, number);
     fs_carry_locks(c, &l->own);
     fs_carry_locks(c, &l->lost);
+    if (fs_lock_table_mapping(&l->own) != NULL) {
+        fs_joiners_distrust(l);
+    }
     drop_released(c->fs, &l->own);
     drop_released(c->fs, &l->lost);
     c->fs->locks->may_have_lost = true;

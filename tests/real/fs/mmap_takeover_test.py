@@ -15,11 +15,12 @@ import rig
 import tap
 from calls import put, read
 from mapper import Program, need_shared_mappings, wait_until_unmapped
-from mapping_faults import SMALL_STORE, ctl, full_store, member, new_file, served
+from mapping_faults import SMALL_STORE, ctl, end_leases, full_store, member, new_file, served
 from tap import expect, expect_equal, test
 
 NO_TIMER = rig.PATIENT + ",publish_idle=0"
 JOIN = "m = shared(); fcntl.lockf(fd, fcntl.LOCK_SH | fcntl.LOCK_NB, 1)"
+TEST_LOCK = "import locks; fcntl.fcntl(fd, fcntl.F_GETLK, locks.lock_struct(fcntl.F_WRLCK, 0, 1))"
 CLOSE = "m.close(); os.close(fd)"
 
 
@@ -94,21 +95,56 @@ def shared_memory_that_was_closed_in_a_full_store_is_unusable_too(base):
 
 
 @test(limit=120)
-def a_shared_lock_that_waited_for_a_dead_machines_mapping_fails(base):
+def a_program_that_saw_the_lock_of_a_lost_mapping_cannot_join(base):
+    """SQLite looks for a lock with F_GETLK, and LMDB with an exclusive request."""
+    with member(base, mounts=("a", "b")) as node:
+        for root, crashes in ((node.mounts[0], False), (node.mounts[1], False), (node.mounts[0], True)):
+            with Program(new_file(node.mounts[0])) as first, Program(root + "/f") as sqlite, Program(root + "/f") as lmdb:
+                first(JOIN)
+                sqlite("m = shared(os.O_RDONLY); " + TEST_LOCK)
+                expect_equal(lmdb.attempt("m = shared(); fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB, 1)"), "EAGAIN")
+                first("m[:1] = b'1'; os.listdir(os.path.dirname(path))")  # by that reply, the journal is written
+                if crashes:
+                    node.service.restart(SIGKILL)
+                end_leases(node)
+                errors = (sqlite.attempt("fcntl.lockf(fd, fcntl.LOCK_SH | fcntl.LOCK_NB, 1)"),
+                          lmdb.attempt("fcntl.lockf(fd, fcntl.LOCK_SH, 1)"))
+                # A failed write-back ends every O_RDWR descriptor on its mount.
+                expect(errors in (("EAGAIN", "EBUSY"), ("EAGAIN", "EIO")), "the shared locks gave %s and %s" % errors)
+            os.unlink(root + "/f")
+
+
+@test(limit=120)
+def shared_memory_is_unusable_even_if_no_lost_change_was_written_back(base):
+    with started_together(base) as (node, first, second, _):
+        first(CLOSE)
+        wait_until_unmapped(node.mounts[2])
+        leases = set(ctl(node, "lease", "list").splitlines()[1:])
+        with Program(node.mounts[2] + "/f") as third:
+            third(JOIN + "; m[:1] = b'2'")
+            ctl(node, "lease", "revoke", *set(ctl(node, "lease", "list").splitlines()[1:]) - leases)
+        expect_no_access_until_it_ends(node, second)
+
+
+@test(limit=120)
+def a_stopped_readers_lock_does_not_make_lost_memory_look_current(base):
     with member(base, mounts=("a", "b")) as node, \
-            served(remote.Remote(base + "/remote", node.endpoint, "m", rig.PATIENT)) as dead, \
-            Program(new_file(dead.root)) as first, Program(node.mounts[0] + "/f") as p:
-        first(JOIN + "; m[0]")
-        lease = ctl(node, "lease", "list").split()[-1]
-        tap.wait_until(lambda: b"has mmap" in read(node.mounts[1] + "/.keelfs/locks"), 20, "the mapping lock")
-        os.kill(dead.process.pid, SIGSTOP)
-        try:
-            p.send(JOIN)
-            tap.wait_until(lambda: b"waits" in read(node.mounts[1] + "/.keelfs/locks"), 20, "the request")
-            ctl(node, "lease", "revoke", lease)
-            expect_equal((p.receive(), p.attempt(JOIN)), ("EAGAIN", None))
-        finally:
-            os.kill(dead.process.pid, SIGCONT)
+            served(remote.Remote(base + "/remote", node.endpoint, "m", rig.PATIENT)) as slow:
+        a, b = node.mounts
+        with Program(new_file(a)) as first, Program(slow.root + "/f") as reader, Program(b + "/f") as p:
+            first(JOIN)
+            lease = ctl(node, "lease", "list").split()[-1]
+            reader("m = shared(os.O_RDONLY); fcntl.lockf(fd, fcntl.LOCK_SH, 1)")
+            first("m[:1] = b'1'; m.flush()")
+            tap.wait_until(lambda: read(b + "/.keelfs/locks").count(b"has mmap") == 2, 20, "the reader's guard")
+            os.kill(slow.process.pid, SIGSTOP)
+            try:
+                ctl(node, "lease", "revoke", lease)
+                p("m = shared(); " + TEST_LOCK)
+                end_leases(node)
+                expect_equal(p.attempt("fcntl.lockf(fd, fcntl.LOCK_SH | fcntl.LOCK_NB, 1)"), "EAGAIN")
+            finally:
+                os.kill(slow.process.pid, SIGCONT)
 
 
 @test(limit=120)
