@@ -243,6 +243,13 @@ static void settle(struct fs_call *c)
 
 /* --- handling flock and fcntl requests --- */
 
+/* Whether another file took the name before this one was published (fs-F22).
+ * A lock on this one would not exclude the users of that name. */
+static bool lost_its_creation(const struct fs_node *n)
+{
+    return fs_node_is_lost(n) && n->mod_revision == 0;
+}
+
 /* Continues the request once a new file is published. Before that, other mounts
  * cannot lock the file, because it has no key. */
 static void made(struct fs_call *c)
@@ -260,7 +267,8 @@ static void made(struct fs_call *c)
          * the file is locked. */
         c->outcome == ST_TOO_MANY ? fs_reply_errno(c, ENOLCK)
                                   : fs_reply_status(c, c->outcome);
-    } else if (!unlocks && fs_lock_is_lost(a->handle)) {
+    } else if (!unlocks &&
+               (fs_lock_is_lost(a->handle) || lost_its_creation(c->node))) {
         fs_reply_errno(c, EIO);
     } else if (!unlocks && l != NULL && fs_lock_table_has(&l->own, &a->lock)) {
         fs_joiners_note_result(a);

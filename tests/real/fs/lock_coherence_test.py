@@ -93,5 +93,21 @@ def a_second_creator_keeps_the_attributes_that_it_has_set(base):
         expect_equal(os.stat(b).st_mode & 0o777, 0o600)
 
 
+@test(limit=60)
+def a_creator_that_may_not_use_the_winners_file_gets_no_lock(base):
+    """With a lock on its own empty file, SQLite would remove the winner's WAL."""
+    rig.need_root("another user")
+    os.chmod(base, 0o755)
+    with contextlib.closing(rig.Node(base=base, mount_options=rig.PATIENT + ",publish_idle=0,allow_other")) as node:
+        node.start()
+        a, b = (root + "/d" for root in node.mounts)
+        os.mkdir(a)
+        os.chmod(a, 0o777)
+        with Program(a) as loser:
+            loser("os.chdir(path); os.setgid(1234); os.setuid(1234); fd = os.open('f', os.O_RDWR | os.O_CREAT, 0o644)")
+            os.close(os.open(b + "/f", os.O_RDWR | os.O_CREAT, 0o644))
+            expect_equal([loser.attempt("fcntl.%s(fd, fcntl.LOCK_SH)" % call) for call in ("lockf", "flock")], ["EIO"] * 2)
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda _: rig.NoNode())
