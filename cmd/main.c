@@ -7,11 +7,11 @@
 #include <unistd.h>
 
 #include "cmd/common/bus_error.h"
-#include "cmd/ctl/commands/mount_helper.h"
-#include "cmd/ctl/help.h"
 #include "cmd/ctl/setup/defaults.h"
-#include "cmd/ctl/table.h"
+#include "cmd/dispatch/help.h"
+#include "cmd/dispatch/table.h"
 #include "cmd/flags/nearest.h"
+#include "cmd/mount/mount_helper.h"
 #include "cmd/server/mounts.h"
 #include "cmd/server/options/help.h"
 #include "cmd/server/server.h"

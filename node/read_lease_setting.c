@@ -11,7 +11,7 @@
 
 #include "lib/base/log.h"
 #include "node/node_internal.h"
-#include "node/replica/lease/read_lease.h"
+#include "node/replica/reads/read_lease.h"
 
 #define LEASE_INTERVALS 3 /* heartbeat intervals per lease */
 

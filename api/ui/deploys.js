@@ -1,5 +1,5 @@
 // The Deploys view: the releases of `keelfs deploy`, and what each machine runs.
-// cmd/ctl/deploy/README.md describes the keys.  Agents write their own reports, so those are untrusted text.
+// cmd/deploy/README.md describes the keys.  Agents write their own reports, so those are untrusted text.
 import { range } from "./api.js";
 import { endOf, fromLink, linkTo, nameOf } from "./bytes.js";
 import { author, button, count, el, fill, size, table, time } from "./dom.js";

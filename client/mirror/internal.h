@@ -194,7 +194,7 @@ bool mirror_plan_results(struct mirror_keys *k, struct arena *a,
                          const struct mirror_plan *p, struct kv_txn_result *ret,
                          struct kv_keys *missing);
 
-/* --- mirror.c: requests --- */
+/* --- schedule.c and transactions.c: requests --- */
 
 enum mirror_stage {
     REQUEST_NEW,

@@ -1,4 +1,4 @@
-/* Declares each command's function and flags, for table.c. */
+/* Declares each command's function and flags, for the command table. */
 #ifndef CMD_CTL_COMMANDS_H
 #define CMD_CTL_COMMANDS_H
 
@@ -6,10 +6,6 @@
 
 #define CTL_COMMAND(name) int ctl_##name(const struct args *a)
 #define CTL_FLAGS(name)   extern const struct ctl_flag ctl_##name##_flags[]
-
-/* Defined in mount.c. */
-CTL_COMMAND(mount);
-CTL_FLAGS(mount);
 
 /* Defined in setup/. */
 CTL_COMMAND(init);
@@ -40,15 +36,6 @@ CTL_COMMAND(recovery_key_check);
 /* Defined in ui/. */
 CTL_COMMAND(ui);
 CTL_FLAGS(ui);
-
-/* Defined in deploy/. */
-CTL_COMMAND(deploy);
-CTL_FLAGS(deploy);
-CTL_COMMAND(agent_add);
-CTL_FLAGS(agent_add);
-CTL_COMMAND(agent_run);
-CTL_FLAGS(agent_run);
-CTL_COMMAND(agent_remove);
 
 /* Defined in keys.c. */
 CTL_COMMAND(get);
@@ -152,8 +139,5 @@ CTL_FLAGS(permission);
 CTL_COMMAND(auth_enable);
 CTL_COMMAND(auth_disable);
 CTL_COMMAND(auth_status);
-
-/* Defined in completion.c. */
-CTL_COMMAND(completion);
 
 #endif

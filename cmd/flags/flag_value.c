@@ -93,52 +93,6 @@ bool flag_value_duration(const char *text, int64_t *ret_ns)
 
 /* --- lists --- */
 
-static bool is_blank(char c)
-{
-    return c == ' ' || (c >= '\t' && c <= '\r');
-}
-
-/* Without the blanks around it. */
-static const char *trim(const char *text, size_t *size)
-{
-    while (*size > 0 && is_blank(text[0])) {
-        text++;
-        (*size)--;
-    }
-    while (*size > 0 && is_blank(text[*size - 1])) {
-        (*size)--;
-    }
-    return text;
-}
-
-const char *flag_value_part(const char **list, size_t *ret_size)
-{
-    while (**list != '\0') {
-        size_t size = strcspn(*list, ",");
-        const char *part = *list;
-        *list += size;
-        *list += **list == ',';
-        part = trim(part, &size);
-        if (size > 0) {
-            *ret_size = size;
-            return part;
-        }
-    }
-    return NULL;
-}
-
-bool flag_value_has_part(const char *list, const char *part, size_t size)
-{
-    size_t other_size;
-    const char *other;
-    while ((other = flag_value_part(&list, &other_size)) != NULL) {
-        if (other_size == size && memcmp(other, part, size) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* "a = b" is "a=b". */
 static void close_up(char *text)
 {
@@ -160,8 +114,8 @@ char *flag_value_list(const char *text)
     char *end = list;
     const char *part;
     size_t size;
-    while ((part = flag_value_part(&text, &size)) != NULL) {
-        if (!flag_value_has_part(list, part, size)) {
+    while ((part = comma_list_next(&text, &size)) != NULL) {
+        if (!comma_list_has(list, part, size)) {
             if (end != list) {
                 *end++ = ',';
             }
@@ -232,7 +186,7 @@ bool flag_value_urls(const char *text, struct flag_url_error *reterr)
     for (;;) {
         const size_t length = strcspn(text, ",");
         size_t size = length;
-        const char *url = trim(text, &size);
+        const char *url = comma_list_trim(text, &size);
         const char *why = check_url(url, size);
         if (why != NULL) {
             *reterr = (struct flag_url_error){

@@ -7,6 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "lib/base/comma_list.h"
 #include "lib/base/text.h"
 
 /* Decimal, 0x, 0o, 0b or a leading 0, with single underscores between digits; a
@@ -28,10 +29,6 @@ struct flag_url_error {
 };
 bool flag_value_urls(const char *text, struct flag_url_error *reterr) MUST_USE;
 
-/* The next part of a comma-separated list that is not empty, without the blanks
- * around it; NULL at the end of the list. */
-const char *flag_value_part(const char **list, size_t *ret_size);
-bool flag_value_has_part(const char *list, const char *part, size_t size);
 /* The list without parts that came before, and without blanks around its parts
  * and their '='; malloc()ed. */
 char *flag_value_list(const char *text) MUST_USE;

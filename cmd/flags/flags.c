@@ -247,7 +247,7 @@ static enum status set_gates(struct flags *f, enum flag_source source,
 {
     const char *part;
     size_t size;
-    while ((part = flag_value_part(&value, &size)) != NULL) {
+    while ((part = comma_list_next(&value, &size)) != NULL) {
         char *name = flags_keep(f, strndup(part, size));
         char *on = name + strcspn(name, "= \t");
         size_t row = 0;

@@ -7,13 +7,13 @@
 #include <string.h>
 
 #include "api/api.h"
+#include "cluster/status/overview_cache.h"
 #include "cmd/common/version.h"
 #include "cmd/server/addresses.h"
-#include "cmd/server/enroll/registry.h"
 #include "cmd/server/host.h"
-#include "cmd/server/status/overview_cache.h"
 #include "lib/base/log.h"
 #include "lib/base/text.h"
+#include "lib/pki/records.h"
 
 #define PLACES_MAX     32
 #define PLACE_SIZE_MAX 300

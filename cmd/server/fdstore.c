@@ -9,8 +9,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/common/systemd.h"
 #include "cmd/flags/flag_value.h"
-#include "cmd/server/systemd.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 

@@ -264,7 +264,7 @@ static enum status check_urls(struct loop *loop, const char *urls,
     enum status st = ST_OK;
     const char *url;
     size_t size;
-    while (st == ST_OK && (url = flag_value_part(&urls, &size)) != NULL) {
+    while (st == ST_OK && (url = comma_list_next(&urls, &size)) != NULL) {
         char text[PEER_ADDRESSES_SIZE_MAX];
         (void)snprintf(text, sizeof text, "%.*s", (int)size, url);
         const char *scheme_end = strstr(text, "://");
@@ -313,10 +313,10 @@ static bool accepts_any(const char *listeners, const char *urls)
     char listener[PEER_ADDRESSES_SIZE_MAX], url[PEER_ADDRESSES_SIZE_MAX];
     const char *part;
     size_t size;
-    while ((part = flag_value_part(&listeners, &size)) != NULL) {
+    while ((part = comma_list_next(&listeners, &size)) != NULL) {
         (void)snprintf(listener, sizeof listener, "%.*s", (int)size, part);
         const char *rest = urls;
-        while ((part = flag_value_part(&rest, &size)) != NULL) {
+        while ((part = comma_list_next(&rest, &size)) != NULL) {
             (void)snprintf(url, sizeof url, "%.*s", (int)size, part);
             if (strstr(listener, "://") != NULL && strstr(url, "://") != NULL &&
                 accepts(listener, url)) {
@@ -394,7 +394,7 @@ static enum status check_hosts(const struct server_tls *tls, const char *urls,
     enum status st = ST_OK;
     const char *url;
     size_t size;
-    while ((url = flag_value_part(&urls, &size)) != NULL) {
+    while ((url = comma_list_next(&urls, &size)) != NULL) {
         char text[PEER_ADDRESSES_SIZE_MAX];
         struct peer_addresses parsed;
         (void)snprintf(text, sizeof text, "%.*s", (int)size, url);

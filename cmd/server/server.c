@@ -25,12 +25,13 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "cluster/enroll/enroll.h"
 #include "cmd/common/progress.h"
 #include "cmd/common/signals.h"
+#include "cmd/common/systemd.h"
 #include "cmd/server/addresses.h"
 #include "cmd/server/capabilities.h"
 #include "cmd/server/clients.h"
-#include "cmd/server/enroll/enroll.h"
 #include "cmd/server/fdstore.h"
 #include "cmd/server/handover.h"
 #include "cmd/server/host.h"
@@ -43,7 +44,6 @@
 #include "cmd/server/options/server_options.h"
 #include "cmd/server/reload_check.h"
 #include "cmd/server/restart.h"
-#include "cmd/server/systemd.h"
 #include "cmd/server/wal_dir.h"
 #include "node/isolation.h"
 
@@ -535,7 +535,8 @@ static enum status prepare(const struct server_options *o,
         st = wal_dir_place(o->data_dir, o->wal_dir, &why);
     }
     if (st == ST_OK) {
-        st = enroll_prepare(o, &why);
+        const struct enroll_options enrollment = server_options_to_enroll(o);
+        st = enroll_prepare(&enrollment, &why);
     }
     if (st == ST_OK) {
         st = server_tls_open(o, ret, &why);
@@ -580,7 +581,10 @@ static enum status start_node(struct server *s, struct fault *reterr)
         restart_identity(&settings, &s->identity);
         s->fs_options.identity = buf_bytes(&s->identity);
     }
-    st = enroll_start(s->loop, s->node, s->options, s->tls, was_refused, s,
+    const struct enroll_options enrollment =
+        server_options_to_enroll(s->options);
+    const struct enroll_tls tls = server_tls_to_enroll(s->tls);
+    st = enroll_start(s->loop, s->node, &enrollment, &tls, was_refused, s,
                       &s->enroll, reterr);
     if (st == ST_OK && s->mounted->count > 0) {
         s->fs_options.auth = node_auth(s->node);

@@ -29,7 +29,7 @@ static bool is_secure(const char *url)
 static const char *first_url(const char *urls, bool secure, size_t *ret_size)
 {
     const char *url;
-    while ((url = flag_value_part(&urls, ret_size)) != NULL) {
+    while ((url = comma_list_next(&urls, ret_size)) != NULL) {
         if (is_secure(url) == secure) {
             return url;
         }
@@ -208,13 +208,12 @@ static void add_hosts(const char *urls, char *to, size_t size)
 {
     const char *url;
     size_t url_size;
-    while ((url = flag_value_part(&urls, &url_size)) != NULL) {
+    while ((url = comma_list_next(&urls, &url_size)) != NULL) {
         char host[256];
         const size_t length = host_of(url, url_size, host, sizeof host);
         const size_t used = strlen(to);
         if (strncmp(url, "unix", 4) != 0 && length > 0 &&
-            !flag_value_has_part(to, host, length) &&
-            used + length + 2 < size) {
+            !comma_list_has(to, host, length) && used + length + 2 < size) {
             (void)snprintf(to + used, size - used, ",%s", host);
         }
     }
@@ -445,7 +444,7 @@ static void warn_unused_certificate(const char *urls, const char *cert_file,
 static const char *exposed_url(const char *urls, size_t *ret_size)
 {
     const char *url;
-    while ((url = flag_value_part(&urls, ret_size)) != NULL) {
+    while ((url = comma_list_next(&urls, ret_size)) != NULL) {
         if (!is_secure(url) && !is_local(url, *ret_size)) {
             return url;
         }
@@ -492,4 +491,13 @@ void server_tls_warn(const struct server_options *o)
                             "cert-file");
     warn_unused_certificate(o->listen_peer_urls, o->tls.peers.cert_file,
                             "peer-cert-file");
+}
+
+struct enroll_tls server_tls_to_enroll(struct server_tls *t)
+{
+    return (struct enroll_tls){.clients = t->clients,
+                               .peers = t->peers,
+                               .connected = t->connected,
+                               .clients_gate = &t->clients_gate,
+                               .peers_gate = &t->peers_gate};
 }

@@ -3,6 +3,7 @@
 #ifndef CMD_SERVER_SERVER_TLS_H
 #define CMD_SERVER_SERVER_TLS_H
 
+#include "cluster/enroll/enroll.h"
 #include "cmd/flags/flags.h"
 #include "cmd/server/expiry.h"
 #include "lib/net/tls/tls.h"
@@ -40,6 +41,9 @@ void server_tls_close(struct server_tls *t);
 /* Returns the certificates whose expiry is monitored. The result borrows from
  * `t`. */
 struct expiry_set server_tls_expiry(const struct server_tls *t);
+
+/* Returns the enrollment port's part, which borrows from `t`. */
+struct enroll_tls server_tls_to_enroll(struct server_tls *t);
 
 /* Lists the files that the flags name, so that the caller can check that none
  * is inside one of this server's mounts. */

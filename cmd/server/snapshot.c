@@ -204,8 +204,8 @@ static bool has_all(const char *list, const char *parts)
 {
     const char *part;
     size_t size;
-    while ((part = flag_value_part(&parts, &size)) != NULL) {
-        if (!flag_value_has_part(list, part, size)) {
+    while ((part = comma_list_next(&parts, &size)) != NULL) {
+        if (!comma_list_has(list, part, size)) {
             return false;
         }
     }

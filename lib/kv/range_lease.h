@@ -1,6 +1,6 @@
 /* Range leases. A range lease is the leader's promise that some keys will not
  * change for a few milliseconds, so that a remote mount can serve linearizable
- * reads from its own copy. node/replica/lease/README.md has the protocol.
+ * reads from its own copy. node/replica/reads/README.md has the protocol.
  *
  * The promise has one exception: a hard-linked key can still change through a
  * write to another name of the same file. */

@@ -6,11 +6,11 @@
 #include "node/peer/topic.h"
 #include "node/replica/budget.h"
 #include "node/replica/dedup.h"
-#include "node/replica/lease/cache_leases.h"
 #include "node/replica/lease/lease.h"
-#include "node/replica/lease/range_leases.h"
 #include "node/replica/pending.h"
 #include "node/replica/reader_limits.h"
+#include "node/replica/reads/cache_leases.h"
+#include "node/replica/reads/range_leases.h"
 #include "node/replica/replica.h"
 #include "node/replica/throttle.h"
 

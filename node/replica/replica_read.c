@@ -5,7 +5,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
-#include "node/replica/lease/read_lease.h"
+#include "node/replica/reads/read_lease.h"
 #include "node/replica/replica_internal.h"
 
 #define READ_RETRY_NS (500 * INT64_C(1000000)) /* as etcd */

@@ -1,8 +1,8 @@
 /* What `keelfs agent` and `keelfs deploy` read from the store: archives,
  * trials and reports. */
 
-#include "cmd/ctl/deploy/records.h"
-#include "cmd/ctl/deploy/release.h"
+#include "cmd/deploy/records.h"
+#include "cmd/deploy/release.h"
 #include "tests/fuzz/fuzz.h"
 
 #define RELEASE                                                                \

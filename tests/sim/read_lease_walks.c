@@ -12,7 +12,7 @@
 #include <unistd.h>
 
 #include "lib/base/must.h"
-#include "node/replica/lease/read_lease.h"
+#include "node/replica/reads/read_lease.h"
 #include "tests/raft/cluster.h"
 #include "tests/support/test.h"
 
@@ -155,7 +155,7 @@ static void read_here(struct host *h)
 }
 
 /* A member changes its lease support only after it has been down for longer
- * than a lease, as node/replica/lease/README.md requires. */
+ * than a lease, as node/replica/reads/README.md requires. */
 static void crash_or_start(struct host *h)
 {
     struct walk *w = h->walk;

@@ -1,5 +1,5 @@
 /* "Squalls" are short runs that stress read leases
- * (node/replica/lease/read_lease.h). Clients write and read at every member
+ * (node/replica/reads/read_lease.h). Clients write and read at every member
  * while leases are outstanding. Leadership moves while a holder is cut off from
  * its peers but not from its clients. Processes pause past the end of their
  * leases, or stop and restart at once. Clocks differ as much as is allowed.

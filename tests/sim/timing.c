@@ -1,7 +1,7 @@
 /* Members with different --heartbeat-interval, and so with different election
  * timeouts and read leases; some get another one when they restart. */
 
-#include "node/replica/lease/read_lease.h"
+#include "node/replica/reads/read_lease.h"
 #include "tests/sim/internal.h"
 
 static int64_t draw_tick_ns(struct sim *s)

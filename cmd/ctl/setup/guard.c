@@ -19,11 +19,11 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cmd/common/systemd.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/mount_points.h"
 #include "cmd/server/options/server_flags.h"
-#include "cmd/server/systemd.h"
 #include "lib/base/log.h"
 
 #define INTERVAL_S 5

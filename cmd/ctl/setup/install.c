@@ -13,8 +13,8 @@
 #include <unistd.h>
 
 #include "cmd/common/progress.h"
-#include "cmd/ctl/commands/mount_options.h"
 #include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/mount_options.h"
 #include "fs/fs.h"
 #include "lib/base/text.h"
 

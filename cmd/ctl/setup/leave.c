@@ -9,13 +9,13 @@
 #include <unistd.h>
 
 #include "client/cache/database.h"
+#include "cluster/enroll/enroll.h"
 #include "cmd/ctl/commands.h"
-#include "cmd/ctl/commands/mount_options.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/guard.h"
 #include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/mount_options.h"
 #include "cmd/ctl/setup/original.h"
-#include "cmd/server/enroll/enroll.h"
 #include "fs/fs.h"
 #include "lib/base/text.h"
 #include "lib/pki/copy.h"

@@ -1,18 +1,18 @@
 /* `keelfs move` puts a member's new address into its settings, and restarts it.
  * The server then issues its certificate and updates the member list
- * (cmd/server/enroll/relocation.c).  On any machine, the command also records
+ * (cluster/enroll/relocation.c).  On any machine, the command also records
  * where another member is now. */
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/enroll/enroll.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/init.h"
 #include "cmd/ctl/setup/original.h"
 #include "cmd/ctl/setup/renewal.h"
-#include "cmd/server/enroll/enroll.h"
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
 #include "lib/pki/copy.h"

@@ -1,7 +1,7 @@
 #include "cmd/ctl/setup/original.h"
 
+#include "cluster/enroll/enroll.h"
 #include "cmd/ctl/session.h"
-#include "cmd/server/enroll/enroll.h"
 #include "lib/base/text.h"
 #include "lib/pki/copy.h"
 #include "lib/pki/survey.h"

@@ -9,12 +9,13 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cluster/restore/restoration.h"
+#include "cmd/common/progress.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/init.h"
 #include "cmd/ctl/setup/recovery_key.h"
-#include "cmd/server/enroll/restoration.h"
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
 
@@ -271,8 +272,12 @@ int ctl_restore(const struct args *a)
         .pki_dir = i.machine.pki,
         .key = has_key ? &key : NULL,
         .bump_revision = (uint64_t)args_int(a, "bump-revision"),
-        .ignores_old_members = args_bool(a, "ignore-old-members")};
-    machine_check(restoration_run(&r, &why), &why);
+        .ignores_old_members = args_bool(a, "ignore-old-members"),
+        .on_progress = progress_moved};
+    progress_begin("restoring", NULL);
+    const enum status st = restoration_run(&r, &why);
+    progress_end();
+    machine_check(st, &why);
     write_files(&i, &r, args_ms(a, "cert-lifetime") / 1000);
     pki_ca_free(r.ca);
     buf_fini(&url);

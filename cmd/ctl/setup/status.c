@@ -7,11 +7,11 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cluster/status/overview.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/ctl/setup/original.h"
-#include "cmd/server/status/overview.h"
 #include "lib/base/text.h"
 #include "lib/pki/copy.h"
 

@@ -45,12 +45,12 @@ static enum status outputs_from(const struct flags *f, struct server_options *o,
 {
     const char *list = flags_text(
         f, flags_given(f, "log-output") ? "log-output" : "log-outputs");
-    if (flag_value_has_part(list, "/dev/null", strlen("/dev/null"))) {
+    if (comma_list_has(list, "/dev/null", strlen("/dev/null"))) {
         list = "/dev/null"; /* as in etcd: nothing is written at all */
     }
     const char *part;
     size_t size;
-    while ((part = flag_value_part(&list, &size)) != NULL) {
+    while ((part = comma_list_next(&list, &size)) != NULL) {
         if (o->log_outputs_count == LOG_OUTPUTS_MAX) {
             return fault_set(reterr, ST_INVALID,
                              "--log-outputs has more than %d outputs",

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/common/version.h"
 #include "cmd/flags/flag_value.h"
 
 /* etcd's own limits (server/embed/config.go): an election must leave room for
@@ -266,13 +267,13 @@ static char *cluster_of(const char *name, const char *urls)
     size_t size = 1;
     size_t url_size;
     const char *list = urls;
-    while (flag_value_part(&list, &url_size) != NULL) {
+    while (comma_list_next(&list, &url_size) != NULL) {
         size += strlen(name) + url_size + 2;
     }
     char *text = xcalloc(1, size);
     size_t used = 0;
     const char *url;
-    while ((url = flag_value_part(&urls, &url_size)) != NULL) {
+    while ((url = comma_list_next(&urls, &url_size)) != NULL) {
         used += (size_t)snprintf(text + used, size - used, "%s%s=%.*s",
                                  used > 0 ? "," : "", name, (int)url_size, url);
     }
@@ -300,14 +301,13 @@ static enum status check_own_urls(const struct flags *f,
     const char *part;
     size_t size;
     bool any = false;
-    while ((part = flag_value_part(&list, &size)) != NULL) {
+    while ((part = comma_list_next(&list, &size)) != NULL) {
         if (size <= name_size || memcmp(part, o->name, name_size) != 0 ||
             part[name_size] != '=') {
             continue;
         }
         any = true;
-        if (!flag_value_has_part(own, part + name_size + 1,
-                                 size - name_size - 1)) {
+        if (!comma_list_has(own, part + name_size + 1, size - name_size - 1)) {
             return fault_set(reterr, ST_INVALID,
                              "--initial-cluster has '%.*s', but that URL is "
                              "missing from --initial-advertise-peer-urls '%s': "
@@ -423,7 +423,7 @@ static enum status advertised_from(const struct flags *f,
     const char *urls = o->listen_client_urls;
     const char *url;
     size_t size;
-    while ((url = flag_value_part(&urls, &size)) != NULL) {
+    while ((url = comma_list_next(&urls, &size)) != NULL) {
         if (!is_destination(url, size) && f->file != NULL) {
             note(o,
                  "clients are told to connect to this member at %s, which may "
@@ -571,4 +571,20 @@ void server_options_to_node(const struct server_options *o,
     ret->compare_ms = o->compare_ms;
     ret->read_leases = o->read_leases;
     ret->read_leases_by_default = o->read_leases_by_default;
+}
+
+struct enroll_options server_options_to_enroll(const struct server_options *o)
+{
+    return (struct enroll_options){
+        .pki_dir = o->pki_dir,
+        .data_dir = o->data_dir,
+        .wal_dir = o->wal_dir,
+        .name = o->name,
+        .version = keelfs_version,
+        .initial_cluster = o->initial_cluster,
+        .listen_peer_urls = o->listen_peer_urls,
+        .advertise_peer_urls = o->advertise_peer_urls,
+        .advertise_client_urls = o->advertise_client_urls,
+        .join = o->join,
+        .cert_lifetime_s = o->cert_lifetime_s};
 }

@@ -105,6 +105,9 @@ void server_options_fini(struct server_options *o);
 void server_options_to_node(const struct server_options *o,
                             struct node_options *ret);
 
+/* Returns the enrollment port's part, which borrows from `o`. */
+struct enroll_options server_options_to_enroll(const struct server_options *o);
+
 /* The text lives as long as the options. */
 char *server_options_own(struct server_options *o, char *text);
 

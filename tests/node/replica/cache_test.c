@@ -1,6 +1,6 @@
 /* Leases of local caches (lib/kv/kv.h, struct kv_cache). */
 
-#include "node/replica/lease/cache_leases.h"
+#include "node/replica/reads/cache_leases.h"
 #include "tests/node/rig.h"
 
 struct cache {

@@ -1,7 +1,7 @@
 /* The state machines of read leases, without Raft: which members may serve
  * reads, and which commits must wait. */
 
-#include "node/replica/lease/read_lease.h"
+#include "node/replica/reads/read_lease.h"
 
 #include "lib/base/must.h"
 #include "tests/support/test.h"

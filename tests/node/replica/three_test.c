@@ -3,7 +3,7 @@
 
 #include "lib/base/codec.h"
 #include "node/node_internal.h"
-#include "node/replica/lease/read_lease.h"
+#include "node/replica/reads/read_lease.h"
 #include "node/replica/replica_internal.h"
 #include "tests/node/rig.h"
 

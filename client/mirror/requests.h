@@ -1,0 +1,52 @@
+/* The functions that serve the mirror's requests. schedule.c shows their
+ * stages. */
+#ifndef CLIENT_MIRROR_REQUESTS_H
+#define CLIENT_MIRROR_REQUESTS_H
+
+#include "client/mirror/internal.h"
+
+#define TICK_MS 200 /* interval for checking deadlines */
+
+static inline struct kv_range *range_of(const struct mirror_request *req)
+{
+    return container_of(req->call, struct kv_range, call);
+}
+
+static inline struct kv_txn *txn_of(const struct mirror_request *req)
+{
+    return container_of(req->call, struct kv_txn, call);
+}
+
+/* --- schedule.c --- */
+
+void mirror_hold_events(struct mirror_request *req, bool hold);
+void mirror_request_free(struct mirror_request *req);
+void mirror_respond(struct mirror_request *req, enum status st);
+void mirror_end_soon(struct mirror_request *req, enum status st);
+bool mirror_end_calls(struct mirror *m);
+int64_t mirror_left_ms(const struct mirror_request *req);
+void mirror_wait_for(struct mirror_request *req, int64_t revision);
+void mirror_distrust(struct mirror *m);
+void mirror_sync_request(struct mirror_request *req);
+bool mirror_run_requests(void *arg);
+void mirror_abort_request(struct mirror_request *req, enum status st);
+void mirror_on_time(void *arg);
+
+/* --- reads.c --- */
+
+void mirror_fetch(struct mirror_request *req, struct kv_keys keys,
+                  int64_t limit);
+bool mirror_reads_history(const struct mirror_request *req);
+void mirror_forward_txn(struct mirror_request *req);
+bool mirror_fetches_times(struct mirror_request *req,
+                          const struct kv_range_spec *spec, bool serializable);
+void mirror_read_range(struct mirror_request *req);
+
+/* --- transactions.c --- */
+
+void mirror_write_done(struct kv_call *call);
+struct bytes mirror_author_of(struct mirror_request *req);
+bool mirror_compares_locks(const struct kv_txn_spec *spec);
+void mirror_run_txn(struct mirror_request *req);
+
+#endif

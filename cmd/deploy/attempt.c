@@ -1,0 +1,253 @@
+#include "cmd/deploy/attempt.h"
+
+#include <stdio.h>
+
+#include "cmd/deploy/inventory.h"
+#include "lib/pki/token.h"
+
+#define LEASE_TTL_S   15
+#define RENEW_MS      3000
+#define RELEASES_KEPT 10
+#define PRUNED_MAX    16 /* old releases deleted by one commit */
+
+enum status attempt_lost(struct fault *reterr)
+{
+    return fault_set(reterr, ST_LEASE_NOT_FOUND,
+                     "the trial has ended, because its lease expired or its "
+                     "key was changed");
+}
+
+/* --- renewing the lease of the key `trial` --- */
+
+static void renewed(struct kv_call *call)
+{
+    struct attempt *t = container_of(call, struct attempt, renewal.call);
+    const int64_t now_ns = loop_now_ns();
+    t->is_renewing = false;
+    if (call->status == ST_OK) {
+        t->renewed_ns = now_ns;
+    }
+    t->is_lost |= call->status == ST_OK
+                      ? t->renewal.result.ttl_s <= 0
+                      : now_ns - t->renewed_ns > 2 * SECOND_NS * LEASE_TTL_S;
+    loop_stop(t->service->loop);
+}
+
+static void renew(void *arg)
+{
+    struct attempt *t = arg;
+    loop_timer_at(t->timer, loop_now_ns() + RENEW_MS * MS_NS);
+    if (!t->is_renewing) {
+        t->is_renewing = true;
+        t->renewal = (struct kv_lease){
+            .call = {.timeout_ms = RENEW_MS - 100, .done = renewed},
+            .op = KV_LEASE_KEEPALIVE,
+            .id = t->lease};
+        kv_lease(t->service->kv, &t->renewal);
+    }
+}
+
+/* --- writing the deployment's keys --- */
+
+/* Runs the operations only if the key `trial` still has this attempt's
+ * lease. */
+static enum status write_as_holder(struct attempt *t, const struct kv_op *ops,
+                                   size_t count, struct fault *reterr)
+{
+    const struct kv_compare holds = {.keys.key = t->trial_key,
+                                     .target = KV_COMPARE_LEASE,
+                                     .number = t->lease};
+    struct response r;
+    const enum status st = service_write(
+        t->service, (struct kv_txn_spec){&holds, 1, ops, count, NULL, 0},
+        &t->arena, &r, reterr);
+    if (st == ST_OK && r.succeeded) {
+        t->revision = r.revision;
+    }
+    return st == ST_OK && !r.succeeded ? attempt_lost(reterr) : st;
+}
+
+/* Writes the key `trial`, provided that it is unchanged since this attempt's
+ * last write. The condition also keeps a delayed write from undoing a later
+ * one. */
+static enum status write_trial(struct attempt *t, struct fault *reterr)
+{
+    struct buf text = {0};
+    trial_write(&t->trial, &text);
+    const struct kv_compare unchanged = {.keys.key = t->trial_key,
+                                         .target = KV_COMPARE_MOD,
+                                         .number = t->trial_revision};
+    const struct kv_op put = {.type = KV_OP_PUT,
+                              .put = {.key = t->trial_key,
+                                      .value = buf_bytes(&text),
+                                      .lease = t->lease}};
+    const struct kv_op get = {.type = KV_OP_RANGE,
+                              .range.keys.key = t->trial_key};
+    struct response r;
+    enum status st = service_write(
+        t->service, (struct kv_txn_spec){&unchanged, 1, &put, 1, &get, 1},
+        &t->arena, &r, reterr);
+    if (st == ST_OK && r.succeeded) {
+        t->trial_revision = r.revision;
+    } else if (st == ST_OK && r.count == 1 && r.items[0].lease == t->lease &&
+               bytes_equal(r.items[0].value, buf_bytes(&text))) {
+        /* This write was a retry, and the first attempt had already
+         * succeeded. */
+        t->trial_revision = r.items[0].mod_revision;
+    } else if (st == ST_OK || st == ST_LEASE_NOT_FOUND) {
+        st = attempt_lost(reterr);
+    }
+    buf_fini(&text);
+    return st;
+}
+
+static enum status name_holder(struct attempt *t, struct fault *reterr)
+{
+    const char *service = t->service->name;
+    const struct kv_item *item;
+    const enum status st =
+        inventory_key(t->service, "trial", &t->arena, &item, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    const char *origin = item != NULL ? inventory_origin(item, &t->arena) : "";
+    return fault_set(
+        reterr, ST_BUSY, "another deployment of '%s' is in progress%s%s: %s",
+        service, origin[0] != '\0' ? ", last advanced" : "", origin,
+        item != NULL && item->lease == 0
+            ? "its key `trial` has no lease, so delete that key"
+            : "wait until it ends");
+}
+
+enum status attempt_begin(struct attempt *t, struct service *c,
+                          const char *release, struct fault *reterr)
+{
+    *t = (struct attempt){.service = c};
+    t->timer = loop_timer_new(c->loop, renew, t);
+    t->trial_key = service_key(c, &t->arena, "", "trial");
+    t->release_key = service_key(c, &t->arena, "releases/", release);
+    (void)snprintf(t->trial.release, sizeof t->trial.release, "%s", release);
+    (void)snprintf(t->trial.attempt, sizeof t->trial.attempt, "%.16s",
+                   pki_token_new(false).secret);
+    enum status st = service_lease(
+        c, (struct kv_lease){.op = KV_LEASE_GRANT, .ttl_s = LEASE_TTL_S},
+        &t->lease, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    t->renewed_ns = loop_now_ns();
+    loop_timer_at(t->timer, t->renewed_ns + RENEW_MS * MS_NS);
+    st = write_trial(t, reterr);
+    return st == ST_LEASE_NOT_FOUND ? name_holder(t, reterr) : st;
+}
+
+enum status attempt_upload(struct attempt *t, struct bytes archive,
+                           struct fault *reterr)
+{
+    struct service *c = t->service;
+    struct arena scratch = {0};
+    struct bytes stored;
+    enum status st =
+        service_download(c, t->trial.release, &scratch, &stored, reterr);
+    arena_fini(&scratch);
+    if (st != ST_NOT_FOUND && st != ST_INVALID) {
+        return st;
+    }
+    const struct kv_op put = service_private_put(c, t->release_key, archive);
+    t->owns_archive = st == ST_NOT_FOUND;
+    return write_as_holder(t, &put, 1, reterr);
+}
+
+enum status attempt_advance(struct attempt *t, struct bytes machines,
+                            struct fault *reterr)
+{
+    t->trial.step++;
+    t->trial.machines = machines;
+    return write_trial(t, reterr);
+}
+
+/* Reads the key `stable` to find out whether attempt_commit()'s transaction has
+ * succeeded. If the response to a successful transaction is lost, its retry
+ * fails, because the key `trial` is already deleted. A failure therefore does
+ * not show the outcome. */
+static enum status find_commit(struct attempt *t, struct fault *reterr)
+{
+    const struct kv_item *item;
+    char id[RELEASE_ID_SIZE];
+    if (inventory_key(t->service, "stable", &t->arena, &item, reterr) !=
+        ST_OK) {
+        return ST_TIMEOUT;
+    }
+    if (item == NULL || item->mod_revision < t->trial_revision ||
+        !stable_parse(item->value, id) || strcmp(id, t->trial.release) != 0) {
+        return attempt_lost(reterr);
+    }
+    t->revision = item->mod_revision;
+    return ST_OK;
+}
+
+enum status attempt_commit(struct attempt *t, struct fault *reterr)
+{
+    struct service *c = t->service;
+    struct stored_release *all;
+    size_t stored, kept = 1, count = 3;
+    char line[RELEASE_ID_SIZE + 1];
+    (void)snprintf(line, sizeof line, "%s\n", t->trial.release);
+    /* The second put rewrites the archive's key with its current value, so that
+     * the key records this deployment's time and author. */
+    struct kv_op ops[3 + PRUNED_MAX] = {
+        {.type = KV_OP_PUT,
+         .put = {.key = service_key(c, &t->arena, "", "stable"),
+                 .value = bytes_of(line)}},
+        {.type = KV_OP_PUT,
+         .put = {.key = t->release_key, .ignore_value = true}},
+        {.type = KV_OP_DELETE_RANGE, .delete_range.keys.key = t->trial_key}};
+    enum status st = inventory_releases(c, &t->arena, &all, &stored, reterr);
+    if (st != ST_OK) {
+        return st == ST_TIMEOUT ? ST_NO_LEADER : st;
+    }
+    for (size_t i = 0; i < stored && count < count_of(ops); i++) {
+        if (strcmp(all[i].id, t->trial.release) != 0 &&
+            ++kept > RELEASES_KEPT) {
+            ops[count++] =
+                (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                               .delete_range.keys.key = all[i].item->key};
+        }
+    }
+    st = write_as_holder(t, ops, count, reterr);
+    if (st == ST_CANCELED) {
+        /* A signal canceled the request, but it is too late to abort: retry. */
+        st = write_as_holder(t, ops, count, reterr);
+    }
+    return st == ST_LEASE_NOT_FOUND ? find_commit(t, reterr)
+           : st == ST_NO_LEADER     ? ST_TIMEOUT
+                                    : st;
+}
+
+bool attempt_end(struct attempt *t)
+{
+    struct service *c = t->service;
+    const struct kv_op ops[] = {
+        {.type = KV_OP_DELETE_RANGE, .delete_range.keys.key = t->trial_key},
+        {.type = KV_OP_DELETE_RANGE, .delete_range.keys.key = t->release_key}};
+    enum status st = ST_OK;
+    int64_t id;
+    loop_timer_free(t->timer);
+    while (t->is_renewing) {
+        kv_cancel(c->kv, &t->renewal.call);
+        service_wait(c, NEVER_NS);
+    }
+    if (t->owns_archive) {
+        /* Delete the archive that this attempt uploaded. After a successful
+         * deployment this deletes nothing, because write_as_holder() requires
+         * the key `trial`, which attempt_commit() has deleted. */
+        st = write_as_holder(t, ops, count_of(ops), NULL);
+    }
+    if (t->lease != 0 && st != ST_NO_LEADER && st != ST_TIMEOUT) {
+        st = service_lease(
+            c, (struct kv_lease){.op = KV_LEASE_REVOKE, .id = t->lease}, &id,
+            NULL);
+    }
+    arena_fini(&t->arena);
+    return st == ST_OK || st == ST_LEASE_NOT_FOUND;
+}

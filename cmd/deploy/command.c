@@ -1,0 +1,188 @@
+#include "cmd/deploy/command.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <sched.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mount.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "cmd/deploy/records.h"
+
+#define PIPE_BYTES 65536
+
+/* Returns the command's environment: `release`, and the agent's variables
+ * except ETCDCTL_* (its credentials) and NOTIFY_SOCKET. */
+static char **make_environment(char *release)
+{
+    size_t count = 0, kept = 0;
+    while (environ[count] != NULL) {
+        count++;
+    }
+    char **all = (char **)xcalloc(count + 2, sizeof all[0]);
+    all[kept++] = release;
+    for (size_t i = 0; i < count; i++) {
+        if (strncmp(environ[i], "ETCDCTL_", 8) != 0 &&
+            strncmp(environ[i], "KEELFS_RELEASE=", 15) != 0 &&
+            strncmp(environ[i], "NOTIFY_SOCKET=", 14) != 0) {
+            all[kept++] = environ[i];
+        }
+    }
+    return all;
+}
+
+/* Runs in the child. Bind-mounts the new release over the service's directory,
+ * if that is permitted, and returns the command's working directory. */
+static const char *enter_candidate(const struct command *c)
+{
+    static const char warning[] =
+        "warning: the agent may not create a mount namespace, so `check` runs "
+        "inside the new release, and absolute paths lead to the old one\n";
+    if (unshare(CLONE_NEWNS) == 0 &&
+        mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) == 0 &&
+        mount(c->candidate, c->directory, NULL, MS_BIND, NULL) == 0) {
+        return c->directory;
+    }
+    (void)!write(STDERR_FILENO, warning, sizeof warning - 1);
+    return c->candidate;
+}
+
+static _Noreturn void run_child(const struct command *c, int output,
+                                char *const *environment)
+{
+    static const char failed[] = "cannot start /bin/sh";
+    const char *const words[] = {"sh", "-c", c->text, NULL};
+    sigset_t none;
+    (void)setpgid(0, 0);
+    for (int number = 1; number < NSIG; number++) {
+        (void)signal(number, SIG_DFL);
+    }
+    (void)sigemptyset(&none);
+    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+    if (chdir(c->candidate != NULL ? enter_candidate(c) : "/") == 0 &&
+        dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) >= 0 &&
+        dup2(output, STDOUT_FILENO) >= 0 && dup2(output, STDERR_FILENO) >= 0) {
+        (void)execve("/bin/sh", (char *const *)words, environment);
+    }
+    (void)!write(output, failed, sizeof failed - 1);
+    _exit(127);
+}
+
+static void read_output(void *arg, int fd)
+{
+    struct command *c = arg;
+    char all[COMMAND_OUTPUT_MAX + PIPE_BYTES];
+    const ssize_t got = read(fd, all + c->output_size, PIPE_BYTES);
+    if (got == 0) {
+        loop_poll_stop(c->poll);
+        c->poll = NULL;
+    } else if (got > 0) {
+        const size_t size = c->output_size + (size_t)got;
+        memcpy(all, c->output, c->output_size);
+        c->output_size = size < sizeof c->output ? size : sizeof c->output;
+        memcpy(c->output, all + size - c->output_size, c->output_size);
+    }
+}
+
+enum status command_start(struct command *c, struct loop *loop,
+                          struct fault *reterr)
+{
+    char release[RELEASE_ID_SIZE + 16];
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return fault_sys(reterr, errno, "cannot run %s", c->name);
+    }
+    (void)snprintf(release, sizeof release, "KEELFS_RELEASE=%s", c->release);
+    char **environment = make_environment(release);
+    c->pid = fork();
+    if (c->pid == 0) {
+        run_child(c, ends[1], environment);
+    }
+    const int error = errno;
+    free((void *)environment);
+    (void)close(ends[1]);
+    if (c->pid < 0) {
+        (void)close(ends[0]);
+        return fault_sys(reterr, error, "cannot run %s", c->name);
+    }
+    /* Set the process group here too, in case the child has not done so yet. */
+    (void)setpgid(c->pid, c->pid);
+    (void)fcntl(ends[0], F_SETFL, O_NONBLOCK);
+    c->output_fd = ends[0];
+    c->poll = loop_poll_start(loop, ends[0], read_output, c);
+    return ST_OK;
+}
+
+bool command_has_ended(struct command *c)
+{
+    if (c->pid != 0 && waitpid(c->pid, &c->status, WNOHANG) == c->pid) {
+        c->pid = 0;
+    }
+    return c->pid == 0;
+}
+
+/* Formats the command's output as one line of printable text. */
+static void describe_output(struct command *c, char ret[COMMAND_OUTPUT_MAX + 1])
+{
+    for (size_t i = 0; i < c->output_size; i++) {
+        if (c->output[i] >= '\t' && c->output[i] <= '\r') {
+            c->output[i] = ' ';
+        }
+    }
+    while (c->output_size > 0 && c->output[c->output_size - 1] == ' ') {
+        c->output_size--;
+    }
+    record_printable((struct bytes){(uint8_t *)c->output, c->output_size}, ret,
+                     COMMAND_OUTPUT_MAX + 1);
+}
+
+/* Discards the output of processes that the command has left running, which
+ * would otherwise die of SIGPIPE when they print. A separate process reads the
+ * pipe, because they may outlive the agent. */
+static void discard_later_output(int fd)
+{
+    struct pollfd end = {.fd = fd, .events = POLLIN};
+    if (poll(&end, 1, 0) >= 0 && (end.revents & POLLHUP) == 0 &&
+        fcntl(fd, F_SETFL, 0) == 0 && fork() == 0) {
+        run_child(&(struct command){.text = "exec cat <&1 >/dev/null 2>&1"}, fd,
+                  (char *const[]){NULL});
+    }
+}
+
+enum status command_finish(struct command *c, struct fault *reterr)
+{
+    char output[COMMAND_OUTPUT_MAX + 1];
+    const bool has_ended = command_has_ended(c);
+    if (!has_ended) {
+        /* Do not wait for the exit: the process may be stuck in the kernel. */
+        (void)kill(-c->pid, SIGKILL);
+    }
+    while (waitpid(-1, NULL, WNOHANG) > 0) {
+        /* Reap the commands that were killed earlier. */
+    }
+    read_output(c, c->output_fd);
+    loop_poll_stop(c->poll);
+    if (has_ended) {
+        discard_later_output(c->output_fd);
+    }
+    (void)close(c->output_fd);
+    describe_output(c, output);
+    if (!has_ended) {
+        return fault_set(reterr, ST_TIMEOUT, "%s timed out%s%s", c->name,
+                         output[0] != '\0' ? ": " : "", output);
+    }
+    if (c->status == 0) {
+        return ST_OK;
+    }
+    if (output[0] == '\0') {
+        const bool has_exited = WIFEXITED(c->status);
+        (void)snprintf(output, sizeof output, "%s %d",
+                       has_exited ? "exit status" : "signal",
+                       has_exited ? WEXITSTATUS(c->status)
+                                  : WTERMSIG(c->status));
+    }
+    return fault_set(reterr, ST_INVALID, "%s failed: %s", c->name, output);
+}

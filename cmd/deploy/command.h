@@ -1,0 +1,40 @@
+/* Runs one of the settings' commands with /bin/sh, in a process group of its
+ * own, without blocking the event loop. */
+#ifndef CMD_DEPLOY_COMMAND_H
+#define CMD_DEPLOY_COMMAND_H
+
+#include <sys/types.h>
+
+#include "lib/base/fault.h"
+#include "lib/net/loop.h"
+
+/* The error message quotes at most this much of the end of a command's
+ * output. */
+#define COMMAND_OUTPUT_MAX 360
+
+struct command {
+    /* Set by the caller. */
+    const char *name, *text;
+    const char *release; /* becomes $KEELFS_RELEASE */
+    /* For `check`, `candidate` is the new release's directory. It is
+     * bind-mounted over the service's `directory`, where the command then runs.
+     * For other commands both are NULL. */
+    const char *candidate, *directory;
+
+    /* The fields below are private to command.c. */
+    pid_t pid;
+    int status, output_fd;
+    struct loop_poll *poll;
+    char output[COMMAND_OUTPUT_MAX];
+    size_t output_size;
+};
+
+enum status command_start(struct command *c, struct loop *loop,
+                          struct fault *reterr) MUST_USE;
+/* Reaps the command if it has exited. Call this after each SIGCHLD. */
+bool command_has_ended(struct command *c);
+/* Kills the command's process group if the command is still running, and then
+ * returns ST_TIMEOUT. Otherwise returns the command's result. */
+enum status command_finish(struct command *c, struct fault *reterr) MUST_USE;
+
+#endif

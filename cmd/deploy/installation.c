@@ -1,0 +1,391 @@
+#include "cmd/deploy/installation.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "cmd/ctl/setup/machine.h"
+#include "cmd/deploy/tree.h"
+#include "lib/base/text.h"
+#include "lib/net/loop.h"
+#include "lib/pki/token.h"
+
+#define RECORD_FILE "record"
+
+static const char *const failure_fields[][2] = {
+    [FOR_TRIAL] = {"failed-trial", "trial-error"},
+    [FOR_STABLE] = {"failed-stable", "stable-error"}};
+
+const char *installation_path(const struct installation *i, const char *release,
+                              char ret[PATH_MAX])
+{
+    return strcmp(release, RELEASE_ORIGINAL) == 0
+               ? memcpy(ret, i->original, PATH_MAX)
+               : pki_path(i->releases, release, ret);
+}
+
+/* --- the state file --- */
+
+enum status installation_save(const struct installation *i,
+                              const struct local_record *record,
+                              struct fault *reterr)
+{
+    struct buf text = {0};
+    buf_printf(&text, "confirmed: %s\nneeds-reload: %s\n", record->confirmed,
+               record->needs_reload ? "yes" : "no");
+    for (size_t n = 0; n < count_of(failure_fields); n++) {
+        buf_printf(&text, "%s: %s\n%s: %s\n", failure_fields[n][0],
+                   record->failures[n].attempt, failure_fields[n][1],
+                   record->failures[n].error);
+    }
+    const enum status st = pki_write(i->settings->state, RECORD_FILE, 0600,
+                                     buf_bytes(&text), reterr);
+    buf_fini(&text);
+    return st;
+}
+
+static bool is_unpacked(const struct installation *i, const char *release)
+{
+    char path[PATH_MAX];
+    return release[0] != '\0' &&
+           access(installation_path(i, release, path), F_OK) == 0;
+}
+
+/* Reads i->record. If the file is missing or names no unpacked release, the
+ * release that the service's symbolic link points to counts as the confirmed
+ * (last good) one. */
+static void read_record(struct installation *i)
+{
+    struct local_record *r = &i->record;
+    struct buf file = {0};
+    const struct bytes text =
+        pki_read(i->settings->state, RECORD_FILE, &file, NULL) == ST_OK
+            ? buf_bytes(&file)
+            : BYTES_NONE;
+    (void)record_release(record_field(text, "confirmed"), r->confirmed);
+    if (!is_unpacked(i, r->confirmed)) {
+        (void)snprintf(r->confirmed, sizeof r->confirmed, "%s",
+                       is_unpacked(i, i->linked) ? i->linked
+                                                 : RELEASE_ORIGINAL);
+    }
+    r->needs_reload =
+        bytes_equal(record_field(text, "needs-reload"), bytes_of("yes"));
+    for (size_t n = 0; n < count_of(failure_fields); n++) {
+        struct failure *f = &r->failures[n];
+        (void)record_id(record_field(text, failure_fields[n][0]), f->attempt,
+                        sizeof f->attempt);
+        record_printable(record_field(text, failure_fields[n][1]), f->error,
+                         sizeof f->error);
+    }
+    buf_fini(&file);
+}
+
+/* --- switching the service's symbolic link --- */
+
+static bool points_to(const char *link, const char *target)
+{
+    char found[PATH_MAX];
+    return readlink(link, found, sizeof found) == (ssize_t)strlen(target) &&
+           memcmp(found, target, strlen(target)) == 0;
+}
+
+static void read_link(struct installation *i)
+{
+    char target[PATH_MAX] = "", path[PATH_MAX];
+    const char *directory = i->settings->directory;
+    (void)!readlink(directory, target, sizeof target - 1);
+    const char *slash = strrchr(target, '/');
+    if (strcmp(target, i->original) == 0) {
+        (void)snprintf(i->linked, sizeof i->linked, RELEASE_ORIGINAL);
+    } else if (slash == NULL ||
+               !record_id(bytes_of(slash + 1), i->linked, sizeof i->linked) ||
+               strcmp(target, installation_path(i, i->linked, path)) != 0) {
+        i->linked[0] = '\0';
+    }
+}
+
+/* Atomically swaps `from` and the service's directory. Returns 0 or an errno,
+ * which is EINVAL if the filesystem lacks RENAME_EXCHANGE. */
+static int exchange(const struct installation *i, const char *from)
+{
+    return renameat2(AT_FDCWD, from, AT_FDCWD, i->settings->directory,
+                     RENAME_EXCHANGE) == 0
+               ? 0
+               : errno;
+}
+
+static enum status link_lost(const struct installation *i, struct fault *reterr)
+{
+    return fault_set(reterr, ST_INVALID,
+                     "'%s' is no longer the agent's link to a release: restart "
+                     "the agent",
+                     i->settings->directory);
+}
+
+enum status installation_switch(struct installation *i, const char *release,
+                                struct fault *reterr)
+{
+    const char *directory = i->settings->directory;
+    char target[PATH_MAX];
+    struct stat s;
+    int error = 0;
+    if (lstat(directory, &s) == 0 && !S_ISLNK(s.st_mode)) {
+        return link_lost(i, reterr);
+    }
+    if (!points_to(i->spare, installation_path(i, release, target))) {
+        tree_remove(AT_FDCWD, i->spare);
+        error = symlink(target, i->spare) == 0 ? 0 : errno;
+    }
+    if (error == 0 && exchange(i, i->spare) != 0) {
+        error = rename(i->spare, directory) == 0 ? 0 : errno;
+    }
+    if (error == 0) {
+        read_link(i);
+        error = tree_sync_parent(directory);
+    }
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot switch the link '%s'",
+                                  directory);
+}
+
+enum status installation_verify(struct installation *i, struct fault *reterr)
+{
+    const char *directory = i->settings->directory;
+    char target[PATH_MAX];
+    struct stat s;
+    if (!is_unpacked(i, i->linked)) {
+        return link_lost(i, reterr);
+    }
+    if (lstat(directory, &s) != 0) {
+        return installation_switch(i, i->linked, reterr);
+    }
+    return points_to(directory, installation_path(i, i->linked, target))
+               ? ST_OK
+               : link_lost(i, reterr);
+}
+
+/* --- opening the state, and replacing the directory with a link --- */
+
+static void name_sibling(const char *path, const char *suffix,
+                         char ret[PATH_MAX])
+{
+    const char *name = strrchr(path, '/') + 1;
+    (void)snprintf(ret, PATH_MAX, "%.*s.%s.keelfs-%s", (int)(name - path), path,
+                   name, suffix);
+}
+
+enum status installation_open(struct installation *i,
+                              const struct agent_settings *settings,
+                              struct fault *reterr)
+{
+    char lock[PATH_MAX];
+    *i = (struct installation){.settings = settings};
+    name_sibling(settings->directory, "original", i->original);
+    name_sibling(settings->directory, "spare", i->spare);
+    machine_make_directory(pki_path(settings->state, "releases", i->releases),
+                           0755);
+    /* Lock a private file, because any user could lock the state directory
+     * itself. */
+    i->lock = open(pki_path(settings->state, "lock", lock),
+                   O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (i->lock < 0 || flock(i->lock, LOCK_EX | LOCK_NB) != 0) {
+        return errno == EWOULDBLOCK
+                   ? fault_set(reterr, ST_BUSY,
+                               "an agent is already running with the state "
+                               "directory '%s': stop it first",
+                               settings->state)
+                   : fault_sys(reterr, errno, "cannot lock '%s'", lock);
+    }
+    read_link(i);
+    read_record(i);
+    return ST_OK;
+}
+
+void installation_close(struct installation *i)
+{
+    if (i->lock >= 0) {
+        (void)close(i->lock);
+    }
+}
+
+/* Moves the service's directory to i->original, and leaves a link to it in its
+ * place. To do both atomically, the link is first created at i->original,
+ * pointing to itself, and is then swapped with the directory. */
+static int move_aside(const struct installation *i)
+{
+    char earlier[PATH_MAX + 32];
+    (void)snprintf(earlier, sizeof earlier, "%s-%" PRId64, i->original,
+                   loop_now_ns());
+    /* A link that points to itself was left by a crash in move_aside(). */
+    if (points_to(i->original, i->original)) {
+        (void)unlink(i->original);
+    }
+    if ((rename(i->original, earlier) != 0 && errno != ENOENT) ||
+        symlink(i->original, i->original) != 0) {
+        return errno;
+    }
+    const int error = exchange(i, i->original);
+    if (error != 0) {
+        (void)unlink(i->original);
+    }
+    return error != EINVAL                                    ? error
+           : rename(i->settings->directory, i->original) == 0 ? 0
+                                                              : errno;
+}
+
+enum status installation_take_over(struct installation *i, struct fault *reterr)
+{
+    const char *directory = i->settings->directory;
+    struct stat s;
+    if (i->linked[0] != '\0') {
+        if (!is_unpacked(i, i->record.confirmed)) {
+            /* The confirmed release and the original directory were both
+             * deleted, so start from an empty directory. */
+            machine_make_directory(i->original, 0755);
+        }
+        return ST_OK;
+    }
+    if (stat(directory, &s) == 0 && !S_ISDIR(s.st_mode)) {
+        return fault_set(reterr, ST_INVALID, "'%s' is not a directory",
+                         directory);
+    }
+    if (lstat(directory, &s) != 0) {
+        /* The service's directory never existed, or its link was deleted, so
+         * start from an empty directory. */
+        machine_make_directory(i->original, 0755);
+        return installation_switch(i, i->record.confirmed, reterr);
+    }
+    i->record = (struct local_record){.confirmed = RELEASE_ORIGINAL};
+    const enum status st = installation_save(i, &i->record, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    const int error = move_aside(i);
+    return error == 0
+               ? installation_switch(i, RELEASE_ORIGINAL, reterr)
+               : fault_set(reterr, ST_IO, "cannot turn '%s' into a link: %s%s",
+                           directory, strerror(error),
+                           error == EBUSY ? "; it is a mount point, so choose "
+                                            "a directory inside it"
+                           : error == EXDEV
+                               ? "; it is part of a container's image, so "
+                                 "replace it with a copy first"
+                               : "");
+}
+
+enum status installation_dissolve(struct installation *i, struct fault *reterr)
+{
+    const char *directory = i->settings->directory, *from = i->original;
+    char path[PATH_MAX];
+    struct release files = {0};
+    enum status st = ST_OK;
+    tree_remove(AT_FDCWD, i->spare);
+    if (i->linked[0] != '\0' &&
+        strcmp(i->record.confirmed, RELEASE_ORIGINAL) != 0) {
+        /* Copy the release instead of renaming it, because the state directory
+         * may be on another filesystem. */
+        from = i->spare;
+        st = tree_read(installation_path(i, i->record.confirmed, path), &files,
+                       reterr);
+        st = st == ST_OK ? tree_write(&files, from, reterr) : st;
+        release_fini(&files);
+    }
+    if (st == ST_OK && i->linked[0] != '\0') {
+        int error = exchange(i, from);
+        if (error == EINVAL) {
+            error = unlink(directory) == 0 && rename(from, directory) == 0
+                        ? 0
+                        : errno;
+        }
+        if (error != 0 || (error = tree_sync_parent(directory)) != 0) {
+            return fault_sys(reterr, error, "cannot replace '%s'", directory);
+        }
+        (void)unlink(from);
+    }
+    if (st == ST_OK) {
+        (void)rmdir(i->original); /* succeeds only if it is empty */
+        tree_remove(AT_FDCWD, i->releases);
+        (void)unlink(pki_path(i->settings->state, RECORD_FILE, path));
+        (void)unlink(pki_path(i->settings->state, "lock", path));
+        (void)rmdir(i->settings->state);
+    }
+    return st;
+}
+
+/* --- unpacking releases and keeping local edits --- */
+
+/* A crash in this function may leave the release half written. That is
+ * harmless: the state file names only complete releases, so the partial one is
+ * never used, and a later call deletes it. */
+enum status installation_unpack(struct installation *i, const char *release,
+                                const struct release *files, const char *keep,
+                                struct fault *reterr)
+{
+    char path[PATH_MAX], id[RELEASE_ID_SIZE];
+    DIR *dir = opendir(i->releases);
+    const struct dirent *entry;
+    while (dir != NULL && (entry = readdir(dir)) != NULL) {
+        if (record_id(bytes_of(entry->d_name), id, sizeof id) &&
+            strcmp(id, i->record.confirmed) != 0 &&
+            strcmp(id, i->linked) != 0 && strcmp(id, keep) != 0) {
+            tree_remove(dirfd(dir), id);
+        }
+    }
+    if (dir != NULL) {
+        (void)closedir(dir);
+    }
+    return tree_write(files, installation_path(i, release, path), reterr);
+}
+
+/* Compares two releases. It ignores owners and the modes of directories,
+ * because on disk those depend on the agent's privileges. */
+static bool has_same_files(const struct release *a, const struct release *b)
+{
+    bool is_same = a->count == b->count;
+    for (size_t n = 0; is_same && n < a->count; n++) {
+        const struct release_file *x = &a->files[n], *y = &b->files[n];
+        is_same =
+            strcmp(x->path, y->path) == 0 &&
+            (x->mode == y->mode || (S_ISDIR(x->mode) && S_ISDIR(y->mode))) &&
+            bytes_equal(x->contents, y->contents);
+    }
+    return is_same;
+}
+
+static enum status confirm_copy(struct installation *i,
+                                const struct release *files,
+                                struct fault *reterr)
+{
+    struct local_record record = i->record;
+    struct buf archive = {0};
+    enum status st = release_pack(files, &archive, reterr);
+    pki_hash(buf_bytes(&archive), record.confirmed);
+    buf_fini(&archive);
+    if (st == ST_OK) {
+        st = installation_unpack(i, record.confirmed, files, "", reterr);
+    }
+    if (st == ST_OK) {
+        st = installation_save(i, &record, reterr);
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    i->record = record;
+    return installation_switch(i, record.confirmed, reterr);
+}
+
+enum status installation_keep_changes(struct installation *i,
+                                      const struct release *files,
+                                      struct fault *reterr)
+{
+    struct release found;
+    enum status st = tree_read(i->settings->directory, &found, reterr);
+    if (st == ST_OK && !has_same_files(files, &found)) {
+        st = confirm_copy(i, &found, reterr);
+    }
+    release_fini(&found);
+    return st;
+}

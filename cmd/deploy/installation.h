@@ -1,0 +1,91 @@
+/* A service's files on this machine: the symbolic link that replaces its
+ * directory, the unpacked releases, and the agent's state file (struct
+ * local_record). README.md has the layout. */
+#ifndef CMD_DEPLOY_INSTALLATION_H
+#define CMD_DEPLOY_INSTALLATION_H
+
+#include "cmd/deploy/records.h"
+#include "cmd/deploy/release.h"
+#include "cmd/deploy/settings.h"
+
+/* Why the machine installs a release: to test it during a deployment, or to
+ * catch up with the last successful deployment. */
+enum cause { FOR_TRIAL, FOR_STABLE };
+
+struct failure {
+    /* The ID of an installation attempt that failed and must not be retried; ""
+     * if none. */
+    char attempt[ATTEMPT_ID_SIZE];
+    char error[REPORT_ERROR_SIZE];
+};
+
+/* The agent's state that persists across restarts, in the file STATE/record. */
+struct local_record {
+    char confirmed[RELEASE_ID_SIZE];
+    /* The service may have loaded a release other than `confirmed`, the last
+     * good one. */
+    bool needs_reload;
+    struct failure failures[FOR_STABLE + 1];
+};
+
+struct installation {
+    const struct agent_settings *settings;
+    /* The release that the service's symbolic link points to. */
+    char linked[RELEASE_ID_SIZE];
+    struct local_record record;
+
+    char original[PATH_MAX], spare[PATH_MAX], releases[PATH_MAX];
+    int lock;
+};
+
+/* Locks the state directory and reads i->record. i->linked is "" if the
+ * service's directory has not yet been replaced with a symbolic link to a
+ * release. Returns ST_BUSY if an agent is running. Call installation_close()
+ * even after a failure. */
+enum status installation_open(struct installation *i,
+                              const struct agent_settings *settings,
+                              struct fault *reterr) MUST_USE;
+void installation_close(struct installation *i);
+
+/* Replaces the service's directory with a symbolic link, through which the
+ * agent switches releases, unless that has been done already. */
+enum status installation_take_over(struct installation *i,
+                                   struct fault *reterr) MUST_USE;
+/* Replaces the service's symbolic link with an ordinary directory that holds
+ * the confirmed (last good) release, and deletes the agent's state
+ * directory. */
+enum status installation_dissolve(struct installation *i,
+                                  struct fault *reterr) MUST_USE;
+
+/* Returns the directory of a release, or of RELEASE_ORIGINAL. */
+const char *installation_path(const struct installation *i, const char *release,
+                              char ret[PATH_MAX]);
+/* Writes `files` to the directory of `release`. First deletes all other
+ * unpacked releases, except i->record.confirmed, i->linked and `keep`. */
+enum status installation_unpack(struct installation *i, const char *release,
+                                const struct release *files, const char *keep,
+                                struct fault *reterr) MUST_USE;
+/* Checks the symbolic link that stands for the service's directory. Fails if it
+ * was replaced or its target was deleted. A link that is merely missing is
+ * restored. */
+enum status installation_verify(struct installation *i,
+                                struct fault *reterr) MUST_USE;
+/* Preserves edits that were made on this machine to the confirmed (last good)
+ * release. The service's symbolic link must point to that release's directory,
+ * and `files` holds the release's unedited contents. If the directory differs
+ * from `files`, it is copied, and the copy becomes the confirmed release under
+ * a new ID. */
+enum status installation_keep_changes(struct installation *i,
+                                      const struct release *files,
+                                      struct fault *reterr) MUST_USE;
+/* Points the service's symbolic link to a release, atomically and durably.
+ * Switching back to the previous release needs no free disk space. */
+enum status installation_switch(struct installation *i, const char *release,
+                                struct fault *reterr) MUST_USE;
+/* Writes `record` durably to the state directory. It does not change
+ * i->record. */
+enum status installation_save(const struct installation *i,
+                              const struct local_record *record,
+                              struct fault *reterr) MUST_USE;
+
+#endif

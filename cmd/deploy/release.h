@@ -1,0 +1,54 @@
+/* A release in memory, and its tar archive. */
+#ifndef CMD_DEPLOY_RELEASE_H
+#define CMD_DEPLOY_RELEASE_H
+
+#include <sys/stat.h>
+
+#include "lib/base/arena.h"
+#include "lib/base/buf.h"
+#include "lib/base/fault.h"
+
+#define RELEASE_BYTES_MAX ((size_t)256 << 20)
+#define RELEASE_FILES_MAX 20000
+#define RELEASE_PATH_MAX  1024
+#define RELEASE_DEPTH_MAX 64
+
+struct release_file {
+    const char *path; /* relative; "" is the top directory */
+    /* S_IFREG, S_IFDIR or S_IFLNK, plus permission bits (0777). */
+    mode_t mode;
+    const char *user, *group; /* "" if unknown */
+    /* For a symbolic link: its target, followed by a NUL. */
+    struct bytes contents;
+};
+
+/* A zeroed struct is an empty release. */
+struct release {
+    struct release_file *files;
+    size_t count, capacity, size_bytes;
+    struct arena arena;
+};
+void release_fini(struct release *r);
+
+/* Adds a copy of the file, or fails if its type or path is not allowed or the
+ * release would exceed a limit. The contents are not copied: the caller writes
+ * file->contents.size bytes to *ret_contents. */
+enum status release_add(struct release *r, const struct release_file *file,
+                        uint8_t **ret_contents, struct fault *reterr) MUST_USE;
+/* Fails if the release has nothing but its top directory. */
+enum status release_require_files(const struct release *r,
+                                  struct fault *reterr) MUST_USE;
+/* Sorts the files by path. Fails if a path occurs twice, or if a file's parent
+ * is not a directory of the release (invariant cmd-D5 in README.md). */
+enum status release_finish(struct release *r, struct fault *reterr) MUST_USE;
+
+/* Appends the release as a tar archive. Equal releases give identical
+ * archives. */
+enum status release_pack(const struct release *r, struct buf *to,
+                         struct fault *reterr) MUST_USE;
+/* Parses an untrusted tar archive. Call release_fini() on *ret even after a
+ * failure. */
+enum status release_unpack(struct bytes archive, struct release *ret,
+                           struct fault *reterr) MUST_USE;
+
+#endif

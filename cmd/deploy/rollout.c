@@ -1,0 +1,533 @@
+/* Leads the machines' agents through a deployment, for `keelfs deploy`.
+ * README.md describes the protocol. */
+
+#include "cmd/deploy/rollout.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/deploy/attempt.h"
+#include "cmd/deploy/inventory.h"
+#include "lib/base/text.h"
+#include "lib/pki/fields.h"
+
+#define STAGE_GROWTH 4
+#define REREAD_MS    50 /* the shortest time between two reads of reports */
+/* Request timeout; long enough to outlast a leader election. */
+#define TIMEOUT_MS      30000
+#define NAMES_SHOWN_MAX 10
+
+/* The state that the deployer waits for the machines to report. GOAL_BACK is a
+ * finished rollback. */
+enum goal { GOAL_CHECKED, GOAL_HEALTHY, GOAL_CONFIRMED, GOAL_BACK };
+
+/* A machine's progress toward the goal. SILENT means that it has not
+ * responded. */
+enum progress { SILENT, WORKING, DONE, FAILED };
+
+struct participant {
+    const char *name;
+    enum progress progress;
+    bool is_error_shown;
+};
+
+struct rollout {
+    struct service *service;
+    const struct args *args;
+    struct attempt attempt;
+    struct fleet fleet;
+    struct kv_watch watch;
+    bool is_watching, is_fleet_stale;
+    int64_t reread_ns; /* the earliest time to read the reports again */
+
+    /* The machines, in the order in which they switch to the new release. */
+    struct participant *machines;
+    /* Of the `count` machines, the first `named` have been asked to run the new
+     * release. */
+    size_t count, named;
+    struct buf names; /* the names of the first `named` machines */
+    struct buf skipped;
+    struct arena arena;
+};
+
+static const char *plural(size_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
+/* --- waiting for the machines' reports --- */
+
+static void on_events(struct kv_watch *watch, const struct kv_event *events,
+                      size_t count, struct kv_header header)
+{
+    struct rollout *r = container_of(watch, struct rollout, watch);
+    (void)events, (void)count, (void)header;
+    r->is_fleet_stale = true;
+    loop_stop(r->service->loop);
+}
+
+static void on_watch_end(struct kv_watch *watch, enum status why,
+                         int64_t compact_revision)
+{
+    (void)why, (void)compact_revision;
+    container_of(watch, struct rollout, watch)->is_watching = false;
+    on_events(watch, NULL, 0, (struct kv_header){0});
+}
+
+static enum status read_reports(struct rollout *r, struct fault *reterr)
+{
+    r->is_fleet_stale = false;
+    const enum status st = inventory_fleet(r->service, &r->fleet, reterr);
+    r->is_fleet_stale |= st != ST_OK;
+    r->reread_ns = loop_now_ns() + REREAD_MS * MS_NS;
+    if (st == ST_OK && !r->is_watching) {
+        r->is_watching = true;
+        r->watch = (struct kv_watch){
+            .keys = service_folder(r->service, &r->arena, "machines/"),
+            .start_revision = r->fleet.revision + 1,
+            .no_values = true,
+            .on_events = on_events,
+            .on_end = on_watch_end};
+        kv_watch(r->service->kv, &r->watch);
+    }
+    return st;
+}
+
+/* Waits for the next event or until `until_ns`, and rereads the reports if they
+ * have changed. */
+static enum status wait_for_reports(struct rollout *r, int64_t until_ns,
+                                    struct fault *reterr)
+{
+    service_wait(r->service, r->is_fleet_stale && r->reread_ns < until_ns
+                                 ? r->reread_ns
+                                 : until_ns);
+    const int64_t now_ns = loop_now_ns();
+    return r->is_fleet_stale && (now_ns >= r->reread_ns || now_ns >= until_ns)
+               ? read_reports(r, reterr)
+               : ST_OK;
+}
+
+static enum progress progress_of(const struct rollout *r, size_t i,
+                                 enum goal goal)
+{
+    const struct fleet_machine *m =
+        inventory_find(&r->fleet, r->machines[i].name);
+    const struct trial *trial = &r->attempt.trial;
+    if (m == NULL || m->report.state == REPORT_MALFORMED) {
+        return SILENT;
+    }
+    const struct report *report = &m->report;
+    const bool is_ours = strcmp(report->attempt, trial->attempt) == 0;
+    const bool has_failed = report->state == REPORT_FAILED;
+    switch (goal) {
+    case GOAL_CHECKED:
+        return !is_ours                          ? SILENT
+               : has_failed                      ? FAILED
+               : report->state == REPORT_CHECKED ? DONE
+                                                 : WORKING;
+    case GOAL_HEALTHY:
+        return is_ours && has_failed ? FAILED
+               : i >= r->named || (is_ours && report->state == REPORT_RUNNING &&
+                                   report->step == trial->step)
+                   ? DONE
+                   : WORKING;
+    case GOAL_CONFIRMED:
+        return m->revision <= r->attempt.revision               ? SILENT
+               : strcmp(report->confirmed, trial->release) == 0 ? DONE
+               : has_failed && !is_ours                         ? FAILED
+                                                                : WORKING;
+    case GOAL_BACK:
+        return i >= r->named ||
+                       ((!is_ours || has_failed) &&
+                        strcmp(report->release, report->confirmed) == 0)
+                   ? DONE
+               : report->step == 0 ? WORKING
+                                   : SILENT;
+    }
+    unreachable("an unknown goal");
+}
+
+/* Updates each machine's progress toward the goal, and prints new errors.
+ * ret[p] becomes the number of machines with progress p. */
+static void tally(struct rollout *r, enum goal goal, size_t ret[FAILED + 1])
+{
+    memset(ret, 0, (FAILED + 1) * sizeof ret[0]);
+    for (size_t i = 0; i < r->count; i++) {
+        struct participant *p = &r->machines[i];
+        p->progress = progress_of(r, i, goal);
+        ret[p->progress]++;
+        const struct fleet_machine *m = inventory_find(&r->fleet, p->name);
+        const bool went_back =
+            goal == GOAL_BACK && i < r->named && p->progress == DONE;
+        if (!p->is_error_shown && (p->progress == FAILED ||
+                                   (went_back && m->report.error[0] != '\0'))) {
+            p->is_error_shown = true;
+            (void)fprintf(stderr, "%s: %s\n", p->name, m->report.error);
+        }
+    }
+}
+
+/* Returns an error if the deployment cannot continue. */
+static enum status check_trial(const struct rollout *r, size_t failed,
+                               struct fault *reterr)
+{
+    return r->service->is_stopping
+               ? fault_set(reterr, ST_CANCELED, "interrupted")
+           : failed > 0         ? fault_set(reterr, ST_INVALID, "%s", "")
+           : r->attempt.is_lost ? attempt_lost(reterr)
+                                : ST_OK;
+}
+
+/* Waits until every machine has reached `goal` or failed. For GOAL_CHECKED and
+ * GOAL_HEALTHY, the first failure ends the wait. The time limit is --timeout
+ * while any machine is still working, and --offline-after once all unfinished
+ * machines are unresponsive. */
+static enum status await(struct rollout *r, enum goal goal,
+                         struct fault *reterr)
+{
+    const int64_t began_ns = loop_now_ns();
+    enum status st = ST_OK;
+    while (st == ST_OK) {
+        size_t counts[FAILED + 1];
+        tally(r, goal, counts);
+        if (goal == GOAL_CHECKED || goal == GOAL_HEALTHY) {
+            st = check_trial(r, counts[FAILED], reterr);
+        }
+        const int64_t until_ns =
+            began_ns + MS_NS * args_ms(r->args, counts[WORKING] > 0
+                                                    ? "timeout"
+                                                    : "offline-after");
+        if (st != ST_OK || counts[SILENT] + counts[WORKING] == 0 ||
+            loop_now_ns() >= until_ns) {
+            break;
+        }
+        st = wait_for_reports(r, until_ns, reterr);
+    }
+    return st;
+}
+
+/* Prints `what` for each machine that had not finished when await() returned,
+ * and returns their number. */
+static size_t name_late(const struct rollout *r, const char *what)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < r->count; i++) {
+        const struct participant *p = &r->machines[i];
+        if (p->progress == SILENT || p->progress == WORKING) {
+            (void)fprintf(stderr, "%s: %s\n", p->name, what);
+            count++;
+        }
+    }
+    return count;
+}
+
+/* Waits until `until_ns` or until *until is true. Returns an error as soon as a
+ * machine fails. */
+static enum status observe(struct rollout *r, int64_t until_ns,
+                           const bool *until, struct fault *reterr)
+{
+    enum status st = ST_OK;
+    while (st == ST_OK) {
+        size_t counts[FAILED + 1];
+        tally(r, GOAL_HEALTHY, counts);
+        st = check_trial(r, counts[FAILED], reterr);
+        if (st != ST_OK || *until || loop_now_ns() >= until_ns) {
+            break;
+        }
+        st = wait_for_reports(r, until_ns, reterr);
+    }
+    return st;
+}
+
+/* --- checking the release and rolling it out in stages --- */
+
+static enum status choose_machines(struct rollout *r, struct fault *reterr)
+{
+    const char *first = args_text(r->args, "first");
+    const char *service = r->service->name;
+    if (first[0] != '\0' && inventory_find(&r->fleet, first) == NULL) {
+        return fault_set(reterr, ST_NOT_FOUND,
+                         "--first: the machine '%s' has no agent for '%s'",
+                         first, service);
+    }
+    if (r->fleet.count == 0 && !args_bool(r->args, "skip-offline")) {
+        return fault_set(reterr, ST_NOT_FOUND,
+                         "no machine has an agent for '%s': run 'keelfs agent "
+                         "add %s' on each machine, or add --skip-offline to "
+                         "make the release stable without a trial",
+                         service, service);
+    }
+    r->machines =
+        arena_new(&r->arena, r->fleet.count + 1, sizeof r->machines[0]);
+    r->count = first[0] != '\0';
+    for (size_t i = 0; i < r->fleet.count; i++) {
+        const char *name = r->fleet.machines[i].name;
+        r->machines[strcmp(name, first) == 0 ? 0 : r->count++].name =
+            arena_text(&r->arena, bytes_of(name));
+    }
+    return ST_OK;
+}
+
+static enum status skip_offline(struct rollout *r, struct fault *reterr)
+{
+    const size_t all = r->count;
+    r->count = 0;
+    for (size_t i = 0; i < all; i++) {
+        const struct participant p = r->machines[i];
+        if (p.progress != SILENT) {
+            r->machines[r->count++] = p;
+        } else if (strcmp(p.name, args_text(r->args, "first")) == 0) {
+            return fault_set(reterr, ST_TIMEOUT,
+                             "--first: the machine '%s' does not answer",
+                             p.name);
+        } else {
+            (void)printf("%s: skipped, because it does not answer\n", p.name);
+            buf_printf(&r->skipped, " %s", p.name);
+        }
+    }
+    return all > 0 && r->count == 0
+               ? fault_set(reterr, ST_TIMEOUT,
+                           "no machine answers, so none can check the release")
+               : ST_OK;
+}
+
+static enum status check_everywhere(struct rollout *r, struct fault *reterr)
+{
+    enum status st = attempt_advance(&r->attempt, BYTES_NONE, reterr);
+    if (st == ST_OK) {
+        st = await(r, GOAL_CHECKED, reterr);
+    }
+    if (st == ST_OK && args_bool(r->args, "skip-offline")) {
+        st = skip_offline(r, reterr);
+    }
+    if (st == ST_OK && name_late(r, "has not answered in time") > 0) {
+        st = fault_set(reterr, ST_TIMEOUT,
+                       "not every machine has checked the release: start its "
+                       "agent, add --skip-offline, or retire it with 'keelfs "
+                       "del /deploy/%s/machines/NAME'",
+                       r->service->name);
+    }
+    if (st == ST_OK) {
+        (void)printf("checked on %zu machine%s\n", r->count, plural(r->count));
+    }
+    return st;
+}
+
+/* Begins the deployment's next step, and waits until every machine that must
+ * run the new release has reported that it is healthy in this step. */
+static enum status verify(struct rollout *r, struct fault *reterr)
+{
+    enum status st = attempt_advance(&r->attempt, buf_bytes(&r->names), reterr);
+    if (st == ST_OK) {
+        st = await(r, GOAL_HEALTHY, reterr);
+    }
+    return st == ST_OK &&
+                   name_late(r, "has not reported its health in time") > 0
+               ? fault_set(reterr, ST_TIMEOUT, "%s", "")
+               : st;
+}
+
+struct prompt {
+    struct loop *loop;
+    char first; /* the first character of the user's answer */
+    bool is_answered;
+};
+
+static void read_answer(void *arg, int fd)
+{
+    struct prompt *p = arg;
+    char c = '\n';
+    if (!p->is_answered && read(fd, &c, 1) == 1 && p->first == '\0') {
+        p->first = c;
+    }
+    p->is_answered = c == '\n';
+    loop_stop(p->loop);
+}
+
+static enum status ask_to_continue(struct rollout *r, struct fault *reterr)
+{
+    struct prompt p = {.loop = r->service->loop};
+    struct loop_poll *poll = NULL;
+    (void)printf("continue on the other machines? [y/N]\n");
+    const int flags = fcntl(STDIN_FILENO, F_GETFL);
+    if (loop_can_poll(STDIN_FILENO)) {
+        poll = loop_poll_start(p.loop, STDIN_FILENO, read_answer, &p);
+        /* loop_poll_start() sets O_NONBLOCK. Undo that, because the shell
+         * shares the terminal's flags. */
+        (void)fcntl(STDIN_FILENO, F_SETFL, flags);
+    }
+    while (poll == NULL && !p.is_answered) {
+        read_answer(&p, STDIN_FILENO);
+    }
+    const enum status st = observe(r, NEVER_NS, &p.is_answered, reterr);
+    loop_poll_stop(poll);
+    return st == ST_OK && p.first != 'y' && p.first != 'Y'
+               ? fault_set(reterr, ST_CANCELED, "not confirmed")
+               : st;
+}
+
+static enum status run_stage(struct rollout *r, size_t size,
+                             struct fault *reterr)
+{
+    const size_t before = r->named;
+    const int64_t wait_ms = args_ms(r->args, "wait");
+    const bool asks =
+        before == 0 && size < r->count && args_bool(r->args, "confirm");
+    (void)fputs("running on", stdout);
+    for (; r->named < size && r->named < r->count; r->named++) {
+        buf_printf(&r->names, " %s", r->machines[r->named].name);
+        if (r->named - before < NAMES_SHOWN_MAX) {
+            (void)printf(" %s", r->machines[r->named].name);
+        }
+    }
+    if (r->named - before > NAMES_SHOWN_MAX) {
+        (void)printf(" and %zu more", r->named - before - NAMES_SHOWN_MAX);
+    }
+    (void)putchar('\n');
+    enum status st = verify(r, reterr);
+    if (st == ST_OK) {
+        st =
+            observe(r, loop_now_ns() + wait_ms * MS_NS, &(bool){false}, reterr);
+    }
+    if (st == ST_OK && asks) {
+        st = ask_to_continue(r, reterr);
+    }
+    /* After a wait or a prompt, ask the machines for their health again: one
+     * that lost its connection meanwhile could not report a failure. */
+    return st == ST_OK && (wait_ms > 0 || asks) ? verify(r, reterr) : st;
+}
+
+static enum status run_trial(struct rollout *r, struct bytes archive,
+                             struct fault *reterr)
+{
+    enum status st = read_reports(r, reterr);
+    if (st == ST_OK) {
+        st = choose_machines(r, reterr);
+    }
+    if (st == ST_OK) {
+        st = attempt_upload(&r->attempt, archive, reterr);
+    }
+    if (st == ST_OK) {
+        st = check_everywhere(r, reterr);
+    }
+    size_t size = args_bool(r->args, "all-at-once") ? r->count : 1;
+    while (st == ST_OK && r->named < r->count &&
+           !args_bool(r->args, "dry-run")) {
+        st = run_stage(r, size, reterr);
+        size *= STAGE_GROWTH;
+    }
+    return st;
+}
+
+/* --- finishing the deployment --- */
+
+static void print_error(const struct fault *why)
+{
+    if (why->text[0] != '\0') {
+        (void)fprintf(stderr, "Error: %s\n", why->text);
+    }
+}
+
+static void report_rollback(struct rollout *r, bool has_ended)
+{
+    struct fault why;
+    if (!has_ended || read_reports(r, &why) != ST_OK ||
+        await(r, GOAL_BACK, &why) != ST_OK ||
+        name_late(r, "has not reported going back") > 0) {
+        (void)puts("stopped; machines that cannot be reached go back by "
+                   "themselves");
+        return;
+    }
+    const char *common = r->fleet.machines[0].report.release;
+    for (size_t i = 0; i < r->fleet.count; i++) {
+        common = strcmp(r->fleet.machines[i].report.release, common) == 0
+                     ? common
+                     : "";
+    }
+    if (strcmp(common, RELEASE_ORIGINAL) == 0) {
+        (void)puts("stopped; all machines run their original files");
+    } else if (common[0] != '\0') {
+        (void)printf("stopped; all machines run %.8s\n", common);
+    } else {
+        (void)puts("stopped; all machines run what they ran before");
+    }
+}
+
+static enum status await_confirmation(struct rollout *r)
+{
+    const char *release = r->attempt.trial.release;
+    struct fault why = {""};
+    size_t counts[FAILED + 1];
+    if (await(r, GOAL_CONFIRMED, &why) != ST_OK) {
+        print_error(&why);
+    }
+    tally(r, GOAL_CONFIRMED, counts);
+    (void)name_late(r, "has not confirmed; it goes back, and installs the "
+                       "release when it reaches the cluster again");
+    if (counts[DONE] < r->count) {
+        (void)fprintf(stderr,
+                      "Error: release %.8s is stable, but only %zu of %zu "
+                      "machines have confirmed it\n",
+                      release, counts[DONE], r->count);
+        return ST_INVALID;
+    }
+    (void)printf("deployed %.8s to %zu machine%s%s%s\n", release, r->count,
+                 plural(r->count), r->skipped.size > 0 ? "; skipped:" : "",
+                 fields_text(&r->skipped));
+    return ST_OK;
+}
+
+static enum status deploy(struct rollout *r, struct bytes archive)
+{
+    struct fault why;
+    const bool is_dry = args_bool(r->args, "dry-run");
+    enum status st = run_trial(r, archive, &why);
+    const bool commits = st == ST_OK && !is_dry;
+    if (commits) {
+        st = attempt_commit(&r->attempt, &why);
+    }
+    if (st != ST_OK) {
+        print_error(&why);
+    }
+    const bool has_ended = attempt_end(&r->attempt);
+    if (st == ST_OK) {
+        return is_dry ? ST_OK : await_confirmation(r);
+    }
+    if (commits && st == ST_TIMEOUT) {
+        (void)printf("the release may or may not be stable: see 'keelfs deploy "
+                     "%s --status'\n",
+                     r->service->name);
+    } else if (r->named > 0) {
+        report_rollback(r, has_ended);
+    } else {
+        (void)puts("stopped; no machine was changed");
+    }
+    return ST_INVALID;
+}
+
+enum status rollout_run(struct service *c, const struct args *a,
+                        const char *release, struct bytes archive)
+{
+    struct rollout r = {.service = c, .args = a};
+    struct fault why;
+    const int64_t timeout_ms = c->timeout_ms;
+    enum status st = attempt_begin(&r.attempt, c, release, &why);
+    if (st == ST_OK) {
+        c->timeout_ms = timeout_ms > TIMEOUT_MS ? timeout_ms : TIMEOUT_MS;
+        st = deploy(&r, archive);
+        c->timeout_ms = timeout_ms;
+    } else {
+        print_error(&why);
+        (void)attempt_end(&r.attempt);
+        st = ST_BUSY;
+    }
+    if (r.is_watching) {
+        kv_unwatch(c->kv, &r.watch);
+    }
+    buf_fini(&r.names);
+    buf_fini(&r.skipped);
+    arena_fini(&r.fleet.arena);
+    arena_fini(&r.arena);
+    return st;
+}

@@ -1,0 +1,245 @@
+#include "cmd/deploy/settings.h"
+
+#include <libgen.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "cmd/ctl/setup/machine.h"
+#include "cmd/deploy/records.h"
+#include "cmd/deploy/tree.h"
+#include "lib/base/json.h"
+#include "lib/base/text.h"
+
+/* This limit is well below PATH_MAX, because the agent appends names to these
+ * paths. */
+#define SETTING_PATH_MAX 1024
+
+#define KEY(name_, kind_, normal_)                                             \
+    {                                                                          \
+        .name = (name_), .kind = (kind_), .normal = (normal_),                 \
+        .group = FLAG_GROUP_OWN                                                \
+    }
+static const struct flag keys[] = {
+    KEY("directory", FLAG_TEXT, ""),  KEY("check", FLAG_TEXT, ""),
+    KEY("reload", FLAG_TEXT, ""),     KEY("health", FLAG_TEXT, ""),
+    KEY("machine", FLAG_TEXT, ""),    KEY("state", FLAG_TEXT, ""),
+    KEY("report", FLAG_BOOL, "true"), KEY("timeout", FLAG_DURATION, "30s")};
+
+const char *agent_settings_path(const char *service, const char *suffix,
+                                char ret[PATH_MAX])
+{
+    struct machine m;
+    char name[128];
+    machine_open(&m);
+    (void)snprintf(name, sizeof name, "agent/%s%s", service, suffix);
+    return pki_path(m.etc, name, ret);
+}
+
+void agent_settings_write(const struct args *a, struct buf *to)
+{
+    buf_printf(to,
+               "# The settings of 'keelfs agent run %s'. Restart "
+               "keelfs-agent@%s after you edit them.\n",
+               a->words[0], a->words[0]);
+    for (size_t i = 0; i < count_of(keys); i++) {
+        if (args_given(a, keys[i].name)) {
+            buf_printf(to, "%s: ", keys[i].name);
+            /* Quote the value as a JSON string, which is also valid YAML. */
+            json_put_text(
+                to, bytes_of(flags_setting(&a->flags, keys[i].name)->value));
+            buf_append_byte(to, '\n');
+        }
+    }
+}
+
+/* --- checking that the configured paths are safe --- */
+
+static bool is_same_file(const struct stat *s, const char *path)
+{
+    struct stat other;
+    return stat(path, &other) == 0 && other.st_dev == s->st_dev &&
+           other.st_ino == s->st_ino;
+}
+
+static bool others_can_write(const char *path, const struct stat *s)
+{
+    struct statvfs fs;
+    const bool is_sticky = S_ISDIR(s->st_mode) && (s->st_mode & S_ISVTX) != 0;
+    return (s->st_uid != 0 && s->st_uid != geteuid()) ||
+           ((s->st_mode & 022) != 0 && !is_sticky &&
+            (statvfs(path, &fs) != 0 || (fs.f_flag & ST_RDONLY) == 0));
+}
+
+/* Fails if another user or a deployment could change the settings file, or any
+ * directory above it. `file` is an absolute path. */
+static enum status check_trust(const struct agent_settings *s, const char *file,
+                               struct fault *reterr)
+{
+    char copy[PATH_MAX], mount[PATH_MAX];
+    struct stat info;
+    (void)snprintf(copy, sizeof copy, "%s", file);
+    for (char *path = copy;; path = dirname(path)) {
+        if (stat(path, &info) != 0) {
+            return fault_sys(reterr, errno, "cannot read '%s'", path);
+        }
+        const char *why =
+            tree_is_on_keelfs(path, mount) ? "is on a keelfs mount"
+            : is_same_file(&info, s->directory) || is_same_file(&info, s->state)
+                ? "holds what is deployed"
+            : others_can_write(path, &info) ? "can be changed by other users"
+                                            : NULL;
+        if (why != NULL) {
+            return fault_set(reterr, ST_DENIED,
+                             "the settings in '%s' are refused, because '%s' "
+                             "%s: keep them on a local disk, where only the "
+                             "agent's user can change them",
+                             file, path, why);
+        }
+        if (strcmp(path, "/") == 0) {
+            return ST_OK;
+        }
+    }
+}
+
+static enum status check_file(const struct agent_settings *s, const char *file,
+                              struct fault *reterr)
+{
+    char here[PATH_MAX], given[PATH_MAX], real[PATH_MAX];
+    if (realpath(file, real) == NULL ||
+        (file[0] != '/' && getcwd(here, sizeof here) == NULL)) {
+        return fault_sys(reterr, errno, "cannot read '%s'", file);
+    }
+    const enum status st = check_trust(
+        s, file[0] == '/' ? file : pki_path(here, file, given), reterr);
+    return st == ST_OK ? check_trust(s, real, reterr) : st;
+}
+
+static bool is_below(const char *path, const char *top)
+{
+    const size_t size = strlen(top);
+    return strncmp(path, top, size) == 0 &&
+           (path[size] == '/' || path[size] == '\0');
+}
+
+static enum status check_directory(const char *key, const char *path,
+                                   struct fault *reterr)
+{
+    char copy[PATH_MAX], mount[PATH_MAX];
+    (void)snprintf(copy, sizeof copy, "%s/", path);
+    if (path[0] != '/' || strlen(path) > SETTING_PATH_MAX ||
+        strstr(copy, "//") != NULL || strstr(copy, "/./") != NULL ||
+        strstr(copy, "/../") != NULL) {
+        return fault_set(reterr, ST_INVALID,
+                         "the setting '%s' must be an absolute path below /, "
+                         "without '.' or '..'",
+                         key);
+    }
+    char *existing = dirname(copy);
+    while (access(existing, F_OK) != 0 && strcmp(existing, "/") != 0) {
+        existing = dirname(existing);
+    }
+    return tree_is_on_keelfs(existing, mount)
+               ? fault_set(reterr, ST_INVALID,
+                           "the setting '%s' is on a keelfs mount: choose a "
+                           "local directory",
+                           key)
+               : ST_OK;
+}
+
+static enum status check(const struct agent_settings *s, const char *file,
+                         struct fault *reterr)
+{
+    if (!record_is_name(s->machine)) {
+        return fault_set(reterr, ST_INVALID,
+                         "'%s' is not a valid name for a machine: set "
+                         "'machine' to at most 64 letters, digits, dots, "
+                         "hyphens and underscores",
+                         s->machine);
+    }
+    if (s->timeout_ms <= 0) {
+        return fault_set(reterr, ST_INVALID,
+                         "the setting 'timeout' must be a positive time with a "
+                         "unit, such as 30s");
+    }
+    enum status st = check_directory("directory", s->directory, reterr);
+    if (st == ST_OK) {
+        st = check_directory("state", s->state, reterr);
+    }
+    if (st == ST_OK && (is_below(s->state, s->directory) ||
+                        is_below(s->directory, s->state))) {
+        st = fault_set(reterr, ST_INVALID,
+                       "neither of the settings 'directory' and 'state' may "
+                       "be inside the other");
+    }
+    return st == ST_OK ? check_file(s, file, reterr) : st;
+}
+
+/* --- reading the settings file --- */
+
+static const char *copy_text(struct agent_settings *s, const char *text)
+{
+    return arena_text(&s->arena, bytes_of(text));
+}
+
+static const char *copy_path(struct agent_settings *s, const char *text)
+{
+    struct bytes path = bytes_of(text);
+    while (path.size > 0 && path.data[path.size - 1] == '/') {
+        path.size--;
+    }
+    return arena_text(&s->arena, path);
+}
+
+/* Returns the name under which the machine joined the cluster, or else its host
+ * name. */
+static const char *default_machine(struct agent_settings *s,
+                                   const struct machine *m)
+{
+    char host[HOST_NAME_MAX + 1] = "";
+    struct buf joined = {0};
+    (void)gethostname(host, sizeof host - 1);
+    (void)settings_read(m->etc, m->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
+                        &joined);
+    const char *name =
+        fields_get(&joined, m->is_member ? "ETCD_NAME" : "KEELFS_MACHINE");
+    name = copy_text(s, name[0] != '\0' ? name : host);
+    buf_fini(&joined);
+    return name;
+}
+
+enum status agent_settings_read(const char *path, const char *service,
+                                struct agent_settings *ret,
+                                struct fault *reterr)
+{
+    struct flags f;
+    struct machine m;
+    char above[PATH_MAX], state[PATH_MAX];
+    machine_open(&m);
+    (void)pki_path(pki_path(m.root, "var/lib/keelfs-agent", above), service,
+                   state);
+    flags_init(&f, keys, count_of(keys));
+    enum status st = flags_read_file(&f, path, reterr);
+    /* Unknown keys are errors, so that a misspelled `check` does not silently
+     * disable the check. */
+    if (st == ST_OK && f.notes_count > 0) {
+        st = fault_set(reterr, ST_INVALID,
+                       "%s; the agent does not start with such settings",
+                       f.notes[0]);
+    }
+    *ret = (struct agent_settings){
+        .timeout_ms = flags_duration_ns(&f, "timeout") / 1000000,
+        .reports = flags_bool(&f, "report")};
+    ret->directory = copy_path(ret, flags_text(&f, "directory"));
+    ret->state = copy_path(
+        ret, flags_given(&f, "state") ? flags_text(&f, "state") : state);
+    ret->check = copy_text(ret, flags_text(&f, "check"));
+    ret->reload = copy_text(ret, flags_text(&f, "reload"));
+    ret->health = copy_text(ret, flags_text(&f, "health"));
+    ret->machine = flags_given(&f, "machine")
+                       ? copy_text(ret, flags_text(&f, "machine"))
+                       : default_machine(ret, &m);
+    flags_fini(&f);
+    return st == ST_OK ? check(ret, path, reterr) : st;
+}

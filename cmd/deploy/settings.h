@@ -1,0 +1,32 @@
+/* An agent's settings file. The agent runs only shell commands from this file,
+ * never from the store. */
+#ifndef CMD_DEPLOY_SETTINGS_H
+#define CMD_DEPLOY_SETTINGS_H
+
+#include <limits.h>
+
+#include "cmd/flags/args.h"
+#include "lib/base/arena.h"
+#include "lib/base/buf.h"
+
+struct agent_settings {
+    const char *directory, *state; /* absolute, without a trailing slash */
+    const char *check, *reload, *health; /* shell commands; "" if not set */
+    const char *machine;
+    int64_t timeout_ms; /* time limit for each command */
+    bool reports;
+    struct arena arena;
+};
+
+/* Returns /etc/keelfs/agent/NAME + suffix, below $KEELFS_ROOT. */
+const char *agent_settings_path(const char *service, const char *suffix,
+                                char ret[PATH_MAX]);
+/* Reads and validates the settings. Fails if another user or a deployment could
+ * change the file. Call arena_fini() on ret->arena even after a failure. */
+enum status agent_settings_read(const char *path, const char *service,
+                                struct agent_settings *ret,
+                                struct fault *reterr) MUST_USE;
+/* Appends a settings file with the flags that `keelfs agent add` was given. */
+void agent_settings_write(const struct args *a, struct buf *to);
+
+#endif

@@ -1,0 +1,187 @@
+#include "cmd/deploy/source.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/inotify.h>
+#include <unistd.h>
+
+#include "cmd/ctl/session.h"
+#include "cmd/deploy/tree.h"
+#include "lib/base/text.h"
+#include "lib/pki/fields.h"
+#include "lib/pki/files.h"
+
+#define QUIET_NS (2 * SECOND_NS)
+#define RETRY_NS (5 * SECOND_NS)
+#define EVENTS                                                                 \
+    (IN_MODIFY | IN_ATTRIB | IN_CLOSE_WRITE | IN_CREATE | IN_DELETE |          \
+     IN_MOVE | IN_DELETE_SELF | IN_MOVE_SELF | IN_ONLYDIR)
+
+/* Whether the source directory contains the service's own keys,
+ * MOUNT/deploy/SERVICE. Each release of such a source would contain all earlier
+ * ones. */
+static bool contains_deployments(const char *path, const char *mount,
+                                 const char *service)
+{
+    char above[PATH_MAX], keys[PATH_MAX];
+    const size_t size = strlen(path);
+    (void)pki_path(pki_path(mount, "deploy", above), service, keys);
+    return strncmp(keys, path, size) == 0 &&
+           (keys[size] == '/' || keys[size] == '\0') && access(keys, F_OK) == 0;
+}
+
+static enum status read_files(const char *service, const char *path,
+                              struct release *ret, struct fault *reterr)
+{
+    char real[PATH_MAX], mount[PATH_MAX];
+    struct buf revision = {0}, past = {0};
+    *ret = (struct release){0};
+    /* On a keelfs mount, realpath()'s lookups are linearizable, so the revision
+     * that is read below includes all earlier writes. */
+    if (realpath(path, real) == NULL || !tree_is_on_keelfs(real, mount)) {
+        return tree_read(path, ret, reterr);
+    }
+    const size_t size = strlen(mount);
+    if (size == 0 || strncmp(real, mount, size) != 0 ||
+        (real[size] != '/' && real[size] != '\0')) {
+        return fault_set(reterr, ST_INVALID,
+                         "cannot read '%s' at one revision, because it is a "
+                         "bind mount: give its path on the keelfs mount itself",
+                         path);
+    }
+    if (contains_deployments(real, mount, service)) {
+        return fault_set(reterr, ST_INVALID,
+                         "'%s' contains the deployments of '%s': keep the "
+                         "draft in another directory",
+                         path, service);
+    }
+    if (strncmp(real + size, "/.keelfs/at/", 12) == 0) {
+        return tree_read(real, ret, reterr);
+    }
+    enum status st = pki_read(mount, ".keelfs/revision", &revision, reterr);
+    if (st == ST_OK) {
+        const char *number = fields_text(&revision);
+        buf_printf(&past, "%s/.keelfs/at/%.*s%s", mount,
+                   (int)strspn(number, "0123456789"), number, real + size);
+        st = tree_read(fields_text(&past), ret, reterr);
+    }
+    buf_fini(&revision);
+    buf_fini(&past);
+    return st;
+}
+
+enum status source_read(const struct service *c, const char *path,
+                        struct release *ret, struct fault *reterr)
+{
+    const enum status st = read_files(c->name, path, ret, reterr);
+    return st == ST_OK ? release_require_files(ret, reterr) : st;
+}
+
+/* --- watching the source directory with inotify --- */
+
+static const char *last_name(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    return slash != NULL ? slash + 1 : path;
+}
+
+static void on_readable(void *arg, int fd)
+{
+    struct source_watch *w = arg;
+    _Alignas(struct inotify_event) char events[4096];
+    const ssize_t size = read(fd, events, sizeof events);
+    for (ssize_t at = 0; at < size;) {
+        const struct inotify_event *e = (const void *)(events + at);
+        if (e->len == 0 ||
+            (e->wd == w->parent ? strcmp(e->name, last_name(w->path)) == 0
+                                : !tree_skips(e->name))) {
+            w->due_ns = loop_now_ns() + QUIET_NS;
+            loop_stop(w->service->loop);
+        }
+        at += (ssize_t)(sizeof *e + e->len);
+    }
+}
+
+void source_watch_begin(struct source_watch *w, struct service *c,
+                        const char *path)
+{
+    *w = (struct source_watch){.service = c,
+                               .fd = inotify_init1(IN_NONBLOCK | IN_CLOEXEC)};
+    if (w->fd < 0) {
+        ctl_fail(CTL_ERROR, "cannot watch '%s': %s", path, strerror(errno));
+    }
+    w->path = strdup(path);
+    for (size_t n = strlen(path); n > 1 && path[n - 1] == '/'; n--) {
+        w->path[n - 1] = '\0';
+    }
+    w->poll = loop_poll_start(c->loop, w->fd, on_readable, w);
+}
+
+void source_watch_end(struct source_watch *w)
+{
+    loop_poll_stop(w->poll);
+    (void)close(w->fd);
+    free(w->path);
+}
+
+void source_watch_retry(struct source_watch *w)
+{
+    if (w->due_ns == NEVER_NS) {
+        w->due_ns = loop_now_ns() + RETRY_NS;
+    }
+}
+
+/* Watches each directory of the source. Also watches its parent, to notice when
+ * the whole source is replaced. */
+static enum status add_watches(struct source_watch *w, const struct release *r,
+                               struct fault *reterr)
+{
+    char path[PATH_MAX];
+    const char *name = last_name(w->path);
+    if (strcmp(name, ".") != 0) {
+        (void)snprintf(path, sizeof path, "%.*s.", (int)(name - w->path),
+                       w->path);
+        w->parent = inotify_add_watch(w->fd, path, EVENTS);
+    }
+    for (size_t i = 0; i < r->count; i++) {
+        if (!S_ISDIR(r->files[i].mode)) {
+            continue;
+        }
+        const int wd = inotify_add_watch(
+            w->fd, pki_path(w->path, r->files[i].path, path), EVENTS);
+        if (wd < 0) {
+            return fault_sys(reterr, errno, "cannot watch '%s'", path);
+        }
+        w->newest = wd > w->newest ? wd : w->newest;
+    }
+    return ST_OK;
+}
+
+enum status source_watch_next(struct source_watch *w, struct release *ret,
+                              struct fault *reterr)
+{
+    *ret = (struct release){0};
+    while (!w->service->is_stopping) {
+        /* Even if w->due_ns has passed, this call handles the inotify events
+         * that are already queued. */
+        service_wait(w->service, w->due_ns);
+        if (loop_now_ns() < w->due_ns) {
+            continue;
+        }
+        const int newest = w->newest;
+        w->due_ns = NEVER_NS;
+        enum status st = source_read(w->service, w->path, ret, reterr);
+        if (st == ST_OK) {
+            st = add_watches(w, ret, reterr);
+        }
+        on_readable(w, w->fd);
+        if (st != ST_OK || (w->newest == newest && w->due_ns == NEVER_NS)) {
+            return st;
+        }
+        /* The source changed while it was read, or has a directory that was not
+         * watched yet. Read it again. */
+        release_fini(ret);
+        w->due_ns = loop_now_ns() + (newest > 0 ? QUIET_NS : 0);
+    }
+    return ST_CANCELED;
+}

@@ -1,0 +1,115 @@
+#include "cmd/dispatch/help.h"
+
+#include <string.h>
+
+#include "cmd/dispatch/table.h"
+#include "cmd/flags/help_text.h"
+#include "cmd/server/options/help.h"
+#include "cmd/server/options/mount_help.h"
+
+#define COMMAND_COLUMN 26
+#define FLAG_COLUMN    34
+
+void ctl_help_program(FILE *to)
+{
+    (void)fputs("keelfs: a consistent keystore, mounted as a directory tree\n\n"
+                "Usage: keelfs COMMAND [flags]\n"
+                "Example: keelfs server --data-dir DIR --mount DIR\n",
+                to);
+    for (size_t g = 0; g < ctl_groups_count; g++) {
+        (void)fprintf(to, "\n%s:\n", ctl_groups[g].title);
+        for (size_t i = 0; i < ctl_groups[g].count; i++) {
+            const struct ctl_command *c = &ctl_groups[g].commands[i];
+            help_entry(to, c->name, COMMAND_COLUMN, c->help);
+        }
+    }
+    (void)fputs("\n'keelfs help COMMAND' lists a command's flags.\n", to);
+}
+
+bool ctl_help_group(FILE *to, const char *word)
+{
+    const size_t size = strlen(word);
+    bool any = false;
+    for (size_t g = 0; g < ctl_groups_count; g++) {
+        for (size_t i = 0; i < ctl_groups[g].count; i++) {
+            const struct ctl_command *c = &ctl_groups[g].commands[i];
+            if (strncmp(c->name, word, size) == 0 && c->name[size] == ' ') {
+                (void)fputs(any ? "" : "Commands:\n", to);
+                help_entry(to, c->name, COMMAND_COLUMN, c->help);
+                any = true;
+            }
+        }
+    }
+    return any;
+}
+
+static void print_flags(FILE *to, const struct ctl_flag *flags)
+{
+    for (size_t i = 0; i < ctl_flags_count(flags); i++) {
+        const struct ctl_flag *f = &flags[i];
+        const bool plain = f->normal[0] == '\0' ||
+                           strcmp(f->normal, "0") == 0 ||
+                           strcmp(f->normal, "false") == 0;
+        const char letter[] = {'-', f->letter, ',', '\0'};
+        char name[64], text[512];
+        (void)snprintf(name, sizeof name, "%3s --%s%s",
+                       f->letter != 0 ? letter : "", f->name,
+                       flag_placeholder(f->kind));
+        (void)snprintf(text, sizeof text, "%s%s%s", f->help,
+                       plain ? "" : "; default ", plain ? "" : f->normal);
+        help_entry(to, name, FLAG_COLUMN, text);
+    }
+}
+
+void ctl_help_command(FILE *to, const struct ctl_command *c)
+{
+    (void)fprintf(to, "Usage: keelfs %s%s%s [flags]\n  %s\n", c->name,
+                  c->words[0] != '\0' ? " " : "", c->words, c->help);
+    if (c->flags != NULL) {
+        (void)fputs("\nFlags:\n", to);
+        print_flags(to, c->flags);
+    }
+    if (strcmp(c->name, "mount") == 0) {
+        help_mount_options(to);
+    }
+    (void)fputs("\nGlobal flags (also read from environment variables such as "
+                "ETCDCTL_ENDPOINTS):\n",
+                to);
+    print_flags(to, ctl_global_flags);
+}
+
+int ctl_help(const struct args *a)
+{
+    char *words[3] = {0};
+    int count = 0;
+    for (; count < (int)a->words_count && count < 2; count++) {
+        words[count] = (char *)(uintptr_t)a->words[count];
+    }
+    const char *word;
+    const struct ctl_command *c = ctl_find(&count, words, &word);
+    if (c != NULL && c->main != NULL) {
+        char help[] = "--help";
+        char *const line[] = {help, NULL};
+        return c->main(1, line);
+    }
+    if (c != NULL) {
+        ctl_help_command(stdout, c);
+    } else if (word == NULL || !ctl_help_group(stdout, word)) {
+        ctl_help_program(stdout);
+    }
+    return 0;
+}
+
+int ctl_options(const struct args *a)
+{
+    (void)a;
+    print_flags(stdout, ctl_global_flags);
+    return 0;
+}
+
+int ctl_version(const struct args *a)
+{
+    (void)a;
+    help_version();
+    return 0;
+}

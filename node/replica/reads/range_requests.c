@@ -1,0 +1,246 @@
+/* Carries requests for range leases to the leader, and its decisions back:
+ *
+ *   TOPIC_RANGE_LEASES
+ *     u8 1, u64 request ID, varint wanted ns, u8 scope, sized directory
+ *     u8 2, u64 request ID, varint granted ns
+ *
+ * The read that carries a request runs after the decision, so it sees every
+ * change from before the lease. Nothing is retried: if no decision arrives in
+ * time, the read runs without a lease. */
+
+#include <stdlib.h>
+
+#include "lib/base/must.h"
+#include "lib/kv/prefix.h"
+#include "node/replica/reads/read_lease.h"
+#include "node/replica/replica_internal.h"
+#include "store/auth.h"
+
+#define FORMAT_MIN   4 /* older members do not know range leases */
+#define REQUESTS_MAX 4096
+
+enum { REQUEST = 1, DECISION = 2 };
+
+struct request {
+    struct list link;
+    uint64_t from, id;
+    /* The request waits until a quorum has confirmed this leader in the round
+     * with this number (read_lease_grantor.round). It is 0 until the request
+     * waits. */
+    uint64_t round;
+    struct kv_range_lease lease;
+    uint8_t directory[];
+};
+
+static bool is_enabled(const struct replica *r)
+{
+    return r->options.range_lease_ns > 0 && r->read_leases != NULL &&
+           replica_format(r) >= FORMAT_MIN;
+}
+
+static struct buf begin_frame(uint8_t type, uint64_t id, int64_t ns)
+{
+    struct buf frame = {0};
+    write_u8(&frame, TOPIC_RANGE_LEASES);
+    write_u8(&frame, type);
+    write_u64(&frame, id);
+    write_varint(&frame, (uint64_t)ns);
+    return frame;
+}
+
+static struct kv_range *read_of(const struct pending *p)
+{
+    return container_of(p->call, struct kv_range, call);
+}
+
+static void resume_read(struct replica *r, uint64_t id, int64_t granted_ns)
+{
+    struct pending *p = pending_find(&r->pending, id);
+    if (p != NULL && p->place == PENDING_ASKING && p->kind == PENDING_RANGE) {
+        struct kv_range_lease *lease = &read_of(p)->lease;
+        lease->granted_ns = granted_ns <= lease->wanted_ns ? granted_ns : 0;
+        pending_set_fetched(&r->pending, p);
+        r->submitted = true;
+    }
+}
+
+/* --- on the leader: granting or refusing requests --- */
+
+static void respond(struct replica *r, uint64_t to, uint64_t id,
+                    int64_t granted_ns)
+{
+    if (to == r->options.member_id) {
+        resume_read(r, id, granted_ns);
+    } else {
+        struct buf frame = begin_frame(DECISION, id, granted_ns);
+        r->options.say(r->options.host, to, &frame);
+    }
+}
+
+static int64_t shorter(int64_t a_ns, int64_t b_ns)
+{
+    return a_ns < b_ns ? a_ns : b_ns;
+}
+
+static void queue_request(struct replica *r, uint64_t from, uint64_t id,
+                          const struct kv_range_lease *lease)
+{
+    if (!is_enabled(r) || range_prefix(lease).size == 0 ||
+        r->ranges.requests_count == REQUESTS_MAX) {
+        respond(r, from, id, 0);
+        return;
+    }
+    struct request *q = xmalloc(sizeof *q + lease->directory.size);
+    *q = (struct request){.from = from, .id = id, .lease = *lease};
+    memcpy(q->directory, lease->directory.data, lease->directory.size);
+    q->lease.directory.data = q->directory;
+    q->lease.wanted_ns =
+        shorter(shorter(lease->wanted_ns, r->options.range_lease_ns),
+                r->options.read_lease_ns / 2);
+    list_init(&q->link);
+    list_push(&r->ranges.requests, &q->link);
+    r->ranges.requests_count++;
+}
+
+static void free_request(struct replica *r, struct request *q)
+{
+    list_remove(&q->link);
+    r->ranges.requests_count--;
+    free(q);
+}
+
+/* Makes the leader confirm its leadership with a quorum on behalf of request
+ * `q`, and returns true until that confirmation has ended. The confirmation
+ * gives the leader a read lease, which it needs to grant a range lease and does
+ * not hold while idle. */
+static bool awaits_read_lease(struct replica *r, struct request *q)
+{
+    struct read_lease_grantor *g = &r->read_leases->grantor;
+    if (q->round == 0) {
+        q->round = g->round + 1;
+    }
+    if (g->round < q->round) {
+        g->wants_own = true;
+        /* Request another loop iteration, which starts the confirmation, unless
+         * one is in progress. */
+        r->submitted |= !g->confirming;
+    }
+    return g->round < q->round || (g->round == q->round && g->confirming);
+}
+
+static void decide(struct replica *r, struct request *q)
+{
+    const int64_t ns = q->lease.wanted_ns;
+    bool grants = false;
+    if (replica_leads(r) && raft_heir(r->raft) == RAFT_NONE) {
+        if (replica_read_lease_left_ns(r) >= READ_LEASE_HOLD_NS(ns)) {
+            grants = replica_grant_range(r, &q->lease);
+        } else if (awaits_read_lease(r, q)) {
+            return;
+        }
+    }
+    respond(r, q->from, q->id, grants ? ns : 0);
+    free_request(r, q);
+}
+
+void replica_drop_range_requests(struct replica *r)
+{
+    list_each_safe (link, &r->ranges.requests) {
+        free_request(r, container_of(link, struct request, link));
+    }
+}
+
+/* --- on the member that serves the read: requesting a lease --- */
+
+/* Whether the user may read all keys of the range. Without this check, a user
+ * could delay writes to other users' keys by leasing them. */
+static bool is_allowed(const struct replica *r, const struct kv_range *read)
+{
+    const struct bytes prefix = range_prefix(&read->lease);
+    uint8_t end[KV_RANGE_DIRECTORY_MAX + 1];
+    const struct kv_keys keys = {prefix, {end, prefix_end_write(end, prefix)}};
+    return prefix.size > 0 &&
+           store_allows(r->store, read->call.caller, AUTH_READ, &keys) == ST_OK;
+}
+
+void replica_request_range(struct replica *r, struct pending *p)
+{
+    struct kv_range *read = read_of(p);
+    const struct kv_range_lease *lease = &read->lease;
+    read->lease.granted_ns = 0;
+    if (lease->wanted_ns <= 0 || p->place != PENDING_QUEUED ||
+        read->spec.serializable || read->call.last_known || !is_enabled(r) ||
+        !replica_has_state(r) || !replica_has_way(r) || !is_allowed(r, read)) {
+        return;
+    }
+    pending_set_asking(&r->pending, p);
+    p->sent_ns = r->options.now_ns(r->options.host);
+    list_push(&r->ranges.reads, &p->question.link);
+    if (replica_leads(r)) {
+        queue_request(r, r->options.member_id, p->ticket, lease);
+        return;
+    }
+    struct buf frame = begin_frame(REQUEST, p->ticket, lease->wanted_ns);
+    write_u8(&frame, (uint8_t)lease->scope);
+    write_sized(&frame, lease->directory);
+    r->options.say(r->options.host, raft_leader(r->raft), &frame);
+}
+
+void replica_recheck_range(const struct replica *r, struct kv_range *read)
+{
+    if (read->lease.granted_ns > 0 && !is_allowed(r, read)) {
+        read->lease.granted_ns = 0;
+    }
+}
+
+static struct pending *oldest_read(const struct replica *r)
+{
+    return container_of(r->ranges.reads.next, struct pending, question.link);
+}
+
+/* Returns the time at which the oldest read stops waiting for the leader to
+ * grant its range lease. A lease that arrived later would already have
+ * expired. */
+static int64_t read_deadline_ns(const struct replica *r)
+{
+    return list_is_empty(&r->ranges.reads)
+               ? INT64_MAX
+               : oldest_read(r)->sent_ns + r->options.range_lease_ns;
+}
+
+/* --- handling messages and timeouts, on any member --- */
+
+void replica_hear_about_ranges(struct replica *r, uint64_t from,
+                               struct reader *in)
+{
+    const uint8_t type = read_u8(in);
+    const uint64_t id = read_u64(in);
+    const int64_t ns = (int64_t)read_varint(in);
+    if (type == DECISION && ns >= 0 && reader_done(in)) {
+        resume_read(r, id, ns);
+    } else if (type == REQUEST && ns > 0) {
+        struct kv_range_lease lease = {.wanted_ns = ns};
+        lease.scope = (enum kv_range_scope)read_u8(in);
+        lease.directory = read_sized(in);
+        if (reader_done(in)) {
+            queue_request(r, from, id, &lease);
+        }
+    }
+}
+
+void replica_turn_range_requests(struct replica *r)
+{
+    list_each_safe (link, &r->ranges.requests) {
+        decide(r, container_of(link, struct request, link));
+    }
+    while (read_deadline_ns(r) <= r->clock.now_ns) {
+        resume_read(r, oldest_read(r)->ticket, 0);
+    }
+}
+
+int64_t replica_next_range_ns(const struct replica *r)
+{
+    return shorter(read_deadline_ns(r), list_is_empty(&r->ranges.held)
+                                            ? INT64_MAX
+                                            : r->ranges.release_ns);
+}
