@@ -3,6 +3,7 @@
 
 import argparse
 import collections
+import functools
 import random
 import signal
 import sys
@@ -10,9 +11,12 @@ import time
 
 import harness  # noqa: F401
 import sequence
+import shared_calls
+import shared_file
 import shrinker
 import subjects
 import tap
+from actors import Actors
 from episode import Judge
 from generator import Generator
 
@@ -20,11 +24,11 @@ EPISODE_LENGTH = 40
 PROGRESS_CALLS = 50_000
 
 
-def random_episodes(judge, seed, calls, plain_keys=False):
+def random_episodes(judge, seed, calls, generator=Generator):
     number = 0
     while calls > 0:
         number += 1
-        episode = judge.run(lambda model: Generator(random.Random(f"{seed}/{number}"), model, EPISODE_LENGTH, plain_keys))
+        episode = judge.run(lambda model: generator(random.Random(f"{seed}/{number}"), model, EPISODE_LENGTH))
         calls -= len(episode.calls)
         yield episode
 
@@ -35,7 +39,8 @@ def explain(judge, episode, kind, options, say):
         calls, detail = episode.calls[:episode.differences[kind][1]], episode.differences[kind][0]
         say(f"# {detail}")
     else:
-        calls, detail, failures = shrinker.shrink(judge, episode, kind, options.shrink_seconds)
+        calls, detail, failures = shrinker.shrink(judge, episode, kind, options.shrink_seconds,
+                                                  shared_calls.simpler if options.processes else shrinker.simpler)
         say(f"# {detail}\n# fails in {failures} of {shrinker.TRIALS} replays")
     say("\n".join(map(sequence.line, calls)))
 
@@ -78,6 +83,7 @@ def parse():
     add("--read-leases", action="store_true", help="start the members with read leases")
     add("--kernel-cache", action="store_true", help="have the members lease every name to the kernel before each call")
     add("--plain-keys", action="store_true", help="mount with keys=plain, and use one mount and temporary names")
+    add("--processes", action="store_true", help="make the calls in several processes, on one file of one mount")
     add("--mount-options", help="add these options to every mount")
     add("--aspects", type=aspects, default=sequence.ASPECTS, help="compare only these: " + ",".join(sequence.ASPECTS))
     add("--only", default="", metavar="TEXT", help="report only the kinds of difference that contain TEXT")
@@ -90,7 +96,8 @@ def parse():
     add("--tap", action="store_true", help="print TAP")
     options = parser.parse_args()
     try:
-        options.sequences = sequence.parse_all(options.replay.read()) if options.replay else None
+        is_valid = shared_calls.is_valid if options.processes else sequence.is_valid
+        options.sequences = sequence.parse_all(options.replay.read(), is_valid) if options.replay else None
     except ValueError as error:
         parser.error(str(error))
     return options
@@ -99,6 +106,9 @@ def parse():
 def main():
     options = parse()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
+    actors = Actors() if options.processes else None
+    if actors:  # otherwise a slow machine would publish replacements
+        options.mount_options = ",".join(filter(None, ("publish_max=1h", options.mount_options)))
     tap.start_clock()
     subject = subjects.Directory(options.local) if options.self_check else \
         subjects.Cluster(options.delay_ms, options.read_leases, options.mount_options, options.kernel_cache, options.plain_keys)
@@ -108,9 +118,11 @@ def main():
     try:
         if options.tap:
             print("TAP version 13\n1..1")
-        judge = Judge(subjects.Directory(options.local), subject, options.aspects)
+        reference = subjects.Directory(options.local)
+        judge = shared_file.Judge(reference, subject, actors) if actors else Judge(reference, subject, options.aspects)
+        generator = shared_calls.generate if actors else functools.partial(Generator, plain_keys=options.plain_keys)
         episodes = (judge.run(lambda _: calls) for calls in options.sequences * options.repeat) if options.replay else \
-            random_episodes(judge, options.seed, options.calls, options.plain_keys)
+            random_episodes(judge, options.seed, options.calls, generator)
         found = search(judge, episodes, options, say)
         if options.kernel_cache and not options.self_check:
             say(f"# leases revoked: {subject.revocations()}")

@@ -2,15 +2,19 @@
 """The differential test finds no difference between two local directories, and finds and shrinks planted ones."""
 
 import errno
+import functools
 import os
 import re
 import shutil
 
+import actors
 import allowed
 import differential
 import harness  # noqa: F401
 import operations
 import sequence
+import shared_calls
+import shared_file
 import shrinker
 import subjects
 import tap
@@ -168,6 +172,25 @@ def a_move_that_arrives_as_a_creation_is_found():
         os.link(old, new)
         return os.unlink(old)
     expect_found("rename", fault, "events: (CREATE instead of MOVED_TO|DELETE instead of MOVED_FROM)", 7)
+
+
+def shared_file_episodes(subject, calls, **more):
+    judge = shared_file.Judge(subjects.Directory(), subject, actors.Actors(namespaces=False))
+    return judge, differential.random_episodes(judge, PLANTED_SEED, calls, functools.partial(shared_calls.generate, **more))
+
+
+@test(limit=120)
+def a_local_disk_is_one_working_copy_but_its_readers_see_mixed_values():
+    _, episodes = shared_file_episodes(subjects.Directory(), 8000, replacements=False)
+    expect_equal({kind for e in episodes for kind in e.differences}, {"results: pread by a reader: not one committed value"})
+
+
+@test(limit=120)
+def a_replacement_that_is_not_private_is_found():
+    judge, episodes = shared_file_episodes(subjects.Directory(), 3000)
+    kind = "results: the store has a replacement after open"
+    calls, _, _ = shrinker.shrink(judge, next(e for e in episodes if kind in e.differences), kind, 3600, shared_calls.simpler)
+    expect_equal([c.operation for c in calls], ["start", "open"])
 
 
 @test()

@@ -29,7 +29,7 @@ def simpler(calls):
             yield [*calls[:i], variant, *calls[i + 1:]]
 
 
-def shrink(judge, episode, kind, seconds):
+def shrink(judge, episode, kind, seconds, simpler=simpler):
     """Returns (calls, detail, in how many of TRIALS runs they fail). A race gets several attempts for each step."""
     deadline = time.monotonic() + seconds
     detail, length = episode.differences[kind]

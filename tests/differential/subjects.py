@@ -42,6 +42,10 @@ class Directory:
     def end(self, name):
         shutil.rmtree(f"{self.root}/{name}")
 
+    def get(self, path):
+        with open(f"{self.root}/{path}", "rb") as f:
+            return f.read()
+
     def put(self, paths, value):
         for path in paths:
             os.makedirs(os.path.dirname(f"{self.root}/{path}"), exist_ok=True)
@@ -148,6 +152,9 @@ class Cluster:
         if self.episodes % 100 == 0:
             self._request("compaction", {"revision": answer["header"]["revision"]})
             self._leads()
+
+    def get(self, path):
+        return base64.b64decode(self._request("range", {"key": encoded(b"/" + path.encode())})["kvs"][0].get("value", ""))
 
     def put(self, paths, value):
         self._request("txn", {"success": [{"request_put": {"key": encoded(b"/" + p.encode()), "value": encoded(value)}}

@@ -1,0 +1,302 @@
+"""Judges the calls of several processes on one file of one mount.
+
+Every edit is also made on a local disk, which gives the expected contents. The promises are:
+
+- Writable descriptors show one working copy. So do the read-only descriptors of a process that has uncommitted edits.
+- Emptying a non-empty file begins a replacement. Only its process sees it, until an fsync or its last close publishes it.
+- Other descriptors show committed values, never go back, and keep one value until they reach its end.
+- The store holds only contents that the working copy had, and is up to date after an fsync or a last close."""
+
+import os
+import sys
+
+import harness  # noqa: F401
+from actors import HIDDEN, ON_DESCRIPTOR, ON_PATH
+from operations import Failed, data, flags
+from sequence import call, line
+from tap import short
+
+EDITS = ("write", "pwrite", "ftruncate", "fallocate", "truncate")
+START = call("leader", "start", 10)
+
+
+class Differs(Exception):
+    """Its arguments are the kind of difference and the details."""
+
+
+class Descriptor:
+    def __init__(self, process, mode, oldest):
+        self.process = process
+        self.reads = mode & os.O_ACCMODE != os.O_WRONLY
+        self.writes = mode & os.O_ACCMODE != os.O_RDONLY
+        self.appends, self.syncs = bool(mode & os.O_APPEND), bool(mode & os.O_DSYNC)
+        self.edited = False
+        # For a read-only descriptor: indexes into Episode.history.
+        self.oldest = oldest
+        self.pinned = None  # the versions that fit the reads so far, while it has not reached the end
+
+
+class Replacement:
+    """The edits of a process since it emptied the file, and those that others have made meanwhile."""
+
+    def __init__(self):
+        self.editors = set()
+        self.edits = []  # (whether it is the replacing process's, operation, arguments)
+
+    def orders(self):
+        """Others' edits must not be lost. They keep their place as on a disk, or follow the replacement: all, or the appends."""
+        return (self.edits, sorted(self.edits, key=lambda e: not e[0]),
+                sorted(self.edits, key=lambda e: not e[0] and e[1] == "write"))
+
+    def own(self):
+        return [edit for edit in self.edits if edit[0]]
+
+
+class Episode:
+    """One sequence on a new file. `differences` maps a kind to its details and the number of calls up to it."""
+
+    def __init__(self, judge, name):
+        self.judge, self.name = judge, name
+        self.calls, self.failed, self.differences, self.diverged = [], set(), {}, False
+        self.descriptors, self.replacements = {}, {}
+        self.key, self.path = f"{name}/f", None
+        self.history = []  # the contents of the working copy, oldest first
+        self.committed = set()  # the values that the store was seen to hold
+        self.stored = 0  # the index of the oldest version that the store may hold
+        self.published = 0  # the same before the current call
+        self.last_edit = {}  # process -> the index of its last edit
+        self.private_sizes = set()  # the sizes of replacements, which leak if a hidden process is involved
+
+    # --- what the generator asks ---
+
+    def held(self, process):
+        return {slot: d for slot, d in self.descriptors.items() if d.process == process}
+
+    def size(self, process):
+        return len(self.views(process)[0])
+
+    def is_possible(self, c):
+        process, _, part = c.mount.partition(".")
+        d = self.descriptors.get(c.arguments[0]) if c.operation not in ON_PATH else None
+        empties = c.operation == "ftruncate" and c.arguments[1] == "0" or c.operation == "open" and "O_TRUNC" in c.arguments[1]
+        if process not in self.judge.actors.names:
+            return False
+        if part == "child" and (empties or c.operation in ("open", "close", "truncate")):
+            return False
+        # keelfs cannot tell a hidden process's descriptors from those of other hidden processes.
+        if process == HIDDEN and (empties or process in self.replacements) and \
+                (c.operation in ON_PATH or any(other is not d for other in self.held(process).values())):
+            return False
+        if c.operation in ON_PATH:  # a writer's truncate(2) is just another of its edits
+            return c.operation != "truncate" or not any(other.edited for other in self.held(process).values())
+        if c.operation == "open":
+            return d is None
+        return d is not None and d.process == process and \
+            {"write": d.writes and d.appends, "pwrite": d.writes and not d.appends, "ftruncate": d.writes,
+             "fallocate": d.writes, "pread": d.reads}.get(c.operation, True)
+
+    # --- the expected contents ---
+
+    def views(self, process):
+        """What the writable descriptors of a process may show. There is a choice only if others edit during its replacement."""
+        replacement = self.replacements.get(process)
+        if replacement is None:
+            return self.history[-1:]
+        return [self.judge.on_disk(b"", edits) for edits in (replacement.own(), *replacement.orders())]
+
+    def advance(self, process, contents):
+        self.history.append(contents)
+        self.last_edit[process] = len(self.history) - 1
+
+    def edit(self, process, d, operation, arguments):
+        if d is not None and (operation, *arguments) == ("ftruncate", "0") and self.history[-1]:
+            self.replacements.setdefault(process, Replacement())
+        if process in self.replacements:
+            self.replacements[process].edits.append((True, operation, arguments))
+            self.replacements[process].editors.add(d)
+            self.private_sizes.update(map(len, self.views(process)))
+        else:
+            self.advance(process, self.judge.on_disk(self.history[-1], [(True, operation, arguments)]))
+            for replacement in self.replacements.values():
+                replacement.edits.append((False, operation, arguments))
+        if d is not None:
+            d.edited = True
+        for other in self.held(process).values() if process != HIDDEN else ():
+            other.oldest, other.pinned = max(other.oldest, self.last_edit.get(process, 0)), None
+
+    def publish_replacement(self, process, at_release=False):
+        choices = [self.judge.on_disk(b"", edits) for edits in self.replacements.pop(process).orders()]
+        if at_release:  # the close did not wait, but the next open does
+            self.judge.actors.run("a", self.path, "cat", ())
+        value = self.judge.subject.get(self.key)
+        if value not in choices:
+            raise Differs("results: a replacement is not published whole", f"{short(value, 200)}, not {short(choices[0], 200)}")
+        self.advance(process, value)
+        self.must_be_stored(len(self.history) - 1)
+        for other in self.held(process).values():
+            other.oldest, other.pinned = self.stored, None
+
+    def must_be_stored(self, index):
+        self.stored = max(self.stored, index)
+
+    def synced(self, process):
+        if process in self.replacements:
+            self.publish_replacement(process)
+        self.must_be_stored(len(self.history) - 1)
+
+    def closed(self, d):
+        replacement = self.replacements.get(d.process)
+        if replacement is not None:
+            replacement.editors.discard(d)
+            if not replacement.editors:
+                self.publish_replacement(d.process, at_release=d.process == HIDDEN)
+        elif d.edited and not any(other.edited for other in self.held(d.process).values()):
+            self.must_be_stored(self.last_edit[d.process])
+
+    def check_store(self, operation):
+        value = self.judge.subject.get(self.key)
+        if value not in self.history[self.stored:]:
+            what = "an older value" if value in self.history else "a replacement" if \
+                any(value in self.views(process) for process in self.replacements) else "contents that the file never had"
+            raise Differs(f"results: the store has {what} after {operation}",
+                          f"{short(value, 200)}, not {short(self.history[-1], 200)}")
+        self.stored = self.history.index(value, self.stored)
+        self.committed.add(value)
+
+    # --- judging reads ---
+
+    def shows_own_edits(self, process):
+        """Whether all descriptors of the process must show its view."""
+        return process != HIDDEN and \
+            (process in self.replacements or not self.committed.intersection(self.history[self.last_edit.get(process, 0):]))
+
+    def may_share(self, process):
+        """Whether read-only descriptors of the process may show the working copy."""
+        return process in self.last_edit or any(d.writes for d in self.held(process).values())
+
+    def check_read(self, process, d, operation, result, size, offset):
+        if d.writes or self.shows_own_edits(process):
+            choices = [view[offset:offset + size] for view in self.views(process)]
+            if result not in choices:
+                raise Differs(f"results: {operation} by a writer: wrong answer",
+                              f"{short(result, 200)}, not {short(choices[0], 200)}")
+            return
+        shares = self.may_share(process)
+        versions = range(d.oldest, len(self.history)) if d.pinned is None or shares else d.pinned
+        fits = [i for i in versions if self.history[i][offset:offset + size] == result and
+                (self.history[i] in self.committed or shares and i == len(self.history) - 1)]
+        if not fits:
+            raise Differs(f"results: {operation} by a reader: not one committed value",
+                          f"{short(result, 200)} is in none of {short([self.history[i] for i in versions], 400)}")
+        d.oldest = fits[0]
+        d.pinned = fits if all(offset + size < len(self.history[i]) for i in fits) else None
+
+    def check_size(self, process, d, operation, result):
+        if d is not None and d.writes or self.shows_own_edits(process):
+            who, sizes = "a writer", set(map(len, self.views(process)))
+        else:
+            # A reader may get the size of any version that is open, but not that of a replacement.
+            oldest = min([self.published, *(other.oldest for other in self.descriptors.values() if not other.writes)])
+            who, sizes = "a reader", set(map(len, self.history[self.published if d is None else oldest:]))
+            if process == HIDDEN or HIDDEN in self.replacements:
+                sizes |= self.private_sizes
+        if result not in sizes:
+            raise Differs(f"results: {operation} by {who}: wrong size", f"{result}, not one of {sorted(sizes)}")
+
+    # --- running ---
+
+    def start(self, c):
+        self.calls.append(c)
+        self.judge.subject.begin(self.name)
+        self.path = self.judge.subject.side(c.mount, self.name).root + "/f"
+        self.history.append(bytes(data(c.arguments[0], 0)))
+        with open(self.path, "wb") as file:
+            file.write(self.history[0])
+        os.chmod(self.path, 0o666)
+        self.check_store("start")
+
+    def step(self, c):
+        if self.path is None:
+            self.start(c if c.operation == "start" else START)
+        if c.operation == "start" or not self.is_possible(c):
+            return
+        self.calls.append(c)
+        process, operation = c.mount.partition(".")[0], c.operation
+        arguments = c.arguments if operation in ON_PATH else c.arguments[1:]
+        d = None if operation in ON_PATH else self.descriptors.get(c.arguments[0])
+        self.published = self.stored
+        result = self.judge.actors.run(c.mount, self.path, operation, c.arguments)
+        if operation == "close":
+            del self.descriptors[c.arguments[0]]
+        if isinstance(result, Failed) or operation in ("write", "pwrite") and result != int(arguments[0]):
+            raise Differs(f"results: {operation} fails", str(result))
+        if operation == "open":
+            d = self.descriptors[c.arguments[0]] = Descriptor(process, flags(arguments[0]), self.published)
+            if "O_TRUNC" in arguments[0]:
+                self.edit(process, d, "ftruncate", ("0",))
+        elif operation == "truncate":
+            self.edit(process, None, "ftruncate", arguments)
+            self.synced(process)
+        elif operation in EDITS:
+            self.edit(process, d, operation, arguments)
+        if operation == "fsync" or operation in ("write", "pwrite") and d.syncs:
+            self.synced(process)
+        elif operation == "close":
+            self.closed(d)
+        self.check_store(operation)
+        if operation == "pread":
+            self.check_read(process, d, operation, result, *map(int, arguments))
+        elif operation == "cat":
+            self.check_read(process, Descriptor(process, os.O_RDONLY, self.published), operation, result, sys.maxsize, 0)
+        elif operation in ("stat", "fstat", "seek_end"):
+            self.check_size(process, d, operation, result)
+
+    def finish(self):
+        """Once everything is closed, the store and a new descriptor must have the working copy."""
+        for slot, d in list(self.descriptors.items()):
+            self.step(call(d.process, "close", slot))
+        self.must_be_stored(len(self.history) - 1)
+        self.step(call("b", "cat"))
+
+    def run(self, calls):
+        try:
+            for c in calls:
+                self.step(c)
+            self.finish()
+        except Differs as difference:
+            self.differences[difference.args[0]] = (difference.args[1], len(self.calls))
+            self.diverged = True
+        for slot, d in self.descriptors.items():
+            self.judge.actors.run(d.process, self.path, "close", (slot,))
+        self.judge.subject.end(self.name)
+
+
+class Judge:
+    """Has the interface of episode.Judge."""
+
+    def __init__(self, reference, subject, actors):
+        self.subject, self.actors = subject, actors
+        self.scratch = f"{reference.root}/f"
+        self.known, self.episodes = set(), 0
+
+    def on_disk(self, contents, edits):
+        """Returns what a local file with these contents holds after the edits."""
+        with open(self.scratch, "w+b", buffering=0) as file, open(self.scratch, "ab", buffering=0) as appender:
+            file.write(contents)
+            for _, operation, arguments in edits:
+                ON_DESCRIPTOR[operation]((appender if operation == "write" else file).fileno(), *arguments)
+            file.seek(0)
+            contents = file.readall()
+        os.unlink(self.scratch)  # ext4 would sync a file that is truncated and rewritten
+        return contents
+
+    def run(self, calls_of):
+        """calls_of(episode) yields the calls. Returns the finished episode."""
+        self.episodes += 1
+        episode = Episode(self, f"e{self.episodes}")
+        try:
+            episode.run(calls_of(episode))
+        except BaseException:
+            print("# interrupted in this sequence:", *map(line, episode.calls), sep="\n", file=sys.stderr)
+            raise
+        return episode
