@@ -1,4 +1,4 @@
-# The keelfs image: see docs/getting-started/CONTAINERS.md.
+# The keelfs image: see docs/getting-started/INSTALL.md.
 ARG BASE=debian:12-slim
 FROM $BASE AS build
 COPY . /src

@@ -286,7 +286,8 @@ static void diagnose_quorum(struct overview *o)
         critical(o, "no_quorum",
                  "no quorum: %zu of %zu members running, and writes need "
                  "%zu\nstart the others as shown below; if their data is lost, "
-                 "follow \"The quorum is lost\" in the manual's RECOVERY.md",
+                 "follow \"The quorum is lost\" in the manual's "
+                 "TROUBLESHOOTING.md",
                  o->voters_up, o->voters, needed);
     } else if (o->state == CLUSTER_NO_QUORUM) {
         critical(o, "no_quorum",

@@ -1,4 +1,4 @@
-/* What a mount does without a quorum (docs/guides/CONSISTENCY.md). */
+/* What a mount does without a quorum (docs/operations/OUTAGES.md). */
 #ifndef FS_CORE_QUORUM_H
 #define FS_CORE_QUORUM_H
 

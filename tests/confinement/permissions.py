@@ -1,4 +1,4 @@
-"""The requests that docs/operations/USERS.md says the store must refuse. Even success without data would reveal something."""
+"""The requests that docs/operations/SECURITY.md says the store must refuse. Even success without data reveals something."""
 
 import admin_requests
 from layout import LOCKS, PREFIX, PREFIX_END, end_of

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Every promise of docs/reference/*GUARANTEES.md has a test that `./dev test` runs, and tests/guarantees.txt,
+"""Every promise of docs/reference/GUARANTEES.md has a test that `./dev test` runs, and tests/guarantees.txt,
 which names them, has no other promises."""
 
 import glob
@@ -14,7 +14,7 @@ import tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, os.pardir, os.pardir)
-PAGES = sorted(glob.glob(os.path.join(ROOT, "docs", "reference", "*GUARANTEES.md")))
+PAGE = os.path.join(ROOT, "docs", "reference", "GUARANTEES.md")
 TABLE = os.path.join(ROOT, "tests", "guarantees.txt")
 
 
@@ -33,12 +33,9 @@ def tests_here():
 
 
 def promises():
-    """The numbers on the pages, in order."""
-    found = []
-    for page in PAGES:
-        with open(page) as f:
-            found += re.findall(r"^- \*\*(\w+)\*\* ", f.read(), re.M)
-    return found
+    """The numbers on the page, in order."""
+    with open(PAGE) as f:
+        return re.findall(r"^- \*\*(\w+)\*\* ", f.read(), re.M)
 
 
 def named():

@@ -1,4 +1,4 @@
-/* `keelfs guard`, which the systemd units run (docs/operations/SYSTEMD.md). */
+/* `keelfs guard`, which the systemd units run (docs/operations/OUTAGES.md). */
 #ifndef CMD_CTL_SETUP_GUARD_H
 #define CMD_CTL_SETUP_GUARD_H
 

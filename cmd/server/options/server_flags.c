@@ -461,7 +461,7 @@ const struct flag server_flags[] = {
     USED(GATE, "read-leases", "true", "ReadLeases",
          "Let a member serve linearizable reads without contacting the other "
          "members for each read. This is safe only if all members' clocks run "
-         "at nearly the same rate (see docs/guides/CONSISTENCY.md). The "
+         "at nearly the same rate (see docs/operations/OUTAGES.md). The "
          "feature is on "
          "by default in clusters created with keelfs 0.3.0 or later. To turn "
          "it on in an older cluster, or in one migrated from etcd, set this "

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Mounts without a quorum, and at boot (docs/guides/CONSISTENCY.md)."""
+"""Mounts without a quorum, and at boot (docs/operations/OUTAGES.md)."""
 
 import fcntl
 import os

@@ -16,8 +16,8 @@ import tap
 from tap import expect, expect_equal, test
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..")
-PAGES = ("guides/FILESYSTEM", "reference/MOUNT-OPTIONS", "guides/INOTIFY", "reference/ATTRIBUTES", "guides/CONTROL",
-         "guides/LOCKS", "guides/PROGRAMS")
+PAGES = ("guides/FILESYSTEM", "reference/MOUNT-OPTIONS", "guides/INOTIFY", "guides/CONTROL", "guides/LOCKS",
+         "guides/MAPPINGS")
 END = "<end of output>"
 
 

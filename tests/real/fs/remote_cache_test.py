@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`keelfs mount` with consistency=available and cache_dir= (docs/guides/CONSISTENCY.md, docs/guides/REMOTE.md)."""
+"""`keelfs mount` with consistency=available and cache_dir= (docs/operations/OUTAGES.md, docs/guides/REMOTE.md)."""
 
 import contextlib
 import fcntl

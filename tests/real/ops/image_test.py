@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """The container image of the program under test: umoci verifies and unpacks it, and enter.py runs it
-with the rights that docs/getting-started/CONTAINERS.md names, and without each of them."""
+with the rights that docs/getting-started/INSTALL.md names, and without each of them."""
 
 import contextlib
 import json

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The meson commands of docs/getting-started/INSTALL.md and the podman commands of docs/getting-started/CONTAINERS.md,
+"""The meson commands and the podman commands of docs/getting-started/INSTALL.md,
 as the pages show them.
 
 Both run in namespaces without a network route, and install nothing on this machine."""
@@ -59,7 +59,7 @@ def page(name):
 
 
 def commands_under(name, heading):
-    section = page(name).split("\n## %s\n" % heading)[1].split("\n## ")[0]
+    section = page(name).split("# %s\n" % heading)[1].split("\n#")[0]
     lines = re.findall(r"^    (.*)", section, re.M)
     expect(lines, "%s shows no command under '%s'" % (name, heading))
     return "\n".join(lines)
@@ -96,15 +96,15 @@ def with_podman(base, heading, checks):
                    stdout=subprocess.DEVNULL)
     pathlib.Path(base, "storage.conf").write_text(STORAGE_CONF % base)
     pathlib.Path(base, "containers.conf").write_text(CONTAINERS_CONF)
-    load = re.search(r"`(podman load .*?)`", page("getting-started/CONTAINERS.md")).group(1)
-    image = re.search(r"`(keelfs:\S+)`", page("getting-started/CONTAINERS.md")).group(1)
+    load = re.search(r"`(podman load .*?)`", page("getting-started/INSTALL.md")).group(1)
+    image = re.search(r"`(keelfs:\S+)`", page("getting-started/INSTALL.md")).group(1)
     script = "\n".join((
         PODMAN_HOST,
         "podman info >/dev/null || exit %d" % CANNOT_RUN,
         "%s >&2" % load,
         "podman image exists %s" % image,
         "podman run --rm %s version >&2 || exit %d" % (image, CANNOT_RUN),
-        "{\n%s\n} >&2" % commands_under("getting-started/CONTAINERS.md", heading),
+        "{\n%s\n} >&2" % commands_under("getting-started/INSTALL.md", heading),
         checks))
     done = subprocess.run(["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child", "bash", "-eEc", script],
                           cwd=base, capture_output=True, text=True, preexec_fn=rig.die_with_parent,

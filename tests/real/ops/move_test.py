@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Machines that change: new addresses, copies, abandoned joins and wrong clocks (docs/operations/MACHINES.md)."""
+"""Machines that change: new addresses, copies, abandoned joins and wrong clocks (docs/operations/CLUSTER.md)."""
 
 import os
 import re

@@ -195,6 +195,13 @@ def steps_of(text):
     return found
 
 
+def steps_between(text, first=None, stop=None):
+    """Returns the steps from the heading `first` up to, but without, the heading `stop`."""
+    headings = {line.lstrip("# "): number for number, line in enumerate(text.split("\n")) if line.startswith("#")}
+    lines = range(headings[first] if first else 0, headings[stop] if stop else len(text))
+    return [step for step in steps_of(text) if step.line in lines]
+
+
 def masked(line):
     """Without times, numbers, ids and the widths of columns."""
     line = re.sub(r"\b(n|10\.0\.0\.)(\d)\b", lambda m: m.group(1) + "_abcdefghi"[int(m.group(2))], line)
@@ -227,9 +234,10 @@ def changed(ids, line):
 
 def run_page(machines, page, ids):
     """Runs the page's commands; returns a report for each that printed something else."""
+    page, *headings = (page,) if isinstance(page, str) else page
     with open(os.path.join(DOCS, page)) as f:
         text = f.read()
-    steps, tokens, wrong = steps_of(text), [], []
+    steps, tokens, wrong = steps_between(text, *headings), [], []
     expect(steps, "%s shows no command" % page)
     for step in steps:
         command = TOKEN.sub(lambda _: tokens.pop(0), changed(ids, step.command))
@@ -262,7 +270,7 @@ def run_page(machines, page, ids):
 
 
 def follow(base, *pages, setup=None):
-    """Runs the pages one after the other, on the same machines."""
+    """Runs the pages one after the other, on the same machines. (PAGE, FIRST, STOP) selects a part by its headings."""
     rig.need_root("making machines")
     ports.own_network()
     ip("link", "add", "hub", "type", "bridge")
@@ -287,19 +295,19 @@ def the_tutorial_and_the_readme_work(base):
 
 @test(limit=400, needs=("ip", "unshare", "curl", "inotifywait", "nginx", "age"), soak="it repeats the tutorial")
 def the_deployment_guide_and_the_recipes_work(base):
-    follow(base, "getting-started/TUTORIAL.md", "guides/DEPLOY.md", "guides/RECIPES.md")
+    follow(base, "getting-started/TUTORIAL.md", "guides/DEPLOY.md", ("guides/SERVICES.md", "Recipes"))
 
 
 @test(limit=300, needs=("ip", "unshare", "curl"))
 def the_examples_of_the_reference_pages_work(base):
-    follow(base, "operations/OPERATIONS.md", "operations/MONITORING.md", "reference/API.md",
-           "operations/USERS.md", "operations/HISTORY.md", "guides/REMOTE.md")
+    follow(base, ("operations/OPERATIONS.md", None, "Members"), "operations/MONITORING.md", "reference/API.md",
+           "operations/SECURITY.md", "operations/HISTORY.md", "guides/REMOTE.md")
 
 
 @test(limit=900, needs=("ip", "unshare", "curl", "mkfs.ext4"), soak="takes minutes")
 def the_tasks_of_an_operator_are_what_happens(base):
-    follow(base, "operations/OPERATIONS.md", "operations/MEMBERS.md", "operations/UPGRADE.md",
-           "operations/RECOVERY.md", setup="small disk on n2")
+    follow(base, ("operations/OPERATIONS.md", None, "TLS"), "operations/UPGRADE.md",
+           "operations/TROUBLESHOOTING.md", setup="small disk on n2")
 
 
 @test(limit=300, needs=("ip", "unshare", "curl"))
@@ -309,23 +317,23 @@ def the_backup_and_restore_recipes_work(base):
 
 @test(limit=300, needs=("ip", "unshare", "curl"), soak="join_test.py covers the same commands")
 def the_secure_cluster_recipes_work(base):
-    follow(base, "operations/CLUSTER.md")
+    follow(base, ("operations/CLUSTER.md", None, "Changing addresses"))
 
 
 @test(limit=300, needs=("ip", "unshare"), soak="move_test.py covers the same commands")
 def the_recipes_for_new_addresses_work(base):
-    follow(base, "operations/MACHINES.md")
+    follow(base, ("operations/CLUSTER.md", "Changing addresses"))
 
 
 @test(limit=300, needs=("ip", "unshare", "openssl"))
 def the_way_to_tls_is_what_happens(base):
-    follow(base, "operations/TLS.md")
+    follow(base, ("operations/OPERATIONS.md", "TLS"))
 
 
 @test()
 def the_messages_on_the_troubleshooting_page_exist(base):
     sources = []
-    for folder in ("api", "client", "cmd", "fs", "lib", "node", "raft", "store"):
+    for folder in ("api", "client", "cluster", "cmd", "fs", "lib", "node", "raft", "store"):
         for path in pathlib.Path(DOCS, os.pardir, folder).rglob("*.[ch]"):
             sources.append(re.sub(r'"\s+"', "", path.read_text()))
     cells = re.findall(r"^\| (`.*?) \|", pathlib.Path(DOCS, "operations/TROUBLESHOOTING.md").read_text(), re.M)

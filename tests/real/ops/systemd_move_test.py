@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""docs/operations/MACHINES.md, followed from the packages under a real systemd. The output is a transcript.
+"""docs/operations/CLUSTER.md, followed from the packages under a real systemd. The output is a transcript.
 
 packaging/try runs it with the same variables as package_test.py."""
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The packaged units under a real systemd: docs/operations/SYSTEMD.md and docs/guides/SERVICES.md. The output is a
+"""The packaged units under a real systemd: docs/operations/OUTAGES.md and docs/guides/SERVICES.md. The output is a
 transcript.
 
 packaging/try runs it with the same variables as package_test.py. Without them, it builds the packages, and makes a
@@ -415,7 +415,8 @@ def follow(steps, ms, tokens):
         def prints_what_the_page_shows():
             printed = m.run(command, any_status=command.startswith("curl"), say=True)
             tokens.extend(dict.fromkeys(operations_test.TOKEN.findall(printed)))
-            return operations_test.is_so(step.printed, printed.replace("10.77.0.", "10.0.0.").splitlines())
+            lines = printed.replace("10.77.0.", "10.0.0.").splitlines()
+            return step.hidden or operations_test.is_so(step.printed, lines)
 
         if command.startswith("curl"):
             tap.wait_until(prints_what_the_page_shows, 30, command, pause=0.5)
@@ -434,7 +435,7 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
     n1, n2, n3, web = ms = make_machines(base, packages, "n1", "n2", "n3", "web")
     for m in ms:
         install(m, packages)
-    steps = operations_test.steps_of(pathlib.Path(TOP, "docs/guides/SERVICES.md").read_text())
+    steps = operations_test.steps_between(pathlib.Path(TOP, "docs/guides/SERVICES.md").read_text(), stop="Recipes")
     follow(steps[:-2], ms, [])
 
     section("a mount-only machine with its own prefix")
