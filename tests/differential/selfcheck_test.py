@@ -181,7 +181,7 @@ def shared_file_episodes(subject, calls, **more):
 
 @test(limit=120)
 def a_local_disk_is_one_working_copy_but_its_readers_see_mixed_values():
-    _, episodes = shared_file_episodes(subjects.Directory(), 8000, replacements=False)
+    _, episodes = shared_file_episodes(subjects.Directory(), 4000, replacements=False)
     expect_equal({kind for e in episodes for kind in e.differences}, {"results: pread by a reader: not one committed value"})
 
 

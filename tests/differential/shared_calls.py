@@ -4,6 +4,7 @@ import inspect
 
 from actors import ON_DESCRIPTOR, ON_PATH, PROCESSES
 from sequence import MOUNTS, call
+from shared_file import EDITS
 
 MODES = ("O_RDONLY",) * 3 + ("O_RDWR",) * 3 + ("O_WRONLY", "O_WRONLY|O_APPEND", "O_WRONLY|O_APPEND", "O_RDWR|O_APPEND")
 WEIGHTS = {"open": 12, "close": 8, "write": 14, "pwrite": 18, "ftruncate": 6, "fallocate": 1, "pread": 20, "fstat": 6,
@@ -21,9 +22,10 @@ def is_valid(c):
 
 
 def generate(chance, episode, length, replacements=True):
-    """Yields the calls of one episode. Half of the episodes never empty the file."""
+    """Yields the calls of one episode. Half of the episodes never empty the file, and half have a process that only reads."""
     processes = chance.sample(episode.judge.actors.names, min(chance.choice((2, 3, 3, 4)), len(episode.judge.actors.names)))
     empties = replacements and chance.random() < 0.5
+    reader = processes[0] if chance.random() < 0.5 else None
     scale = chance.choices((10, 5000, 60_000), (85, 12, 3))[0]
     yield call(chance.choice(MOUNTS), "start", chance.choice((0, scale, 4 * scale, 4 * scale)))
     while len(episode.calls) < length:
@@ -35,13 +37,15 @@ def generate(chance, episode, length, replacements=True):
         size, fill = chance.randint(1, scale), chance.randrange(1000)
         offset = chance.choice((0, episode.size(process), *(chance.randint(0, episode.size(process) + scale // 2),) * 3))
         new_size = 0 if empties and chance.random() < 0.4 else max(1, offset)
-        mode = chance.choice(MODES)
+        mode = "O_RDONLY" if process == reader else chance.choice(MODES)
+        if process == reader and operation in EDITS:
+            operation = "pread"
         if mode != "O_RDONLY":
             mode += "|O_TRUNC" * (empties and chance.random() < 0.3) + "|O_SYNC" * (chance.random() < 0.05)
         arguments = {"open": (slot, mode), "write": (slot, size, fill), "pwrite": (slot, size, fill, offset),
                      "ftruncate": (slot, new_size), "fallocate": (slot, offset, size), "cat": (), "stat": (),
-                     "pread": (slot, chance.choice((size, 10 * scale)), offset), "truncate": (new_size,)}.get(operation, (slot,))
-        yield call(actor, operation, *arguments)
+                     "pread": (slot, chance.choice((size, size, 10 * scale)), offset), "truncate": (new_size,)}
+        yield call(actor, operation, *arguments.get(operation, (slot,)))
 
 
 def simpler(calls):
