@@ -39,9 +39,9 @@ cmd_lib = static_library('cmd',
   'server/options/server_flags.c',
   'server/options/server_options.c',
   c_args: '-DKEELFS_VERSION="' + meson.project_version() + '"',
-  include_directories: root, dependencies: [net_dep, kv_dep, pki_dep, cluster_dep, yaml])
+  include_directories: root, dependencies: [net_dep, kv_dep, pki_dep, admin_dep, yaml])
 cmd_dep = declare_dependency(link_with: cmd_lib, include_directories: root,
-  dependencies: [net_dep, kv_dep, api_dep, pki_dep, cluster_dep, yaml])
+  dependencies: [net_dep, kv_dep, api_dep, pki_dep, admin_dep, yaml])
 
 programs_lib = static_library('programs',
   'deploy/agent.c',

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/status/overview_cache.h"
 #include "api/api.h"
-#include "cluster/status/overview_cache.h"
 #include "cmd/common/version.h"
 #include "cmd/server/addresses.h"
 #include "cmd/server/host.h"

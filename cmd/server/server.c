@@ -25,7 +25,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "cluster/enroll/enroll.h"
+#include "admin/enroll/enroll.h"
 #include "cmd/common/progress.h"
 #include "cmd/common/signals.h"
 #include "cmd/common/systemd.h"

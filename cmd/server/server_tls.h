@@ -3,7 +3,7 @@
 #ifndef CMD_SERVER_SERVER_TLS_H
 #define CMD_SERVER_SERVER_TLS_H
 
-#include "cluster/enroll/enroll.h"
+#include "admin/enroll/enroll.h"
 #include "cmd/flags/flags.h"
 #include "cmd/server/expiry.h"
 #include "lib/net/tls/tls.h"

@@ -5,7 +5,7 @@
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
 
-/* A record's name is a prefix and an ID. cluster/enroll/README.md lists the
+/* A record's name is a prefix and an ID. admin/enroll/README.md lists the
  * fields. */
 #define RECORD_ANY     "keelfs."
 #define RECORD_MACHINE PKI_MACHINE_USER

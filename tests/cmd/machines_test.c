@@ -1,7 +1,7 @@
 /* The removal of machines, against a registry that changes between two reads.
  * The linker replaces the registry's functions with the fakes below. */
 
-#include "cluster/enroll/agent.h"
+#include "admin/enroll/agent.h"
 #include "lib/base/text.h"
 #include "tests/support/test.h"
 

@@ -8,7 +8,7 @@ import sys
 import lint
 import tidy
 
-LABEL = r"\b(?:api|client|cluster|cmd|fs|lib|node|raft|store|wal)-[A-Z]\d+[a-z]?\b"
+LABEL = r"\b(?:admin|api|client|cmd|fs|lib|node|raft|store|wal)-[A-Z]\d+[a-z]?\b"
 DEFINITION = re.compile(rf"^[-| ]*\*\*({LABEL})", re.M)
 PAGE = re.compile(r"(?<![\w./$}\\-])[\w./-]*\w\.md\b|\betcd-surface\b")
 

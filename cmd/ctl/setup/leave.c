@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "admin/enroll/enroll.h"
 #include "client/cache/database.h"
-#include "cluster/enroll/enroll.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/guard.h"

@@ -1,13 +1,13 @@
 /* `keelfs move` puts a member's new address into its settings, and restarts it.
  * The server then issues its certificate and updates the member list
- * (cluster/enroll/relocation.c).  On any machine, the command also records
+ * (admin/enroll/relocation.c).  On any machine, the command also records
  * where another member is now. */
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cluster/enroll/enroll.h"
+#include "admin/enroll/enroll.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/init.h"

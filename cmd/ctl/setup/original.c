@@ -1,6 +1,6 @@
 #include "cmd/ctl/setup/original.h"
 
-#include "cluster/enroll/enroll.h"
+#include "admin/enroll/enroll.h"
 #include "cmd/ctl/session.h"
 #include "lib/base/text.h"
 #include "lib/pki/copy.h"

@@ -9,7 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cluster/restore/restoration.h"
+#include "admin/restore/restoration.h"
 #include "cmd/common/progress.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/password.h"

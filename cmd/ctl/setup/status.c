@@ -7,7 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cluster/status/overview.h"
+#include "admin/status/overview.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"

@@ -1,0 +1,475 @@
+/* Join tokens, and the admission of the machines that use them.
+ *
+ * A machine claims a token by creating its machine record (registry.h), which
+ * holds its public key. The record is named after the token's ID, so only one
+ * machine can create it. The join is complete once the machine has its role, a
+ * new member is added as a learner, and the token is deleted.
+ *
+ * The machine that has claimed the token can retry its request after any
+ * step. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <time.h>
+
+#include "admin/enroll/agent.h"
+#include "lib/base/text.h"
+#include "lib/kv/prefix.h"
+#include "lib/pki/request.h"
+
+#define TOKENS_MAX 1000
+#define STARTING_S 10 /* the time that a new member has to start */
+
+static enum status refuse_token(struct operation *op)
+{
+    return fault_set(
+        &op->why, ST_DENIED,
+        "the join token is unknown, expired, revoked or already used: run "
+        "'keelfs token create' on a member to get a new one");
+}
+
+/* --- building the machine's record --- */
+
+static enum status describe_member(struct operation *op)
+{
+    const char *host = fields_get(&op->request, "host");
+    const int64_t port = fields_number(&op->request, "peer-port");
+    if (!pki_is_host(host) || port < 1 || port >= UINT16_MAX) {
+        return fault_set(&op->why, ST_INVALID,
+                         "the new member's address or port is not valid: check "
+                         "--address and --port");
+    }
+    struct buf url = {0};
+    buf_puts(&url, "https://");
+    pki_write_address(host, port, &url);
+    fields_set(&op->machine, "kind", "member");
+    fields_set(&op->machine, "url", fields_text(&url));
+    fields_set_number(&op->machine, "joined", pki_now_s());
+    buf_fini(&url);
+    return ST_OK;
+}
+
+/* Builds the record of a mount-only machine. The request can ask for less
+ * access than the join token allows, but never for more. */
+static enum status describe_mount(struct operation *op, const struct buf *token)
+{
+    const char *allowed = fields_get(token, "prefix");
+    const char *requested = fields_get(&op->request, "prefix");
+    const char *prefix = requested[0] != '\0' ? requested : allowed;
+    if (!pki_is_prefix(prefix) ||
+        (strcmp(allowed, "/") != 0 &&
+         !bytes_starts_with(bytes_of(prefix), bytes_of(allowed)))) {
+        return fault_set(
+            &op->why, ST_DENIED,
+            "the join token only allows mounting keys under the prefix '%s', "
+            "but the prefix '%s' was requested: change --prefix",
+            allowed, prefix);
+    }
+    const bool writes = fields_has(token, "kind", "mount") &&
+                        fields_has(&op->request, "kind", "mount");
+    fields_set(&op->machine, "kind", writes ? "mount" : "read-only mount");
+    fields_set(&op->machine, "prefix", prefix);
+    if (!fields_has(token, "agents", "")) {
+        fields_set(&op->machine, "agents", fields_get(token, "agents"));
+    }
+    return ST_OK;
+}
+
+static enum status describe(struct operation *op, const struct buf *token)
+{
+    const bool is_member = fields_has(token, "kind", "member");
+    if (is_member != fields_has(&op->request, "kind", "member")) {
+        return fault_set(&op->why, ST_DENIED, "the token admits a %s only",
+                         fields_get(token, "kind"));
+    }
+    if (!pki_is_name(fields_get(&op->request, "name")) ||
+        !pki_is_public_key(op->key)) {
+        return fault_set(
+            &op->why, ST_INVALID,
+            "cannot join the cluster: the machine's name is not valid (check "
+            "--name), or the machine's public key is not of type ECDSA P-256");
+    }
+    fields_set(&op->machine, "name", fields_get(&op->request, "name"));
+    fields_set(&op->machine, "key", op->key);
+    return is_member ? describe_member(op) : describe_mount(op, token);
+}
+
+/* --- the steps of a join --- */
+
+/* Handles machine `id`, which has the same name or URL as the joining member.
+ * If that machine never became a voter and does not respond, its join was
+ * abandoned, and it is removed. Otherwise the result is ST_EXISTS. It is
+ * ST_BUSY if the machine may still be starting. */
+static enum status replace_abandoned(struct agent *a, struct operation *op,
+                                     const char *id, const struct buf *other)
+{
+    struct registry_member member = {.is_learner = true};
+    struct fault unused;
+    const char *url = fields_get(other, "url");
+    const enum status st = machine_own_member(a, id, other, &member);
+    if (st != ST_OK && st != ST_NOT_FOUND) {
+        return st;
+    }
+    if ((st == ST_OK && !member.is_learner) ||
+        presence_ask(a, url, id, "", &unused) != ST_NOT_FOUND) {
+        return ST_EXISTS;
+    }
+    /* The other machine does not respond, but if it has only just joined, it
+     * may still be starting, so do not remove it yet. The exception is when
+     * both machines have the same URL: the machine that is joining now has just
+     * found that nothing listens there. */
+    if (!fields_has(&op->machine, "url", url) &&
+        llabs(pki_now_s() - fields_number(other, "joined")) < STARTING_S) {
+        return fault_set(&op->why, ST_BUSY,
+                         "another machine with the name '%s' has just joined, "
+                         "and may still be starting",
+                         fields_get(other, "name"));
+    }
+    return machine_remove(a, id);
+}
+
+/* Checks the joining machine against the registered machines. If it left a
+ * record in an earlier attempt with another token, that record is removed. A
+ * new member is refused if another member has its name or address. A machine
+ * that runs deployment agents needs a name that no other machine has, because
+ * its agents write to keys that contain the name. */
+static enum status check_unique(struct agent *a, struct operation *op)
+{
+    struct buf ids = {0}, other = {0};
+    struct registry_member member;
+    const bool is_member = fields_has(&op->machine, "kind", "member");
+    bool is_taken = false, is_ambiguous = false;
+    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        if (st != ST_OK || registry_get(a->registry, RECORD_MACHINE, id, &other,
+                                        NULL) != ST_OK) {
+            continue;
+        }
+        if (fields_has(&other, "key", op->key) && strcmp(id, a->id) != 0) {
+            st = machine_remove(a, id);
+        } else if (is_member && fields_has(&other, "kind", "member") &&
+                   (fields_has(&other, "name",
+                               fields_get(&op->machine, "name")) ||
+                    fields_has(&other, "url",
+                               fields_get(&op->machine, "url")))) {
+            st = replace_abandoned(a, op, id, &other);
+            is_taken |= st == ST_EXISTS;
+            st = st == ST_EXISTS ? ST_OK : st;
+        } else if (!fields_has(&other, "agents", "") ||
+                   !fields_has(&op->machine, "agents", "")) {
+            is_ambiguous |=
+                fields_has(&other, "name", fields_get(&op->machine, "name"));
+        }
+    }
+    buf_fini(&ids);
+    buf_fini(&other);
+    if (st == ST_OK && is_ambiguous) {
+        return fault_set(
+            &op->why, ST_INVALID,
+            "another machine has the name '%s', and agents need "
+            "unique names: join with a different --name, or "
+            "remove the other machine with 'keelfs machine remove'",
+            fields_get(&op->machine, "name"));
+    }
+    if (st == ST_OK) {
+        st = machine_member(a, &op->machine, &member);
+        if (st == ST_OK || (st == ST_NOT_FOUND && is_taken)) {
+            return fault_set(
+                &op->why, ST_INVALID,
+                "another member has the name '%s' or the URL %s: join with a "
+                "different --name or --address, or, if the other member is "
+                "gone for good, remove it with 'keelfs machine remove'",
+                fields_get(&op->machine, "name"),
+                fields_get(&op->machine, "url"));
+        }
+    }
+    return st == ST_NOT_FOUND ? ST_OK : st;
+}
+
+static enum status claim(struct agent *a, struct operation *op, const char *id,
+                         struct buf *token)
+{
+    enum status st = describe(op, token);
+    fields_set_number(&op->machine, "generation", pki_ca_generation(a->ca));
+    if (st == ST_OK) {
+        st = reconcile_cluster(a);
+    }
+    if (st == ST_OK) {
+        st = check_unique(a, op);
+    }
+    if (st == ST_OK) {
+        st = registry_create(a->registry, RECORD_MACHINE, id, &op->machine);
+    }
+    if (st != ST_OK) {
+        return st == ST_USER_EXISTS ? refuse_token(op) : st;
+    }
+    st = registry_get(a->registry, RECORD_TOKEN, id, token, NULL);
+    if (st == ST_NOT_FOUND) { /* the token was revoked meanwhile */
+        st = machine_remove(a, id);
+        return st == ST_OK ? refuse_token(op) : st;
+    }
+    return st;
+}
+
+static enum status add_member(struct agent *a, struct operation *op,
+                              struct bytes user)
+{
+    const struct buf *machine = &op->machine;
+    struct registry_member member;
+    enum status st = machine_member(a, machine, &member);
+    if (st == ST_NOT_FOUND) {
+        st = registry_change_member(a->registry, ADMIN_MEMBER_ADD, 0,
+                                    fields_get(machine, "url"));
+    }
+    if (st == ST_TOO_MANY_LEARNERS) {
+        return fault_set(
+            &op->why, ST_BUSY,
+            "cannot add a member now: another machine has not finished "
+            "joining, and the leader runs 0.3.0 or has --max-learners set. If "
+            "that join was abandoned, find the learner with 'keelfs member "
+            "list', and remove it with 'keelfs machine remove'");
+    }
+    if (st == ST_UNHEALTHY) {
+        return fault_set(
+            &op->why, ST_BUSY,
+            "cannot add a member now: another member has just started or is "
+            "down (%s); retry later. If a member stays down, remove that "
+            "member with 'keelfs machine remove'",
+            status_text(st));
+    }
+    return st == ST_OK
+               ? registry_ensure(a->registry,
+                                 &(struct auth_spec){.op = AUTH_USER_GRANT,
+                                                     .user = user,
+                                                     .role = bytes_of("root")})
+               : st;
+}
+
+/* For each service in the machine's field "agents", lets the role read
+ * /deploy/SERVICE/ and write the machine's own report there. */
+static enum status grant_agents(struct agent *a, const struct buf *machine,
+                                struct bytes role)
+{
+    struct arena scratch = {0};
+    struct buf key = {0};
+    char *rest = arena_text(&scratch, bytes_of(fields_get(machine, "agents")));
+    enum status st = ST_OK;
+    while (st == ST_OK && rest != NULL && rest[0] != '\0') {
+        buf_clear(&key);
+        buf_printf(&key, "/deploy/%s/", strsep(&rest, ","));
+        struct auth_spec grant = {.op = AUTH_ROLE_GRANT,
+                                  .role = role,
+                                  .permission.access = AUTH_READ};
+        /* Grant read access to /deploy/SERVICE/, unless the machine mounts
+         * exactly this prefix. In that case the read permission would replace
+         * the mount's own permission, which may allow writes. */
+        if (!fields_has(machine, "prefix", fields_text(&key))) {
+            grant.permission.keys = (struct kv_keys){
+                buf_bytes(&key), prefix_end(&scratch, buf_bytes(&key))};
+            st = registry_ensure(a->registry, &grant);
+        }
+        buf_printf(&key, "machines/%s", fields_get(machine, "name"));
+        grant.permission.access = AUTH_READWRITE;
+        grant.permission.keys = (struct kv_keys){.key = buf_bytes(&key)};
+        st = st == ST_OK ? registry_ensure(a->registry, &grant) : st;
+    }
+    buf_fini(&key);
+    arena_fini(&scratch);
+    return st;
+}
+
+static enum status add_mount(struct agent *a, const struct buf *machine,
+                             struct bytes user)
+{
+    static const uint8_t zero[1];
+    struct arena scratch = {0};
+    const struct bytes prefix = bytes_of(fields_get(machine, "prefix"));
+    /* A mount of "/" also shows the keys that do not begin with a slash. */
+    const struct kv_keys keys =
+        bytes_equal(prefix, bytes_of("/"))
+            ? (struct kv_keys){{zero, 1}, {zero, 1}}
+            : (struct kv_keys){prefix, prefix_end(&scratch, prefix)};
+    const bool writes = fields_has(machine, "kind", "mount");
+    const struct auth_spec steps[] = {
+        {.op = AUTH_ROLE_ADD, .role = user},
+        {.op = AUTH_ROLE_GRANT,
+         .role = user,
+         .permission = {writes ? AUTH_READWRITE : AUTH_READ, keys}},
+        {.op = AUTH_USER_GRANT, .user = user, .role = user}};
+    enum status st = ST_OK;
+    for (size_t i = 0; st == ST_OK && i < count_of(steps); i++) {
+        st = registry_ensure(a->registry, &steps[i]);
+    }
+    arena_fini(&scratch);
+    return st == ST_OK ? grant_agents(a, machine, user) : st;
+}
+
+static enum status use_token(struct agent *a, struct operation *op,
+                             const char *id, struct buf *token)
+{
+    char name[RECORD_NAME_SIZE];
+    if (!pki_secret_matches(fields_get(&op->request, "secret"),
+                            fields_get(token, "hash")) ||
+        fields_number(token, "expires") <= pki_now_s()) {
+        return refuse_token(op);
+    }
+    enum status st = op->machine.size == 0 ? claim(a, op, id, token) : ST_OK;
+    const struct bytes user = bytes_of(record_name(RECORD_MACHINE, id, name));
+    if (st == ST_OK) {
+        st = fields_has(&op->machine, "kind", "member")
+                 ? add_member(a, op, user)
+                 : add_mount(a, &op->machine, user);
+    }
+    if (st == ST_OK) {
+        st = registry_delete(a->registry, RECORD_TOKEN, id);
+    }
+    if (st == ST_OK) {
+        log_info("machine '%s' (%s) joined as a %s",
+                 fields_get(&op->machine, "name"), id,
+                 fields_get(&op->machine, "kind"));
+    }
+    return st;
+}
+
+static enum status add_initial_cluster(struct agent *a, struct operation *op)
+{
+    const struct registry_member *all;
+    struct buf text = {0};
+    size_t count;
+    const enum status st = registry_members(a->registry, &all, &count);
+    for (size_t i = 0; i < count; i++) {
+        /* In --initial-cluster, URLs with the same name belong to one member.
+         * So a member whose name is empty or a duplicate is listed under its
+         * ID. */
+        char by_id[32];
+        bool is_unique = all[i].name[0] != '\0' &&
+                         !fields_has(&op->machine, "name", all[i].name);
+        for (size_t j = 0; j < i; j++) {
+            is_unique &= strcmp(all[i].name, all[j].name) != 0;
+        }
+        (void)snprintf(by_id, sizeof by_id, "member+%" PRIx64, all[i].id);
+        const char *name = fields_has(&op->machine, "url", all[i].peer_url)
+                               ? fields_get(&op->machine, "name")
+                           : is_unique ? all[i].name
+                                       : by_id;
+        buf_printf(&text, "%s%s=%s", i > 0 ? "," : "", name, all[i].peer_url);
+    }
+    fields_set(&op->response, "cluster", fields_text(&text));
+    buf_fini(&text);
+    return st;
+}
+
+enum status operation_join(struct agent *a, struct operation *op)
+{
+    const char *id = fields_get(&op->request, "id");
+    struct buf token = {0};
+    if (!pki_is_id(id) || op->key[0] == '\0') {
+        return refuse_token(op);
+    }
+    enum status st =
+        registry_get(a->registry, RECORD_MACHINE, id, &op->machine, NULL);
+    const bool is_known = st == ST_OK;
+    if (is_known && !fields_has(&op->machine, "key", op->key)) {
+        return refuse_token(op);
+    }
+    if (st == ST_OK || st == ST_NOT_FOUND) {
+        st = registry_get(a->registry, RECORD_TOKEN, id, &token, NULL);
+    }
+    if (st == ST_OK) {
+        st = use_token(a, op, id, &token);
+    } else if (st == ST_NOT_FOUND) {
+        st = is_known ? ST_OK : refuse_token(op);
+    }
+    buf_fini(&token);
+    if (st == ST_OK && fields_has(&op->machine, "kind", "member")) {
+        struct registry_member member;
+        st = machine_member(a, &op->machine, &member);
+        if (st == ST_NOT_FOUND) { /* the member has just been removed */
+            return refuse_token(op);
+        }
+        st = st == ST_OK ? add_initial_cluster(a, op) : st;
+    }
+    return st == ST_OK ? issuance_equip(a, op, id) : st;
+}
+
+/* --- creating, listing and revoking join tokens --- */
+
+enum status operation_token_create(struct agent *a, struct operation *op)
+{
+    static const char *const copied[] = {"hash", "expires", "kind", "prefix",
+                                         "agents"};
+    const char *id = fields_get(&op->request, "token");
+    struct buf ids = {0}, record = {0};
+    enum status st = pki_is_id(id)
+                         ? registry_list(a->registry, RECORD_TOKEN, &ids)
+                         : ST_INVALID;
+    if (ids.size >= (size_t)TOKENS_MAX * PKI_ID_SIZE) {
+        st = fault_set(&op->why, ST_INVALID,
+                       "cannot create a token: there are %d unused tokens "
+                       "already; revoke some with 'keelfs token revoke'",
+                       TOKENS_MAX);
+    }
+    for (size_t i = 0; i < count_of(copied); i++) {
+        fields_set(&record, copied[i], fields_get(&op->request, copied[i]));
+    }
+    if (st == ST_OK) {
+        st = registry_create(a->registry, RECORD_TOKEN, id, &record);
+    }
+    struct buf address = {0};
+    (void)pki_write_enrollment(a->options->advertise_peer_urls, &address);
+    fields_set(&op->response, "address", fields_text(&address));
+    fields_set(&op->response, "hash", pki_ca_hash(a->ca));
+    buf_fini(&address);
+    buf_fini(&ids);
+    buf_fini(&record);
+    /* ST_USER_EXISTS is no error: an earlier attempt of this request has
+     * created the record. */
+    return st == ST_USER_EXISTS ? ST_OK : st;
+}
+
+enum status operation_token_list(struct agent *a, struct operation *op)
+{
+    struct buf ids = {0}, record = {0}, text = {0};
+    const enum status st = registry_list(a->registry, RECORD_TOKEN, &ids);
+    registry_each (id, &ids) {
+        char until[64] = "";
+        struct tm t;
+        if (registry_get(a->registry, RECORD_TOKEN, id, &record, NULL) !=
+            ST_OK) {
+            continue;
+        }
+        const time_t expires = (time_t)fields_number(&record, "expires");
+        if (expires > pki_now_s() && gmtime_r(&expires, &t) != NULL) {
+            (void)strftime(until, sizeof until, "%Y-%m-%d %H:%M:%S UTC", &t);
+            buf_printf(&text, "%s, %s%s%s%s%s, expires %s\n", id,
+                       fields_get(&record, "kind"),
+                       fields_has(&record, "prefix", "") ? "" : " of ",
+                       fields_get(&record, "prefix"),
+                       fields_has(&record, "agents", "") ? "" : ", agent for ",
+                       fields_get(&record, "agents"), until);
+        }
+    }
+    fields_set(&op->response, "text", fields_text(&text));
+    buf_fini(&ids);
+    buf_fini(&record);
+    buf_fini(&text);
+    return st;
+}
+
+enum status operation_token_revoke(struct agent *a, struct operation *op)
+{
+    const char *id = fields_get(&op->request, "token");
+    struct buf record = {0};
+    const enum status st =
+        registry_get(a->registry, RECORD_TOKEN, id, &record, NULL);
+    buf_fini(&record);
+    if (st == ST_NOT_FOUND) {
+        return fault_set(&op->why, ST_INVALID,
+                         "no unused token has the ID %s: 'keelfs token list' "
+                         "shows the unused join tokens, and 'keelfs machine "
+                         "list' shows the machines that have already joined",
+                         id);
+    }
+    return st == ST_OK ? machine_remove(a, id) : st;
+}

@@ -1,0 +1,325 @@
+/* Issues certificates to other machines and to clients, and rotates the CA. */
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "admin/enroll/agent.h"
+#include "lib/base/text.h"
+#include "lib/net/peer/peer_address.h"
+
+/* --- issuing certificates --- */
+
+static void add_ca(const struct agent *a, const char *name,
+                   void (*write)(const struct pki_ca *, struct buf *),
+                   struct operation *op)
+{
+    struct buf pem = {0};
+    write(a->ca, &pem);
+    fields_set(&op->response, name, fields_text(&pem));
+    buf_fini(&pem);
+}
+
+static enum status add_cert(const struct agent *a, const struct pki_subject *s,
+                            struct operation *op)
+{
+    struct buf pem = {0};
+    const enum status st = pki_issue(a->ca, s, &pem, &op->why);
+    fields_set(&op->response, PKI_CERT, fields_text(&pem));
+    buf_fini(&pem);
+    return st;
+}
+
+/* The certificate's contents come from the machine's record, never from the
+ * request. */
+enum status issuance_equip(struct agent *a, struct operation *op,
+                           const char *id)
+{
+    static const char *const copied[] = {"kind", "name", "url", "prefix"};
+    char name[RECORD_NAME_SIZE];
+    struct peer_address url = {.host = ""};
+    struct pki_subject subject = {.name = record_name(RECORD_MACHINE, id, name),
+                                  .key = fields_get(&op->machine, "key"),
+                                  .lifetime_s = a->options->cert_lifetime_s};
+    enum status st = machine_addresses(a, &op->response);
+    if (st == ST_OK && fields_has(&op->machine, "kind", "member")) {
+        st =
+            peer_address_parse(fields_get(&op->machine, "url"), &url, &op->why);
+        subject.hosts = url.host;
+        add_ca(a, PKI_CA, pki_ca_write, op);
+    }
+    add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
+    fields_set_number(&op->response, "lifetime", subject.lifetime_s);
+    for (size_t i = 0; i < count_of(copied); i++) {
+        fields_set(&op->response, copied[i],
+                   fields_get(&op->machine, copied[i]));
+    }
+    return st != ST_OK ||
+                   pki_is_current(a->ca, &subject,
+                                  bytes_of(fields_get(&op->request, PKI_CERT)))
+               ? st
+               : add_cert(a, &subject, op);
+}
+
+enum status operation_renew(struct agent *a, struct operation *op)
+{
+    const char *id = fields_get(&op->request, "id");
+    const int64_t generation = pki_ca_generation(a->ca);
+    if (fields_has(&op->machine, "kind", "member")) {
+        return fault_set(
+            &op->why, ST_INVALID,
+            "a cluster member cannot request a new certificate from another "
+            "member: each member renews its own certificate automatically");
+    }
+    enum status st = presence_check(a, op);
+    if (st == ST_OK) {
+        st = issuance_equip(a, op, id);
+    }
+    if (st != ST_OK || !fields_has(&op->response, PKI_CERT, "") ||
+        fields_number(&op->machine, "generation") >= generation) {
+        return st;
+    }
+    /* No certificate was issued, so the machine already has one from the
+     * current CA. Store that CA's generation (sequence number) in the machine's
+     * record. */
+    fields_set_number(&op->machine, "generation", generation);
+    return registry_update(a->registry, RECORD_MACHINE, id, &op->machine);
+}
+
+enum status operation_issue(struct agent *a, struct operation *op)
+{
+    const struct pki_subject subject = {
+        .name = fields_get(&op->request, "user"),
+        .key = fields_get(&op->request, "key"),
+        .lifetime_s = fields_number(&op->request, "lifetime")};
+    struct buf record = {0};
+    enum status st = registry_get(a->registry, "", subject.name, &record, NULL);
+    if (st == ST_NOT_FOUND) {
+        st = fault_set(&op->why, ST_INVALID,
+                       "there is no user '%s': run 'keelfs user add %s "
+                       "--no-password' first",
+                       subject.name, subject.name);
+    } else if (bytes_starts_with(bytes_of(subject.name),
+                                 bytes_of(RECORD_ANY))) {
+        st = fault_set(
+            &op->why, ST_INVALID,
+            "choose another user name: names that begin with '" RECORD_ANY
+            "' are reserved for keelfs");
+    }
+    if (st == ST_OK) {
+        st = add_cert(a, &subject, op);
+    }
+    add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
+    /* Record the latest expiry of the user's certificates from this CA: an
+     * earlier one may outlast the new one. */
+    int64_t expires = pki_now_s() + subject.lifetime_s;
+    if (registry_get(a->registry, RECORD_CLIENT, subject.name, &record, NULL) ==
+            ST_OK &&
+        fields_number(&record, "generation") == pki_ca_generation(a->ca) &&
+        fields_number(&record, "expires") > expires) {
+        expires = fields_number(&record, "expires");
+    }
+    buf_clear(&record);
+    fields_set_number(&record, "generation", pki_ca_generation(a->ca));
+    fields_set_number(&record, "expires", expires);
+    if (st == ST_OK) {
+        st = registry_create(a->registry, RECORD_CLIENT, subject.name, &record);
+    }
+    if (st == ST_USER_EXISTS) {
+        st = registry_update(a->registry, RECORD_CLIENT, subject.name, &record);
+    }
+    buf_fini(&record);
+    return st;
+}
+
+/* --- CA rotation --- */
+
+/* Sends the CA's private key to another member. This needs no quorum, because a
+ * quorum may be impossible until the caller has the key. A member that was
+ * removed before the CA was created still cannot get the key: this member must
+ * have applied the CA's record, and so has also applied that earlier
+ * removal. */
+enum status operation_ca_key(struct agent *a, struct operation *op)
+{
+    struct buf record = {0}, id = {0};
+    struct registry_member member;
+    buf_printf(&id, "%" PRId64, pki_ca_generation(a->ca));
+    enum status st =
+        registry_get(a->registry, RECORD_CA, fields_text(&id), &record, NULL);
+    if (st == ST_OK && !fields_has(&record, "hash", pki_ca_hash(a->ca))) {
+        st = ST_BUSY;
+    }
+    buf_fini(&record);
+    buf_fini(&id);
+    if (st == ST_OK) {
+        st = machine_member(a, &op->machine, &member);
+        if (st == ST_NOT_FOUND) {
+            st = fault_set(&op->why, ST_DENIED, "this machine is not a member");
+        }
+    }
+    if (st == ST_OK &&
+        fields_number(&op->request, "generation") < pki_ca_generation(a->ca)) {
+        add_ca(a, PKI_CA, pki_ca_write, op);
+    }
+    return st;
+}
+
+/* Sets *ret to true if a member was removed after the CA of this generation was
+ * created. That member may have the CA's private key. */
+static enum status is_exposed(struct agent *a, int64_t generation, bool *ret)
+{
+    struct buf ids = {0}, record = {0};
+    enum status st = reconcile_cluster(a);
+    if (st == ST_OK) {
+        st = registry_list(a->registry, RECORD_REMOVED, &ids);
+    }
+    *ret = false;
+    registry_each (id, &ids) {
+        if (st == ST_OK) {
+            st = registry_get(a->registry, RECORD_REMOVED, id, &record, NULL);
+            /* A removal record may have been purged since it was listed. */
+            st = st == ST_NOT_FOUND ? ST_OK : st;
+            *ret |= fields_number(&record, "generation") >= generation;
+        }
+    }
+    buf_fini(&ids);
+    buf_fini(&record);
+    return st;
+}
+
+static enum status make_ca(struct agent *a, struct operation *op,
+                           int64_t generation)
+{
+    struct buf ids = {0};
+    /* Revoke all join tokens, because they contain the old CA's hash. */
+    enum status st = registry_list(a->registry, RECORD_TOKEN, &ids);
+    registry_each (id, &ids) {
+        st = st == ST_OK ? machine_remove(a, id) : st;
+    }
+    buf_fini(&ids);
+    return st == ST_OK
+               ? recovery_rotate(a, pki_ca_new(a->ca, generation), &op->why)
+               : st;
+}
+
+/* Resumes an unfinished CA rotation. Creates a new CA instead if no rotation is
+ * unfinished, if this member lacks the newest CA's key, or if a removed member
+ * may have that key. */
+enum status operation_rotate_begin(struct agent *a, struct operation *op)
+{
+    struct generations all = {0};
+    bool exposed = false;
+    enum status st = reconcile_self(a, &op->why);
+    if (st == ST_OK || st == ST_BUSY) {
+        op->why.text[0] = '\0';
+        st = reconcile_generations(a, &all);
+    }
+    if (st == ST_OK) {
+        st = is_exposed(a, all.newest, &exposed);
+    }
+    /* A CA rotation is unfinished if an older CA still has a record and this
+     * member still trusts an older CA. The record alone is no proof, because a
+     * restore can bring back the record of a retired CA. */
+    const bool is_unfinished =
+        all.oldest < all.newest && pki_ca_oldest(a->ca) < all.newest;
+    if (st == ST_OK && (!is_unfinished || exposed ||
+                        strcmp(all.hash, pki_ca_hash(a->ca)) != 0)) {
+        st = make_ca(a, op, all.newest + 1);
+    }
+    fields_set_number(&op->response, "generation", pki_ca_generation(a->ca));
+    return st;
+}
+
+/* Sets the fields "machines" and "clients" to the machines and users whose
+ * certificates are from an older CA than `generation`. Sets "trusting" to the
+ * members that use the new CA, but still trust an older one. */
+static enum status list_pending(struct agent *a, int64_t generation,
+                                struct buf *to)
+{
+    struct buf ids = {0}, record = {0};
+    struct buf machines = {0}, trusting = {0}, clients = {0};
+    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        if (st == ST_OK) {
+            st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
+        }
+        if (fields_number(&record, "generation") < generation) {
+            buf_printf(&machines, " %s (%s)", fields_get(&record, "name"), id);
+        } else if (fields_number(&record, "oldest") < generation &&
+                   !fields_has(&record, "oldest", "")) {
+            buf_printf(&trusting, " %s (%s)", fields_get(&record, "name"), id);
+        }
+    }
+    if (st == ST_OK) {
+        st = registry_list(a->registry, RECORD_CLIENT, &ids);
+    }
+    registry_each (user, &ids) {
+        if (registry_get(a->registry, "", user, &record, NULL) ==
+            ST_NOT_FOUND) {
+            continue;
+        }
+        if (st == ST_OK) {
+            st = registry_get(a->registry, RECORD_CLIENT, user, &record, NULL);
+        }
+        if (fields_number(&record, "generation") < generation &&
+            fields_number(&record, "expires") > pki_now_s()) {
+            buf_printf(&clients, " %s", user);
+        }
+    }
+    fields_set(to, "machines", fields_text(&machines));
+    fields_set(to, "trusting", fields_text(&trusting));
+    fields_set(to, "clients", fields_text(&clients));
+    struct buf *const all[] = {&ids, &record, &machines, &trusting, &clients};
+    for (size_t i = 0; i < count_of(all); i++) {
+        buf_fini(all[i]);
+    }
+    return st;
+}
+
+/* Deletes the records of the old CAs, and of client certificates from them. */
+static enum status retire(struct agent *a, int64_t generation)
+{
+    static const char *const prefixes[] = {RECORD_CLIENT, RECORD_CA};
+    struct buf ids = {0}, record = {0};
+    enum status st = ST_OK;
+    for (size_t i = 0; st == ST_OK && i < count_of(prefixes); i++) {
+        st = registry_list(a->registry, prefixes[i], &ids);
+        registry_each (id, &ids) {
+            if (st == ST_OK) {
+                st = registry_get(a->registry, prefixes[i], id, &record, NULL);
+            }
+            if (st == ST_OK &&
+                fields_number(&record, "generation") < generation) {
+                st = registry_delete(a->registry, prefixes[i], id);
+            }
+        }
+    }
+    buf_fini(&ids);
+    buf_fini(&record);
+    return st;
+}
+
+enum status operation_rotate_finish(struct agent *a, struct operation *op)
+{
+    const int64_t generation = fields_number(&op->request, "generation");
+    bool exposed = false;
+    enum status st = is_exposed(a, generation, &exposed);
+    if (st == ST_OK && (exposed || generation != pki_ca_generation(a->ca))) {
+        return fault_set(
+            &op->why, ST_INVALID, "%s",
+            exposed ? "the CA rotation cannot finish: a member was removed "
+                      "during the rotation, and may still have a copy of the "
+                      "new CA's private key. Run 'keelfs ca rotate' again"
+                    : "the CA rotation cannot finish, because a newer rotation "
+                      "has been started: run 'keelfs ca rotate' again");
+    }
+    if (st == ST_OK) {
+        st = list_pending(a, generation, &op->response);
+    }
+    if (st == ST_OK && (fields_has(&op->request, "force", "true") ||
+                        (fields_has(&op->response, "machines", "") &&
+                         fields_has(&op->response, "clients", "")))) {
+        st = retire(a, generation);
+        fields_set(&op->response, "retired", "true");
+    }
+    return st;
+}

@@ -1,0 +1,252 @@
+/* Maps machine records to members, and lists and removes machines. */
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "admin/enroll/agent.h"
+#include "lib/base/text.h"
+#include "lib/pki/request.h"
+
+static bool has_member_id(const struct buf *record, uint64_t id)
+{
+    char text[24];
+    (void)snprintf(text, sizeof text, "%" PRIx64, id);
+    return fields_has(record, "member", text);
+}
+
+/* Matches by member ID first. That can fail: a machine record has no member ID
+ * before the member's first start or if the member runs 0.3.0, and a restore
+ * changes the IDs. The next choice is the peer URL, which is unique. The last
+ * is the name, unless several members share it. */
+enum status machine_member(struct agent *a, const struct buf *record,
+                           struct registry_member *ret)
+{
+    const struct registry_member *all = NULL, *found = NULL;
+    size_t count = 0;
+    const enum status st = fields_has(record, "kind", "member")
+                               ? registry_members(a->registry, &all, &count)
+                               : ST_OK;
+    int best = 0;
+    for (size_t i = 0; i < count; i++) {
+        const int rank = has_member_id(record, all[i].id)             ? 3
+                         : fields_has(record, "url", all[i].peer_url) ? 2
+                         : fields_has(record, "name", all[i].name)    ? 1
+                                                                      : 0;
+        if (rank >= best) {
+            found = rank > best ? &all[i] : NULL;
+            best = rank;
+        }
+    }
+    if (found != NULL) {
+        *ret = *found;
+    }
+    return st == ST_OK && found == NULL ? ST_NOT_FOUND : st;
+}
+
+enum status machine_own_member(struct agent *a, const char *id,
+                               const struct buf *record,
+                               struct registry_member *ret)
+{
+    enum status st = machine_member(a, record, ret);
+    if (st != ST_OK || has_member_id(record, ret->id)) {
+        return st;
+    }
+    struct buf ids = {0}, other = {0};
+    st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    /* Skip the machine itself. It may have added the member ID to its record
+     * since the caller read it, and would then look like another owner. */
+    registry_each (other_id, &ids) {
+        if (st == ST_OK && strcmp(other_id, id) != 0 &&
+            registry_get(a->registry, RECORD_MACHINE, other_id, &other, NULL) ==
+                ST_OK &&
+            (has_member_id(&other, ret->id) ||
+             (fields_has(&other, "url", ret->peer_url) &&
+              !fields_has(record, "url", ret->peer_url)))) {
+            st = ST_NOT_FOUND;
+        }
+    }
+    buf_fini(&ids);
+    buf_fini(&other);
+    return st;
+}
+
+enum status machine_addresses(struct agent *a, struct buf *to)
+{
+    const struct registry_member *all;
+    struct buf members = {0}, endpoints = {0};
+    size_t count;
+    const enum status st = registry_members(a->registry, &all, &count);
+    for (size_t i = 0; i < count; i++) {
+        if (pki_write_enrollment(relocation_url(a, &all[i]), &members)) {
+            buf_append_byte(&members, ',');
+        }
+        if (all[i].client_url[0] != '\0') {
+            buf_printf(&endpoints, "%s,", all[i].client_url);
+        }
+    }
+    members.size -= members.size > 0;
+    endpoints.size -= endpoints.size > 0;
+    fields_set(to, PKI_MEMBERS, fields_text(&members));
+    fields_set(to, PKI_ENDPOINTS, fields_text(&endpoints));
+    buf_fini(&members);
+    buf_fini(&endpoints);
+    return st;
+}
+
+/* Records that the machine was removed, so that the members refuse its peer
+ * connections. They cannot simply refuse all unknown machines, because a
+ * lagging member has no records of the machines that joined last. */
+static enum status mark_removed(struct agent *a, const char *id)
+{
+    struct generations all;
+    struct buf record = {0};
+    enum status st = reconcile_generations(a, &all);
+    fields_set_number(&record, "generation", all.newest);
+    if (st == ST_OK) {
+        st = registry_create(a->registry, RECORD_REMOVED, id, &record);
+    }
+    buf_fini(&record);
+    return st == ST_USER_EXISTS ? ST_OK : st;
+}
+
+static enum status remove_record(struct agent *a, const char *id,
+                                 const struct buf *record)
+{
+    char name[RECORD_NAME_SIZE];
+    enum status st =
+        fields_has(record, "kind", "member")
+            ? mark_removed(a, id)
+            : registry_ensure(
+                  a->registry,
+                  &(struct auth_spec){
+                      .op = AUTH_ROLE_DELETE,
+                      .role = bytes_of(record_name(RECORD_MACHINE, id, name))});
+    if (st == ST_OK) {
+        st = registry_delete(a->registry, RECORD_MACHINE, id);
+    }
+    if (st == ST_OK) {
+        log_info("machine '%s' (%s) was removed from the cluster, which no "
+                 "longer accepts that machine's certificate",
+                 fields_get(record, "name"), id);
+    }
+    return st;
+}
+
+enum status machine_remove(struct agent *a, const char *id)
+{
+    struct buf record = {0};
+    struct registry_member member = {.id = 0};
+    /* Delete the token first. Once the machine's record is gone, the token
+     * could admit a second machine. */
+    enum status st = registry_delete(a->registry, RECORD_TOKEN, id);
+    if (st == ST_OK) {
+        st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
+    }
+    if (st == ST_OK) {
+        st = machine_own_member(a, id, &record, &member);
+        /* Remove the local member only if `id` is the local machine. After a
+         * restore, another machine's record can have the local member's name,
+         * so the lookup above can return the local member by mistake. */
+        if (st == ST_OK && (!member.is_self || strcmp(id, a->id) == 0)) {
+            st = registry_change_member(a->registry, ADMIN_MEMBER_REMOVE,
+                                        member.id, "");
+        }
+        if (st == ST_OK || st == ST_NOT_FOUND || st == ST_MEMBER_NOT_FOUND) {
+            st = remove_record(a, id, &record);
+        }
+    }
+    buf_fini(&record);
+    return st == ST_NOT_FOUND ? ST_OK : st;
+}
+
+enum status operation_leave(struct agent *a, struct operation *op)
+{
+    const enum status st = presence_check(a, op);
+    if (st == ST_OK && !fields_has(&op->response, "undecided", "")) {
+        return fault_set(&op->why, ST_BUSY,
+                         "another machine with this machine's key may still be "
+                         "running");
+    }
+    return st == ST_OK ? machine_remove(a, fields_get(&op->request, "id")) : st;
+}
+
+enum status operation_machine_list(struct agent *a, struct operation *op)
+{
+    struct buf ids = {0}, record = {0}, text = {0};
+    const enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        if (registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) !=
+            ST_OK) {
+            continue;
+        }
+        const bool is_member = fields_has(&record, "kind", "member");
+        buf_printf(&text, "%s, %s, %s, %s, CA %" PRId64 "\n", id,
+                   fields_get(&record, "name"), fields_get(&record, "kind"),
+                   fields_get(&record, is_member ? "url" : "prefix"),
+                   fields_number(&record, "generation"));
+    }
+    fields_set(&op->response, "text", fields_text(&text));
+    buf_fini(&ids);
+    buf_fini(&record);
+    buf_fini(&text);
+    return st;
+}
+
+/* Finds a machine by ID or name. A machine chooses its own name, so an argument
+ * in the form of an ID is never matched as a name. */
+static enum status find_wanted(struct agent *a, struct operation *op,
+                               const char *wanted, char ret[PKI_ID_SIZE])
+{
+    struct buf ids = {0}, record = {0}, named = {0};
+    size_t count = 0;
+    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        if (registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) !=
+            ST_OK) {
+            continue;
+        }
+        const bool has_name = fields_has(&record, "name", wanted);
+        if (has_name && named.size < 100) {
+            buf_printf(&named, " %s", id);
+        }
+        if (pki_is_id(wanted) ? strcmp(id, wanted) == 0 : has_name) {
+            fields_set(&op->response, "kind", fields_get(&record, "kind"));
+            (void)snprintf(ret, PKI_ID_SIZE, "%s", id);
+            count++;
+        }
+    }
+    if (st == ST_OK && count == 0 && named.size > 0) {
+        st = fault_set(&op->why, ST_INVALID,
+                       "no machine has the ID %s: to remove a machine that has "
+                       "this name, give its own ID:%s",
+                       wanted, fields_text(&named));
+    } else if (st == ST_OK && count == 0) {
+        st =
+            fault_set(&op->why, ST_INVALID,
+                      "no machine has the name or ID '%s': 'keelfs machine "
+                      "list' shows the IDs and names of the cluster's machines",
+                      wanted);
+    } else if (st == ST_OK && count > 1) {
+        st = fault_set(
+            &op->why, ST_INVALID,
+            "more than one machine has the name '%s': run 'keelfs machine "
+            "list', and give the machine's ID instead of a name",
+            wanted);
+    }
+    buf_fini(&ids);
+    buf_fini(&record);
+    buf_fini(&named);
+    return st;
+}
+
+enum status operation_machine_remove(struct agent *a, struct operation *op)
+{
+    const char *wanted = fields_get(&op->request, "machine");
+    char id[PKI_ID_SIZE] = "";
+    const enum status st = find_wanted(a, op, wanted, id);
+    if (st == ST_OK && strcmp(id, a->id) == 0) {
+        return fault_set(&op->why, ST_INVALID,
+                         "'%s' is this machine: run 'keelfs leave'", wanted);
+    }
+    return st == ST_OK ? machine_remove(a, id) : st;
+}

@@ -1,0 +1,193 @@
+/* Decides whether a caller is a copy of a machine that is still running
+ * (lib/pki/copy.h).
+ *
+ * A machine and its copy have the same key but different sites; a site is a
+ * hash that also changes at each reboot. A member can be asked for its site. A
+ * mount-only machine has no port, but sends a request every few seconds. Of two
+ * sites with the same key, the one whose mount has run longer is the original.
+ * The newer site counts as a copy only if the original has sent a request since
+ * the newer one started, which rules out a mere reboot. */
+
+#include <stdio.h>
+
+#include "admin/enroll/agent.h"
+#include "lib/pki/copy.h"
+#include "lib/pki/request.h"
+
+#define SECOND_NS INT64_C(1000000000)
+
+/* Remote mounts contact a member periodically. The interval is chosen so that
+ * all mounts together send CALLS_PER_S requests per second, but is kept between
+ * INTERVAL_S_MIN and INTERVAL_S_MAX. */
+#define CALLS_PER_S    10
+#define INTERVAL_S_MIN 3
+#define INTERVAL_S_MAX 30
+/* A mount counts as stopped once its periodic request is this late. */
+#define LATE_S 5
+
+#define UPTIME_MS_MAX (INT64_C(100) * 365 * 86400 * 1000)
+
+struct mount {
+    char id[PKI_ID_SIZE], site[PKI_HASH_SIZE];
+    int64_t instance; /* identifies the mount's process */
+    int64_t started_ns, seen_ns, expires_ns;
+};
+
+/* --- detecting a clone of a member --- */
+
+/* Like presence_ask(), but returns ST_IO if the member does not respond. */
+static enum status ask_site(struct agent *a, const char *peer_url,
+                            const char *id, const char *site,
+                            struct fault *reterr)
+{
+    struct buf address = {0}, response = {0};
+    struct fault why;
+    enum status st = ST_NOT_FOUND;
+    if (pki_write_enrollment(peer_url, &address)) {
+        st = pki_ask(fields_text(&address),
+                     &(struct pki_request){.dir = a->dir,
+                                           .operation = "site",
+                                           .timeout_ms = PKI_SITE_MS},
+                     &response, &why);
+    }
+    if (st == ST_OK && fields_has(&response, "id", id)) {
+        st = fields_has(&response, "site", site)
+                 ? ST_OK
+                 : pki_refuse_copy(fields_text(&address), reterr);
+    } else if (st != ST_IO) {
+        st = ST_NOT_FOUND;
+    }
+    buf_fini(&address);
+    buf_fini(&response);
+    return st;
+}
+
+enum status presence_ask(struct agent *a, const char *peer_url, const char *id,
+                         const char *site, struct fault *reterr)
+{
+    const enum status st = ask_site(a, peer_url, id, site, reterr);
+    return st == ST_IO ? ST_NOT_FOUND : st;
+}
+
+static enum status check_member(struct agent *a, struct operation *op)
+{
+    struct registry_member member;
+    enum status st = machine_member(a, &op->machine, &member);
+    if (st != ST_OK) {
+        return st == ST_NOT_FOUND ? ST_OK : st;
+    }
+    const char *url = relocation_url(a, &member);
+    st = ask_site(a, url, fields_get(&op->request, "id"),
+                  fields_get(&op->request, "site"), &op->why);
+    /* A member that still takes part in Raft is running, even if it has not
+     * responded in time. The caller may then be a copy of it. */
+    if (st == ST_IO && member.is_connected) {
+        fields_set(&op->response, "undecided", "true");
+    }
+    st = st == ST_IO ? ST_NOT_FOUND : st;
+    /* The request announces a new URL for a member. That member did not respond
+     * at its old URL, but its peer connection is still open, so it may only be
+     * slow and the sender may be a clone. Refuse the new URL for now. */
+    if (st == ST_NOT_FOUND && member.is_connected &&
+        !fields_has(&op->request, "url", "") &&
+        !fields_has(&op->request, "url", url)) {
+        return fault_set(&op->why, ST_BUSY,
+                         "the member is still connected at %s", url);
+    }
+    return st == ST_NOT_FOUND ? ST_OK : st;
+}
+
+/* --- detecting a clone of a mount-only machine --- */
+
+/* Returns the mount of machine `id`, or NULL. Also forgets the mounts whose
+ * periodic requests have stopped. */
+static struct mount *find_mount(struct agent *a, const char *id, int64_t now_ns)
+{
+    struct mount *all = (struct mount *)(void *)a->mounts.data, *found = NULL;
+    size_t kept = 0;
+    for (size_t i = 0; i < a->mounts.size / sizeof *all; i++) {
+        if (all[i].expires_ns > now_ns) {
+            found = strcmp(all[i].id, id) == 0 ? &all[kept] : found;
+            all[kept++] = all[i];
+        }
+    }
+    a->mounts.size = kept * sizeof *all;
+    return found;
+}
+
+static int64_t interval_s(const struct agent *a)
+{
+    const int64_t s =
+        (int64_t)(a->mounts.size / sizeof(struct mount)) / CALLS_PER_S;
+    return s < INTERVAL_S_MIN   ? INTERVAL_S_MIN
+           : s > INTERVAL_S_MAX ? INTERVAL_S_MAX
+                                : s;
+}
+
+static struct mount describe_caller(const struct agent *a,
+                                    const struct operation *op)
+{
+    const int64_t ms = fields_number(&op->request, "uptime");
+    struct mount m = {
+        .instance = fields_number(&op->request, "instance"),
+        .started_ns = op->received_ns -
+                      (ms < UPTIME_MS_MAX ? ms : UPTIME_MS_MAX) * 1000000,
+        .seen_ns = op->received_ns,
+        .expires_ns = loop_now_ns() + (interval_s(a) + LATE_S) * SECOND_NS};
+    (void)snprintf(m.id, sizeof m.id, "%s", fields_get(&op->request, "id"));
+    (void)snprintf(m.site, sizeof m.site, "%s",
+                   fields_get(&op->request, "site"));
+    return m;
+}
+
+/* Checks whether the mount-only machine that sent the request is a clone of a
+ * running one. ST_BUSY means that this is not known yet. caller.instance
+ * identifies the sender's mount process, and is 0 if another command sent the
+ * request. */
+static enum status check_mount(struct agent *a, struct operation *op)
+{
+    struct mount caller = describe_caller(a, op);
+    struct mount *known = find_mount(a, caller.id, op->received_ns);
+    const bool is_mount = caller.instance != 0;
+    fields_set_number(&op->response, "interval", interval_s(a));
+    if (known == NULL) {
+        if (is_mount) {
+            buf_append(&a->mounts,
+                       (struct bytes){(const uint8_t *)&caller, sizeof caller});
+        }
+        /* If this member has only just started, it cannot rule out that the
+         * caller is a clone: the original machine may be running, but not have
+         * sent its periodic request yet. */
+        return !is_mount && op->received_ns - a->started_ns <
+                                (interval_s(a) + LATE_S) * SECOND_NS
+                   ? ST_BUSY
+                   : ST_OK;
+    }
+    const bool is_same = strcmp(caller.site, known->site) == 0 ||
+                         caller.instance == known->instance;
+    if (!is_same && (!is_mount || caller.started_ns >= known->started_ns)) {
+        return known->seen_ns > caller.started_ns
+                   ? pki_refuse_copy(NULL, &op->why)
+                   : ST_BUSY;
+    }
+    if (is_mount) {
+        caller.started_ns = is_same ? known->started_ns : caller.started_ns;
+        *known = caller;
+    }
+    return ST_OK;
+}
+
+enum status presence_check(struct agent *a, struct operation *op)
+{
+    if (fields_has(&op->request, "site", "")) { /* the caller runs 0.3.0 */
+        return ST_OK;
+    }
+    if (fields_has(&op->machine, "kind", "member")) {
+        return check_member(a, op);
+    }
+    const enum status st = check_mount(a, op);
+    if (st == ST_BUSY) {
+        fields_set(&op->response, "undecided", "true");
+    }
+    return st == ST_BUSY ? ST_OK : st;
+}

@@ -1,0 +1,385 @@
+#include "admin/enroll/registry.h"
+
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lib/base/arena.h"
+#include "lib/base/hmap.h"
+#include "lib/base/text.h"
+
+/* Holds the arguments and results of the one call in flight. They are copied
+ * here because registry_stop() lets the calling thread return while the loop
+ * may still use them. */
+struct registry {
+    struct loop *loop;
+    struct node *node;
+    struct loop_post post;
+    struct arena arena; /* holds the request's data */
+    struct auth_call auth;
+    struct admin_members members;
+    struct bytes peer_url;
+    enum admin_backup_ca ca_state;
+    bool ca_is_changed;
+
+    enum status result;
+    struct buf bytes;
+    bool is_root;
+    struct registry_status status;
+    struct registry_member *list;
+    size_t count;
+
+    pthread_mutex_t lock; /* protects the fields below */
+    pthread_cond_t changed;
+    bool is_done, is_stopped;
+};
+
+/* --- passing calls between the thread and the loop --- */
+
+static void raise_flag(struct registry *r, bool *flag)
+{
+    must(pthread_mutex_lock(&r->lock) == 0);
+    *flag = true;
+    must(pthread_cond_signal(&r->changed) == 0);
+    must(pthread_mutex_unlock(&r->lock) == 0);
+}
+
+static void finish(struct registry *r, enum status st)
+{
+    r->result = st;
+    raise_flag(r, &r->is_done);
+}
+
+/* Prepares for a new call. Returns false after registry_stop(), when the loop
+ * may still be using the previous request. */
+static bool begin(struct registry *r)
+{
+    must(pthread_mutex_lock(&r->lock) == 0);
+    const bool is_stopped = r->is_stopped;
+    must(pthread_mutex_unlock(&r->lock) == 0);
+    if (!is_stopped) {
+        arena_fini(&r->arena);
+        r->arena = (struct arena){0};
+        buf_clear(&r->bytes);
+    }
+    return !is_stopped;
+}
+
+static enum status run(struct registry *r, void (*step)(struct loop_post *p))
+{
+    r->is_done = false;
+    r->post.run = step;
+    loop_post(r->loop, &r->post);
+    must(pthread_mutex_lock(&r->lock) == 0);
+    while (!r->is_done && !r->is_stopped) {
+        must(pthread_cond_wait(&r->changed, &r->lock) == 0);
+    }
+    const enum status st = r->is_done ? r->result : ST_STOPPED;
+    must(pthread_mutex_unlock(&r->lock) == 0);
+    return st;
+}
+
+static struct bytes keep(struct registry *r, struct bytes b)
+{
+    return (struct bytes){(const uint8_t *)arena_text(&r->arena, b), b.size};
+}
+
+struct registry *registry_new(struct loop *loop, struct node *node)
+{
+    struct registry *r = xcalloc(1, sizeof *r);
+    r->loop = loop;
+    r->node = node;
+    must(pthread_mutex_init(&r->lock, NULL) == 0);
+    must(pthread_cond_init(&r->changed, NULL) == 0);
+    return r;
+}
+
+void registry_stop(struct registry *r)
+{
+    raise_flag(r, &r->is_stopped);
+}
+
+void registry_free(struct registry *r)
+{
+    loop_post_cancel(r->loop, &r->post);
+    must(pthread_cond_destroy(&r->changed) == 0);
+    must(pthread_mutex_destroy(&r->lock) == 0);
+    arena_fini(&r->arena);
+    buf_fini(&r->bytes);
+    free(r->list);
+    free(r);
+}
+
+/* --- reading this member's local state --- */
+
+static void read_status(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    struct auth_facts facts;
+    struct admin_status s;
+    auth_facts(node_auth(r->node), BYTES_NONE, &facts);
+    admin_status(node_admin(r->node), &s);
+    buf_puts(&r->bytes, node_peer_urls(r->node));
+    node_write_others(r->node, &r->bytes);
+    uint64_t version =
+        hash_bytes(buf_bytes(&r->bytes), facts.revision * 31 + s.kv.leader);
+    bool is_unlisted = s.kv.members_count > 0;
+    for (size_t i = 0; i < s.kv.members_count; i++) {
+        const struct kv_member *m = &s.kv.members[i];
+        version = version * 31 + m->id + strlen(m->name) * 2 + m->is_learner;
+        is_unlisted &= !m->is_self;
+    }
+    r->status = (struct registry_status){.version = version,
+                                         .applied = s.raft_applied,
+                                         .is_unlisted = is_unlisted,
+                                         .has_leader =
+                                             s.kv.leader != 0 && !is_unlisted &&
+                                             node_reaches(r->node, s.kv.leader),
+                                         .is_leader = s.kv.role == KV_LEADER,
+                                         .is_learner = s.is_learner,
+                                         .is_enabled = facts.enabled};
+    finish(r, ST_OK);
+}
+
+enum status registry_status(struct registry *r, struct registry_status *ret)
+{
+    const enum status st = begin(r) ? run(r, read_status) : ST_STOPPED;
+    *ret = st == ST_OK ? r->status : (struct registry_status){0};
+    return st;
+}
+
+static void read_record(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    struct auth_facts facts;
+    auth_facts(node_auth(r->node), r->auth.spec.user, &facts);
+    buf_append(&r->bytes, facts.secret);
+    r->is_root = facts.is_root;
+    finish(r, facts.is_known ? ST_OK : ST_NOT_FOUND);
+}
+
+enum status registry_get(struct registry *r, const char *prefix, const char *id,
+                         struct buf *ret, bool *ret_is_root)
+{
+    char name[RECORD_NAME_SIZE];
+    buf_clear(ret);
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->auth.spec.user = keep(r, bytes_of(record_name(prefix, id, name)));
+    const enum status st = run(r, read_record);
+    if (st == ST_OK) {
+        buf_append(ret, buf_bytes(&r->bytes));
+    }
+    if (ret_is_root != NULL) {
+        *ret_is_root = st == ST_OK && r->is_root;
+    }
+    return st;
+}
+
+static void note_ca(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    node_note_ca(r->node, r->ca_state, r->ca_is_changed);
+    finish(r, ST_OK);
+}
+
+enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,
+                             bool is_changed)
+{
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->ca_state = state;
+    r->ca_is_changed = is_changed;
+    return run(r, note_ca);
+}
+
+/* --- listing and changing members --- */
+
+static void copy_first(const struct bytes *list, size_t count, char *to,
+                       size_t size)
+{
+    if (count > 0 && list[0].size > 0 && list[0].size < size) {
+        memcpy(to, list[0].data, list[0].size);
+    }
+}
+
+static void members_done(struct kv_call *call)
+{
+    struct registry *r = container_of(call, struct registry, members.call);
+    if (call->status == ST_OK && r->members.op == ADMIN_MEMBER_LIST) {
+        free(r->list);
+        r->count = r->members.members_count;
+        r->list = xcalloc(r->count + 1, sizeof *r->list);
+        for (size_t i = 0; i < r->count; i++) {
+            const struct admin_member *m = &r->members.members[i];
+            struct registry_member *to = &r->list[i];
+            to->id = m->id;
+            to->is_self = m->id == call->header.member_id;
+            to->is_learner = m->is_learner;
+            to->is_connected = node_reaches(r->node, m->id);
+            const char *hint = node_hint(r->node, m->id);
+            (void)snprintf(to->hint, sizeof to->hint, "%s",
+                           hint != NULL ? hint : "");
+            copy_first(&m->name, 1, to->name, sizeof to->name);
+            copy_first(m->peer_urls, m->peer_urls_count, to->peer_url,
+                       sizeof to->peer_url);
+            copy_first(m->client_urls, m->client_urls_count, to->client_url,
+                       sizeof to->client_url);
+        }
+    }
+    finish(r, call->status);
+}
+
+static void submit_members(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    admin_members(node_admin(r->node), &r->members);
+}
+
+enum status registry_change_member(struct registry *r, enum admin_member_op op,
+                                   uint64_t id, const char *peer_url)
+{
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->peer_url = keep(r, bytes_of(peer_url));
+    r->members = (struct admin_members){.call.done = members_done,
+                                        .op = op,
+                                        .id = id,
+                                        .peer_urls = &r->peer_url,
+                                        .peer_urls_count = peer_url[0] != '\0',
+                                        .is_learner = op == ADMIN_MEMBER_ADD};
+    return run(r, submit_members);
+}
+
+enum status registry_members(struct registry *r,
+                             const struct registry_member **ret,
+                             size_t *ret_count)
+{
+    const enum status st = registry_change_member(r, ADMIN_MEMBER_LIST, 0, "");
+    *ret = st == ST_OK ? r->list : NULL;
+    *ret_count = st == ST_OK ? r->count : 0;
+    return st;
+}
+
+static void set_hint(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    node_set_hint(r->node, r->members.id, (const char *)r->peer_url.data);
+    finish(r, ST_OK);
+}
+
+enum status registry_set_hint(struct registry *r, uint64_t id,
+                              const char *peer_url)
+{
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->members.id = id;
+    r->peer_url = keep(r, bytes_of(peer_url));
+    return run(r, set_hint);
+}
+
+/* --- users and roles --- */
+
+static void auth_done(struct kv_call *call)
+{
+    struct registry *r = container_of(call, struct registry, auth.call);
+    const struct bytes prefix = r->auth.spec.user;
+    const bool lists =
+        call->status == ST_OK && r->auth.spec.op == AUTH_USER_LIST;
+    for (size_t i = 0; lists && i < r->auth.result.names_count; i++) {
+        const struct bytes name = r->auth.result.names[i];
+        if (bytes_starts_with(name, prefix)) {
+            buf_append(&r->bytes, bytes_after(name, prefix.size));
+            buf_append_byte(&r->bytes, 0);
+        }
+    }
+    finish(r, call->status);
+}
+
+static void submit_auth(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    auth_submit(node_auth(r->node), &r->auth);
+}
+
+static enum status auth_request(struct registry *r,
+                                const struct auth_spec *spec)
+{
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->auth = (struct auth_call){.call.done = auth_done, .spec = *spec};
+    struct auth_spec *own = &r->auth.spec;
+    struct bytes *const all[] = {&own->user, &own->role, &own->secret,
+                                 &own->permission.keys.key,
+                                 &own->permission.keys.end};
+    for (size_t i = 0; i < count_of(all); i++) {
+        *all[i] = keep(r, *all[i]);
+    }
+    return run(r, submit_auth);
+}
+
+enum status registry_barrier(struct registry *r)
+{
+    return auth_request(r, &(struct auth_spec){.op = AUTH_STATUS});
+}
+
+enum status registry_list(struct registry *r, const char *prefix,
+                          struct buf *ret)
+{
+    const enum status st = auth_request(
+        r, &(struct auth_spec){.op = AUTH_USER_LIST, .user = bytes_of(prefix)});
+    buf_clear(ret);
+    if (st == ST_OK) {
+        buf_append(ret, buf_bytes(&r->bytes));
+    }
+    return st;
+}
+
+static enum status store(struct registry *r, enum auth_op op,
+                         const char *prefix, const char *id,
+                         const struct buf *fields)
+{
+    char name[RECORD_NAME_SIZE];
+    return auth_request(
+        r, &(struct auth_spec){.op = op,
+                               .user = bytes_of(record_name(prefix, id, name)),
+                               .secret = buf_bytes(fields),
+                               .is_hashed = true});
+}
+
+enum status registry_create(struct registry *r, const char *prefix,
+                            const char *id, const struct buf *fields)
+{
+    return store(r, AUTH_USER_ADD, prefix, id, fields);
+}
+
+enum status registry_update(struct registry *r, const char *prefix,
+                            const char *id, const struct buf *fields)
+{
+    return store(r, AUTH_USER_PASSWORD, prefix, id, fields);
+}
+
+enum status registry_delete(struct registry *r, const char *prefix,
+                            const char *id)
+{
+    char name[RECORD_NAME_SIZE];
+    return registry_ensure(
+        r,
+        &(struct auth_spec){.op = AUTH_USER_DELETE,
+                            .user = bytes_of(record_name(prefix, id, name))});
+}
+
+enum status registry_ensure(struct registry *r, const struct auth_spec *spec)
+{
+    const enum status st = auth_request(r, spec);
+    const bool was_so =
+        st == ST_USER_EXISTS || st == ST_ROLE_EXISTS ||
+        (st == ST_USER_NOT_FOUND && spec->op == AUTH_USER_DELETE) ||
+        (st == ST_ROLE_NOT_FOUND && spec->op == AUTH_ROLE_DELETE);
+    return was_so ? ST_OK : st;
+}

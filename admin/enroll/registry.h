@@ -1,0 +1,92 @@
+/* The registry holds the replicated records of machines, tokens and CAs. The
+ * enrollment thread calls these functions; each does its work on the event
+ * loop, and blocks until that is done.
+ *
+ * A record is stored as an auth user whose password hash is replaced by fields
+ * (lib/pki/fields.h). As a result, only root can change a record, it has no
+ * history, every kind of snapshot includes it, and creating it is atomic. */
+#ifndef ADMIN_ENROLL_REGISTRY_H
+#define ADMIN_ENROLL_REGISTRY_H
+
+#include "lib/pki/certificates.h"
+#include "lib/pki/fields.h"
+#include "lib/pki/records.h"
+#include "node/node.h"
+#include "node/peer/hints.h"
+
+struct registry;
+
+/* Call these three on the loop's thread. After registry_stop(), every call
+ * returns ST_STOPPED. Call registry_free() after node_stop(). */
+struct registry *registry_new(struct loop *loop, struct node *node);
+void registry_stop(struct registry *r);
+void registry_free(struct registry *r);
+
+/* --- reads of this member's local state, which may lag the leader's --- */
+
+struct registry_status {
+    /* Changes whenever users, roles, members or the leader change. */
+    uint64_t version;
+    uint64_t applied;
+    /* This member has applied its own removal. has_leader is then false. */
+    bool is_unlisted;
+    bool has_leader; /* this member knows a leader, and can send to it */
+    bool is_leader, is_learner, is_enabled;
+};
+enum status registry_status(struct registry *r,
+                            struct registry_status *ret) MUST_USE;
+
+/* Reads a record's fields, or returns ST_NOT_FOUND. *ret_is_root is whether the
+ * record's user has the root role; the pointer may be NULL. */
+enum status registry_get(struct registry *r, const char *prefix, const char *id,
+                         struct buf *ret, bool *ret_is_root) MUST_USE;
+
+/* Passes the state of the CA to the backup scheduler, through
+ * node_note_ca(). */
+enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,
+                             bool is_changed) MUST_USE;
+
+struct registry_member {
+    uint64_t id;
+    char name[256], peer_url[300], client_url[300];
+    /* A peer URL that is not in the member list yet (node/peer/hints.h), or
+     * "". */
+    char hint[NODE_HINT_SIZE];
+    bool is_self, is_learner, is_connected;
+};
+/* Lists the members. The list is valid until the next call of this function. */
+enum status registry_members(struct registry *r,
+                             const struct registry_member **ret,
+                             size_t *ret_count) MUST_USE;
+
+enum status registry_set_hint(struct registry *r, uint64_t id,
+                              const char *peer_url) MUST_USE;
+
+/* --- calls that need a quorum --- */
+
+/* Waits until this member has applied all earlier changes. */
+enum status registry_barrier(struct registry *r) MUST_USE;
+/* Lists the IDs of the records with that prefix, each terminated by a NUL. Like
+ * registry_barrier(), it waits for all earlier changes. */
+enum status registry_list(struct registry *r, const char *prefix,
+                          struct buf *ret) MUST_USE;
+
+/* Creates a record. Returns ST_USER_EXISTS if it exists already. */
+enum status registry_create(struct registry *r, const char *prefix,
+                            const char *id, const struct buf *fields) MUST_USE;
+enum status registry_update(struct registry *r, const char *prefix,
+                            const char *id, const struct buf *fields) MUST_USE;
+/* Deletes a record. A missing record is not an error. */
+enum status registry_delete(struct registry *r, const char *prefix,
+                            const char *id) MUST_USE;
+
+/* Changes users or roles. Adding one that exists, or deleting one that does
+ * not, succeeds. */
+enum status registry_ensure(struct registry *r,
+                            const struct auth_spec *spec) MUST_USE;
+/* `op` is ADD (which adds a learner with that URL), UPDATE, REMOVE or PROMOTE.
+ */
+enum status registry_change_member(struct registry *r, enum admin_member_op op,
+                                   uint64_t id, const char *peer_url) MUST_USE;
+
+#endif

@@ -1,0 +1,469 @@
+/* Turns the machines' states into problems, each with its fix. A suggested
+ * command identifies a machine by its ID, because machines choose their own
+ * names, which need not be unique. */
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "admin/status/overview.h"
+#include "lib/base/text.h"
+#include "lib/net/peer/peer_address.h"
+#include "lib/pki/certificates.h"
+#include "lib/pki/fields.h"
+
+#define DAY_S            INT64_C(86400)
+#define CLIENT_WARNING_S (30 * DAY_S)
+#define BACKUP_DELAY_S   600
+/* A message about many machines or users lists only this many names. */
+#define NAMES_MAX 5
+/* Restarting several members at once could lose the quorum. */
+#define RESTART_EACH                                                           \
+    "then restart the members one at a time: systemctl restart keelfs"
+
+#define note(o, ...)     overview_add_problem(o, SEVERITY_NOTE, __VA_ARGS__)
+#define warning(o, ...)  overview_add_problem(o, SEVERITY_WARNING, __VA_ARGS__)
+#define critical(o, ...) overview_add_problem(o, SEVERITY_CRITICAL, __VA_ARGS__)
+
+void overview_add_problem(struct overview *o, enum severity severity,
+                          const char *code, const char *format, ...)
+{
+    char both[4096];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(both, sizeof both, format, arguments);
+    va_end(arguments);
+    char *fix = arena_text(&o->arena, bytes_of(both));
+    const char *text = strsep(&fix, "\n");
+    o->problems = arena_grow(&o->arena, o->problems, o->problems_count,
+                             &o->problems_capacity, sizeof *o->problems);
+    size_t at = o->problems_count++;
+    for (; at > 0 && o->problems[at - 1].severity < severity; at--) {
+        o->problems[at] = o->problems[at - 1];
+    }
+    o->problems[at] =
+        (struct problem){severity, code, text, fix != NULL ? fix : ""};
+}
+
+enum severity overview_severity(const struct overview *o)
+{
+    return o->problems_count > 0 ? o->problems[0].severity : SEVERITY_NOTE;
+}
+
+char *overview_duration(int64_t seconds, char ret[32])
+{
+    static const struct {
+        int64_t size_s;
+        const char *name;
+    } units[] = {{DAY_S, "days"}, {3600, "h"}, {60, "min"}, {1, "s"}};
+    size_t i = 0;
+    while (i + 1 < count_of(units) && seconds < 2 * units[i].size_s) {
+        i++;
+    }
+    (void)snprintf(ret, 32, "%" PRId64 " %s", seconds / units[i].size_s,
+                   units[i].name);
+    return ret;
+}
+
+/* --- lists of names --- */
+
+struct names {
+    struct buf text;
+    size_t count;
+};
+
+static void add_name(struct names *n, const char *name)
+{
+    if (n->count++ < NAMES_MAX) {
+        buf_printf(&n->text, "%s%s", n->count > 1 ? ", " : "", name);
+    }
+}
+
+/* Frees the list, and returns it as text. */
+static const char *take_names(struct overview *o, struct names *n)
+{
+    if (n->count > NAMES_MAX) {
+        buf_printf(&n->text, " and %zu more", n->count - NAMES_MAX);
+    }
+    const char *text = arena_text(&o->arena, bytes_of(fields_text(&n->text)));
+    buf_fini(&n->text);
+    return text;
+}
+
+/* Returns the members whose report has a value other than 0 in that field, or
+ * NULL if there are none. */
+static const char *members_with(struct overview *o, const char *field)
+{
+    struct names found = {.count = 0};
+    for (size_t i = 0; i < o->machines_count; i++) {
+        if (fields_number(&o->machines[i].report, field) != 0) {
+            add_name(&found, o->machines[i].name);
+        }
+    }
+    return found.count > 0 ? take_names(o, &found) : NULL;
+}
+
+/* --- problems of individual members --- */
+
+/* Returns true if the connection to the member failed because of a certificate.
+ * No status code shows that, so the error message is searched. */
+static bool is_certificate_failure(const struct machine_row *m)
+{
+    return strstr(m->failure, "certificate") != NULL;
+}
+
+/* Returns true if HOST:PORT has an IP address that this machine lacks. A host
+ * name is not resolved, because that could take long. */
+static bool is_address_gone(const char *address)
+{
+    char url[PEER_ADDRESSES_SIZE_MAX];
+    struct peer_address parsed;
+    union peer_socket_address at;
+    struct fault unused;
+    (void)snprintf(url, sizeof url, "https://%s", address);
+    return peer_address_parse(url, &parsed, &unused) == ST_OK &&
+           peer_address_is_numeric(&parsed, &at) &&
+           peer_address_is_missing(&at);
+}
+
+static void diagnose_absence(struct overview *o, const struct machine_row *m)
+{
+    char removal[128] = "";
+    /* Suggest removing the member only if there is a quorum, which a removal
+     * needs. */
+    if (o->state == CLUSTER_QUORUM && !m->is_self && m->id[0] != '\0') {
+        (void)snprintf(removal, sizeof removal,
+                       "; if it is gone for good, on a member: keelfs %s "
+                       "remove %s",
+                       pki_is_id(m->id) ? "machine" : "member", m->id);
+    }
+    if (m->is_self && is_address_gone(m->address)) {
+        warning(o, "address_gone",
+                "this machine no longer has the member's address, %s\nrestore "
+                "the address, or to use the new one: keelfs move",
+                m->address);
+    } else if (strstr(m->failure, "not signed by a CA") != NULL) {
+        warning(o, "certificate_refused",
+                "no TLS connection to %s: %s\nafter a restore, copy "
+                "/etc/keelfs/pki/ca.crt from the restored member to each "
+                "mount-only machine; otherwise, on %s: journalctl -u keelfs",
+                m->name, m->failure, m->name);
+    } else if (is_certificate_failure(m)) {
+        warning(o, "certificate_refused",
+                "no TLS connection to %s: %s\non both machines, check the "
+                "clock: timedatectl; then on %s: systemctl restart keelfs",
+                m->name, m->failure, m->name);
+    } else if (m->state == MACHINE_UNREACHABLE) {
+        warning(o, "member_unreachable",
+                "%s gives no report: %s\nallow connections to %s; on %s: "
+                "journalctl -u keelfs",
+                m->name, m->failure, m->address, m->name);
+    } else if (m->state == MACHINE_NOT_STARTED) {
+        warning(o, "member_not_started",
+                "%s has joined, but has never started\non %s: systemctl start "
+                "keelfs%s",
+                m->name, m->name, removal);
+    } else {
+        warning(o, "member_down",
+                "%s is down: %s\non %s: systemctl start keelfs%s%s", m->name,
+                m->failure, m->is_self ? "this machine" : m->name,
+                m->is_self ? "; if its address has changed: keelfs move" : "",
+                removal);
+    }
+}
+
+static void diagnose_state(struct overview *o, const struct machine_row *m)
+{
+    switch (m->state) {
+    case MACHINE_UP:
+    case MACHINE_UNKNOWN:
+        break;
+    case MACHINE_DOWN:
+    case MACHINE_UNREACHABLE:
+    case MACHINE_NOT_STARTED:
+        diagnose_absence(o, m);
+        break;
+    case MACHINE_NO_LEADER:
+        if (o->state == CLUSTER_QUORUM) {
+            warning(o, "member_cut_off",
+                    "%s is cut off from the leader\nallow connections between "
+                    "the members' peer ports; on %s: journalctl -u keelfs",
+                    m->name, m->name);
+        }
+        break;
+    case MACHINE_BEHIND:
+        warning(o, "member_behind",
+                "%s is far behind the leader\nwait until it has caught up; to "
+                "see its progress: keelfs top",
+                m->name);
+        break;
+    case MACHINE_STALLED:
+        critical(
+            o, "disk_stalled",
+            "the disk of %s has stalled: a write does not complete\nrepair "
+            "the disk; on %s: journalctl -k",
+            m->name, m->name);
+        break;
+    case MACHINE_DISK_FULL:
+        critical(o, "disk_full",
+                 "the disk of %s is full\nfree some space, but not in the data "
+                 "directory; on %s: df -h /var/lib/keelfs",
+                 m->name, m->name);
+        break;
+    case MACHINE_CORRUPT:
+        critical(o, "corrupt",
+                 "the data of %s differs from that of the other members\non "
+                 "another member: keelfs machine remove %s; on %s: keelfs "
+                 "leave --force, and join again",
+                 m->name, m->id, m->name);
+        break;
+    }
+}
+
+static void diagnose_member(struct overview *o, const struct machine_row *m)
+{
+    const struct buf *r = &m->report;
+    const int64_t interval_s = fields_number(r, "backup_interval");
+    const int64_t waited_s = m->backup_age_s != OVERVIEW_UNKNOWN
+                                 ? m->backup_age_s
+                                 : fields_number(r, "uptime");
+    char age[32];
+    diagnose_state(o, m);
+    if (!fields_has(r, "backup_error", "")) {
+        warning(o, "backup_failed",
+                "the last backup of %s failed: %s\nremove the cause, and the "
+                "member retries; on %s: journalctl -u keelfs -g backup",
+                m->name, fields_get(r, "backup_error"), m->name);
+    } else if (interval_s > 0 && waited_s > 2 * interval_s + BACKUP_DELAY_S) {
+        warning(o, "backup_overdue",
+                "%s has made no backup for %s\non %s: journalctl -u keelfs -g "
+                "backup",
+                m->name, overview_duration(waited_s, age), m->name);
+    }
+    if (fields_number(r, "expiring") && fields_number(r, "expires_ca")) {
+        warning(o, "ca_expires",
+                "a CA that %s trusts is about to expire\non a member: keelfs "
+                "ca rotate",
+                m->name);
+    } else if (fields_number(r, "expiring")) {
+        warning(o, "certificate_expires",
+                "%s has failed to renew its certificate\nremove the cause, and "
+                "the member retries; on %s: journalctl -u keelfs -g "
+                "certificate",
+                m->name, m->name);
+    }
+}
+
+/* --- problems of the whole cluster --- */
+
+static void diagnose_quorum(struct overview *o)
+{
+    const size_t needed = o->voters / 2 + 1;
+    if (o->state == CLUSTER_REFUSES) {
+        critical(
+            o, "removed",
+            "this machine was removed from the cluster, or the cluster was "
+            "restored from a backup that lacks it\nkeelfs leave; to return, "
+            "run 'keelfs token create' on a member, and 'keelfs join' here");
+    } else if (o->state == CLUSTER_FOREIGN) {
+        critical(o, "foreign_certificate",
+                 "this member's data does not list the key in /etc/keelfs/pki: "
+                 "the key or the data comes from another cluster\nput this "
+                 "machine's own directory back, and run: systemctl restart "
+                 "keelfs; if it is lost and the other members have a quorum: "
+                 "run 'keelfs leave --force' here and 'keelfs machine remove "
+                 "NAME' there, and join again");
+    } else if (o->state == CLUSTER_UNREACHABLE && o->voters_up > 0) {
+        critical(o, "no_report",
+                 "members respond, but none gives a report\nremove the causes "
+                 "shown below");
+    } else if (o->state == CLUSTER_UNREACHABLE) {
+        critical(o, "unreachable",
+                 "no member is reachable\nstart the members as shown below, or "
+                 "check the network; if all have new addresses: keelfs move "
+                 "--member ADDRESS");
+    } else if (o->state == CLUSTER_NO_QUORUM && o->voters_up < needed) {
+        critical(o, "no_quorum",
+                 "no quorum: %zu of %zu members running, and writes need "
+                 "%zu\nstart the others as shown below; if their data is lost, "
+                 "follow \"The quorum is lost\" in the manual's "
+                 "TROUBLESHOOTING.md",
+                 o->voters_up, o->voters, needed);
+    } else if (o->state == CLUSTER_NO_QUORUM) {
+        critical(o, "no_quorum",
+                 "no quorum: enough members run, but they have elected no "
+                 "leader\nif this lasts, allow connections between their peer "
+                 "ports; on each: journalctl -u keelfs");
+    }
+}
+
+static void diagnose_space(struct overview *o)
+{
+    const char *advice = "";
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        if (m->used_bytes > o->used_bytes) {
+            o->used_bytes = m->used_bytes;
+            o->quota_bytes = fields_number(&m->report, "quota");
+        }
+        if (!fields_has(&m->report, "quota_warning", "")) {
+            advice = fields_get(&m->report, "quota_warning");
+        }
+    }
+    const bool is_full =
+        (o->quota_bytes > 0 && o->used_bytes >= o->quota_bytes) ||
+        (members_with(o, "no_space") && !members_with(o, "disk_full"));
+    /* The text from kv_quota_warning() has the form "problem: fix". */
+    const char *fix = strstr(advice, ": ");
+    if (is_full) {
+        critical(o, "store_full",
+                 "the store is full, and accepts only deletes\ndelete data and "
+                 "run 'keelfs compaction REVISION', or raise "
+                 "ETCD_QUOTA_BACKEND_BYTES in /etc/default/keelfs on each "
+                 "member; " RESTART_EACH);
+    } else if (fix != NULL) {
+        warning(o, "store_nearly_full", "%.*s\n%s", (int)(fix - advice), advice,
+                fix + 2);
+    }
+}
+
+/* Reports backups of another cluster in the members' backup directories. The
+ * suggested fix names the files on only one member, preferably this one. */
+static void diagnose_foreign_backups(struct overview *o)
+{
+    struct names holders = {.count = 0};
+    const struct machine_row *shown = NULL;
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        if (!fields_has(&m->report, "backup_foreign", "")) {
+            add_name(&holders, m->name);
+            shown = shown == NULL || m->is_self ? m : shown;
+        }
+    }
+    if (shown != NULL) {
+        note(o, "backups_of_other_cluster",
+             "backups of an earlier or other cluster take up space on %s\nthey "
+             "may be its last copy, so keelfs never deletes them; on %s, move "
+             "these files to an archive: %s",
+             take_names(o, &holders), shown->name,
+             fields_get(&shown->report, "backup_foreign"));
+    }
+}
+
+static void diagnose_backups(struct overview *o)
+{
+    struct names off = {.count = 0};
+    const char *names;
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        if (m->backup_age_s != OVERVIEW_UNKNOWN &&
+            (o->backup_age_s == OVERVIEW_UNKNOWN ||
+             m->backup_age_s < o->backup_age_s)) {
+            o->backup_age_s = m->backup_age_s;
+            o->backup_holder = m->name;
+        }
+        if (m->report.size > 0 &&
+            fields_has(&m->report, "backup_interval", "")) {
+            add_name(&off, m->name);
+        }
+    }
+    if (off.count > 0) {
+        note(o, "backups_off",
+             "backups are off on %s\nadd KEELFS_BACKUP_DIR=/var/backups/keelfs "
+             "and KEELFS_BACKUP_MAX_BYTES=4294967296 to "
+             "/etc/default/keelfs; " RESTART_EACH,
+             take_names(o, &off));
+    }
+    if ((names = members_with(o, "backup_shares_disk")) != NULL) {
+        note(o, "backups_share_disk",
+             "backups are on the same disk as the data on %s\ncopy them to "
+             "another machine regularly",
+             names);
+    }
+    if (members_with(o, "ca_unsealed") != NULL) {
+        note(o, "no_recovery_key",
+             "backups lack the CA, because there is no recovery key\non a "
+             "member: keelfs recovery-key create");
+    }
+}
+
+static void note_expiry(struct overview *o, int64_t expires_s,
+                        const char *holder)
+{
+    if (expires_s != OVERVIEW_UNKNOWN &&
+        (o->expires_s == OVERVIEW_UNKNOWN || expires_s < o->expires_s)) {
+        o->expires_s = expires_s;
+        o->expiry_holder = holder;
+    }
+}
+
+static void diagnose_certificates(struct overview *o)
+{
+    struct names due = {.count = 0};
+    const char *retired = members_with(o, "ca_retired");
+    for (size_t i = 0; i < o->machines_count; i++) {
+        note_expiry(o, o->machines[i].expires_s, o->machines[i].name);
+    }
+    for (size_t i = 0; i < o->clients_count; i++) {
+        const struct client_row *c = &o->clients[i];
+        note_expiry(o, c->expires_s, c->user);
+        if (c->expires_s - pki_now_s() < CLIENT_WARNING_S) {
+            add_name(&due, c->user);
+        }
+    }
+    if (due.count > 0) {
+        warning(o, "client_certificate_expires",
+                "client certificates have expired, or will within 30 days: "
+                "%s\nkeelfs cert issue USER DIRECTORY; if it is no longer "
+                "needed: keelfs user delete USER",
+                take_names(o, &due));
+    }
+    if (retired != NULL) {
+        critical(o, "ca_retired",
+                 "a CA that the cluster has retired is in use on %s\non a "
+                 "member: keelfs ca rotate",
+                 retired);
+    }
+}
+
+static void diagnose_mounts(struct overview *o)
+{
+    struct names down = {.count = 0};
+    const char *id = "";
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        if (!m->is_member && !m->is_self && m->state == MACHINE_DOWN) {
+            add_name(&down, m->name);
+            id = down.count == 1 ? m->id : "ID";
+        }
+    }
+    if (down.count > 0) {
+        warning(o, "mount_down",
+                "no recent contact with mount-only machines: %s\nthere: "
+                "systemctl start keelfs-mount; if one is gone for good: keelfs "
+                "machine remove %s",
+                take_names(o, &down), id);
+    }
+}
+
+void overview_diagnose(struct overview *o)
+{
+    o->used_bytes = o->quota_bytes = OVERVIEW_UNKNOWN;
+    o->backup_age_s = o->expires_s = OVERVIEW_UNKNOWN;
+    o->backup_holder = o->expiry_holder = "";
+    diagnose_quorum(o);
+    if (o->state == CLUSTER_REFUSES || o->state == CLUSTER_FOREIGN) {
+        o->machines_count = 0;
+        return;
+    }
+    for (size_t i = 0; i < o->machines_count; i++) {
+        if (o->machines[i].is_member) {
+            diagnose_member(o, &o->machines[i]);
+        }
+    }
+    diagnose_space(o);
+    diagnose_certificates(o);
+    diagnose_mounts(o);
+    diagnose_backups(o);
+    diagnose_foreign_backups(o);
+}

@@ -1,0 +1,484 @@
+/* Collects the members' reports, and derives each machine's state. */
+
+#include "admin/status/overview.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "admin/status/report.h"
+#include "lib/base/text.h"
+#include "lib/pki/certificates.h"
+#include "lib/pki/fields.h"
+#include "lib/pki/files.h"
+#include "lib/pki/survey.h"
+
+/* Members are in contact if they have heard from each other this recently. */
+#define LINK_SILENCE_S 2
+
+/* The response from one enrollment address. The buffers point into the
+ * arena. */
+struct reply {
+    const char *address, *why;
+    enum status status;
+    /* is_old is true if the member runs 0.3.0, which sends no report. is_ready
+     * is true if it runs 0.3.0, is a voter and has a leader. */
+    bool is_old, is_ready;
+    struct buf head, *rows;
+    size_t rows_count;
+};
+
+struct collection {
+    struct overview *o;
+    struct pki_request request;
+    struct reply *replies;
+    size_t count, capacity;
+};
+
+const char *machine_state_text(enum machine_state state)
+{
+    static const char *const texts[] = {[MACHINE_UP] = "up",
+                                        [MACHINE_UNKNOWN] = "unknown",
+                                        [MACHINE_DOWN] = "down",
+                                        [MACHINE_UNREACHABLE] = "unreachable",
+                                        [MACHINE_NOT_STARTED] = "not started",
+                                        [MACHINE_NO_LEADER] = "no leader",
+                                        [MACHINE_BEHIND] = "behind",
+                                        [MACHINE_STALLED] = "disk stalled",
+                                        [MACHINE_DISK_FULL] = "disk full",
+                                        [MACHINE_CORRUPT] = "corrupt"};
+    return texts[state];
+}
+
+/* --- requesting the members' reports --- */
+
+static char *printable(struct arena *a, struct bytes text)
+{
+    char *copy = arena_text(a, text);
+    for (size_t i = 0; i < text.size; i++) {
+        const uint8_t c = text.data[i];
+        if (c != 0 && (c < ' ' || c > '~')) {
+            copy[i] = '?';
+        }
+    }
+    return copy;
+}
+
+/* Splits a report into to->head and to->rows. A report is a sequence of
+ * NUL-terminated strings, in which an empty string marks the end of the head
+ * and of each row. */
+static void split(struct arena *a, struct bytes report, struct reply *to)
+{
+    char *text = printable(a, report);
+    size_t capacity = 0;
+    for (size_t start = 0, at = 0; at < report.size;
+         at += strlen(text + at) + 1) {
+        if (text[at] != '\0') {
+            continue;
+        }
+        const struct buf group = {.data = (uint8_t *)text + start,
+                                  .size = at - start};
+        if (start == 0) {
+            to->head = group;
+        } else {
+            to->rows = arena_grow(a, to->rows, to->rows_count, &capacity,
+                                  sizeof *to->rows);
+            to->rows[to->rows_count++] = group;
+        }
+        start = at + 1;
+    }
+}
+
+static struct reply *reply_from(const struct collection *c, const char *address)
+{
+    for (size_t i = 0; i < c->count; i++) {
+        if (strcmp(c->replies[i].address, address) == 0) {
+            return &c->replies[i];
+        }
+    }
+    return NULL;
+}
+
+static void ask_for_reports(struct collection *c, const char *addresses)
+{
+    struct arena *a = &c->o->arena;
+    struct pki_survey s;
+    c->request.operation = "report";
+    pki_survey(addresses, &c->request, &s);
+    for (size_t i = 0; i < s.count; i++) {
+        const struct pki_reply *from = &s.replies[i];
+        c->replies = arena_grow(a, c->replies, c->count, &c->capacity,
+                                sizeof *c->replies);
+        struct reply *to = &c->replies[c->count++];
+        *to = (struct reply){.address = printable(a, bytes_of(from->address)),
+                             .why = "",
+                             .status = from->status};
+        if (from->status == ST_OK) {
+            split(a, buf_bytes(&from->response), to);
+        } else {
+            to->why = printable(a, bytes_of(from->why.text));
+            to->is_old = from->status == ST_INVALID &&
+                         !fields_has(&from->response, "error", "");
+        }
+    }
+    pki_survey_fini(&s);
+}
+
+/* Asks the members that run 0.3.0 whether they are ready, because they cannot
+ * send a report. */
+static void ask_old_members(struct collection *c)
+{
+    struct buf addresses = {0};
+    struct pki_survey s;
+    for (size_t i = 0; i < c->count; i++) {
+        if (c->replies[i].is_old) {
+            buf_printf(&addresses, "%s,", c->replies[i].address);
+        }
+    }
+    c->request.operation = "status";
+    pki_survey(fields_text(&addresses), &c->request, &s);
+    for (size_t i = 0; i < s.count; i++) {
+        const struct pki_reply *from = &s.replies[i];
+        struct reply *to = reply_from(c, from->address);
+        if (to != NULL) {
+            to->status = from->status;
+            to->why = printable(&c->o->arena, bytes_of(from->why.text));
+            to->is_ready = fields_number(&from->response, "ready") != 0;
+        }
+    }
+    pki_survey_fini(&s);
+    buf_fini(&addresses);
+}
+
+/* Returns the report of the member with the highest applied index, or NULL. */
+static const struct reply *newest_report(const struct collection *c)
+{
+    const struct reply *best = NULL;
+    for (size_t i = 0; i < c->count; i++) {
+        const struct reply *r = &c->replies[i];
+        if (r->head.size > 0 &&
+            (best == NULL || fields_number(&r->head, "applied") >
+                                 fields_number(&best->head, "applied"))) {
+            best = r;
+        }
+    }
+    return best;
+}
+
+static void ask_everyone(struct collection *c, const char *peer_url)
+{
+    struct buf addresses = {0};
+    if (pki_read(c->request.dir, PKI_MEMBERS, &addresses, NULL) == ST_OK) {
+        buf_append_byte(&addresses, ',');
+    }
+    (void)pki_write_enrollment(peer_url, &addresses);
+    ask_for_reports(c, fields_text(&addresses));
+
+    /* The local list of members may be out of date, so also ask the members
+     * that only the newest report names. */
+    const struct reply *newest = newest_report(c);
+    buf_clear(&addresses);
+    for (size_t i = 0; newest != NULL && i < newest->rows_count; i++) {
+        const char *address = fields_get(&newest->rows[i], "address");
+        if (address[0] != '\0' && reply_from(c, address) == NULL) {
+            buf_printf(&addresses, "%s,", address);
+        }
+    }
+    ask_for_reports(c, fields_text(&addresses));
+    ask_old_members(c);
+    buf_fini(&addresses);
+}
+
+/* --- deriving each machine's state --- */
+
+static int64_t number_or_unknown(const struct buf *fields, const char *name)
+{
+    return fields_has(fields, name, "") ? OVERVIEW_UNKNOWN
+                                        : fields_number(fields, name);
+}
+
+/* Returns the machine's row from the report of the member that had contact with
+ * it most recently, or NULL. `hint` is the row's likely position. */
+static const struct buf *latest_contact(const struct collection *c,
+                                        const char *id, size_t hint)
+{
+    const struct buf *best = NULL;
+    for (const struct reply *r = c->replies; r < c->replies + c->count; r++) {
+        for (size_t i = 0; i < r->rows_count; i++) {
+            const struct buf *row = &r->rows[(hint + i) % r->rows_count];
+            if (!fields_has(row, "id", id)) {
+                continue;
+            }
+            if (!fields_has(row, "contact", "") &&
+                (best == NULL || fields_number(row, "contact") <
+                                     fields_number(best, "contact"))) {
+                best = row;
+            }
+            break;
+        }
+    }
+    return best;
+}
+
+static const struct reply *reply_of(const struct collection *c,
+                                    const struct machine_row *m)
+{
+    for (size_t i = 0; m->id[0] != '\0' && i < c->count; i++) {
+        if (fields_has(&c->replies[i].head, "id", m->id)) {
+            return &c->replies[i];
+        }
+    }
+    const struct reply *r = reply_from(c, m->address);
+    return r != NULL && r->head.size == 0 ? r : NULL;
+}
+
+static enum machine_state reported_state(const struct buf *report)
+{
+    return fields_number(report, "corrupt")        ? MACHINE_CORRUPT
+           : fields_number(report, "disk_stalled") ? MACHINE_STALLED
+           : fields_number(report, "disk_full")    ? MACHINE_DISK_FULL
+           : !fields_number(report, "has_leader")  ? MACHINE_NO_LEADER
+           : fields_number(report, "behind")       ? MACHINE_BEHIND
+                                                   : MACHINE_UP;
+}
+
+/* Derives a member's state from the reports. `row` and `contact` are empty if
+ * no report mentions the member. */
+static void assess_member(const struct collection *c, const struct buf *row,
+                          const struct buf *contact, struct machine_row *m)
+{
+    const struct reply *r = reply_of(c, m);
+    const bool is_unlisted = row->size > 0 && fields_has(row, "member", "");
+    m->is_voter = !is_unlisted && !fields_number(row, "learner");
+    m->role = m->is_voter ? "member" : "learner";
+    m->failure = r != NULL ? r->why : "it is not at its recorded address";
+    if (r != NULL && r->head.size > 0) {
+        m->report = r->head;
+        m->state = reported_state(&r->head);
+        m->role = fields_number(&r->head, "is_leader") ? "leader" : m->role;
+        m->version = fields_get(&r->head, "version");
+        m->contact_s = 0;
+        m->used_bytes = number_or_unknown(&r->head, "used");
+        m->backup_age_s = number_or_unknown(&r->head, "backup_age");
+        m->expires_s = number_or_unknown(&r->head, "expires");
+    } else if (r != NULL && r->is_old && r->status == ST_OK) {
+        m->state = r->is_ready || !m->is_voter ? MACHINE_UP : MACHINE_NO_LEADER;
+        m->version = REPORT_OLD_VERSION;
+        m->contact_s = 0;
+    } else if (fields_number(contact, "connected") &&
+               m->contact_s <= LINK_SILENCE_S) {
+        /* Other members are in contact with this member. If it was added
+         * without `keelfs join`, it has no address at which to request a
+         * report, so it counts as up although it sent none. */
+        m->state = m->address[0] != '\0' ? MACHINE_UNREACHABLE : MACHINE_UP;
+    } else if (r != NULL && r->status != ST_IO && r->status != ST_INVALID) {
+        m->state = MACHINE_UNREACHABLE; /* it responded with an error */
+    } else {
+        m->state = row->size > 0 && !fields_number(row, "started")
+                       ? MACHINE_NOT_STARTED
+                       : MACHINE_DOWN;
+    }
+}
+
+/* Whether the members' status reports cover every request that remote mounts
+ * made in the last `seconds`. Only the member that received a request knows of
+ * it, and a restart erases that knowledge. So each member that ran in that time
+ * must have sent a report, and must not have restarted. */
+static bool has_all_calls(const struct overview *o, int64_t seconds)
+{
+    bool has_all = true;
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        if (m->report.size > 0) {
+            has_all &= fields_number(&m->report, "uptime") > seconds;
+        } else if (m->is_member && m->address[0] != '\0') {
+            has_all &=
+                m->contact_s == OVERVIEW_UNKNOWN || m->contact_s > seconds;
+        }
+    }
+    return has_all;
+}
+
+static void assess_mount(const struct overview *o, const struct buf *contact,
+                         struct machine_row *m)
+{
+    const bool has_called = contact->size > 0;
+    const int64_t silence_s =
+        has_called ? fields_number(contact, "silence") : REPORT_SILENCE_S;
+    m->version = fields_get(contact, "version");
+    m->state = has_called && m->contact_s <= silence_s ? MACHINE_UP
+               : has_all_calls(o, silence_s)           ? MACHINE_DOWN
+                                                       : MACHINE_UNKNOWN;
+    /* The expiry matters only while the machine is up. A machine that comes
+     * back can renew even an expired certificate. */
+    if (m->state == MACHINE_UP && fields_number(contact, "expires") > 0) {
+        m->expires_s = fields_number(contact, "expires");
+    }
+}
+
+static struct machine_row *add_machine(struct overview *o,
+                                       const struct buf *row)
+{
+    struct machine_row *m = &o->machines[o->machines_count++];
+    *m = (struct machine_row){.id = fields_get(row, "id"),
+                              .name = fields_get(row, "name"),
+                              .role = fields_get(row, "kind"),
+                              .version = fields_get(row, "version"),
+                              .address = fields_get(row, "address"),
+                              .is_member = fields_has(row, "kind", "member"),
+                              .is_self = fields_has(row, "id", o->id),
+                              .contact_s = OVERVIEW_UNKNOWN,
+                              .used_bytes = OVERVIEW_UNKNOWN,
+                              .backup_age_s = OVERVIEW_UNKNOWN,
+                              .expires_s = OVERVIEW_UNKNOWN,
+                              .failure = ""};
+    return m;
+}
+
+/* Adds either the members or the mount-only machines. */
+static void add_machines(const struct collection *c, const struct reply *from,
+                         bool adds_members)
+{
+    static const struct buf none = {0};
+    for (size_t i = 0; i < from->rows_count; i++) {
+        const struct buf *row = &from->rows[i];
+        if (fields_has(row, "kind", "client") ||
+            fields_has(row, "kind", "member") != adds_members) {
+            continue;
+        }
+        struct machine_row *m = add_machine(c->o, row);
+        const struct buf *contact = latest_contact(c, m->id, i);
+        contact = contact != NULL ? contact : &none;
+        m->contact_s = number_or_unknown(contact, "contact");
+        m->name = m->name[0] != '\0' ? m->name : m->id;
+        if (adds_members) {
+            assess_member(c, row, contact, m);
+        } else {
+            assess_mount(c->o, contact, m);
+        }
+    }
+}
+
+/* Adds a row for each address that was asked. If no member sent a report,
+ * nothing else is known about the members. */
+static void add_addresses(const struct collection *c, const char *peer_url)
+{
+    static const struct buf none = {0};
+    struct buf own = {0};
+    (void)pki_write_enrollment(peer_url, &own);
+    for (size_t i = 0; i < c->count; i++) {
+        struct machine_row *m = add_machine(c->o, &none);
+        m->name = m->address = c->replies[i].address;
+        m->is_member = true;
+        m->is_self = strcmp(m->address, fields_text(&own)) == 0;
+        assess_member(c, &none, &none, m);
+    }
+    buf_fini(&own);
+}
+
+static void add_clients(struct overview *o, const struct reply *from)
+{
+    o->clients = arena_new(&o->arena, from->rows_count + 1, sizeof *o->clients);
+    for (size_t i = 0; i < from->rows_count; i++) {
+        const struct buf *row = &from->rows[i];
+        if (fields_has(row, "kind", "client")) {
+            o->clients[o->clients_count++] = (struct client_row){
+                fields_get(row, "name"), fields_number(row, "expires")};
+        }
+    }
+}
+
+static int compare_machines(const void *left, const void *right)
+{
+    const struct machine_row *a = left, *b = right;
+    const int by_name = strverscmp(a->name, b->name);
+    return a->is_member != b->is_member ? b->is_member - a->is_member
+           : by_name != 0               ? by_name
+                                        : strcmp(a->id, b->id);
+}
+
+/* --- deriving the cluster's state --- */
+
+/* Derives the cluster's state. It also counts the voters that are up, because a
+ * member still reports a leader for a moment after the quorum is lost. */
+static enum cluster_state assess_cluster(const struct collection *c)
+{
+    struct overview *o = c->o;
+    bool has_leader = false, has_response = false, is_refused = false;
+    for (const struct reply *r = c->replies; r < c->replies + c->count; r++) {
+        has_leader |= r->is_ready || fields_number(&r->head, "has_leader");
+        has_response |= r->status == ST_OK;
+        is_refused |= r->status == ST_DENIED;
+        /* One member's report that this machine was removed is enough, because
+         * a removal is never undone. */
+        if (r->status == ST_MEMBER_NOT_FOUND) {
+            return CLUSTER_REFUSES;
+        }
+    }
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        const struct reply *r = m->is_self ? reply_of(c, m) : NULL;
+        /* If the local server refuses this machine, the machine's key does not
+         * match the server's data. A removal cannot be the cause, because a
+         * server stops when it learns that it was removed. */
+        if (!has_response && r != NULL && r->status == ST_DENIED) {
+            return CLUSTER_FOREIGN;
+        }
+        o->voters += m->is_voter;
+        o->voters_up += m->is_voter && m->state != MACHINE_DOWN &&
+                        m->state != MACHINE_NOT_STARTED;
+    }
+    if (!has_response) {
+        return is_refused ? CLUSTER_REFUSES : CLUSTER_UNREACHABLE;
+    }
+    return has_leader && 2 * o->voters_up > o->voters ? CLUSTER_QUORUM
+                                                      : CLUSTER_NO_QUORUM;
+}
+
+static void read_own_id(const char *dir, char ret[PKI_ID_SIZE])
+{
+    const size_t prefix = strlen(PKI_MACHINE_USER);
+    char name[PKI_NAME_SIZE];
+    struct buf cert = {0};
+    if (pki_read(dir, PKI_CERT, &cert, NULL) == ST_OK &&
+        pki_cert_name(buf_bytes(&cert), name) &&
+        strlen(name) == prefix + PKI_ID_SIZE - 1) {
+        memcpy(ret, name + prefix, PKI_ID_SIZE);
+    }
+    buf_fini(&cert);
+}
+
+void overview_collect(const char *dir, const char *peer_url, int64_t timeout_ms,
+                      struct overview *ret)
+{
+    struct buf body = {0};
+    *ret = (struct overview){.id = ""};
+    read_own_id(dir, ret->id);
+    fields_set(&body, "id", ret->id);
+    struct collection c = {.o = ret,
+                           .request = {.dir = dir,
+                                       .body = buf_bytes(&body),
+                                       .timeout_ms = timeout_ms}};
+    c.replies =
+        arena_grow(&ret->arena, NULL, 0, &c.capacity, sizeof *c.replies);
+    ask_everyone(&c, peer_url);
+    const struct reply *newest = newest_report(&c);
+    const size_t count = newest != NULL ? newest->rows_count : c.count;
+    ret->machines = arena_new(&ret->arena, count + 1, sizeof *ret->machines);
+    if (newest != NULL) {
+        add_machines(&c, newest, true);
+        add_machines(&c, newest, false);
+        add_clients(ret, newest);
+    } else {
+        add_addresses(&c, peer_url);
+    }
+    qsort(ret->machines, ret->machines_count, sizeof *ret->machines,
+          compare_machines);
+    ret->state = assess_cluster(&c);
+    overview_diagnose(ret);
+    buf_fini(&body);
+}
+
+void overview_fini(struct overview *o)
+{
+    arena_fini(&o->arena);
+}

@@ -1,0 +1,104 @@
+/* The state of a cluster, merged from the reports (report.h) of all members
+ * that respond. `keelfs status`, `keelfs machine list` and the web page show
+ * it. All texts from other machines are reduced to printable ASCII. */
+#ifndef ADMIN_STATUS_OVERVIEW_H
+#define ADMIN_STATUS_OVERVIEW_H
+
+#include "lib/base/arena.h"
+#include "lib/base/buf.h"
+#include "lib/base/fault.h"
+#include "lib/pki/token.h"
+
+#define OVERVIEW_TIMEOUT_MS 2000
+#define OVERVIEW_UNKNOWN    INT64_C(-1) /* stands for any unknown number */
+
+enum machine_state {
+    MACHINE_UP,
+    /* No report shows a recent request from this mount-only machine, but it may
+     * have contacted a member whose report is missing or incomplete. */
+    MACHINE_UNKNOWN,
+    MACHINE_DOWN,
+    /* This machine cannot reach the member, but other members can. */
+    MACHINE_UNREACHABLE,
+    MACHINE_NOT_STARTED,
+    MACHINE_NO_LEADER,
+    MACHINE_BEHIND,
+    MACHINE_STALLED,
+    MACHINE_DISK_FULL,
+    MACHINE_CORRUPT
+};
+const char *machine_state_text(enum machine_state state);
+
+struct machine_row {
+    const char *id, *name, *role, *version, *address; /* "" if unknown */
+    bool is_member, is_voter, is_self;
+    enum machine_state state;
+    int64_t contact_s, used_bytes, backup_age_s, expires_s;
+    /* For a member, `report` has the fields in which it describes itself. If it
+     * sent no report, `report` is empty and `failure` gives the reason. */
+    struct buf report;
+    const char *failure;
+};
+
+struct client_row {
+    const char *user;
+    int64_t expires_s;
+};
+
+/* The values are the exit statuses of `keelfs status`. */
+enum severity { SEVERITY_NOTE, SEVERITY_WARNING, SEVERITY_CRITICAL };
+
+struct problem {
+    enum severity severity;
+    const char *code, *text, *fix;
+};
+
+enum cluster_state {
+    CLUSTER_QUORUM,
+    CLUSTER_NO_QUORUM,
+    CLUSTER_UNREACHABLE, /* no member has sent a report */
+    /* The local server does not recognize this machine's key. */
+    CLUSTER_FOREIGN,
+    CLUSTER_REFUSES /* the members that responded refuse this machine */
+};
+
+struct overview {
+    struct arena arena;
+    char id[PKI_ID_SIZE]; /* this machine's ID */
+    enum cluster_state state;
+    struct machine_row *machines; /* members first, then by name */
+    struct client_row *clients;
+    struct problem *problems; /* the most severe first */
+    size_t machines_count, clients_count, problems_count, problems_capacity;
+    size_t voters, voters_up;
+    /* The store's size and quota on the member whose store is fullest. */
+    int64_t used_bytes, quota_bytes;
+    /* The age of the newest backup, and the earliest expiry of a
+     * certificate. */
+    int64_t backup_age_s, expires_s;
+    const char *backup_holder, *expiry_holder;
+};
+
+/* Asks all members at once, with the credentials in the PKI directory. It
+ * blocks. `peer_url` is this member's, or "" on a mount-only machine. */
+void overview_collect(const char *dir, const char *peer_url, int64_t timeout_ms,
+                      struct overview *ret);
+void overview_fini(struct overview *o);
+
+/* --- finding problems (diagnosis.c) --- */
+
+/* Derives the totals and the problems. overview_collect() calls it. */
+void overview_diagnose(struct overview *o);
+/* `format` gives the problem's text, a newline, and its fix. */
+void overview_add_problem(struct overview *o, enum severity severity,
+                          const char *code, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+enum severity overview_severity(const struct overview *o);
+/* Formats a duration, such as "5 min". Returns `ret`. */
+char *overview_duration(int64_t seconds, char ret[32]);
+
+/* --- JSON output (overview_json.c) --- */
+
+void overview_write_json(const struct overview *o, struct buf *to);
+
+#endif

@@ -1,0 +1,20 @@
+/* Caches the cluster's overview (overview.h) for the event loop. A thread
+ * collects it on demand. */
+#ifndef ADMIN_STATUS_OVERVIEW_CACHE_H
+#define ADMIN_STATUS_OVERVIEW_CACHE_H
+
+#include "lib/base/buf.h"
+
+struct overview_cache;
+
+/* The arguments are those of overview_collect(), and are borrowed. */
+struct overview_cache *overview_cache_new(const char *dir,
+                                          const char *peer_url);
+/* Waits for the thread. Accepts NULL. */
+void overview_cache_free(struct overview_cache *c);
+
+/* Appends the last overview as JSON if it is recent, and starts collecting the
+ * next one. */
+void overview_cache_read(struct overview_cache *c, struct buf *to);
+
+#endif

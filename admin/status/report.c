@@ -1,0 +1,417 @@
+#include "admin/status/report.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "lib/net/tls/tls_expiry.h"
+#include "lib/pki/files.h"
+#include "lib/pki/records.h"
+#include "lib/pki/request.h"
+#include "node/node.h"
+#include "node/users.h"
+
+#define SECOND_NS INT64_C(1000000000)
+/* A mount's periodic request may be this late, if the mount first tries members
+ * that time out. */
+#define CALL_DELAY_S 15
+
+struct member_contact {
+    uint64_t id, bytes_received;
+    int64_t seen_ns; /* when data last came from the member; 0 if never */
+};
+
+struct mount_contact {
+    char id[PKI_ID_SIZE], version[24];
+    int64_t seen_ns, silence_s, expires_s;
+};
+
+struct reporter {
+    struct node *node;
+    struct tls *tls;
+    const char *version;
+    char id[PKI_ID_SIZE];
+    int64_t started_ns;
+    struct loop_timer *timer;
+    struct member_contact *members;
+    struct mount_contact *mounts;
+    size_t members_count, mounts_count;
+};
+
+/* Reads a record of the registry (admin/enroll/registry.h). Returns false
+ * if it does not exist. */
+static bool read_record(const struct reporter *r, const char *prefix,
+                        const char *id, struct buf *ret)
+{
+    char name[RECORD_NAME_SIZE];
+    struct auth_facts facts;
+    auth_facts(node_auth(r->node), bytes_of(record_name(prefix, id, name)),
+               &facts);
+    buf_clear(ret);
+    buf_append(ret, facts.secret);
+    return facts.is_known;
+}
+
+/* --- tracking when each machine was last in contact --- */
+
+static struct member_contact member_contact(const struct reporter *r,
+                                            uint64_t id)
+{
+    for (size_t i = 0; i < r->members_count; i++) {
+        if (r->members[i].id == id) {
+            return r->members[i];
+        }
+    }
+    return (struct member_contact){.id = id};
+}
+
+/* Records which members have sent data since the last sample. That shows which
+ * are alive, because members ping each other several times a second. */
+static void sample_links(void *arg)
+{
+    struct reporter *r = arg;
+    struct kv_status s;
+    kv_status(node_kv(r->node), &s);
+    struct member_contact *all = xcalloc(s.members_count + 1, sizeof *all);
+    for (size_t i = 0; i < s.members_count; i++) {
+        struct admin_link link;
+        all[i] = member_contact(r, s.members[i].id);
+        if (admin_link(node_admin(r->node), all[i].id, &link) &&
+            link.bytes_received != all[i].bytes_received) {
+            all[i].bytes_received = link.bytes_received;
+            all[i].seen_ns = loop_now_ns();
+        }
+    }
+    free(r->members);
+    r->members = all;
+    r->members_count = s.members_count;
+    loop_timer_at(r->timer, loop_now_ns() + SECOND_NS);
+}
+
+static struct mount_contact *find_mount(const struct reporter *r,
+                                        const char *id)
+{
+    for (size_t i = 0; i < r->mounts_count; i++) {
+        if (strcmp(r->mounts[i].id, id) == 0) {
+            return &r->mounts[i];
+        }
+    }
+    return NULL;
+}
+
+/* Adds an entry for a mount-only machine, and drops the entries of machines
+ * that were removed from the cluster. */
+static struct mount_contact *add_mount(struct reporter *r, const char *id)
+{
+    struct mount_contact *all = xcalloc(r->mounts_count + 1, sizeof *all);
+    struct buf record = {0};
+    size_t count = 0;
+    for (size_t i = 0; i < r->mounts_count; i++) {
+        if (read_record(r, RECORD_MACHINE, r->mounts[i].id, &record)) {
+            all[count++] = r->mounts[i];
+        }
+    }
+    buf_fini(&record);
+    free(r->mounts);
+    r->mounts = all;
+    r->mounts_count = count + 1;
+    (void)snprintf(all[count].id, sizeof all->id, "%s", id);
+    return &all[count];
+}
+
+void reporter_note_call(struct reporter *r, const struct buf *request,
+                        const struct buf *response)
+{
+    const char *id = fields_get(request, "id");
+    const char *version = fields_get(request, "version");
+    const int64_t interval_s = fields_number(response, "interval");
+    struct mount_contact *m = find_mount(r, id);
+    m = m != NULL ? m : add_mount(r, id);
+    m->seen_ns = loop_now_ns();
+    m->silence_s = version[0] != '\0' && interval_s > 0
+                       ? 2 * interval_s + CALL_DELAY_S
+                       : REPORT_SILENCE_S;
+    const bool is_valid =
+        strlen(version) < sizeof m->version &&
+        version[strspn(version, "0123456789abcdefghijklmnopqrstuvwxyz.+~-")] ==
+            '\0';
+    (void)snprintf(m->version, sizeof m->version, "%s",
+                   version[0] == '\0' ? REPORT_OLD_VERSION
+                   : is_valid         ? version
+                                      : "invalid");
+    /* Record when the machine's certificate expires. Use the newly issued
+     * certificate if the response has one, and otherwise the certificate in the
+     * request, which has been verified. */
+    const struct buf *holder =
+        fields_has(response, PKI_CERT, "") ? request : response;
+    m->expires_s = pki_cert_expiry(bytes_of(fields_get(holder, PKI_CERT)));
+}
+
+/* --- writing this member's report --- */
+
+static void end_group(struct buf *group, struct buf *to)
+{
+    buf_append(to, buf_bytes(group));
+    buf_append_byte(to, 0);
+    buf_clear(group);
+}
+
+static void set_member_id(struct buf *to, const char *name, uint64_t id)
+{
+    char text[24];
+    (void)snprintf(text, sizeof text, "%" PRIx64, id);
+    fields_set(to, name, text);
+}
+
+static void set_age(struct buf *to, const char *name, int64_t since_ns)
+{
+    if (since_ns != 0) {
+        fields_set_number(to, name, (loop_now_ns() - since_ns) / SECOND_NS);
+    }
+}
+
+static void note_expiry(void *arg, const struct tls_expiry *e)
+{
+    struct buf *to = arg;
+    const int64_t nearest_s = fields_number(to, "expires");
+    if (e->kind != TLS_CHAIN &&
+        (nearest_s == 0 || e->not_after_s < nearest_s)) {
+        fields_set_number(to, "expires", e->not_after_s);
+        fields_set_number(to, "expires_ca", e->kind == TLS_CA);
+        fields_set_number(to, "expiring", tls_expiry_is_near(e, pki_now_s()));
+    }
+}
+
+static void describe_backups(const struct admin_backups *b, bool is_member,
+                             struct buf *to)
+{
+    fields_set_number(to, "ca_retired", b->ca == ADMIN_CA_RETIRED);
+    fields_set_number(to, "ca_unsealed", b->ca == ADMIN_CA_UNSEALED);
+    if (!b->scheduled) {
+        return;
+    }
+    fields_set_number(to, "backup_interval", b->interval_s);
+    fields_set_number(to, "backup_shares_disk", b->shares_disk);
+    if (b->last_s != 0) {
+        fields_set_number(to, "backup_age", b->age_s);
+    }
+    if (is_member) {
+        fields_set(to, "backup_foreign", b->foreign);
+    }
+    /* Only members get the error's text, because it contains paths. */
+    if (b->error[0] != '\0') {
+        fields_set(to, "backup_error",
+                   is_member ? b->error : "run 'keelfs status' there");
+    }
+}
+
+static void describe_self(const struct reporter *r,
+                          const struct admin_status *s, struct buf *to)
+{
+    const struct kv_status *kv = &s->kv;
+    const char *quota_warning = kv_quota_warning(&kv->history);
+    fields_set(to, "id", r->id);
+    fields_set(to, "version", r->version);
+    set_age(to, "uptime", r->started_ns);
+    fields_set_number(to, "applied", (int64_t)s->raft_applied);
+    fields_set_number(to, "has_leader",
+                      kv->leader != 0 && kv->unreachable_since_ns == 0);
+    fields_set_number(to, "is_leader", kv->role == KV_LEADER);
+    fields_set_number(to, "used", (int64_t)kv->used_bytes);
+    fields_set_number(to, "quota", (int64_t)kv->quota_bytes);
+    fields_set_number(to, "corrupt", kv->corrupt);
+    fields_set_number(to, "disk_stalled", kv->disk_stalled);
+    fields_set_number(to, "disk_full", kv->disk_full);
+    fields_set_number(to, "no_space", kv->no_space);
+    fields_set_number(to, "behind", kv->behind || kv->no_state);
+    fields_set(to, "quota_warning", quota_warning ? quota_warning : "");
+    tls_expiry_each(r->tls, note_expiry, to);
+}
+
+static void describe_member(const struct reporter *r, const struct kv_member *m,
+                            struct buf *to)
+{
+    struct admin_link link = {.connected = false};
+    (void)admin_link(node_admin(r->node), m->id, &link);
+    set_member_id(to, "member", m->id);
+    fields_set_number(to, "learner", m->is_learner);
+    fields_set_number(to, "started", m->name[0] != '\0');
+    fields_set_number(to, "connected", link.connected);
+    set_age(to, "contact", member_contact(r, m->id).seen_ns);
+}
+
+/* Returns the index of the member that a machine record describes, or
+ * members_count if there is none. A record normally matches by member ID, but
+ * records of 0.3.0 have none. They match a member with the same name or,
+ * failing that, one that has no name because it never started. Members marked
+ * in is_claimed match only by ID. */
+static size_t find_member(const struct kv_status *s, const bool *is_claimed,
+                          const struct buf *record)
+{
+    const uint64_t id = strtoull(fields_get(record, "member"), NULL, 16);
+    size_t found = s->members_count;
+    int best = 0;
+    for (size_t i = 0; i < s->members_count; i++) {
+        const struct kv_member *m = &s->members[i];
+        const int rank = m->id == id                           ? 3
+                         : id != 0 || is_claimed[i]            ? 0
+                         : fields_has(record, "name", m->name) ? 2
+                                                               : !m->name[0];
+        if (rank > best) {
+            found = i;
+            best = rank;
+        }
+    }
+    return found;
+}
+
+static void describe_mount(const struct mount_contact *m, struct buf *to)
+{
+    if (m != NULL) {
+        fields_set(to, "version", m->version);
+        set_age(to, "contact", m->seen_ns);
+        fields_set_number(to, "silence", m->silence_s);
+        fields_set_number(to, "expires", m->expires_s);
+    }
+}
+
+/* If `only_mount` is not NULL, the other mount-only machines are left out. */
+static void write_machines(const struct reporter *r, const struct kv_status *s,
+                           const char *only_mount, struct buf *to)
+{
+    static const char *const copied[] = {"kind", "name", "version"};
+    struct buf ids = {0}, record = {0}, row = {0}, address = {0};
+    bool *is_claimed = xcalloc(s->members_count + 1, sizeof *is_claimed);
+    node_list_users(r->node, RECORD_MACHINE, &ids);
+    registry_each (id, &ids) {
+        (void)read_record(r, RECORD_MACHINE, id, &record);
+        const bool is_member = fields_has(&record, "kind", "member");
+        if (!is_member && only_mount != NULL && strcmp(id, only_mount) != 0) {
+            continue;
+        }
+        fields_set(&row, "id", id);
+        for (size_t i = 0; i < count_of(copied); i++) {
+            fields_set(&row, copied[i], fields_get(&record, copied[i]));
+        }
+        buf_clear(&address);
+        if (pki_write_enrollment(fields_get(&record, "url"), &address)) {
+            fields_set(&row, "address", fields_text(&address));
+        }
+        const size_t at = find_member(s, is_claimed, &record);
+        if (!is_member) {
+            describe_mount(find_mount(r, id), &row);
+        } else if (at < s->members_count) {
+            is_claimed[at] = true;
+            describe_member(r, &s->members[at], &row);
+        }
+        end_group(&row, to);
+    }
+    /* Also list the members that have no machine record, because `keelfs member
+     * add` added them. */
+    for (size_t i = 0; i < s->members_count; i++) {
+        if (!is_claimed[i]) {
+            set_member_id(&row, "id", s->members[i].id);
+            fields_set(&row, "kind", "member");
+            fields_set(&row, "name", s->members[i].name);
+            describe_member(r, &s->members[i], &row);
+            end_group(&row, to);
+        }
+    }
+    free(is_claimed);
+    buf_fini(&ids);
+    buf_fini(&record);
+    buf_fini(&row);
+    buf_fini(&address);
+}
+
+static void write_clients(const struct reporter *r, struct buf *to)
+{
+    struct buf users = {0}, record = {0}, row = {0};
+    node_list_users(r->node, RECORD_CLIENT, &users);
+    registry_each (user, &users) {
+        if (read_record(r, "", user, &record) &&
+            read_record(r, RECORD_CLIENT, user, &record)) {
+            fields_set(&row, "kind", "client");
+            fields_set(&row, "name", user);
+            fields_set(&row, "expires", fields_get(&record, "expires"));
+            end_group(&row, to);
+        }
+    }
+    buf_fini(&users);
+    buf_fini(&record);
+    buf_fini(&row);
+}
+
+static enum status identify(const struct reporter *r, const char *id,
+                            const char *key, bool *ret_is_member,
+                            struct fault *reterr)
+{
+    struct buf record = {0};
+    struct auth_facts facts;
+    enum status st = ST_OK;
+    auth_facts(node_auth(r->node), BYTES_NONE, &facts);
+    const bool is_id = pki_is_id(id) && key[0] != '\0';
+    /* Without authentication, any client could have forged the machine
+     * records. */
+    if (!facts.enabled) {
+        st = fault_set(reterr, ST_BUSY,
+                       "it is still starting, or authentication was disabled "
+                       "('keelfs auth enable' turns it on)");
+    } else if (is_id && read_record(r, RECORD_REMOVED, id, &record)) {
+        st = fault_set(reterr, ST_MEMBER_NOT_FOUND,
+                       "this member was removed from the cluster");
+    } else if (!is_id || !read_record(r, RECORD_MACHINE, id, &record) ||
+               !fields_has(&record, "key", key)) {
+        st = fault_set(reterr, ST_DENIED, "it does not know this machine");
+    }
+    *ret_is_member = fields_has(&record, "kind", "member");
+    buf_fini(&record);
+    return st;
+}
+
+enum status reporter_write(struct reporter *r, const char *id, const char *key,
+                           struct buf *to, struct fault *reterr)
+{
+    struct admin_status s;
+    struct buf self = {0};
+    bool is_member;
+    const enum status st = identify(r, id, key, &is_member, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    admin_status(node_admin(r->node), &s);
+    describe_self(r, &s, &self);
+    describe_backups(&s.backups, is_member, &self);
+    end_group(&self, to);
+    write_machines(r, &s.kv, is_member ? NULL : id, to);
+    if (is_member) {
+        write_clients(r, to);
+    }
+    buf_fini(&self);
+    return ST_OK;
+}
+
+struct reporter *reporter_new(struct loop *loop, struct node *node,
+                              struct tls *tls, const char *id,
+                              const char *version)
+{
+    struct reporter *r = xcalloc(1, sizeof *r);
+    r->node = node;
+    r->tls = tls;
+    r->version = version;
+    (void)snprintf(r->id, sizeof r->id, "%s", id);
+    r->started_ns = loop_now_ns();
+    r->timer = loop_timer_new(loop, sample_links, r);
+    loop_timer_at(r->timer, r->started_ns + SECOND_NS);
+    return r;
+}
+
+void reporter_free(struct reporter *r)
+{
+    if (r != NULL) {
+        loop_timer_free(r->timer);
+        free(r->members);
+        free(r->mounts);
+        free(r);
+    }
+}

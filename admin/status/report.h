@@ -1,0 +1,41 @@
+/* A member's report: what it knows, without a quorum, about itself and the
+ * cluster's machines. README.md lists the fields. Everything here runs on the
+ * event loop, because the enrollment thread may be waiting for other members.
+ */
+#ifndef ADMIN_STATUS_REPORT_H
+#define ADMIN_STATUS_REPORT_H
+
+#include "lib/base/buf.h"
+#include "lib/base/fault.h"
+#include "lib/net/loop.h"
+#include "lib/net/tls/tls.h"
+
+/* A mount-only machine counts as down after this long without a request.
+ * Machines newer than 0.3.0 get a limit that is derived from their request
+ * interval instead. */
+#define REPORT_SILENCE_S 75
+/* The only release that has an enrollment port and reports no version. */
+#define REPORT_OLD_VERSION "0.3.0"
+
+struct node;
+struct reporter;
+
+/* `id` is this machine's ID. `tls` has the machine's certificates, and is
+ * borrowed. */
+struct reporter *reporter_new(struct loop *loop, struct node *node,
+                              struct tls *tls, const char *id,
+                              const char *version);
+void reporter_free(struct reporter *r); /* accepts NULL */
+
+/* Records that a mount-only machine is alive, after its periodic "renew"
+ * request has succeeded. */
+void reporter_note_call(struct reporter *r, const struct buf *request,
+                        const struct buf *response);
+
+/* Writes this member's report in response to machine `id`, which authenticated
+ * over TLS with the public key `key`. Fails with ST_DENIED, ST_MEMBER_NOT_FOUND
+ * or ST_BUSY. */
+enum status reporter_write(struct reporter *r, const char *id, const char *key,
+                           struct buf *to, struct fault *reterr) MUST_USE;
+
+#endif
