@@ -5,9 +5,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
-#include "cmd/ctl/session.h"
+#include "cmd/ctl/message.h"
 #include "lib/base/json.h"
+#include "lib/base/quote.h"
 #include "lib/base/text.h"
 #include "lib/proto/json_write.h"
 
@@ -28,6 +30,49 @@ void print_unsupported(const struct args *a)
 {
     ctl_fail(CTL_BAD_FEATURE, "%s not supported as output format",
              args_text(a, "write-out"));
+}
+
+/* --- users' text --- */
+
+static void print_in_style(FILE *to, struct bytes text, enum quote_style style)
+{
+    struct buf b = {0};
+    quote_put(&b, text, style);
+    if (b.size > 0) {
+        (void)fwrite(b.data, 1, b.size, to);
+    }
+    buf_fini(&b);
+}
+
+bool print_is_seen(void)
+{
+    static int is_terminal = -1;
+    if (is_terminal < 0) {
+        is_terminal = isatty(STDOUT_FILENO);
+    }
+    return is_terminal != 0;
+}
+
+void print_name(struct bytes name)
+{
+    bool is_quoted = print_is_seen();
+    for (size_t i = 0; i < name.size; i++) {
+        is_quoted |= name.data[i] < ' ';
+    }
+    if (is_quoted) {
+        print_in_style(stdout, name, QUOTE_NAME);
+    } else {
+        print_text(name);
+    }
+}
+
+void print_text(struct bytes text)
+{
+    if (print_is_seen()) {
+        print_in_style(stdout, text, QUOTE_LINES);
+    } else if (text.size > 0) {
+        (void)fwrite(text.data, 1, text.size, stdout);
+    }
 }
 
 /* --- JSON, as Go writes it --- */
@@ -136,32 +181,9 @@ void print_header(const Etcdserverpb__ResponseHeader *header)
                  header->raft_term);
 }
 
-size_t print_character(const uint8_t *at, size_t left)
-{
-    return at[0] < 0x80 ? 0 : text_character(at, left);
-}
-
 void print_quoted_to(FILE *to, struct bytes text)
 {
-    static const char names[] = "abtnvfr"; /* C escapes for the codes 7 to 13 */
-    (void)fputc('"', to);
-    for (size_t i = 0; i < text.size; i++) {
-        const uint8_t c = text.data[i];
-        const size_t more = print_character(text.data + i, text.size - i);
-        if (more > 0) {
-            (void)fwrite(text.data + i, 1, more, to);
-            i += more - 1;
-        } else if (c == '"' || c == '\\') {
-            (void)fprintf(to, "\\%c", c);
-        } else if (c >= 7 && c <= 13) {
-            (void)fprintf(to, "\\%c", names[c - 7]);
-        } else if (c < 0x20 || c >= 0x7f) {
-            (void)fprintf(to, "\\x%02x", c);
-        } else {
-            (void)fputc(c, to);
-        }
-    }
-    (void)fputc('"', to);
+    print_in_style(to, text, QUOTE_GO);
 }
 
 void print_quoted(struct bytes text)
@@ -301,7 +323,7 @@ static void print_lines(char sign, struct bytes value, size_t from, size_t to)
         const uint8_t *end = memchr(value.data + from, '\n', to - from);
         const size_t next = end == NULL ? to : (size_t)(end - value.data) + 1;
         (void)putchar(sign);
-        (void)fwrite(value.data + from, 1, next - from, stdout);
+        print_text((struct bytes){value.data + from, next - from});
         (void)fputs(end == NULL ? "\n\\ No newline at end of file\n" : "",
                     stdout);
         from = next;

@@ -44,10 +44,17 @@ void print_header(const Etcdserverpb__ResponseHeader *header);
 /* Prints the text in quotes, like Go's %q. */
 void print_quoted(struct bytes text);
 void print_quoted_to(FILE *to, struct bytes text);
-/* Returns the size of the well-formed non-ASCII UTF-8 character at `at`, or 0
- * if there is none. */
-size_t print_character(const uint8_t *at, size_t left);
 void print_kv_fields(const char *prefix, const Mvccpb__KeyValue *kv);
+
+/* Returns true if standard output is a terminal. */
+bool print_is_seen(void);
+/* The commands that etcdctl does not have print users' text with these two
+ * functions (lib/base/quote.h). print_name() prints a key or a path. Unless the
+ * output is a terminal, it quotes only a name with a control character.
+ * print_text() prints the contents of a file, and changes them only on a
+ * terminal. */
+void print_name(struct bytes name);
+void print_text(struct bytes text);
 
 /* Prints a key or value. With --hex, each byte is printed like \x61. */
 void print_bytes(const struct args *a, ProtobufCBinaryData data);

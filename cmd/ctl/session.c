@@ -1,16 +1,13 @@
 #include "cmd/ctl/session.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "cmd/common/progress.h"
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/setup/defaults.h"
 #include "cmd/ctl/tls.h"
-#include "cmd/ctl/top/screen.h"
 #include "lib/proto/json_write.h"
 
 #define ENDPOINTS_MAX 256
@@ -51,20 +48,6 @@ static struct {
     bool timed_out;
     bool has_event; /* a connection, stream or timer had an event */
 } session;
-
-void ctl_fail(int exit_status, const char *format, ...)
-{
-    va_list args;
-    screen_end();
-    progress_end();
-    (void)fflush(stdout);
-    (void)fputs("Error: ", stderr);
-    va_start(args, format);
-    (void)vfprintf(stderr, format, args);
-    va_end(args);
-    (void)fputc('\n', stderr);
-    exit(exit_status);
-}
 
 struct loop *session_loop(void)
 {

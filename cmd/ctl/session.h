@@ -11,24 +11,10 @@
 #include <protobuf-c/protobuf-c.h>
 
 #include "client/channel.h"
+#include "cmd/ctl/message.h"
 #include "cmd/ctl/top/http_get.h"
 #include "cmd/flags/args.h"
 #include "lib/proto/rpc.pb-c.h"
-
-/* etcdctl's exit statuses. */
-enum {
-    CTL_ERROR = 1,
-    CTL_BAD_CONNECTION = 2,
-    CTL_BAD_INPUT = 3,
-    CTL_BAD_FEATURE = 4,
-    CTL_INTERRUPTED = 5,
-    CTL_IO = 6,
-    CTL_BAD_ARGS = 128
-};
-
-/* Prints "Error: …" to standard error, and exits. */
-_Noreturn void ctl_fail(int exit_status, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
 
 /* Starts the session with this command line's flags. Call it once, before the
  * other functions. --user is authenticated at the first request. */

@@ -9,6 +9,8 @@
 #include "cmd/deploy/inventory.h"
 #include "cmd/deploy/rollout.h"
 #include "cmd/deploy/source.h"
+#include "lib/base/quote.h"
+#include "lib/pki/fields.h"
 #include "lib/pki/token.h"
 
 const struct ctl_flag ctl_deploy_flags[] = {
@@ -69,9 +71,10 @@ static void check_flags(const struct args *a)
 /* Prints the error, and always returns ST_INVALID. */
 static enum status print_error(const struct fault *why)
 {
-    char text[sizeof why->text];
-    record_printable(bytes_of(why->text), text, sizeof text);
-    (void)fprintf(stderr, "Error: %s\n", text);
+    struct buf text = {0};
+    quote_put(&text, bytes_of(why->text), QUOTE_LINE);
+    ctl_note("Error: %s", fields_text(&text));
+    buf_fini(&text);
     return ST_INVALID;
 }
 

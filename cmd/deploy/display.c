@@ -14,19 +14,20 @@ static bool has_same_attributes(const struct release_file *a,
            strcmp(a->group, b->group) == 0;
 }
 
-static void print_name(const char *sign, const struct release_file *f)
+static void print_heading(const char *sign, const struct release_file *f)
 {
-    char path[RELEASE_PATH_MAX + 1], user[64], group[64];
     if (f == NULL) {
         (void)printf("%s /dev/null\n", sign);
         return;
     }
-    record_printable(bytes_of(f->path), path, sizeof path);
-    record_printable(bytes_of(f->user), user, sizeof user);
-    record_printable(bytes_of(f->group), group, sizeof group);
-    (void)printf("%s %s%s\t%s%03o %s:%s\n", sign, path[0] != '\0' ? path : ".",
-                 S_ISDIR(f->mode) ? "/" : "", S_ISLNK(f->mode) ? "link " : "",
-                 f->mode & 0777, user, group);
+    (void)printf("%s ", sign);
+    print_name(bytes_of(f->path[0] != '\0' ? f->path : "."));
+    (void)printf("%s\t%s%03o ", S_ISDIR(f->mode) ? "/" : "",
+                 S_ISLNK(f->mode) ? "link " : "", f->mode & 0777);
+    print_name(bytes_of(f->user));
+    (void)putchar(':');
+    print_name(bytes_of(f->group));
+    (void)putchar('\n');
 }
 
 static bool is_text(struct bytes b)
@@ -44,8 +45,8 @@ static void print_file(const struct release_file *old,
 {
     const struct bytes from = old != NULL ? old->contents : BYTES_NONE;
     const struct bytes to = new != NULL ? new->contents : BYTES_NONE;
-    print_name("---", old);
-    print_name("+++", new);
+    print_heading("---", old);
+    print_heading("+++", new);
     if (is_text(from) && is_text(to)) {
         print_changed_lines(from, to);
     } else if (!bytes_equal(from, to)) {

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/ctl/message.h"
 #include "cmd/deploy/attempt.h"
 #include "cmd/deploy/inventory.h"
 #include "lib/base/text.h"
@@ -425,7 +426,7 @@ static enum status run_trial(struct rollout *r, struct bytes archive,
 static void print_error(const struct fault *why)
 {
     if (why->text[0] != '\0') {
-        (void)fprintf(stderr, "Error: %s\n", why->text);
+        ctl_note("Error: %s", why->text);
     }
 }
 

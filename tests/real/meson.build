@@ -63,6 +63,7 @@ real_tests = {
   'fs/remote_cache': [900, []],
   'fs/remote_faults': [400, []],
   'ops/ctl': [900, []],
+  'ops/commands': [300, []],
   'ops/join': [500, []],
   'ops/deploy': [1200, []],
   'ops/deploy_input': [600, []],

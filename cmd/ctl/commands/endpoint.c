@@ -1,7 +1,6 @@
 /* The commands that contact each member separately (`endpoint health`,
  * `status`, `hashkv` and `defrag`), and also `move-leader` and `alarm`. */
 
-#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,6 +11,7 @@
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/wait_progress.h"
+#include "lib/base/quote.h"
 #include "lib/kv/kv.h"
 #include "lib/net/loop.h"
 
@@ -82,11 +82,10 @@ static void print_warnings(const char *endpoint,
                            const Etcdserverpb__StatusResponse *r)
 {
     for (size_t i = 0; r != NULL && i < r->n_warnings; i++) {
-        (void)fprintf(stderr, "%s: ", endpoint);
-        for (const char *c = r->warnings[i]; *c != '\0'; c++) {
-            (void)fputc(iscntrl((unsigned char)*c) ? '?' : *c, stderr);
-        }
-        (void)fputc('\n', stderr);
+        struct buf line = {0};
+        quote_put(&line, bytes_of(r->warnings[i]), QUOTE_LINE);
+        ctl_note("%s: %.*s", endpoint, (int)line.size, (const char *)line.data);
+        buf_fini(&line);
     }
 }
 

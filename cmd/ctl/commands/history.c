@@ -45,7 +45,7 @@ static void warn_if_unknown(const struct selection *s)
 {
     const char *why = selection_why_unknown(s);
     if (why != NULL) {
-        (void)fprintf(stderr, "%s\n", why);
+        ctl_note("%s", why);
     }
 }
 
@@ -75,9 +75,18 @@ static void print_author(const struct change *c, bool json)
     buf_fini(&author);
 }
 
+static void print_key(const struct args *a, ProtobufCBinaryData key)
+{
+    if (args_bool(a, "hex")) {
+        print_bytes(a, key);
+    } else {
+        print_name((struct bytes){key.data, key.len});
+    }
+}
+
 /* With --authors, quotes a key that could be mistaken for the rest of the
  * line. */
-static void print_key(const struct args *a, ProtobufCBinaryData key)
+static void print_logged_key(const struct args *a, ProtobufCBinaryData key)
 {
     bool is_plain = true;
     for (size_t i = 0; i < key.len; i++) {
@@ -85,10 +94,30 @@ static void print_key(const struct args *a, ProtobufCBinaryData key)
             key.data[i] > ' ' && key.data[i] < 0x7f && key.data[i] != '"';
     }
     if (is_plain || !args_bool(a, "authors") || args_bool(a, "hex")) {
-        print_bytes(a, key);
+        print_key(a, key);
     } else {
         print_quoted((struct bytes){key.data, key.len});
     }
+}
+
+/* On a terminal, indents the value, so that none of its lines looks like a
+ * change. */
+static void print_value(const struct args *a, ProtobufCBinaryData value)
+{
+    struct bytes rest = {value.data, value.len};
+    if (args_bool(a, "hex") || !print_is_seen()) {
+        print_bytes(a, value);
+        rest = BYTES_NONE;
+    }
+    while (rest.size > 0) {
+        const uint8_t *end = memchr(rest.data, '\n', rest.size);
+        const size_t size =
+            end != NULL ? (size_t)(end - rest.data) + 1 : rest.size;
+        (void)fputs("    ", stdout);
+        print_text((struct bytes){rest.data, size});
+        rest = bytes_after(rest, size);
+    }
+    (void)putchar('\n');
 }
 
 static void print_event(const struct args *a, const struct change *c)
@@ -110,7 +139,7 @@ static void print_event(const struct args *a, const struct change *c)
         return;
     }
     (void)printf("%" PRId64 " %s ", kv->mod_revision, what);
-    print_key(a, kv->key);
+    print_logged_key(a, kv->key);
     if (put) {
         (void)printf(" version %" PRId64 ", %" PRIu64 " bytes", kv->version,
                      c->size);
@@ -123,8 +152,7 @@ static void print_event(const struct args *a, const struct change *c)
     }
     (void)putchar('\n');
     if (put && args_bool(a, "values")) {
-        print_bytes(a, kv->value);
-        (void)putchar('\n');
+        print_value(a, kv->value);
     }
 }
 
@@ -218,18 +246,18 @@ static void print_change(const struct args *a, const Mvccpb__KeyValue *old,
     const Mvccpb__KeyValue *any = new != NULL ? new : old;
     if (args_bool(a, "name-only")) {
         (void)printf("%c ", old == NULL ? 'A' : new == NULL ? 'D' : 'M');
-        print_bytes(a, any->key);
+        print_key(a, any->key);
         (void)putchar('\n');
         return;
     }
     (void)fputs(old == NULL ? "--- /dev/null" : "--- ", stdout);
     if (old != NULL) {
-        print_bytes(a, old->key);
+        print_key(a, old->key);
         (void)printf("\trevision %" PRId64, old->mod_revision);
     }
     (void)fputs(new == NULL ? "\n+++ /dev/null" : "\n+++ ", stdout);
     if (new != NULL) {
-        print_bytes(a, new->key);
+        print_key(a, new->key);
         (void)printf("\trevision %" PRId64, new->mod_revision);
     }
     (void)putchar('\n');

@@ -8,6 +8,7 @@
 #include "cmd/ctl/setup/defaults.h"
 #include "fs/core/path.h"
 #include "lib/base/array.h"
+#include "lib/base/quote.h"
 #include "lib/base/text.h"
 
 #define PAGE 10000 /* keys in one response, without their values */
@@ -319,12 +320,12 @@ static void add_parents(struct revert_plan *plan)
         if (revert_is_marker(key) && size != s->key.size &&
             !add_single(plan, key, false) && size < s->key.size &&
             !defaults_is_above_prefix(key)) {
-            buf_printf(
-                &plan->warnings,
-                "Warning: the key %.*s may be a parent directory of the "
-                "reverted files, but you have no permission to read it, so its "
-                "mode and owner were not checked or restored\n",
-                (int)size, (const char *)path.data);
+            buf_puts(&plan->warnings, "Warning: the key ");
+            quote_put(&plan->warnings, key, QUOTE_NAME);
+            buf_puts(&plan->warnings,
+                     " may be a parent directory of the reverted files, but "
+                     "you have no permission to read it, so its mode and owner "
+                     "were not checked or restored\n");
         }
     }
     buf_fini(&path);
@@ -406,11 +407,11 @@ static void warn_of_leases(struct revert_plan *plan)
     for (size_t i = 0; i < plan->count; i++) {
         const struct revert_entry *e = &plan->entries[i];
         if (is_restored(e) && e->now.kv == NULL && e->old.kv->lease != 0) {
-            buf_printf(
-                &plan->warnings,
-                "Warning: %.*s was restored without its lease, and will not "
-                "expire: delete it if it is a lock or a registration\n",
-                (int)e->key.size, (const char *)e->key.data);
+            buf_puts(&plan->warnings, "Warning: ");
+            quote_put(&plan->warnings, e->key, QUOTE_NAME);
+            buf_puts(&plan->warnings,
+                     " was restored without its lease, and will not expire: "
+                     "delete it if it is a lock or a registration\n");
         }
     }
 }

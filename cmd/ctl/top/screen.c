@@ -10,8 +10,9 @@
 #include <termios.h>
 #include <unistd.h>
 
-#include "cmd/ctl/print.h"
+#include "cmd/ctl/message.h"
 #include "lib/base/must.h"
+#include "lib/base/quote.h"
 
 /* --- building lines of text --- */
 
@@ -23,20 +24,12 @@ void screen_add(struct screen_text *t, enum screen_style style,
     va_start(args, format);
     must(vasprintf(&text, format, args) >= 0);
     va_end(args);
-    const size_t size = strlen(text);
-    for (size_t i = 0; i < size; i++) {
-        const uint8_t *at = (const uint8_t *)text + i;
-        const size_t more = print_character(at, size - i);
-        const bool controls =
-            at[0] < 0x20 || at[0] == 0x7f || (at[0] == 0xc2 && at[1] < 0xa0);
-        if (controls || (at[0] >= 0x80 && more == 0)) {
-            text[i] = '?';
-        } else {
-            i += more > 0 ? more - 1 : 0;
-        }
-    }
+    struct buf line = {0};
+    quote_put(&line, bytes_of(text), QUOTE_LINE);
+    buf_append_byte(&line, 0);
+    free(text);
     t->lines = xrealloc(t->lines, (t->count + 1) * sizeof t->lines[0]);
-    t->lines[t->count++] = (struct screen_line){style, text};
+    t->lines[t->count++] = (struct screen_line){style, (char *)line.data};
 }
 
 void screen_clear(struct screen_text *t)
@@ -176,6 +169,7 @@ void screen_begin(struct loop *l, void (*key)(char typed))
     const int fd = signalfd(-1, &sizes, SFD_CLOEXEC | SFD_NONBLOCK);
     must(fd >= 0);
     (void)loop_poll_start(l, fd, resized, NULL);
+    ctl_on_failure(screen_end);
     screen.key = key;
     screen.has_keys = tcgetattr(STDIN_FILENO, &screen.before) == 0;
     if (screen.has_keys) {

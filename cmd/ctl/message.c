@@ -1,0 +1,64 @@
+#include "cmd/ctl/message.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "cmd/common/progress.h"
+#include "lib/base/must.h"
+#include "lib/base/quote.h"
+
+static void (*on_failure)(void);
+
+__attribute__((format(printf, 2, 0))) static void
+print_line(const char *label, const char *format, va_list args)
+{
+    struct buf line = {0};
+    char *text;
+    must(vasprintf(&text, format, args) >= 0);
+    if (isatty(STDERR_FILENO)) {
+        quote_put(&line, bytes_of(text), QUOTE_LINE);
+    } else {
+        buf_append(&line, bytes_of(text));
+    }
+    buf_append_byte(&line, 0);
+    progress_hide();
+    (void)fflush(stdout);
+    (void)fprintf(stderr, "%s%s\n", label, (const char *)line.data);
+    buf_fini(&line);
+    free(text);
+}
+
+void ctl_fail(int exit_status, const char *format, ...)
+{
+    va_list args;
+    if (on_failure != NULL) {
+        on_failure();
+    }
+    va_start(args, format);
+    print_line("Error: ", format, args);
+    va_end(args);
+    exit(exit_status);
+}
+
+void ctl_warn(const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    print_line("Warning: ", format, args);
+    va_end(args);
+}
+
+void ctl_note(const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    print_line("", format, args);
+    va_end(args);
+}
+
+void ctl_on_failure(void (*restore)(void))
+{
+    on_failure = restore;
+}

@@ -1,0 +1,29 @@
+/* Errors and warnings of commands. On a terminal each is one line, whatever
+ * text it includes. */
+#ifndef CMD_CTL_MESSAGE_H
+#define CMD_CTL_MESSAGE_H
+
+/* etcdctl's exit statuses. */
+enum {
+    CTL_ERROR = 1,
+    CTL_BAD_CONNECTION = 2,
+    CTL_BAD_INPUT = 3,
+    CTL_BAD_FEATURE = 4,
+    CTL_INTERRUPTED = 5,
+    CTL_IO = 6,
+    CTL_BAD_ARGS = 128
+};
+
+/* Prints "Error: …" to standard error, and exits. */
+_Noreturn void ctl_fail(int exit_status, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+
+/* Prints "Warning: …" to standard error. */
+void ctl_warn(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Prints a line to standard error. */
+void ctl_note(const char *format, ...) __attribute__((format(printf, 1, 2)));
+
+/* Makes ctl_fail() call `restore` before it prints. */
+void ctl_on_failure(void (*restore)(void));
+
+#endif
