@@ -108,7 +108,7 @@ static void renewed(struct fs_call *c)
 
 static void renew_if_allowed(struct fs_call *c)
 {
-    if (!fs_call_fails(c, fs_lease_refusal(c, ESTALE))) {
+    if (!fs_call_fails(c, fs_lease_refusal(c, FS_LEASE_RENEWS, ESTALE))) {
         (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, c->lease.id);
         fs_vnode_ask(c, renewed);
     }
@@ -133,7 +133,7 @@ static void revoked(struct fs_call *c)
 
 static void revoke_if_allowed(struct fs_call *c)
 {
-    if (!fs_call_fails(c, fs_lease_refusal(c, ENOENT))) {
+    if (!fs_call_fails(c, fs_lease_refusal(c, FS_LEASE_REVOKES, ENOENT))) {
         (void)fs_call_lease(c, KV_LEASE_REVOKE, c->lease.id);
         fs_call_ask(c, revoked);
     }

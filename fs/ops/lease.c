@@ -12,6 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/core/access/reach.h"
 #include "fs/core/attr.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
@@ -95,6 +96,19 @@ void fs_lease_get(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
 /* The lease that is to be the file's: c->op.lease. */
 static void attach(struct fs_call *c);
 
+/* A lease is a delayed unlink, so attaching one needs the right to remove the
+ * name. Detaching one needs only a name that the caller can reach. Returns the
+ * errno, or 0. */
+static int attach_refusal(const struct fs_call *c)
+{
+    struct stat attr;
+    fs_attr_for(c->fs, c->node, &c->who, &attr);
+    const int error = c->op.lease != 0
+                          ? fs_removal_refusal(c, fs_node_key(c->node), &attr)
+                          : 0;
+    return error != 0 ? error : fs_reach_refusal(c);
+}
+
 static void attached(struct fs_call *c)
 {
     const struct kv_txn_result *r = &c->txn.result;
@@ -116,6 +130,9 @@ static void attach(struct fs_call *c)
     if (fs_node_is_gone(n)) {
         fs_reply_errno(c, ESTALE);
         return;
+    }
+    if (fs_call_fails(c, attach_refusal(c))) {
+        return; /* the file was moved, or has lost the selected name */
     }
     if (n->local != NULL) { /* the put that stores it attaches the lease */
         if (fs_local_may_change(c, fs_node_key(n))) {
@@ -140,7 +157,7 @@ static void attach(struct fs_call *c)
 
 static void attach_if_allowed(struct fs_call *c)
 {
-    if (!fs_call_fails(c, fs_lease_refusal(c, ENOENT))) {
+    if (!fs_call_fails(c, fs_lease_refusal(c, FS_LEASE_RENEWS, ENOENT))) {
         attach(c);
     }
 }
@@ -174,6 +191,16 @@ static void set_when_published(struct fs_call *c)
     }
 }
 
+static void set_if_allowed(struct fs_call *c)
+{
+    if (!fs_call_fails(c,
+                       fs_node_is_gone(c->node) ? ESTALE : attach_refusal(c))) {
+        /* A new file stays reachable for the caller once it is published. */
+        fs_last_lookup_of(c->fs, c->who.thread)->name_id = c->node->name_id;
+        set_when_published(c);
+    }
+}
+
 void fs_lease_set(fuse_req_t req, fuse_ino_t id, const char *name,
                   struct bytes value)
 {
@@ -197,7 +224,7 @@ void fs_lease_set(fuse_req_t req, fuse_ino_t id, const char *name,
         fs_reply_errno(c, EROFS);
     } else {
         fs_call_locks(c, c->node); /* the kernel keeps the inode's lock */
-        fs_used_name_select(c, set_when_published);
+        fs_used_name_select(c, set_if_allowed);
     }
 }
 

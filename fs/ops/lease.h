@@ -33,11 +33,12 @@ void fs_lease_touch(struct fs_call *c, void (*next)(struct fs_call *c));
 /* False: the caller may manage every lease.  True: c->lease is ready to be
  * sent, and fs_lease_refusal() judges its response. */
 bool fs_lease_asks_keys(struct fs_call *c, int64_t id);
-/* 0 if the caller could write or remove every file of the lease.  A lease
- * without files needs the right to write to the mount's root, and a lock
- * session is never the caller's.  Otherwise EACCES, or `ended` if the lease
- * has. */
-int fs_lease_refusal(const struct fs_call *c, int ended);
+enum fs_lease_use { FS_LEASE_RENEWS, FS_LEASE_REVOKES };
+/* 0 if the caller could remove every file of the lease or, for a renewal, write
+ * it.  A lease without files needs the right to write to the mount's root, and
+ * a lock session is never the caller's.  Otherwise EACCES, or `ended` if the
+ * lease has. */
+int fs_lease_refusal(const struct fs_call *c, enum fs_lease_use use, int ended);
 
 /* --- lease_text.c --- */
 

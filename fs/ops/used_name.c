@@ -1,5 +1,6 @@
 #include "fs/ops/used_name.h"
 
+#include "fs/core/access/reach.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
@@ -11,6 +12,21 @@ static bool has_time(const struct fs_call *c)
     const int64_t now_ns = c->fs->now_ns;
     return c->request.deadline_ns - now_ns >
            (fs_call_deadline_ns(c->fs, c->kind) - now_ns) / 2;
+}
+
+/* Without a LOOKUP or a handle, as with an O_PATH descriptor, the selected name
+ * is the one that anybody has used last. Replaces it if the caller cannot reach
+ * it but can reach another. */
+static void prefer_reachable(struct fs_call *c)
+{
+    if (fs_links_next(c->node) == c->node || fs_reach_refusal(c) == 0) {
+        return;
+    }
+    struct fs_node *n = fs_links_next(c->node);
+    while (n != c->node && !fs_may_reach(c, fs_node_key(n))) {
+        n = fs_links_next(n);
+    }
+    fs_call_use_name(c, n->name_id);
 }
 
 static void select_name(struct fs_call *c)
@@ -38,6 +54,7 @@ static void select_name(struct fs_call *c)
     if (h != NULL && !c->by_path) {
         fs_call_use_name(c, h->name_id);
     }
+    prefer_reachable(c);
     c->after(c);
 }
 

@@ -14,6 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/core/access/reach.h"
 #include "fs/core/author.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
@@ -101,6 +102,13 @@ static int absence_of(const char *name)
 }
 
 /* --- reading --- */
+
+/* Returns the errno if the caller may not learn the key, which could be that of
+ * another hard link; otherwise 0. */
+static int key_refusal(const struct fs_call *c)
+{
+    return c->node->directory ? 0 : fs_reach_refusal(c);
+}
 
 /* Appends the value; false when this file has none. */
 static bool add_value(const struct fs_call *c, int attribute,
@@ -205,6 +213,7 @@ static void answer_names(struct fs_call *c, const struct kv_item *item)
         const struct bytes name = bytes_of(names[i]);
         if (!c->fs->options.xattrs_hidden && i != AUTHOR &&
             has(c->fs, c->node, i) && c->data.size + name.size < NAMES_MAX &&
+            (i != KEY || key_refusal(c) == 0) &&
             add_value(c, i, item, &value)) {
             buf_append(&c->data, name);
             buf_append_byte(&c->data, 0);
@@ -216,6 +225,9 @@ static void answer_names(struct fs_call *c, const struct kv_item *item)
 
 static void answer(struct fs_call *c, const struct kv_item *item)
 {
+    if (c->flags == KEY && fs_call_fails(c, key_refusal(c))) {
+        return;
+    }
     buf_clear(&c->data);
     if (c->flags == ALL) {
         answer_names(c, item);

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A local user uses a lease by its ID only if it could write or remove all of the lease's files."""
+"""A lease gives a local user no way to remove, keep or learn a name that the file modes protect."""
 
 import contextlib
 import fcntl
@@ -85,6 +85,92 @@ def no_user_attaches_a_file_to_a_lock_session(base):
         for number, root in enumerate(reversed(roots)):
             with open("%s/%d" % (root, number)) as f:
                 expect_equal(calls.errno_of(fcntl.flock, f, fcntl.LOCK_EX | fcntl.LOCK_NB), "EAGAIN")
+
+
+def as_other(action):
+    """Runs the function in a process of the other user, and returns the repr() of its result."""
+    reading, writing = os.pipe()
+    pid = os.fork()
+    if pid == 0:
+        try:
+            os.setgroups([])
+            os.setgid(OTHER["group"])
+            os.setuid(OTHER["user"])
+            os.write(writing, repr(action()).encode())
+        finally:
+            os._exit(0)
+    os.close(writing)
+    os.waitpid(pid, 0)
+    with open(reading) as result:
+        return result.read()
+
+
+def set_ttl(file, seconds=b"3600"):
+    return calls.errno_of(os.setxattr, file, "user.keelfs.ttl", seconds)
+
+
+@test(limit=60)
+def a_lease_needs_the_right_to_remove_the_name(base):
+    with served(base) as (_, roots):
+        expect_equal(shell("chmod 777 .; mkdir -m 1777 sticky; mkdir -m 755 closed; mkdir -m 777 open", roots[0]), "")
+        for root in roots:
+            for directory, expected in (("sticky", "EPERM"), ("closed", "EACCES"), ("open", "ok")):
+                path = "%s/%s/f" % (root, directory)
+                lease = leased(root, directory + "/f")
+                os.chmod(path, 0o666)
+                results = as_other(lambda: [
+                    calls.errno_of(os.utime, root + "/.keelfs/leases/" + lease), set_ttl(path),
+                    calls.errno_of(os.setxattr, path, "user.keelfs.attach", lease.encode()),
+                    calls.errno_of(os.rmdir, root + "/.keelfs/leases/" + lease)])
+                expect_equal(results, repr(["ok", expected, expected, "ok" if expected == "ok" else "EACCES"]), directory)
+                expect_equal(as_other(lambda: calls.errno_of(os.unlink, path)), repr("ENOENT" if expected == "ok" else expected), "unlink agrees")
+
+
+@test(limit=60)
+def a_hard_link_neither_shows_nor_leases_a_name_out_of_reach(base):
+    def through_own_link(root, fd):
+        def probe():
+            path = "/proc/self/fd/%d" % fd
+            listed = "user.keelfs.key" in os.listxattr(path)
+            key = os.getxattr(path, "user.keelfs.key") if listed else calls.errno_of(os.getxattr, path, "user.keelfs.key")
+            return key, set_ttl(path), set_ttl(path, b"0")
+        calls.read(root + "/private/open/hidden")  # the name that the mount has used last
+        return as_other(probe)
+
+    with served(base) as (_, roots):
+        expect_equal(shell("mkdir -m 777 public; mkdir -m 700 private; mkdir -m 777 private/open", roots[0]), "")
+        for root in roots:
+            lease = leased(root, "private/open/hidden")
+            expect_equal(shell("chmod 666 private/open/hidden; ln private/open/hidden public/f", root), "")
+            fd = os.open(root + "/public/f", os.O_PATH)
+            try:
+                expect_equal(through_own_link(root, fd), repr((b"/public/f", "ok", "ok")))
+                os.unlink(root + "/public/f")
+                expect_equal(through_own_link(root, fd), repr(("ESTALE",) * 3), "after the user's name is removed")
+            finally:
+                os.close(fd)
+            expect_equal(calls.attribute(root + "/private/open/hidden", "lease"), lease)
+
+
+@test(limit=60)
+def a_user_leases_files_in_a_working_directory_below_a_private_one(base):
+    def register(directory):
+        fd = os.open("new", os.O_CREAT | os.O_WRONLY, dir_fd=directory)
+        by_descriptor = set_ttl(fd)
+        os.close(fd)
+        os.fchdir(directory)
+        for _ in range(20):  # lets the kernel cache the name
+            os.stat("old")
+        return by_descriptor, set_ttl("old"), os.getxattr("old", "user.keelfs.key"), os.unlink("new")
+
+    with served(base) as (_, roots):
+        expect_equal(shell("mkdir -m 700 private; mkdir -m 777 private/app; umask 0; : >private/app/old", roots[0]), "")
+        for root in roots:
+            directory = os.open(root + "/private/app", os.O_RDONLY)
+            try:
+                expect_equal(as_other(lambda: register(directory)), repr(("ok", "ok", b"/private/app/old", None)))
+            finally:
+                os.close(directory)
 
 
 if __name__ == "__main__":
