@@ -10,22 +10,12 @@
 #include <unistd.h>
 
 #include "client/cache/cache.h"
+#include "lib/base/safe_path.h"
 
 /* The lock is retried, because the previous mount's process still holds it for
  * a moment after umount has returned. */
 #define LOCK_ATTEMPTS 150
 #define LOCK_PAUSE_US 20000
-
-static void make_directories(const char *path)
-{
-    char *parent = strdup(path);
-    for (char *at = parent; (at = strchr(at + 1, '/')) != NULL;) {
-        *at = '\0';
-        (void)mkdir(parent, at[1] == '\0' ? 0700 : 0755);
-        *at = '/';
-    }
-    free(parent);
-}
 
 static bool has_other_files(const char *path)
 {
@@ -78,14 +68,14 @@ enum status cache_open_directory(const char *path, int *ret,
                                  struct fault *reterr)
 {
     must(path[0] != '\0');
-    make_directories(path);
-    const int fd = mkdir(path, 0700) == 0 || errno == EEXIST
-                       ? open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-                       : -1;
-    if (fd < 0) {
-        return fault_sys(reterr, errno, "cannot open cache_dir '%s'", path);
+    struct fault why;
+    int fd;
+    enum status st =
+        safe_path_open(path, O_RDONLY | O_DIRECTORY | O_CREAT, 0700, &fd, &why);
+    if (st != ST_OK) {
+        return fault_set(reterr, st, "cache_dir: %s", why.text);
     }
-    const enum status st = claim(path, fd, reterr);
+    st = claim(path, fd, reterr);
     if (st == ST_OK) {
         *ret = fd;
     } else {

@@ -9,7 +9,7 @@
 #include "cmd/deploy/commands.h"
 #include "cmd/deploy/installation.h"
 #include "cmd/deploy/service.h"
-#include "cmd/deploy/tree.h"
+#include "lib/base/disk.h"
 #include "lib/base/text.h"
 
 #define UNIT_SIZE 128
@@ -147,7 +147,7 @@ static enum status add(struct service *c, const char *draft, const char *path,
                        struct fault *reterr)
 {
     struct agent_settings s;
-    struct installation i = {.lock = -1};
+    struct installation i = {.lock = -1, .parent = -1};
     enum status st = agent_settings_read(draft, c->name, &s, reterr);
     st = st == ST_OK ? check_change(path, c->name, &s, reterr) : st;
     st = st == ST_OK ? enlist(c, &s, NULL, reterr) : st;
@@ -193,9 +193,7 @@ int ctl_agent_add(const struct args *a)
     service_close(&c);
     machine_check(st, &why);
     save_connection(a, dir);
-    if (tree_sync_parent(path) != 0) {
-        ctl_fail(CTL_ERROR, "cannot sync '%s'", dir);
-    }
+    machine_check(disk_sync_parent(path, &why), &why);
     (void)unit_of(service, unit);
     if (!m.has_systemd || args_bool(a, "no-start")) {
         (void)printf("Wrote %s. Start the agent with:\n  %s %s\n", path,

@@ -2,13 +2,17 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <grp.h>
 #include <inttypes.h>
+#include <pwd.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <unistd.h>
 
 #include "cmd/ctl/setup/machine.h"
+#include "cmd/deploy/privacy.h"
 #include "cmd/deploy/tree.h"
+#include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 #include "lib/net/loop.h"
 #include "lib/pki/token.h"
@@ -25,6 +29,61 @@ const char *installation_path(const struct installation *i, const char *release,
     return strcmp(release, RELEASE_ORIGINAL) == 0
                ? memcpy(ret, i->original, PATH_MAX)
                : pki_path(i->releases, release, ret);
+}
+
+/* Opens i->parent again, because a package may have replaced that directory.
+ * Everything next to the service's directory is changed relative to it. */
+static enum status open_parent(struct installation *i, struct fault *reterr)
+{
+    if (i->parent >= 0) {
+        (void)close(i->parent);
+        i->parent = -1;
+    }
+    return safe_path_open_parent(i->settings->directory, &i->parent, reterr);
+}
+
+/* Like `mkdir -p`. It ignores the umask: the service may run as another user.
+ * `ret` may be NULL. */
+static enum status make_directory(const char *path, int *ret,
+                                  struct fault *reterr)
+{
+    int fd;
+    const mode_t mask = umask(0);
+    const enum status st = safe_path_open(
+        path, O_RDONLY | O_DIRECTORY | O_CREAT, 0755, &fd, reterr);
+    (void)umask(mask);
+    if (st == ST_OK && ret != NULL) {
+        *ret = fd;
+    } else if (st == ST_OK) {
+        (void)close(fd);
+    }
+    return st;
+}
+
+/* Opens i->releases, and makes it as private as the service's directory was
+ * before the agent replaced it. */
+static enum status open_releases(struct installation *i, int *ret,
+                                 struct fault *reterr)
+{
+    int fd, model;
+    enum status st = open_parent(i, reterr);
+    st = st == ST_OK ? make_directory(i->releases, &fd, reterr) : st;
+    if (st != ST_OK) {
+        return st;
+    }
+    if (safe_path_open(i->original, O_PATH | O_DIRECTORY, 0, &model, NULL) ==
+        ST_OK) {
+        st = privacy_copy(model, fd, reterr);
+        (void)close(model);
+    } else {
+        st = privacy_copy(i->parent, fd, reterr);
+    }
+    if (st == ST_OK && ret != NULL) {
+        *ret = fd;
+    } else {
+        (void)close(fd);
+    }
+    return st;
 }
 
 /* --- the state file --- */
@@ -111,8 +170,18 @@ static void read_link(struct installation *i)
  * which is EINVAL if the filesystem lacks RENAME_EXCHANGE. */
 static int exchange(const struct installation *i, const char *from)
 {
-    return renameat2(AT_FDCWD, from, AT_FDCWD, i->settings->directory,
+    return renameat2(i->parent, safe_path_last(from), i->parent,
+                     safe_path_last(i->settings->directory),
                      RENAME_EXCHANGE) == 0
+               ? 0
+               : errno;
+}
+
+/* Renames a path next to the service's directory. Returns 0 or an errno. */
+static int move(const struct installation *i, const char *from, const char *to)
+{
+    return renameat(i->parent, safe_path_last(from), i->parent,
+                    safe_path_last(to)) == 0
                ? 0
                : errno;
 }
@@ -132,19 +201,25 @@ enum status installation_switch(struct installation *i, const char *release,
     char target[PATH_MAX];
     struct stat s;
     int error = 0;
+    const enum status st = open_parent(i, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
     if (lstat(directory, &s) == 0 && !S_ISLNK(s.st_mode)) {
         return link_lost(i, reterr);
     }
     if (!points_to(i->spare, installation_path(i, release, target))) {
-        tree_remove(AT_FDCWD, i->spare);
-        error = symlink(target, i->spare) == 0 ? 0 : errno;
+        tree_remove(i->parent, safe_path_last(i->spare));
+        error = symlinkat(target, i->parent, safe_path_last(i->spare)) == 0
+                    ? 0
+                    : errno;
     }
     if (error == 0 && exchange(i, i->spare) != 0) {
-        error = rename(i->spare, directory) == 0 ? 0 : errno;
+        error = move(i, i->spare, directory);
     }
     if (error == 0) {
         read_link(i);
-        error = tree_sync_parent(directory);
+        error = tree_sync(i->parent);
     }
     return error == 0 ? ST_OK
                       : fault_sys(reterr, error, "cannot switch the link '%s'",
@@ -182,11 +257,14 @@ enum status installation_open(struct installation *i,
                               struct fault *reterr)
 {
     char lock[PATH_MAX];
-    *i = (struct installation){.settings = settings};
+    *i = (struct installation){.settings = settings, .lock = -1, .parent = -1};
     name_sibling(settings->directory, "original", i->original);
     name_sibling(settings->directory, "spare", i->spare);
-    machine_make_directory(pki_path(settings->state, "releases", i->releases),
-                           0755);
+    const enum status st = make_directory(
+        pki_path(settings->state, "releases", i->releases), NULL, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
     /* Lock a private file, because any user could lock the state directory
      * itself. */
     i->lock = open(pki_path(settings->state, "lock", lock),
@@ -209,6 +287,9 @@ void installation_close(struct installation *i)
     if (i->lock >= 0) {
         (void)close(i->lock);
     }
+    if (i->parent >= 0) {
+        (void)close(i->parent);
+    }
 }
 
 /* Moves the service's directory to i->original, and leaves a link to it in its
@@ -216,37 +297,40 @@ void installation_close(struct installation *i)
  * pointing to itself, and is then swapped with the directory. */
 static int move_aside(const struct installation *i)
 {
+    const char *name = safe_path_last(i->original);
     char earlier[PATH_MAX + 32];
     (void)snprintf(earlier, sizeof earlier, "%s-%" PRId64, i->original,
                    loop_now_ns());
     /* A link that points to itself was left by a crash in move_aside(). */
     if (points_to(i->original, i->original)) {
-        (void)unlink(i->original);
+        (void)unlinkat(i->parent, name, 0);
     }
-    if ((rename(i->original, earlier) != 0 && errno != ENOENT) ||
-        symlink(i->original, i->original) != 0) {
+    int error = move(i, i->original, earlier);
+    if (error != 0 && error != ENOENT) {
+        return error;
+    }
+    if (symlinkat(i->original, i->parent, name) != 0) {
         return errno;
     }
-    const int error = exchange(i, i->original);
+    error = exchange(i, i->original);
     if (error != 0) {
-        (void)unlink(i->original);
+        (void)unlinkat(i->parent, name, 0);
     }
-    return error != EINVAL                                    ? error
-           : rename(i->settings->directory, i->original) == 0 ? 0
-                                                              : errno;
+    return error == EINVAL ? move(i, i->settings->directory, i->original)
+                           : error;
 }
 
-enum status installation_take_over(struct installation *i, struct fault *reterr)
+static enum status replace_directory(struct installation *i,
+                                     struct fault *reterr)
 {
     const char *directory = i->settings->directory;
     struct stat s;
     if (i->linked[0] != '\0') {
-        if (!is_unpacked(i, i->record.confirmed)) {
-            /* The confirmed release and the original directory were both
-             * deleted, so start from an empty directory. */
-            machine_make_directory(i->original, 0755);
-        }
-        return ST_OK;
+        /* If the confirmed release and the original directory were both
+         * deleted, start from an empty directory. */
+        return is_unpacked(i, i->record.confirmed)
+                   ? ST_OK
+                   : make_directory(i->original, NULL, reterr);
     }
     if (stat(directory, &s) == 0 && !S_ISDIR(s.st_mode)) {
         return fault_set(reterr, ST_INVALID, "'%s' is not a directory",
@@ -255,11 +339,13 @@ enum status installation_take_over(struct installation *i, struct fault *reterr)
     if (lstat(directory, &s) != 0) {
         /* The service's directory never existed, or its link was deleted, so
          * start from an empty directory. */
-        machine_make_directory(i->original, 0755);
-        return installation_switch(i, i->record.confirmed, reterr);
+        const enum status st = make_directory(i->original, NULL, reterr);
+        return st == ST_OK ? installation_switch(i, i->record.confirmed, reterr)
+                           : st;
     }
     i->record = (struct local_record){.confirmed = RELEASE_ORIGINAL};
-    const enum status st = installation_save(i, &i->record, reterr);
+    enum status st = open_parent(i, reterr);
+    st = st == ST_OK ? installation_save(i, &i->record, reterr) : st;
     if (st != ST_OK) {
         return st;
     }
@@ -276,41 +362,86 @@ enum status installation_take_over(struct installation *i, struct fault *reterr)
                                : "");
 }
 
+enum status installation_take_over(struct installation *i, struct fault *reterr)
+{
+    const enum status st = replace_directory(i, reterr);
+    return st == ST_OK ? open_releases(i, NULL, reterr) : st;
+}
+
+/* Writes the confirmed release to i->spare. If the original directory was
+ * closed to other users, the copy gets its owner and mode. */
+static enum status copy_confirmed(const struct installation *i,
+                                  struct fault *reterr)
+{
+    char path[PATH_MAX];
+    struct release files;
+    struct stat s;
+    enum status st = tree_read(installation_path(i, i->record.confirmed, path),
+                               &files, reterr);
+    if (st == ST_OK && lstat(i->original, &s) == 0 &&
+        (s.st_mode & S_IXOTH) == 0) {
+        const struct passwd *user = getpwuid(s.st_uid);
+        const struct group *group = getgrgid(s.st_gid);
+        struct release_file *top = &files.files[0];
+        top->mode = S_IFDIR | (s.st_mode & 0777);
+        top->user = arena_text(&files.arena,
+                               bytes_of(user != NULL ? user->pw_name : ""));
+        top->group = arena_text(&files.arena,
+                                bytes_of(group != NULL ? group->gr_name : ""));
+    }
+    st = st == ST_OK ? tree_write(&files, i->parent, i->spare, reterr) : st;
+    release_fini(&files);
+    return st;
+}
+
+/* Deletes the state directory. */
+static void remove_state(const struct installation *i)
+{
+    char path[PATH_MAX];
+    int state;
+    if (safe_path_open_parent(pki_path(i->settings->state, "lock", path),
+                              &state, NULL) == ST_OK) {
+        tree_remove(state, safe_path_last(i->releases));
+        (void)unlinkat(state, RECORD_FILE, 0);
+        (void)unlinkat(state, "lock", 0);
+        (void)close(state);
+        (void)rmdir(i->settings->state);
+    }
+}
+
 enum status installation_dissolve(struct installation *i, struct fault *reterr)
 {
     const char *directory = i->settings->directory, *from = i->original;
-    char path[PATH_MAX];
-    struct release files = {0};
-    enum status st = ST_OK;
-    tree_remove(AT_FDCWD, i->spare);
+    enum status st = open_parent(i, reterr);
+    if (st == ST_NOT_FOUND) { /* the directory was deleted with its parent */
+        remove_state(i);
+        return ST_OK;
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    tree_remove(i->parent, safe_path_last(i->spare));
     if (i->linked[0] != '\0' &&
         strcmp(i->record.confirmed, RELEASE_ORIGINAL) != 0) {
-        /* Copy the release instead of renaming it, because the state directory
-         * may be on another filesystem. */
         from = i->spare;
-        st = tree_read(installation_path(i, i->record.confirmed, path), &files,
-                       reterr);
-        st = st == ST_OK ? tree_write(&files, from, reterr) : st;
-        release_fini(&files);
+        st = copy_confirmed(i, reterr);
     }
     if (st == ST_OK && i->linked[0] != '\0') {
         int error = exchange(i, from);
         if (error == EINVAL) {
-            error = unlink(directory) == 0 && rename(from, directory) == 0
-                        ? 0
+            error = unlinkat(i->parent, safe_path_last(directory), 0) == 0
+                        ? move(i, from, directory)
                         : errno;
         }
-        if (error != 0 || (error = tree_sync_parent(directory)) != 0) {
+        if (error != 0 || (error = tree_sync(i->parent)) != 0) {
             return fault_sys(reterr, error, "cannot replace '%s'", directory);
         }
-        (void)unlink(from);
+        (void)unlinkat(i->parent, safe_path_last(from), 0);
     }
     if (st == ST_OK) {
-        (void)rmdir(i->original); /* succeeds only if it is empty */
-        tree_remove(AT_FDCWD, i->releases);
-        (void)unlink(pki_path(i->settings->state, RECORD_FILE, path));
-        (void)unlink(pki_path(i->settings->state, "lock", path));
-        (void)rmdir(i->settings->state);
+        /* This succeeds only if the directory is empty. */
+        (void)unlinkat(i->parent, safe_path_last(i->original), AT_REMOVEDIR);
+        remove_state(i);
     }
     return st;
 }
@@ -325,19 +456,24 @@ enum status installation_unpack(struct installation *i, const char *release,
                                 struct fault *reterr)
 {
     char path[PATH_MAX], id[RELEASE_ID_SIZE];
-    DIR *dir = opendir(i->releases);
+    int fd;
+    enum status st = open_releases(i, &fd, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    DIR *dir = fdopendir(fd);
+    must(dir != NULL);
     const struct dirent *entry;
-    while (dir != NULL && (entry = readdir(dir)) != NULL) {
+    while ((entry = readdir(dir)) != NULL) {
         if (record_id(bytes_of(entry->d_name), id, sizeof id) &&
             strcmp(id, i->record.confirmed) != 0 &&
             strcmp(id, i->linked) != 0 && strcmp(id, keep) != 0) {
-            tree_remove(dirfd(dir), id);
+            tree_remove(fd, id);
         }
     }
-    if (dir != NULL) {
-        (void)closedir(dir);
-    }
-    return tree_write(files, installation_path(i, release, path), reterr);
+    st = tree_write(files, fd, installation_path(i, release, path), reterr);
+    (void)closedir(dir);
+    return st;
 }
 
 /* Compares two releases. It ignores owners and the modes of directories,
@@ -382,7 +518,9 @@ enum status installation_keep_changes(struct installation *i,
                                       struct fault *reterr)
 {
     struct release found;
-    enum status st = tree_read(i->settings->directory, &found, reterr);
+    char path[PATH_MAX];
+    enum status st =
+        tree_read(installation_path(i, i->linked, path), &found, reterr);
     if (st == ST_OK && !has_same_files(files, &found)) {
         st = confirm_copy(i, &found, reterr);
     }

@@ -36,6 +36,7 @@ struct installation {
 
     char original[PATH_MAX], spare[PATH_MAX], releases[PATH_MAX];
     int lock;
+    int parent; /* the directory that holds the link; -1 if it is not open */
 };
 
 /* Locks the state directory and reads i->record. i->linked is "" if the

@@ -1,5 +1,6 @@
 #include "cmd/deploy/source.h"
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/inotify.h>
@@ -7,6 +8,8 @@
 
 #include "cmd/ctl/session.h"
 #include "cmd/deploy/tree.h"
+#include "lib/base/mount_table.h"
+#include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
 #include "lib/pki/files.h"
@@ -30,16 +33,17 @@ static bool contains_deployments(const char *path, const char *mount,
            (keys[size] == '/' || keys[size] == '\0') && access(keys, F_OK) == 0;
 }
 
-static enum status read_files(const char *service, const char *path,
-                              struct release *ret, struct fault *reterr)
+/* Reads the open directory `fd`, whose status is `s`. */
+static enum status read_files(const char *service, int fd, const struct stat *s,
+                              const char *path, struct release *ret,
+                              struct fault *reterr)
 {
     char real[PATH_MAX], mount[PATH_MAX];
     struct buf revision = {0}, past = {0};
-    *ret = (struct release){0};
-    /* On a keelfs mount, realpath()'s lookups are linearizable, so the revision
-     * that is read below includes all earlier writes. */
-    if (realpath(path, real) == NULL || !tree_is_on_keelfs(real, mount)) {
-        return tree_read(path, ret, reterr);
+    /* On a keelfs mount, the lookups that opened `fd` were linearizable, so the
+     * revision that is read below includes all earlier writes. */
+    if (!mount_table_find_keelfs(s->st_dev, mount) || !safe_path_of(fd, real)) {
+        return tree_read_open(fd, path, ret, reterr);
     }
     const size_t size = strlen(mount);
     if (size == 0 || strncmp(real, mount, size) != 0 ||
@@ -56,7 +60,7 @@ static enum status read_files(const char *service, const char *path,
                          path, service);
     }
     if (strncmp(real + size, "/.keelfs/at/", 12) == 0) {
-        return tree_read(real, ret, reterr);
+        return tree_read_open(fd, real, ret, reterr);
     }
     enum status st = pki_read(mount, ".keelfs/revision", &revision, reterr);
     if (st == ST_OK) {
@@ -70,20 +74,51 @@ static enum status read_files(const char *service, const char *path,
     return st;
 }
 
-enum status source_read(const struct service *c, const char *path,
-                        struct release *ret, struct fault *reterr)
+/* A user who may write to the source's parent can rename any directory there to
+ * the source's name, even one that this user cannot read. So another directory
+ * may take the place of the pinned one only if it has no fewer readers. */
+static bool may_replace(const struct stat *pinned, const struct stat *s)
 {
-    const enum status st = read_files(c->name, path, ret, reterr);
+    return (s->st_dev == pinned->st_dev && s->st_ino == pinned->st_ino) ||
+           (s->st_mode & 0005) == 0005 ||
+           (s->st_uid == pinned->st_uid && s->st_gid == pinned->st_gid &&
+            (pinned->st_mode & ~s->st_mode & 0555) == 0);
+}
+
+/* `pinned` is zeroed before the first call, which sets it. */
+static enum status read_pinned(const struct service *c, const char *path,
+                               struct stat *pinned, struct release *ret,
+                               struct fault *reterr)
+{
+    struct stat s;
+    int fd;
+    *ret = (struct release){0};
+    enum status st = safe_path_open(path, O_PATH | O_DIRECTORY, 0, &fd, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (fstat(fd, &s) != 0) {
+        st = fault_sys(reterr, errno, "cannot read '%s'", path);
+    } else if (pinned->st_mode != 0 && !may_replace(pinned, &s)) {
+        st = fault_set(reterr, ST_DENIED,
+                       "'%s' was replaced with a directory that fewer users "
+                       "may read: to deploy that one, start this command again",
+                       path);
+    } else {
+        *pinned = pinned->st_mode != 0 ? *pinned : s;
+        st = read_files(c->name, fd, &s, path, ret, reterr);
+    }
+    (void)close(fd);
     return st == ST_OK ? release_require_files(ret, reterr) : st;
 }
 
-/* --- watching the source directory with inotify --- */
-
-static const char *last_name(const char *path)
+enum status source_read(const struct service *c, const char *path,
+                        struct release *ret, struct fault *reterr)
 {
-    const char *slash = strrchr(path, '/');
-    return slash != NULL ? slash + 1 : path;
+    return read_pinned(c, path, &(struct stat){0}, ret, reterr);
 }
+
+/* --- watching the source directory with inotify --- */
 
 static void on_readable(void *arg, int fd)
 {
@@ -93,7 +128,7 @@ static void on_readable(void *arg, int fd)
     for (ssize_t at = 0; at < size;) {
         const struct inotify_event *e = (const void *)(events + at);
         if (e->len == 0 ||
-            (e->wd == w->parent ? strcmp(e->name, last_name(w->path)) == 0
+            (e->wd == w->parent ? strcmp(e->name, safe_path_last(w->path)) == 0
                                 : !tree_skips(e->name))) {
             w->due_ns = loop_now_ns() + QUIET_NS;
             loop_stop(w->service->loop);
@@ -137,7 +172,7 @@ static enum status add_watches(struct source_watch *w, const struct release *r,
                                struct fault *reterr)
 {
     char path[PATH_MAX];
-    const char *name = last_name(w->path);
+    const char *name = safe_path_last(w->path);
     if (strcmp(name, ".") != 0) {
         (void)snprintf(path, sizeof path, "%.*s.", (int)(name - w->path),
                        w->path);
@@ -170,7 +205,8 @@ enum status source_watch_next(struct source_watch *w, struct release *ret,
         }
         const int newest = w->newest;
         w->due_ns = NEVER_NS;
-        enum status st = source_read(w->service, w->path, ret, reterr);
+        enum status st =
+            read_pinned(w->service, w->path, &w->pinned, ret, reterr);
         if (st == ST_OK) {
             st = add_watches(w, ret, reterr);
         }

@@ -7,13 +7,15 @@
 #include "cmd/deploy/service.h"
 
 /* Reads the directory into *ret. On a keelfs mount, all files are read at one
- * revision. Call release_fini() on *ret even after a failure. */
+ * revision. A link in `path` that another user could have placed is an error.
+ * Call release_fini() on *ret even after a failure. */
 enum status source_read(const struct service *c, const char *path,
                         struct release *ret, struct fault *reterr) MUST_USE;
 
 struct source_watch {
     struct service *service;
     char *path;
+    struct stat pinned; /* the directory that `path` named at first */
     struct loop_poll *poll;
     int fd;
     /* inotify watch descriptors. `parent` watches the source's parent

@@ -4,15 +4,14 @@
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <grp.h>
-#include <libgen.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include "lib/base/file.h"
-#include "lib/base/text.h"
+#include "lib/base/mount_table.h"
+#include "lib/base/safe_path.h"
 
 #define READ_FLAGS (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
 
@@ -107,21 +106,29 @@ static enum status read_file(int at, const char *name, const char *path,
     return st;
 }
 
-enum status tree_read(const char *path, struct release *ret,
-                      struct fault *reterr)
+enum status tree_read_open(int fd, const char *path, struct release *ret,
+                           struct fault *reterr)
 {
     struct fault why;
     *ret = (struct release){0};
-    const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) {
-        return fault_sys(reterr, errno, "cannot read the directory '%s'", path);
-    }
     enum status st = read_file(fd, ".", "", ret, &why);
-    (void)close(fd);
     if (st == ST_OK) {
         st = release_finish(ret, &why);
     }
     return st == ST_OK ? st : fault_set(reterr, st, "%s: %s", path, why.text);
+}
+
+enum status tree_read(const char *path, struct release *ret,
+                      struct fault *reterr)
+{
+    int fd;
+    *ret = (struct release){0};
+    enum status st = safe_path_open(path, O_PATH | O_DIRECTORY, 0, &fd, reterr);
+    if (st == ST_OK) {
+        st = tree_read_open(fd, path, ret, reterr);
+        (void)close(fd);
+    }
+    return st;
 }
 
 /* --- writing; the static functions return 0 or an errno --- */
@@ -180,17 +187,31 @@ static int finish_file(int top, const struct release_file *f)
     return error;
 }
 
+/* Creates and opens the top directory. A user who may write to its parent could
+ * exchange it between the two calls, so this checks what it has opened. */
+static int create_top(int at, const char *name, int *ret)
+{
+    struct stat s;
+    *ret = mkdirat(at, name, 0700) == 0
+               ? openat(at, name, READ_FLAGS | O_DIRECTORY)
+               : -1;
+    if (*ret < 0 || fstat(*ret, &s) != 0) {
+        return errno;
+    }
+    return s.st_uid == geteuid() ? 0 : EEXIST;
+}
+
 /* The top directory gets its owner and mode last, so no other user can enter
  * the tree while it is written. */
-enum status tree_write(const struct release *r, const char *path,
+enum status tree_write(const struct release *r, int at, const char *path,
                        struct fault *reterr)
 {
     const char *last = "";
-    if (mkdir(path, 0700) != 0) {
-        return fault_sys(reterr, errno, "cannot create '%s'", path);
+    int top;
+    int error = create_top(at, safe_path_last(path), &top);
+    if (top < 0) {
+        return fault_sys(reterr, error, "cannot create '%s'", path);
     }
-    const int top = open(path, READ_FLAGS | O_DIRECTORY);
-    int error = top < 0 ? errno : 0;
     for (size_t i = 1; error == 0 && i < r->count; i++) {
         last = r->files[i].path;
         error = create_file(top, &r->files[i]);
@@ -199,14 +220,12 @@ enum status tree_write(const struct release *r, const char *path,
         last = r->files[i].path;
         error = finish_file(top, &r->files[i]);
     }
-    if (top >= 0) {
-        (void)close(top);
-    }
+    (void)close(top);
     if (error == 0) {
-        error = tree_sync_parent(path);
+        error = tree_sync(at);
     }
     if (error != 0) {
-        tree_remove(AT_FDCWD, path);
+        tree_remove(at, safe_path_last(path));
         return fault_sys(reterr, error, "cannot write '%.200s/%.200s'", path,
                          last);
     }
@@ -229,11 +248,9 @@ void tree_remove(int at, const char *path)
     }
 }
 
-int tree_sync_parent(const char *path)
+int tree_sync(int directory)
 {
-    char copy[PATH_MAX];
-    (void)snprintf(copy, sizeof copy, "%s", path);
-    const int fd = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const int fd = openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
         return errno;
     }
@@ -242,51 +259,8 @@ int tree_sync_parent(const char *path)
     return error;
 }
 
-/* --- detecting keelfs mounts --- */
-
-/* Decodes mountinfo's octal escapes, such as \040 for a space. */
-static void unescape(const char *from, char to[PATH_MAX])
-{
-    size_t size = 0;
-    for (uint64_t c; *from != '\0' && size < PATH_MAX - 1; size++) {
-        const bool is_escape =
-            from[0] == '\\' && strnlen(from, 4) == 4 &&
-            text_number((struct bytes){(const uint8_t *)from + 1, 3}, 8,
-                        UINT8_MAX, &c);
-        to[size] = (char)(is_escape ? c : (uint8_t)*from);
-        from += is_escape ? 4 : 1;
-    }
-    to[size] = '\0';
-}
-
-/* A line of mountinfo begins "ID PARENT MAJOR:MINOR ROOT MOUNT-POINT". */
 bool tree_is_on_keelfs(const char *path, char ret_mount[PATH_MAX])
 {
     struct stat s;
-    char device[32], *line = NULL;
-    size_t capacity = 0;
-    bool found = false;
-    FILE *f = stat(path, &s) == 0 ? fopen("/proc/self/mountinfo", "re") : NULL;
-    ret_mount[0] = '\0';
-    if (f == NULL) {
-        return false;
-    }
-    (void)snprintf(device, sizeof device, "%u:%u", major(s.st_dev),
-                   minor(s.st_dev));
-    while (ret_mount[0] == '\0' && getline(&line, &capacity, f) > 0) {
-        const bool is_keelfs = strstr(line, " - fuse.keelfs ") != NULL;
-        char *rest = line, *fields[5];
-        for (size_t i = 0; i < count_of(fields); i++) {
-            fields[i] = strsep(&rest, " ");
-        }
-        if (is_keelfs && rest != NULL && strcmp(fields[2], device) == 0) {
-            found = true;
-            if (strcmp(fields[3], "/") == 0) {
-                unescape(fields[4], ret_mount);
-            }
-        }
-    }
-    free(line);
-    (void)fclose(f);
-    return found;
+    return stat(path, &s) == 0 && mount_table_find_keelfs(s.st_dev, ret_mount);
 }

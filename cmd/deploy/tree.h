@@ -1,5 +1,6 @@
 /* Reads, writes and removes directory trees on disk. No function follows a
- * symbolic link inside a tree. */
+ * symbolic link inside a tree, or one that another user could have placed on
+ * the way to it (lib/base/safe_path.h). */
 #ifndef CMD_DEPLOY_TREE_H
 #define CMD_DEPLOY_TREE_H
 
@@ -13,16 +14,19 @@ bool tree_skips(const char *name);
 /* Reads a tree into *ret. Call release_fini() on *ret even after a failure. */
 enum status tree_read(const char *path, struct release *ret,
                       struct fault *reterr) MUST_USE;
-/* Writes the release to the new directory `path`, and syncs it. After a
- * failure, the directory is removed again. */
-enum status tree_write(const struct release *r, const char *path,
+/* The same for an open directory. `path` is its name in messages. */
+enum status tree_read_open(int fd, const char *path, struct release *ret,
+                           struct fault *reterr) MUST_USE;
+/* Writes the release to the new directory `path`, whose parent is open as `at`,
+ * and syncs it. After a failure, the directory is removed again. */
+enum status tree_write(const struct release *r, int at, const char *path,
                        struct fault *reterr) MUST_USE;
 /* Removes the tree, and ignores errors. `at` is a directory's descriptor or
  * AT_FDCWD. */
 void tree_remove(int at, const char *path);
 
-/* Syncs the directory that holds `path`. Returns 0 or an errno. */
-int tree_sync_parent(const char *path);
+/* Syncs a directory, which may be open with O_PATH. Returns 0 or an errno. */
+int tree_sync(int directory);
 /* Returns true if the path is on a keelfs mount. ret_mount is then the mount
  * point, or "" if only subdirectories of that mount are bind-mounted here. */
 bool tree_is_on_keelfs(const char *path, char ret_mount[PATH_MAX]);

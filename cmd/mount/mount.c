@@ -35,6 +35,7 @@
 #include "lib/base/buf.h"
 #include "lib/base/codec.h"
 #include "lib/base/log.h"
+#include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 #include "lib/net/tls/tls_expiry.h"
 
@@ -628,12 +629,16 @@ static int wait_for_child(pid_t child, int ready)
 static int serve_in_background(struct mounting *m, const struct args *a)
 {
     int pipes[2];
-    const char *log_file = args_text(a, "log-file");
-    const int log =
-        open(log_file, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
-    if (log < 0 || pipe2(pipes, O_CLOEXEC) != 0) {
-        (void)fprintf(stderr, "keelfs mount: '%s': %s\n", log_file,
-                      strerror(errno));
+    int log;
+    struct fault why;
+    enum status st =
+        safe_path_open(args_text(a, "log-file"), O_WRONLY | O_CREAT | O_APPEND,
+                       0644, &log, &why);
+    if (st == ST_OK && pipe2(pipes, O_CLOEXEC) != 0) {
+        st = fault_sys(&why, errno, "cannot create a pipe");
+    }
+    if (st != ST_OK) {
+        (void)fprintf(stderr, "keelfs mount: %s\n", why.text);
         return 1;
     }
     const pid_t child = fork();

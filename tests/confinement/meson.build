@@ -5,3 +5,6 @@ test('real confinement', find_program('/usr/bin/python3', 'python3'),
 test('real confinement examples', find_program('/usr/bin/python3', 'python3'),
   args: [files('examples_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 600, priority: 300) # may build the released commit
+test('real confinement tools', find_program('/usr/bin/python3', 'python3'),
+  args: [files('tools_test.py')], env: real_env, depends: real_needs,
+  protocol: 'tap', suite: 'real', timeout: 900, priority: 300)

@@ -10,66 +10,26 @@
 #include <unistd.h>
 
 #include "fs/core/path.h"
+#include "lib/base/safe_path.h"
 
-#define LINKS_MAX 40 /* symbolic links in a row, as in the kernel */
-
-/* Replaces the symbolic link that the first `size` bytes of `path` name with
- * its target. Returns false if they name no link, or if the result is too long.
- */
-static bool expand_link(char path[PATH_MAX], size_t size)
+/* Like realpath(), but keeps the directories that no longer exist, whose keys
+ * may have history, and a final link on a keelfs mount. */
+static bool make_absolute(const char *path, char ret[PATH_MAX],
+                          struct fault *reterr)
 {
-    char link[PATH_MAX], target[PATH_MAX], joined[PATH_MAX];
-    (void)snprintf(link, sizeof link, "%.*s", (int)size, path);
-    const ssize_t target_size = readlink(link, target, sizeof target - 1);
-    if (target_size <= 0) {
+    char real[PATH_MAX];
+    struct safe_path at;
+    struct fault why;
+    const enum status st = safe_path_walk(path, SAFE_PATH_FOR_KEYS, &at, &why);
+    if (st != ST_OK) {
+        *reterr = st == ST_DENIED ? why : *reterr;
         return false;
     }
-    target[target_size] = '\0';
-    const int kept =
-        target[0] == '/' ? 0 : (int)(strrchr(link, '/') + 1 - link);
-    if (snprintf(joined, sizeof joined, "%.*s%s%s", kept, link, target,
-                 path + size) >= PATH_MAX) {
-        return false;
-    }
-    memcpy(path, joined, strlen(joined) + 1);
-    return true;
-}
-
-/* Like realpath(), but does not resolve the last component, or directories that
- * no longer exist. `ret` may be `path`. */
-static bool make_absolute(const char *path, char ret[PATH_MAX])
-{
-    char head[PATH_MAX], real[PATH_MAX];
-    const char *start = path[0] == '/' ? "" : "./";
-    if (snprintf(head, sizeof head, "%s%s", start, path) >= PATH_MAX) {
-        return false;
-    }
-    const char *last = strrchr(head, '/') + 1;
-    if (strcmp(last, ".") == 0 || strcmp(last, "..") == 0) {
-        return realpath(head, ret) != NULL;
-    }
-    int links = 0;
-    for (size_t size = (size_t)(last - head); size > 0; size--) {
-        if (head[size - 1] != '/') {
-            continue;
-        }
-        const char first = head[size];
-        head[size] = '\0';
-        const bool exists = realpath(head, real) != NULL;
-        head[size] = first;
-        if (exists) {
-            return snprintf(ret, PATH_MAX, "%s/%s", real[1] == '\0' ? "" : real,
-                            head + size) < PATH_MAX;
-        }
-        /* If this unresolved part of the path is a symbolic link, its target
-         * was deleted. Continue with the target's path, whose keys may have
-         * history. */
-        if (links < LINKS_MAX && expand_link(head, size - 1)) {
-            links++;
-            size = strlen(head) + 1; /* start over from the end */
-        }
-    }
-    return false;
+    const bool is_known = safe_path_of(at.directory, real);
+    (void)close(at.directory);
+    return is_known &&
+           snprintf(ret, PATH_MAX, "%s/%s", real[1] == '\0' ? "" : real,
+                    at.rest) < PATH_MAX;
 }
 
 /* Returns true if the innermost mount that contains the path is a keelfs mount.
@@ -147,14 +107,9 @@ bool mount_path_find(const char *path, struct mount_path *ret)
     struct buf top = {0}, id = {0};
     struct stat there;
     *ret = (struct mount_path){0};
-    if (path[0] == '\0' || !make_absolute(path, absolute)) {
+    if (!make_absolute(path, absolute, &ret->refusal) ||
+        !find_mount_point(absolute, ret->mount_point)) {
         return false;
-    }
-    for (int i = 0; !find_mount_point(absolute, ret->mount_point); i++) {
-        if (i == LINKS_MAX || !expand_link(absolute, strlen(absolute)) ||
-            !make_absolute(absolute, absolute)) {
-            return false;
-        }
     }
     ret->is_directory =
         path[strlen(path) - 1] == '/' ||

@@ -6,6 +6,7 @@
 #include <stdbool.h>
 
 #include "lib/base/buf.h"
+#include "lib/base/fault.h"
 
 struct mount_path {
     char mount_point[PATH_MAX];
@@ -16,6 +17,9 @@ struct mount_path {
     struct buf key, prefix;
     bool may_be_file, may_be_directory;
     bool is_directory; /* the path is a directory now, or ends in a slash */
+    /* Set if the path leads through a link that is not followed
+     * (lib/base/safe_path.h). */
+    struct fault refusal;
 };
 
 /* The path may be relative, and need not exist. A symbolic link at its end is

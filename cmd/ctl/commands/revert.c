@@ -86,14 +86,18 @@ static Etcdserverpb__PutRequest *put_for(struct step step)
 {
     const struct revert_entry *e = step.entry;
     Etcdserverpb__PutRequest *put = xcalloc(1, sizeof *put);
-    struct revert_version version = e->old;
+    struct revert_version version = e->old, now = e->now;
     struct buf record = {0};
     if (step.closes) {
         version.record.given |= FS_GIVEN_MODE | FS_GIVEN_UID;
         version.record.mode = 0700;
         version.record.uid = 0;
     }
-    revert_record(&version, &e->now, &record);
+    if (e->new_number != 0) {
+        /* Mounts take a put with another inode number for a replacement. */
+        now.record.number = e->new_number;
+    }
+    revert_record(&version, &now, &record);
     etcdserverpb__put_request__init(put);
     put->key = copy_of(e->key);
     put->value = copy_of(e->value);

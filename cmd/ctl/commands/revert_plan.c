@@ -4,12 +4,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/commands/revert_inode.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/defaults.h"
 #include "fs/core/path.h"
 #include "lib/base/array.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
+#include "lib/kv/locks.h"
 
 #define PAGE 10000 /* keys in one response, without their values */
 
@@ -129,9 +132,20 @@ static struct revert_version version_of(struct revert_plan *plan,
         /* A damaged attribute record counts as empty, as it does on a mount. */
         (void)fs_record_read(bytes_in(r->extras[i]->attrs), &v.record);
         v.link = kv_link_of(bytes_in(r->extras[i]->attrs), v.kv->mod_revision);
+        v.number = kv_lock_file_number(r->extras[i]->ino,
+                                       bytes_in(r->extras[i]->attrs));
         v.size = r->extras[i]->value_size;
     }
     return v;
+}
+
+struct revert_version
+revert_plan_read(struct revert_plan *plan, struct bytes key, int64_t revision,
+                 Etcdserverpb__RangeResponse **ret_response)
+{
+    const Etcdserverpb__RangeRequest request = request_for(key, revision);
+    *ret_response = range(&request);
+    return version_of(plan, *ret_response, 0);
 }
 
 static struct buf read_value(struct bytes key, int64_t revision)
@@ -188,6 +202,69 @@ static struct revert_version listing_peek(struct revert_plan *plan,
         l->is_used = false;
     }
     return version_of(plan, l->page, l->at);
+}
+
+static int compare_numbers(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(uint64_t));
+}
+
+static struct buf *list_links(struct revert_plan *plan, struct bytes directory)
+{
+    struct buf *links = xcalloc(1, sizeof *links);
+    struct selection below = {
+        .from = {directory.size, (uint8_t *)directory.data}};
+    struct revert_version v;
+    const char *why;
+    below.end = keys_prefix_end(below.from);
+    /* The user may be allowed to read only a part of the directory. */
+    Etcdserverpb__RangeRequest probe = request_for(directory, plan->now);
+    probe.range_end = below.end;
+    probe.limit = 1;
+    if (session_try("/etcdserverpb.KV/Range", &probe.base,
+                    &etcdserverpb__range_response__descriptor, &why) == NULL) {
+        return links;
+    }
+    struct listing l = listing_at(&below, plan->now);
+    for (; (v = listing_peek(plan, &l)).kv != NULL; l.at++) {
+        if (v.link.count > 1) {
+            buf_append(links, (struct bytes){(uint8_t *)&v.link.number,
+                                             sizeof v.link.number});
+        }
+    }
+    protobuf_c_message_free_unpacked(&l.page->base, NULL);
+    buf_fini(&l.next_key);
+    if (links->size > 0) {
+        qsort(links->data, links->size / sizeof(uint64_t), sizeof(uint64_t),
+              compare_numbers);
+    }
+    return links;
+}
+
+size_t revert_plan_count_names(struct revert_plan *plan,
+                               struct revert_entry *directory,
+                               const struct kv_link *link)
+{
+    if (directory->links == NULL) {
+        directory->links = list_links(plan, directory->key);
+    }
+    const uint64_t *all = (const uint64_t *)(void *)directory->links->data;
+    const size_t count = directory->links->size / sizeof all[0];
+    const uint64_t *found = count == 0
+                                ? NULL
+                                : bsearch(&link->number, all, count,
+                                          sizeof all[0], compare_numbers);
+    if (found == NULL) {
+        return 0;
+    }
+    size_t first = (size_t)(found - all), end = first;
+    while (first > 0 && all[first - 1] == link->number) {
+        first--;
+    }
+    while (end < count && all[end] == link->number) {
+        end++;
+    }
+    return end - first;
 }
 
 /* --- deciding which keys change --- */
@@ -416,6 +493,21 @@ static void warn_of_leases(struct revert_plan *plan)
     }
 }
 
+static void choose_inode(struct revert_plan *plan, struct revert_entry *e)
+{
+    if (!plan->has_records || e->now.kv == NULL || revert_is_marker(e->key) ||
+        !revert_needs_new_inode(plan, e)) {
+        return;
+    }
+    e->new_number = revert_new_inode_number();
+    if (e->action == REVERT_ATTRIBUTES) {
+        /* Without a value, the put would change all names of the file. */
+        const struct buf value = read_value(e->key, plan->to);
+        e->value = buf_bytes(&value);
+        e->action = REVERT_PUT;
+    }
+}
+
 void revert_plan_make(struct revert_plan *plan)
 {
     const struct selection *s = &plan->selection;
@@ -449,6 +541,7 @@ void revert_plan_make(struct revert_plan *plan)
     for (size_t i = 0; i < plan->count; i++) {
         if (is_restored(&plan->entries[i])) {
             check_parents(plan, &plan->entries[i]);
+            choose_inode(plan, &plan->entries[i]);
         }
     }
 }

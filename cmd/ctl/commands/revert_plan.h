@@ -18,7 +18,8 @@ struct revert_version {
     const Mvccpb__KeyValue *kv;
     struct fs_record record;
     struct kv_link link;
-    uint64_t size; /* the value's size; 0 if the server does not report it */
+    uint64_t number; /* the inode number that mounts show */
+    uint64_t size;   /* the value's size; 0 if the server does not report it */
 };
 
 enum revert_action {
@@ -26,6 +27,14 @@ enum revert_action {
     REVERT_DELETE,
     REVERT_ATTRIBUTES, /* restore only the attributes */
     REVERT_PUT
+};
+
+/* Whether a private directory has admitted more users at any time since the
+ * target revision. */
+enum revert_protection {
+    REVERT_UNCHECKED,
+    REVERT_STAYED_CLOSED,
+    REVERT_OPENED
 };
 
 /* A key that the revert changes, or a directory's marker key, which may stay
@@ -37,7 +46,12 @@ struct revert_entry {
     struct bytes value; /* the old value, for REVERT_PUT */
     /* The mod revision that the key must still have when it is written. */
     int64_t revision;
-    bool is_selected; /* false for a parent directory of the selected keys */
+    bool is_selected;    /* false for a parent directory of the selected keys */
+    uint64_t new_number; /* of the new inode that the file gets, or 0 */
+    /* For a directory: facts that are read when they are first needed. `links`
+     * has the sorted inode number of each hard link below the directory. */
+    enum revert_protection protection;
+    struct buf *links;
 };
 
 /* A plan is never freed. It holds all values that it restores, so a compaction
@@ -67,6 +81,16 @@ void revert_plan_make(struct revert_plan *plan);
  * NULL after the last. *at must start at 0. */
 struct revert_entry *revert_plan_parent(const struct revert_plan *plan,
                                         struct bytes key, size_t *at);
+
+/* Reads a key at a revision. The result points into *ret_response, which the
+ * caller frees. */
+struct revert_version
+revert_plan_read(struct revert_plan *plan, struct bytes key, int64_t revision,
+                 Etcdserverpb__RangeResponse **ret_response);
+/* Counts the current names of a hard-linked file below a directory. */
+size_t revert_plan_count_names(struct revert_plan *plan,
+                               struct revert_entry *directory,
+                               const struct kv_link *link);
 
 bool revert_is_marker(struct bytes key);
 bool revert_is_private(const struct revert_version *directory);

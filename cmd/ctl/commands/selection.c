@@ -83,8 +83,13 @@ struct selection selection_of(const char *argument,
         select_keys(argument, bytes_of(argument), options->of_key);
     /* Try the argument as a key before trying it as a path, because accessing a
      * mount may hang. */
-    if (exists(&key, 0) || !mount_path_find(argument, &p) || is_known(&key)) {
+    if (exists(&key, 0) ||
+        (!mount_path_find(argument, &p) && p.refusal.text[0] == '\0') ||
+        is_known(&key)) {
         return key;
+    }
+    if (p.refusal.text[0] != '\0') {
+        ctl_fail(CTL_ERROR, "%s", p.refusal.text);
     }
     check_cluster(argument, &p);
     const struct selection file =

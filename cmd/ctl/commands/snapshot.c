@@ -17,6 +17,7 @@
 #include "lib/base/disk.h"
 #include "lib/base/hash/sha256.h"
 #include "lib/base/must.h"
+#include "lib/base/safe_path.h"
 #include "lib/proto/rpc.pb-c.h"
 
 #define SNAPSHOT_SIZE_MIN (512 + SHA256_SIZE)
@@ -44,13 +45,14 @@ struct save {
     bool compact;
 };
 
-static char part[4096]; /* the temporary file to remove at exit, or "" */
+static char part[4096];    /* the temporary file to remove at exit, or "" */
+static int directory = -1; /* holds `part`; files are changed relative to it */
 
 static void remove_part(void)
 {
     progress_end();
     if (part[0] != '\0') {
-        (void)unlink(part);
+        (void)unlinkat(directory, safe_path_last(part), 0);
     }
 }
 
@@ -97,7 +99,8 @@ static void hash(struct save *s, struct bytes b)
 static enum status check_name(const struct save *s, struct fault *reterr)
 {
     struct stat file;
-    if (lstat(s->path, &file) != 0) {
+    if (fstatat(directory, safe_path_last(s->path), &file,
+                AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH) != 0) {
         return ST_OK;
     }
     if (!S_ISREG(file.st_mode) && !S_ISLNK(file.st_mode)) {
@@ -113,6 +116,36 @@ static enum status check_name(const struct save *s, struct fault *reterr)
                                    s->path);
 }
 
+/* Locks the open file, and checks that it still has the temporary name.
+ * Otherwise this save could use a file that a concurrent save is about to
+ * rename to the final name, or has just renamed. */
+static bool lock_part(int fd)
+{
+    struct stat opened, named;
+    return (flock(fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) &&
+           fstat(fd, &opened) == 0 &&
+           fstatat(directory, safe_path_last(part), &named,
+                   AT_SYMLINK_NOFOLLOW) == 0 &&
+           opened.st_ino == named.st_ino;
+}
+
+/* Removes what has the temporary name. It is never reused, because another user
+ * may own it or have it open. Returns false if a save is writing it. */
+static bool remove_leftover(void)
+{
+    const int fd = openat(directory, safe_path_last(part),
+                          O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    const bool is_absent = fd < 0 && errno == ENOENT;
+    const bool is_free = fd < 0 || lock_part(fd);
+    if (is_free && !is_absent) {
+        (void)unlinkat(directory, safe_path_last(part), 0);
+    }
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    return is_free;
+}
+
 static enum status begin_file(struct save *s, struct fault *reterr)
 {
     const int size = snprintf(part, sizeof part, "%s.part", s->path);
@@ -122,17 +155,17 @@ static enum status begin_file(struct save *s, struct fault *reterr)
             reterr, ST_INVALID,
             "the snapshot's file name is too long; give a shorter one");
     }
-    s->fd = open(part, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-    if (s->fd < 0) {
-        return fault_sys(reterr, errno, "cannot create '%s'", part);
+    const bool is_free = remove_leftover();
+    s->fd = is_free ? openat(directory, safe_path_last(part),
+                             O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600)
+                    : -1;
+    if (is_free && s->fd < 0) {
+        const enum status st =
+            fault_sys(reterr, errno, "cannot create '%s'", part);
+        part[0] = '\0';
+        return st;
     }
-    /* Lock the file, and check that it still has the temporary name. Otherwise
-     * this save could write into a file that a concurrent save is about to
-     * rename to the final name, or has just renamed. */
-    struct stat opened, named;
-    if ((flock(s->fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) ||
-        fstat(s->fd, &opened) != 0 || stat(part, &named) != 0 ||
-        opened.st_ino != named.st_ino) {
+    if (!is_free || !lock_part(s->fd)) {
         part[0] = '\0';
         return fault_set(
             reterr, ST_BUSY,
@@ -140,13 +173,7 @@ static enum status begin_file(struct save *s, struct fault *reterr)
             "process to finish, or give another file name",
             s->path);
     }
-    /* Set the mode explicitly, because the file may be left over from an
-     * earlier save. Errors are ignored, because some filesystems have no
-     * modes. */
-    (void)fchmod(s->fd, 0600);
-    return opened.st_size == 0 || ftruncate(s->fd, 0) == 0
-               ? ST_OK
-               : fault_sys(reterr, errno, "cannot write '%s'", part);
+    return ST_OK;
 }
 
 static enum status verify(struct save *s, struct fault *reterr)
@@ -171,7 +198,8 @@ static enum status rename_into_place(struct save *s, struct fault *reterr)
     if (fsync(s->fd) != 0) {
         return fault_sys(reterr, errno, "cannot sync '%s'", part);
     }
-    if (renameat2(AT_FDCWD, part, AT_FDCWD, s->path,
+    if (renameat2(directory, safe_path_last(part), directory,
+                  safe_path_last(s->path),
                   s->replaces ? 0 : RENAME_NOREPLACE) != 0) {
         /* Some filesystems lack RENAME_NOREPLACE. Fall back to a check and a
          * plain rename. */
@@ -184,7 +212,8 @@ static enum status rename_into_place(struct save *s, struct fault *reterr)
         if (st != ST_OK) {
             return st;
         }
-        if (rename(part, s->path) != 0) {
+        if (renameat(directory, safe_path_last(part), directory,
+                     safe_path_last(s->path)) != 0) {
             return fault_sys(
                 reterr, errno,
                 "cannot rename the temporary snapshot file to '%s'", s->path);
@@ -256,7 +285,10 @@ int ctl_snapshot_save(const struct args *a)
     session_begin(a);
     s.compact = args_bool(a, "compact");
     must(atexit(remove_part) == 0);
-    enum status st = check_name(&s, &fault);
+    enum status st = safe_path_open_parent(s.path, &directory, &fault);
+    if (st == ST_OK) {
+        st = check_name(&s, &fault);
+    }
     if (st == ST_OK) {
         st = begin_file(&s, &fault);
     }

@@ -4,14 +4,18 @@
 #include "cmd/ctl/setup/admin.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/ctl/setup/status.h"
+#include "lib/base/file.h"
+#include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 
 /* How long to retry a busy member, as during an election. */
@@ -201,8 +205,9 @@ const struct ctl_flag ctl_cert_issue_flags[] = {
     {0},
 };
 
-#define CLIENT_KEY  "client.key"
-#define CLIENT_CERT "client.crt"
+#define KEY_FILE_MAX 65536
+#define CLIENT_KEY   "client.key"
+#define CLIENT_CERT  "client.crt"
 
 /* Checks that `dir` has this user's certificate, and reads its private key. A
  * renewal reuses the key, so that key and certificate match at every moment,
@@ -213,7 +218,7 @@ static void read_key_to_renew(const char *user, const char *dir,
     char name[PKI_NAME_SIZE];
     struct buf cert = {0};
     struct fault why;
-    if (pki_read(dir, CLIENT_CERT, &cert, NULL) != ST_OK ||
+    if (pki_read(".", CLIENT_CERT, &cert, NULL) != ST_OK ||
         !pki_cert_name(buf_bytes(&cert), name)) {
         ctl_fail(CTL_ERROR,
                  "'%s' is not empty, and has no certificate to renew: give a "
@@ -226,17 +231,40 @@ static void read_key_to_renew(const char *user, const char *dir,
                  "directory",
                  dir, name);
     }
-    if (pki_exists(dir, CLIENT_KEY)) {
-        machine_check(pki_read(dir, CLIENT_KEY, ret_key, &why), &why);
+    if (pki_exists(".", CLIENT_KEY)) {
+        int fd;
+        machine_check(
+            safe_path_open(CLIENT_KEY, O_RDONLY | O_NONBLOCK, 0, &fd, &why),
+            &why);
+        if (file_read_rest(fd, ret_key, KEY_FILE_MAX) != 0) {
+            ctl_fail(CTL_ERROR, "cannot read '%s/" CLIENT_KEY "'", dir);
+        }
+        (void)close(fd);
     }
     buf_fini(&cert);
 }
 
-static void write_certificate(const char *dir, const char *name,
-                              const char *pem)
+/* Makes the directory the current one, and creates it if necessary. It may
+ * belong to the certificate's user, who could replace it with a link. */
+static void enter_directory(const char *dir)
 {
     struct fault why;
-    machine_check(pki_update(dir, name, 0644, bytes_of(pem), &why), &why);
+    int fd;
+    const mode_t mask = umask(0);
+    machine_check(
+        safe_path_open(dir, O_PATH | O_DIRECTORY | O_CREAT, 0700, &fd, &why),
+        &why);
+    (void)umask(mask);
+    if (fchdir(fd) != 0) {
+        machine_check(fault_sys(&why, errno, "cannot enter '%s'", dir), &why);
+    }
+    (void)close(fd);
+}
+
+static void write_certificate(const char *name, const char *pem)
+{
+    struct fault why;
+    machine_check(pki_update(".", name, 0644, bytes_of(pem), &why), &why);
 }
 
 int ctl_cert_issue(const struct args *a)
@@ -255,9 +283,8 @@ int ctl_cert_issue(const struct args *a)
         ctl_fail(CTL_ERROR,
                  "the directory's name is empty: give a new directory");
     }
-    if (machine_is_empty(dir)) {
-        machine_make_directory(dir, 0700);
-    } else {
+    enter_directory(dir);
+    if (!machine_is_empty(".")) {
         read_key_to_renew(user, dir, &key);
     }
     const bool keeps_key = key.size > 0;
@@ -274,10 +301,10 @@ int ctl_cert_issue(const struct args *a)
     fields_set(&request, "key", public_key);
     fields_set_number(&request, "lifetime", args_ms(a, "lifetime") / 1000);
     const struct buf *r = admin_request("issue", &request);
-    write_certificate(dir, PKI_TRUSTED, fields_get(r, PKI_TRUSTED));
-    machine_check(pki_write(dir, CLIENT_KEY, 0600, buf_bytes(&key), &why),
+    write_certificate(PKI_TRUSTED, fields_get(r, PKI_TRUSTED));
+    machine_check(pki_write(".", CLIENT_KEY, 0600, buf_bytes(&key), &why),
                   &why);
-    write_certificate(dir, CLIENT_CERT, fields_get(r, PKI_CERT));
+    write_certificate(CLIENT_CERT, fields_get(r, PKI_CERT));
     (void)printf(keeps_key ? "Renewed client.crt and ca.crt for the user '%s' "
                              "in %s; client.key is unchanged\n"
                            : "Wrote client.key, client.crt and ca.crt for the "
