@@ -62,10 +62,6 @@ void print_bytes(const struct args *a, ProtobufCBinaryData data);
 void print_kv(const struct args *a, const Mvccpb__KeyValue *kv,
               bool value_only);
 
-/* Prints the lines of `from` with '-' and those of `to` with '+', omitting the
- * leading and trailing lines that both share. */
-void print_changed_lines(struct bytes from, struct bytes to);
-
 /* --- tables --- */
 #define TABLE_COLUMNS_MAX 20
 struct table {

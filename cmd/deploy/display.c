@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/ctl/diff.h"
 #include "cmd/ctl/print.h"
 #include "cmd/deploy/inventory.h"
 
@@ -14,22 +15,6 @@ static bool has_same_attributes(const struct release_file *a,
            strcmp(a->group, b->group) == 0;
 }
 
-static void print_heading(const char *sign, const struct release_file *f)
-{
-    if (f == NULL) {
-        (void)printf("%s /dev/null\n", sign);
-        return;
-    }
-    (void)printf("%s ", sign);
-    print_name(bytes_of(f->path[0] != '\0' ? f->path : "."));
-    (void)printf("%s\t%s%03o ", S_ISDIR(f->mode) ? "/" : "",
-                 S_ISLNK(f->mode) ? "link " : "", f->mode & 0777);
-    print_name(bytes_of(f->user));
-    (void)putchar(':');
-    print_name(bytes_of(f->group));
-    (void)putchar('\n');
-}
-
 static bool is_text(struct bytes b)
 {
     for (size_t i = 0; i < b.size; i++) {
@@ -40,18 +25,35 @@ static bool is_text(struct bytes b)
     return true;
 }
 
+/* Returns NULL if `f` is NULL, and otherwise `ret`. */
+static const struct diff_file *describe(const struct release_file *f,
+                                        const char *label, struct arena *arena,
+                                        struct diff_file *ret)
+{
+    if (f == NULL) {
+        return NULL;
+    }
+    const size_t size = strlen(f->user) + strlen(f->group) + 2;
+    char *owner = arena_get(arena, size);
+    (void)snprintf(owner, size, "%s:%s", f->user, f->group);
+    *ret =
+        (struct diff_file){.name = bytes_of(f->path[0] != '\0' ? f->path : "."),
+                           .mode = f->mode,
+                           .owner = size > 2 ? bytes_of(owner) : BYTES_NONE,
+                           .contents = f->contents,
+                           .is_binary = !is_text(f->contents)};
+    (void)snprintf(ret->label, sizeof ret->label, "%s", label);
+    return ret;
+}
+
 static void print_file(const struct release_file *old,
                        const struct release_file *new)
 {
-    const struct bytes from = old != NULL ? old->contents : BYTES_NONE;
-    const struct bytes to = new != NULL ? new->contents : BYTES_NONE;
-    print_heading("---", old);
-    print_heading("+++", new);
-    if (is_text(from) && is_text(to)) {
-        print_changed_lines(from, to);
-    } else if (!bytes_equal(from, to)) {
-        (void)puts("Binary files differ");
-    }
+    struct arena arena = {0};
+    struct diff_file from, to;
+    diff_print(describe(old, "stable", &arena, &from),
+               describe(new, "new", &arena, &to));
+    arena_fini(&arena);
 }
 
 size_t display_difference(const struct release *old, const struct release *new,

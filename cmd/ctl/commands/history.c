@@ -1,5 +1,6 @@
 /* The commands `log` and `diff`, which read the store's revision history. */
 
+#include <dirent.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,8 +11,10 @@
 #include "cmd/ctl/commands/changes.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/commands/selection.h"
+#include "cmd/ctl/diff.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
+#include "fs/core/attr_record.h"
 #include "lib/kv/author.h"
 
 #define RUN_MAX 64 /* keys whose values `diff` reads with one request */
@@ -37,6 +40,8 @@ const struct ctl_flag ctl_diff_flags[] = {
     {"name-only", 0, CTL_BOOL, "false",
      "Print only the names of the changed keys, marked A (added), D (deleted) "
      "or M (modified)"},
+    {"text", 'a', CTL_BOOL, "false",
+     "Print the changed lines even of values that contain a NUL byte"},
     {0},
 };
 
@@ -239,34 +244,6 @@ static int compare_keys(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
                          (struct bytes){b->key.data, b->key.len});
 }
 
-static void print_change(const struct args *a, const Mvccpb__KeyValue *old,
-                         const Mvccpb__KeyValue *new)
-{
-    static const Mvccpb__KeyValue none = MVCCPB__KEY_VALUE__INIT;
-    const Mvccpb__KeyValue *any = new != NULL ? new : old;
-    if (args_bool(a, "name-only")) {
-        (void)printf("%c ", old == NULL ? 'A' : new == NULL ? 'D' : 'M');
-        print_key(a, any->key);
-        (void)putchar('\n');
-        return;
-    }
-    (void)fputs(old == NULL ? "--- /dev/null" : "--- ", stdout);
-    if (old != NULL) {
-        print_key(a, old->key);
-        (void)printf("\trevision %" PRId64, old->mod_revision);
-    }
-    (void)fputs(new == NULL ? "\n+++ /dev/null" : "\n+++ ", stdout);
-    if (new != NULL) {
-        print_key(a, new->key);
-        (void)printf("\trevision %" PRId64, new->mod_revision);
-    }
-    (void)putchar('\n');
-    const ProtobufCBinaryData from = (old != NULL ? old : &none)->value;
-    const ProtobufCBinaryData to = (new != NULL ? new : &none)->value;
-    print_changed_lines((struct bytes){from.data, from.len},
-                        (struct bytes){to.data, to.len});
-}
-
 /* The keys of one range at revision `from` (`old`) and at revision `to`
  * (`new`), with the index of the next key to compare in each list. */
 struct comparison {
@@ -279,7 +256,93 @@ struct comparison {
  * not exist at that revision. */
 struct pair {
     const Mvccpb__KeyValue *old, *new;
+    const Etcdserverpb__Extra *old_extra, *new_extra; /* NULL on stock etcd */
 };
+
+/* One version of a key as a mount shows it. */
+struct shown {
+    struct diff_file file;
+    struct buf name;
+    char owner[32];
+};
+
+static mode_t type_of(struct bytes key, struct bytes value,
+                      const struct fs_record *r, uint32_t value_sum)
+{
+    const bool is_special = r->kind == DT_FIFO || r->kind == DT_SOCK ||
+                            r->kind == DT_CHR || r->kind == DT_BLK;
+    if (key.size > 0 && key.data[key.size - 1] == '/') {
+        return value.size == 0 ? S_IFDIR : S_IFREG;
+    }
+    /* A put through the API turns a link or special file into a regular one. */
+    return r->kind_sum == value_sum &&
+                   (value.size == 0 ? is_special : r->kind == DT_LNK)
+               ? DTTOIF(r->kind)
+               : S_IFREG;
+}
+
+static void write_id(char ret[16], bool is_given, uint32_t id)
+{
+    (void)snprintf(ret, 16, is_given ? "%" PRIu32 : "default", id);
+}
+
+/* Returns NULL if `kv` is NULL. The caller frees s->name. */
+static const struct diff_file *show(const struct args *a,
+                                    const Mvccpb__KeyValue *kv,
+                                    const Etcdserverpb__Extra *extra,
+                                    struct shown *s)
+{
+    struct fs_record r = {0};
+    char uid[16], gid[16];
+    if (kv == NULL) {
+        return NULL;
+    }
+    const struct bytes key = {kv->key.data, kv->key.len};
+    const struct bytes value = {kv->value.data, kv->value.len};
+    if (extra != NULL) { /* a damaged record counts as empty */
+        (void)fs_record_read(
+            (struct bytes){extra->attrs.data, extra->attrs.len}, &r);
+    }
+    const mode_t type =
+        type_of(key, value, &r, extra != NULL ? extra->value_sum : 0);
+    const mode_t default_mode = type == S_IFDIR ? 0755 : 0644;
+    for (size_t i = 0; args_bool(a, "hex") && i < key.size; i++) {
+        (void)snprintf((char *)buf_reserve(&s->name, 5), 5, "\\x%02x",
+                       key.data[i]);
+        s->name.size += 4;
+    }
+    write_id(uid, (r.given & FS_GIVEN_UID) != 0, r.uid);
+    write_id(gid, (r.given & FS_GIVEN_GID) != 0, r.gid);
+    if ((r.given & (FS_GIVEN_UID | FS_GIVEN_GID)) != 0) {
+        (void)snprintf(s->owner, sizeof s->owner, "%s:%s", uid, gid);
+    }
+    s->file = (struct diff_file){
+        .name = s->name.size > 0 ? buf_bytes(&s->name) : key,
+        .mode = type | ((r.given & FS_GIVEN_MODE) != 0 ? r.mode : default_mode),
+        .owner = bytes_of(s->owner),
+        .xattrs = r.xattrs,
+        .contents = value,
+        .is_binary = !args_bool(a, "text") && value.size > 0 &&
+                     memchr(value.data, 0, value.size) != NULL};
+    (void)snprintf(s->file.label, sizeof s->file.label, "revision %" PRId64,
+                   kv->mod_revision);
+    return &s->file;
+}
+
+static void print_change(const struct args *a, struct pair p)
+{
+    struct shown old = {0}, new = {0};
+    if (args_bool(a, "name-only")) {
+        (void)printf("%c ", p.old == NULL ? 'A' : p.new == NULL ? 'D' : 'M');
+        print_key(a, (p.new != NULL ? p.new : p.old)->key);
+        (void)putchar('\n');
+        return;
+    }
+    diff_print(show(a, p.old, p.old_extra, &old),
+               show(a, p.new, p.new_extra, &new));
+    buf_fini(&old.name);
+    buf_fini(&new.name);
+}
 
 /* Reads the range at c->from and c->to. A revision of 0 is replaced with the
  * current one, so that later reads see the same state. */
@@ -290,6 +353,7 @@ static void comparison_read(struct comparison *c, ProtobufCBinaryData key,
     request.key = key;
     request.range_end = end;
     request.keys_only = keys_only;
+    request.extended = !keys_only;
     request.revision = c->from;
     c->old = session_request("/etcdserverpb.KV/Range", &request.base,
                              &etcdserverpb__range_response__descriptor);
@@ -315,7 +379,10 @@ static bool comparison_next(struct comparison *c, struct pair *ret)
     const Mvccpb__KeyValue *new =
         c->new_at < c->new->n_kvs ? c->new->kvs[c->new_at] : NULL;
     const int order = old != NULL && new != NULL ? compare_keys(old, new) : 0;
-    *ret = (struct pair){order <= 0 ? old : NULL, order >= 0 ? new : NULL};
+    *ret = (struct pair){
+        order <= 0 ? old : NULL, order >= 0 ? new : NULL,
+        c->old_at < c->old->n_extras ? c->old->extras[c->old_at] : NULL,
+        c->new_at < c->new->n_extras ? c->new->extras[c->new_at] : NULL};
     c->old_at += ret->old != NULL;
     c->new_at += ret->new != NULL;
     return ret->old != NULL || ret->new != NULL;
@@ -350,7 +417,7 @@ static void print_run(const struct args *a, struct comparison *keys,
     comparison_read(&values, key_of(first),
                     (ProtobufCBinaryData){end.size, end.data}, false);
     while (comparison_next(&values, &p)) {
-        print_change(a, p.old, p.new);
+        print_change(a, p);
     }
     comparison_fini(&values);
     buf_fini(&end);
@@ -365,7 +432,7 @@ static size_t print_changes(const struct args *a, struct comparison *c,
     comparison_read(c, key, end, true);
     while (comparison_next(c, &p)) {
         if (is_changed(p) && args_bool(a, "name-only")) {
-            print_change(a, p.old, p.new);
+            print_change(a, p);
         } else if (is_changed(p)) {
             print_run(a, c, p);
         }

@@ -4,6 +4,7 @@
 import os
 import random
 import shutil
+import subprocess
 
 import harness  # noqa: F401
 import calls
@@ -122,17 +123,68 @@ def log_and_diff_show_a_file_that_became_a_directory(base):
         expect_equal(run(server, "log", "d", cwd=root).stdout, run(server, "log", "--prefix", "/d").stdout)
 
 
-@test(limit=60)
-def diff_omits_the_unchanged_lines_around_a_change(base):
-    """The expected lines are those of `diff -U0`."""
+def hunks(text):
+    return text[text.index("\n@@ "):] if text else ""
+
+
+def listing(root):
+    """Maps each path of a file or link to its type, mode and contents."""
+    found = {}
+    for folder, _, names in os.walk(root):
+        for path in (os.path.join(folder, name) for name in names):
+            found[path[len(root):]] = (os.lstat(path).st_mode,
+                                       os.readlink(path) if os.path.islink(path) else calls.read_or_none(path))
+    return found
+
+
+@test(limit=60, needs=("diff",))
+def diff_prints_the_hunks_of_diffutils(base):
+    long = b"".join(b"setting %d\n" % n for n in range(200))
     with served(base) as (server, (root, _)):
-        for old, new, lines in ((b"a\nc\n", b"a\nb\nc\n", ["+b"]), (b"a\nb\n", b"b\n", ["-a"]), (b"a", b"a", []),
-                                (b"b\n", b"ab\n", ["-b", "+ab"]), (b"a\n", b"a\na\n", ["+a"]), (b"", b"a\n", ["+a"]),
-                                (b"a", b"a\n", ["-a", "\\ No newline at end of file", "+a"])):
+        for old, new in ((b"a\nc\n", b"a\nb\nc\n"), (b"a\nb\n", b"b\n"), (b"a", b"a"), (b"b\n", b"ab\n"), (b"", b"a\n"),
+                         (b"a\nb", b""), (b"a", b"a\n"), (long, long.replace(b" 3\n", b"\n").replace(b"190", b"-"))):
             calls.put(root + "/f", old)
+            calls.put(base + "/old", old)
             before = calls.revision(root)
             calls.put(root + "/f", new)
-            expect_equal(run(server, "diff", before, root + "/f").stdout.splitlines()[2:], lines, repr((old, new)))
+            wanted = subprocess.run(["diff", "-u", base + "/old", root + "/f"], capture_output=True, text=True).stdout
+            expect_equal(hunks(run(server, "diff", before, root + "/f").stdout), hunks(wanted), repr((old, new)))
+
+
+@test(limit=60, needs=("diff", "patch"))
+def patch_applies_the_output_of_diff(base):
+    with served(base) as (server, (root, _)):
+        shell("mkdir t; cd t; seq 200 >long; seq 5 >'a b'; echo 1 >mode; echo 1 >'mode 2'; : >gone; echo 1 >removed; "
+              "echo 1 >becomes-link; ln -s long becomes-file; ln -s long link; seq 3 >$(printf 'c\\001d')", root)
+        before = calls.revision(root)
+        for copy in ("with", "without"):
+            shutil.copytree(root + "/t", "%s/%s/t" % (base, copy), symlinks=True)
+        shell("cd t; sed -i '3d; 190s/$/ on/' long; printf 6 >>'a b'; chmod 600 mode 'mode 2'; rm gone removed; : >empty; "
+              "ln -sf long becomes-link; rm becomes-file; echo 2 >becomes-file; ln -sf mode link; echo 4 >>c?d; "
+              "mkdir -p new/sub; echo 3 >new/sub/run; chmod 755 new/sub/run", root)
+        for copy, path in (("with", os.environ["PATH"]), ("without", base)):
+            done = subprocess.run([rig.keelfs(), "--endpoints", server.endpoint, "diff", str(before), "/t/"],
+                                  capture_output=True, check=True, env={"PATH": path})
+            expect_equal(b"install diffutils" in done.stderr, copy == "without", "the warning %s diffutils" % copy)
+            patched = subprocess.run(["patch", "-p1", "--force", "-d", "%s/%s" % (base, copy)], input=done.stdout,
+                                     capture_output=True)
+            expect_equal(patched.returncode, 0, "the status of patch: %s" % (patched.stdout + patched.stderr))
+            expect_equal(listing("%s/%s/t" % (base, copy)), listing(root + "/t"), "the files, %s diffutils" % copy)
+
+
+@test(limit=60)
+def diff_names_changes_that_a_patch_cannot_express(base):
+    with served(base) as (server, (root, _)):
+        shell("mkdir -m 755 d; echo 1 >f; echo 1 >p; printf 'a\\0' >binary; echo 1 >touched", root)
+        before = calls.revision(root)
+        shell("chmod 700 d; chown 7:8 f; mkfifo -m 644 q; mv q p; printf 'b\\0' >binary; touch touched", root)
+        os.setxattr(root + "/f", "user.a", b"1")
+        text = run(server, "diff", before, "/").stdout
+        for line in ("# /d/: mode changed from 0755 to 0700", "# /f: owner changed from 0:0 to 7:8", "Binary files differ",
+                     "# /f: extended attributes changed", "# /p: type changed from file to fifo"):
+            expect(line in text.splitlines(), "'%s' is not in:\n%s" % (line, text))
+        expect("touched" not in text and "\0" not in text, text)
+        expect("\n+b\0\n" in run(server, "diff", before, "/binary", "--text").stdout, "the lines with --text")
 
 
 @test(limit=60)

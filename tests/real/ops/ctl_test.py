@@ -727,7 +727,9 @@ def history_is_shown_compared_and_put_back(base):
         expect_equal(run("log", "/c/a"), "4 changed /c/a version 2, 12 bytes\n2 created /c/a version 1, 14 bytes\n")
         expect_equal(run("log", "--prefix", "/c/", "-n", "2"), "6 created /c/c version 1, 3 bytes\n5 deleted /c/b\n")
         expect_equal(run("diff", "3", "/c/", "--name-only"), "M /c/a\nD /c/b\nA /c/c\n")
-        expect_equal(run("diff", "3", "4", "/c/"), "--- /c/a\trevision 2\n+++ /c/a\trevision 4\n-two\n+2\n")
+        expect_equal(run("diff", "3", "4", "/c/"),
+                     "diff --git /c/a /c/a\n--- /c/a\trevision 2\n+++ /c/a\trevision 4\n"
+                     "@@ -1,3 +1,3 @@\n one\n-two\n+2\n three\n")
         run("revert", "/c/a", "--to", "2")
         expect_equal(run("get", "/c/a", "--print-value-only"), "one\ntwo\nthree\n\n")
         expect("nothing differs" in run("revert", "/c/a", "--to", "2"), "a revert of nothing")
