@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "cmd/common/bus_error.h"
-#include "cmd/ctl/setup/defaults.h"
+#include "cmd/dispatch/contract.h"
 #include "cmd/dispatch/help.h"
 #include "cmd/dispatch/table.h"
 #include "cmd/flags/nearest.h"
@@ -40,7 +40,7 @@ static bool is_etcds(int argc, char **argv)
 {
     return is_called(argv[0], "etcd") ||
            (!is_called(argv[0], "etcdctl") && argc > 1 && argv[1][0] == '-' &&
-            !args_is_global(argv[1]));
+            args_find_global(argv[1]) == NULL);
 }
 
 static int unknown_command(const char *word)
@@ -65,32 +65,15 @@ static int unknown_command(const char *word)
     return 2;
 }
 
-/* Those of commands that speak to a cluster mean nothing to others, but for the
- * form of the output.  One of them may be a password. */
-static int without_global_flags(int argc, char **argv)
-{
-    int kept = 0;
-    for (int i = 0; i < argc; i++) {
-        const bool is_form = strncmp(argv[i], "-w", 2) == 0 ||
-                             strncmp(argv[i], "--write-out", 11) == 0;
-        if (argv[i][0] == '-' && !is_form && args_is_global(argv[i])) {
-            i += args_takes_next(ctl_global_flags, argv[i]);
-            free(i < argc ? args_hide(argv[i]) : NULL);
-        } else {
-            argv[kept++] = argv[i];
-        }
-    }
-    return kept;
-}
-
 static int run(const struct ctl_command *c, int argc, char **argv)
 {
     struct args a;
     struct fault fault;
     if (c->main != NULL) {
-        const bool is_server = strcmp(c->name, "server") == 0;
-        return c->main(is_server ? argc : without_global_flags(argc, argv),
-                       argv);
+        if (argc > 0 && strcmp(argv[argc - 1], "--help") == 0) {
+            ctl_help_example(stdout, c);
+        }
+        return contract_run_main(c, argc, argv);
     }
     int exit_status;
     if (args_read(&a, c, argc, argv, &fault) != ST_OK) {
@@ -100,14 +83,8 @@ static int run(const struct ctl_command *c, int argc, char **argv)
     } else if (a.help) {
         ctl_help_command(stdout, c);
         exit_status = 0;
-    } else if (args_text(&a, "discovery-srv")[0] != '\0') {
-        (void)fputs("Error: --discovery-srv is not supported: list the "
-                    "members' addresses in --endpoints instead\n",
-                    stderr);
-        exit_status = 1;
     } else {
-        defaults_apply(&a);
-        exit_status = c->run(&a);
+        exit_status = contract_run(&a);
     }
     args_fini(&a);
     return exit_status;

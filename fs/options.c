@@ -7,6 +7,7 @@
 
 #include "fs/core/internal.h"
 #include "lib/base/must.h"
+#include "lib/base/size.h"
 
 static const char good[] =
     "prefix=, consistency=linearizable|available|serializable, "
@@ -66,6 +67,8 @@ static bool parse_duration(const char *text, int64_t *ret_ms)
     double scale;
     if (strcmp(end, "ms") == 0) {
         scale = 1;
+    } else if (strcmp(end, "d") == 0) {
+        scale = 86400000;
     } else if (strcmp(end, "h") == 0) {
         scale = 3600000;
     } else if (strcmp(end, "m") == 0) {
@@ -82,21 +85,13 @@ static bool parse_duration(const char *text, int64_t *ret_ms)
     return true;
 }
 
-/* Bytes, with an optional K, M or G. */
 static bool parse_size(const char *text, uint64_t *ret)
 {
-    static const char units[] = "KMG";
-    char *end;
-    if (*text < '0' || *text > '9') {
+    int64_t size;
+    if (!size_parse(text, &size) || size > INT64_C(1) << 40) {
         return false;
     }
-    const unsigned long long number = strtoull(text, &end, 10);
-    const char *unit = *end != 0 ? strchr(units, *end) : NULL;
-    const int shift = unit != NULL ? 10 * (int)(unit - units + 1) : 0;
-    if (end[unit != NULL ? 1 : 0] != 0 || number > (1ULL << 40) >> shift) {
-        return false;
-    }
-    *ret = number << shift;
+    *ret = (uint64_t)size;
     return true;
 }
 

@@ -45,13 +45,16 @@ def entry(name: str, text: str) -> str:
     return f".TP\n.B {roff(name)}\n{roff(text)}\n"
 
 
+def items(lines: list[str]) -> list[tuple[str, str]]:
+    """Reads the names and descriptions of a list in the layout of cmd/flags/help_text.h."""
+    split = [re.split(r"\s{2,}", item.strip())
+             for item in re.split(r"\n(?! {8})", "\n".join(lines))]
+    return [(name, " ".join(about)) for name, *about in split]
+
+
 def entries(lines: list[str]) -> str:
-    """Converts a list in the layout of cmd/flags/help_text.h."""
-    text = ""
-    for item in re.split(r"\n(?! {8})", "\n".join(lines)):
-        name, *about = re.split(r"\s{2,}", item.strip())
-        text += entry(name, " ".join(about))
-    return text
+    """Converts such a list."""
+    return "".join(entry(name, about) for name, about in items(lines))
 
 
 def blocks(text: str) -> list[list[str]]:
@@ -97,7 +100,7 @@ class Program:
 
     def flags_of(self, command: str) -> str:
         """Formats the command's own flags."""
-        usage, *groups = blocks(self.output("help", *command.split()))
+        _, usage, *groups = blocks(self.output("help", *command.split()))
         if command == "server" or not groups or groups[0][0] != "Flags:":
             return ""
         usage_of = usage[0].removeprefix("Usage: ")
@@ -105,7 +108,7 @@ class Program:
 
     def server(self) -> str:
         """keelfs-server.8"""
-        usage, *groups = blocks(self.output("server", "--help"))
+        _, usage, *groups = blocks(self.output("server", "--help"))
         text = page("keelfs-server", 8, self.version,
                     "run a member of a keelfs cluster and mount its keystore")
         text += roff(usage[0].removeprefix("Usage: ")) + "\n.SH DESCRIPTION\n"

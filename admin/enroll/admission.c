@@ -428,6 +428,7 @@ enum status operation_token_create(struct agent *a, struct operation *op)
     return st == ST_USER_EXISTS ? ST_OK : st;
 }
 
+/* cmd/ctl/setup/admin.c parses the columns of the response. */
 enum status operation_token_list(struct agent *a, struct operation *op)
 {
     struct buf ids = {0}, record = {0}, text = {0};

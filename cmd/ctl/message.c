@@ -6,6 +6,8 @@
 #include <unistd.h>
 
 #include "cmd/common/progress.h"
+#include "cmd/flags/args.h"
+#include "lib/base/comma_list.h"
 #include "lib/base/must.h"
 #include "lib/base/quote.h"
 
@@ -56,6 +58,23 @@ void ctl_note(const char *format, ...)
     va_start(args, format);
     print_line("", format, args);
     va_end(args);
+}
+
+void ctl_warn_ignored(const struct args *a, const char *cause,
+                      const char *flags)
+{
+    const char *flag;
+    char name[64];
+    size_t size;
+    const bool applies =
+        args_given(a, cause) && strcmp(args_text(a, cause), "false") != 0;
+    while (applies && (flag = comma_list_next(&flags, &size)) != NULL) {
+        (void)snprintf(name, sizeof name, "%.*s", (int)size, flag);
+        if (args_typed(a, name)) {
+            ctl_warn("--%s is ignored, because it does not apply with --%s",
+                     name, cause);
+        }
+    }
 }
 
 void ctl_on_failure(void (*restore)(void))

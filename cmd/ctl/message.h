@@ -3,6 +3,8 @@
 #ifndef CMD_CTL_MESSAGE_H
 #define CMD_CTL_MESSAGE_H
 
+struct args;
+
 /* etcdctl's exit statuses. */
 enum {
     CTL_ERROR = 1,
@@ -22,6 +24,11 @@ _Noreturn void ctl_fail(int exit_status, const char *format, ...)
 void ctl_warn(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Prints a line to standard error. */
 void ctl_note(const char *format, ...) __attribute__((format(printf, 1, 2)));
+
+/* Warns of each of the flags, separated by commas, that the command line has
+ * together with the flag `cause`. */
+void ctl_warn_ignored(const struct args *a, const char *cause,
+                      const char *flags);
 
 /* Makes ctl_fail() call `restore` before it prints. */
 void ctl_on_failure(void (*restore)(void));

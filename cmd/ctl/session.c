@@ -664,15 +664,12 @@ bool stream_is_lost(const struct stream *s)
 /* --- setup --- */
 
 static void begin_cluster(struct cluster *c, const char *prefix,
-                          const char *endpoints, const char *user,
-                          const char *password)
+                          const char *endpoints, struct tls *tls)
 {
     const struct args *a = session.args;
     const int64_t keepalive_ms = args_ms(a, "keepalive-time");
     cluster = c;
-    c->credentials.user = user[0] != '\0' ? strdup(user) : NULL;
-    c->credentials.password = password != NULL ? strdup(password) : NULL;
-    c->tls = tls_from_args(a, prefix, endpoints, true);
+    c->tls = tls;
     c->channel.on_up = on_up;
     c->channel.on_down = on_down;
     c->channel.limits = (struct grpc_conn_options){
@@ -698,6 +695,12 @@ static void begin_cluster(struct cluster *c, const char *prefix,
     session_channel(&c->channel);
 }
 
+static void set_login(const char *user, const char *password)
+{
+    cluster->credentials.user = user[0] != '\0' ? strdup(user) : NULL;
+    cluster->credentials.password = password != NULL ? strdup(password) : NULL;
+}
+
 void session_begin(const struct args *a)
 {
     struct fault fault;
@@ -712,8 +715,9 @@ void session_begin(const struct args *a)
     session.hook = (struct loop_hook){.run = stop_on_event};
     loop_hook_add(session.loop, &session.hook);
     begin_cluster(&clusters[0], "", args_text(a, "endpoints"),
-                  args_text(a, "user"),
-                  args_given(a, "password") ? args_text(a, "password") : NULL);
+                  tls_from_args(a, "", args_text(a, "endpoints"), true));
+    set_login(args_text(a, "user"),
+              args_given(a, "password") ? args_text(a, "password") : NULL);
     const char *token = args_text(a, "auth-jwt-token");
     if (token[0] != '\0' && cluster->credentials.user != NULL) {
         ctl_fail(CTL_BAD_ARGS,
@@ -732,7 +736,14 @@ void session_default_timeout(int64_t ms)
 void session_begin_other(const char *endpoints, const char *user,
                          const char *password)
 {
-    begin_cluster(&clusters[1], "dest-", endpoints, user, password);
+    begin_cluster(&clusters[1], "dest-", endpoints,
+                  tls_from_args(session.args, "dest-", endpoints, true));
+    set_login(user, password);
+}
+
+void session_begin_other_with(const char *endpoints, struct tls *tls)
+{
+    begin_cluster(&clusters[1], "", endpoints, tls);
 }
 
 void session_select_cluster(unsigned which)

@@ -43,6 +43,8 @@ bool session_lacks_tls(const char *why);
 void session_begin_other(const char *endpoints, const char *user,
                          const char *password);
 void session_select_cluster(unsigned which);
+/* Like session_begin_other(), with this TLS configuration and no login. */
+void session_begin_other_with(const char *endpoints, struct tls *tls);
 
 /* --- unary requests ---
  *

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/deploy/commands.h"
 #include "cmd/deploy/display.h"
@@ -59,6 +60,10 @@ static void check_flags(const struct args *a)
                      conflicts[i][0], conflicts[i][1]);
         }
     }
+    ctl_warn_ignored(
+        a, "status",
+        "first,wait,confirm,skip-offline,all-at-once,offline-after,timeout");
+    ctl_warn_ignored(a, "dry-run", "wait,confirm,all-at-once");
     if (args_ms(a, "timeout") <= 0 || args_ms(a, "offline-after") <= 0) {
         ctl_fail(CTL_BAD_ARGS,
                  "--timeout and --offline-after must be positive");
@@ -111,6 +116,8 @@ static enum status announce(struct service *c, const struct release *files,
     }
     if (st == ST_OK) {
         const size_t count = display_difference(&old, files, prints);
+        result_text("release", id);
+        result_number("changed_files", (int64_t)count);
         (void)printf("release %.8s: %zu file%s changed\n", id, count,
                      count == 1 ? "" : "s");
     }
@@ -144,7 +151,9 @@ static enum status deploy(struct service *c, const struct args *a,
                       archive.size, size_max);
         return ST_TOO_LARGE;
     }
-    return rollout_run(c, a, id, archive);
+    const enum status st = rollout_run(c, a, id, archive);
+    result_bool("deployed", st == ST_OK && !args_bool(a, "dry-run"));
+    return st;
 }
 
 static enum status deploy_directory(struct service *c, const struct args *a)
@@ -240,6 +249,7 @@ static void follow(struct service *c, const struct args *a)
             st = deploy_change(c, a, &files, &why);
         }
         release_fini(&files);
+        result_print();
         if (st == ST_OK && !c->is_stopping) {
             (void)printf("waiting for changes in %s\n", a->words[1]);
         } else if (why.text[0] != '\0' && strcmp(why.text, shown.text) != 0) {

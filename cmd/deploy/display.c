@@ -4,7 +4,10 @@
 
 #include "cmd/ctl/diff.h"
 #include "cmd/ctl/print.h"
+#include "cmd/ctl/result.h"
 #include "cmd/deploy/inventory.h"
+#include "lib/kv/author.h"
+#include "lib/pki/fields.h"
 
 /* --- the difference between two releases --- */
 
@@ -81,6 +84,82 @@ size_t display_difference(const struct release *old, const struct release *new,
 
 /* --- `keelfs deploy --status` --- */
 
+/* Opens the JSON object of a release, with the time and author of `item`. */
+static void open_release(const char *name, const char *id,
+                         const struct kv_item *item)
+{
+    struct buf author = {0};
+    kv_author_text(item->author, &author);
+    result_open_object(name);
+    result_text("id", id);
+    result_number("time", item->mtime_ns / 1000000000);
+    result_text("author", fields_text(&author));
+    buf_fini(&author);
+}
+
+/* Shows the key "stable" or "trial". `id` is "" if the key is damaged. */
+static void show_pointer(const char *name, const struct kv_item *item,
+                         const char *id, struct arena *arena)
+{
+    if (item == NULL) {
+        result_text(name, "");
+    } else if (result_is_wanted()) {
+        open_release(name, id, item);
+        result_close();
+    } else {
+        (void)printf("%s: %.8s%s\n", name, id[0] != '\0' ? id : "damaged",
+                     inventory_origin(item, arena));
+    }
+}
+
+static void show_release(const struct stored_release *r, struct arena *arena)
+{
+    /* The upload creates the key that holds a release's archive, and each
+     * successful deployment rewrites it. A key that is still at version 1 was
+     * therefore never deployed. */
+    const bool was_deployed = r->item->version > 1;
+    char size[32];
+    if (result_is_wanted()) {
+        open_release(NULL, r->id, r->item);
+        result_number("bytes", (int64_t)r->item->value_size);
+        result_bool("deployed", was_deployed);
+        result_close();
+        return;
+    }
+    print_size(r->item->value_size, size);
+    (void)printf("  %.8s  %6s  %s%s\n", r->id, size,
+                 was_deployed ? "deployed" : "uploaded",
+                 inventory_origin(r->item, arena));
+}
+
+static void show_machine(const struct fleet_machine *m, int width)
+{
+    const struct report *r = &m->report;
+    if (result_is_wanted()) {
+        result_open_object(NULL);
+        result_text("name", m->name);
+        result_text("release", r->release);
+        result_text("state", report_state_name(r->state));
+        result_text("error", r->error);
+        result_close();
+        return;
+    }
+    (void)printf("  %-*s  %-8.8s  %s%s%s\n", width, m->name, r->release,
+                 report_state_name(r->state),
+                 r->error[0] == '\0'         ? ""
+                 : r->state == REPORT_FAILED ? ": "
+                                             : "; last error: ",
+                 r->error);
+}
+
+static void open_list(const char *name, size_t count)
+{
+    result_open_array(name);
+    if (!result_is_wanted()) {
+        (void)printf("%s:%s\n", name, count > 0 ? "" : " none");
+    }
+}
+
 static enum status print_releases(struct service *c, struct arena *arena,
                                   struct fault *reterr)
 {
@@ -99,31 +178,24 @@ static enum status print_releases(struct service *c, struct arena *arena,
     if (st != ST_OK) {
         return st;
     }
-    if (stable_key == NULL) {
+    if (stable_key == NULL && !result_is_wanted()) {
         (void)puts("stable: none");
-    } else {
-        (void)printf("stable: %.8s%s\n",
-                     stable_parse(stable_key->value, stable) ? stable
-                                                             : "damaged",
-                     inventory_origin(stable_key, arena));
     }
-    if (trial_key != NULL) {
-        (void)printf("trial: %.8s%s\n",
-                     trial_parse(trial_key->value, &trial) ? trial.release
-                                                           : "damaged",
-                     inventory_origin(trial_key, arena));
-    }
-    (void)puts(count > 0 ? "releases:" : "releases: none");
+    show_pointer("stable", stable_key,
+                 stable_key != NULL && stable_parse(stable_key->value, stable)
+                     ? stable
+                     : "",
+                 arena);
+    show_pointer("trial", trial_key,
+                 trial_key != NULL && trial_parse(trial_key->value, &trial)
+                     ? trial.release
+                     : "",
+                 arena);
+    open_list("releases", count);
     for (size_t i = 0; i < count; i++) {
-        char size[32];
-        print_size(all[i].item->value_size, size);
-        /* The upload creates the key that holds a release's archive, and each
-         * successful deployment rewrites it. A key that is still at version 1
-         * was therefore never deployed. */
-        (void)printf("  %.8s  %6s  %s%s\n", all[i].id, size,
-                     all[i].item->version > 1 ? "deployed" : "uploaded",
-                     inventory_origin(all[i].item, arena));
+        show_release(&all[i], arena);
     }
+    result_close();
     return ST_OK;
 }
 
@@ -137,20 +209,14 @@ enum status display_status(struct service *c, struct fault *reterr)
         st = print_releases(c, &arena, reterr);
     }
     if (st == ST_OK) {
-        (void)puts(fleet.count > 0 ? "machines:" : "machines: none");
+        open_list("machines", fleet.count);
     }
     for (size_t i = 0; i < fleet.count; i++) {
         const int size = (int)strlen(fleet.machines[i].name);
         width = size > width ? size : width;
     }
     for (size_t i = 0; st == ST_OK && i < fleet.count; i++) {
-        const struct report *r = &fleet.machines[i].report;
-        (void)printf("  %-*s  %-8.8s  %s%s%s\n", width, fleet.machines[i].name,
-                     r->release, report_state_name(r->state),
-                     r->error[0] == '\0'         ? ""
-                     : r->state == REPORT_FAILED ? ": "
-                                                 : "; last error: ",
-                     r->error);
+        show_machine(&fleet.machines[i], width);
     }
     arena_fini(&fleet.arena);
     arena_fini(&arena);

@@ -4,14 +4,25 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/ctl/session.h"
+#include "cmd/ctl/message.h"
+#include "cmd/dispatch/contract.h"
 #include "cmd/dispatch/table.h"
 
-static void print_flags(const struct ctl_flag *flags)
+static void print_flag(const struct ctl_flag *f)
 {
-    for (size_t i = 0; i < ctl_flags_count(flags); i++) {
-        (void)printf(" --%s%s", flags[i].name,
-                     flags[i].kind == CTL_BOOL ? "" : "=");
+    (void)printf(" --%s%s", f->name, f->kind == CTL_BOOL ? "" : "=");
+}
+
+/* Prints a pattern for the global flags whose value may be the next word. */
+static void print_flags_with_values(void)
+{
+    for (const struct ctl_flag *f = ctl_global_flags; f->name != NULL; f++) {
+        if (f->kind != CTL_BOOL) {
+            (void)printf("%s--%s", f == ctl_global_flags ? "" : "|", f->name);
+        }
+        if (f->kind != CTL_BOOL && f->letter != 0) {
+            (void)printf("|-%c", f->letter);
+        }
     }
 }
 
@@ -30,6 +41,66 @@ static void print_main_flags(const struct ctl_command *c)
     }
 }
 
+static void print_command(const struct ctl_command *c)
+{
+    (void)printf("%s:", c->name);
+    for (size_t i = 0; i < ctl_flags_count(c->flags); i++) {
+        print_flag(&c->flags[i]);
+    }
+    if (c->main_flags != NULL) {
+        print_main_flags(c);
+    }
+    for (const struct ctl_flag *f = ctl_global_flags; f->name != NULL; f++) {
+        if (c->main == NULL && contract_takes(c, f->name)) {
+            print_flag(f);
+        }
+    }
+    (void)putchar('\n');
+}
+
+/* Prints the function up to the first line of its list of commands. That line
+ * has the flags that may precede a command. */
+static void print_function(void)
+{
+    (void)fputs("_keelfs() {\n"
+                "    local cur=${COMP_WORDS[COMP_CWORD]} line word flags "
+                "words='' value=''\n"
+                "    local -a said=()\n"
+                "    COMPREPLY=()\n"
+                "    # The shell splits a flag's value at = and :.\n"
+                "    for word in \"${COMP_WORDS[@]:1:COMP_CWORD-1}\"; do\n"
+                "        case $value,$word in\n"
+                "        *,= | *,: | *,:: | *,=:) value=1 ;;\n"
+                "        1,*) value='' ;;\n"
+                "        *) case $word in\n"
+                "            ",
+                stdout);
+    print_flags_with_values();
+    (void)fputs(") value=1 ;;\n"
+                "            -*) ;;\n"
+                "            *) said+=(\"$word\") ;;\n"
+                "            esac ;;\n"
+                "        esac\n"
+                "    done\n"
+                "    [[ -z $value ]] || return 0\n"
+                "    while IFS=: read -r line flags; do\n"
+                "        if [[ $cur == -* ]]; then\n"
+                "            [[ \"${said[*]} \" == \"${line:+$line }\"* ]] && "
+                "words=$flags\n"
+                "        elif [[ ${#said[@]} == 0 || ( ${#said[@]} == 1 && "
+                "$line == \"${said[0]} \"* ) ]]; then\n"
+                "            word=($line)\n"
+                "            words+=\" ${word[${#said[@]}]}\"\n"
+                "        fi\n"
+                "    done <<'COMMANDS'\n"
+                ":",
+                stdout);
+    for (const struct ctl_flag *f = ctl_global_flags; f->name != NULL; f++) {
+        print_flag(f);
+    }
+    (void)putchar('\n');
+}
+
 int ctl_completion(const struct args *a)
 {
     const bool zsh = a->words_count == 1 && strcmp(a->words[0], "zsh") == 0;
@@ -42,37 +113,10 @@ int ctl_completion(const struct args *a)
                    "autoload -U +X bashcompinit && bashcompinit");
     }
     (void)printf("# source <(keelfs completion %s)\n", a->words[0]);
-    (void)puts(
-        "_keelfs() {\n"
-        "    local cur=${COMP_WORDS[COMP_CWORD]} line word flags words=''\n"
-        "    local -a said=()\n"
-        "    COMPREPLY=()\n"
-        "    for word in \"${COMP_WORDS[@]:1:COMP_CWORD-1}\"; do\n"
-        "        [[ $word == -* || $word == = ]] || said+=(\"$word\")\n"
-        "    done\n"
-        "    while IFS=: read -r line flags; do\n"
-        "        if [[ ${#said[@]} == 0 || ( ${#said[@]} == 1 && "
-        "$line == \"${said[0]} \"* ) ]]; then\n"
-        "            word=($line)\n"
-        "            words+=\" ${word[${#said[@]}]}\"\n"
-        "        fi\n"
-        "        if [[ $cur == -* && \"${said[*]} \" == \"$line \"* ]]; "
-        "then\n"
-        "            words=$flags\n"
-        "            break\n"
-        "        fi\n"
-        "    done <<'COMMANDS'");
+    print_function();
     for (size_t g = 0; g < ctl_groups_count; g++) {
         for (size_t i = 0; i < ctl_groups[g].count; i++) {
-            const struct ctl_command *c = &ctl_groups[g].commands[i];
-            (void)printf("%s:", c->name);
-            print_flags(c->flags);
-            if (c->main == NULL) {
-                print_flags(ctl_global_flags);
-            } else if (c->main_flags != NULL) {
-                print_main_flags(c);
-            }
-            (void)putchar('\n');
+            print_command(&ctl_groups[g].commands[i]);
         }
     }
     (void)puts("COMMANDS\n"

@@ -2,10 +2,14 @@
 
 #include <string.h>
 
+#include "cmd/common/version.h"
+#include "cmd/ctl/result.h"
+#include "cmd/dispatch/contract.h"
 #include "cmd/dispatch/table.h"
 #include "cmd/flags/help_text.h"
 #include "cmd/server/options/help.h"
 #include "cmd/server/options/mount_help.h"
+#include "lib/base/text.h"
 
 #define COMMAND_COLUMN 26
 #define FLAG_COLUMN    34
@@ -61,10 +65,40 @@ static void print_flags(FILE *to, const struct ctl_flag *flags)
     }
 }
 
+void ctl_help_example(FILE *to, const struct ctl_command *c)
+{
+    (void)fprintf(to, "Example: keelfs %s%s%s\n\n", c->name,
+                  c->example[0] != '\0' ? " " : "", c->example);
+}
+
+/* Names the most used of the global flags that apply, in one line. */
+static void print_global_flags(FILE *to, const struct ctl_command *c)
+{
+    struct buf line = {0};
+    if (c->connection == CTL_MOUNT) {
+        buf_puts(&line, "--user, --cacert");
+    } else if (c->connection == CTL_SESSION || c->connection == CTL_CLIENT) {
+        buf_puts(&line, "--endpoints");
+    }
+    if (c->output != 0) {
+        buf_puts(&line, line.size > 0 ? ", -w " : "-w ");
+        contract_write_formats(c, &line);
+    }
+    if (line.size > 0) {
+        (void)fprintf(to, "\nGlobal flags: %.*s%s\n", (int)line.size,
+                      (const char *)line.data,
+                      contract_takes(c, "user") ? "; see 'keelfs options'"
+                                                : "");
+    }
+    buf_fini(&line);
+}
+
 void ctl_help_command(FILE *to, const struct ctl_command *c)
 {
-    (void)fprintf(to, "Usage: keelfs %s%s%s [flags]\n  %s\n", c->name,
-                  c->words[0] != '\0' ? " " : "", c->words, c->help);
+    ctl_help_example(to, c);
+    (void)fprintf(to, "Usage: keelfs %s%s%s [flags]\n", c->name,
+                  c->words[0] != '\0' ? " " : "", c->words);
+    help_entry(to, "", 4, c->help);
     if (c->flags != NULL) {
         (void)fputs("\nFlags:\n", to);
         print_flags(to, c->flags);
@@ -72,10 +106,7 @@ void ctl_help_command(FILE *to, const struct ctl_command *c)
     if (strcmp(c->name, "mount") == 0) {
         help_mount_options(to);
     }
-    (void)fputs("\nGlobal flags (also read from environment variables such as "
-                "ETCDCTL_ENDPOINTS):\n",
-                to);
-    print_flags(to, ctl_global_flags);
+    print_global_flags(to, c);
 }
 
 int ctl_help(const struct args *a)
@@ -90,6 +121,7 @@ int ctl_help(const struct args *a)
     if (c != NULL && c->main != NULL) {
         char help[] = "--help";
         char *const line[] = {help, NULL};
+        ctl_help_example(stdout, c);
         return c->main(1, line);
     }
     if (c != NULL) {
@@ -110,6 +142,10 @@ int ctl_options(const struct args *a)
 int ctl_version(const struct args *a)
 {
     (void)a;
-    help_version();
+    if (!result_is_wanted()) {
+        help_version();
+    }
+    result_text("version", keelfs_version);
+    result_text("etcd_version", ETCD_VERSION);
     return 0;
 }

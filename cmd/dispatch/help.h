@@ -10,6 +10,8 @@ void ctl_help_program(FILE *to);
 /* Lists the commands that begin with this word, such as "snapshot". Returns
  * false if there are none. */
 bool ctl_help_group(FILE *to, const char *word);
+/* Prints the first paragraph of a command's help. */
+void ctl_help_example(FILE *to, const struct ctl_command *c);
 void ctl_help_command(FILE *to, const struct ctl_command *c);
 int ctl_help(const struct args *a);
 int ctl_options(const struct args *a);

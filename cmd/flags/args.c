@@ -38,9 +38,9 @@ const struct ctl_flag ctl_global_flags[] = {
     {"keepalive-timeout", 0, CTL_TIME, "6s",
      "Close the connection if the server does not respond to a keepalive ping "
      "within this time"},
-    {"max-request-bytes", 0, CTL_COUNT, "0",
+    {"max-request-bytes", 0, CTL_SIZE, "0",
      "Refuse to send a request larger than this many bytes; 0 means no limit"},
-    {"max-recv-bytes", 0, CTL_COUNT, "0",
+    {"max-recv-bytes", 0, CTL_SIZE, "0",
      "Reject a server response larger than this many bytes; 0 means no limit"},
     {"auth-jwt-token", 0, CTL_SECRET, "",
      "Authenticate with this JSON Web Token (JWT) instead of a user name and "
@@ -146,6 +146,11 @@ bool args_given(const struct args *a, const char *name)
     return flags_given(&a->flags, name);
 }
 
+bool args_typed(const struct args *a, const char *name)
+{
+    return flags_setting(&a->flags, name)->source == FLAG_FROM_LINE;
+}
+
 const char *args_item(const struct args *a, const char *name, size_t i)
 {
     const struct flag_setting *s = flags_setting(&a->flags, name);
@@ -184,7 +189,7 @@ bool args_takes_next(const struct ctl_flag *flags, const char *word)
     return false;
 }
 
-bool args_is_global(const char *word)
+const struct ctl_flag *args_find_global(const char *word)
 {
     const char *name = word + strspn(word, "-");
     const size_t size = strcspn(name, "=");
@@ -192,8 +197,8 @@ bool args_is_global(const char *word)
         const struct ctl_flag *f = &ctl_global_flags[i];
         if ((strncmp(f->name, name, size) == 0 && f->name[size] == '\0') ||
             (f->letter != 0 && f->letter == word[1] && word[2] == '\0')) {
-            return true;
+            return f;
         }
     }
-    return false;
+    return NULL;
 }

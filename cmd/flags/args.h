@@ -14,6 +14,7 @@
 #define CTL_INT    FLAG_INT
 #define CTL_COUNT  FLAG_COUNT
 #define CTL_TIME   FLAG_DURATION
+#define CTL_SIZE   FLAG_SIZE
 #define CTL_LIST   FLAG_TEXTS
 
 struct ctl_flag {
@@ -26,10 +27,39 @@ struct ctl_flag {
 
 struct args;
 
+/* How a command reaches a cluster. This decides which global flags apply
+ * (cmd/dispatch/contract.c). */
+enum ctl_connection {
+    CTL_SESSION, /* through cmd/ctl/session.h, with all connection flags */
+    CTL_CLIENT,  /* through client/client.h */
+    CTL_MOUNT,   /* like CTL_CLIENT, but an argument gives the endpoints */
+    /* The command acts on this machine's cluster, with the machine's
+       certificate. It refuses the endpoints of another cluster. */
+    CTL_MACHINE,
+    CTL_NO_CLUSTER
+};
+
+/* A command's output formats besides "simple". */
+enum ctl_output {
+    CTL_JSON = 1 << 0,
+    CTL_FIELDS = 1 << 1,
+    CTL_PROTOBUF = 1 << 2,
+    CTL_TABLE = 1 << 3,
+    /* The command fails on another format, which otherwise causes a warning. */
+    CTL_STRICT = 1 << 4,
+    /* The command writes its JSON through cmd/ctl/result.h. */
+    CTL_RESULT = CTL_JSON | 1 << 5
+};
+
 struct ctl_command {
     const char *name;  /* such as "lease grant" */
     const char *words; /* the arguments' synopsis, such as "KEY [END]" */
     const char *help;
+    const char *example; /* the arguments that follow the name in an example */
+    enum ctl_connection connection;
+    unsigned output; /* a set of enum ctl_output */
+    /* Further global flags that apply, separated by commas; may be NULL. */
+    const char *globals;
     const struct ctl_flag *flags; /* ends with a nameless row; may be NULL */
     int (*run)(const struct args *a); /* returns the exit status */
     /* Replaces `run` in a command that parses its own arguments. */
@@ -72,11 +102,15 @@ bool args_bool(const struct args *a, const char *name);
 int64_t args_int(const struct args *a, const char *name);
 int64_t args_ms(const struct args *a, const char *name);
 bool args_given(const struct args *a, const char *name);
+/* Returns true if the command line has the flag, as opposed to the environment.
+ */
+bool args_typed(const struct args *a, const char *name);
 /* Returns value i of a list flag, or NULL after the last one. */
 const char *args_item(const struct args *a, const char *name, size_t i);
 
 /* Returns true if the word is a flag whose value is the next argument. */
 bool args_takes_next(const struct ctl_flag *flags, const char *word);
-bool args_is_global(const char *word);
+/* Returns the global flag that the word names, or NULL. */
+const struct ctl_flag *args_find_global(const char *word);
 
 #endif

@@ -2,6 +2,7 @@
 
 #include "cmd/flags/flag_value.h"
 
+#include "lib/base/size.h"
 #include "lib/base/text.h"
 #include <stddef.h>
 #include <string.h>
@@ -70,6 +71,7 @@ static const struct text_unit units[] = {
     {"s", 1000000000},
     {"m", 60LL * 1000000000},
     {"h", 3600LL * 1000000000},
+    {"d", 86400LL * 1000000000},
     {NULL, 0},
 };
 
@@ -89,6 +91,36 @@ bool flag_value_duration(const char *text, int64_t *ret_ns)
     } while (*text != '\0');
     *ret_ns = negative ? -ns : ns;
     return true;
+}
+
+static bool whole_units(const char *text, int64_t unit_ns, int64_t *ret)
+{
+    int64_t ns;
+    if (flag_value_int(text, ret)) {
+        return true;
+    }
+    if (!flag_value_duration(text, &ns) || ns % unit_ns != 0) {
+        return false;
+    }
+    *ret = ns / unit_ns;
+    return true;
+}
+
+bool flag_value_seconds(const char *text, int64_t *ret)
+{
+    return whole_units(text, 1000000000, ret);
+}
+
+bool flag_value_milliseconds(const char *text, int64_t *ret)
+{
+    return whole_units(text, 1000000, ret);
+}
+
+/* --- sizes --- */
+
+bool flag_value_size(const char *text, int64_t *ret_bytes)
+{
+    return flag_value_int(text, ret_bytes) || size_parse(text, ret_bytes);
 }
 
 /* --- lists --- */

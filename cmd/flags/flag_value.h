@@ -14,9 +14,15 @@
  * sign.  The whole text. */
 bool flag_value_int(const char *text, int64_t *ret) MUST_USE;
 
-/* "300ms", "1h30m", "1.5s", "-2h", "0": numbers with units ns us µs ms s m h.
+/* "300ms", "1h30m", "1.5s", "-2h", "0": numbers with units ns us µs ms s m h d.
  */
 bool flag_value_duration(const char *text, int64_t *ret_ns) MUST_USE;
+
+/* These accept an integer, or a duration that is a whole number of the unit. */
+bool flag_value_seconds(const char *text, int64_t *ret) MUST_USE;
+bool flag_value_milliseconds(const char *text, int64_t *ret) MUST_USE;
+/* Accepts an integer, or a size with a unit (lib/base/size.h). */
+bool flag_value_size(const char *text, int64_t *ret_bytes) MUST_USE;
 
 /* A list of URLs, comma separated, blanks around each: http, https with
  * HOST:PORT, unix, unixs with a path; nothing behind the port.  On failure

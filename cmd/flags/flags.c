@@ -79,6 +79,15 @@ static const struct {
     [FLAG_COUNT] = {" N", flag_value_int, "not a whole number"},
     [FLAG_DURATION] = {" TIME", flag_value_duration,
                        "not a duration (such as 500ms, 10s or 1h30m)"},
+    [FLAG_SECONDS] = {" TIME", flag_value_seconds,
+                      "not a whole number of seconds (such as 90 or 5m)"},
+    [FLAG_MILLISECONDS] =
+        {" TIME", flag_value_milliseconds,
+         "not a whole number of milliseconds (such as 500 or 2s)"},
+    [FLAG_SIZE] = {" SIZE", flag_value_size,
+                   "not a size (such as 4096 or 8GiB)"},
+    [FLAG_SIGNED_SIZE] = {" SIZE", flag_value_size,
+                          "not a size (such as 4096 or 8GiB)"},
     [FLAG_URLS] = {" URLS", NULL, NULL},
     [FLAG_WORDS] = {" WORDS", NULL, NULL},
     [FLAG_CHOICE] = {" WORD", NULL, NULL},
@@ -188,6 +197,12 @@ static bool is_choice(const char *choices, const char *value)
     return false;
 }
 
+static bool is_unsigned(enum flag_kind kind)
+{
+    return kind == FLAG_COUNT || kind == FLAG_SECONDS ||
+           kind == FLAG_MILLISECONDS || kind == FLAG_SIZE;
+}
+
 /* origin: "--name", or the variable's name. */
 static enum status check_value(const struct flags *f, const struct flag *row,
                                const char *origin, const char *value,
@@ -198,12 +213,12 @@ static enum status check_value(const struct flags *f, const struct flag *row,
     const char *malformed = flag_number(row->kind, value, &number)
                                 ? NULL
                                 : kinds[row->kind].malformed;
-    const bool negative = row->kind == FLAG_COUNT && number < 0;
+    const bool negative = is_unsigned(row->kind) && number < 0;
     if (f->syntax == FLAG_SYNTAX_ETCDCTL && (malformed != NULL || negative)) {
         return fault_set(reterr, ST_INVALID,
                          "invalid argument \"%s\" for \"--%s\" flag: %s", value,
                          row->name,
-                         row->kind == FLAG_COUNT
+                         row->kind == FLAG_COUNT || negative
                              ? "the value must be a whole number, 0 or greater"
                              : malformed);
     }

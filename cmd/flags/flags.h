@@ -35,6 +35,10 @@ enum flag_kind {
     FLAG_INT,   /* may be negative */
     FLAG_COUNT, /* 0 or more */
     FLAG_DURATION,
+    FLAG_SECONDS,      /* a count of seconds, or a duration */
+    FLAG_MILLISECONDS, /* a count of milliseconds, or a duration */
+    FLAG_SIZE,         /* a count of bytes, or a size such as 8GiB */
+    FLAG_SIGNED_SIZE,  /* a size that may be negative */
     FLAG_URLS,
     FLAG_WORDS, /* separated by commas; no blanks around them, none twice */
     FLAG_CHOICE,

@@ -8,7 +8,7 @@
 
 #include "cmd/flags/flags.h"
 
-/* Prints a name and its description, which starts at `column` (8 or more) and
+/* Prints a name and its description, which starts at `column` and
  * is wrapped at 80 columns. After a long name it starts on the next line. */
 void help_entry(FILE *to, const char *name, size_t column, const char *text);
 

@@ -750,6 +750,10 @@ int ctl_mount(const struct args *a)
             stderr);
         return 2;
     }
+    ctl_warn_ignored(a, "foreground", "log-file");
+    ctl_warn_ignored(a, "password", "password-file");
+    ctl_warn_ignored(a, "startup-timeout", "patience");
+    ctl_warn_ignored(a, "pki-dir", "cacert,cert,key");
     fs_options_default(&m.options);
     m.host = host_of(metrics, &m);
     m.host.warnings = warnings;

@@ -8,6 +8,7 @@
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/commands/member_name.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/wait_progress.h"
@@ -470,10 +471,10 @@ int ctl_move_leader(const struct args *a)
     if (a->words_count != 1) {
         ctl_fail(CTL_BAD_ARGS, "move-leader command needs 1 argument");
     }
-    if (!keys_number(a->words[0], 16, UINT64_MAX, &request.targetid, text)) {
+    session_begin(a);
+    if (!member_name_resolve(a->words[0], &request.targetid, text)) {
         ctl_fail(CTL_BAD_ARGS, "%s", text);
     }
-    session_begin(a);
     for (size_t i = 0; i < session_endpoints(); i++) {
         session_use(i);
         const Etcdserverpb__StatusResponse *r =

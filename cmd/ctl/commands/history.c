@@ -13,6 +13,7 @@
 #include "cmd/ctl/commands/selection.h"
 #include "cmd/ctl/diff.h"
 #include "cmd/ctl/print.h"
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "fs/core/attr_record.h"
 #include "lib/kv/author.h"
@@ -329,17 +330,46 @@ static const struct diff_file *show(const struct args *a,
     return &s->file;
 }
 
+/* Adds one version of a key to the JSON output. `f` is NULL if the key does not
+ * exist. */
+static void add_version(const struct args *a, const char *name,
+                        const Mvccpb__KeyValue *kv, const struct diff_file *f)
+{
+    char mode[16];
+    if (f == NULL) {
+        result_text(name, "");
+        return;
+    }
+    result_open_object(name);
+    result_number("mod_revision", kv->mod_revision);
+    if (!args_bool(a, "name-only")) {
+        (void)snprintf(mode, sizeof mode, "%06o", f->mode);
+        result_text("mode", mode);
+        result_text("owner", (const char *)f->owner.data);
+        result_bytes("value", f->contents);
+    }
+    result_close();
+}
+
 static void print_change(const struct args *a, struct pair p)
 {
     struct shown old = {0}, new = {0};
-    if (args_bool(a, "name-only")) {
+    const ProtobufCBinaryData key = (p.new != NULL ? p.new : p.old)->key;
+    const struct diff_file *from = show(a, p.old, p.old_extra, &old);
+    const struct diff_file *to = show(a, p.new, p.new_extra, &new);
+    if (result_is_wanted()) {
+        result_open_object(NULL);
+        result_bytes("key", (struct bytes){key.data, key.len});
+        add_version(a, "old", p.old, from);
+        add_version(a, "new", p.new, to);
+        result_close();
+    } else if (args_bool(a, "name-only")) {
         (void)printf("%c ", p.old == NULL ? 'A' : p.new == NULL ? 'D' : 'M');
-        print_key(a, (p.new != NULL ? p.new : p.old)->key);
+        print_key(a, key);
         (void)putchar('\n');
-        return;
+    } else {
+        diff_print(from, to);
     }
-    diff_print(show(a, p.old, p.old_extra, &old),
-               show(a, p.new, p.new_extra, &new));
     buf_fini(&old.name);
     buf_fini(&new.name);
 }
@@ -470,10 +500,14 @@ int ctl_diff(const struct args *a)
     ProtobufCBinaryData file_key;
     size_t count = 0;
     session_default_timeout(DIFF_TIMEOUT_MS);
+    result_open_array("changes");
     if (selection_file_key(&s, &file_key)) {
         count += print_changes(a, &c, file_key, no_end);
     }
     count += print_changes(a, &c, s.from, s.end);
+    result_close();
+    result_number("from", c.from);
+    result_number("to", c.to);
     if (count == 0) {
         warn_if_unknown(&s);
     }

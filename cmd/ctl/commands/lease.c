@@ -10,6 +10,7 @@
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/session.h"
+#include "cmd/flags/flag_value.h"
 #include "lib/base/buf.h"
 #include "lib/net/loop.h"
 
@@ -51,13 +52,17 @@ int ctl_lease_grant(const struct args *a)
         ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     char why[256];
     uint64_t ttl;
+    int64_t ns;
     if (a->words_count != 1) {
         ctl_fail(CTL_BAD_ARGS, "lease grant command needs TTL argument");
     }
-    if (!keys_number(a->words[0], 10, INT64_MAX, &ttl, why)) {
+    if (keys_number(a->words[0], 10, INT64_MAX, &ttl, why)) {
+        request.ttl = (int64_t)ttl;
+    } else if (flag_value_duration(a->words[0], &ns) && ns % 1000000000 == 0) {
+        request.ttl = ns / 1000000000;
+    } else {
         ctl_fail(CTL_BAD_ARGS, "bad TTL (%s)", why);
     }
-    request.ttl = (int64_t)ttl;
     session_begin(a);
     const Etcdserverpb__LeaseGrantResponse *r =
         session_request("/etcdserverpb.Lease/LeaseGrant", &request.base,

@@ -19,7 +19,7 @@
 #include "lib/proto/election.pb-c.h"
 
 const struct ctl_flag ctl_lock_flags[] = {
-    {"ttl", 0, CTL_INT, "10",
+    {"ttl", 0, FLAG_SECONDS, "10",
      "Set the TTL of the lock's lease in seconds: if this process dies, the "
      "lock is released when the lease expires"},
     {0},

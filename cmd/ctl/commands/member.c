@@ -8,8 +8,9 @@
 
 #include "cmd/common/progress.h"
 #include "cmd/ctl/commands.h"
-#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/commands/member_name.h"
 #include "cmd/ctl/print.h"
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/top/rounds.h"
 #include "lib/base/buf.h"
@@ -45,14 +46,16 @@ const struct ctl_flag ctl_member_promote_flags[] = {
     {0},
 };
 
-static uint64_t id_of(const struct args *a, const char *usage)
+/* Begins the session, and returns the member that the argument names. */
+static uint64_t begin_with_member(const struct args *a, const char *usage)
 {
     char why[256];
     uint64_t id;
     if (a->words_count != 1) {
         ctl_fail(CTL_BAD_ARGS, "%s", usage);
     }
-    if (!keys_number(a->words[0], 16, UINT64_MAX, &id, why)) {
+    session_begin(a);
+    if (!member_name_resolve(a->words[0], &id, why)) {
         ctl_fail(CTL_BAD_ARGS, "bad member ID arg (%s), expecting ID in Hex",
                  why);
     }
@@ -198,8 +201,7 @@ int ctl_member_remove(const struct args *a)
 {
     Etcdserverpb__MemberRemoveRequest request =
         ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
-    request.id = id_of(a, "member ID is not provided");
-    session_begin(a);
+    request.id = begin_with_member(a, "member ID is not provided");
     const Etcdserverpb__MemberRemoveResponse *r =
         session_request("/etcdserverpb.Cluster/MemberRemove", &request.base,
                         &etcdserverpb__member_remove_response__descriptor);
@@ -213,9 +215,8 @@ int ctl_member_update(const struct args *a)
 {
     Etcdserverpb__MemberUpdateRequest request =
         ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
-    request.id = id_of(a, "member ID is not provided");
+    request.id = begin_with_member(a, "member ID is not provided");
     request.n_peerurls = read_urls(a, &request.peerurls);
-    session_begin(a);
     const Etcdserverpb__MemberUpdateResponse *r =
         session_request("/etcdserverpb.Cluster/MemberUpdate", &request.base,
                         &etcdserverpb__member_update_response__descriptor);
@@ -280,8 +281,7 @@ int ctl_member_promote(const struct args *a)
 {
     Etcdserverpb__MemberPromoteRequest request =
         ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
-    request.id = id_of(a, "member ID is not provided");
-    session_begin(a);
+    request.id = begin_with_member(a, "member ID is not provided");
     const Etcdserverpb__MemberPromoteResponse *r =
         args_bool(a, "wait")
             ? promote_when_ready(&request)
@@ -300,9 +300,9 @@ const struct ctl_flag ctl_member_change_flags[] = {
     {"add", 0, CTL_LIST, "", "Add a voting member, given as NAME=URL[,URL]"},
     {"add-learner", 0, CTL_LIST, "", "Add a learner, given as NAME=URL[,URL]"},
     {"promote", 0, CTL_LIST, "",
-     "Promote the learner with this member ID to a voting member"},
+     "Promote the learner with this ID or name to a voting member"},
     {"remove", 0, CTL_LIST, "",
-     "Remove the member with this ID from the cluster"},
+     "Remove the member with this ID or name from the cluster"},
     {0},
 };
 
@@ -334,8 +334,10 @@ static void write_changes(const struct args *a, struct buf *to,
         } else {
             char why[256];
             uint64_t id;
-            if (!keys_number(word, 16, UINT64_MAX, &id, why)) {
-                ctl_fail(2, "'%s' is not a member ID in hex", word);
+            if (!member_name_resolve(word, &id, why)) {
+                ctl_fail(2,
+                         "'%s' is not a member ID in hex, or a member's name",
+                         word);
             }
             wire_add_number(to, 2, id);
         }
@@ -375,9 +377,27 @@ static const char *name_of(const struct args *a, const Etcdserverpb__Member *m)
     return m->name;
 }
 
+static void show_member(const Etcdserverpb__Member *m, const char *name,
+                        const char *urls)
+{
+    char id[24];
+    (void)snprintf(id, sizeof id, "%" PRIx64, m->id);
+    (void)printf("%s, %s, ", id, m->name[0] == '\0' ? "unstarted" : "started");
+    print_name(bytes_of(name));
+    (void)printf(", %s, %s\n", urls, m->islearner ? "learner" : "voter");
+    result_open_object(NULL);
+    result_text("id", id);
+    result_text("name", name);
+    result_words("peer_urls", urls);
+    result_bool("started", m->name[0] != '\0');
+    result_bool("learner", m->islearner);
+    result_close();
+}
+
 int ctl_member_change(const struct args *a)
 {
     struct buf request = {0};
+    session_begin(a);
     write_changes(a, &request, "add", ADD);
     write_changes(a, &request, "add-learner", ADD);
     write_changes(a, &request, "promote", PROMOTE);
@@ -386,19 +406,17 @@ int ctl_member_change(const struct args *a)
         ctl_fail(2, "'keelfs member change' takes only flags: give at least "
                     "one of --add, --add-learner, --promote and --remove");
     }
-    session_begin(a);
     /* The response has the same fields as a MemberListResponse. */
     const Etcdserverpb__MemberListResponse *r = session_request_bytes(
         "/keelfspb.Cluster/MemberChange", buf_bytes(&request),
         &etcdserverpb__member_list_response__descriptor);
     struct buf all = {0};
+    result_open_array("members");
     for (size_t i = 0; i < r->n_members; i++) {
         const Etcdserverpb__Member *m = r->members[i];
         const char *name = name_of(a, m);
         char *urls = joined(m->peerurls, m->n_peerurls);
-        (void)printf("%" PRIx64 ", %s, %s, %s, %s\n", m->id,
-                     m->name[0] == '\0' ? "unstarted" : "started", name, urls,
-                     m->islearner ? "learner" : "voter");
+        show_member(m, name, urls);
         free(urls);
         for (size_t u = 0; u < m->n_peerurls && name[0] != '\0'; u++) {
             buf_append(&all, bytes_of(all.size > 0 ? "," : ""));
@@ -407,9 +425,12 @@ int ctl_member_change(const struct args *a)
             buf_append(&all, bytes_of(m->peerurls[u]));
         }
     }
-    (void)printf("\nETCD_INITIAL_CLUSTER=\"%.*s\"\n"
-                 "ETCD_INITIAL_CLUSTER_STATE=\"existing\"\n",
-                 (int)all.size, (const char *)all.data);
+    result_close();
+    (void)fputs("\nETCD_INITIAL_CLUSTER=\"", stdout);
+    print_text(buf_bytes(&all));
+    (void)puts("\"\nETCD_INITIAL_CLUSTER_STATE=\"existing\"");
+    buf_append_byte(&all, 0);
+    result_text("initial_cluster", (const char *)all.data);
     buf_fini(&all);
     buf_fini(&request);
     return 0;

@@ -8,6 +8,7 @@
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/revert_plan.h"
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "lib/base/array.h"
 
@@ -219,6 +220,14 @@ static _Noreturn void refuse_value(const struct revert_entry *e,
              state);
 }
 
+static void add_result(size_t keys, size_t transactions, int64_t revision)
+{
+    result_number("keys", (int64_t)keys);
+    result_number("transactions", (int64_t)transactions);
+    result_number("to", plan.to);
+    result_number("revision", revision);
+}
+
 /* Returns false if the changes do not fit into one transaction. */
 static bool revert_at_once(void)
 {
@@ -237,6 +246,7 @@ static bool revert_at_once(void)
         (void)printf("reverted %zu keys to revision %" PRId64
                      "; the new revision is %" PRId64 "\n",
                      s.count, plan.to, revision);
+        add_result(s.count, 1, revision);
         break;
     case TOO_LARGE:
         if (s.count == 1) {
@@ -374,6 +384,7 @@ static void revert_in_batches(void)
     (void)printf("reverted %zu keys to revision %" PRId64
                  " in %zu transactions; the new revision is %" PRId64 "\n",
                  keys, plan.to, transactions, revision);
+    add_result(keys, transactions, revision);
     free(s.list);
 }
 
@@ -419,6 +430,7 @@ int ctl_revert(const struct args *a)
             ctl_fail(CTL_ERROR, "%s", why);
         }
         (void)printf("nothing differs from revision %" PRId64 "\n", plan.to);
+        add_result(0, 0, plan.now);
         return 0;
     }
     const bool is_too_many = plan.changes_count > REVERTS_MAX;

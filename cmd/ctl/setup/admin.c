@@ -7,10 +7,14 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/ctl/setup/status.h"
@@ -52,10 +56,24 @@ static void expect_arguments(const struct args *a, size_t count)
     }
 }
 
-static const char *fetch_list(const struct args *a, const char *operation)
+/* Returns a copy of the list, whose lines have columns separated by ", ". No
+ * column contains that separator or a newline. */
+static char *fetch_list(const struct args *a, const char *operation)
 {
     expect_arguments(a, 0);
-    return fields_get(admin_request(operation, &(struct buf){0}), "text");
+    return strdup(
+        fields_get(admin_request(operation, &(struct buf){0}), "text"));
+}
+
+/* Removes and returns the text up to the separator, or all of it. */
+static char *take(char **text, const char *separator)
+{
+    char *part = *text, *end = strstr(part, separator);
+    *text = end != NULL ? end + strlen(separator) : part + strlen(part);
+    if (end != NULL) {
+        *end = '\0';
+    }
+    return part;
 }
 
 /* --- the `token` commands --- */
@@ -143,15 +161,46 @@ int ctl_token_create(const struct args *a)
     (void)fprintf(stderr, "On the new machine, run: keelfs join %s%s TOKEN\n",
                   token.is_member ? "" : "--mount-only ",
                   fields_get(r, "address"));
-    (void)puts(fields_text(&text));
+    result_text("token", fields_text(&text));
+    result_text("id", token.id);
+    result_text("address", fields_get(r, "address"));
+    result_number("expires", fields_number(&request, "expires"));
+    if (!result_is_wanted()) {
+        (void)puts(fields_text(&text));
+    }
     buf_fini(&request);
     buf_fini(&text);
     return 0;
 }
 
+/* The line is "ID, KIND[ of PREFIX][, agent for LIST], expires TIME". */
+static void add_token(char *line)
+{
+    struct tm expires = {0};
+    char *token = take(&line, ", expires ");
+    result_open_object(NULL);
+    result_text("id", take(&token, ", "));
+    char *kind = take(&token, ", agent for ");
+    result_text("kind", take(&kind, " of "));
+    result_text("prefix", kind);
+    result_words("agents", token);
+    if (strptime(line, "%Y-%m-%d %H:%M:%S", &expires) != NULL) {
+        result_number("expires", timegm(&expires));
+    }
+    result_close();
+}
+
 int ctl_token_list(const struct args *a)
 {
-    (void)fputs(fetch_list(a, "token-list"), stdout);
+    char *list = fetch_list(a, "token-list");
+    if (!result_is_wanted()) {
+        print_text(bytes_of(list));
+    }
+    result_open_array("tokens");
+    for (char *rest = list; *rest != '\0';) {
+        add_token(take(&rest, "\n"));
+    }
+    free(list);
     return 0;
 }
 
@@ -169,15 +218,48 @@ int ctl_token_revoke(const struct args *a)
     fields_set(&request, "token", id);
     (void)admin_request("token-revoke", &request);
     (void)printf("Token %s revoked\n", id);
+    result_text("revoked", id);
     buf_fini(&request);
     return 0;
 }
 
 /* --- the `machine` commands --- */
 
+/* The line is "ID, NAME, KIND, PEER-URL or PREFIX, CA NUMBER". */
+static void show_machine(char *line, const struct overview *o)
+{
+    const enum machine_state state = status_of_machine(o, line);
+    if (!result_is_wanted()) {
+        const bool has_problem =
+            state != MACHINE_UP && state != MACHINE_UNKNOWN;
+        print_text(bytes_of(line));
+        (void)printf("%s%s\n", has_problem ? ", " : "",
+                     has_problem ? machine_state_text(state) : "");
+        return;
+    }
+    result_open_object(NULL);
+    result_text("id", take(&line, ", "));
+    result_text("name", take(&line, ", "));
+    const char *kind = take(&line, ", ");
+    result_text("kind", kind);
+    result_text(strcmp(kind, "member") == 0 ? "peer_url" : "prefix",
+                take(&line, ", CA "));
+    result_number("ca", strtoll(line, NULL, 10));
+    result_text("state", machine_state_text(state));
+    result_close();
+}
+
 int ctl_machine_list(const struct args *a)
 {
-    status_print_list(a, fetch_list(a, "machine-list"));
+    char *list = fetch_list(a, "machine-list");
+    struct overview o;
+    status_collect(a, &o);
+    result_open_array("machines");
+    for (char *rest = list; *rest != '\0';) {
+        show_machine(take(&rest, "\n"), &o);
+    }
+    overview_fini(&o);
+    free(list);
     return 0;
 }
 
@@ -187,6 +269,8 @@ int ctl_machine_remove(const struct args *a)
     expect_arguments(a, 1);
     fields_set(&request, "machine", a->words[0]);
     const struct buf *r = admin_request("machine-remove", &request);
+    result_text("removed", a->words[0]);
+    result_text("kind", fields_get(r, "kind"));
     (void)printf("Machine %s removed\n%s", a->words[0],
                  fields_has(r, "kind", "member")
                      ? "The removed machine had the private key of the "
@@ -310,6 +394,9 @@ int ctl_cert_issue(const struct args *a)
                            : "Wrote client.key, client.crt and ca.crt for the "
                              "user '%s' to %s\n",
                  user, dir);
+    result_text("user", user);
+    result_text("directory", dir);
+    result_bool("renewed", keeps_key);
     buf_fini(&key);
     buf_fini(&request);
     return 0;
@@ -361,6 +448,21 @@ static void print_pending(const struct buf *r)
     }
 }
 
+static void add_pending(int64_t generation, const struct buf *r)
+{
+    /* Each machine is listed as " NAME (ID)". */
+    char *list = strdup(fields_get(r, "machines"));
+    result_number("ca", generation);
+    result_open_array("pending_machines");
+    for (char *rest = list; *rest != '\0';) {
+        (void)take(&rest, "(");
+        result_text(NULL, take(&rest, ")"));
+    }
+    result_close();
+    result_words("pending_users", fields_get(r, "clients"));
+    free(list);
+}
+
 int ctl_ca_rotate(const struct args *a)
 {
     const int64_t timeout_ms = args_ms(a, "timeout");
@@ -374,6 +476,7 @@ int ctl_ca_rotate(const struct args *a)
     fields_set_number(&request, "generation", generation);
     const struct buf *r = wait_for(&request, "machines", timeout_ms);
     print_pending(r);
+    add_pending(generation, r);
     if (!fields_has(r, "retired", "true") && !args_bool(a, "force")) {
         ctl_fail(CTL_ERROR,
                  "the CA rotation is not finished, because some machines or "

@@ -9,9 +9,11 @@
 #include <stdio.h>
 
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/original.h"
 #include "cmd/ctl/setup/recovery_key.h"
+#include "cmd/ctl/setup/repetition.h"
 #include "lib/base/text.h"
 
 #define TOKENS_MAX 16
@@ -125,6 +127,8 @@ void init_print_tokens(const struct machine *m, const struct args *a)
     if (ca == NULL) {
         ctl_fail(CTL_ERROR, "'%s/%s' is damaged", m->pki, PKI_CA);
     }
+    result_text("address", fields_text(&address));
+    result_open_array("tokens");
     for (int64_t n = 0; n < args_int(a, "tokens"); n++) {
         char hash[PKI_HASH_SIZE];
         struct pki_token token = pki_token_new(true);
@@ -141,12 +145,17 @@ void init_print_tokens(const struct machine *m, const struct args *a)
                       &why);
         buf_clear(&text);
         pki_token_write(&token, &text);
+        result_text(NULL, fields_text(&text));
+        if (result_is_wanted()) {
+            continue;
+        }
         (void)printf("%s  keelfs join %s %s\n",
                      n > 0 ? ""
                            : "\nOn each machine that you want to add as a "
                              "member, run one of these commands:\n",
                      fields_text(&address), fields_text(&text));
     }
+    result_close();
     (void)printf("\nEach token lets one machine join. For more tokens, run "
                  "'keelfs token create'.\n");
     pki_ca_free(ca);
@@ -183,9 +192,14 @@ int ctl_init(const struct args *a)
     install_open(&i, a, true);
     original_check(&i.machine);
     (void)settings_read(i.machine.etc, MEMBER_SETTINGS, &settings);
-    if (fields_has(&settings, "ETCD_INITIAL_CLUSTER_STATE", "new")) {
+    const bool is_repeated =
+        fields_has(&settings, "ETCD_INITIAL_CLUSTER_STATE", "new");
+    if (is_repeated) {
+        repetition_warn(&i, a);
+        repetition_warn_of_init(a, &settings);
         (void)printf("Nothing to do: this machine has already created a "
-                     "cluster. The settings in %s/%s are unchanged.\n",
+                     "cluster. The settings in %s/%s are unchanged. For join "
+                     "tokens, run 'keelfs token create'.\n",
                      i.machine.etc, MEMBER_SETTINGS);
     } else if (i.machine.is_member || i.machine.is_mount) {
         ctl_fail(CTL_ERROR, "this machine already belongs to a cluster, and "
@@ -199,7 +213,10 @@ int ctl_init(const struct args *a)
         create(&i, args_ms(a, "cert-lifetime") / 1000);
     }
     buf_fini(&settings);
+    result_bool("changed", !is_repeated);
     install_start(&i, NULL);
-    init_print_tokens(&i.machine, a);
+    if (!is_repeated) {
+        init_print_tokens(&i.machine, a);
+    }
     return 0;
 }

@@ -8,9 +8,11 @@
 #include <unistd.h>
 
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/install.h"
 #include "cmd/ctl/setup/original.h"
+#include "cmd/ctl/setup/repetition.h"
 #include "lib/base/file.h"
 #include "lib/base/text.h"
 
@@ -236,6 +238,7 @@ int ctl_join(const struct args *a)
     struct install i;
     struct buf address = {0};
     check_kind(a, &token);
+    ctl_warn_ignored(a, "mount-only", "address,port");
     install_open(&i, a, token.is_member);
     original_check(&i.machine);
     machine_read_address(a->words[0], &address);
@@ -243,6 +246,7 @@ int ctl_join(const struct args *a)
     if (!i.machine.is_member && !i.machine.is_mount) {
         enroll(i, a, fields_text(&address), &token);
     } else if (strcmp(id, token.id) == 0) {
+        repetition_warn(&i, a);
         (void)printf("This machine has already joined the cluster with this "
                      "token; the settings in %s/%s are unchanged.\n",
                      i.machine.etc,
@@ -252,6 +256,8 @@ int ctl_join(const struct args *a)
                             "nothing was changed; only if you mean to take it "
                             "out of that cluster, run 'keelfs leave' first");
     }
+    result_bool("changed", !i.machine.is_member && !i.machine.is_mount);
+    result_text("id", token.id);
     install_start(&i, fields_text(&address));
     buf_fini(&address);
     return 0;

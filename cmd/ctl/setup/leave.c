@@ -203,6 +203,7 @@ int ctl_leave(const struct args *a)
                                "always removes this machine: to remove another "
                                "machine, run 'keelfs machine remove NAME'");
     }
+    ctl_warn_ignored(a, "force", "timeout");
     machine_open(&m);
     const bool has_joined = m.is_member || m.is_mount;
     if (!has_joined && !pki_exists(m.pki, UNFINISHED)) {

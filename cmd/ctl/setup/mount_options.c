@@ -1,24 +1,20 @@
 
 #include "cmd/ctl/setup/mount_options.h"
 
+#include "lib/base/size.h"
+
 #include <stdlib.h>
 #include <string.h>
 
 #define CACHE_MAX_DEFAULT (UINT64_C(256) << 20)
 #define CACHE_MAX_LIMIT   (UINT64_C(64) << 30)
 
-/* Parses a size in bytes, with an optional K, M or G. Returns 0 if it is
- * invalid. */
+/* Returns 0 if the size is invalid. */
 static uint64_t size_of(const char *text)
 {
-    static const char units[] = "KMG";
-    char *end;
-    const unsigned long long number = strtoull(text, &end, 10);
-    const char *unit = *end != '\0' ? strchr(units, *end) : NULL;
-    const int shift = unit != NULL ? 10 * (int)(unit - units + 1) : 0;
-    return *text >= '0' && *text <= '9' && end[unit != NULL] == '\0' &&
-                   number <= CACHE_MAX_LIMIT >> shift
-               ? number << shift
+    int64_t size;
+    return size_parse(text, &size) && (uint64_t)size <= CACHE_MAX_LIMIT
+               ? (uint64_t)size
                : 0;
 }
 

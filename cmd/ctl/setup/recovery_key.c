@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/admin.h"
 #include "lib/base/file.h"
@@ -65,7 +66,11 @@ struct pki_recovery_key recovery_key_install(const struct machine *m)
 
 void recovery_key_print(const struct pki_recovery_key *key)
 {
-    (void)printf("\n" ADVICE "  %s\n\n", key->text);
+    result_text("recovery_key", key->text);
+    (void)printf("\n" ADVICE "  %s\n\n",
+                 result_is_wanted()
+                     ? "(see \"recovery_key\" in the JSON output)"
+                     : key->text);
 }
 
 /* --- the `recovery-key` commands --- */
@@ -90,7 +95,9 @@ int ctl_recovery_key_create(const struct args *a)
         !fields_has(admin_request("recovery-key", &request), "key", "");
     buf_fini(&request);
     (void)fputs(ADVICE, stderr);
-    if (puts(key.text) < 0 || fflush(stdout) != 0) {
+    result_text("recovery_key", key.text);
+    if (result_is_wanted() ? !result_end(true)
+                           : puts(key.text) < 0 || fflush(stdout) != 0) {
         ctl_fail(CTL_ERROR,
                  "cannot print the new recovery key (%s): create another with "
                  "'keelfs recovery-key create --replace'",
@@ -119,6 +126,7 @@ int ctl_recovery_key_check(const struct args *a)
                  "this is not the cluster's current recovery key: if that key "
                  "is lost, run 'keelfs recovery-key create --replace'");
     }
+    result_bool("current", true);
     (void)puts("This is the cluster's current recovery key.");
     return 0;
 }

@@ -13,6 +13,7 @@
 #include "cmd/common/progress.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/password.h"
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/init.h"
 #include "cmd/ctl/setup/recovery_key.h"
@@ -175,6 +176,8 @@ static void print_result(const struct install *i, const struct restoration *r)
     (void)printf("Restored %" PRIu64 " keys at revision %" PRId64 "%s.\nThe "
                  "cluster's only member is '%s' at %s.\n\n",
                  r->keys_count, r->revision, when, i->name, i->host);
+    result_number("keys", (int64_t)r->keys_count);
+    result_number("revision", r->revision);
     print_ca(r);
     if (!r->has_old_address) {
         (void)printf("Mount-only machines know only the old members' "

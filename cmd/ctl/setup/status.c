@@ -188,7 +188,7 @@ static void check_mount(const struct machine *m, const char *mount,
     }
 }
 
-static void collect(const struct args *a, struct overview *ret)
+void status_collect(const struct args *a, struct overview *ret)
 {
     const int64_t timeout_ms = args_given(a, "command-timeout")
                                    ? args_ms(a, "command-timeout")
@@ -350,7 +350,9 @@ static void print_wrapped(const char *label, const char *text)
 {
     for (; text[0] != '\0'; label = "") {
         const size_t size = line_size(text, LINE_WIDTH - 10);
-        (void)printf("%-10s%.*s\n", label, (int)size, text);
+        (void)printf("%-10s", label);
+        print_text((struct bytes){(const uint8_t *)text, size});
+        (void)putchar('\n');
         text += size + strspn(text + size, " ");
     }
 }
@@ -382,7 +384,7 @@ int ctl_status(const struct args *a)
     if (form != FORM_SIMPLE && form != FORM_TABLE && form != FORM_JSON) {
         print_unsupported(a);
     }
-    collect(a, &o);
+    status_collect(a, &o);
     if (form == FORM_JSON) {
         struct buf json = {0};
         overview_write_json(&o, &json);
@@ -396,23 +398,13 @@ int ctl_status(const struct args *a)
     return (int)severity;
 }
 
-void status_print_list(const struct args *a, const char *lines)
+enum machine_state status_of_machine(const struct overview *o, const char *line)
 {
-    struct overview o;
-    collect(a, &o);
-    while (lines[0] != '\0') {
-        const size_t size = strcspn(lines, "\n");
-        (void)printf("%.*s", (int)size, lines);
-        for (size_t i = 0; i < o.machines_count; i++) {
-            const struct machine_row *m = &o.machines[i];
-            if (m->state != MACHINE_UP && m->state != MACHINE_UNKNOWN &&
-                pki_is_id(m->id) &&
-                strncmp(lines, m->id, PKI_ID_SIZE - 1) == 0) {
-                (void)printf(", %s", machine_state_text(m->state));
-            }
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        if (pki_is_id(m->id) && strncmp(line, m->id, PKI_ID_SIZE - 1) == 0) {
+            return m->state;
         }
-        (void)putchar('\n');
-        lines += size + (lines[size] == '\n');
     }
-    overview_fini(&o);
+    return MACHINE_UNKNOWN;
 }

@@ -2,13 +2,16 @@
 #ifndef CMD_CTL_SETUP_STATUS_H
 #define CMD_CTL_SETUP_STATUS_H
 
+#include "admin/status/overview.h"
 #include "cmd/flags/args.h"
 
 extern const struct ctl_flag ctl_status_flags[];
 int ctl_status(const struct args *a);
 
-/* Prints lines that each begin with a machine's ID. The line of a machine with
- * a problem gets its state as a further column. */
-void status_print_list(const struct args *a, const char *lines);
+/* Asks the members, and checks this machine. The caller frees *ret. */
+void status_collect(const struct args *a, struct overview *ret);
+/* Returns the state of the machine whose ID begins the line. */
+enum machine_state status_of_machine(const struct overview *o,
+                                     const char *line);
 
 #endif

@@ -535,6 +535,7 @@ int ctl_top(const struct args *a)
                                    ? "--interval must be at least 100ms"
                                    : "--prefixes must be at most 1000");
     }
+    ctl_warn_ignored(a, "once", "count");
     left = left == 0 && isatty(STDOUT_FILENO) == 0 ? 1 : left;
     session_begin(a);
     session_catch_signals();

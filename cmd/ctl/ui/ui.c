@@ -19,6 +19,7 @@
 
 #include "api/http/web_page.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/ui/relay.h"
 #include "cmd/ctl/ui/socket_owner.h"
@@ -263,8 +264,15 @@ static void print_link(unsigned port, int64_t ttl_s)
                   port, port, login != NULL ? login->pw_name : "USER", host,
                   ttl_s < 120 ? ttl_s : ttl_s / 60,
                   ttl_s < 120 ? "s" : "minutes");
-    (void)printf("http://127.0.0.1:%u/ui/#link=%s\n", port, link.secret);
-    (void)fflush(stdout);
+    char url[160];
+    (void)snprintf(url, sizeof url, "http://127.0.0.1:%u/ui/#link=%s", port,
+                   link.secret);
+    result_text("url", url);
+    result_print();
+    if (!result_is_wanted()) {
+        (void)puts(url);
+        (void)fflush(stdout);
+    }
 }
 
 int ctl_ui(const struct args *a)

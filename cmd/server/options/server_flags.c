@@ -40,7 +40,7 @@ const struct flag server_flags[] = {
     USED(TEXT, "mount-options", "", "",
          "Apply these comma-separated options to every --mount directory; the "
          "section \"Mount options\" lists them"),
-    USED(COUNT, "max-value-bytes", "67108864", "",
+    USED(SIZE, "max-value-bytes", "67108864", "",
          "Limit the size of a file written through a mount to this many bytes"),
     USED(CHOICE, "history-budget", "auto", "auto on off",
          "Discard the oldest revisions automatically when the store nears its "
@@ -59,7 +59,7 @@ const struct flag server_flags[] = {
     USED(COUNT, "backup-keep", "24", "",
          "Keep this many of this member's newest backups in --backup-dir, and "
          "delete older ones"),
-    USED(COUNT, "backup-max-bytes", "0", "",
+    USED(SIZE, "backup-max-bytes", "0", "",
          "Delete this member's oldest backups, but never its newest, when "
          "their total size exceeds this limit or the disk is nearly full; 0 "
          "means no limit"),
@@ -93,9 +93,9 @@ const struct flag server_flags[] = {
          "continuously, so it needs no periodic Raft snapshots",
          "Take a Raft snapshot each time this many Raft log entries have been "
          "committed"),
-    USED(COUNT, "heartbeat-interval", "100", "",
+    USED(MILLISECONDS, "heartbeat-interval", "100", "",
          "Set the leader's heartbeat interval, in milliseconds"),
-    USED(COUNT, "election-timeout", "1000", "",
+    USED(MILLISECONDS, "election-timeout", "1000", "",
          "Start a leader election after this many milliseconds without a "
          "heartbeat from the leader; must be at least 5 times "
          "--heartbeat-interval"),
@@ -124,7 +124,7 @@ const struct flag server_flags[] = {
     USED(BOOL, "memory-mlock", "false", "",
          "Lock the server's memory in RAM, including the parts of the store "
          "that have been read, so that nothing is swapped out"),
-    USED(INT, "quota-backend-bytes", "0", "",
+    USED(SIGNED_SIZE, "quota-backend-bytes", "0", "",
          "Refuse writes when the store exceeds this many bytes; 0 means 2 GiB, "
          "and a negative value means no limit"),
     MOOT(CHOICE, "backend-bbolt-freelist-type", "map", "map array",
@@ -142,7 +142,7 @@ const struct flag server_flags[] = {
          "operations"),
     USED(COUNT, "max-txn-ops", "128", "",
          "Refuse transactions that contain more than this many operations"),
-    USED(COUNT, "max-request-bytes", "1572864", "",
+    USED(SIZE, "max-request-bytes", "1572864", "",
          "Refuse client requests that are larger than this many bytes"),
     USED(COUNT, "max-concurrent-streams", "4294967295", "",
          "Limit the number of gRPC streams that one client connection may have "
@@ -356,7 +356,7 @@ const struct flag server_flags[] = {
     USED(COUNT, "bcrypt-cost", "10", "",
          "Set the bcrypt cost for hashing new passwords, from 4 to 31; adding "
          "1 doubles the time that hashing takes"),
-    USED(COUNT, "auth-token-ttl", "300", "",
+    USED(SECONDS, "auth-token-ttl", "300", "",
          "Expire a client's login token after this many seconds without use; "
          "applies to --auth-token=simple"),
 #undef GROUP

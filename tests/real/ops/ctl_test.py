@@ -783,13 +783,20 @@ def a_shell_completes_commands_and_flags(base):
         complete_line keelfs server --data-dir d --mou
         complete_line keelfs server --enable-
         complete_line keelfs snapshot restore --skip
+        complete_line keelfs --endpoints a --debug -w json end
+        complete_line keelfs --endpoints = https : //a : 1,b : 2 endpoint --user u : p he
+        complete_line keelfs --user get get --limit 5 k --pre
+        complete_line keelfs --user ""
+        complete_line keelfs --endp
+        complete_line keelfs token list --
     """
     done = subprocess.run(["bash", "-c", script], capture_output=True, text=True,
                           env=dict(os.environ, KEELFS=rig.keelfs()))
     expect_equal(done.stdout.split("\n"), ["endpoint", "health", "--prefix", "--keepalive-time= --keepalive-timeout= "
                                            "--key= --keys", "--endpoints=", "--mount-options= --mount=",
                                            "--enable-grpc-gateway --enable-log-rotation --enable-ui",
-                                           "--skip-hash-check", ""], done.stderr)
+                                           "--skip-hash-check", "endpoint", "health", "--prefix", "", "--endpoints=",
+                                           "--endpoints= --write-out=", ""], done.stderr)
 
 
 # --- docs/reference/COMMANDS.md ---
@@ -806,7 +813,8 @@ def commands_of(program):
 
     def ask(*words):
         return subprocess.run(help_of(*words), capture_output=True, text=True, env=ENVIRONMENT).stdout
-    own = {flag for flag in flags_in(ask("get").split("GLOBAL OPTIONS")[-1].split("Global flags")[-1])}
+    own = set(flags_in(ask("get").split("GLOBAL OPTIONS")[-1] if program == "etcdctl" else
+                       subprocess.check_output([rig.keelfs(), "options"], text=True)))
     for line in ask().split("\n"):
         match = re.match(r"^(?:\t|  )([a-z][a-z-]+(?: [a-z-]+)?)(?:\t| {2,})", line)
         if match and match.group(1) not in ("help",):
@@ -829,7 +837,7 @@ def the_page_of_commands_is_what_both_programs_say(base):
     expect_equal(re.findall(r"`(.*?)`", listed), sorted(missing), "what only etcdctl has")
     newer = {"auth status", "downgrade cancel", "downgrade enable", "downgrade validate"}  # etcdctl 3.6 has these
     for name in sorted(set(ours) - set(theirs) - newer - {"server", "completion", "options"}):
-        expect("`%s`" % name in text or "`%s`" % name.split()[0] in text, "docs/reference/COMMANDS.md lacks '%s'" % name)
+        expect("\n### %s\n" % name in text, "docs/reference/COMMANDS.md lacks '%s'" % name)
 
 
 if __name__ == "__main__":

@@ -414,7 +414,7 @@ def init_overwrites_nothing(_):
         contains(n1.set_up(*init, status=1), "Address already in use")
     n1.set_up(*init)
     before = [n1.read("etc/keelfs/" + name) for name in ("member.env", "pki/ca.key", "pki/machine.key")]
-    contains(n1.set_up(*init), "keelfs join " + n1.address)
+    contains(n1.set_up(*init), "Nothing to do")
     expect_equal([n1.read("etc/keelfs/" + name) for name in ("member.env", "pki/ca.key", "pki/machine.key")], before)
 
 

@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+"""Generates the manual's reference of commands and flags from the program's help.
+
+packaging/reference.py build/cmd/keelfs >docs/reference/COMMANDS.md
+"""
+
+import re
+import sys
+
+from man import Program, blocks, items
+
+INTRODUCTION = """\
+<!-- Do not edit: packaging/reference.py build/cmd/keelfs >docs/reference/COMMANDS.md -->
+# Commands and server flags
+
+This page lists every command and flag. `keelfs help COMMAND` and `man keelfs` show the same text. \
+`keelfs` has the commands of etcdctl, with [a few differences](API.md#differences-from-etcdctl). \
+[Mount options](MOUNT-OPTIONS.md) have their own page.
+
+- **Values.** A TIME is a duration such as `500ms`, `1h30m` or `7d`. A SIZE is a number of bytes, or has a unit: \
+`8GiB` and `8G` are powers of 1024, and `8GB` is a power of 1000.
+- **Flags that do not apply** cause a warning on standard error. Environment variables cause none.
+- **Clusters.** `status`, `move`, `leave`, `token`, `machine`, `cert`, `ca` and `recovery-key` act on the cluster of \
+the machine that runs them, with that machine's certificate. If `--endpoints` or `ETCDCTL_ENDPOINTS` names another \
+cluster, or one that cannot be identified, they do nothing and exit with status 3.
+- **JSON.** With `-w json`, a command that etcdctl does not have prints one object, and other text goes to standard \
+error. `log`, `top` and `deploy --follow` print one object on each line. Keys and values are in base64. A command \
+that fails after a part of its work prints that part, with `"failed":true`.
+- **Names and contents.** The commands that etcdctl does not have quote a name with control characters, as git does. \
+On a terminal they also escape control characters in the contents of files.
+"""
+
+
+def markdown(text: str) -> str:
+    """Escapes the text for a table's cell, and marks flags and quoted commands as code."""
+    parts = re.split(r"('keelfs [^']*'|(?<![\w-])--[a-z][\w-]*(?:=[\w-]+)?)", text)
+    return "".join("`" + part.strip("'") + "`" if i % 2 else re.sub(r"([\\*<\[])", r"\\\1", part)
+                   for i, part in enumerate(parts)).replace("|", "\\|")
+
+
+def table(lines: list[str]) -> str:
+    """Converts a list of flags."""
+    rows = "".join(f"| `{name}` | {markdown(text)} |\n" for name, text in items(lines))
+    return "\n| flag | meaning |\n|---|---|\n" + rows
+
+
+def command(program: Program, name: str, about: str) -> str:
+    """Returns the section of one command."""
+    example, usage, *groups = blocks(program.output("help", *name.split()))
+    text = f"\n### {name}\n\n{markdown(about)}.\n\n    {usage[0]}\n    {example[0]}\n"
+    if name == "server":
+        return text + "\nIts flags are [at the end of this page](#server-flags).\n"
+    for title, *lines in groups:
+        formats = re.match(r"Global flags: .*-w ([a-z|]+)", title)
+        if title == "Flags:":
+            text += table(lines)
+        elif formats:
+            text += f"\nOutput formats: simple, {formats[1].replace('|', ', ')}.\n"
+    return text
+
+
+def server(program: Program) -> str:
+    """Returns the section of the server's flags."""
+    text = "\n## Server flags\n"
+    for title, *lines in blocks(program.output("help", "server"))[2:]:
+        if not lines[0].startswith("  "):
+            text += "\n" + markdown(" ".join([title, *lines])) + "\n"
+        elif title != "Mount options:":
+            text += f"\n### {title.rstrip(':')}\n{table(lines)}"
+    return text
+
+
+def page(program: Program) -> str:
+    """Returns the whole page."""
+    text = INTRODUCTION + "\n## Global flags\n\nEach has a variable, such as `ETCDCTL_ENDPOINTS`. The flag overrides it.\n"
+    text += table(program.output("options").splitlines())
+    for title, *lines in blocks(program.output("--help"))[2:-1]:
+        text += f"\n## {title.rstrip(':')}\n"
+        text += "".join(command(program, name, about) for name, about in items(lines))
+    return text + server(program)
+
+
+if __name__ == "__main__":
+    sys.stdout.write(page(Program(sys.argv[1])))
