@@ -44,7 +44,7 @@ def lock(client, number, lease, text=b"all\nmember 1\n"):
 
 
 # At least one of the two new members is a follower, which would otherwise leave its refusals to the log.
-@test(limit=300)
+@test(limit=600, soak=release.THIRD_IN_SOAK)
 def new_members_guard_a_cluster_that_has_format_3(base):
     try:
         old = release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.3.0")

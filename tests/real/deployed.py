@@ -42,6 +42,7 @@ class Agent:
                          **{word: "sh %s/hook %s" % (self.home, word) for word in commands}}
         self.configure(**settings)
         self.process = None
+        self.binary = None  # instead of rig.keelfs()
 
     def configure(self, **settings):
         self.settings.update(settings)
@@ -49,7 +50,8 @@ class Agent:
         self.config.chmod(0o644)
 
     def command(self, *flags):
-        return [rig.keelfs(), "agent", "run", "app", "--config", str(self.config), "--endpoints", self.endpoints, *flags]
+        return [self.binary or rig.keelfs(), "agent", "run", "app", "--config", str(self.config), "--endpoints", self.endpoints,
+                *flags]
 
     def start(self):
         with open(self.home / "log", "ab") as log:
@@ -133,6 +135,7 @@ class Site:
         self.members = [group.Member(base, "n%d" % n, arguments=arguments) for n in range(1, members + 1)]
         self.endpoints = ",".join(m.client_url for m in self.members)
         self.mount = pathlib.Path(self.members[0].root)
+        self.binary = None  # of the deployer, instead of rig.keelfs()
 
     def __enter__(self):
         for m in self.members:
@@ -197,7 +200,7 @@ class Site:
 
     def launch(self, *words, endpoints=None):
         self.count += 1
-        return Deployer([rig.keelfs(), "deploy", "app", "--endpoints", endpoints or self.endpoints, "--wait", "0",
+        return Deployer([self.binary or rig.keelfs(), "deploy", "app", "--endpoints", endpoints or self.endpoints, "--wait", "0",
                          *PATIENT, *map(str, words)], self.base / ("deployer-%d" % self.count))
 
     def deploy(self, version, *flags):

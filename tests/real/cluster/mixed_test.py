@@ -277,14 +277,19 @@ def the_new_format_stays_and_the_previous_release_refuses_it(base):
         second.binary = old
         second.spawn()
         expect_equal(second.reap(60), 1, "exit status of the previous release")
-        expect("the store has format 4" in second.output(), "it said: " + second.output())
+        expect("the store has format 5" in second.output(), "it said: " + second.output())
         second.binary = NEW
         second.start(60)
         c.expect_same()
         c.stop()
 
 
-@test(limit=300, needs=NEEDS)
+@test(limit=1200, needs=NEEDS, soak=release.THIRD_IN_SOAK)
+def a_cluster_of_the_third_release_is_upgraded_member_by_member_under_writes(base):
+    upgrade(base, old_binary("0.3.0"))
+
+
+@test(limit=600, needs=NEEDS, soak=release.THIRD_IN_SOAK)
 def hard_links_begin_with_the_last_upgrade(base):
     with Mixed(base, NEW, NEW, old_binary("0.3.0")) as c:
         new, _, old = c.members
@@ -444,6 +449,7 @@ def warnings(m: cluster.Member, words: str) -> list:
 
 
 def is_refused(base: str, old: str) -> None:
+    """The soak also follows the advice, which needs a build of 0.3.0."""
     with Mixed(base, old, old, old) as c:
         early, second, last = c.members
         c.write(c.members)
@@ -457,11 +463,13 @@ def is_refused(base: str, old: str) -> None:
         expect(not early.is_ready(), "the new member serves")
         tap.wait_until(lambda: second.said(ADVICE), 60, "the advice in the log of an old member")
         c.write([second, last])
+        if not tap.SOAK:
+            return
 
         early.kill()
-        early.binary = old_binary()  # the advice can still be followed
+        early.binary = old_binary("0.3.0")
         early.start(60)
-        c.restart(second, old_binary())
+        c.restart(second, early.binary)
         c.led_by(early)
         c.restart(second, NEW)       # too early again: its writes reach the last old member through 0.3.0
         c.write([early, second])
@@ -491,7 +499,7 @@ def stop_all_and_upgrade(base: str, old: str) -> None:
         late.binary = old_binary()
         late.spawn()
         expect_equal(late.reap(60), 1, "exit status of the previous release")
-        expect("the store has format 4" in late.output(), "it said: " + late.output())
+        expect("the store has format 5" in late.output(), "it said: " + late.output())
 
 
 @test(limit=300, needs=NEEDS)
@@ -514,14 +522,14 @@ def a_stopped_cluster_of_the_first_release_starts_with_this_one(base):
     stop_all_and_upgrade(base, old_binary("0.1.0"))
 
 
-@test(limit=300, needs=NEEDS)
-def the_previous_release_at_an_older_format_works_beside_this_one(base):
+@test(limit=600, needs=NEEDS, soak=release.THIRD_IN_SOAK)
+def the_third_release_at_an_older_format_works_beside_this_one(base):
     with Mixed(base, *[old_binary("0.2.0")] * 3) as c:
         old, new, late = c.members
         c.write(c.members)
         c.stop()
         for m in c.members:
-            m.binary = old_binary()
+            m.binary = old_binary("0.3.0")
         c.start([old, new])
         expect(not rename_keeps_time(old.root), "0.3.0 started format 3 without the absent member")
         c.restart(new, NEW)
@@ -555,7 +563,7 @@ def a_reload_from_the_second_release_works_and_one_back_is_refused(base):
             log.write(b"old\n")
             install(rig.keelfs())
             hand_over(m)
-            touch_everything(m.root, "after")  # in format 4
+            touch_everything(m.root, "after")  # in format 5
             for failures, version in enumerate((release.PREVIOUS, "0.2.0"), 1):
                 install(old_binary(version))
                 os.kill(m.pid, signal.SIGUSR2)
@@ -569,7 +577,7 @@ def a_reload_from_the_second_release_works_and_one_back_is_refused(base):
 def surroundings(_: object) -> rig.NoNode:
     nothing = rig.NoNode()
     try:
-        for version in (release.PREVIOUS, "0.2.0"):
+        for version in (release.PREVIOUS, "0.2.0", *(["0.3.0"] if tap.SOAK else [])):
             old_binary(version)  # outside every test's time limit
     except tap.Skip as reason:
         tap.skip_all(reason)

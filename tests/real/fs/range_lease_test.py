@@ -168,7 +168,7 @@ def every_name_is_confirmed_if_a_member_has_no_read_leases(base):
     expect_no_leases(base, members)
 
 
-@test(limit=600)
+@test(limit=600, soak=release.THIRD_IN_SOAK)
 def every_name_is_confirmed_if_a_member_is_older(base):
     members = served.members_of(base, 2)
     try:

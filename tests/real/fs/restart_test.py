@@ -7,6 +7,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import threading
 import time
 from signal import SIGKILL, SIGTERM
@@ -55,16 +56,24 @@ def running(node):
         node.close()
 
 
+def start_with(node, binary):
+    """Starts this binary, if there is one. Later starts use the current binary."""
+    node.binary = binary
+    node.start()
+    expect(os.path.samefile("/proc/%d/exe" % node.pid, binary or rig.keelfs()), "another binary runs")
+    node.binary = None
+
+
 @contextlib.contextmanager
-def member_service(base, mount_options=None):
+def member_service(base, mount_options=None, first=None):
     """Yields the service, and a context in which another mount can change the keys while the service is down."""
     with Service(member(base, mount_options)) as service:
-        service.node.start()
+        start_with(service.node, first)
         yield service, lambda: running(member(base + "/other", data=service.node.data))
 
 
 @contextlib.contextmanager
-def remote_service(base, mount_options=None, kind="keelfs"):
+def remote_service(base, mount_options=None, kind="keelfs", first=None):
     server = remote.Server(base, kind)
 
     @contextlib.contextmanager
@@ -76,7 +85,7 @@ def remote_service(base, mount_options=None, kind="keelfs"):
         server.start()
         with Service(remote.Remote(base, server.endpoint, mount_options=options(mount_options))) as service:
             service.server = server
-            service.node.start()
+            start_with(service.node, first)
             yield service, other
     finally:
         server.close()
@@ -588,13 +597,47 @@ def a_crash_after_a_reload_is_survived(base):
         expect_equal(len(service.ask("names")), 2, "stored descriptors")
 
 
-@test(limit=900)
-def the_mount_of_the_previous_release_is_kept_after_a_reload(base):
-    """Its unit file had no FDSTORE, and a reload keeps the environment."""
+def released(version=release.PREVIOUS):
     try:
-        old = release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())), version)
     except release.Unavailable as reason:
         raise tap.Skip(str(reason))
+
+
+@test(limit=900, needs=["flock"])
+def the_mount_of_the_previous_release_is_taken_over_at_a_restart(base):
+    for name, start in (("member", member_service), ("remote", remote_service)):
+        for survive in (survive_a_restart, survive_a_crash):
+            os.mkdir(place := "%s/%s-%s" % (base, name, survive.__name__))
+            with start(place, "publish_idle=0,publish_max=1h", first=released()) as (service, _):
+                survive(service)
+
+
+@test(limit=900)
+def the_unpublished_writes_of_several_processes_are_taken_over_from_the_previous_release(base):
+    """That release has a write buffer for each process."""
+    script = "import os, sys; fd = os.open(sys.argv[1], %d); os.pwrite(fd, b'%s', %d); print(flush=True); input(); os.close(fd)"
+    with member_service(base, "publish_idle=0,publish_max=1h", first=released()) as (service, _):
+        root, writers = service.node.mounts[0], []
+        for name in ("edited", "replaced"):
+            put(root + "/" + name, b"0123456789")
+        for name, *edit in (("edited", os.O_RDWR, "ab", 1), ("edited", os.O_RDWR, "cd", 5),
+                            ("edited", os.O_WRONLY | os.O_APPEND, "end", 0), ("replaced", os.O_WRONLY | os.O_TRUNC, "new", 0)):
+            writers.append(subprocess.Popen([sys.executable, "-c", script % tuple(edit), root + "/" + name],
+                                            stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            writers[-1].stdout.readline()
+        service.restart(SIGTERM)
+        expect_equal(read(root + "/replaced"), b"0123456789", "the value during its replacement")
+        for writer in writers:
+            writer.communicate(b"\n")
+            expect_equal(writer.returncode, 0, "a writer's exit status")
+        expect_equal([read(root + "/edited"), read(root + "/replaced")], [b"0ab34cd789end", b"new"])
+
+
+@test(limit=900, soak=release.THIRD_IN_SOAK)
+def the_mount_of_the_third_release_is_kept_after_a_reload(base):
+    """Its unit file had no FDSTORE, and a reload keeps the environment."""
+    old = released("0.3.0")
     for capacity in (16, 0):
         with Service(member("%s/%d" % (base, capacity)), capacity, announces=False) as service:
             node, root = service.node, service.node.mounts[0]

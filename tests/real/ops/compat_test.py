@@ -6,6 +6,7 @@ keys, an old revision, the mounted tree (tests/compat/make says how). From relea
 on there is also rich data; see tests/compat/README.md."""
 
 import contextlib
+import functools
 import glob
 import hashlib
 import json
@@ -20,6 +21,7 @@ import tarfile
 
 import harness  # noqa: F401
 import calls
+import deployed
 import joined
 import release as releases
 import remote
@@ -261,16 +263,26 @@ def attributes_large_values_and_users_of_an_earlier_release_are_restored(top):
             expect_equal(node.stop(60), 0, "exit status")
 
 
-def third_release() -> str:
+def built(version: str = releases.PREVIOUS) -> str:
     try:
-        return releases.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.3.0")
+        return releases.build(os.path.dirname(os.path.dirname(rig.keelfs())), version)
     except releases.Unavailable as reason:
         raise tap.Skip(str(reason))
 
 
-@test(limit=600, needs=NEEDS)
-def a_compact_snapshot_of_the_third_release_is_restored(base):
-    old, release, file = third_release(), RELEASES[2], os.path.join(base, "compact.db")
+def since_the_third_release(**options):
+    """Makes two tests of body(base, version): one for the previous release, and one for 0.3.0 in the soak."""
+    def register(body):
+        for word, version, soak in (("previous", releases.PREVIOUS, None), ("third", "0.3.0", releases.THIRD_IN_SOAK)):
+            bound = functools.partial(body, version=version)
+            bound.__name__ = body.__name__.replace("an_earlier", "the_" + word)
+            test(limit=600, soak=soak, **options)(bound)
+    return register
+
+
+@since_the_third_release(needs=NEEDS)
+def a_compact_snapshot_of_an_earlier_release_is_restored(base, version):
+    old, release, file = built(version), RELEASES[list(releases.COMMITS).index(version)], os.path.join(base, "compact.db")
     own_network()
     unpack(os.path.join(release, "rich.tar.xz"), base)
     with contextlib.closing(Stored(base, "rich", 1, 1)) as node:
@@ -284,9 +296,9 @@ def a_compact_snapshot_of_the_third_release_is_restored(base):
         expect_equal(node.stop(60), 0, "exit status")
 
 
-@test(limit=600)
-def a_mount_starts_from_a_cache_of_the_third_release(base):
-    old, large = third_release(), bytes(range(256)) * 2000
+@since_the_third_release()
+def a_mount_starts_from_a_cache_of_an_earlier_release(base, version):
+    old, large = built(version), bytes(range(256)) * 2000
     with contextlib.closing(remote.Server(base=base, kind="keelfs")) as server:
         server.binary = old
         server.start()
@@ -297,7 +309,7 @@ def a_mount_starts_from_a_cache_of_the_third_release(base):
             os.mkdir(mount.root + "/d")
             calls.put(mount.root + "/d/large", large)
             os.chmod(mount.root + "/d/large", 0o640)
-            expect(os.path.samefile("/proc/%d/exe" % mount.pid, old), "the mount is not served by 0.3.0")
+            expect(os.path.samefile("/proc/%d/exe" % mount.pid, old), "the mount is not served by " + version)
             mount.kill()
             server.kill()
             mount.binary = server.binary = None
@@ -309,9 +321,9 @@ def a_mount_starts_from_a_cache_of_the_third_release(base):
             expect_equal(sorted(os.listdir(mount.root)), ["d", "new"])
 
 
-@test(limit=600)
-def machines_that_the_third_release_set_up_work_after_an_upgrade(base):
-    old, program = third_release(), os.path.join(base, "keelfs")
+@since_the_third_release()
+def machines_that_an_earlier_release_set_up_work_after_an_upgrade(base, version):
+    old, program = built(version), os.path.join(base, "keelfs")
 
     def install(binary: str) -> None:
         shutil.copy(binary, program + ".new")
@@ -335,10 +347,10 @@ def machines_that_the_third_release_set_up_work_after_an_upgrade(base):
     expect("web" not in member.run("machine", "list"), "the machine is still listed")
 
 
-@test(limit=600)
-def status_shows_machines_of_the_third_release(_):
+@since_the_third_release()
+def status_shows_machines_of_an_earlier_release(_, version):
     n1, n2, n3, web = joined.machines("n1", "n2", "n3", "web")
-    n1.binary = web.binary = third_release()
+    n1.binary = web.binary = built(version)
     tokens = n1.init()
     web.join(n1, n1.token("--mount-only"), "--mount-only")
 
@@ -347,10 +359,65 @@ def status_shows_machines_of_the_third_release(_):
             done = subprocess.run([rig.keelfs(), "status"], env=machine.environment, capture_output=True, text=True)
             return done.returncode == 0 and all(re.search(row, done.stdout) for row in rows)
         tap.wait_until(matches, 60, "%s on %s" % (rows, machine.name), pause=0.3)
-    shows(web, n1.address + r" +member +up +0\.3\.0")
+    name, role = (n1.address, "member") if version == "0.3.0" else ("n1", "leader")  # 0.3.0 reports neither
+    shows(web, "%s +%s +up +%s" % (name, role, version))
     for member, token in zip((n2, n3), tokens):
         member.join(n1, token)
-    shows(n2, "3 of 3", r"n1 +member +up +0\.3\.0", r"web +mount +(unknown|up +0\.3\.0)")
+    shows(n2, "3 of 3", "n1 +(member|leader|follower) +up +" + version, "web +mount +(unknown|up +%s)" % version)
+
+
+@test(limit=600)
+def a_backup_of_the_previous_release_is_restored_with_its_recovery_key(base):
+    member, web = joined.machines("n1", "web")
+    member.binary = web.binary = built()
+    key, = re.findall(r"keelfs-recovery-\w+", member.set_up("init", "--address", "127.0.0.1"))
+    calls.put(base + "/key", key.encode())
+    member.start()
+    web.join(member, member.token("--mount-only"), "--mount-only")
+    member.write("cluster/a", "saved")
+    member.run("snapshot", "save", base + "/backup")
+    ca = member.read(member.pki + "/ca.crt")
+    member.stop(signal.SIGKILL)
+    shutil.rmtree(member.root)
+    os.mkdir(member.root)
+
+    member.binary = rig.keelfs()
+    member.set_up("restore", base + "/backup", "--address", "127.0.0.1", "--recovery-key-file", base + "/key")
+    member.start()
+    expect_equal((member.read("cluster/a"), member.read(member.pki + "/ca.crt")), ("saved", ca))
+    tap.wait_until(lambda: calls.errno_of(web.write, "cluster/b", "1") == "ok", 90, "a write with the old certificate", pause=0.1)
+    expect_equal(member.read("cluster/b"), "1")
+
+
+@test(limit=600)
+def an_agent_continues_from_the_state_of_the_previous_release(base):
+    """One agent is upgraded after a deployment, one is killed during a trial and upgraded, and one stays old."""
+    with deployed.Site(base) as site:
+        idle, killed, old = agents = [site.agent(name) for name in ("idle", "killed", "old")]
+        site.binary = idle.binary = killed.binary = old.binary = built()
+        for agent in agents:
+            agent.start()
+            site.reports(agent, "state: idle")
+        first = site.deploy("one")
+        for agent in agents:
+            site.reports(agent, "confirmed: " + first)
+        deployer = site.paused(site.source("two"), "--first", "killed")
+        killed.kill()
+        deployer.answer("n")
+        tap.wait_until(lambda: site.get("trial") == "", 60, "the end of the trial", pause=0.05)
+        expect_equal(site.versions(), ["one", "two", "one"])
+
+        idle.stop()
+        for agent in (idle, killed):
+            agent.binary = None
+            agent.start()
+        killed.runs("one")
+        deployer.ends(1)
+        for site.binary, version in ((None, "three"), (built(), "four")):  # each release's deployer
+            site.deploy(version)
+            expect_equal(site.versions(), [version] * 3)
+        expect_equal(idle.events("reload"), ["one", "three", "four"], "the reloads of the idle agent")
+        expect_equal((idle.home / ".conf.keelfs-original/version").read_text(), "original\n")
 
 
 if __name__ == "__main__":

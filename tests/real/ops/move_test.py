@@ -28,9 +28,9 @@ def eventually(condition, what):
     return tap.wait_until(condition, 60, what, pause=0.1)
 
 
-def previous_release():
+def third_release():
     try:
-        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.3.0")
     except release.Unavailable as reason:
         raise tap.Skip(str(reason)) from None
 
@@ -147,9 +147,9 @@ def five_members_find_each_other_through_one_and_can_swap_addresses(_):
 
 
 @test(limit=240, soak=SLOW)
-def a_member_moves_beside_the_previous_release(_):
+def a_member_moves_beside_the_third_release(_):
     n1, n2, n3 = machines("n1", "n2", "n3")
-    n1.binary = previous_release()
+    n1.binary = third_release()
     cluster(n1, n2, n3)
     copy = copy_of(n1, "copy")
     contains(copy.run("leave", status=1), COPY)
@@ -267,12 +267,12 @@ def a_new_member_waits_for_the_others_at_its_first_start(_):
     n2.wait_until_ready()
 
 
-@test(limit=120, needs=["faketime", "openssl"])
+@test(limit=600, needs=["faketime", "openssl"], soak=release.THIRD_IN_SOAK)
 def a_cluster_from_a_wrong_clock_can_be_administered(_):
-    for when in ("tomorrow", "1970-01-02") if tap.SOAK else ("tomorrow",):
+    for when in ("tomorrow", "1970-01-02"):
         n1, n2 = machines("n1", "n2")
         # The CAs of that release have the clock's dates.
-        subprocess.run(["faketime", when, previous_release(), "init", "--name", "n1", "--address", "127.0.0.1", "--port",
+        subprocess.run(["faketime", when, third_release(), "init", "--name", "n1", "--address", "127.0.0.1", "--port",
                         str(n1.port)], env=n1.environment, check=True, capture_output=True)
         n1.set_up("init")
         n1.start()

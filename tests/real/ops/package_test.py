@@ -36,27 +36,31 @@ def build_directory():
     return os.path.dirname(os.path.dirname(rig.keelfs()))
 
 
-def previous_packages(base, packages):
-    """Puts the previous release's program, units and scripts into the current packages."""
-    commit = release.COMMITS[release.PREVIOUS]
+def previous_packages(base, packages, version=release.PREVIOUS):
+    """Puts an earlier release's program, units and scripts into the current packages."""
+    commit = release.COMMITS[version]
     binary = os.path.join(PACKAGES or base, commit)
     if not os.path.exists(binary):
-        binary = release.build(build_directory())
+        binary = release.build(build_directory(), version)
 
     def released(name):
         return subprocess.check_output([*release.GIT, "show", "%s:packaging/%s" % (commit, name)], text=True)
 
-    for package, name, unit in zip(packages, ("keelfs", "keelfs-server"), ("keelfs-mount.service", "keelfs.service")):
+    listed = subprocess.check_output([*release.GIT, "ls-tree", "--name-only", commit + ":packaging"], text=True).split()
+    sources = {name.removesuffix(".in"): name for name in listed}
+    for package, name in zip(packages, ("keelfs", "keelfs-server")):
         tree = pathlib.Path(base, "previous-" + name)
         subprocess.run(["dpkg-deb", "-R", package, tree], check=True)
-        for path in [*tree.glob("usr/lib/systemd/system/*"), tree / "DEBIAN/md5sums"]:
-            path.unlink()
-        (tree / "usr/lib/systemd/system" / unit).write_text(released(unit + ".in").replace("@bindir@", "/usr/bin"))
+        for path in [*tree.glob("usr/lib/systemd/system/*"), *tree.glob("usr/lib/keelfs/*"), tree / "DEBIAN/md5sums"]:
+            if path.name in sources:
+                text = released(sources[path.name])
+                path.write_text(text.replace("@bindir@", "/usr/bin").replace("@helperdir@", "/usr/lib/keelfs"))
+            else:
+                path.unlink()
         for script in ("postinst", "prerm", "postrm"):
             (tree / "DEBIAN" / script).write_text(released("debian/%s.%s" % (name, script)))
         control = tree / "DEBIAN/control"
-        control.write_text(re.sub(r"(^Version: |keelfs \((?:>=|<<) )[^+]+", r"\g<1>" + release.PREVIOUS,
-                                  control.read_text(), flags=re.M))
+        control.write_text(re.sub(r"(^Version: |keelfs \((?:>=|<<) )[^+]+", r"\g<1>" + version, control.read_text(), flags=re.M))
         if name == "keelfs":
             shutil.copy(binary, tree / "usr/bin/keelfs")
         subprocess.run(["dpkg-deb", "-Znone", "-b", tree, "%s.deb" % tree], check=True, stdout=subprocess.DEVNULL)

@@ -206,11 +206,11 @@ def interrupt(ms, command):
 @test(limit=2400, needs=NEEDS, soak="takes minutes")
 def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
     packages = current_packages(base)
-    previous = list(previous_packages(base, packages))
+    previous = list(previous_packages(base, packages, "0.3.0"))
     n1, n2, n3, web = ms = make_machines(base, packages, "n1", "n2", "n3", "web")
     members = ms[:3]
 
-    section("a cluster of the previous release, under load")
+    section("a cluster of 0.3.0, under load")
     for m in ms:
         install(m, previous)
     for m, command in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init"))):
@@ -391,12 +391,12 @@ def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
     is_ordinary(n1, "/srv/new")
     is_ordinary(n1, "/full")
 
-    section("leaving, going back to the previous release and purging undo the protection")
+    section("leaving, going back to 0.3.0 and purging undo the protection")
     say(web, "systemctl -q enable --now keelfs-share@nginx && keelfs leave && ! findmnt /etc/nginx")
     is_ordinary(web)
     expect_equal(say(web, "find /etc/systemd /var/lib -maxdepth 3 -name 'keelfs-[gs]*'"), "", "what remains")
-    install(n1, list(previous_packages(base, packages)))
-    say(n1, "systemctl stop keelfs")  # the previous release cannot open this cluster's data
+    install(n1, list(previous_packages(base, packages, "0.3.0")))
+    say(n1, "systemctl stop keelfs")  # that release cannot open this cluster's data
     is_ordinary(n1)
     install(n1, packages)
     say(n1, "systemctl reset-failed && systemctl start keelfs && systemctl -q enable --now keelfs-share@nginx")
