@@ -65,6 +65,10 @@ CTL_FLAGS(revert);
 /* Defined in make_mirror.c. */
 CTL_COMMAND(make_mirror);
 CTL_FLAGS(make_mirror);
+/* Defined in mirror/checkpoint.c. */
+CTL_COMMAND(standby_status);
+CTL_COMMAND(standby_promote);
+CTL_FLAGS(standby);
 
 /* Defined in lease.c. */
 CTL_COMMAND(lease_grant);

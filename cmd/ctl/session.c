@@ -45,6 +45,7 @@ static struct {
     struct loop_hook hook;
     int64_t timeout_ms; /* time limit for each request */
     const bool *until;
+    int last_code; /* of the last unary request */
     bool timed_out;
     bool has_event; /* a connection, stream or timer had an event */
 } session;
@@ -450,6 +451,7 @@ void *session_try_bytes(const char *path, struct bytes request,
         q = request_once(path, request);
     }
     *ret_why = q->why;
+    session.last_code = q->code;
     if (q->code != GRPC_OK) {
         return NULL;
     }
@@ -458,6 +460,11 @@ void *session_try_bytes(const char *path, struct bytes request,
         *ret_why = "cannot decode the server's response";
     }
     return message;
+}
+
+int session_last_code(void)
+{
+    return session.last_code;
 }
 
 void *session_try(const char *path, const ProtobufCMessage *request,
@@ -507,6 +514,12 @@ static void stream_message(struct grpc_client_call *call, struct bytes message)
     struct stream_message *m = xcalloc(1, sizeof *m);
     buf_append(&m->bytes, message);
     list_push(&s->messages, &m->link);
+    s->backlog_bytes += message.size;
+    if (s->backlog_bytes_max > 0 && s->backlog_bytes > s->backlog_bytes_max) {
+        grpc_client_cancel(call);
+        s->open = false;
+        s->code = GRPC_UNAVAILABLE;
+    }
     session.has_event = true;
 }
 
@@ -628,6 +641,7 @@ void *stream_next(struct stream *s, const ProtobufCMessageDescriptor *type,
     }
     struct stream_message *m = container_of(link, struct stream_message, link);
     void *message = session_unpack(type, buf_bytes(&m->bytes));
+    s->backlog_bytes -= m->bytes.size;
     buf_fini(&m->bytes);
     free(m);
     if (message == NULL) {

@@ -69,6 +69,9 @@ void *session_try_bytes(const char *path, struct bytes request,
                         const ProtobufCMessageDescriptor *response_type,
                         const char **ret_why);
 
+/* Returns the gRPC status of the last request. */
+int session_last_code(void);
+
 /* Returns the header's revision. Ends the process if the header has none. */
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header);
 
@@ -109,6 +112,9 @@ void session_log_in(void);
 struct stream {
     struct grpc_client_call call;
     struct list messages;
+    /* The size of those messages. Above a maximum that the caller may set once
+     * the stream is open, the stream ends as if it were lost. */
+    size_t backlog_bytes, backlog_bytes_max;
     bool open, has_token;
     int code; /* the gRPC status, once the stream has ended */
     char why[800];

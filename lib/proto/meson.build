@@ -4,7 +4,7 @@ protoc_c = find_program('protoc-c')
 # Generated C stays in the build folder: "lib/proto/NAME.pb-c.h" from the root.
 proto_generated = []
 proto_headers = []
-foreach name : ['auth', 'election', 'health', 'kv', 'lock', 'overview', 'raft', 'rpc']
+foreach name : ['auth', 'election', 'health', 'kv', 'lock', 'overview', 'raft', 'rpc', 'standby']
   generated = custom_target(name + '_pb', input: name + '.proto',
     output: [name + '.pb-c.c', name + '.pb-c.h'],
     depend_files: ['auth.proto', 'kv.proto', 'rpc.proto'],

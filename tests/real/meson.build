@@ -64,6 +64,7 @@ real_tests = {
   'fs/remote_faults': [400, []],
   'ops/ctl': [900, []],
   'ops/commands': [300, []],
+  'ops/mirror': [1200, []],
   'ops/join': [500, []],
   'ops/deploy': [1200, []],
   'ops/deploy_input': [600, []],

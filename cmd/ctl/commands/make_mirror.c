@@ -1,22 +1,23 @@
 /* `make-mirror` copies the keys under a prefix to another cluster, and then
- * copies every change to them. Each revision becomes one transaction in the
- * destination, unless it exceeds the limits of a transaction there. */
+ * copies every change to them. ../mirror/README.md has the design. */
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "cmd/common/progress.h"
 #include "cmd/ctl/commands.h"
-#include "cmd/ctl/commands/keys.h"
-#include "cmd/ctl/session.h"
+#include "cmd/ctl/mirror/batch.h"
+#include "cmd/ctl/mirror/copy.h"
+#include "cmd/ctl/mirror/follow.h"
+#include "cmd/ctl/mirror/standby.h"
 #include "lib/net/loop.h"
-#include "lib/proto/wire.h"
 
 const struct ctl_flag ctl_make_mirror_flags[] = {
     {"prefix", 0, CTL_TEXT, "",
      "Copy only the keys that start with this prefix"},
+    {"standby", 0, CTL_BOOL, "false",
+     "Keep an exact copy in an empty prefix of another keelfs cluster: resume "
+     "after a restart, and delete the keys that the source no longer has"},
     {"rev", 0, CTL_INT, "0",
      "Copy only the changes made from this revision onward"},
     {"max-txn-ops", 0, CTL_COUNT, "128",
@@ -46,182 +47,61 @@ const struct ctl_flag ctl_make_mirror_flags[] = {
     {0},
 };
 
-#define PAGE 1000
-/* The size at which the initial copy begins a new transaction. */
-#define BYTES_MAX ((size_t)1 << 20)
-#define REPORT_S  30
+#define REPORT_S         30
+#define STANDBY_REPORT_S 10
+#define RETRY_MS         200
+/* Unless --command-timeout is given, a request to keelfs may take this long,
+ * because a value can have 256 MiB. */
+#define TIMEOUT_MS 120000
 
-static struct {
-    const char *prefix, *dest_prefix; /* in the source and in the destination */
-    uint64_t total;
-    struct loop_timer *timer;
-    struct buf txn; /* a TxnRequest with ops_count operations */
-    size_t ops_count, ops_max;
-} mirror;
+static struct loop_timer *report_timer;
+
+static void schedule_report(void)
+{
+    const int64_t seconds = standby_is_on() ? STANDBY_REPORT_S : REPORT_S;
+    loop_timer_at(report_timer, loop_now_ns() + seconds * 1000000000);
+}
 
 static void report(void *arg)
 {
     (void)arg;
     progress_hide();
-    (void)printf("%" PRIu64 "\n", mirror.total);
-    (void)fflush(stdout);
-    loop_timer_at(mirror.timer, loop_now_ns() + REPORT_S * INT64_C(1000000000));
+    if (standby_is_on()) {
+        standby_report();
+    } else {
+        (void)printf("%" PRIu64 "\n", batch_total());
+        (void)fflush(stdout);
+    }
+    schedule_report();
 }
 
-/* --- writing to the destination cluster --- */
-
-static bool is_too_large(const char *why)
+/* Finds out what the two clusters can store. */
+static void examine_sites(bool is_standby)
 {
-    return strcmp(why, status_text(ST_TOO_LARGE)) == 0 ||
-           strstr(why, "message larger than max") != NULL;
+    const bool is_from_keelfs = site_is_keelfs(SITE_SOURCE);
+    sites.has_records = is_from_keelfs && site_is_keelfs(SITE_DESTINATION);
+    if (sites.has_records) {
+        session_default_timeout(TIMEOUT_MS);
+    } else if (is_standby) {
+        ctl_fail(CTL_BAD_FEATURE,
+                 "--standby needs keelfs at both ends, and the %s is not "
+                 "keelfs: run make-mirror without that flag",
+                 is_from_keelfs ? "destination" : "source");
+    } else if (is_from_keelfs) {
+        ctl_warn("the destination is not keelfs, so modes, owners, times and "
+                 "extended attributes are lost, links become regular files, "
+                 "and a value above its size limit stops the mirror");
+    }
 }
 
-/* Commits a TxnRequest with `count` operations. The destination's size limit is
- * unknown here, so a request that is rejected as too large is split in
- * halves. */
-static void send_txn(struct bytes txn, size_t count)
+static int64_t copy_standby(void)
 {
-    const char *why;
-    void *response =
-        session_try_bytes("/etcdserverpb.KV/Txn", txn,
-                          &etcdserverpb__txn_response__descriptor, &why);
-    if (response != NULL) {
-        protobuf_c_message_free_unpacked(response, NULL);
-        return;
+    int64_t revision = 0;
+    while (!standby_verify_keys() || (revision = copy_all()) == 0) {
+        session_wait(NULL, RETRY_MS);
+        standby_verify_source();
     }
-    if (count == 1 || !is_too_large(why)) {
-        ctl_fail(CTL_ERROR, "%s", why);
-    }
-    struct wire_reader rest = wire_reader_of(txn);
-    struct wire_field op;
-    for (size_t i = 0; i < count / 2; i++) {
-        (void)wire_next(&rest, &op);
-    }
-    send_txn((struct bytes){txn.data, txn.size - rest.left.size}, count / 2);
-    send_txn(rest.left, count - count / 2);
-}
-
-static void commit(void)
-{
-    if (mirror.ops_count == 0) {
-        return;
-    }
-    session_select_cluster(1);
-    send_txn(buf_bytes(&mirror.txn), mirror.ops_count);
-    session_select_cluster(0);
-    buf_clear(&mirror.txn);
-    mirror.total += mirror.ops_count;
-    mirror.ops_count = 0;
-}
-
-static void add(const Mvccpb__KeyValue *kv, bool put)
-{
-    enum { SUCCESS = 2, PUT = 2, DELETE_RANGE = 3, KEY = 1, VALUE = 2 };
-    struct buf *txn = &mirror.txn;
-    if (mirror.ops_count == mirror.ops_max) {
-        commit();
-    }
-    const size_t op = wire_begin(txn, SUCCESS);
-    const size_t request = wire_begin(txn, put ? PUT : DELETE_RANGE);
-    const size_t key = wire_begin(txn, KEY);
-    buf_append(txn, bytes_of(mirror.dest_prefix));
-    buf_append(txn, bytes_after((struct bytes){kv->key.data, kv->key.len},
-                                strlen(mirror.prefix)));
-    wire_end(txn, key);
-    if (put) {
-        wire_add_bytes(txn, VALUE,
-                       (struct bytes){kv->value.data, kv->value.len});
-    }
-    wire_end(txn, request);
-    wire_end(txn, op);
-    mirror.ops_count++;
-}
-
-/* --- reading from the source cluster --- */
-
-/* Copies all keys of the range as of one revision, and returns that
- * revision. */
-static int64_t copy_all(ProtobufCBinaryData key, ProtobufCBinaryData end)
-{
-    Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
-    Etcdserverpb__RangeResponse *r;
-    uint8_t *next = NULL;
-    bool more;
-    uint64_t all = 0;
-    progress_begin("copying", "keys");
-    request.key = key;
-    request.range_end = end;
-    request.limit = PAGE;
-    do {
-        r = session_request("/etcdserverpb.KV/Range", &request.base,
-                            &etcdserverpb__range_response__descriptor);
-        all = all == 0 ? (uint64_t)r->count : all;
-        if (request.revision == 0) {
-            request.revision = session_revision(r->header);
-        }
-        for (size_t i = 0; i < r->n_kvs; i++) {
-            if (mirror.txn.size + r->kvs[i]->value.len > BYTES_MAX) {
-                commit();
-            }
-            add(r->kvs[i], true);
-        }
-        commit();
-        progress_moved(NULL, mirror.total, all);
-        more = r->more && r->n_kvs > 0;
-        if (more) { /* continue after the last key */
-            const ProtobufCBinaryData last = r->kvs[r->n_kvs - 1]->key;
-            free(next);
-            next = xcalloc(1, last.len + 1);
-            memcpy(next, last.data, last.len);
-            request.key = (ProtobufCBinaryData){last.len + 1, next};
-        }
-        protobuf_c_message_free_unpacked(&r->base, NULL);
-    } while (more && !session_interrupted);
-    free(next);
-    progress_end();
-    return request.revision;
-}
-
-/* Copies the changes from revision `from` on, until the stream ends. Returns
- * the revision at which to resume. */
-static int64_t follow(struct stream *s, ProtobufCBinaryData key,
-                      ProtobufCBinaryData end, int64_t from)
-{
-    Etcdserverpb__WatchCreateRequest create =
-        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
-    Etcdserverpb__WatchResponse *r;
-    create.key = key;
-    create.range_end = end;
-    create.start_revision = from;
-    create.progress_notify = true;
-    stream_watch(s, &create);
-    while ((r = stream_next(s, &etcdserverpb__watch_response__descriptor,
-                            NULL)) != NULL) {
-        if (r->canceled) {
-            ctl_fail(CTL_ERROR, r->compact_revision != 0
-                                    ? "etcdserver: mvcc: required revision has "
-                                      "been compacted"
-                                    : "the watch was canceled");
-        }
-        for (size_t i = 0; i < r->n_events; i++) {
-            const Mvccpb__KeyValue *kv = r->events[i]->kv;
-            if (kv->mod_revision >= from) { /* a new revision begins */
-                commit();
-                from = kv->mod_revision + 1;
-            }
-            add(kv, r->events[i]->type == MVCCPB__EVENT__EVENT_TYPE__PUT);
-        }
-        commit();
-        if (r->n_events == 0 && !r->created && r->header->revision >= from) {
-            /* A progress notification: nothing changed up to its revision. */
-            from = r->header->revision + 1;
-        }
-        protobuf_c_message_free_unpacked(&r->base, NULL);
-    }
-    if (!stream_is_lost(s) && !session_interrupted) {
-        ctl_fail(CTL_ERROR, "%s", s->why);
-    }
-    return from;
+    return revision;
 }
 
 int ctl_make_mirror(const struct args *a)
@@ -234,30 +114,38 @@ int ctl_make_mirror(const struct args *a)
         ctl_fail(CTL_BAD_ARGS, "`--dest-prefix` and `--no-dest-prefix` cannot "
                                "be set at the same time, choose one");
     }
-    mirror.prefix = args_text(a, "prefix");
-    mirror.dest_prefix = none ? ""
-                         : args_given(a, "dest-prefix")
-                             ? args_text(a, "dest-prefix")
-                             : mirror.prefix;
-    mirror.ops_max = (size_t)args_int(a, "max-txn-ops");
-    mirror.ops_max = mirror.ops_max == 0 ? 1 : mirror.ops_max;
-    ProtobufCBinaryData key = keys_bytes(mirror.prefix);
-    const ProtobufCBinaryData end = keys_prefix_end(key);
-    key = key.len == 0 ? keys_open_end() : key;
+    const bool is_standby = args_bool(a, "standby");
+    const size_t ops_max = (size_t)args_int(a, "max-txn-ops");
+    if (is_standby && args_given(a, "rev")) {
+        ctl_fail(CTL_BAD_ARGS, "--rev cannot be used with --standby, which "
+                               "finds the revision in its checkpoint");
+    }
+    sites.prefix[SITE_SOURCE] = bytes_of(args_text(a, "prefix"));
+    sites.prefix[SITE_DESTINATION] = none ? BYTES_NONE
+                                     : args_given(a, "dest-prefix")
+                                         ? bytes_of(args_text(a, "dest-prefix"))
+                                         : sites.prefix[SITE_SOURCE];
+    /* A standby's checkpoint takes one operation. */
+    batch_set_ops_max(is_standby && ops_max > 0 ? ops_max - 1 : ops_max);
     session_begin(a);
     session_begin_other(
         a->words[0], args_text(a, "dest-user"),
         args_given(a, "dest-password") ? args_text(a, "dest-password") : NULL);
     session_select_cluster(0);
     session_catch_signals();
-    mirror.timer = loop_timer_new(session_loop(), report, NULL);
-    loop_timer_at(mirror.timer, loop_now_ns() + REPORT_S * INT64_C(1000000000));
-    int64_t next = args_int(a, "rev");
-    next = next > 0 ? next : copy_all(key, end) + 1;
+    examine_sites(is_standby);
+    if (is_standby) {
+        standby_begin(a);
+    }
+    report_timer = loop_timer_new(session_loop(), report, NULL);
+    schedule_report();
+    int64_t next = is_standby ? standby_revision() + 1 : args_int(a, "rev");
+    next = next > 0 ? next : copy_all() + 1;
     struct stream s;
-    for (stream_open(&s, SESSION_WATCH); !session_interrupted;
-         stream_reopen(&s, SESSION_WATCH)) {
-        next = follow(&s, key, end, next);
+    for (bool is_first = !is_standby; !session_interrupted; is_first = false) {
+        next = standby_must_compare() ? copy_standby() + 1 : next;
+        (is_first ? stream_open : stream_reopen)(&s, SESSION_WATCH);
+        next = session_interrupted ? next : follow_changes(&s, next);
     }
     return 0;
 }

@@ -125,6 +125,7 @@ def each_output_format_is_used_or_refused_or_causes_a_warning(_):
              **dict.fromkeys(["status", "token create", "defrag", "history-budget", "version", "options", "help",
                               "alarm disarm", "endpoint health", "endpoint hashkv"], "")}
     calls.update({name: "" for name in all_commands() if name.endswith((" list", " status")) and name not in calls})
+    del calls["standby status"]  # needs a second cluster, which mirror_test.py has
     n1.run("user", "add", "u:p")
     for name, arguments in calls.items():
         declared = ["json", "fields", "table"] if name == "snapshot status" else formats_of(name)

@@ -325,6 +325,11 @@ def the_recipes_for_new_addresses_work(base):
     follow(base, ("operations/CLUSTER.md", "Changing addresses"))
 
 
+@test(limit=300, needs=("ip", "unshare"))
+def the_switch_to_a_standby_works(base):
+    follow(base, "operations/STANDBY.md")
+
+
 @test(limit=300, needs=("ip", "unshare", "openssl"))
 def the_way_to_tls_is_what_happens(base):
     follow(base, ("operations/OPERATIONS.md", "TLS"))
