@@ -3,6 +3,8 @@
  *
  *   change  hash the password, if there is one -> linearizable read, if a user
  *           is calling -> write through the replica
+ *   passwd  linearizable read -> compare with the stored password; if it
+ *           differs, continue as a change
  *   login   linearizable read -> check the password -> login through the
  *           replica; start again if the users have changed meanwhile
  *
@@ -46,7 +48,8 @@ struct work {
     struct auth_call *call; /* NULL once the call is canceled */
     struct auth_call inner; /* the call submitted to the replica */
     int cost;
-    bool is_login, is_right;
+    enum { WORK_CHANGE, WORK_COMPARE, WORK_LOGIN } step;
+    bool is_right;
     enum status status;
     uint8_t password[PASSWORD_SIZE_MAX];
     size_t password_size;
@@ -91,22 +94,29 @@ static void run(struct lane_job *job)
 {
     struct work *w = container_of(job, struct work, job);
     const struct bytes password = {w->password, w->password_size};
-    if (w->is_login) {
+    switch (w->step) {
+    case WORK_LOGIN:
         /* An empty password never matches, even if the user's password was set
          * to be empty. */
         w->is_right =
             password_is(password, w->hash, w->cost) && password.size > 0;
-    } else {
+        break;
+    case WORK_COMPARE:
+        w->is_right = password_is(password, w->hash, w->cost);
+        break;
+    case WORK_CHANGE:
         w->status = password_hash(password, w->cost, w->hash);
+        break;
     }
 }
 
+static void start_password_job(struct work *w);
 static void sync_state(struct work *w);
 
 static void written(struct kv_call *call)
 {
     struct work *w = container_of(call, struct work, inner.call);
-    if (call->status == ST_AUTH_OLD_REVISION && w->is_login &&
+    if (call->status == ST_AUTH_OLD_REVISION && w->step == WORK_LOGIN &&
         w->call != NULL) {
         sync_state(w);
         return;
@@ -140,13 +150,18 @@ static void password_done(struct lane_job *job)
     struct work *w = container_of(job, struct work, job);
     if (w->call == NULL || w->auth->node->broken) {
         finish(w, ST_STOPPED);
-    } else if (w->is_login && !w->is_right) {
+    } else if (w->step == WORK_COMPARE && w->is_right) {
+        finish(w, ST_OK);
+    } else if (w->step == WORK_COMPARE) {
+        w->step = WORK_CHANGE;
+        start_password_job(w);
+    } else if (w->step == WORK_LOGIN && !w->is_right) {
         log_info(
             "a client's authentication failed: wrong password or unknown user");
         finish(w, ST_AUTH_FAILED);
     } else if (w->status != ST_OK) {
         finish(w, w->status);
-    } else if (!w->is_login && has_user(w->call)) {
+    } else if (w->step != WORK_LOGIN && has_user(w->call)) {
         sync_state(w);
     } else {
         write(w);
@@ -166,6 +181,32 @@ static void start_password_job(struct work *w)
     }
 }
 
+/* Begins to compare a new password with the stored one. If it is the same, the
+ * call writes nothing, so that the user's tokens and watches stay valid. The
+ * call then takes effect at the linearizable read that has just finished. */
+static void compare(struct work *w)
+{
+    const struct store *s = w->auth->node->store;
+    const struct auth_spec *spec = &w->call->spec;
+    struct bytes hash = BYTES_NONE;
+    const enum status st = store_allows_auth(s, w->call->call.caller, spec);
+    const bool has_hash = store_auth_secret(s, spec->user, &hash) == ST_OK;
+    if (st != ST_OK ||
+        (has_hash && spec->is_hashed && bytes_equal(hash, spec->secret))) {
+        finish(w, st);
+    } else if (spec->is_hashed) {
+        write(w);
+    } else {
+        /* A hash that is weaker than this member's setting is replaced. */
+        if (has_hash && password_cost(hash) >= w->cost) {
+            memcpy(w->hash, hash.data, hash.size);
+        } else {
+            w->step = WORK_CHANGE;
+        }
+        start_password_job(w);
+    }
+}
+
 /* Called when the linearizable read has finished. The store now has every
  * change that was committed before the call began. */
 static void state_synced(struct kv_call *call)
@@ -177,7 +218,11 @@ static void state_synced(struct kv_call *call)
         finish(w, call->status);
         return;
     }
-    if (!w->is_login) {
+    if (w->step == WORK_COMPARE) {
+        compare(w);
+        return;
+    }
+    if (w->step != WORK_LOGIN) {
         write(w);
         return;
     }
@@ -246,7 +291,10 @@ static void submit(struct auth *base, struct auth_call *call)
     w->auth = a;
     w->call = call;
     w->cost = a->cost;
-    w->is_login = is_login;
+    w->step = is_login ? WORK_LOGIN
+              : call->spec.op == AUTH_USER_PASSWORD && has_user(call)
+                  ? WORK_COMPARE
+                  : WORK_CHANGE;
     w->password_size = password.size;
     if (password.size > 0) {
         memcpy(w->password, password.data, password.size);
@@ -254,7 +302,7 @@ static void submit(struct auth *base, struct auth_call *call)
     list_push(&a->works, &w->link);
     a->works_count++;
     call->call.state = w;
-    if (is_login || !hashes) {
+    if (w->step != WORK_CHANGE || !hashes) {
         sync_state(w);
     } else {
         start_password_job(w);

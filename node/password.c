@@ -9,6 +9,7 @@
 
 #include "lib/base/hash/sha256.h"
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 
 #define SALT_AT   7 /* after "$2b$10$" */
 #define SALT_SIZE 22
@@ -96,4 +97,15 @@ bool password_is(struct bytes password, const char *known, int cost)
     setting[2] = 'b';
     return hash(password, setting, made) &&
            is_equal(made + 4, known + 4, sizeof made - 4);
+}
+
+int password_cost(struct bytes known)
+{
+    uint64_t cost = 0;
+    /* A hash begins like "$2a$10$". */
+    return known.size == PASSWORD_HASH_SIZE - 1 &&
+                   text_number((struct bytes){known.data + 4, 2}, 10,
+                               PASSWORD_COST_MAX, &cost)
+               ? (int)cost
+               : 0;
 }

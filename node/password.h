@@ -20,5 +20,7 @@ enum status password_hash(struct bytes password, int cost,
 /* Returns true if the password matches. If `hash` is invalid, the check takes
  * as long as for a valid hash with the given `cost`. */
 bool password_is(struct bytes password, const char *hash, int cost);
+/* Returns the cost of a hash, or 0 if it does not have the form of one. */
+int password_cost(struct bytes known);
 
 #endif

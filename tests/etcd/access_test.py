@@ -455,7 +455,8 @@ def tokens_end_with_what_they_prove(at: list[str]) -> None:
         return is_refused(side.call(*ask_key, "owner"))
     tap.expect(not refused(), "before")
     steps: list[Callable[[], Any]] = [
-        lambda: side.must(auth + "UserChangePassword", pb.AuthUserChangePasswordRequest(name="owner", password="owner"), "root"),
+        lambda: [side.must(auth + "UserChangePassword", pb.AuthUserChangePasswordRequest(name="owner", password=word), "root")
+                 for word in ("other", "owner")],
         lambda: [side.must(auth + "UserDelete", pb.AuthUserDeleteRequest(name="owner"), "root"),
                  side.must(auth + "UserAdd", pb.AuthUserAddRequest(name="owner", password="owner"), "root"),
                  side.must(auth + "UserGrantRole", pb.AuthUserGrantRoleRequest(user="owner", role="owner"), "root")],

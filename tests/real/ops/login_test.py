@@ -3,10 +3,13 @@
 
 They print what etcdctl prints on a cluster whose users stay as they are."""
 
+import base64
 import contextlib
+import itertools
 import json
 import os
 import signal
+import urllib.request
 from concurrent import futures
 
 import harness  # noqa: F401
@@ -19,6 +22,8 @@ from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of ctl_test
 TTL = 3
+HASHES = itertools.cycle([b"$2b$04$AAAAAAAAAAAAAAAAAAAAA.VLWNPTyOEGOXzcZDl2uxdJvWZAsrd1W",  # of the password "a"
+                          b"$2b$04$BBBBBBBBBBBBBBBBBBBBB.7CDWcrllAJwo1ctbJyiKBaU7Hd7uo.m"])
 
 
 class Store(remote.Server):
@@ -66,10 +71,19 @@ def store(base, token="simple", enabled=True):
 
 
 def set_password(server, password):
-    """Ends the user's tokens, even if the password stays the same."""
     done = remote.run("--endpoints", server.endpoint, "--user", "root:r", "user", "passwd", "app",
                       "--interactive=false", input=password + "\n")
     expect_equal(done.returncode, 0, done.stderr)
+
+
+def end_tokens(server):
+    """Ends the tokens of the user app, by storing another hash of its password."""
+    def post(path, body, **headers):
+        request = urllib.request.Request("http://%s/v3/auth/%s" % (server.endpoint, path), json.dumps(body).encode(), headers)
+        with urllib.request.urlopen(request, timeout=60 * tap.SLOW) as response:
+            return json.load(response)
+    post("user/changepw", {"name": "app", "hashedPassword": base64.b64encode(next(HASHES)).decode()},
+         Authorization=post("authenticate", {"name": "root", "password": "r"})["token"])
 
 
 def holders_keep_their_leases(server, disturb):
@@ -105,7 +119,7 @@ def leases_stay_when_a_user_is_added(base):
 @test(limit=90)
 def leases_stay_when_tokens_are_revoked(base):
     with store(base) as server:
-        holders_keep_their_leases(server, lambda: set_password(server, "a"))
+        holders_keep_their_leases(server, lambda: end_tokens(server))
 
 
 @test(limit=90, soak="tokens of two seconds must outlast a request")
@@ -149,7 +163,7 @@ def no_event_is_lost_when_users_are_added(base):
 @test(limit=90)
 def no_event_is_lost_when_tokens_are_revoked(base):
     with store(base) as server:
-        watchers_miss_nothing(server, lambda _: set_password(server, "a"))
+        watchers_miss_nothing(server, lambda _: end_tokens(server))
 
 
 @test(limit=90)

@@ -420,6 +420,23 @@ def a_password_can_be_set_by_its_hash(base: str) -> None:
 
 
 @test(limit=60)
+def setting_the_same_password_ends_no_token(base: str) -> None:
+    with Trio(base, 1) as c:
+        node = c.members[0]
+        root = enable(node)
+        known = base64.b64encode(b"$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW").decode()
+        must(node, "auth/user/changepw", {"name": "web", "hashedPassword": known}, root)
+        web = must(node, "auth/authenticate", {"name": "web", "password": "U*U"})["token"]
+        for same in ({"password": "U*U"}, {"hashedPassword": known}):
+            expect("header" in must(node, "auth/user/changepw", {"name": "web", **same}, root), "the response's header")
+            must(node, "kv/range", {"key": KEY}, web)
+            expect_equal(ask(node, "auth/user/changepw", {"name": "web", **same}, web).get("code"), 7, "without root")
+        must(node, "auth/user/changepw", {"name": "web", "password": "U*U*"}, root)
+        expect_equal(ask(node, "kv/range", {"key": KEY}, web).get("code"), 16, "the token after a change")
+        c.stop()
+
+
+@test(limit=60)
 def a_remote_mount_logs_in_again_when_its_watch_is_revoked(base: str) -> None:
     with Trio(base, 1) as c:
         node = c.members[0]
@@ -428,7 +445,8 @@ def a_remote_mount_logs_in_again_when_its_watch_is_revoked(base: str) -> None:
         mount = remote.Remote(base, endpoint, "remote", "consistency=serializable", ["--user", "root:secret"])
         try:
             mount.start()
-            must(node, "auth/user/changepw", {"name": "root", "password": "secret"}, root)
+            other_hash = base64.b64encode(b"$2b$04$AAAAAAAAAAAAAAAAAAAAA.2mZksZxWtTuqwEG/ws.mpoohz2Gro6G").decode()  # of "secret"
+            must(node, "auth/user/changepw", {"name": "root", "hashedPassword": other_hash}, root)
             calls.put(node.root + "/f", b"later")
             tap.wait_until(lambda: calls.read_or_none(mount.root + "/f") == b"later", 20, "the change")
         finally:
