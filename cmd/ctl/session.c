@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "cmd/ctl/password.h"
-#include "cmd/ctl/setup/defaults.h"
 #include "cmd/ctl/tls.h"
 #include "lib/proto/json_write.h"
 
@@ -14,6 +13,7 @@
 #define LOGINS_MAX    50 /* login attempts for one request */
 #define RETRY_MS      100
 #define REOPEN_MS     200
+#define PAGE_SIZE_MAX ((size_t)64 << 20)
 #define SIZE_LIMIT    INT32_MAX
 
 /* The shortest keepalive interval, as in etcdctl's gRPC library. Members
@@ -21,6 +21,7 @@
 #define KEEPALIVE_MS_MIN 10000
 
 bool session_interrupted;
+static const char *connection_advice = "";
 
 /* The connection to one cluster. */
 struct cluster {
@@ -212,7 +213,7 @@ static void on_down(struct channel *ch, enum status st, const char *why)
                    why);
 }
 
-struct page *
+struct http_fetch *
 session_page(const char *endpoint, const char *path, int64_t limit_ms,
              void (*done)(void *arg, struct bytes body, const char *why),
              void *arg)
@@ -223,13 +224,14 @@ session_page(const char *endpoint, const char *path, int64_t limit_ms,
     if (tls == NULL) {
         tls = tls_from_args(session.args, "", endpoint, false);
     }
-    const struct page_options options = {.address = address,
-                                         .path = path,
-                                         .tls = tls,
-                                         .limit_ms = limit_ms,
-                                         .done = done,
-                                         .arg = arg};
-    return page_get(session.loop, &options);
+    const struct http_fetch_options options = {.address = address,
+                                               .path = path,
+                                               .tls = tls,
+                                               .limit_ms = limit_ms,
+                                               .size_max = PAGE_SIZE_MAX,
+                                               .done = done,
+                                               .arg = arg};
+    return http_fetch(session.loop, &options);
 }
 
 static int64_t limit_of(const struct args *a, const char *name,
@@ -376,7 +378,7 @@ static int prepare(char *ret_why, size_t size)
     struct channel_call *login = &ch->login;
     if (!connect_with_retries(ch)) {
         (void)snprintf(ret_why, size, "context deadline exceeded (%s)%s",
-                       cluster->why, defaults_advice(session.args));
+                       cluster->why, connection_advice);
         return GRPC_UNAVAILABLE;
     }
     if (ch->is_logged_in || cluster->credentials.user == NULL) {
@@ -738,6 +740,11 @@ void session_begin(const struct args *a)
                  "--auth-jwt-token and --user are mutually exclusive");
     }
     buf_append(&cluster->credentials.token, bytes_of(token));
+}
+
+void session_set_advice(const char *text)
+{
+    connection_advice = text;
 }
 
 void session_default_timeout(int64_t ms)

@@ -12,13 +12,17 @@
 
 #include "client/channel.h"
 #include "cmd/ctl/message.h"
-#include "cmd/ctl/top/http_get.h"
 #include "cmd/flags/args.h"
+#include "lib/net/http/http_fetch.h"
 #include "lib/proto/rpc.pb-c.h"
 
 /* Starts the session with this command line's flags. Call it once, before the
  * other functions. --user is authenticated at the first request. */
 void session_begin(const struct args *a);
+
+/* Sets a text to append to the error of a failed connection. It may precede
+ * session_begin(). */
+void session_set_advice(const char *text);
 
 /* Sets the timeout of further requests, unless --command-timeout is given. */
 void session_default_timeout(int64_t ms);
@@ -75,9 +79,9 @@ int session_last_code(void);
 /* Returns the header's revision. Ends the process if the header has none. */
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header);
 
-/* Fetches an HTTP page (http_get.h) from an endpoint that the command line or
+/* Fetches an HTTP page (http_fetch.h) from an endpoint that the command line or
  * the member list names. */
-struct page *
+struct http_fetch *
 session_page(const char *endpoint, const char *path, int64_t limit_ms,
              void (*done)(void *arg, struct bytes body, const char *why),
              void *arg);

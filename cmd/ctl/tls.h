@@ -10,7 +10,8 @@ bool tls_is_in(const char *endpoints);
 /* Builds the configuration for the endpoints from --cacert, --cert, --key and
  * --insecure-transport. `prefix`, such as "dest-", precedes those flags' names.
  * Returns NULL if neither the flags nor the endpoints require TLS. An error
- * ends the process. `for_calls` is true for gRPC, and false for http_get.h. */
+ * ends the process. `for_calls` is true for gRPC, and false for http_fetch.h.
+ */
 struct tls *tls_from_args(const struct args *a, const char *prefix,
                           const char *endpoints, bool for_calls);
 

@@ -3,13 +3,14 @@
 #include <math.h>
 
 #include "cmd/common/progress.h"
+#include "cmd/ctl/metrics_page.h"
 #include "cmd/ctl/session.h"
 
 #define POLL_MS 500
 
 static struct {
     struct loop_timer *timer; /* NULL unless progress is being shown */
-    struct page *page;
+    struct http_fetch *page;
     const char *done, *all; /* metric names; `all` may be NULL */
     double first;           /* the counter's first value; NAN until read */
 } waiting;
@@ -59,7 +60,7 @@ void waiting_end(void)
     if (waiting.timer == NULL) {
         return;
     }
-    page_drop(waiting.page);
+    http_fetch_cancel(waiting.page);
     loop_timer_free(waiting.timer);
     waiting.page = NULL;
     waiting.timer = NULL;

@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "fs/proc/procfs.h"
+#include "lib/base/mount_table.h"
 
 #define CHILD_STACK_SIZE 65536
 #define RETRY_MS         1000 /* delay if the mount table cannot be read */
@@ -53,15 +54,11 @@ enum mounted { MOUNTED, UNMOUNTED, UNKNOWN };
 
 static enum mounted find_mount(dev_t device)
 {
-    char wanted[32];
+    struct mount_entry e;
     bool found = false;
-    (void)snprintf(wanted, sizeof wanted, " %u:%u ", major(device),
-                   minor(device));
     struct fs_proc mounts = fs_proc_open(0, "thread-self/mountinfo");
-    for (const char *line; !found && (line = fs_proc_next(&mounts, '\n'));) {
-        /* The device is the third field, and the first with a colon. */
-        const char *at = strstr(line, wanted);
-        found = at != NULL && at < strchr(line, ':');
+    for (char *line; !found && (line = fs_proc_next(&mounts, '\n'));) {
+        found = mount_entry_parse(line, &e) && e.device == device;
     }
     const int error = mounts.error;
     fs_proc_close(&mounts);

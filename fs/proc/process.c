@@ -18,6 +18,7 @@
 
 #include "fs/proc/procfs.h"
 #include "fs/proc/system.h"
+#include "lib/base/mount_table.h"
 #include "lib/base/must.h"
 
 #ifndef PIDFD_THREAD
@@ -292,15 +293,14 @@ static size_t children(uint32_t group, int64_t age_ns, uint32_t *ret,
  * namespace, or 0. */
 static uint64_t device_of(uint32_t group, uint64_t mount)
 {
-    char id[24];
-    (void)snprintf(id, sizeof id, "%llu ", (unsigned long long)mount);
+    struct mount_entry e;
+    bool found = false;
     struct fs_proc p = fs_proc_open(group, "mountinfo");
-    char *at = fs_proc_find(&p, id); /* "ID PARENT MAJOR:MINOR ..." */
-    (void)strtoul(at, &at, 10);
-    const unsigned high = (unsigned)strtoul(at, &at, 10);
-    const unsigned low = (unsigned)strtoul(at + strspn(at, ":"), NULL, 10);
+    for (char *line; !found && (line = fs_proc_next(&p, '\n'));) {
+        found = mount_entry_parse(line, &e) && e.id == mount;
+    }
     fs_proc_close(&p);
-    return makedev(high, low);
+    return found ? e.device : 0;
 }
 
 /* A descriptor that may refer to a file on the mount's device. */

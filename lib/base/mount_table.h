@@ -1,10 +1,32 @@
-/* Looks up keelfs mounts in /proc/self/mountinfo. */
+/* Reads the mount table, /proc/PID/mountinfo (proc(5)). No function here
+ * accesses a mount, so none can hang on one. */
 #ifndef LIB_BASE_MOUNT_TABLE_H
 #define LIB_BASE_MOUNT_TABLE_H
 
 #include <limits.h>
 #include <stdbool.h>
+#include <stdint.h>
 #include <sys/types.h>
+
+struct mount_entry {
+    uint64_t id;
+    dev_t device;
+    /* The mounted directory of the filesystem, and the mount point. Both point
+     * into the line. */
+    const char *root, *point;
+    bool is_keelfs;
+};
+
+/* Parses one line of a table, which it modifies. Returns false if the line is
+ * malformed. */
+bool mount_entry_parse(char *line, struct mount_entry *ret);
+
+/* --- this process's table --- */
+
+/* Returns true if the innermost mount that contains the absolute path is a
+ * keelfs mount, and sets ret_mount to its mount point. Links in the path are
+ * not resolved. */
+bool mount_table_find_path(const char *path, char ret_mount[PATH_MAX]);
 
 /* Returns true if the device is a keelfs mount. ret_mount is then the mount
  * point, or "" if only subdirectories of that mount are bind-mounted here. */

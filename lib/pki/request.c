@@ -1,10 +1,12 @@
 #include "lib/pki/request.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "lib/base/text.h"
-#include "lib/net/connection.h"
+#include "lib/net/http/http_fetch.h"
+#include "lib/net/peer/peer_address.h"
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
 #include "lib/pki/files.h"
@@ -31,83 +33,44 @@ int pki_http_status(enum status st)
 }
 
 struct exchange {
-    struct pki_request *request;
     struct loop *loop;
-    struct connection *conn;
-    struct buf in;
-    struct fault why; /* why the request failed; "": the response is in `in` */
+    struct http_fetch_details details;
+    struct buf *response;
+    struct fault why;
 };
 
-static void opened(void *arg)
+static void done(void *arg, struct bytes body, const char *why)
 {
     struct exchange *x = arg;
-    struct pki_request *q = x->request;
-    union peer_socket_address local;
-    socklen_t size = sizeof local;
-    if (getsockname(x->conn->fd, &local.any, &size) == 0) {
-        (void)getnameinfo(&local.any, size, q->local_host, sizeof q->local_host,
-                          NULL, 0, NI_NUMERICHOST);
-    }
-    struct buf out = {0};
-    buf_printf(&out, "POST /%s HTTP/1.0\r\nContent-Length: %zu\r\n\r\n",
-               q->operation, q->body.size);
-    buf_append(&out, q->body);
-    connection_write(x->conn, buf_bytes(&out));
-    buf_fini(&out);
-}
-
-static void ended(void *arg, const char *why)
-{
-    struct exchange *x = arg;
-    if (why != NULL) {
-        peer_why(&x->why, "%s", why);
-    }
+    buf_append(x->response, body);
+    peer_why(&x->why, "%s", why != NULL ? why : "");
     loop_stop(x->loop);
 }
 
-static void received(void *arg, struct bytes data)
+static enum status status_of(const char *address, const struct exchange *x,
+                             struct fault *reterr)
 {
-    struct exchange *x = arg;
-    buf_append(&x->in, data);
-    if (x->in.size > RESPONSE_SIZE_MAX) {
-        ended(x, "the response is too large");
+    if (!x->details.has_ended) {
+        return fault_set(reterr, ST_IO, "%s: %s", address, x->why.text);
     }
-}
-
-static void timed_out(void *arg)
-{
-    ended(arg, "no response in time");
-}
-
-static enum status parse(const char *address, struct buf *in,
-                         struct buf *response, struct fault *reterr)
-{
-    static const char length[] = "\r\ncontent-length:";
-    const char *head = fields_text(in);
-    const char *end = strstr(head, "\r\n\r\n");
-    const char *size = strcasestr(head, length);
-    if (strncmp(head, "HTTP/1.", 7) != 0 || end == NULL || size == NULL ||
-        size > end ||
-        strtoull(size + sizeof length - 1, NULL, 10) !=
-            in->size - (size_t)(end + 4 - head)) {
+    if (!x->details.has_length) {
+        buf_clear(x->response);
         return fault_set(reterr, ST_IO,
                          "%s sent no complete response; check that this is the "
                          "address at which a member accepts 'keelfs join'",
                          address);
     }
-    buf_append(response, bytes_after(buf_bytes(in), (size_t)(end + 4 - head)));
-    const long http = strtol(head + 8, NULL, 10);
     enum status st = ST_BUSY;
     for (size_t i = 0; i < count_of(codes); i++) {
-        st = codes[i].http == http ? codes[i].status : st;
+        st = codes[i].http == x->details.status ? codes[i].status : st;
     }
     if (st == ST_OK) {
         return ST_OK;
     }
-    return fields_has(response, "error", "")
+    return fields_has(x->response, "error", "")
                ? fault_set(reterr, ST_IO, "%s is not an enrollment port",
                            address)
-               : fault_set(reterr, st, "%s", fields_get(response, "error"));
+               : fault_set(reterr, st, "%s", fields_get(x->response, "error"));
 }
 
 static enum status open_tls(const struct pki_request *q, struct tls **ret,
@@ -130,7 +93,8 @@ static enum status open_tls(const struct pki_request *q, struct tls **ret,
 enum status pki_ask(const char *address, struct pki_request *q,
                     struct buf *response, struct fault *reterr)
 {
-    struct exchange x = {.request = q};
+    struct exchange x = {.response = response};
+    char path[64];
     struct peer_address to;
     struct tls *tls = NULL;
     buf_clear(response);
@@ -142,25 +106,27 @@ enum status pki_ask(const char *address, struct pki_request *q,
         st = loop_new(&(struct loop_options){.spin_us = 0}, &x.loop, reterr);
     }
     if (st == ST_OK) {
-        struct loop_timer *timer = loop_timer_new(x.loop, timed_out, &x);
-        loop_timer_at(timer, loop_now_ns() + q->timeout_ms * 1000000);
-        x.conn = connection_open(
-            x.loop, &(struct connection_options){.address = &to,
+        (void)snprintf(path, sizeof path, "/%s", q->operation);
+        (void)http_fetch(
+            x.loop, &(struct http_fetch_options){.address = address,
+                                                 .path = path,
+                                                 .is_post = true,
+                                                 .body = q->body,
                                                  .tls = tls,
-                                                 .on_open = opened,
-                                                 .on_data = received,
-                                                 .on_end = ended,
-                                                 .arg = &x});
+                                                 .needs_tls = true,
+                                                 .limit_ms = q->timeout_ms,
+                                                 .size_max = RESPONSE_SIZE_MAX,
+                                                 .done = done,
+                                                 .arg = &x,
+                                                 .details = &x.details});
         loop_run(x.loop);
-        connection_close(x.conn);
-        loop_timer_free(timer);
         loop_free(x.loop);
-        st = x.why.text[0] != '\0'
-                 ? fault_set(reterr, ST_IO, "%s: %s", address, x.why.text)
-                 : parse(address, &x.in, response, reterr);
+        if (x.details.local_host[0] != '\0') {
+            memcpy(q->local_host, x.details.local_host, sizeof q->local_host);
+        }
+        st = status_of(address, &x, reterr);
     }
     tls_free(tls);
-    buf_fini(&x.in);
     return st;
 }
 

@@ -8,6 +8,7 @@ fuzz_targets = {
   'grpc': [[grpc_rig], [net_dep, test_dep, nghttp2]],
   'grpc_client': [[], [net_dep, nghttp2]],
   'http1': [[grpc_rig], [net_dep, test_dep, nghttp2]],
+  'http_response': [[], [net_dep]],
   'peer': [[], [net_dep]],
   'tls': [[], [net_dep]],
   'enrollment': [[], [pki_dep]],

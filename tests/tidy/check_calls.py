@@ -42,7 +42,8 @@ def main() -> None:
     tap = tidy.Tap()
     for folder, subfolders in table.calls.items():
         found = references(nm, root, folder, archives[folder])
-        tap.rule(f"calls in {folder}/ go one way", upward([f"{folder}/{s}" for s in subfolders] + [folder], found))
+        order = [os.path.normpath(f"{folder}/{s}") for s in subfolders] + [folder]
+        tap.rule(f"calls in {folder}/ go one way", upward(order, found))
         cycle = largest_cycle(found)
         print(f"# the largest cycle has {len(cycle)} files: {' '.join(cycle)}")
     tap.end()

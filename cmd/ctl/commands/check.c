@@ -10,6 +10,7 @@
 #include "cmd/common/progress.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/metrics_page.h"
 #include "cmd/ctl/session.h"
 #include "lib/base/list.h"
 #include "lib/net/loop.h"

@@ -1,7 +1,6 @@
 #include "cmd/ctl/commands/mount_path.h"
 
 #include <linux/limits.h>
-#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +9,7 @@
 #include <unistd.h>
 
 #include "fs/core/path.h"
+#include "lib/base/mount_table.h"
 #include "lib/base/safe_path.h"
 
 /* Like realpath(), but keeps the directories that no longer exist, whose keys
@@ -30,31 +30,6 @@ static bool make_absolute(const char *path, char ret[PATH_MAX],
     return is_known &&
            snprintf(ret, PATH_MAX, "%s/%s", real[1] == '\0' ? "" : real,
                     at.rest) < PATH_MAX;
-}
-
-/* Returns true if the innermost mount that contains the path is a keelfs mount.
- * This reads the mount table, because keelfs's extended attributes prove
- * nothing: `cp -a` copies them to other filesystems. */
-static bool find_mount_point(const char *path, char ret[PATH_MAX])
-{
-    FILE *table = setmntent("/proc/self/mounts", "re");
-    const struct mntent *m;
-    size_t longest = 0;
-    bool is_keelfs = false;
-    if (table == NULL) {
-        return false;
-    }
-    while ((m = getmntent(table)) != NULL) {
-        const size_t size = strlen(m->mnt_dir);
-        if (size >= longest && strncmp(path, m->mnt_dir, size) == 0 &&
-            (path[size] == '/' || path[size] == '\0')) {
-            longest = size;
-            is_keelfs = strcmp(m->mnt_type, "fuse.keelfs") == 0;
-            (void)snprintf(ret, PATH_MAX, "%s", m->mnt_dir);
-        }
-    }
-    (void)endmntent(table);
-    return is_keelfs;
 }
 
 static bool read_attribute(const char *path, const char *name, struct buf *to)
@@ -107,8 +82,10 @@ bool mount_path_find(const char *path, struct mount_path *ret)
     struct buf top = {0}, id = {0};
     struct stat there;
     *ret = (struct mount_path){0};
+    /* Only the mount table proves that this is a mount: `cp -a` copies the
+     * extended attributes to other filesystems. */
     if (!make_absolute(path, absolute, &ret->refusal) ||
-        !find_mount_point(absolute, ret->mount_point)) {
+        !mount_table_find_path(absolute, ret->mount_point)) {
         return false;
     }
     ret->is_directory =

@@ -37,12 +37,29 @@ static void use_pki_dir(struct args *a, const char *dir)
     }
 }
 
+/* Returns advice for a connection error if no endpoints were given and the user
+ * may not read client.env. */
+static const char *advice(const struct args *a)
+{
+    char path[PATH_MAX];
+    struct machine m;
+    machine_open(&m);
+    if (args_given(a, "endpoints") ||
+        access(pki_path(m.etc, CLIENT_SETTINGS, path), R_OK) == 0 ||
+        errno != EACCES) {
+        return "";
+    }
+    return "; cannot read this machine's credentials: run the command as root, "
+           "or give --endpoints and your own credentials";
+}
+
 void defaults_apply(struct args *a)
 {
     struct buf settings = {0};
     struct machine m;
     machine_open(&m);
-    const bool is_mount = strcmp(a->command->name, "mount") == 0;
+    session_set_advice(advice(a));
+    const bool is_mount = a->command->connection == CTL_MOUNT;
     if (is_mount && args_given(a, "pki-dir")) {
         use_pki_dir(a, args_text(a, "pki-dir"));
         return;
@@ -74,20 +91,6 @@ void defaults_apply(struct args *a)
         }
     }
     buf_fini(&settings);
-}
-
-const char *defaults_advice(const struct args *a)
-{
-    char path[PATH_MAX];
-    struct machine m;
-    machine_open(&m);
-    if (args_given(a, "endpoints") ||
-        access(pki_path(m.etc, CLIENT_SETTINGS, path), R_OK) == 0 ||
-        errno != EACCES) {
-        return "";
-    }
-    return "; cannot read this machine's credentials: run the command as root, "
-           "or give --endpoints and your own credentials";
 }
 
 bool defaults_is_above_prefix(struct bytes key)

@@ -10,10 +10,6 @@
  * environment has set. Does nothing if that file cannot be read. */
 void defaults_apply(struct args *a);
 
-/* Returns advice to append to a connection error if no endpoints were given and
- * the user may not read client.env. Otherwise returns "". */
-const char *defaults_advice(const struct args *a);
-
 /* Returns true if the command uses the certificate of a mount-only machine, and
  * the directory with this key is above the prefix that the machine mounts. */
 bool defaults_is_above_prefix(struct bytes key);

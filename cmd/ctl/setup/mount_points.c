@@ -5,7 +5,6 @@
 #include <fcntl.h>
 #include <linux/fs.h>
 #include <linux/mount.h>
-#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
@@ -14,25 +13,14 @@
 #include <unistd.h>
 
 #include "lib/base/log.h"
+#include "lib/base/mount_table.h"
 
 #define RECORDS "var/lib/keelfs-guard"
 
 static bool has_mount(const char *path)
 {
-    FILE *table = setmntent("/proc/self/mounts", "re");
-    const struct mntent *entry;
-    bool is_ours = false;
-    while (table != NULL && (entry = getmntent(table)) != NULL) {
-        /* If several mounts have this path, the last in the table is the
-         * visible one. */
-        if (strcmp(entry->mnt_dir, path) == 0) {
-            is_ours = strcmp(entry->mnt_type, "fuse.keelfs") == 0;
-        }
-    }
-    if (table != NULL) {
-        (void)endmntent(table);
-    }
-    return is_ours;
+    char point[PATH_MAX];
+    return mount_table_find_path(path, point) && strcmp(point, path) == 0;
 }
 
 int mount_points_open_mount(const char *path)

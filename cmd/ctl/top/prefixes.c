@@ -4,7 +4,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cmd/ctl/commands/keys.h"
 #include "lib/base/hmap.h"
 #include "lib/proto/wire.h"
 
@@ -120,7 +119,8 @@ void prefixes_watch(struct channel *ch)
 {
     Etcdserverpb__WatchCreateRequest create =
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
-    create.key = create.range_end = keys_open_end();
+    static uint8_t all_keys[1];
+    create.key = create.range_end = (ProtobufCBinaryData){1, all_keys};
     watched.call =
         (struct grpc_client_call){.on_message = on_message, .on_end = ended};
     watched.open = true;

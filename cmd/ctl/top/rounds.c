@@ -7,6 +7,8 @@
 
 #include "cmd/ctl/top/rounds.h"
 
+#include "cmd/ctl/metrics_page.h"
+
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -54,7 +56,7 @@ struct target {
     struct channel_call call;
     bool refused;
     int64_t requested_ns;
-    struct page *page;
+    struct http_fetch *page;
     double counters[COUNTERS]; /* from the last page; NAN if absent */
     int64_t read_ns;
     char why[800];
@@ -195,7 +197,7 @@ static void on_down(struct channel *ch, enum status st, const char *why)
 
 static void poll_target(struct target *p)
 {
-    page_drop(p->page);
+    http_fetch_cancel(p->page);
     p->page = NULL;
     grpc_client_cancel(&p->call.call);
     if (p->seen.status != NULL) {
@@ -262,7 +264,7 @@ static void drop_unlisted(void)
             rounds.targets[kept++] = p;
             continue;
         }
-        page_drop(p->page);
+        http_fetch_cancel(p->page);
         channel_end(&p->channel);
         buf_fini(&p->call.reply);
         free(p->endpoint);

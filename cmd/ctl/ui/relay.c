@@ -45,7 +45,7 @@ struct exchange {
     struct list link; /* in relay.waiting, or unlinked */
     struct grpc_http_request *request;
     const struct route *route; /* NULL for /metrics */
-    struct page *page;         /* the fetch of /metrics; else NULL */
+    struct http_fetch *page;   /* the fetch of /metrics; else NULL */
     struct grpc_client_call call;
     struct buf body, response; /* the request and the response, as JSON */
     bool needs_leader;
@@ -68,7 +68,7 @@ static void exchange_free(struct exchange *x)
 {
     list_remove(&x->link);
     grpc_client_cancel(&x->call);
-    page_drop(x->page);
+    http_fetch_cancel(x->page);
     buf_fini(&x->body);
     buf_fini(&x->response);
     free(x);

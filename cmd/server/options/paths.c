@@ -2,6 +2,8 @@
 
 #include "cmd/server/options/paths.h"
 
+#include "lib/base/mount_table.h"
+
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -274,34 +276,6 @@ static bool look_above(const char *resolved, struct stat *ret)
     return true;
 }
 
-/* Where a device is mounted by a keelfs, from /proc/self/mountinfo: its fields
- * are "ID PARENT MAJOR:MINOR ROOT POINT … - TYPE …" (proc(5)). */
-static bool keelfs_is_mounted(dev_t device, char *ret, size_t size)
-{
-    FILE *f = fopen("/proc/self/mountinfo", "re");
-    char *line = NULL;
-    size_t capacity = 0;
-    bool found = false;
-    while (f != NULL && !found && getline(&line, &capacity, f) > 0) {
-        unsigned int major_number, minor_number;
-        int at = 0;
-        if (sscanf(line, "%*d %*d %u:%u %*s %n", &major_number, &minor_number,
-                   &at) != 2 ||
-            at == 0 || makedev(major_number, minor_number) != device ||
-            strstr(line, " - fuse.keelfs ") == NULL) {
-            continue;
-        }
-        (void)snprintf(ret, size, "%.*s", (int)strcspn(line + at, " "),
-                       line + at);
-        found = true;
-    }
-    free(line);
-    if (f != NULL) {
-        (void)fclose(f);
-    }
-    return found;
-}
-
 /* A store in a store: it would write through another node, which cannot map
  * files, and perhaps wait for it for good. */
 static enum status refuse_in_keystore(const char *what, const char *path,
@@ -310,13 +284,13 @@ static enum status refuse_in_keystore(const char *what, const char *path,
     struct stat above;
     char point[PATH_MAX];
     if (!look_above(path, &above) ||
-        !keelfs_is_mounted(above.st_dev, point, sizeof point)) {
+        !mount_table_find_keelfs(above.st_dev, point)) {
         return ST_OK; /* opening it says what is wrong, if anything is */
     }
     return fault_set(reterr, ST_INVALID,
                      "%s '%s' is inside a keelfs mount, '%s'; choose a path on "
                      "a local disk instead",
-                     what, path, point);
+                     what, path, point[0] != '\0' ? point : "a bind mount");
 }
 
 enum status paths_check(const struct paths *p, struct fault *reterr)

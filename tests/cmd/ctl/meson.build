@@ -1,7 +1,3 @@
-ctl_test = executable('ctl_test', 'page_test.c', '../../../cmd/ctl/top/http_get.c',
-  dependencies: [net_dep, test_dep])
-test('ctl', ctl_test, protocol: 'tap', env: tap, suite: 'fast')
-
 # Against servers of Debian's own python, which has its gRPC.
 foreach name, seconds : {'answers': 200, 'progress': 200, 'top': 200}
   test('ctl ' + name, find_program('/usr/bin/python3', 'python3'),

@@ -48,3 +48,7 @@ grpc_client_test = executable('grpc_client_test',
   'grpc_client_test.c', 'grpc_dial_test.c', virtual_time,
   dependencies: [net_dep, test_dep, nghttp2])
 test('grpc client', grpc_client_test, protocol: 'tap', env: tap, suite: 'fast')
+
+# A program of its own, because it replaces getaddrinfo().
+test('http fetch', executable('http_fetch_test', 'http_fetch_test.c', dependencies: [net_dep, test_dep]),
+  protocol: 'tap', env: tap, suite: 'fast')

@@ -51,6 +51,17 @@ def users_text_stays_text_on_a_terminal(_):
     expect(name.encode() in on_terminal(n1, "get", name), "get prints the key as etcdctl does")
 
 
+@test(limit=60)
+def a_key_that_looks_like_a_path_causes_a_warning_on_a_terminal(_):
+    n1, = machines("n1")
+    n1.init()
+    for words in (["put", n1.mount + "/f", "1"], ["get", n1.mount + "/f"], ["del", n1.mount + "/f"]):
+        expect(b"looks like a path on the mount" in on_terminal(n1, *words), "no warning from %s" % words)
+        expect_equal(n1.attempt(*words).stderr, "", "in a pipe")
+    for key, warns in (("./f", True), ("f", False), ("/f", False), (n1.mount + "2/f", False)):
+        expect_equal(b"Warning" in terminal.shown([n1.binary, "get", key], env=n1.environment, cwd=n1.mount), warns, key)
+
+
 def help_of(*words):
     return subprocess.check_output([rig.keelfs(), "help", *words], text=True)
 

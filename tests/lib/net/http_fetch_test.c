@@ -1,6 +1,6 @@
 /* Fetching HTTP pages from a server on the same loop. */
 
-#include "cmd/ctl/top/http_get.h"
+#include "lib/net/http/http_fetch.h"
 
 #include <netdb.h>
 #include <netinet/in.h>
@@ -44,19 +44,21 @@ static void connected(void *arg, int fd)
 static void done(void *arg, struct bytes body, const char *why)
 {
     struct world *w = arg;
-    (void)snprintf(w->text, sizeof w->text, "%.*s%s", (int)body.size,
-                   (const char *)body.data, why != NULL ? why : "");
+    (void)snprintf(w->text, sizeof w->text, "%.*s%s",
+                   why != NULL ? 0 : (int)body.size, (const char *)body.data,
+                   why != NULL ? why : "");
     loop_stop(w->loop);
 }
 
 static void ask(struct world *w, const char *address, int64_t limit_ms)
 {
-    const struct page_options options = {.address = address,
-                                         .path = "/metrics",
-                                         .limit_ms = limit_ms,
-                                         .done = done,
-                                         .arg = w};
-    (void)page_get(w->loop, &options);
+    const struct http_fetch_options options = {.address = address,
+                                               .path = "/metrics",
+                                               .limit_ms = limit_ms,
+                                               .size_max = 100,
+                                               .done = done,
+                                               .arg = w};
+    (void)http_fetch(w->loop, &options);
     loop_run(w->loop);
 }
 
@@ -129,7 +131,7 @@ TEST(page, what_is_no_page_says_why)
     const unsigned port = begin(&w);
     (void)snprintf(address, sizeof address, "127.0.0.1:%u", port);
     ask(&w, address, 50); /* the connection is never accepted */
-    EXPECT_TEXT(w.text, "timed out");
+    EXPECT_TEXT(w.text, "no response in time");
     (void)close(accept(w.listener, NULL, NULL));
     w.poll = loop_poll_start(w.loop, w.listener, connected, &w);
     ask(&w, address, 5000);
@@ -137,6 +139,9 @@ TEST(page, what_is_no_page_says_why)
     w.answer = "SSH-2.0\r\n\r\n";
     ask(&w, address, 5000);
     EXPECT_TEXT(w.text, "the response is not HTTP");
+    w.answer = "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\na 1";
+    ask(&w, address, 5000);
+    EXPECT_TEXT(w.text, "the response is incomplete");
     ask(&w, "nonsense", 5000);
     EXPECT_TEXT(w.text, "'nonsense' is not an address (host:port)");
     (void)snprintf(address, sizeof address, "https://127.0.0.1:%u", port);
@@ -149,6 +154,6 @@ TEST(page, what_is_no_page_says_why)
     w.listener = dup(0);
     (void)snprintf(address, sizeof address, "127.0.0.1:%u", port);
     ask(&w, address, 5000);
-    EXPECT_TEXT(w.text, "cannot connect: Connection refused");
+    EXPECT_TEXT(w.text, "cannot connect: connection refused");
     end(&w);
 }
