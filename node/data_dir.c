@@ -146,6 +146,24 @@ enum status data_dir_open(const char *path, struct data_dir *ret,
 
 #define MARK_SIZE 20
 
+static enum status write_file(const char *path, struct bytes contents,
+                              struct fault *reterr)
+{
+    const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return fault_sys(reterr, errno, "cannot create '%s'", path);
+    }
+    int error = 0;
+    errno = EIO; /* of a short write */
+    if (write(fd, contents.data, contents.size) != (ssize_t)contents.size ||
+        fsync(fd) != 0) {
+        error = errno;
+    }
+    (void)close(fd);
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot write '%s'", path);
+}
+
 static enum status write_mark(const char *path, uint64_t index, uint64_t term,
                               struct fault *reterr)
 {
@@ -153,18 +171,7 @@ static enum status write_mark(const char *path, uint64_t index, uint64_t term,
     put_u64(mark, index);
     put_u64(mark + 8, term);
     put_u32(mark + 16, crc32c(0, (struct bytes){mark, 16}));
-    const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    if (fd < 0) {
-        return fault_sys(reterr, errno, "cannot create '%s'", path);
-    }
-    int error = 0;
-    errno = EIO; /* of a short write */
-    if (write(fd, mark, sizeof mark) != sizeof mark || fsync(fd) != 0) {
-        error = errno;
-    }
-    (void)close(fd);
-    return error == 0 ? ST_OK
-                      : fault_sys(reterr, error, "cannot write '%s'", path);
+    return write_file(path, (struct bytes){mark, sizeof mark}, reterr);
 }
 
 /* ST_NOT_FOUND: there is none; ST_CORRUPT: it is not whole. */
@@ -343,5 +350,42 @@ enum status data_dir_set_undone_adds(const struct data_dir *d, uint64_t count,
     char path[DATA_DIR_PATH_MAX + sizeof UNDONE_ADDS_NAME];
     (void)snprintf(path, sizeof path, "%s" UNDONE_ADDS_NAME, d->store);
     const enum status st = write_mark(path, count, 0, reterr);
+    return st == ST_OK ? disk_sync_directory(d->store, reterr) : st;
+}
+
+/* --- the IDs of data directories --- */
+
+#define DIRECTORIES_NAME "/directories"
+
+enum status data_dir_directories(const struct data_dir *d,
+                                 struct directories *ret, struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof DIRECTORIES_NAME];
+    uint8_t contents[DIRECTORIES_SIZE_MAX];
+    (void)snprintf(path, sizeof path, "%s" DIRECTORIES_NAME, d->store);
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return fault_sys(reterr, errno, "cannot open '%s'", path);
+    }
+    const ssize_t size = read(fd, contents, sizeof contents);
+    (void)close(fd);
+    return size >= 0 &&
+                   directories_read((struct bytes){contents, (size_t)size}, ret)
+               ? ST_OK
+               : fault_set(reterr, ST_CORRUPT, "'%s' is truncated or damaged",
+                           path);
+}
+
+enum status data_dir_set_directories(const struct data_dir *d,
+                                     struct bytes encoded, struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof DIRECTORIES_NAME];
+    char next[sizeof path + sizeof ".new"];
+    (void)snprintf(path, sizeof path, "%s" DIRECTORIES_NAME, d->store);
+    (void)snprintf(next, sizeof next, "%s.new", path);
+    enum status st = write_file(next, encoded, reterr);
+    if (st == ST_OK && rename(next, path) != 0) {
+        st = fault_sys(reterr, errno, "cannot create '%s'", path);
+    }
     return st == ST_OK ? disk_sync_directory(d->store, reterr) : st;
 }

@@ -15,6 +15,7 @@
  *                with; in store/ because 0.2.0 refuses unknown names in DIR
  *   DIR/store/cache-lease  see node/cache_record.h
  *   DIR/store/undone-adds  replica_undone_adds(), once that is not 0
+ *   DIR/store/directories  the IDs of this directory and of the other members'
  */
 #ifndef NODE_DATA_DIR_H
 #define NODE_DATA_DIR_H
@@ -23,6 +24,7 @@
 #include <stdint.h>
 
 #include "lib/base/fault.h"
+#include "node/peer/directories.h"
 
 #define DATA_DIR_PATH_MAX 4096
 /* The subdirectory in which a snapshot is restored into an existing DIR. */
@@ -82,6 +84,15 @@ enum status data_dir_set_read_lease(const struct data_dir *d, int64_t lease_ns,
 /* Stores replica_undone_adds(); 0 if the file is missing or unreadable. */
 uint64_t data_dir_undone_adds(const struct data_dir *d);
 enum status data_dir_set_undone_adds(const struct data_dir *d, uint64_t count,
+                                     struct fault *reterr) MUST_USE;
+
+/* ST_NOT_FOUND, ST_CORRUPT, ST_IO */
+enum status data_dir_directories(const struct data_dir *d,
+                                 struct directories *ret,
+                                 struct fault *reterr) MUST_USE;
+/* Replaces the file atomically with the result of directories_write(). */
+enum status data_dir_set_directories(const struct data_dir *d,
+                                     struct bytes encoded,
                                      struct fault *reterr) MUST_USE;
 
 #endif

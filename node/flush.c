@@ -41,7 +41,7 @@ static void finish(struct node *n)
         n->flush_retry_ns = 0;
         replica_set_disk_full(n->replica, false);
     }
-    if (j->status != ST_OK) {
+    if (j->status != ST_OK && !replica_halts_for(n->replica, j->status)) {
         node_fail(n, j->status, &j->fault);
     }
 }
@@ -76,7 +76,7 @@ void node_flush(struct node *n, bool all)
                                  !replica_delays_writes(n->replica) &&
                                  !store_sweep_is_behind(n->store));
     }
-    if (worker_is_busy(n->store_worker)) {
+    if (worker_is_busy(n->store_worker) || replica_is_halted(n->replica)) {
         return;
     }
     if (j->flush == NULL) {

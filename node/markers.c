@@ -7,6 +7,8 @@
 #include "lib/base/must.h"
 #include "node/node_internal.h"
 
+#define RETRY_NS (10 * INT64_C(1000000000))
+
 /* Fills in n->markers. Returns true if any marker file needs an update. */
 static bool prepare(struct node *n)
 {
@@ -17,7 +19,13 @@ static bool prepare(struct node *n)
      * again. */
     j->ends_mending = n->mending && !replica_has_lost(n->replica);
     j->ends_promoting = n->promoting.wanted && n->promoting.is_voter;
-    return j->sets_undone_adds || j->ends_mending || j->ends_promoting;
+    buf_clear(&j->directories);
+    if (n->directories.is_changed && loop_now_ns() >= j->directories_retry_ns) {
+        n->directories.is_changed = false;
+        directories_write(&n->directories, &j->directories);
+    }
+    return j->sets_undone_adds || j->ends_mending || j->ends_promoting ||
+           j->directories.size > 0;
 }
 
 static void run(struct worker_job *job)
@@ -34,6 +42,13 @@ static void run(struct worker_job *job)
     if (j->ends_promoting && data_dir_end_promoting(dir, &fault) != ST_OK) {
         log_warn("%s", fault.text); /* the next start tries again */
     }
+    j->directories_failed =
+        j->directories.size > 0 &&
+        data_dir_set_directories(dir, buf_bytes(&j->directories), &fault) !=
+            ST_OK;
+    if (j->directories_failed) {
+        log_warn("%s", fault.text);
+    }
     j->status = j->ends_mending ? data_dir_end_mending(dir, &j->fault) : ST_OK;
 }
 
@@ -43,6 +58,10 @@ static void done(struct worker_job *job)
     struct node *n = container_of(j, struct node, markers);
     n->undone_adds = j->undone_adds;
     n->promoting.wanted &= !j->ends_promoting;
+    if (j->directories_failed) {
+        n->directories.is_changed = true;
+        j->directories_retry_ns = loop_now_ns() + RETRY_NS;
+    }
     if (j->status != ST_OK) {
         node_fail(n, j->status, &j->fault);
     } else if (j->ends_mending) {

@@ -96,6 +96,7 @@ static bool turn(void *arg)
     node_links_turn(n);
     more |= upkeep_turn(n->upkeep);
     more |= node_compare(n);
+    more |= node_repair(n);
     more |= node_save(n);
     if (n->broken) {
         return false;
@@ -199,6 +200,7 @@ static void free_all(struct node *n)
     worker_free(n->wal_worker);
     worker_free(n->store_worker);
     node_save_fini(n);
+    buf_fini(&n->markers.directories);
     replica_free(n->replica);
     cache_record_close(&n->cache_record);
     wal_close(n->wal);

@@ -46,6 +46,9 @@ struct markers_job {
     struct worker_job job;
     bool sets_undone_adds, ends_mending, ends_promoting;
     uint64_t undone_adds;
+    struct buf directories;       /* to be stored; empty: no change */
+    int64_t directories_retry_ns; /* after a failure: not before */
+    bool directories_failed;
     enum status status;
     struct fault fault;
 };
@@ -77,6 +80,7 @@ struct node {
     bool is_reloaded; /* see node_note_reload() */
 
     struct data_dir dir;
+    struct directories directories;
     struct cache_record cache_record;
     struct store_options store_options;
     struct store *store;
@@ -190,6 +194,8 @@ bool node_compare(struct node *n);
  * was done, or goes on at once.  False when something still uses the old one:
  * asked again. */
 bool node_install(struct node *n);
+/* The same for a snapshot that is due to replace a damaged store. */
+bool node_repair(struct node *n);
 /* Nothing of a state that has arrived is used any more. */
 void node_forget_state(struct node *n);
 /* At start, between opening the log and using it: ends an installation that a

@@ -3,9 +3,11 @@
  * The data directory decides who the member is; the flags do when it is new, or
  * the members that it asks when it joins (join.h). */
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "lib/base/disk.h"
 #include "lib/base/log.h"
@@ -82,8 +84,46 @@ static int64_t record_caches(void *arg, int64_t until_ns, uint64_t index)
 
 /* --- store and log --- */
 
+/* Returns true if this directory has a WAL, and other members that can supply
+ * the store. Then it has loaded n->directories. */
+static bool can_replace_store(struct node *n, const struct node_options *o,
+                              bool has_log)
+{
+    struct fault fault;
+    return has_log && !o->force_new_cluster &&
+           data_dir_directories(&n->dir, &n->directories, &fault) == ST_OK &&
+           n->directories.count > 0;
+}
+
+static enum status open_or_vacate(struct node *n, bool can_replace,
+                                  struct fault *reterr)
+{
+    char mark[DATA_DIR_PATH_MAX + sizeof STORE_FATAL_NAME];
+    (void)snprintf(mark, sizeof mark, "%s/" STORE_FATAL_NAME, n->dir.store);
+    static const struct fault fatal = {"the store is damaged: an internal "
+                                       "check of LMDB ended the last process"};
+    const bool was_fatal = unlink(mark) == 0;
+    const enum status st =
+        was_fatal && can_replace
+            ? fault_set(reterr, ST_CORRUPT, "%s", fatal.text)
+            : store_open(n->dir.store, &n->store_options, &n->store, reterr);
+    if (st == ST_OK && was_fatal) {
+        /* This also keeps the background check away from the damage. */
+        store_note_damage(n->store, &fatal);
+    }
+    if (st != ST_CORRUPT || !can_replace) {
+        return st;
+    }
+    log_error("%.*s; the file is kept as '%s/" STORE_ASIDE_NAME "'",
+              (int)strcspn(reterr->text, ";"), reterr->text, n->dir.store);
+    const enum status moved = store_set_aside(n->dir.store, true, reterr);
+    return moved == ST_OK
+               ? store_open(n->dir.store, &n->store_options, &n->store, reterr)
+               : moved;
+}
+
 static enum status open_store(struct node *n, const struct node_options *o,
-                              struct fault *reterr)
+                              bool can_replace, struct fault *reterr)
 {
     struct store_options *so = &n->store_options;
     store_options_default(so);
@@ -92,7 +132,7 @@ static enum status open_store(struct node *n, const struct node_options *o,
         so->quota_bytes = o->quota_bytes;
     }
     const enum status st = store_import_discard(n->dir.store, reterr);
-    return st == ST_OK ? store_open(n->dir.store, so, &n->store, reterr) : st;
+    return st == ST_OK ? open_or_vacate(n, can_replace, reterr) : st;
 }
 
 /* What was promised is noted before the log changes. */
@@ -181,8 +221,11 @@ static bool expects_others(const struct node_options *o,
     return expects;
 }
 
+/* What the data directory holds at the start. */
+enum contents { CONTENTS_NEW, CONTENTS_WHOLE, CONTENTS_WITHOUT_STORE };
+
 static enum status open_log(struct node *n, const struct node_options *o,
-                            const struct join_result *who, bool is_new,
+                            const struct join_result *who, enum contents found,
                             struct disk *disk, struct fault *reterr)
 {
     n->undone_adds = data_dir_undone_adds(&n->dir);
@@ -197,6 +240,7 @@ static enum status open_log(struct node *n, const struct node_options *o,
         .name = o->name,
         .client_urls = o->advertise_client_urls,
         .cluster_token = o->cluster_token,
+        .has_lost_store = found == CONTENTS_WITHOUT_STORE,
         .expects_others = expects_others(o, who),
         .undone_adds = n->undone_adds,
         .budget_by_default = o->budget_by_default,
@@ -243,8 +287,9 @@ static enum status open_log(struct node *n, const struct node_options *o,
         .host = n,
     };
     n->replica = replica_new(&ro, n->store);
-    const enum status kept =
-        is_new ? replica_keep_membership(n->replica, reterr) : ST_OK;
+    const enum status kept = found == CONTENTS_NEW
+                                 ? replica_keep_membership(n->replica, reterr)
+                                 : ST_OK;
     if (kept != ST_OK) {
         disk->ops->free(disk);
         return kept;
@@ -259,7 +304,7 @@ static enum status open_log(struct node *n, const struct node_options *o,
     enum status st = wal_open(disk, &wo, replica_recover_entry, n->replica,
                               &recovery, &n->wal, reterr);
     if (st == ST_CORRUPT && recovery.end_is_known &&
-        !replica_is_alone(n->replica)) {
+        found != CONTENTS_WITHOUT_STORE && !replica_is_alone(n->replica)) {
         if (o->force_new_cluster) { /* the others have nothing better */
             recovery.sure_index = recovery.damaged_index;
         }
@@ -323,6 +368,16 @@ static enum status who_it_was(struct node *n,
                            "backup if no member is intact");
 }
 
+/* Like a member that joins, it knows the others only once they connect. */
+static void who_lost_its_store(const struct node *n, struct join_result *ret)
+{
+    ret->cluster_id = n->directories.cluster_id;
+    ret->member_id = n->directories.member_id;
+    ret->members = xcalloc(1, sizeof *ret->members);
+    log_warn("this member has a WAL but no store; it votes, and serves clients "
+             "once the leader has sent it a snapshot");
+}
+
 static enum status join_with_retries(const struct node_options *o,
                                      struct join_result *ret,
                                      struct fault *reterr)
@@ -369,6 +424,39 @@ static enum status who_is_new(const struct node_options *o, bool has_log,
     return st;
 }
 
+/* A new ID is durable before the WAL exists and before any member sees it.
+ * is_new: the store has no identity. */
+static enum status identify_directory(struct node *n,
+                                      const struct join_result *who,
+                                      bool has_log, bool is_new,
+                                      struct fault *reterr)
+{
+    struct directories *d = &n->directories;
+    struct fault why;
+    enum status st = data_dir_directories(&n->dir, d, &why);
+    if (st == ST_OK && has_log && d->cluster_id == who->cluster_id &&
+        d->member_id == who->member_id) {
+        return ST_OK;
+    }
+    *d = (struct directories){.cluster_id = who->cluster_id,
+                              .member_id = who->member_id};
+    if (has_log && st != ST_OK && (st != ST_NOT_FOUND || is_new)) {
+        /* The WAL has this member's votes, so it is the same member. */
+        log_warn("%s; the other members will supply its contents", why.text);
+        return ST_OK;
+    }
+    struct buf encoded = {0};
+    d->own = node_random_seed() | 1;
+    directories_write(d, &encoded);
+    st = data_dir_set_directories(&n->dir, buf_bytes(&encoded), reterr);
+    buf_fini(&encoded);
+    if (st == ST_NO_SPACE && has_log) {
+        d->own = 0; /* an upgrade on a full disk: the next start retries */
+        return ST_OK;
+    }
+    return st;
+}
+
 static void note_name(void *arg, const char *name)
 {
     (void)name;
@@ -376,23 +464,32 @@ static void note_name(void *arg, const char *name)
 }
 
 static enum status open_parts(struct node *n, const struct node_options *o,
-                              bool has_log, struct disk *disk,
+                              bool has_log, bool can_replace, struct disk *disk,
                               struct fault *reterr)
 {
     struct store_identity stored = {0};
     struct join_result who = {.members = NULL};
     store_identity(n->store, &stored);
     enum status st = check_log(&stored, has_log, n->dir.wal, reterr);
-    if (st == ST_OK) {
-        st = stored.member_id != 0 ? who_it_was(n, &stored, &who, reterr)
-                                   : who_is_new(o, has_log, &who, reterr);
+    const enum contents found = stored.member_id != 0 ? CONTENTS_WHOLE
+                                : can_replace         ? CONTENTS_WITHOUT_STORE
+                                                      : CONTENTS_NEW;
+    if (st == ST_OK && found == CONTENTS_WITHOUT_STORE) {
+        who_lost_its_store(n, &who);
+    } else if (st == ST_OK) {
+        st = found == CONTENTS_WHOLE ? who_it_was(n, &stored, &who, reterr)
+                                     : who_is_new(o, has_log, &who, reterr);
     }
     if (st == ST_OK && o->force_new_cluster) {
         st = join_check_forced(who.cluster_id, who.member_id, who.members,
                                &o->peer_tls, reterr);
     }
     if (st == ST_OK) {
-        st = node_choose_read_leases(n, o, stored.member_id == 0 && !o->join,
+        st =
+            identify_directory(n, &who, has_log, found == CONTENTS_NEW, reterr);
+    }
+    if (st == ST_OK) {
+        st = node_choose_read_leases(n, o, found == CONTENTS_NEW && !o->join,
                                      reterr);
     }
     if (st != ST_OK) {
@@ -402,9 +499,9 @@ static enum status open_parts(struct node *n, const struct node_options *o,
     }
     n->cluster_id = who.cluster_id;
     n->member_id = who.member_id;
-    st = open_log(n, o, &who, stored.member_id == 0, disk, reterr);
+    st = open_log(n, o, &who, found, disk, reterr);
     free(who.members);
-    if (st == ST_OK && stored.member_id == 0) {
+    if (st == ST_OK && found == CONTENTS_NEW) {
         stored = (struct store_identity){.cluster_id = n->cluster_id,
                                          .member_id = n->member_id};
         st = store_set_identity(n->store, &stored, reterr);
@@ -439,14 +536,15 @@ static enum status open_directory(struct node *n, const struct node_options *o,
         return st;
     }
     st = disk->ops->list(disk, note_name, &has_log, reterr);
+    const bool can_replace = can_replace_store(n, o, has_log);
     if (st == ST_OK) {
-        st = open_store(n, o, reterr);
+        st = open_store(n, o, can_replace, reterr);
     }
     if (st != ST_OK) {
         disk->ops->free(disk);
         return st;
     }
-    return open_parts(n, o, has_log, disk, reterr);
+    return open_parts(n, o, has_log, can_replace, disk, reterr);
 }
 
 enum status node_open_data(struct node *n, const struct node_options *o,

@@ -216,7 +216,7 @@ bool node_makes_space(void *arg)
 
 bool node_save(struct node *n)
 {
-    if (worker_is_busy(n->wal_worker)) {
+    if (n->broken || worker_is_busy(n->wal_worker)) {
         return false;
     }
     struct save_job *j = &n->save;

@@ -65,6 +65,16 @@ groups:
         for: 10m
         annotations: {summary: "the disk under the store of {{ $labels.instance }} takes {{ $value }} s for a commit"}
 
+      - alert: StoreDamaged
+        expr: keelfs_store_damaged{job="etcd"} == 1
+        for: 1m
+        annotations: {summary: "the store of {{ $labels.instance }} is damaged, and has not been repaired"}
+
+      # A repair may be over before the next scrape.
+      - alert: StoreRepaired
+        expr: increase(keelfs_store_repairs_total{job="etcd"}[1d]) > 0
+        annotations: {summary: "{{ $labels.instance }} has replaced a damaged store: check its disk"}
+
       - alert: BackupsOff
         expr: count(keelfs_history_budget{job="etcd"}) unless count(keelfs_backup_age_seconds{job="etcd"})
         for: 1h

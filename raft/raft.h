@@ -230,6 +230,12 @@ enum status raft_apply_conf_change(struct raft *r, uint64_t index,
                                    const struct raft_conf_change *cc,
                                    struct raft_conf_state *ret_conf) MUST_USE;
 
+/* A follower's state machine was replaced by this snapshot, whose index is
+ * committed and not below the applied one. The log stays as it is. The host
+ * drops the entries that it was given and has not reported as applied: those
+ * after the snapshot are handed out again. */
+void raft_skip_applying(struct raft *r, const struct raft_snapshot *s);
+
 /* Starts an election at once, if this member may lead. */
 void raft_campaign(struct raft *r);
 /* While they are not allowed, this member starts no election; it still votes,

@@ -90,8 +90,8 @@ enum status find_live(const struct store *s, struct bytes key, int64_t revision,
                       bool *ret_found, struct version *ret,
                       struct fault *reterr) MUST_USE;
 /* Compares the value's checksum if that is still to be done. */
-enum status version_check(struct bytes key, struct version *v,
-                          struct fault *reterr) MUST_USE;
+enum status version_check(const struct store *s, struct bytes key,
+                          struct version *v, struct fault *reterr) MUST_USE;
 /* ST_CORRUPT when the row's head is not a version. */
 enum status version_of_row(const struct tree *t, const struct row *row,
                            struct version *ret, struct fault *reterr) MUST_USE;

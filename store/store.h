@@ -58,6 +58,22 @@ enum status store_open(const char *path, const struct store_options *options,
  * at work on another thread. NULL is fine. */
 void store_close(struct store *s);
 
+/* --- damage --- */
+
+/* Describes the first row that failed a check since the file was opened, on any
+ * thread; NULL: none has. */
+const char *store_damage(const struct store *s);
+/* Records damage that was found in another way. */
+void store_note_damage(struct store *s, const struct fault *what);
+/* LMDB has ended the process because of damage if this file exists in the
+ * store's directory. */
+#define STORE_FATAL_NAME "damaged"
+/* Keeps the file of the store in `path` under this name too, in place of an
+ * earlier one. vacates: only under this name, so that the store opens empty. */
+#define STORE_ASIDE_NAME "damaged.mdb"
+enum status store_set_aside(const char *path, bool vacates,
+                            struct fault *reterr) MUST_USE;
+
 /* --- identity, kept with the state --- */
 struct store_identity {
     uint64_t cluster_id, member_id;

@@ -210,6 +210,14 @@ static void diagnose_state(struct overview *o, const struct machine_row *m)
                  "directory; on %s: df -h /var/lib/keelfs",
                  m->name, m->name);
         break;
+    case MACHINE_DAMAGED:
+        critical(
+            o, "damaged",
+            "the store of %s is damaged\nit repairs itself if another "
+            "member is intact; otherwise restore a backup; check the disk; "
+            "on %s: journalctl -u keelfs -g damaged",
+            m->name, m->name);
+        break;
     case MACHINE_CORRUPT:
         critical(o, "corrupt",
                  "the data of %s differs from that of the other members\non "

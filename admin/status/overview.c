@@ -45,6 +45,7 @@ const char *machine_state_text(enum machine_state state)
                                         [MACHINE_BEHIND] = "behind",
                                         [MACHINE_STALLED] = "disk stalled",
                                         [MACHINE_DISK_FULL] = "disk full",
+                                        [MACHINE_DAMAGED] = "damaged",
                                         [MACHINE_CORRUPT] = "corrupt"};
     return texts[state];
 }
@@ -234,6 +235,7 @@ static const struct reply *reply_of(const struct collection *c,
 static enum machine_state reported_state(const struct buf *report)
 {
     return fields_number(report, "corrupt")        ? MACHINE_CORRUPT
+           : fields_number(report, "damaged")      ? MACHINE_DAMAGED
            : fields_number(report, "disk_stalled") ? MACHINE_STALLED
            : fields_number(report, "disk_full")    ? MACHINE_DISK_FULL
            : !fields_number(report, "has_leader")  ? MACHINE_NO_LEADER

@@ -25,6 +25,7 @@ enum machine_state {
     MACHINE_BEHIND,
     MACHINE_STALLED,
     MACHINE_DISK_FULL,
+    MACHINE_DAMAGED,
     MACHINE_CORRUPT
 };
 const char *machine_state_text(enum machine_state state);

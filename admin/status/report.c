@@ -220,6 +220,7 @@ static void describe_self(const struct reporter *r,
     fields_set_number(to, "used", (int64_t)kv->used_bytes);
     fields_set_number(to, "quota", (int64_t)kv->quota_bytes);
     fields_set_number(to, "corrupt", kv->corrupt);
+    fields_set_number(to, "damaged", kv->damaged);
     fields_set_number(to, "disk_stalled", kv->disk_stalled);
     fields_set_number(to, "disk_full", kv->disk_full);
     fields_set_number(to, "no_space", kv->no_space);

@@ -114,6 +114,9 @@ static void note_alarms(struct probe *p)
 static const char *why_unready(struct api *a, bool serializable)
 {
     const struct kv_status *s = api_status(a);
+    if (s->damaged) {
+        return KV_DAMAGED_TEXT;
+    }
     if (s->no_state) {
         return "this member is not ready: it has not received the cluster's "
                "data yet";

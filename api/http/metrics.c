@@ -288,6 +288,11 @@ static void add_upkeep(struct api *a, struct buf *b)
                    s.alarms[i].type == ADMIN_ALARM_NOSPACE ? "NOSPACE"
                                                            : "CORRUPT");
     }
+    gauge(
+        b, "keelfs_store_damaged", s.kv.damaged,
+        "1 while this member's store has failed a check and is not repaired.");
+    counter(b, "keelfs_store_repairs_total", s.figures.repairs,
+            "Damaged stores that this member has replaced with a snapshot.");
     add_figures(b, &s.figures);
     if (s.backups.scheduled) {
         add_backups(b, &s.backups);

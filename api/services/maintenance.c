@@ -29,6 +29,9 @@ static void add_errors(struct buf *b, const struct admin_status *s)
     if (s->kv.leader == 0) {
         wire_add_text(b, 8, status_text(ST_NO_LEADER));
     }
+    if (s->kv.damaged) {
+        wire_add_text(b, 8, KV_DAMAGED_TEXT);
+    }
     if (s->kv.disk_stalled) {
         wire_add_text(b, 8, KV_DISK_STALLED_TEXT);
     }

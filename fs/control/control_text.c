@@ -214,6 +214,9 @@ static void add_health(const struct fs *fs, const struct kv_status *s,
             "the cluster denies this mount access, so the mount receives no "
             "updates; check the credentials and roles of the mount's user");
     }
+    if (s->damaged) {
+        add(to, "%s", KV_DAMAGED_TEXT);
+    }
     if (s->not_joined) {
         add(to, "%s", KV_NOT_JOINED_TEXT);
     }

@@ -135,6 +135,7 @@ struct admin_figures {
     uint64_t ranges, puts, deletes; /* operations on the state */
     uint64_t txns;                  /* with more than one of them */
     uint64_t swept;                 /* versions, after compactions */
+    uint64_t repairs;               /* of a damaged store */
     uint64_t slow_applies;          /* rows of entries that took over 100 ms */
     uint64_t slow_reads; /* that timed out before the leader confirmed them */
     uint64_t proposed;   /* writes under way now */

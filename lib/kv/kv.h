@@ -234,6 +234,10 @@ struct kv_member {
  * the missed changes when the cluster is back. */
 
 /* Facts about the local view, without waiting. */
+#define KV_DAMAGED_TEXT                                                        \
+    "this member's store is damaged; it repairs itself if another member is "  \
+    "intact; check the disk, and restore a backup if no member is intact"
+
 #define KV_DISK_STALLED_TEXT                                                   \
     "this member's disk has stalled: a write to it does not complete; use "    \
     "another member, and check the disk"
@@ -254,6 +258,7 @@ struct kv_status {
                        puts are refused everywhere */
     bool corrupt;   /* this member's state differs from the others'
                        (its CORRUPT alarm): it serves nothing */
+    bool damaged;   /* KV_DAMAGED_TEXT */
     bool no_state;  /* this member is new and has none of the cluster's data
                        yet: all reads wait */
     bool behind;    /* it needs a snapshot, or lags the leader by seconds */

@@ -304,6 +304,7 @@ void upkeep_free(struct upkeep *u)
         must(op->call == NULL);
         op->kind->free(op);
     }
+    store_scrub_fini(&u->scrub);
     compactor_fini(&u->compactor);
     free(u);
 }
@@ -315,6 +316,9 @@ void upkeep_tick(struct upkeep *u)
         struct upkeep_op *op = container_of(link, struct upkeep_op, link);
         if (op->call != NULL && now_ns >= op->deadline_ns) {
             upkeep_give_up(u, op, ST_TIMEOUT);
+        } else if (!op->begun && op->call != NULL &&
+                   replica_is_halted(u->node->replica)) {
+            upkeep_give_up(u, op, ST_CORRUPT); /* no flush will come */
         } else if (op->begun && op->kind->tick != NULL) {
             op->kind->tick(u, op, now_ns);
         }
@@ -322,6 +326,7 @@ void upkeep_tick(struct upkeep *u)
     upkeep_auto_compact(u, now_ns);
     backup_schedule_tick(u->backups, now_ns);
     check_tick(u, now_ns);
+    upkeep_scrub(u, now_ns);
 }
 
 void node_note_ca(struct node *n, enum admin_backup_ca state, bool is_changed)

@@ -3,15 +3,23 @@
 #include "node/admin/check.h"
 
 #include "lib/base/codec.h"
+#include "lib/base/hmap.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
 #include "store/hash/hashes.h"
 
-#define SECOND_NS INT64_C(1000000000)
-#define EVERY_NS  (60 * SECOND_NS) /* etcd's --compact-hash-check-time */
-#define ANSWER_NS (300 * SECOND_NS)
-#define AGAIN_NS  (10 * SECOND_NS)
+#define SECOND_NS  INT64_C(1000000000)
+#define EVERY_NS   (60 * SECOND_NS) /* etcd's --compact-hash-check-time */
+#define ANSWER_NS  (300 * SECOND_NS)
+#define AGAIN_NS   (10 * SECOND_NS)
+#define DEFAULT_NS (300 * SECOND_NS) /* without --corrupt-check-time */
+#define SETTLE_NS  SECOND_NS         /* of a new connection */
+/* Comparisons are this many times as far apart as the last one took. */
+#define SPACING        400
+#define REJOIN_SPACING 20
+#define SPACING_MAX_NS (SECOND_NS * 24 * 3600)
+#define NEWEST_VERSION 5 /* of the peer protocol, which has is_newest */
 
 /* --- who is asked --- */
 
@@ -26,13 +34,35 @@ static void answer(struct upkeep *u, enum status st, uint32_t hash)
     node_say(u->node, c->asked_by, &frame);
 }
 
+/* Equal keys at one revision do not show that this member has a later revision,
+ * which the leader never had. */
+static bool has_other_revision(const struct upkeep *u)
+{
+    const struct check *c = &u->check;
+    return c->asked_newest_index != 0 &&
+           store_applied_index(u->node->store) == c->asked_newest_index &&
+           store_revision(u->node->store) != c->asked.revision;
+}
+
+static void answer_that_it_differs(struct upkeep *u)
+{
+    answer(u, ST_OK,
+           (uint32_t)hash_u64((uint64_t)store_revision(u->node->store)));
+}
+
 static void asked_done(struct kv_call *call)
 {
     struct admin_hash *hash = container_of(call, struct admin_hash, call);
     struct check *c = container_of(hash, struct check, asked);
+    struct upkeep *u = container_of(c, struct upkeep, check);
     c->asked_out = false;
-    if (call->status != ST_STOPPED && call->status != ST_TOO_MANY) {
-        answer(container_of(c, struct upkeep, check), call->status, hash->hash);
+    if (call->status == ST_STOPPED || call->status == ST_TOO_MANY) {
+        return;
+    }
+    if (call->status == ST_FUTURE_REVISION || has_other_revision(u)) {
+        answer_that_it_differs(u);
+    } else {
+        answer(u, call->status, hash->hash);
     }
 }
 
@@ -43,14 +73,21 @@ void check_on_ask(struct upkeep *u, uint64_t from, struct bytes body)
     const uint64_t number = read_u64(&r);
     const int64_t revision = (int64_t)read_u64(&r);
     const uint64_t index = read_u64(&r);
+    const bool is_newest = r.left.size > 0 && read_u8(&r) == 1;
     if (!reader_done(&r) || revision <= 0 || c->asked_out || u->node->broken) {
         return; /* busy with another question: that leader counts without us */
     }
-    c->asked_out = true;
     c->asked_by = from;
     c->asked_number = number;
     c->asked =
         (struct admin_hash){.call = {.done = asked_done}, .revision = revision};
+    c->asked_newest_index = is_newest ? index : 0;
+    c->checked_ns = is_newest ? loop_now_ns() : c->checked_ns;
+    if (has_other_revision(u)) {
+        answer_that_it_differs(u);
+        return;
+    }
+    c->asked_out = true;
     upkeep_hash_state(u, &c->asked, index);
 }
 
@@ -89,7 +126,11 @@ static void judge(struct upkeep *u, int64_t now_ns)
 {
     struct check *c = &u->check;
     c->asking = false;
-    c->next_ns = now_ns + EVERY_NS;
+    c->ended_ns = now_ns;
+    if (c->is_newest) {
+        c->checked_ns = c->began_ns;
+        c->checked_revision = c->revision;
+    }
     const enum verdict verdict = verdict_of(c->votes, c->votes_count);
     tell(c, verdict);
     c->due = verdict == VERDICT_UNDECIDED; /* again, with more of them */
@@ -120,6 +161,7 @@ static void own_done(struct kv_call *call)
     struct check *c = container_of(hash, struct check, own);
     struct upkeep *u = container_of(c, struct upkeep, check);
     c->own_out = false;
+    c->took_ns = loop_now_ns() - c->began_ns;
     if (!c->asking) {
         return;
     }
@@ -127,6 +169,7 @@ static void own_done(struct kv_call *call)
         vote(u, call->header.member_id, &hash->hash);
     } else {
         c->asking = false; /* compacted further, or stopping */
+        c->ended_ns = loop_now_ns();
     }
 }
 
@@ -157,7 +200,10 @@ static void ask(struct upkeep *u, int64_t now_ns)
         write_u8(&frame, TOPIC_HASH_ASK);
         write_u64(&frame, c->number);
         write_u64(&frame, (uint64_t)c->revision);
-        write_u64(&frame, store_applied_index(u->node->store));
+        write_u64(&frame, c->index);
+        if (node_peer_version(u->node, member) >= NEWEST_VERSION) {
+            write_u8(&frame, c->is_newest);
+        }
         node_say(u->node, member, &frame);
     }
 }
@@ -168,7 +214,9 @@ static void ask_all(struct upkeep *u, const struct kv_status *s, int64_t now_ns)
     c->asking = true;
     c->due = false;
     c->number++;
-    c->until_ns = now_ns + ANSWER_NS;
+    c->began_ns = now_ns;
+    c->index = store_applied_index(u->node->store);
+    c->is_newest = c->revision == store_revision(u->node->store);
     c->votes_count = 0;
     for (size_t i = 0; i < s->members_count && i < CHECK_MEMBERS_MAX; i++) {
         c->votes[c->votes_count++] =
@@ -178,7 +226,7 @@ static void ask_all(struct upkeep *u, const struct kv_status *s, int64_t now_ns)
     c->own_out = true;
     c->own = (struct admin_hash){.call = {.done = own_done},
                                  .revision = c->revision};
-    upkeep_hash_state(u, &c->own, store_applied_index(u->node->store));
+    upkeep_hash_state(u, &c->own, c->index);
 }
 
 /* --- alarms that follow --- */
@@ -211,21 +259,76 @@ static void raise_alarms(struct upkeep *u)
     }
 }
 
-/* --- */
+/* --- when to compare --- */
+
+/* They are compared when they return. */
+static void pass_over_the_absent(struct upkeep *u)
+{
+    struct check *c = &u->check;
+    for (size_t i = 0; c->asking && i < c->votes_count; i++) {
+        const struct verdict_vote *v = &c->votes[i];
+        if (!v->answered && !v->declined && v->member != u->node->member_id &&
+            node_connected_ms(u->node, v->member) < 0) {
+            vote(u, v->member, NULL);
+        }
+    }
+}
+
+static bool has_rested(const struct check *c, int64_t now_ns, int64_t least_ns,
+                       int64_t spacing)
+{
+    const int64_t ns = now_ns - c->ended_ns;
+    return c->ended_ns == 0 || ns >= SPACING_MAX_NS ||
+           (ns >= least_ns && ns >= spacing * c->took_ns);
+}
+
+static bool has_rejoined(const struct upkeep *u, int64_t now_ns)
+{
+    const struct membership *m = replica_membership(u->node->replica);
+    bool any = false;
+    for (size_t i = 0; i < m->count; i++) {
+        const int64_t ns =
+            node_connected_ms(u->node, m->members[i].id) * INT64_C(1000000);
+        any |= m->members[i].started && ns >= SETTLE_NS &&
+               now_ns - ns > u->check.checked_ns;
+    }
+    return any;
+}
+
+/* Returns the revision to compare now, or 0. */
+static int64_t due_revision(const struct upkeep *u, int64_t now_ns)
+{
+    const struct check *c = &u->check;
+    const int64_t newest = store_revision(u->node->store);
+    if (has_rested(c, now_ns, SETTLE_NS, REJOIN_SPACING) &&
+        has_rejoined(u, now_ns)) {
+        return newest;
+    }
+    if (!has_rested(c, now_ns, EVERY_NS, c->every_ns > 0 ? 0 : SPACING)) {
+        return 0;
+    }
+    if (now_ns >= c->timed_ns &&
+        (c->every_ns > 0 || newest != c->checked_revision)) {
+        return newest;
+    }
+    return !c->due ? 0 : c->seen > 0 ? c->seen : newest;
+}
 
 void check_tick(struct upkeep *u, int64_t now_ns)
 {
     struct check *c = &u->check;
     const int64_t compacted = store_compact_revision(u->node->store);
-    if (!replica_leads(u->node->replica)) {
+    const int64_t every_ns = c->every_ns > 0 ? c->every_ns : DEFAULT_NS;
+    if (!replica_leads(u->node->replica) || c->timed_ns == 0) {
         c->asking = c->due = false;
-        c->timed_ns = now_ns + c->every_ns;
+        c->timed_ns = now_ns + every_ns;
         c->votes_count = 0;
         c->seen = compacted;
         return;
     }
     raise_alarms(u);
-    if (c->asking && !c->own_out && now_ns >= c->until_ns) {
+    pass_over_the_absent(u);
+    if (c->asking && !c->own_out && now_ns >= c->began_ns + ANSWER_NS) {
         judge(u, now_ns);
     } else if (c->asking && now_ns >= c->again_ns) {
         ask(u, now_ns);
@@ -234,18 +337,15 @@ void check_tick(struct upkeep *u, int64_t now_ns)
         c->seen = compacted;
         c->due = compacted > 0;
     }
-    const bool is_time = c->every_ns > 0 && now_ns >= c->timed_ns;
-    if ((!c->due && !is_time) || c->asking || c->own_out ||
-        now_ns < c->next_ns) {
+    if (c->asking || c->own_out || replica_is_damaged(u->node->replica) ||
+        replica_is_alone(u->node->replica)) {
         return;
     }
-    struct kv_status s;
-    kv_status(node_kv(u->node), &s);
-    c->revision =
-        c->due && compacted > 0 ? compacted : store_revision(u->node->store);
-    c->due = false;
-    c->timed_ns = now_ns + c->every_ns;
-    if (s.members_count > 1) {
+    c->revision = due_revision(u, now_ns);
+    if (c->revision > 0) {
+        struct kv_status s;
+        kv_status(node_kv(u->node), &s);
         ask_all(u, &s, now_ns);
+        c->timed_ns = c->is_newest ? now_ns + every_ns : c->timed_ns;
     }
 }

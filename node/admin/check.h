@@ -1,20 +1,23 @@
-/* Members' states compared after compactions.
+/* Compares the members' states, to find one that has diverged.
  *
- *   leader -> others   HASH_ASK number, revision, index
+ *   leader -> others   HASH_ASK number, revision, index; from version 5 on,
+ *                      whether that revision is the newest at that index
  *   other -> leader    HASH_ANSWER number, status, hash
  *
- * After a compaction the leader asks everybody for the hash of the state at the
- * compacted revision (store/hash/hashes.h, STATE), and computes its own: what
- * was compacted is the same everywhere, whenever each gets to it.  `index` is
- * an entry with which the revision is there.  Who differs from a majority gets
- * the CORRUPT alarm (verdict.h).  One at a time, at most one in a minute;
- * whoever has compacted further by the time it is asked has no answer.  With
- * node_options.compare_ms it asks about the newest revision, too, as often as
- * that says.
+ * Each member hashes its state at the revision (store/hash/hashes.h, STATE),
+ * once it has flushed the entry at `index`. A member that differs from a
+ * majority gets the alarm CORRUPT (verdict.h). The leader compares:
  *
- * What is lost does no harm: who has not answered is asked again every ten
- * seconds, and takes no notice while he computes.  Who says that he has no hash
- * (that may have cost him reading all there is) is not.
+ *   - the newest revision, when a member has connected since the last time;
+ *   - the newest revision every five minutes, if it has changed, or as often as
+ *     node_options.compare_ms says;
+ *   - the compact revision after a compaction, at most once a minute.
+ *
+ * A hash reads all live keys, so comparisons of a large store are further
+ * apart.
+ *
+ * A request is repeated every ten seconds, until the member answers or
+ * disconnects. A member that has compacted further answers without a hash.
  */
 #ifndef NODE_ADMIN_CHECK_H
 #define NODE_ADMIN_CHECK_H
@@ -28,16 +31,21 @@
 struct upkeep;
 
 struct check {
+    /* The last comparison of the newest revision, in any role. */
+    int64_t checked_ns, checked_revision;
+
     /* As the leader. */
     int64_t seen; /* the compact revision that was looked at last */
     bool due;     /* to be compared */
-    int64_t every_ns, timed_ns; /* and by time: from then on; 0: never */
+    int64_t every_ns, timed_ns; /* compare_ms; when that is next due */
     bool asking;                /* under way */
     int64_t revision;
-    uint64_t number;  /* of the question */
-    int64_t next_ns;  /* not before */
-    int64_t again_ns; /* who has not answered is asked again then */
-    int64_t until_ns; /* no answer counts after that */
+    uint64_t index;
+    bool is_newest;
+    uint64_t number;            /* of the question */
+    int64_t began_ns, ended_ns; /* of the last comparison */
+    int64_t took_ns;            /* its own hash */
+    int64_t again_ns;           /* who has not answered is asked again then */
     struct verdict_vote votes[CHECK_MEMBERS_MAX];
     size_t votes_count;
     struct admin_hash own;
@@ -47,6 +55,7 @@ struct check {
     struct admin_hash asked;
     bool asked_out;
     uint64_t asked_by, asked_number;
+    uint64_t asked_newest_index; /* 0: an older revision was asked for */
 
     /* Alarms that follow. */
     struct admin_alarm alarm;

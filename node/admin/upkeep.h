@@ -20,6 +20,7 @@
 #include "node/admin/compactor.h"
 #include "node/lane.h"
 #include "node/node_internal.h"
+#include "store/hash/scrub.h"
 
 #define UPKEEP_OPS_MAX 64
 
@@ -72,6 +73,8 @@ struct upkeep {
     bool auto_compact_out;
 
     struct check check;
+    struct store_scrub scrub;
+    int64_t scrub_ns;                /* when its next slice is due */
     struct backup_schedule *backups; /* NULL: none */
     enum admin_backup_ca ca;
 };
@@ -133,6 +136,9 @@ void upkeep_hash(struct admin *a, struct admin_hash *call);
  * durable (store/hash/hashes.h, STATE). */
 void upkeep_hash_state(struct upkeep *u, struct admin_hash *call,
                        uint64_t index);
+
+/* admin_scrub.c */
+void upkeep_scrub(struct upkeep *u, int64_t now_ns);
 
 /* auto_compact.c */
 void upkeep_auto_compact(struct upkeep *u, int64_t now_ns);

@@ -153,6 +153,7 @@ static void hear(void *arg, uint64_t from, enum topic t, struct bytes frame)
     case TOPIC_ORDERS:
     case TOPIC_READ_LEASES:
     case TOPIC_RANGE_LEASES:
+    case TOPIC_REPAIR:
         replica_hear(n->replica, from, frame);
         break;
     case TOPIC_STATE_BEGIN:
@@ -221,6 +222,7 @@ void node_links_tick(struct node *n)
     if (n->peers != NULL) {
         sender_on_tick(n->sender, loop_now_ns());
         receiver_on_tick(n->receiver, loop_now_ns());
+        peers_record_directories(n->peers, replica_membership(n->replica));
     }
 }
 
@@ -283,6 +285,29 @@ static void removed(void *arg)
     }
 }
 
+/* A member that has already run among others with this directory continues. The
+ * two disagree about which cluster is the real one, as when a member was left
+ * out of a restore, and must not stop each other. */
+static void emptied(void *arg, uint64_t member)
+{
+    struct node *n = arg;
+    struct fault fault;
+    if (n->directories.count > 0) {
+        return;
+    }
+    const enum status st = fault_set(
+        &fault, ST_INVALID,
+        "member %llx was in this cluster before, but member %llx knows it with "
+        "another data directory. Check --data-dir, and that its disk is "
+        "mounted. If the data is lost, remove the member (member remove %llx), "
+        "add it again (member add), and start it with an empty directory and "
+        "--initial-cluster-state=existing. To restore a backup, first stop all "
+        "members",
+        (unsigned long long)n->member_id, (unsigned long long)member,
+        (unsigned long long)n->member_id);
+    node_fail(n, st, &fault);
+}
+
 void node_say(void *arg, uint64_t to, struct buf *take)
 {
     const struct node *n = arg;
@@ -314,6 +339,8 @@ static enum status start(struct node *n, struct fault *reterr)
                                      .tls = n->peer_tls,
                                      .seed = node_random_seed(),
                                      .election_ms = n->election_ms,
+                                     .directories = &n->directories,
+                                     .emptied = emptied,
                                      .receive = receive,
                                      .lost_touch = lost_touch,
                                      .connect_failed = connect_failed,
@@ -377,6 +404,7 @@ void node_link_members(struct node *n)
     if (n->peers == NULL && (!has_others(n) || !node_can_grow(n))) {
         return;
     }
+    peers_record_directories(n->peers, m);
     for (size_t i = 0; i < m->count; i++) {
         if (m->members[i].id != n->member_id) {
             link_to(n, &m->members[i]);

@@ -148,6 +148,45 @@ static enum status may_join(void *arg, uint64_t from, const char *addresses,
     return st;
 }
 
+static struct peer_directories present_directories(void *arg, uint64_t to)
+{
+    const struct peers *p = arg;
+    return directories_for(p->options.directories, to);
+}
+
+static enum status check_directories(void *arg, uint64_t from,
+                                     struct peer_directories presented,
+                                     struct fault *reterr)
+{
+    struct peers *p = arg;
+    const enum directories_verdict verdict =
+        directories_check(p->options.directories, from, presented);
+    if (verdict == DIRECTORIES_MATCH) {
+        return ST_OK;
+    }
+    const bool is_self = verdict == DIRECTORIES_SELF_EMPTIED;
+    if (is_self) {
+        p->options.emptied(p->options.arg, from);
+    }
+    return fault_set(
+        reterr, ST_DENIED,
+        "member %llx was in this cluster before with another data directory, "
+        "so its votes do not count; give it its old directory, or remove it "
+        "and add it again",
+        (unsigned long long)(is_self ? p->member_id : from));
+}
+
+static uint64_t presented_directory(void *arg, uint64_t member)
+{
+    const struct peers *p = arg;
+    return peer_hub_directory(p->hub, member);
+}
+
+void peers_record_directories(struct peers *p, const struct membership *m)
+{
+    directories_update(p->options.directories, m, presented_directory, p);
+}
+
 static void on_query(void *arg, struct bytes question, struct buf *to)
 {
     struct peers *p = arg;
@@ -298,6 +337,8 @@ enum status peers_new(struct loop *loop, const struct peers_options *options,
         .on_unreachable = on_unreachable,
         .on_drained = on_drained,
         .may_join = may_join,
+        .directories_for = present_directories,
+        .check_directories = check_directories,
         .on_query = on_query,
         .on_event = on_event,
     };

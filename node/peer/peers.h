@@ -11,6 +11,7 @@
 #include "lib/kv/admin.h"
 #include "lib/net/loop.h"
 #include "lib/net/peer/peer.h"
+#include "node/peer/directories.h"
 #include "node/peer/topic.h"
 #include "raft/message.h"
 
@@ -23,6 +24,9 @@ struct peers_options {
     struct peer_tls tls;
     uint64_t seed;
     int64_t election_ms; /* a link that does not work is given up within this */
+    struct directories *directories; /* borrowed, and kept up to date */
+    /* That member knows this one with another data directory. */
+    void (*emptied)(void *arg, uint64_t member);
     /* A message from a peer; borrowed for the call. */
     void (*receive)(void *arg, const struct raft_message *m);
     void (*lost_touch)(void *arg, uint64_t member);
@@ -53,6 +57,8 @@ void peers_free(struct peers *p);
 enum status peers_set(struct peers *p, uint64_t member, const char *addresses,
                       struct fault *reterr) MUST_USE;
 void peers_remove(struct peers *p, uint64_t member);
+/* Updates peers_options.directories from the present connections. */
+void peers_record_directories(struct peers *p, const struct membership *m);
 /* For how long messages can be sent there; < 0: they cannot. */
 int64_t peers_connected_ms(const struct peers *p, uint64_t member);
 /* False: there is no such peer. */

@@ -29,6 +29,7 @@ enum topic {
     TOPIC_READ_LEASES = 128,  /* read_lease_frames.c */
     TOPIC_DISK_FULL = 129,    /* has no body; handled in links.c */
     TOPIC_RANGE_LEASES = 130, /* range_requests.c */
+    TOPIC_REPAIR = 131,       /* repair.c */
     TOPIC_NONE = 256          /* a Raft message, or no known type */
 };
 

@@ -145,6 +145,9 @@ bool replica_syncs_commit(const struct replica *r)
 
 bool replica_may_apply(const struct replica *r, const struct raft_message *m)
 {
+    if (replica_is_paused(r)) {
+        return false;
+    }
     return m->entries.count == 0 ||
            m->entries.list[m->entries.count - 1].index <= r->saved_commit ||
            !replica_syncs_commit(r);

@@ -16,6 +16,7 @@
  * backlog. */
 #define INFLIGHT_BYTES_MAX (16 * 1024 * 1024)
 #define OVERRUN_PPM        (2 * STORE_FULL_PPM) /* see is_overrun() */
+#define PAUSED_LOGS_MAX    8                    /* likewise */
 
 struct replica *replica_new(const struct replica_options *options,
                             struct store *store)
@@ -26,6 +27,7 @@ struct replica *replica_new(const struct replica_options *options,
     r->kv.ops = &replica_kv_ops;
     r->options = *options;
     r->store = store;
+    r->repair = repair_new(options->has_lost_store);
     r->membership = xcalloc(1, sizeof *r->membership);
     replica_membership_from_first(r);
     struct fault fault;
@@ -64,6 +66,7 @@ void replica_free(struct replica *r)
     leases_fini(r);
     reader_limits_fini(&r->reader_limits);
     free(r->read_leases);
+    repair_free(r->repair);
     replica_drop_range_requests(r);
     replica_drop_ranges(r);
     replica_forget_larges(r);
@@ -164,6 +167,7 @@ void replica_tick(struct replica *r)
     range_table_expire(&r->ranges.table, r->clock.now_ns);
     replica_tick_read_leases(r);
     replica_tick_lag(r);
+    replica_tick_repair(r);
     replica_tick_stall(r);
     r->again_due = true;
     r->move_ticks++;
@@ -172,9 +176,14 @@ void replica_tick(struct replica *r)
 
 /* The throttle reaches only this member's clients.  If others' writes keep
  * filling the memtable during a flush, their entries are dropped as if lost,
- * and are sent again.  A flush that found the disk full is not waited for. */
+ * and are sent again.  A flush that found the disk full is not waited for.
+ * While nothing is applied, it is the log in memory that fills. */
 static bool is_overrun(const struct replica *r)
 {
+    if (replica_is_paused(r)) {
+        return raft_memory_storage_size(r->log) >
+               PAUSED_LOGS_MAX * r->options.log_keep_bytes;
+    }
     return store_is_flushing(r->store) && !r->disk_full &&
            store_fullness_ppm(r->store) >= OVERRUN_PPM;
 }
@@ -188,6 +197,9 @@ enum status replica_receive(struct replica *r, const struct raft_message *m,
         replica_note_received(r, m);
         return ST_OK;
     }
+    const bool is_covered = m->type == RAFT_MSG_SNAPSHOT &&
+                            m->snapshot != NULL &&
+                            replica_log_covers(r, m->snapshot);
     const enum status st = m->type == RAFT_MSG_PROPOSE && replica_leads(r)
                                ? replica_take_proposals(r, m)
                                : raft_step(r->raft, m);
@@ -200,6 +212,9 @@ enum status replica_receive(struct replica *r, const struct raft_message *m,
     }
     if (st == ST_OK) {
         replica_note_received(r, m);
+    }
+    if (st == ST_OK && is_covered) {
+        replica_offer_snapshot(r, m->snapshot);
     }
     return ST_OK; /* anything else is the sender's affair */
 }
@@ -236,7 +251,7 @@ bool replica_snapshot_waits(const struct replica *r)
             return true;
         }
     }
-    return false;
+    return replica_has_repair(r);
 }
 
 bool replica_take_save(struct replica *r, struct raft_message *to)
@@ -295,20 +310,28 @@ static enum status deliver_responses(struct replica *r,
     return ST_OK;
 }
 
+enum status replica_take_over_store(struct replica *r,
+                                    const struct raft_snapshot *s,
+                                    struct fault *reterr)
+{
+    must(store_applied_index(r->store) == s->index);
+    replica_end_repair(r, s);
+    /* Whether it holds what was proposed here, nobody can say. */
+    pending_finish_proposed(&r->pending, ST_TIMEOUT);
+    r->applied_term = s->term;
+    return replica_load_membership(r, reterr);
+}
+
 enum status replica_saved(struct replica *r, struct raft_message *done,
                           struct fault *reterr)
 {
     enum status st = ST_OK;
     replica_note_saved(r);
     if (done->snapshot != NULL) {
-        must(store_applied_index(r->store) == done->snapshot->index);
         st = raft_memory_storage_apply_snapshot(r->log, done->snapshot);
         must(st == ST_OK); /* raft takes only newer ones */
         r->trimmed_index = done->snapshot->index;
-        /* Whether it holds what was proposed here, nobody can say. */
-        pending_finish_proposed(&r->pending, ST_TIMEOUT);
-        r->applied_term = done->snapshot->term;
-        st = replica_load_membership(r, reterr);
+        st = replica_take_over_store(r, done->snapshot, reterr);
         if (st != ST_OK) {
             raft_message_fini(done);
             return st;
@@ -376,6 +399,11 @@ static enum status apply(struct replica *r, struct raft_message *m,
     const enum status st = replica_apply_message(r, m, ret_done, reterr);
     const int64_t took_ns =
         replica_is_at(r, REPLICA_AGREES) - r->apply_began_ns;
+    if (replica_halts_for(r, st)) {
+        r->apply_began_ns = 0;
+        *ret_done = false;
+        return report_part(r, m, reterr);
+    }
     if (st != ST_OK || !*ret_done) {
         return st == ST_OK ? report_part(r, m, reterr) : st;
     }
@@ -511,9 +539,9 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
     replica_end_confirmation(r);
     replica_turn_read_leases(r);
     replica_turn_range_requests(r);
-    bool more;
+    bool more = false;
     st = lease_turn(r, &more, reterr);
-    if (st != ST_OK) {
+    if (st != ST_OK && !replica_halts_for(r, st)) {
         return st;
     }
     more |= r->telling || replica_answer_reads(r);
@@ -576,7 +604,7 @@ static uint64_t grows_to(const struct replica *r)
 
 struct store_flush *replica_flush_begin(struct replica *r, bool all)
 {
-    if (store_is_applying(r->store)) {
+    if (store_is_applying(r->store) || replica_is_halted(r)) {
         return NULL;
     }
     const bool has_grown = store_fullness_ppm(r->store) >= grows_to(r);
@@ -629,6 +657,7 @@ void replica_adopt_store(struct replica *r, struct store *store)
 void replica_report_snapshot(struct replica *r, uint64_t member, bool ok)
 {
     raft_report_snapshot(r->raft, member, ok);
+    replica_note_snapshot_sent(r, member);
 }
 
 bool replica_trim_point(struct replica *r, uint64_t *ret_index,

@@ -53,12 +53,13 @@ struct replica_options {
     /* What this member says of itself once it is in; NULL: nothing. */
     const char *name, *client_urls;
     const char *cluster_token; /* part of the ids of new members; NULL: none */
-    bool expects_others;       /* --initial-cluster names non-members */
-    uint64_t undone_adds;      /* replica_undone_adds() of the last run */
-    bool strict;               /* no change of members may cost the quorum */
-    size_t learners_max;       /* at once */
-    bool keeps_last_known;     /* kv_status.has_last_known, at the cost of a
-                                  sync of the commit index (last_known.c) */
+    bool has_lost_store;  /* the store is an empty stand-in for a damaged one */
+    bool expects_others;  /* --initial-cluster names non-members */
+    uint64_t undone_adds; /* replica_undone_adds() of the last run */
+    bool strict;          /* no change of members may cost the quorum */
+    size_t learners_max;  /* at once */
+    bool keeps_last_known; /* kv_status.has_last_known, at the cost of a
+                              sync of the commit index (last_known.c) */
     uint32_t election_ticks, heartbeat_ticks;
     int64_t tick_ns; /* between two ticks */
     uint64_t seed;   /* different on every member and at every start */
@@ -224,7 +225,8 @@ int64_t replica_next_deadline(const struct replica *r);
  * moved to *to and comes back with replica_saved(). */
 bool replica_take_save(struct replica *r, struct raft_message *to);
 bool replica_has_save(const struct replica *r);
-/* True when the next one carries a snapshot; and when any does. */
+/* True when the next one carries a snapshot; and when any does, or a repair
+ * will install one. */
 bool replica_next_save_is_snapshot(const struct replica *r);
 bool replica_snapshot_waits(const struct replica *r);
 enum status replica_saved(struct replica *r, struct raft_message *done,
@@ -257,6 +259,20 @@ enum status replica_check_state(const struct replica *r,
 void replica_adopt_store(struct replica *r, struct store *store);
 /* What became of the state that a RAFT_MSG_SNAPSHOT asked to send. */
 void replica_report_snapshot(struct replica *r, uint64_t member, bool ok);
+
+/* --- a damaged store (repair.c) --- */
+
+bool replica_is_damaged(const struct replica *r);
+/* Nothing is applied or flushed until the store is replaced. */
+bool replica_is_halted(const struct replica *r);
+/* Work on the store has failed with st. Returns true if damage explains that,
+ * and the member has halted; otherwise it has to stop. */
+bool replica_halts_for(struct replica *r, enum status st);
+/* Returns the received snapshot if it is to replace the store now, without a
+ * save. The host exchanges the stores as for a save with a snapshot, leaves the
+ * WAL alone, and calls replica_repaired(). */
+const struct raft_snapshot *replica_due_repair(const struct replica *r);
+enum status replica_repaired(struct replica *r, struct fault *reterr) MUST_USE;
 
 /* The log on disk may be trimmed up to here: true when that moved. */
 bool replica_trim_point(struct replica *r, uint64_t *ret_index,

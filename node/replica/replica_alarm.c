@@ -90,7 +90,7 @@ static void step_aside(struct replica *r, const struct raft_status *s)
         struct raft_peer_status peer;
         raft_peer(r->raft, i, &peer);
         if (peer.id != r->options.member_id && !peer.is_learner &&
-            peer.match >= best.match &&
+            peer.match >= best.match && !replica_peer_is_damaged(r, peer.id) &&
             !store_has_alarm(r->store, peer.id, ADMIN_ALARM_CORRUPT)) {
             best = peer;
         }

@@ -124,6 +124,7 @@ struct replica {
     struct lag lag;
     struct contact contact;
     struct stall stall;
+    struct repair *repair; /* private to repair.c */
     struct recovery recovery;
     uint64_t saved_commit; /* the commit index of the last finished save */
     struct store_watches *watches; /* while there is no store */
@@ -188,6 +189,31 @@ struct replica {
     bool stopped;
 };
 
+/* replica.c: r->store has just been replaced by that snapshot. */
+enum status replica_take_over_store(struct replica *r,
+                                    const struct raft_snapshot *s,
+                                    struct fault *reterr) MUST_USE;
+
+/* repair.c */
+struct repair *repair_new(bool is_halted);
+void repair_free(struct repair *p);
+void replica_tick_repair(struct replica *r);
+void replica_hear_about_repair(struct replica *r, uint64_t from,
+                               struct reader *in);
+/* Returns true if the member must not begin to apply or propose entries. */
+bool replica_is_paused(const struct replica *r);
+bool replica_may_campaign(const struct replica *r);
+bool replica_peer_is_damaged(const struct replica *r, uint64_t member);
+uint64_t replica_repairs(const struct replica *r);
+/* A received snapshot that the log covered before Raft saw it is offered for a
+ * repair afterwards. */
+bool replica_log_covers(const struct replica *r, const struct raft_snapshot *s);
+void replica_offer_snapshot(struct replica *r, struct raft_snapshot *s);
+bool replica_has_repair(const struct replica *r);
+/* Any snapshot that replaces the store repairs it. */
+void replica_end_repair(struct replica *r, const struct raft_snapshot *s);
+void replica_note_snapshot_sent(struct replica *r, uint64_t member);
+
 /* replica_log.c */
 extern const struct raft_storage_ops replica_log_ops;
 /* How many applied entries are kept for slow followers. */
@@ -221,7 +247,7 @@ void replica_note_leader_contact(struct replica *r);
 void replica_tick_contact(struct replica *r, bool was_leader);
 /* Adds the fields about the quorum; to->writable is set already. */
 void replica_contact_status(const struct replica *r, struct kv_status *to);
-/* False: the message's committed entries wait for a save. */
+/* False: the message's committed entries wait for a save or a repair. */
 bool replica_may_apply(const struct replica *r, const struct raft_message *m);
 void replica_begin_recovery(struct replica *r);
 void replica_check_recovery(struct replica *r);
@@ -321,6 +347,8 @@ void replica_lead_orders(struct replica *r);
 /* True: the order waits until the leadership is handed on, or cannot be. */
 bool replica_hands_on(struct replica *r,
                       const struct membership_change *changes, size_t count);
+/* Returns the best successor of this leader, or RAFT_NONE. */
+uint64_t replica_heir(const struct replica *r);
 /* Transfers the leadership if the other voters are a quorum that keeps up. */
 void replica_leave_to_others(struct replica *r);
 void replica_publish(struct replica *r);

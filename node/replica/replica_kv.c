@@ -45,6 +45,10 @@ struct pending *replica_submit(struct replica *r, struct kv_call *call,
     if (refused == ST_OK) {
         refused = replica_check_last_known(r, call, kind, is_write);
     }
+    if (refused == ST_OK && is_write && replica_is_halted(r) &&
+        replica_is_alone(r)) {
+        refused = ST_CORRUPT;
+    }
     const enum status st = r->stopped ? ST_STOPPED : refused;
     if (p->place != PENDING_FINISHED && st != ST_OK) {
         pending_finish(&r->pending, p, st);
@@ -203,6 +207,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .disk_full = r->disk_full || log.is_full,
         .no_space = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE),
         .corrupt = replica_may_serve(r) != ST_OK,
+        .damaged = replica_is_damaged(r),
         .no_state = !replica_has_state(r),
         .behind = replica_is_behind(r) || r->stall.is_reported,
         .disk_stalled = r->stall.is_reported,
@@ -251,6 +256,7 @@ void replica_admin_status(struct replica *r, struct admin_status *ret)
                                .txns = stats.counts.txns,
                                .swept = stats.counts.swept,
                                .slow_applies = r->slow_applies,
+                               .repairs = replica_repairs(r),
                                .range_leases = r->ranges.granted,
                                .range_delayed_writes = r->ranges.delayed,
                                .slow_reads = r->pending.reads_expired,

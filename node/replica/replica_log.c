@@ -171,7 +171,8 @@ enum status replica_fill_log(struct replica *r,
         r->before_index = recovery->start_index;
         r->before_term = recovery->start_term;
     }
-    enum status st = check_against_store(r, reterr);
+    enum status st =
+        r->options.has_lost_store ? ST_OK : check_against_store(r, reterr);
     if (st != ST_OK) {
         return st;
     }

@@ -173,7 +173,10 @@ void replica_begin_reads(struct replica *r)
     struct list local; /* done() may change any list but this one's order */
     list_init(&local);
     bool any = r->read_wanted && !r->read_in_flight;
-    bool is_checked = false, has_lease = false; /* one check for all of them */
+    /* One check for all of them. A single member that has halted will apply
+     * nothing more, so its state is the newest. */
+    bool has_lease = replica_is_halted(r) && replica_is_alone(r);
+    bool is_checked = has_lease;
     replica_release_last_known(r, &local);
     list_each_safe (link, &r->pending.queued_reads) {
         struct pending *p = container_of(link, struct pending, link);

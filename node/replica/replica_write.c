@@ -147,6 +147,7 @@ void replica_propose_queued(struct replica *r)
     throttle_update(&r->throttle, store_is_flushing(r->store) && !r->disk_full,
                     store_fullness_ppm(r->store), r->clock.now_ns);
     if (list_is_empty(&r->pending.queued_writes) || !replica_has_way(r) ||
+        replica_is_paused(r) ||
         !throttle_admit(&r->throttle, r->clock.now_ns)) {
         return;
     }

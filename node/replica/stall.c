@@ -46,7 +46,7 @@ static bool has_lasted(const struct replica *r, int64_t ns)
 bool replica_disk_is_slow(const struct replica *r)
 {
     const int64_t ns = blocked_ns(r);
-    return ns > 0 && ns >= election_ns(r) / 4;
+    return (ns > 0 && ns >= election_ns(r) / 4) || replica_is_paused(r);
 }
 
 static void report(struct replica *r)
@@ -72,8 +72,9 @@ void replica_tick_stall(struct replica *r)
     /* A stalled member must not campaign: it could not save its vote, and its
      * new term would depose the leader. */
     raft_allow_campaigns(r->raft,
-                         at_least_ns(r, s->save_ticks) < election_ns(r) / 2 ||
-                             s->save_ticks < 2);
+                         (at_least_ns(r, s->save_ticks) < election_ns(r) / 2 ||
+                          s->save_ticks < 2) &&
+                             replica_may_campaign(r));
     if (replica_leads(r) && has_lasted(r, election_ns(r))) {
         replica_leave_to_others(r);
     }
@@ -83,7 +84,7 @@ void replica_note_saved(struct replica *r)
 {
     r->stall.is_saving = false;
     r->stall.save_ticks = 0;
-    raft_allow_campaigns(r->raft, true);
+    raft_allow_campaigns(r->raft, replica_may_campaign(r));
 }
 
 void replica_set_store_stuck(struct replica *r, bool is_stuck)

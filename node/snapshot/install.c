@@ -6,7 +6,8 @@
  *   3  the log starts again behind it
  *   4  the mark goes
  * A start that finds the mark and the new store does 3 and 4; one that finds
- * the mark and the old store does 4.
+ * the mark and the old store does 4. A repair does only 2, because the log has
+ * the snapshot's last entry.
  *
  * The loop does all this itself: it is rare and short, and until it is over
  * there is no state to serve from.  What may take long comes before, while the
@@ -69,11 +70,30 @@ bool node_compare(struct node *n)
     return !n->broken;
 }
 
+/* A member that has lost its store set the file aside when it started. */
+static void set_aside_if_suspect(struct node *n)
+{
+    struct fault fault;
+    if (store_applied_index(n->store) == 0 ||
+        (!replica_is_damaged(n->replica) &&
+         !store_has_alarm(n->store, n->member_id, ADMIN_ALARM_CORRUPT))) {
+        return;
+    }
+    if (store_set_aside(n->dir.store, false, &fault) == ST_OK) {
+        log_warn("the previous store is kept as '%s/" STORE_ASIDE_NAME
+                 "'; check the disk, and then delete that file",
+                 n->dir.store);
+    } else {
+        log_warn("%s", fault.text);
+    }
+}
+
 static enum status exchange(struct node *n, struct store_import *import,
                             const struct raft_snapshot *at,
                             struct fault *reterr)
 {
     enum status st = replica_check_state(n->replica, n->fresh, reterr);
+    set_aside_if_suspect(n);
     replica_release_store(n->replica, n->comparison);
     node_forget_state(n);
     if (st != ST_OK) {
@@ -133,6 +153,20 @@ static void give_back(struct node *n, struct store_import *import)
     worker_run(n->store_worker, &n->old.job);
 }
 
+/* The replica has a store afterwards, even if this fails. */
+static enum status replace_store(struct node *n, struct store_import *import,
+                                 const struct raft_snapshot *at,
+                                 struct fault *reterr)
+{
+    const enum status st = exchange(n, import, at, reterr);
+    give_back(n, import);
+    if (n->store == NULL) {
+        reopen(n, reterr);
+    }
+    replica_adopt_store(n->replica, n->store);
+    return st;
+}
+
 static enum status install(struct node *n, struct raft_message *m,
                            struct fault *reterr)
 {
@@ -145,12 +179,7 @@ static enum status install(struct node *n, struct raft_message *m,
         store_import_free(import);
         return st;
     }
-    st = exchange(n, import, m->snapshot, reterr);
-    give_back(n, import);
-    if (n->store == NULL) {
-        reopen(n, reterr);
-    }
-    replica_adopt_store(n->replica, n->store);
+    st = replace_store(n, import, m->snapshot, reterr);
     if (st == ST_OK) {
         st = wal_restart_at(n->wal, m->snapshot->index, m->snapshot->term,
                             reterr);
@@ -169,13 +198,53 @@ static enum status install(struct node *n, struct raft_message *m,
     return st == ST_OK ? node_adopt_read_leases(n, reterr) : st;
 }
 
+/* Returns true once nothing uses the store any more. */
+static bool leave_store(struct node *n)
+{
+    const bool left = upkeep_leave_store(n->upkeep);
+    return !worker_is_busy(n->store_worker) && sender_stop(n->sender) && left;
+}
+
+bool node_repair(struct node *n)
+{
+    const struct raft_snapshot *at = replica_due_repair(n->replica);
+    if (at == NULL || n->broken) {
+        return false;
+    }
+    if (!compare(n)) {
+        return !n->broken;
+    }
+    if (!leave_store(n)) {
+        return false;
+    }
+    struct fault fault = {{0}};
+    const uint64_t index = at->index;
+    struct store_import *import = receiver_take(n->receiver, index);
+    must(import != NULL); /* the replica heard of it after it was complete */
+    enum status st = replace_store(n, import, at, &fault);
+    if (st == ST_OK) {
+        st = replica_repaired(n->replica, &fault);
+    }
+    if (st == ST_OK) {
+        st = node_adopt_read_leases(n, &fault);
+    }
+    upkeep_store_replaced(n->upkeep);
+    if (st != ST_OK) {
+        node_fail(n, st, &fault);
+        return false;
+    }
+    log_info("the store is repaired: the leader's snapshot at index %llu has "
+             "replaced it",
+             (unsigned long long)index);
+    return true;
+}
+
 bool node_install(struct node *n)
 {
     if (!compare(n)) {
         return !n->broken; /* it was ready, but the last entries came late */
     }
-    const bool left = upkeep_leave_store(n->upkeep);
-    if (worker_is_busy(n->store_worker) || !sender_stop(n->sender) || !left) {
+    if (!leave_store(n)) {
         return false;
     }
     struct raft_message m;

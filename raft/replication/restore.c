@@ -4,6 +4,15 @@
 #include "lib/base/must.h"
 #include "raft/internal.h"
 
+/* Changes that are on their way to be applied are in the snapshot already. */
+static void take_conf(struct raft *r, uint64_t index,
+                      const struct raft_conf_sets *sets)
+{
+    r->conf_index = index;
+    raft_members_fini(&r->members);
+    raft_switch_conf(r, sets, NULL);
+}
+
 /* False: not needed, or not for this member. */
 static bool restore(struct raft *r, struct raft_snapshot *s)
 {
@@ -24,10 +33,7 @@ static bool restore(struct raft *r, struct raft_snapshot *s)
     }
     raft_log_restore(&r->log, s);
     raft_note_regained(r);
-    /* Changes that are on their way to be applied are in it already. */
-    r->conf_index = s->index;
-    raft_members_fini(&r->members);
-    raft_switch_conf(r, &sets, NULL);
+    take_conf(r, s->index, &sets);
     return true;
 }
 
@@ -40,4 +46,17 @@ void raft_on_snapshot(struct raft *r, const struct raft_message *m)
         .to = m->from,
         .index = restored ? raft_log_last_index(&r->log) : r->log.committed};
     raft_send_take(r, &reply);
+}
+
+void raft_skip_applying(struct raft *r, const struct raft_snapshot *s)
+{
+    must(r->role == RAFT_FOLLOWER);
+    raft_log_applied_to(&r->log, s->index, r->log.applying_size);
+    r->log.applying = s->index;
+    if (r->conf_index < s->index) {
+        struct raft_conf_sets sets;
+        const enum status st = raft_conf_read(&s->conf, &sets);
+        must(st == ST_OK); /* raft_validate() has seen it */
+        take_conf(r, s->index, &sets);
+    }
 }

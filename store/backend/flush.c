@@ -402,7 +402,8 @@ static enum status run_in_txn(struct store_flush *f, struct fault *reterr)
         f->trees[id] = (struct tree){.txn = f->txn,
                                      .dbi = f->env->trees[id],
                                      .id = (uint8_t)id,
-                                     .end_link = f->local.end_links[id]};
+                                     .end_link = f->local.end_links[id],
+                                     .damage = f->env->damage};
     }
     enum status st = flush_keys(f, reterr);
     if (st == ST_OK) {

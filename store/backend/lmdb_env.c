@@ -13,6 +13,7 @@
 #include <fcntl.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -21,6 +22,7 @@
 #include "lib/base/fatal.h"
 #include "lib/base/must.h"
 #include "store/backend/write_pacing.h"
+#include "store/store.h"
 
 static const char *const tree_names[TREES_COUNT] = {
     [TREE_CURRENT] = "current", [TREE_HISTORY] = "history",
@@ -91,10 +93,14 @@ enum status lmdb_env_commit(const struct lmdb_env *e, MDB_txn *txn,
 static void stop_on_assert(MDB_env *env, const char *message)
 {
     const char *path = "";
+    char mark[4096];
     (void)mdb_env_get_path(env, &path);
+    (void)snprintf(mark, sizeof mark, "%s/" STORE_FATAL_NAME, path);
+    (void)mknod(mark, S_IFREG | 0600, 0); /* or the damage is found again */
     fatal_exit("keelfs: the store is damaged: %s: the LMDB database library "
-               "failed an internal check (%s); replace this member, or restore "
-               "a backup if no member is intact",
+               "failed an internal check (%s); restart the member, which then "
+               "repairs itself from the others, or restore a backup if no "
+               "member is intact",
                path, message);
 }
 
@@ -260,6 +266,7 @@ static enum status open_at(struct lmdb_env *e, const char *path, unsigned flags,
         e->env = NULL;
         return lmdb_fault(reterr, rc, "cannot set up LMDB");
     }
+    e->damage = xcalloc(1, sizeof *e->damage);
     rc = mdb_env_set_assert(e->env, stop_on_assert);
     if (rc == MDB_SUCCESS) {
         rc = mdb_env_set_mapsize(e->env, map_size);
@@ -310,6 +317,7 @@ void lmdb_env_close(struct lmdb_env *e)
     if (e->env != NULL) {
         mdb_env_close(e->env);
     }
+    free(e->damage);
     *e = (struct lmdb_env){0};
 }
 

@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "lib/base/fault.h"
+#include "store/backend/damage.h"
 
 enum tree_id {
     TREE_CURRENT, /* key -> newest live version */
@@ -25,6 +26,7 @@ struct lmdb_env {
     MDB_dbi meta;
     MDB_dbi root; /* the list of them */
     size_t page_size;
+    struct damage *damage; /* shared by all copies of this struct */
 };
 
 /* Opens or makes the environment in the directory.  After a failure the

@@ -1,4 +1,4 @@
-/* The first file of a store.
+/* The first file of a store, and the name under which a damaged one is kept.
  *
  * LMDB writes the head of a new file and syncs it only with the first commit:
  * power lost in between can leave a file that is none, which no start may
@@ -6,11 +6,13 @@
  * durable; what an interrupted making left is thrown away. */
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "lib/base/disk.h"
 #include "store/backend/lmdb_env.h"
+#include "store/store.h"
 
 #define MAKING "making.mdb"
 
@@ -79,4 +81,25 @@ enum status lmdb_env_make(const char *directory, uint64_t map_size,
         st = clear(n.lock, reterr);
     }
     return st == ST_OK ? give_name(&n, directory, reterr) : st;
+}
+
+/* A second name costs no space while the file is still in use, and the store
+ * has a file at every moment. */
+enum status store_set_aside(const char *path, bool vacates,
+                            struct fault *reterr)
+{
+    const int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (dir < 0) {
+        return fault_sys(reterr, errno, "cannot open the directory '%s'", path);
+    }
+    const bool is_done =
+        (unlinkat(dir, STORE_ASIDE_NAME, 0) == 0 || errno == ENOENT) &&
+        linkat(dir, "data.mdb", dir, STORE_ASIDE_NAME, 0) == 0 &&
+        (!vacates || (fsync(dir) == 0 && unlinkat(dir, "data.mdb", 0) == 0));
+    const int error = errno;
+    (void)close(dir);
+    return is_done ? ST_OK
+                   : fault_sys(reterr, error,
+                               "cannot keep the store's file as '%s/%s'", path,
+                               STORE_ASIDE_NAME);
 }

@@ -37,11 +37,25 @@ enum status tree_corrupt(const struct tree *t, struct bytes key,
         }
     }
     text[n] = '\0';
-    return fault_set(
-        reterr, ST_CORRUPT,
-        "the store is damaged: %s at key '%s' (%zu bytes) of table %u; replace "
-        "this member, or restore a backup if no member is intact",
+    struct fault fault;
+    const enum status st = fault_set(
+        &fault, ST_CORRUPT,
+        "the store is damaged: %s at key '%s' (%zu bytes) of table %u; check "
+        "the disk, and restore a backup if no other member is intact",
         why, text, key.size, (unsigned)t->id);
+    damage_note(t->damage, &fault);
+    return fault_set(reterr, st, "%s", fault.text);
+}
+
+enum status tree_fault(const struct tree *t, struct fault *reterr, int error,
+                       const char *failure)
+{
+    struct fault fault;
+    const enum status st = lmdb_fault(&fault, error, failure);
+    if (st == ST_CORRUPT) {
+        damage_note(t->damage, &fault);
+    }
+    return fault_set(reterr, st, "%s", fault.text);
 }
 
 static struct bytes bytes_of_val(const MDB_val *v)
@@ -82,7 +96,7 @@ enum status row_decode(const struct tree *t, const MDB_val *key,
                        const MDB_val *data, struct row *ret,
                        struct fault *reterr)
 {
-    struct row row = {0};
+    struct row row = {.damage = t->damage};
     if (!row_key(key, data, &row.key)) {
         return tree_corrupt(t, bytes_of_val(key), "a row cannot be read",
                             reterr);
@@ -112,7 +126,7 @@ enum status row_check_value(const struct row *row, struct fault *reterr)
     if (crc32c(0, row->value) == row->value_crc) {
         return ST_OK;
     }
-    const struct tree unknown = {.id = TREES_COUNT};
+    const struct tree unknown = {.id = TREES_COUNT, .damage = row->damage};
     return tree_corrupt(&unknown, row->key, "a value's checksum is wrong",
                         reterr);
 }
@@ -186,7 +200,7 @@ enum status tree_check_before(const struct tree *t, MDB_cursor *mc,
     const int rc =
         mdb_cursor_get(mc, &at, &data, behind == NULL ? MDB_LAST : MDB_PREV);
     if (rc != MDB_SUCCESS && rc != MDB_NOTFOUND) {
-        return lmdb_fault(reterr, rc, "cannot read the store");
+        return tree_fault(t, reterr, rc, "cannot read the store");
     }
     *ret_first = rc == MDB_NOTFOUND;
     if (!*ret_first &&
@@ -226,7 +240,7 @@ static enum status check_gap(struct tree_cursor *c, struct bytes wanted,
     const int rc =
         mdb_cursor_get(c->mc, &key, &data, first ? MDB_FIRST : MDB_NEXT);
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "cannot read the store");
+        return tree_fault(c->tree, reterr, rc, "cannot read the store");
     }
     struct bytes again;
     if (!row_key(&key, &data, &again) || !bytes_equal(again, c->row.key)) {
@@ -248,7 +262,7 @@ enum status tree_cursor_seek(struct tree_cursor *c, struct bytes key,
         return check_end(c, key, reterr);
     }
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "cannot read the store");
+        return tree_fault(c->tree, reterr, rc, "cannot read the store");
     }
     const enum status st =
         row_decode(c->tree, &found_key, &found_data, &c->row, reterr);
@@ -286,7 +300,7 @@ enum status tree_cursor_next(struct tree_cursor *c, struct fault *reterr)
                    : tree_corrupt(c->tree, before, "rows are missing", reterr);
     }
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "cannot read the store");
+        return tree_fault(c->tree, reterr, rc, "cannot read the store");
     }
     const enum status st = row_decode(c->tree, &key, &data, &c->row, reterr);
     if (st != ST_OK) {
@@ -335,7 +349,7 @@ enum status tree_get(const struct tree *t, struct bytes key, bool *ret_found,
         return get_by_cursor(t, key, ret_found, ret, reterr);
     }
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "cannot read the store");
+        return tree_fault(t, reterr, rc, "cannot read the store");
     }
     *ret_found = true;
     return row_decode(t, &k, &data, ret, reterr);

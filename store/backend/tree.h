@@ -20,6 +20,7 @@
 #define STORE_BACKEND_TREE_H
 
 #include "lib/base/buf.h"
+#include "store/backend/damage.h"
 #include "store/backend/page_probe.h"
 
 #define TREE_SHORT_MAX 480
@@ -32,6 +33,7 @@ struct tree {
     uint32_t end_link;          /* the checksum of the last key; 0 when empty */
     const struct file_map *map; /* NULL: nobody asks what memory has */
     uint64_t root;              /* for glances */
+    struct damage *damage;      /* of its file; NULL: not a member's store */
 };
 
 /* A row. Bytes are borrowed from the map. */
@@ -41,6 +43,7 @@ struct row {
     struct bytes head;
     struct bytes value; /* not verified yet: row_check_value() */
     uint32_t value_crc;
+    struct damage *damage; /* as in its tree */
 };
 
 /* ST_CORRUPT when the value is not the one that was stored. */
@@ -114,6 +117,9 @@ enum status tree_delete(struct tree_writer *w, struct bytes key,
 /* "<why>: key '<the beginning of it, printable>' …" */
 enum status tree_corrupt(const struct tree *t, struct bytes key,
                          const char *why, struct fault *reterr) MUST_USE;
+/* As lmdb_fault(). */
+enum status tree_fault(const struct tree *t, struct fault *reterr, int error,
+                       const char *failure) MUST_USE;
 /* Takes a row apart and verifies its key and head. */
 enum status row_decode(const struct tree *t, const MDB_val *key,
                        const MDB_val *data, struct row *ret,

@@ -57,7 +57,7 @@ static enum status seek_behind_last(struct tree_writer *w, struct spot *ret,
         return ST_OK;
     }
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "cannot read the store");
+        return tree_fault(w->tree, reterr, rc, "cannot read the store");
     }
     const enum status st =
         row_decode(w->tree, &ret->key, &ret->data, &ret->row, reterr);
@@ -87,7 +87,7 @@ static enum status relink(struct tree_writer *w, const struct spot *spot,
     const int rc = mdb_cursor_put(w->mc, &key, &data, 0);
     return rc == MDB_SUCCESS
                ? ST_OK
-               : lmdb_fault(reterr, rc, "cannot write to the store");
+               : tree_fault(w->tree, reterr, rc, "cannot write to the store");
 }
 
 /* The link that a row inserted before the spot must have; also verifies that
@@ -127,7 +127,7 @@ static enum status approach(struct tree_writer *w, struct bytes key,
     const int rc = tree_lower_bound(w->mc, key, &ret->key, &ret->data);
     ret->at_end = rc == MDB_NOTFOUND;
     if (rc != MDB_SUCCESS && rc != MDB_NOTFOUND) {
-        return lmdb_fault(reterr, rc, "cannot read the store");
+        return tree_fault(w->tree, reterr, rc, "cannot read the store");
     }
     if (!ret->at_end) {
         st = row_decode(w->tree, &ret->key, &ret->data, &ret->row, reterr);
@@ -221,7 +221,7 @@ enum status tree_put(struct tree_writer *w, struct bytes key, struct bytes head,
         }
     }
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "cannot write to the store");
+        return tree_fault(w->tree, reterr, rc, "cannot write to the store");
     }
     w->behind_last = true;
     changed(w, key, !there, tree_link_of(key));
@@ -244,7 +244,7 @@ enum status tree_delete(struct tree_writer *w, struct bytes key,
      * look at the row before. */
     const int rc = mdb_cursor_del(w->mc, 0);
     if (rc != MDB_SUCCESS) {
-        return lmdb_fault(reterr, rc, "cannot delete from the store");
+        return tree_fault(w->tree, reterr, rc, "cannot delete from the store");
     }
     changed(w, key, true, w->spot.link);
     return ST_OK;

@@ -33,7 +33,8 @@ static enum status view_load(struct store *s, struct fault *reterr)
                               .id = (uint8_t)id,
                               .end_link = state.local.end_links[id],
                               .map = &s->view.map,
-                              .root = roots[id]};
+                              .root = roots[id],
+                              .damage = s->env.damage};
         }
     }
     state_fini(&state);
@@ -100,14 +101,16 @@ enum status version_of_row(const struct tree *t, const struct row *row,
     return ST_OK;
 }
 
-enum status version_check(struct bytes key, struct version *v,
-                          struct fault *reterr)
+enum status version_check(const struct store *s, struct bytes key,
+                          struct version *v, struct fault *reterr)
 {
     if (!v->value_unchecked) {
         return ST_OK;
     }
-    const struct row row = {
-        .key = key, .value = v->value, .value_crc = v->value_crc};
+    const struct row row = {.key = key,
+                            .value = v->value,
+                            .value_crc = v->value_crc,
+                            .damage = s->view.trees[TREE_CURRENT].damage};
     const enum status st = row_check_value(&row, reterr);
     if (st == ST_OK) {
         v->value_unchecked = false;

@@ -35,7 +35,7 @@ static enum status add_version(struct hashing *h, struct bytes key,
     if (gone) {
         return ST_OK;
     }
-    enum status st = version_check(key, v, h->reterr);
+    enum status st = version_check(h->s, key, v, h->reterr);
     if (st == ST_OK) {
         st = version_find_author(h->s, v, h->reterr);
     }

@@ -83,7 +83,7 @@ static enum status add_kept(struct store_hasher *h, const struct kept *k,
                         .whole_crc = k->whole_crc,
                         .pieced = k->pieced};
     const enum status st =
-        tombstone ? ST_OK : version_check(k->key, &v, reterr);
+        tombstone ? ST_OK : version_check(h->shadow, k->key, &v, reterr);
     if (st != ST_OK) {
         return st;
     }

@@ -92,7 +92,7 @@ enum status hasher_go_on(struct store_hasher *h, struct fault *reterr)
 static enum status add_live(struct store_hasher *h, struct bytes key,
                             struct version *v, struct fault *reterr)
 {
-    enum status st = version_check(key, v, reterr);
+    enum status st = version_check(h->shadow, key, v, reterr);
     if (st == ST_OK) {
         st = version_find_author(h->shadow, v, reterr);
     }

@@ -285,7 +285,7 @@ enum status value_whole(const struct store *s, struct arena *a,
         skip_value(a, v);
         return ST_OK;
     }
-    enum status st = version_check(key, v, reterr);
+    enum status st = version_check(s, key, v, reterr);
     if (st != ST_OK || !v->pieced) {
         return st;
     }

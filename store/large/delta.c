@@ -107,7 +107,7 @@ enum status value_compare(const struct store *s, struct bytes key,
     struct arena arena = {0};
     struct parts stored = {.count = 0};
     *ret = (struct store_splice){.base = 0};
-    enum status st = version_check(key, &v, reterr);
+    enum status st = version_check(s, key, &v, reterr);
     if (st == ST_OK && v.pieced) {
         st = value_flatten(s, &arena, key, &v, reterr);
     }

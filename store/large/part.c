@@ -10,7 +10,7 @@ static enum status open_list(const struct store *s, struct arena *a,
     if (v->value_unchecked && !file_map_has(&s->view.map, v->value)) {
         return ST_BUSY;
     }
-    const enum status st = version_check(key, v, reterr);
+    const enum status st = version_check(s, key, v, reterr);
     return st == ST_OK ? value_flatten(s, a, key, v, reterr) : st;
 }
 

@@ -66,7 +66,7 @@ enum status change_put(struct apply *a, const struct kv_put *put,
         find_live(a->s, put->key, a->revision, &found, &prev, a->reterr);
     if (st == ST_OK && found &&
         (put->prev_kv || put->ignore_value || put->splice != NULL)) {
-        st = version_check(put->key, &prev, a->reterr);
+        st = version_check(a->s, put->key, &prev, a->reterr);
     }
     if (st != ST_OK) {
         return st;

@@ -110,7 +110,7 @@ static enum status add_name(struct apply *a, const struct kv_move *m,
                             struct version *source, struct kv_link link,
                             uint32_t count)
 {
-    enum status st = version_check(m->from, source, a->reterr);
+    enum status st = version_check(a->s, m->from, source, a->reterr);
     st = st == ST_OK ? use_chunks(a, source) : st;
     if (st != ST_OK) {
         return st;
@@ -320,7 +320,7 @@ static enum status finish_file(struct apply *a, struct touched *t,
     }
     struct version *live = arena_get(scratch, names.count * sizeof *live);
     t->link.count = (uint32_t)names.count;
-    st = version_check(names.keys[0], &t->shared, a->reterr);
+    st = version_check(a->s, names.keys[0], &t->shared, a->reterr);
     for (size_t i = 0; i < names.count && st == ST_OK; i++) {
         st = read_name(a, t, names.keys[i], &live[i]);
     }

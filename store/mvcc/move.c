@@ -202,7 +202,7 @@ static enum status carry(struct apply *a, struct bytes from,
                          const struct version *target, bool keep_target)
 {
     bool leaves;
-    enum status st = version_check(from, source, a->reterr);
+    enum status st = version_check(a->s, from, source, a->reterr);
     if (st == ST_OK) {
         st = ino_leaves(a, from, &leaves);
     }
@@ -267,9 +267,9 @@ static enum status exchange(struct apply *a, const struct kv_move *m)
     }
     must(found_x); /* validated */
     must(found_y);
-    st = version_check(m->from, &x, a->reterr);
+    st = version_check(a->s, m->from, &x, a->reterr);
     if (st == ST_OK) {
-        st = version_check(m->to, &y, a->reterr);
+        st = version_check(a->s, m->to, &y, a->reterr);
     }
     if (st == ST_OK) {
         st = exchange_side(a, m->from, &x, m->to, &y);

@@ -90,7 +90,8 @@ static enum status open_view(struct store_export *e, const struct lmdb_env *env,
         e->trees[id] = (struct tree){.txn = e->txn,
                                      .dbi = env->trees[id],
                                      .id = (uint8_t)id,
-                                     .end_link = e->state.local.end_links[id]};
+                                     .end_link = e->state.local.end_links[id],
+                                     .damage = env->damage};
     }
     if (st == ST_OK) {
         count_rows(e, env);

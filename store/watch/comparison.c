@@ -10,6 +10,7 @@
 struct store_comparison {
     struct store *from, *to;
     struct difference *difference; /* NULL: not begun, or not needed */
+    bool is_impossible; /* `from` is damaged: first watches will end */
 };
 
 struct store_comparison *store_compare_begin(struct store *from,
@@ -32,7 +33,7 @@ void store_compare_free(struct store_comparison *c)
 
 static bool is_needed(const struct store_comparison *c)
 {
-    return !list_is_empty(&c->from->hub.first) &&
+    return !c->is_impossible && !list_is_empty(&c->from->hub.first) &&
            c->from->state.numbers.revision + 1 <
                c->to->state.numbers.compact_revision;
 }
@@ -67,6 +68,13 @@ static enum status find(struct store_comparison *c, size_t rows_max,
     }
     const enum status st =
         difference_step(c->difference, c->from, c->to, rows_max, reterr);
+    if (st == ST_CORRUPT && store_damage(c->to) == NULL &&
+        store_damage(c->from) != NULL) {
+        difference_free(c->difference);
+        c->difference = NULL;
+        c->is_impossible = true;
+        return ST_OK;
+    }
     *ret_more = !difference_is_whole(c->difference);
     return st;
 }

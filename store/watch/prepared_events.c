@@ -20,7 +20,7 @@ enum status event_item_of(const struct store *s, struct arena *a,
     const bool shares =
         v.pieced && kv_link_of(v.attrs, v.mod_revision).count > 1;
     struct omap_node *known = shares ? omap_find(values, chunks) : NULL;
-    enum status st = known != NULL ? version_check(key, &v, reterr) : ST_OK;
+    enum status st = known != NULL ? version_check(s, key, &v, reterr) : ST_OK;
     if (st == ST_OK) {
         st = item_of_version(s, a, key, &v,
                              (struct item_shape){.keys_only = known != NULL},

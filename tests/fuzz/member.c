@@ -418,8 +418,12 @@ static void hear_frame(void)
 {
     struct buf frame = {0};
     const uint8_t what = fuzz_byte(&in);
-    if (what < 64) {
+    if (what < 56) {
         buf_append(&frame, fuzz_bytes(&in, what));
+    } else if (what < 64) {
+        buf_append_byte(&frame, TOPIC_REPAIR);
+        buf_append_byte(&frame, what % 4);
+        buf_append(&frame, fuzz_bytes(&in, 1 + what % 8 / 4));
     } else if (what < 80) {
         buf_append_byte(&frame, TOPIC_RANGE_LEASES);
         buf_append_byte(&frame, 1 + what % 2);

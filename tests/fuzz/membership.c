@@ -6,6 +6,7 @@
 
 #include "lib/base/must.h"
 #include "node/bootstrap/join.h"
+#include "node/peer/directories.h"
 #include "tests/fuzz/fuzz.h"
 
 static void check(const struct membership *m)
@@ -76,6 +77,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct membership *m = calloc(1, sizeof *m);
     must(m != NULL);
     if (which == 0) {
+        struct directories directories;
+        if (directories_read(in.left, &directories)) {
+            must(directories.count <= DIRECTORIES_MAX);
+        }
         if (membership_read(in.left, m) == ST_OK) {
             write_again(m);
         }
@@ -122,7 +127,12 @@ bool fuzz_seed(size_t n, struct buf *to)
         {.op = MEMBERSHIP_PROMOTE, .id = 4},
         {.op = MEMBERSHIP_UPDATE, .id = 2, .peer_urls = bytes_of("http://b:1")},
         {.op = MEMBERSHIP_REMOVE, .id = 3}};
-    if (n > 3) {
+    if (n == 4) {
+        buf_append_byte(to, 0);
+        directories_write(&(struct directories){.own = 7, .count = 2}, to);
+        return true;
+    }
+    if (n > 4) {
         return false;
     }
     buf_append_byte(to, (uint8_t)n);

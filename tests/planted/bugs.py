@@ -18,6 +18,14 @@ RARE = {"second-change", "joint-by-new-half",
         "lost-lock-writes-on", "range-forgotten-in-a-crash", "range-beyond-the-read-lease"}
 
 BUGS = [
+    # --- a machine that is quietly wrong ---
+    ("machine-emptied-member-counts", "a member with an emptied disk votes", "node/peer/directories.c",
+     "    return a != 0 && b != 0 && a != b;",
+     "    return !BUG && a != 0 && b != 0 && a != b;"),
+    ("machine-repair-goes-back", "a repair installs a snapshot from before the applied index",
+     "node/replica/repair.c",
+     "    return applied > r->recovery.commit ? applied : r->recovery.commit;",
+     "    return BUG ? 0 : applied > r->recovery.commit ? applied : r->recovery.commit;"),
     # --- raft ---
     ("vote-twice", "a second vote in one term", "raft/election.c",
      "const bool can_vote = r->vote == m->from ||",
@@ -555,9 +563,9 @@ BUGS = [
      "        raft_majority_vote(outgoing, voted, context);"),
     ("state-without-configuration",
      "a state is installed without the configuration it came with",
-     "raft/replication/restore.c", "    raft_switch_conf(r, &sets, NULL);",
+     "raft/replication/restore.c", "    raft_switch_conf(r, sets, NULL);",
      "    const struct raft_conf_sets none = {.incoming = {0}};\n"
-     "    raft_switch_conf(r, BUG ? &none : &sets, NULL);"),
+     "    raft_switch_conf(r, BUG ? &none : sets, NULL);"),
     ("state-with-newer-configuration",
      "a state is sent with the configuration of now, not of its index",
      "node/replica/members/replica_conf.c",
@@ -597,7 +605,8 @@ BUGS = [
 MEMBERS = {"state-with-newer-configuration": 3, "joint-by-new-half": 3,
            "joint-leaver-ends": 3, "removed-leader-stays": 3, "removed-too-early": 1,
            "first-entry-again": 1, "removed-never-leads": 1, "expiry-in-a-leased-range": 1,
-           "stall-ages-leases": 3, "stall-delays-renewals": 3}
+           "stall-ages-leases": 3, "stall-delays-renewals": 3,
+           "machine-emptied-member-counts": 3, "machine-repair-goes-back": 3}
 
 # Found by squalls (tests/sim/squalls.c), and by walks of consensus with read leases
 # (tests/sim/read_lease_walks.c).
@@ -610,6 +619,9 @@ TIMING = {"duration-ignored", "duration-changed-at-once",
 
 # Each seed has a disk that stalls for good.
 STALLS = {b[0] for b in BUGS if b[0].startswith("stall-")}
+
+# Each seed has damaged stores and emptied disks.
+MACHINES = {b[0] for b in BUGS if b[0].startswith("machine-")}
 
 # Each seed has changes of the members.
 CHANGES = {b[0] for b in BUGS[[b[0] for b in BUGS].index("learner-counts"):]}

@@ -106,6 +106,7 @@ real_tests = {
   'ops/status': [600, []],
   'ops/budget': [1800, []],
   'ops/cold': [240, []],
+  'cluster/repair': [1800, []], # the soak builds the released commit
   'cluster/stuck': [180, []],
   'cluster/stall': [600, []],
   'ops/ui': [600, []],

@@ -114,6 +114,9 @@ static const char *check_health(const char *endpoint)
         /* Skip the test read, which would only wait for the stalled disk. */
         return KV_DISK_STALLED_TEXT;
     }
+    if (has_error(status, KV_DAMAGED_TEXT)) {
+        return KV_DAMAGED_TEXT;
+    }
     const bool not_joined = has_error(status, KV_NOT_JOINED_TEXT);
     get.key = keys_bytes("health");
     if (session_try("/etcdserverpb.KV/Range", &get.base,

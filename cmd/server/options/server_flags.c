@@ -468,8 +468,8 @@ const struct flag server_flags[] = {
          "flag on every member"),
     USED(DURATION, "corrupt-check-time", "0s", "",
          "Compare hashes of the members' data at this interval (at least 1m) "
-         "to detect corruption. With 0, the hashes are compared only after "
-         "compactions"),
+         "to detect corruption. With 0, the interval is 5 minutes, or longer "
+         "for a large store"),
     MOOT(DURATION, "compact-hash-check-time", "1m", "",
          "this flag has no effect: members compare hashes of their data after "
          "compactions, at most once a minute",

@@ -107,6 +107,12 @@ enum peer_event {
     PEER_EVENT_VERSION    /* either side refused the other's version */
 };
 
+/* The IDs of two members' data directories, as the sender of a handshake knows
+ * them. 0: unknown, as in every handshake before version 5. */
+struct peer_directories {
+    uint64_t sender, receiver;
+};
+
 /* All but on_message may be NULL. */
 struct peer_hub_callbacks {
     /* A frame; borrowed for the call.  `from` need not be a peer that was set:
@@ -131,6 +137,12 @@ struct peer_hub_callbacks {
      * lets everybody in. */
     enum status (*may_join)(void *arg, uint64_t from, const char *addresses,
                             struct fault *reterr);
+    /* What to present to that peer; and whether to accept what a peer presents,
+     * which is asked before may_join and answered in the same way. */
+    struct peer_directories (*directories_for)(void *arg, uint64_t to);
+    enum status (*check_directories)(void *arg, uint64_t from,
+                                     struct peer_directories presented,
+                                     struct fault *reterr);
     /* Somebody who need not be a member asks something
      * (lib/net/peer/peer_ask.h); NULL: nobody may.  The answer is appended, at
      * most PEER_INFO_SIZE_MAX. */
@@ -172,6 +184,9 @@ enum status peer_hub_set(struct peer_hub *h, uint64_t id, const char *addresses,
 /* Ends its connections, both ways; a peer that is not there is fine. */
 void peer_hub_remove(struct peer_hub *h, uint64_t id);
 bool peer_hub_has(const struct peer_hub *h, uint64_t id);
+/* Returns the directory ID that the peer presented on its present connection
+ * for messages, or 0. */
+uint64_t peer_hub_directory(const struct peer_hub *h, uint64_t id);
 
 /* Queues a frame and takes its bytes: *frame is left empty in any case.  While
  * the connection is being made frames wait for it, within the limits.  False:

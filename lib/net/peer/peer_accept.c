@@ -129,11 +129,15 @@ static unsigned judge(const struct peer_hub *h, const struct peer_hello *hello,
         return PEER_REASON_SENDER;
     }
     struct fault denied = {{0}};
-    const enum status st =
-        h->callbacks.may_join == NULL
-            ? ST_OK
-            : h->callbacks.may_join(h->arg, hello->from, hello->addresses,
-                                    &denied);
+    enum status st = ST_OK;
+    if (h->callbacks.check_directories != NULL) {
+        st = h->callbacks.check_directories(h->arg, hello->from,
+                                            hello->directories, &denied);
+    }
+    if (st == ST_OK && h->callbacks.may_join != NULL) {
+        st = h->callbacks.may_join(h->arg, hello->from, hello->addresses,
+                                   &denied);
+    }
     if (st != ST_OK) {
         *why = denied;
         return st == ST_BUSY               ? NO_ANSWER
@@ -159,6 +163,18 @@ static void close_older(const struct peer_incoming *newer,
     }
 }
 
+uint64_t peer_hub_directory(const struct peer_hub *h, uint64_t id)
+{
+    list_each (link, &h->incoming) {
+        const struct peer_incoming *i =
+            container_of(link, struct peer_incoming, link);
+        if (i->welcomed && i->from == id && i->stream == PEER_MESSAGES) {
+            return i->directory;
+        }
+    }
+    return 0;
+}
+
 static void hurry_back(const struct peer_hub *h, uint64_t id)
 {
     struct peer *peer = peer_find(h, id);
@@ -174,6 +190,7 @@ static void welcome(struct peer_incoming *i, const struct peer_hello *hello)
     i->welcomed = true;
     i->from = hello->from;
     i->stream = hello->stream;
+    i->directory = hello->directories.sender;
     const struct peer_welcome w = {
         .version = hello->version_max < PEER_VERSION_MAX ? hello->version_max
                                                          : PEER_VERSION_MAX,

@@ -95,6 +95,10 @@ void peer_hello_put(struct buf *to, const struct peer_hello *hello)
     write_u64(to, hello->to);
     write_u8(to, (uint8_t)hello->stream);
     write_sized(to, bytes_of(hello->addresses));
+    if (hello->directories.sender != 0 || hello->directories.receiver != 0) {
+        write_u64(to, hello->directories.sender);
+        write_u64(to, hello->directories.receiver);
+    }
 }
 
 enum status peer_hello_read(struct bytes body, struct peer_hello *ret,
@@ -139,6 +143,11 @@ enum status peer_hello_read(struct bytes body, struct peer_hello *ret,
         return fault_set(reterr, ST_INVALID, "malformed handshake");
     }
     ret->stream = (enum peer_stream)stream;
+    ret->directories = (struct peer_directories){0};
+    if (r.left.size >= 2 * sizeof(uint64_t)) {
+        ret->directories.sender = read_u64(&r);
+        ret->directories.receiver = read_u64(&r);
+    }
     return ST_OK;
 }
 

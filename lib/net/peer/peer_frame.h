@@ -5,7 +5,8 @@
  *
  *   HELLO    "keelpeer", u16 lowest version, u16 highest version spoken;
  *            (as of version 1:) u64 cluster, u64 from, u64 to, u8 stream,
- *            sized text: the sender's addresses
+ *            sized text: the sender's addresses; (as of version 5, unless both
+ *            are 0:) u64 the sender's directory, u64 the receiver's
  *   WELCOME  "keelpeer", u16 version chosen, u64 cluster, u64 from, u64 to
  *   REJECT   u16 reason, sized text for people
  *   PING, PONG  u64 number, answered with the same
@@ -60,6 +61,7 @@ struct peer_hello {
     uint64_t cluster_id, from, to;
     enum peer_stream stream;
     char addresses[PEER_ADDRESSES_SIZE_MAX + 1];
+    struct peer_directories directories;
 };
 void peer_hello_put(struct buf *to, const struct peer_hello *hello);
 /* ST_UNSUPPORTED: no version in common; only the versions are set. */

@@ -77,8 +77,9 @@ struct peer_incoming {
     struct buf greeting_body;
     bool placed;
     bool welcomed;
-    bool asked;    /* it only had a question */
-    uint64_t from; /* 0 until then */
+    bool asked;         /* it only had a question */
+    uint64_t from;      /* 0 until then */
+    uint64_t directory; /* that it presented */
     enum peer_stream stream;
     char address[PEER_ADDRESS_TEXT_SIZE];
 };

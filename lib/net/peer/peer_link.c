@@ -160,6 +160,9 @@ static void greet(struct peer_link *l)
                                .to = l->peer->id,
                                .stream = l->stream};
     (void)snprintf(hello.addresses, sizeof hello.addresses, "%s", h->advertise);
+    if (h->callbacks.directories_for != NULL) {
+        hello.directories = h->callbacks.directories_for(h->arg, hello.to);
+    }
     struct buf body = {0};
     peer_hello_put(&body, &hello);
     const uint32_t doublings =

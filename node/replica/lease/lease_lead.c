@@ -238,7 +238,8 @@ static void keep_table(struct replica *r)
 {
     struct leases *t = &r->leases;
     const uint64_t term = raft_term(r->raft);
-    const bool is_leader = raft_role(r->raft) == RAFT_LEADER;
+    const bool is_leader =
+        raft_role(r->raft) == RAFT_LEADER && !replica_is_halted(r);
     if (t->leads && (!is_leader || term != t->term)) {
         lease_drop_table(r);
     }

@@ -156,7 +156,8 @@ enum status replica_check_state(const struct replica *r,
                                 const struct store *state, struct fault *reterr)
 {
     const struct bytes record = store_record(state, MEMBERSHIP_RECORD);
-    if (!membership_waits(r->membership) || record.size == 0) {
+    if (!membership_waits(r->membership) || record.size == 0 ||
+        r->options.has_lost_store) {
         return ST_OK;
     }
     struct membership *m = xmalloc(sizeof *m);
@@ -282,7 +283,8 @@ void replica_tell_members(const struct replica *r, struct membership *ret)
     struct raft_storage *s = raft_memory_storage_base(r->log);
     const uint64_t last = s->ops->last_index(s);
     *ret = *r->membership;
-    for (uint64_t i = store_applied_index(r->store) + 1; i <= last; i++) {
+    for (uint64_t i = store_applied_index(r->store) + 1;
+         i <= last && ret->count > 0; i++) {
         note_started(ret, raft_memory_storage_entry(r->log, i));
     }
 }

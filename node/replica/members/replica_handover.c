@@ -25,7 +25,8 @@ static bool removes(const struct membership_change *changes, size_t count,
     return false;
 }
 
-/* The voter that is furthest of those that stay and can be reached. */
+/* The voter that is furthest of those that stay, can be reached, and have an
+ * intact store. */
 static uint64_t heir_of(const struct replica *r, const struct raft_status *s,
                         const struct membership_change *changes, size_t count)
 {
@@ -35,12 +36,21 @@ static uint64_t heir_of(const struct replica *r, const struct raft_status *s,
         raft_peer(r->raft, i, &peer);
         if (peer.id != r->options.member_id && !peer.is_learner &&
             !removes(changes, count, peer.id) && peer.match >= best.match &&
+            !replica_peer_is_damaged(r, peer.id) &&
+            !store_has_alarm(r->store, peer.id, ADMIN_ALARM_CORRUPT) &&
             r->options.connected_ms != NULL &&
             r->options.connected_ms(r->options.host, peer.id) >= 0) {
             best = peer;
         }
     }
     return best.id;
+}
+
+uint64_t replica_heir(const struct replica *r)
+{
+    struct raft_status s;
+    raft_status(r->raft, &s);
+    return heir_of(r, &s, NULL, 0);
 }
 
 bool replica_hands_on(struct replica *r,
@@ -101,8 +111,9 @@ void replica_leave_to_others(struct replica *r)
 {
     struct raft_status s;
     raft_status(r->raft, &s);
-    if (s.transfer_to == RAFT_NONE && others_are_quorum(r, &s)) {
-        const uint64_t heir = heir_of(r, &s, NULL, 0);
+    const uint64_t heir = heir_of(r, &s, NULL, 0);
+    if (s.transfer_to == RAFT_NONE && heir != RAFT_NONE &&
+        others_are_quorum(r, &s)) {
         log_warn("transferring the leadership to member %llx, because this "
                  "member's disk has stalled",
                  (unsigned long long)heir);

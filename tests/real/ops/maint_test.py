@@ -294,18 +294,19 @@ def one_that_differs(base, arguments=()):
     return three
 
 
-@test(limit=120)
-def a_member_that_differs_is_found_by_time_too(base):
-    three = one_that_differs(base, ["--corrupt-check-time", "1s"])
-    with Running(three):
-        bad_id = status(three[2])["header"]["member_id"]
-        tap.wait_until(lambda: "memberID:%d alarm:CORRUPT" % bad_id in ctl(three[0], "alarm", "list"), 30, "the alarm")
+@test(limit=180, soak="comparisons are a minute apart")
+def members_are_compared_as_often_as_the_flag_says(base):
+    with Running(members_of(base, 3, ["--corrupt-check-time", "1m", "--log-level", "debug"])) as three:
+        time.sleep(10)
+        before = sum(m.output().count("KV hashes match") for m in three)
+        tap.wait_until(lambda: sum(m.output().count("KV hashes match") for m in three) > before, 70, "a comparison",
+                       pause=1)
 
 
-@test(limit=120, soak="depends on when the periodic check runs")
+@test(limit=120, soak="stops a member for 8 s")
 def a_member_that_differs_is_found_though_a_question_was_lost(base):
     """It went to one who had no connection then."""
-    three = one_that_differs(base, ["--corrupt-check-time", "3s"])
+    three = one_that_differs(base)
     with Running(three):
         bad_id = status(three[2])["header"]["member_id"]
         leader = status(three[0])["leader"]
@@ -316,39 +317,31 @@ def a_member_that_differs_is_found_though_a_question_was_lost(base):
         tap.wait_until(lambda: "memberID:%d alarm:CORRUPT" % bad_id in ctl(asked, "alarm", "list"), 30, "the alarm")
 
 
-@test(limit=120, soak="waits 22 s to see that nothing happens")
-def a_member_that_cannot_say_its_hash_is_not_asked_time_and_again(base):
-    """It reads all it has each time."""
-    three = members_of(base, 3)
-    with Running(three):
-        leader = status(three[0])["leader"]
-        bad = next(m for m in three if status(m)["header"]["member_id"] != leader)
-        ctl(bad, "put", "a", "to be damaged")
-        ctl(bad, "put", "b", "1")
-        hash_of(bad)  # it is in the file then
-        with open(os.path.join(bad.data, "store", "data.mdb"), "r+b") as f:
-            data = f.read()
-            for found in re.finditer(b"to be damaged", data):
-                f.seek(found.start())
-                f.write(b"T")
-        ctl(bad, "compaction", str(status(bad)["header"]["revision"]))
-        tap.wait_until(lambda: "cannot compute the KV hash" in bad.output(), 30, "the comparison")
-        time.sleep(22)
-        expect_equal(bad.output().count("cannot compute the KV hash"), 1, "times that it tried")
+@test(limit=240, soak="comparisons are a minute apart")
+def a_member_whose_history_differs_is_found_at_the_next_compaction(base):
+    """No majority can judge it until the difference is overwritten."""
+    three = one_that_differs(base, ["--log-level", "debug"])
+    with Running(three[1:]):
+        ctl(three[1], "put", "a", "3")
+        with Running(three[:1]):
+            tap.wait_until(lambda: any("KV hashes match" in m.output() for m in three), 30, "the first comparison")
+            ctl(three[0], "compaction", "2")
+            line = "memberID:%d alarm:CORRUPT" % status(three[2])["header"]["member_id"]
+            tap.wait_until(lambda: line in ctl(three[0], "alarm", "list"), 90, "the alarm", pause=1)
 
 
 @test(limit=180)
-def a_member_that_differs_is_found_at_the_next_compaction_and_stops_serving(base):
+def a_member_that_differs_is_found_once_there_is_a_majority_and_stops_serving(base):
     three = one_that_differs(base)
-    with Running(three):
-        good, bad = three[0], three[2]
+    with contextlib.ExitStack() as running:
+        good, bad = running.enter_context(Running(three[1:]))
         expect_equal(ctl(bad, "get", "a", "--print-value-only", "--consistency=s"), "2\n", "the wrong value")
         watch = subprocess.Popen(["etcdctl", "--endpoints", bad.url, "watch", "b"], stdout=subprocess.DEVNULL,
                                  stderr=subprocess.PIPE, text=True, env=dict(os.environ, ETCDCTL_API="3"),
                                  preexec_fn=rig.die_with_parent)
         waits.for_watcher(bad.url)
         ctl(good, "put", "b", "1")
-        ctl(good, "compaction", str(status(good)["header"]["revision"]))
+        running.enter_context(Running(three[:1]))
         bad_id = status(bad)["header"]["member_id"]
         tap.wait_until(lambda: "memberID:%d alarm:CORRUPT" % bad_id in ctl(good, "alarm", "list"), 30, "the alarm")
         expect_equal(ctl(good, "alarm", "list").count("CORRUPT"), 1, "members under alarm")

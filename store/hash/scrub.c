@@ -1,0 +1,61 @@
+#include "store/hash/scrub.h"
+
+#include "store/internal.h"
+
+enum status store_scrub_begin(struct store_scrub *c, struct store *s,
+                              struct fault *reterr)
+{
+    return shadow_open(s, false, &c->view, reterr);
+}
+
+void store_scrub_end(struct store_scrub *c)
+{
+    shadow_close(c->view);
+    c->view = NULL;
+}
+
+/* Moves the position to the first row that *left does not cover. */
+static enum status scrub_tree(struct store_scrub *c, uint64_t *left)
+{
+    struct tree_cursor at = {0};
+    enum status st = tree_cursor_open(&at, &c->view->view.trees[c->tree], NULL);
+    if (st == ST_OK) {
+        st = tree_cursor_seek(&at, buf_bytes(&c->key), NULL);
+    }
+    while (st == ST_OK && !at.at_end && *left > 0) {
+        const uint64_t size =
+            row_size(at.row.key, at.row.head, at.row.value) + at.row.key.size;
+        *left -= size < *left ? size : *left;
+        st = row_check_value(&at.row, NULL);
+        if (st == ST_OK) {
+            st = tree_cursor_next(&at, NULL);
+        }
+    }
+    buf_clear(&c->key);
+    if (st == ST_OK && !at.at_end) {
+        buf_append(&c->key, at.row.key);
+    } else {
+        c->tree++;
+    }
+    tree_cursor_close(&at);
+    return st;
+}
+
+bool store_scrub_run(struct store_scrub *c, uint64_t bytes)
+{
+    enum status st = ST_OK;
+    while (st == ST_OK && c->tree < TREES_COUNT && bytes > 0) {
+        st = scrub_tree(c, &bytes);
+    }
+    if (st == ST_OK && c->tree < TREES_COUNT) {
+        return false;
+    }
+    c->tree = 0;
+    return true;
+}
+
+void store_scrub_fini(struct store_scrub *c)
+{
+    store_scrub_end(c);
+    buf_fini(&c->key);
+}
