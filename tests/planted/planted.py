@@ -19,7 +19,7 @@ import sys
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-from bugs import BUGS, CHANGES, MEMBERS, RARE, SQUALLS, STALLS, TIMING
+from bugs import BUGS, CHANGES, MACHINES, MEMBERS, RARE, SQUALLS, STALLS, TIMING
 from client_bugs import CLIENT_BUGS
 from mount_bugs import MOUNT_BUGS
 
@@ -187,6 +187,7 @@ def hunt(simulator, name, first_seed, seeds):
         return hunt_squalls(simulator, environment, first_seed, seeds)
     more = ["--changes", "1"] if name in CHANGES else []
     more += ["--lasting-stall"] if name in STALLS else []
+    more += ["--bad-machines", "--changes", "0"] if name in MACHINES else []
     more += ["--members", str(MEMBERS[name])] if name in MEMBERS else []
     for i in range(seeds):
         try:

@@ -48,6 +48,11 @@
     ROW(WRITE_LOST, "write in a log that was lost, though synced")             \
     ROW(WRITE_MISDIRECTED, "write in a log that went elsewhere")               \
     ROW(STORE_ROTS, "bit rot in a copy of a store, which must be seen")        \
+    ROW(STORE_DAMAGED, "store that fails a check")                             \
+    ROW(STORE_HALTS, "store whose damage halts its member")                    \
+    ROW(STORE_REPAIRED, "damaged store replaced, with the log kept")           \
+    ROW(DISK_EMPTIED, "start with an empty disk, before the others")           \
+    ROW(EMPTIED_REFUSED, "message to or from such a member, refused")          \
     ROW(LOG_DAMAGED, "bit rot in a log")                                       \
     ROW(STATE_SENT, "whole state sent to a member")                            \
     ROW(DIFFERENCE, "of these, without the history that watches needed")       \

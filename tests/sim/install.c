@@ -11,6 +11,7 @@
 #include "tests/sim/internal.h"
 
 static void go_on(struct sim *s, struct event *e);
+static void repair(struct member *m);
 
 static void forget_offer(struct member *m, bool ok)
 {
@@ -57,6 +58,9 @@ static bool import(struct member *m, struct bytes state)
 
 void install_turn(struct member *m)
 {
+    if (replica_due_repair(m->replica) != NULL && !heap_has(&m->comparing.at)) {
+        sim_at(m->sim, &m->comparing, m->sim->now_ns + MS, go_on);
+    }
     if (m->incoming != NULL && m->offered.snapshot == NULL &&
         m->saving_count == 0 && !replica_snapshot_waits(m->replica)) {
         install_forget(m); /* raft did not need what arrived */
@@ -103,6 +107,10 @@ static void go_on(struct sim *s, struct event *e)
         if (!m->paused) {
             member_turn(m); /* what is still to be told */
         }
+        return;
+    }
+    if (m->offered.snapshot == NULL) {
+        repair(m);
         return;
     }
     struct raft_message offered;
@@ -226,8 +234,7 @@ bool install_is_ready(struct member *m)
     return compare(m);
 }
 
-enum status install_carry_out(struct member *m, const struct raft_message *x,
-                              struct fault *reterr)
+static enum status exchange(struct member *m, struct fault *reterr)
 {
     must(m->incoming != NULL);
     const enum status may = replica_check_state(m->replica, m->fresh, reterr);
@@ -255,6 +262,35 @@ enum status install_carry_out(struct member *m, const struct raft_message *x,
     must(st == ST_OK);
     replica_adopt_store(m->replica, m->store);
     lessees_forget(m);
+    return ST_OK;
+}
+
+/* The log stays as it is. */
+static void repair(struct member *m)
+{
+    struct fault fault = {{0}};
+    const uint64_t before = store_applied_index(m->store);
+    if (exchange(m, &fault) != ST_OK ||
+        replica_repaired(m->replica, &fault) != ST_OK) {
+        sim_fail(m->sim, "member %u cannot repair its store: %s",
+                 member_number(m), fault.text);
+    } else if (store_applied_index(m->store) < before) {
+        sim_fail(m->sim, "a repair took member %u back in time",
+                 member_number(m));
+    }
+    sim_count(m->sim, SIM_FAULT_STORE_REPAIRED);
+    sim_note(m->sim, "%u is repaired at %llu", member_number(m),
+             (unsigned long long)store_applied_index(m->store));
+    member_turn(m);
+}
+
+enum status install_carry_out(struct member *m, const struct raft_message *x,
+                              struct fault *reterr)
+{
+    const enum status st = exchange(m, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
     sim_count(m->sim, SIM_FAULT_STATE_SENT);
     sim_note(m->sim, "%u installs %llu", member_number(m),
              (unsigned long long)x->snapshot->index);

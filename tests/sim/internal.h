@@ -6,6 +6,7 @@
 #include "lib/base/list.h"
 #include "lib/base/prng.h"
 #include "lib/kv/auth.h"
+#include "node/peer/directories.h"
 #include "node/replica/replica.h"
 #include "store/snapshot/transfer.h"
 #include "tests/sim/event.h"
@@ -60,6 +61,13 @@ struct member {
     int64_t clock_drift_ppm;
     int64_t tick_ns; /* its heartbeat interval; 0: never started */
     int64_t next_tick_ns, next_tick_at_ns; /* a planned change; 0: none */
+
+    struct directories directories;
+    /* What it has instead of the empty disk (emptied.c); NULL: it has none. */
+    struct disk_sim *real_disk;
+    struct disk_sim_losses real_losses;
+    struct directories real_directories;
+    int64_t real_shown;
 
     struct store *store;
     struct wal *wal;
@@ -299,6 +307,8 @@ struct sim {
     struct prng disk_prng;  /* its own */
     struct prng extra_prng; /* of what basic_faults leaves out */
     struct event stall;
+    struct prng machine_prng; /* of bad_machines */
+    struct event damaging, emptying;
     const struct member *stalled; /* NULL: no disk stalls */
     struct writer writer;
     struct safety *safety;
@@ -442,6 +452,20 @@ void disk_failed(struct member *m, enum status st, const char *doing,
 bool disk_start_failed(struct member *m, enum status st);
 /* Makes the next segment of the log. */
 void disk_tend(struct member *m);
+
+/* emptied.c */
+void emptied_begin(struct sim *s);
+void emptied_init_directory(struct member *m);
+void emptied_record_others(struct member *m);
+/* Whether m accepts a message that came with these IDs. */
+bool emptied_admits(struct member *m, const struct member *from,
+                    struct peer_directories given);
+/* Stops the member if it runs on an empty disk, and returns its real one. */
+void emptied_put_back(struct member *m);
+
+/* repair.c */
+void repair_begin(struct sim *s);
+void repair_check_end(struct sim *s);
 
 /* files.c */
 void files_remove(const char *directory); /* with all in it; or there is none */

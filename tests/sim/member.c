@@ -189,6 +189,7 @@ static void tick(struct sim *s, struct event *e)
             disk_tend(m);
         }
         m->ticks++;
+        emptied_record_others(m);
         replica_tick(m->replica);
         member_turn(m);
         membership_tick(m);
@@ -426,6 +427,8 @@ void member_lose_data(struct member *m)
     m->lost_index = m->lost_term = 0;
     m->harmed = false;
     m->shown = 0;
+    /* As an older release, so that the checks at a join stay under test. */
+    m->directories = (struct directories){.own = 0};
     files_remove(m->directory);
 }
 
@@ -572,6 +575,9 @@ static void flushed(struct sim *s, struct event *e)
         sim_at(s, e, s->now_ns + 10 * MS, flushed);
         return;
     }
+    if (replica_is_halted(m->replica)) {
+        return; /* as if this flush had met the damage */
+    }
     if (m->disk_full) { /* as node/flush.c */
         replica_set_disk_full(m->replica, true);
         sim_at(s, e, s->now_ns + 200 * MS, flushed);
@@ -714,6 +720,7 @@ void member_init(struct sim *s, uint32_t number)
     (void)snprintf(m->directory, sizeof m->directory, "%s/%u", s->directory,
                    number);
     m->disk_sim = disk_sim_new(prng_next(&s->prng));
+    emptied_init_directory(m);
     /* Wall clocks are wrong by up to a second and rates by up to 1 %. */
     m->clock_offset_ns = (int64_t)prng_below(&s->prng, 1000 * MS);
     m->clock_drift_ppm = (int64_t)prng_below(&s->prng, 20000) - 10000;

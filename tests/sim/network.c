@@ -14,6 +14,7 @@ struct flight {
     uint64_t to;
     int64_t sent_ns;
     bool is_lost;
+    struct peer_directories directories; /* of its connection */
     struct raft_message message;
     struct buf bytes; /* a snapshot's state, or the frame */
 };
@@ -84,6 +85,8 @@ static void arrive(struct sim *s, struct event *e)
     } else if (knows_as_removed(to, from->id)) {
         arrives = false;
         membership_refuse(to, from);
+    } else if (!emptied_admits(to, from, f->directories)) {
+        arrives = false;
     } else {
         deliver(f, from, to, &waits);
     }
@@ -151,6 +154,7 @@ static void start_flight(struct sim *s, struct flight *f)
 {
     const struct member *to = network_member(s, f->to);
     f->sent_ns = s->now_ns;
+    f->directories = directories_for(&f->from->directories, f->to);
     int64_t at = to != NULL ? arrival(s, f->from, to) : s->now_ns + 10 * MS;
     if (f->message.type == RAFT_MSG_SNAPSHOT) {
         at += catch_up_transfer_ns(s);
@@ -167,6 +171,7 @@ static void fly_apart(struct sim *s, uint64_t from,
     f->from = network_member(s, from);
     f->to = m->to;
     f->sent_ns = INT64_MAX;
+    f->directories = directories_for(&f->from->directories, f->to);
     raft_message_hold(&f->message, m);
     sim_at(s, &f->event,
            s->now_ns + 1 + (int64_t)prng_below(&s->link_prng, most_ms * MS),

@@ -1,5 +1,5 @@
-/* Bit rot in a store.  A member that finds some stops, and is replaced
- * (membership.c loses all of one's data); what must never be is that it serves
+/* Bit rot in a store.  A member that finds some is repaired
+ * (repair.c); what must never be is that it serves
  * what has changed.  So when a member is down, a byte changes in a copy of what
  * it has on its disk, and everything in there is read: it is as it was, or the
  * reader is told, or its process ends (store/backend/README.md, S10).

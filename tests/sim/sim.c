@@ -52,6 +52,7 @@ void sim_fail(struct sim *s, const char *format, ...)
 void sim_restart(struct sim *s, struct event *e)
 {
     struct member *m = container_of(e, struct member, restart);
+    emptied_put_back(m);
     if (!m->up && !m->gone) {
         if (!s->profile.old_leaders && !s->profile.sound_disks &&
             prng_chance(&s->prng, 1, 4)) {
@@ -65,6 +66,7 @@ static void unpause(struct sim *s, struct event *e)
 {
     struct member *m = container_of(e, struct member, restart);
     (void)s;
+    emptied_put_back(m);
     if (m->up && m->paused) {
         m->paused = false;
         sim_note(s, "%u goes on", member_number(m));
@@ -190,6 +192,7 @@ static void heal(struct sim *s)
         struct member *m = &s->members[i];
         heap_remove(&s->events, &m->restart.at);
         heap_remove(&s->events, &m->doom.at);
+        emptied_put_back(m);
         m->paused = m->muted = false;
         m->doom_above = 0;
         if (!m->up && !m->gone) {
@@ -237,6 +240,7 @@ static void settle(struct sim *s)
 static void tear_down(struct sim *s)
 {
     for (uint32_t i = 0; i < s->members_count; i++) {
+        emptied_put_back(&s->members[i]);
         member_fini(&s->members[i]);
     }
     for (uint32_t i = 0; i < s->options.clients; i++) {
@@ -253,6 +257,8 @@ static void tear_down(struct sim *s)
         heap_remove(&s->events, &s->lessees[i].next.at);
     }
     heap_remove(&s->events, &s->fault.at);
+    heap_remove(&s->events, &s->damaging.at);
+    heap_remove(&s->events, &s->emptying.at);
     heap_remove(&s->events, &s->writer.next.at);
     heap_remove(&s->events, &s->officer.next.at);
     disk_fini(s);
@@ -350,6 +356,8 @@ static void begin_load(struct sim *s)
     }
     users_init(s);
     catch_up_begin(s);
+    repair_begin(s);
+    emptied_begin(s);
     sim_at(s, &s->fault, 3000 * MS, cause_trouble);
 }
 
@@ -358,6 +366,8 @@ void sim_vary(struct sim_options *o)
     o->read_leases |= hash_u64(o->seed) % 4 != 0;
     o->lasting_stall |= o->seed % 11 == 5 && !o->changes;
     o->handovers |= o->seed % 7 == 6;
+    o->bad_machines =
+        (o->bad_machines || o->seed % 5 == 2) && !o->lasting_stall;
 }
 
 void sim_name_replay(const struct sim_options *o, char ret[200])
@@ -370,11 +380,12 @@ void sim_name_replay(const struct sim_options *o, char ret[200])
     }
     (void)snprintf(ret, 200,
                    "./dev sim --seed %llu --members %u --lessees %u "
-                   "--stories %u --changes %d --exact%s%s%s%s --trace",
+                   "--stories %u --changes %d --exact%s%s%s%s%s --trace",
                    (unsigned long long)o->seed, o->members, o->lessees,
                    o->stories, o->changes, o->handovers ? " --handovers" : "",
                    o->read_leases ? " --read-leases" : "",
-                   o->lasting_stall ? " --lasting-stall" : "", basic);
+                   o->lasting_stall ? " --lasting-stall" : "",
+                   o->bad_machines ? " --bad-machines" : "", basic);
 }
 
 void sim_run(const struct sim_options *options, struct sim_report *ret)
@@ -429,6 +440,7 @@ void sim_run(const struct sim_options *options, struct sim_report *ret)
     }
     if (!sim_failed(s)) {
         membership_check_end(s);
+        repair_check_end(s);
         sim_check(s);
         lockers_check(s);
         stories_check(s);

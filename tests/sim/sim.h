@@ -27,6 +27,7 @@ struct sim_options {
     bool basic_faults;  /* no stalls, mixed timing or slow snapshots: for seeds
                            that were kept before there were any */
     bool lasting_stall; /* a disk stalls for good, instead of other faults */
+    bool bad_machines;  /* stores are damaged, and disks emptied */
     int64_t faults_ms;  /* length of the safety phase, virtual */
     int64_t healed_ms;  /* and of the phase that must make progress */
     FILE *trace;        /* NULL: none; else one line an event */
@@ -56,7 +57,8 @@ struct sim_report {
 struct sim_options sim_squall(uint64_t seed);
 
 /* Lets the seed choose: three of four have read leases, as clusters have by
- * default, one of seven has handovers, and one of eleven a lasting stall. */
+ * default, one of five has bad machines, one of seven handovers, and one of
+ * eleven a lasting stall. */
 void sim_vary(struct sim_options *o);
 
 /* Runs in a new temporary directory, which it removes. */

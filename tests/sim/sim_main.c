@@ -1,7 +1,7 @@
 /* keelfs-sim [--seed N] [--seeds COUNT] [--minutes M] [--members N]
  *            [--lessees N] [--stories N] [--changes 0|1] [--handovers]
- *            [--read-leases] [--squalls] [--basic-faults] [--trace] [--keep
- * FILE]
+ *            [--read-leases] [--squalls] [--basic-faults] [--bad-machines]
+ *            [--trace] [--keep FILE]
  *
  * Runs one seed after another until the count or the time is used up; stops at
  * the first failure, prints the command that replays it, and adds the seed to
@@ -72,6 +72,7 @@ int main(int argc, char **argv)
         {"handovers", no_argument, NULL, 'h'},
         {"read-leases", no_argument, NULL, 'r'},
         {"lasting-stall", no_argument, NULL, 'd'},
+        {"bad-machines", no_argument, NULL, 'a'},
         {"exact", no_argument, NULL, 'x'},
         {"squalls", no_argument, NULL, 'q'},
         {"basic-faults", no_argument, NULL, 'b'},
@@ -84,6 +85,7 @@ int main(int argc, char **argv)
     int changes = -1; /* of the members: every third seed has them */
     bool trace = false, handovers = false, read_leases = false, squalls = false;
     bool basic_faults = false, lasting_stall = false, exact = false;
+    bool bad_machines = false;
     const char *kept = NULL;
     int flag;
     while ((flag = getopt_long(argc, argv, "", flags, NULL)) != -1) {
@@ -118,6 +120,9 @@ int main(int argc, char **argv)
             break;
         case 'd':
             lasting_stall = true;
+            break;
+        case 'a':
+            bad_machines = true;
             break;
         case 'x':
             exact = true;
@@ -159,6 +164,7 @@ int main(int argc, char **argv)
             .handovers = handovers,
             .read_leases = read_leases,
             .lasting_stall = lasting_stall,
+            .bad_machines = bad_machines,
             .faults_ms = 30000,
             .healed_ms = 10000};
         struct sim_report r;

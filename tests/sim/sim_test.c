@@ -181,6 +181,25 @@ TEST(sim, leases_never_end_early_and_all_end)
     EXPECT(ended > share_of(20));
 }
 
+/* Danger: an emptied member helps to elect one that lags, or a repair loses
+ * what its member had acknowledged. */
+TEST(sim, emptied_disks_and_damaged_stores_break_no_promise)
+{
+    uint64_t emptied = 0, repaired = 0;
+    for (uint64_t i = 0; i < share_of(12); i++) {
+        struct sim_options o = options_of(test_seed() * 100 + i, 3 + i % 2 * 2);
+        struct sim_report r;
+        o.lessees = 2;
+        o.changes = i % 3 == 2;
+        o.read_leases = o.bad_machines = true;
+        run_options(&o, &r);
+        emptied += r.faults[SIM_FAULT_DISK_EMPTIED];
+        repaired += r.faults[SIM_FAULT_STORE_REPAIRED];
+    }
+    EXPECT(emptied > 0);
+    EXPECT(repaired > share_of(8));
+}
+
 /* Danger: a stalled leader answers no renewal, and the leases expire. */
 TEST(sim, renewed_leases_outlast_a_disk_that_stalls_for_good)
 {
