@@ -1,7 +1,7 @@
 // Lists of changes, newest first, and the Changes view with its filters.
 import { bytesOf, fromLink, linkTo, nameOf, textOf } from "./bytes.js";
 import { author, button, count, el, field, fill, size, time } from "./dom.js";
-import { ChangeLog, live } from "./live.js";
+import { ChangeLog, isListed, live } from "./live.js";
 import { checkStatus } from "./status.js";
 
 const PAGE = 100;
@@ -98,10 +98,10 @@ export class ChangesView {
     this.hide();
     const older = () => this.follow(prefix, terms, depth * 10);
     if (prefix === "" && terms.length === 0 && depth === 1) {
-      fill(this.result, feed(live, undefined, older));
+      fill(this.result, feed(live, change => isListed(change, prefix), older));
       return;
     }
-    const log = this.log = new ChangeLog(prefix, change => isBy(change, terms));
+    const log = this.log = new ChangeLog(prefix, change => isBy(change, terms) && isListed(change, prefix));
     fill(this.result, feed(log, undefined, older));
     try {
       log.run(Number((await checkStatus()).header.revision), depth);

@@ -5,7 +5,7 @@ import { difference } from "./diff.js";
 import { button, count, el, field, fill, notice, size, table, time } from "./dom.js";
 import { feed } from "./feed.js";
 import { describe, fileOf, modeText, ownerText, showTarget } from "./file.js";
-import { live } from "./live.js";
+import { isListed, live } from "./live.js";
 import { mayRead, mayWrite } from "./session.js";
 import { list } from "./tree.js";
 import { revert } from "./value.js";
@@ -127,7 +127,7 @@ export function folderView({ key, from = key || "\0", end = endOf(key), label, c
   };
   range(from, end, { count_only: true }).then(r => {
     head.textContent = `${count(r.count, "key")}, at revision ${r.revision}`;
-    const last = live.changes.findLast(change => change.key.startsWith(key));
+    const last = live.changes.findLast(change => change.key.startsWith(key) && isListed(change, key));
     before.value ||= Math.max(1, (last?.revision ?? r.revision) - 1);
   }, error => {
     head.textContent = error.message;
@@ -143,6 +143,6 @@ export function folderView({ key, from = key || "\0", end = endOf(key), label, c
     el("section", {}, el("h3", {}, "Compare two revisions"),
       el("form.compare", { onsubmit: compare }, field("From revision", before), field("To revision", after), el("button", { type: "submit" }, "Compare")),
       result),
-    el("section", {}, el("h3", {}, "Recent changes"), feed(live, change => change.key.startsWith(key)),
+    el("section", {}, el("h3", {}, "Recent changes"), feed(live, change => change.key.startsWith(key) && isListed(change, key)),
       el("a", { href: linkTo(key, "changes") }, "Search the changes in this folder")));
 }

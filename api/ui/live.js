@@ -17,6 +17,12 @@ const changeOf = (event, extra, author) => ({
   author: author?.text ?? "",
 });
 
+// Agents rewrite their reports at every step of a deployment (cmd/deploy/README.md).
+const selectsReports = prefix => /^\/deploy\/[^/]+\/machines(\/|$)/.test(prefix);
+const isReport = key => /^\/deploy\/[^/]+\/machines\/./s.test(key);
+// A list of the changes below a prefix has reports only if the prefix asks for them.
+export const isListed = (change, prefix) => selectsReports(prefix) || !isReport(change.key);
+
 // One watch on the readable keys with a prefix.  It retains the last changes that isWanted() accepts.
 export class ChangeLog {
   constructor(prefix = "", isWanted = () => true) {
@@ -51,6 +57,16 @@ export class ChangeLog {
     this.ranges = readableBelow(this.prefix).map(range => ({ ...range, next: from }));
   }
 
+  // Reports have a limit of their own, so that they do not displace other changes.
+  add(news) {
+    const byRevision = (a, b) => a.revision - b.revision;
+    const all = this.changes.concat(news).sort(byRevision);
+    const reports = all.filter(change => isReport(change.key));
+    const others = all.filter(change => !isReport(change.key));
+    this.isCut ||= others.length > KEPT || (reports.length > KEPT && selectsReports(this.prefix));
+    this.changes = others.slice(-KEPT).concat(reports.slice(-KEPT)).sort(byRevision);
+  }
+
   // Returns true if the watch must restart at once, because its range of revisions changed.
   async follow(budget, signal) {
     const requests = this.ranges.map((r, i) => ({
@@ -77,8 +93,7 @@ export class ChangeLog {
       this.ranges[message.watch_id - 1].next = last + 1;
       const news = events.map((event, i) => changeOf(event, message.extras?.[i], message.authors?.[i]))
         .filter(change => !change.key.startsWith(INTERNAL) && this.isWanted(change));
-      this.isCut ||= this.changes.length + news.length > KEPT;
-      this.changes = this.changes.concat(news).sort((a, b) => a.revision - b.revision).slice(-KEPT);
+      this.add(news);
       this.notify(this.state, news);
       budget -= last < this.start ? events.reduce((sum, { kv }) => sum + 200 + (kv.value || "").length, 0) : 0;
       if (budget < 0) {

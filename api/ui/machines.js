@@ -1,7 +1,6 @@
-// The machines and problems that `keelfs status` shows.  The section stays hidden from users other than root, and in
-// a cluster that `keelfs init` did not create.
-import { DENIED, call, session } from "./api.js";
+// The machines and problems that `keelfs status` shows.  The section is hidden while health.machines is null.
 import { el, fill, size } from "./dom.js";
+import { health } from "./health.js";
 
 function duration(seconds) {
   const [unit, name] = [[86400, "days"], [3600, "h"], [60, "min"]].find(([n]) => seconds >= 2 * n) ?? [1, "s"];
@@ -11,17 +10,24 @@ function duration(seconds) {
 const ago = seconds => (seconds === null ? "–" : seconds === 0 ? "now" : `${duration(seconds)} ago`);
 const date = seconds => (seconds === null ? "–" : new Date(seconds * 1000).toISOString().slice(0, 10));
 
-const COLUMNS = ["Name", "Role", "State", "Version", "Last contact", "Space used", "Last backup", "Certificate expires"];
+const COLUMNS = ["Name", "Role", "State", "Version", "Last contact", "Space used", "Last backup", "Certificate expires",
+  "Client URLs"];
 
-const machineRow = m => el("tr", {},
+const machineRow = (m, urls) => el("tr", {},
   el("th", { scope: "row" }, m.name, " ", el("code", {}, m.id ?? "")),
   el("td", {}, m.role),
   el("td", {}, el(`span.health${m.state === "up" ? ".well" : m.state === "unknown" ? "" : ".ill"}`, {}, m.state)),
   [m.version ?? "–", ago(m.last_contact_seconds), m.used_bytes === null ? "–" : size(m.used_bytes),
-    ago(m.backup_age_seconds), date(m.certificate_expiry)].map(text => el("td", {}, text)));
+    ago(m.backup_age_seconds), date(m.certificate_expiry)].map(text => el("td.whole", {}, text)),
+  el("td", {}, urls ?? "–"));
 
 const problemLine = p => el(p.severity === "note" ? "p.state" : "p.wrong", {},
   el("strong", {}, `${p.severity[0].toUpperCase()}${p.severity.slice(1)}: ${p.text}.`), ` Fix: ${p.fix}`);
+
+// A member has no name until it has started, but its peer URL has the machine's host.
+const hostOf = address => address.replace(/^\w+:\/\//, "").replace(/:\d+$/, "");
+const isMachine = (member, machine) => (member.name ? member.name === machine.name
+  : machine.state === "not started" && (member.peerURLs ?? []).some(url => hostOf(url) === hostOf(machine.address ?? "")));
 
 export class MachinesSection {
   constructor() {
@@ -33,26 +39,23 @@ export class MachinesSection {
     this.element.hidden = true;
   }
 
-  // Without a quorum, the request of a user with a password waits for its timeout; the rest of the view does not.
-  async update() {
-    if (this.isBusy || this.deniedToken === session.token) {
-      return;
+  // Returns the members that have no row here.  urlsOf() makes the links to a member.
+  draw(members, urlsOf) {
+    const left = new Set(members);
+    this.element.hidden = !health.machines;
+    if (!health.machines) {
+      return members;
     }
-    this.isBusy = true;
-    const { json } = await call("maintenance/overview", {}, { local: true, quiet: true }).catch(error => {
-      this.deniedToken = error.code === DENIED ? session.token : undefined;
-      return {};
-    });
-    this.isBusy = false;
-    this.element.hidden = !json;
-    if (json) {
-      const { machines, problems } = JSON.parse(json);
-      fill(this.table, machines.map(machineRow));
-      const shown = JSON.stringify(problems);
-      if (shown !== this.shown) { // keeps the selection of a user who copies a command
-        this.shown = shown;
-        fill(this.problems, problems.map(problemLine));
-      }
+    fill(this.table, health.machines.map(machine => {
+      const member = machine.role !== "mount" && [...left].find(one => isMachine(one, machine));
+      left.delete(member);
+      return machineRow(machine, member ? urlsOf(member) : null);
+    }));
+    const shown = JSON.stringify(health.problems);
+    if (shown !== this.shown) { // keeps the selection of a user who copies a command
+      this.shown = shown;
+      fill(this.problems, health.problems.map(problemLine));
     }
+    return [...left];
   }
 }

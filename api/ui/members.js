@@ -1,7 +1,8 @@
 // The Members view: the cluster's members, and the metrics of the member that served the page.  It shows
 // no other member's metrics, because the page contacts no other host (api-U2).
-import { call, session } from "./api.js";
+import { call } from "./api.js";
 import { count, el, fill, notice, size } from "./dom.js";
+import { hex, isConnected, readMetrics } from "./health.js";
 import { MachinesSection } from "./machines.js";
 import { checkStatus } from "./status.js";
 
@@ -9,19 +10,6 @@ const PERIOD = 2000; // ms
 const POINTS = 90;
 const WIDTH = 240;
 const HEIGHT = 56;
-
-// Fetches /metrics.  Samples are looked up by their full name, such as name{label="x"}.
-async function readMetrics() {
-  const response = await fetch("/metrics", { headers: session.isLink ? { Authorization: session.token } : {} });
-  const found = new Map();
-  for (const line of (await response.text()).split("\n")) {
-    const at = line.lastIndexOf(" ");
-    if (at > 0 && !line.startsWith("#")) {
-      found.set(line.slice(0, at), Number(line.slice(at + 1)));
-    }
-  }
-  return { at: performance.now(), get: name => found.get(name) ?? 0, found };
-}
 
 const rate = (...names) => (now, old) =>
   names.reduce((sum, name) => sum + Math.max(0, now.get(name) - old.get(name)), 0) / ((now.at - old.at) / 1000);
@@ -80,24 +68,23 @@ class Graph {
   }
 }
 
-const hex = id => BigInt(id).toString(16);
+const urlsOf = (member, status) => (member.clientURLs || []).filter(url => /^https?:/.test(url)).map(url =>
+  (member.ID === status.header.member_id ? el("span", {}, url) : el("a", { href: `${url}/ui/`, rel: "noreferrer" }, url)));
 
 function memberRow(member, status, metrics) {
   const id = hex(member.ID);
   const self = member.ID === status.header.member_id;
-  const link = [...metrics.found].find(([name]) => name.startsWith("etcd_network_active_peers{") && name.includes(`Remote="${id}"`));
   const trips = `etcd_network_peer_round_trip_time_seconds`;
   const n = metrics.get(`${trips}_count{To="${id}"}`);
   const roles = [member.ID === status.leader ? "leader" : member.isLearner ? "learner" : status.leader ? "follower" : "voter", self ? "this member" : null];
-  const isWell = self ? status.leader !== undefined && !status.errors : link?.[1] === 1;
+  const isWell = self ? status.leader !== undefined && !status.errors : isConnected(member, metrics);
   const health = self ? (isWell ? "serving" : status.errors?.join(", ") || "no leader")
     : isWell ? `connected${n > 0 ? `, round trip ${milliseconds(metrics.get(`${trips}_sum{To="${id}"}`) / n)}` : ""}` : "not connected";
   return el("tr", {},
     el("th", { scope: "row" }, member.name || "not started yet", " ", el("code", {}, id)),
     el("td", {}, roles.filter(Boolean).join(", ")),
     el("td", {}, el(`span.health.${isWell ? "well" : "ill"}`, {}, health)),
-    el("td", {}, (member.clientURLs || []).filter(url => /^https?:/.test(url)).map(url =>
-      (self ? el("span", {}, url) : el("a", { href: `${url}/ui/`, rel: "noreferrer" }, url)))));
+    el("td", {}, urlsOf(member, status)));
 }
 
 export class MembersView {
@@ -107,19 +94,20 @@ export class MembersView {
     this.state = el("p.state");
     this.alarms = el("div", { role: "status" });
     this.machines = new MachinesSection();
-    this.element = el("div.page", {}, this.machines.element,
-      el("section", {}, el("h2", {}, "Members"), this.alarms,
-        el(".scroll", {}, el("table", { "aria-label": "Members" }, el("thead", {}, el("tr", {},
-          ["Name", "Role", "Status, as seen by this member", "Client URLs"].map(name => el("th", { scope: "col" }, name)))), this.table))),
-      el("section", {}, el("h2", {}, "This member"), this.state, el(".graphs", {}, this.graphs.map(g => g.element))));
+    this.members = el("section", {}, el("h2", {}, "Members"),
+      el(".scroll", {}, el("table", { "aria-label": "Members" }, el("thead", {}, el("tr", {},
+        ["Name", "Role", "Status, as seen by this member", "Client URLs"].map(name => el("th", { scope: "col" }, name)))), this.table)));
+    this.element = el("div.page", {}, this.machines.element, this.members,
+      el("section", {}, el("h2", {}, "This member"), this.alarms, this.state, el(".graphs", {}, this.graphs.map(g => g.element))));
   }
 
   async look() {
-    this.machines.update();
     const [{ members = [] }, status, metrics] = await Promise.all([
       call("cluster/member/list", {}, { local: true }), checkStatus(), readMetrics()]);
     const quota = Number(status.dbSizeQuota || 0);
-    fill(this.table, members.map(member => memberRow(member, status, metrics)));
+    const unlisted = this.machines.draw(members, member => urlsOf(member, status));
+    fill(this.table, unlisted.map(member => memberRow(member, status, metrics)));
+    this.members.hidden = unlisted.length === 0;
     fill(this.alarms, status.errors ? el("p.wrong", {}, status.errors.join(", ")) : null);
     this.state.textContent = `keelfs, API ${status.version}; revision ${status.header.revision}, term ${status.raftTerm ?? 0}; ${
       size(status.dbSizeInUse ?? 0)} used, ${quota > 0 ? `quota ${size(quota)}` : "no quota"}; ${

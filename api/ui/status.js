@@ -1,6 +1,8 @@
-// Polls the member's status, and shows a banner while it has no quorum, does not respond or has warnings.
+// Polls the member's status, and shows a banner while it has no quorum, does not respond or has warnings, and
+// while the cluster has a problem.
 import { call, cluster, session, setQuorum } from "./api.js";
-import { el, fill } from "./dom.js";
+import { count, el, fill } from "./dom.js";
+import { health, updateHealth } from "./health.js";
 
 const PERIOD = 2000; // ms
 const TIMEOUT = 10000; // ms
@@ -20,15 +22,23 @@ function warning() {
     return ["No quorum.", `This page shows the member's own replica${status ? ` at revision ${status.header.revision}` : ""}, ` +
       "which may be out of date. Editing is disabled until the quorum returns."];
   }
-  const text = (status?.warnings ?? []).map(line => line.replace(/^warning: /, "")).join("; ");
-  return text ? [text === status.quotaWarning ? "Quota warning:" : "Warning:", text] : [];
+  // Alarms are among the problems that `keelfs status` finds.
+  const alarms = health.machines ? [] : (status?.errors ?? []).map(text => ({ severity: "critical", text }));
+  const problems = ["critical", "warning"].flatMap(severity =>
+    [...alarms, ...health.problems].filter(problem => problem.severity === severity));
+  const more = problems.length > 1 ? ` (and ${count(problems.length - 1, "more problem")})` : "";
+  const text = [...problems.slice(0, 1).map(problem => problem.text + more),
+    ...(status?.warnings ?? []).map(line => line.replace(/^warning: /, ""))].join("; ");
+  const title = problems[0]?.severity === "critical" ? "Critical:" : text === status?.quotaWarning ? "Quota warning:" : "Warning:";
+  return text ? [title, text, problems.length > 0] : [];
 }
 
 function draw() {
-  const [title, text] = warning();
+  const [title, text, hasDetails] = warning();
   if (shown !== `${title}${text}`) { // a screen reader announces each update
     shown = `${title}${text}`;
-    fill(document.getElementById("banner"), title ? [el("strong", {}, title), " ", text] : []);
+    fill(document.getElementById("banner"),
+      title ? [el("strong", {}, title), " ", text, " "] : [], hasDetails ? el("a", { href: "#/members" }, "Details") : null);
   }
 }
 
@@ -43,6 +53,9 @@ export async function checkStatus(quiet = false) {
 }
 
 async function poll() {
+  if (!document.hidden && !isDown) {
+    updateHealth();
+  }
   try {
     if (!document.hidden && (await checkStatus(true)).leader && !cluster.hasQuorum) {
       // Knowing a leader does not prove a quorum; a linearizable read does.
@@ -58,5 +71,7 @@ async function poll() {
 
 export function watchStatus() {
   addEventListener("quorum", draw);
+  addEventListener("health", draw);
+  updateHealth();
   setTimeout(poll, PERIOD);
 }

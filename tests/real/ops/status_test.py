@@ -266,15 +266,22 @@ def the_web_page_shows_the_same_machines(base):
     with contextlib.closing(Browser(base)) as b, contextlib.closing(Command(environment=n1.environment)) as ui:
         b.open(ui.link)
         b.sees("Sign out", limit=30)
-        b.click("Members")
+        b.size(1280, 900)
+        for view in ("Keys", "Changes", "Locks", "Deploys", "Members"):
+            b.click(view)
+            tap.wait_until(lambda: "n3 is down" in b.js("return document.getElementById('banner').innerText"), 30,
+                           "the problem in the view " + view, pause=0.2)
+            if "SCREENSHOT" in os.environ:
+                b.shot("%s-%s.png" % (os.environ["SCREENSHOT"], view))
         b.sees("keelfs machine remove " + n3.id(), web.id(), limit=30)
+        names = b.js("return [...document.querySelectorAll('tbody th')].map(cell => cell.firstChild.data)")
+        expect_equal(names, ["n1", "n2", "n3", "web"], "the rows of all tables")
         rows = b.js("return [...document.querySelectorAll('[aria-label=Machines] tbody tr')]"
                     ".map(row => [row.cells[0].firstChild.data, row.cells[2].textContent])")
         expect_equal(rows[:3], [["n1", "up"], ["n2", "up"], ["n3", "down"]])
         expect_equal([name for name, _ in rows], list(states(status(n1))))
         if "SCREENSHOT" in os.environ:
-            b.size(1280, 900)
-            b.shot(os.environ["SCREENSHOT"])
+            b.shot(os.environ["SCREENSHOT"] + "-Members.png")
 
 
 @test(limit=300, needs=("fsfreeze",), soak="it waits for timeouts")

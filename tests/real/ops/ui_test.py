@@ -15,6 +15,7 @@ from typing import Any
 
 import harness  # noqa: F401
 import rig
+import served
 import tap
 from browser import Browser
 from ports import free_ports
@@ -135,6 +136,35 @@ def the_tree_leads_to_a_value(b: Browser, s: Server) -> None:
     b.sees("/config/new", "created")
     s.ask("kv/deleterange", key=coded("/config/new"))
     b.sees("deleted")
+
+
+@test(limit=120, soak=SLOW_BROWSER)
+def changes_omit_the_reports_of_agents(b: Browser, s: Server) -> None:
+    own = Server(rig.directory())
+    with contextlib.closing(own):
+        own.put("/deploy/web/stable", "1")
+        put_many(own, ["/deploy/web/machines/m%d" % n for n in range(1100)])
+        own.put("/last", "1")
+        b.open(own.url + "/ui/#/changes")
+        b.sees("2 changes since", "/deploy/web/stable", "/last")
+        expect("machines/" not in b.text(), b.text())
+        b.type("Key prefix", "/deploy/web/machines/")
+        b.press(ENTER)
+        b.sees("/deploy/web/machines/m1099")
+
+
+@test(limit=120, soak=SLOW_BROWSER)
+def a_member_that_is_down_is_named_in_every_view(b: Browser, s: Server) -> None:
+    with served.Running(served.members_of(rig.directory(), 3)) as (n1, _, n3):
+        b.open(n1.url + "/ui/")
+        n3.kill()
+        for view in ("Keys", "Changes", "Locks", "Deploys"):
+            b.click(view)
+            b.sees("the member n3 is not connected", limit=30)
+        b.click("Details")
+        tap.wait_until(lambda: sorted(row.split()[0] for row in rows(b, "tbody tr")) == ["n1", "n2", "n3"], 10, "the rows")
+        n3.start()
+        tap.wait_until(lambda: "not connected" not in b.text(), 30, "the end of the warning", 0.1)
 
 
 @test(limit=120)
