@@ -113,7 +113,16 @@ class Browser:
         return found
 
     def click(self, name: str) -> None:
-        self._ask("POST", "/element/%s/click" % self.find(name)[ELEMENT], {})
+        """Retries if the page has redrawn the control between the search and the click."""
+        def is_clicked() -> bool:
+            try:
+                self._ask("POST", "/element/%s/click" % self.find(name)[ELEMENT], {})
+            except tap.Failure as failure:
+                if "stale element" not in str(failure):
+                    raise
+                return False
+            return True
+        tap.wait_until(is_clicked, 8, "a click on %r" % name, 0.05)
 
     def type(self, name: str, text: str) -> None:
         """Replaces the field's contents with the text."""
