@@ -200,8 +200,9 @@ class Site:
 
     def launch(self, *words, endpoints=None):
         self.count += 1
-        return Deployer([self.binary or rig.keelfs(), "deploy", "app", "--endpoints", endpoints or self.endpoints, "--wait", "0",
-                         *PATIENT, *map(str, words)], self.base / ("deployer-%d" % self.count))
+        flags = PATIENT[-2:] if "--status" in words else PATIENT if "--dry-run" in words else ("--wait", "0", *PATIENT)
+        return Deployer([self.binary or rig.keelfs(), "deploy", "app", "--endpoints", endpoints or self.endpoints,
+                         *flags, *map(str, words)], self.base / ("deployer-%d" % self.count))
 
     def deploy(self, version, *flags):
         """Returns the release's ID."""

@@ -338,7 +338,7 @@ def the_way_to_tls_is_what_happens(base):
 @test()
 def the_messages_on_the_troubleshooting_page_exist(base):
     sources = []
-    for folder in ("api", "client", "cluster", "cmd", "fs", "lib", "node", "raft", "store"):
+    for folder in ("admin", "api", "client", "cmd", "fs", "lib", "node", "raft", "store"):
         for path in pathlib.Path(DOCS, os.pardir, folder).rglob("*.[ch]"):
             sources.append(re.sub(r'"\s+"', "", path.read_text()))
     cells = re.findall(r"^\| (`.*?) \|", pathlib.Path(DOCS, "operations/TROUBLESHOOTING.md").read_text(), re.M)
