@@ -3,13 +3,17 @@
 
 A cluster of real processes, each in a network namespace of its own and on a disk
 of its own, is killed, stopped, cut off, starved of space and robbed of power,
-while workers call it through the API and through the mounts.  Afterwards
-everything heals, the members must agree, and every answer is judged.
+bits flip in its stores and its wall clocks jump, while workers call it through
+the API and through the mounts.  Afterwards everything heals, the members must
+agree, and every answer is judged.
 """
 
 import argparse
+import contextlib
+import glob
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -31,6 +35,8 @@ from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_locks  
 from wires import Wires  # noqa: E402
 
 CALL_LIMIT = 5 + 2 * 1.0  # seconds: what a call may take at a node that runs
+FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+YEAR = 365 * 24 * 3600
 
 
 class Member(rig.Node):
@@ -40,8 +46,13 @@ class Member(rig.Node):
         self.disk = disks.Disk(base, "ext4", 1024)
         peer = "http://%s:2380"
         mine, own = peer % Wires.address(number), "http://%s:2379" % Wires.address(number)
+        self.clock_file, self.last_pid = os.path.join(base, "clock"), None
+        self.set_clock(0)
+        # Only this process sees the wrong clock. It reads the file once a second.
+        clock = ("env", "LD_PRELOAD=" + FAKETIME[0], "FAKETIME_TIMESTAMP_FILE=" + self.clock_file,
+                 "FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1")
         super().__init__(base=base, mounts=("m",), data=os.path.join(self.disk.path, "data"),
-                         wrap=wires.wrap(number), arguments=[
+                         wrap=wires.wrap(number) + clock, arguments=[
                              "--name", self.name, "--initial-cluster-token", "torture",
                              "--listen-peer-urls", mine, "--initial-advertise-peer-urls", mine,
                              "--listen-client-urls", own, "--advertise-client-urls", own,
@@ -50,6 +61,37 @@ class Member(rig.Node):
         self.root = self.mounts[0]
         self.address = "%s:2379" % Wires.address(number)
         self.peer_url = mine
+
+    def set_clock(self, seconds):
+        with open(self.clock_file + ".new", "w") as f:
+            f.write("%+d" % seconds)
+        os.rename(self.clock_file + ".new", self.clock_file)
+
+    def remove_clock_memory(self):
+        """libfaketime leaves it behind when its process is killed."""
+        for name in ("faketime_shm_%s", "sem.faketime_sem_%s"):
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink("/dev/shm/" + name % self.last_pid)
+
+    def spawn(self):
+        self.remove_clock_memory()
+        super().spawn()
+        self.last_pid = self.process.pid
+
+    def flip_bits(self, chance, count):
+        """In rows of the workers' keys and values, many of which are stale copies. It aims at no
+        page header, where damage can make LMDB itself crash."""
+        with contextlib.suppress(FileNotFoundError), open(os.path.join(self.data, "store", "data.mdb"), "r+b", 0) as f:
+            rows = [found.span() for found in re.finditer(rb"/t/k\d.{24}|\d\.\d+:\d+:", f.read(), re.DOTALL)]
+            for start, end in chance.sample(rows, min(count, len(rows))):
+                at = chance.randrange(start, end)
+                os.pwrite(f.fileno(), bytes([os.pread(f.fileno(), 1, at)[0] ^ 1 << chance.randrange(8)]), at)
+
+    def is_intact(self):
+        try:
+            return self.is_ready() and b"store is damaged" not in calls.read(self.root + "/.keelfs/health")
+        except OSError:
+            return False
 
     def restart(self):
         if not self.alive():
@@ -69,6 +111,7 @@ class Member(rig.Node):
 
     def close(self):
         super().close()
+        self.remove_clock_memory()
         self.disk.close()
 
 
@@ -106,7 +149,7 @@ class Watcher(threading.Thread):
             self.resumed += 1
 
     def take(self, response):
-        if response.canceled:
+        if response.canceled and "corrupt" not in response.cancel_reason:  # then it resumes elsewhere
             self.wrong = self.wrong or "a watch was cancelled: %s" % response
         for e in response.events:
             revision = e.kv.mod_revision
@@ -254,6 +297,30 @@ class Torture:
         if not m.alive():
             m.restart()
 
+    def flip_bits(self):
+        m = self.random.choice(self.leader() if self.random.random() < 0.3 else self.members)
+        self.read_store(m)  # which flushes it
+        m.flip_bits(self.random, self.random.choice((1, 5, 50)))
+        self.lasts(0.0, 1.0)
+        self.await_intact(m)
+
+    def read_store(self, m):
+        import schema
+        return self.ask("Maintenance/Hash", schema.pb.HashRequest(), 10, [m]) is not None
+
+    def await_intact(self, m):
+        """Damage in all members at once would be beyond repair."""
+        def is_intact():
+            m.restart()
+            return self.read_store(m) and m.is_intact()
+        tap.wait_until(is_intact, 60, "the repair of " + m.name, pause=0.1)
+
+    def step_clock(self):
+        """The clock stays wrong through the faults that follow."""
+        for m in self.leader() if self.random.random() < 0.3 else self.some():
+            m.set_clock(self.random.choice((0, 0, 3, -3, 600, -600, YEAR, -YEAR)))
+        self.lasts(1.0, 2.0)
+
     # --- what operators do meanwhile ---
 
     def ask(self, name, request, limit=10, members=None):
@@ -340,7 +407,8 @@ class Torture:
         self.ask("Maintenance/Defragment", schema.pb.DefragmentRequest(), 20)
 
     FAULTS = [kill_one, kill_leader, kill_leader, kill_all, pause, pause, isolate, isolate, one_way, one_way,
-              lose_packets, fill_disk, power_cut, failed_sync, replace_member, compact, compact, defragment]
+              lose_packets, fill_disk, power_cut, failed_sync, replace_member, compact, compact, defragment,
+              flip_bits, flip_bits, step_clock, step_clock]
 
     # --- a run ---
 
@@ -398,10 +466,12 @@ class Torture:
     def heal(self):
         self.wires.heal()
         for m in self.members:
+            m.set_clock(0)
             if not m.alive():
                 m.restart()
         for m in self.members:
             m.wait_ready(60)
+            self.await_intact(m)
 
     def agree(self):
         def same():
@@ -463,6 +533,9 @@ class Torture:
               [c for c in changes if c[1] in workers.KEYS])
         judge_appends([a for a in history if isinstance(a, Append)], self.appended())
         judge_locks(holds, changes, workers.LOCK, workers.GUARDED)
+        for m in self.members:
+            if b"alarm CORRUPT" in calls.read(m.log):
+                raise Wrong("%s has seen the alarm CORRUPT" % m.name)
         if self.hung:
             raise Wrong("; ".join(self.hung))
         return history, slowest, time.monotonic() - began
@@ -480,6 +553,7 @@ def report(t, history, slowest, took):
           % (sum(h.state == "ok" for h in holds), len(holds), len(writes), writes.count("never")))
     print("# %d faults: %s" % (sum(t.faults.values()), ", ".join(
         "%d %s" % (n, f) for f, n in sorted(t.faults.items()))))
+    print("# %d stores were repaired" % sum(calls.read(m.log).count(b"the previous store is kept") for m in t.members))
 
 
 def main():
@@ -504,6 +578,8 @@ def main():
             raise tap.Skip("namespaces and loop devices need root")
         for program in ("ip", "nft", "nsenter", "strace", "mkfs.ext4"):
             rig.need_program(program)
+        if not FAKETIME:
+            raise tap.Skip("libfaketime is not installed")
         try:
             import rpc  # noqa: F401
         except ImportError:
