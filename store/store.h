@@ -438,6 +438,10 @@ enum status store_compare_step(struct store_comparison *c, size_t rows_max,
 /* While both stores are open. NULL is fine. */
 void store_compare_free(struct store_comparison *c);
 
+/* Returns true if a state of a later log index visibly lacks the newest write
+ * of s. It cannot tell once that revision is compacted. */
+bool store_has_diverged(const struct store *s, const struct store *later);
+
 /* Every watch goes on in the other store from the revision after the last it
  * was given, out of the history; or, where that does not reach back to it, ends
  * with ST_COMPACTED.  First ones are told the difference then

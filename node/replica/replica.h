@@ -252,7 +252,8 @@ void replica_release_store(
     struct store_comparison *c); /* done, or NULL; both can be closed now */
 /* Before that: whether this member may have that state, which is somebody
  * else's.  ST_INVALID: it waits for its first one, and was in the cluster
- * before; who it asked when it joined did not know. */
+ * before; who it asked when it joined did not know.  ST_CORRUPT: the state
+ * would destroy a write that only this member has. */
 enum status replica_check_state(const struct replica *r,
                                 const struct store *state,
                                 struct fault *reterr) MUST_USE;

@@ -5,6 +5,7 @@
 
 #include "lib/base/must.h"
 #include "store/watch/difference.h"
+#include "store/watch/events.h"
 #include "store/watch/watcher.h"
 
 struct store_comparison {
@@ -105,4 +106,36 @@ struct difference *comparison_take(struct store_comparison *c)
         return NULL;
     }
     return d;
+}
+
+/* Returns NULL if the revision has no change, or if it cannot be read. */
+static const struct change *first_change(const struct store *s,
+                                         int64_t revision, struct arena *a)
+{
+    const struct changes_bounds one = {
+        .cuts = true, .seen_max = 1, .bytes_max = 1};
+    struct changes changes;
+    int64_t next;
+    return revision > store_compact_revision(s) &&
+                   changes_read(s, revision, revision, one, a, &changes, &next,
+                                NULL) == ST_OK &&
+                   changes.count > 0
+               ? changes.list
+               : NULL;
+}
+
+bool store_has_diverged(const struct store *s, const struct store *later)
+{
+    const int64_t revision = store_revision(s);
+    if (revision > store_revision(later)) {
+        return true;
+    }
+    struct arena arena = {0};
+    const struct change *own = first_change(s, revision, &arena);
+    const struct change *other = first_change(later, revision, &arena);
+    const bool differs = own != NULL && other != NULL &&
+                         (!bytes_equal(own->key, other->key) ||
+                          own->version.mtime_ns != other->version.mtime_ns);
+    arena_fini(&arena);
+    return differs;
 }

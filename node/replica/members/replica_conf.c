@@ -155,6 +155,13 @@ static enum status read_record(struct replica *r, struct fault *reterr)
 enum status replica_check_state(const struct replica *r,
                                 const struct store *state, struct fault *reterr)
 {
+    if (store_has_diverged(r->store, state)) {
+        return fault_set(
+            reterr, ST_CORRUPT,
+            "this member's data has diverged: the leader's snapshot lacks this "
+            "member's write at revision %lld, and was not installed",
+            (long long)store_revision(r->store));
+    }
     const struct bytes record = store_record(state, MEMBERSHIP_RECORD);
     if (!membership_waits(r->membership) || record.size == 0 ||
         r->options.has_lost_store) {

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """One machine is quietly wrong: its disk was emptied, a bit has flipped in its store, or its data has diverged."""
 
+import contextlib
 import json
 import os
 import shutil
@@ -279,9 +280,9 @@ def a_damaged_member_serves_on_under_a_leader_of_the_previous_release(base):
 
 # --- divergence ---
 
-def restored(base, histories):
+def restored(base, histories, arguments=()):
     """Members that begin at the same log entry, each with the commands of its history applied."""
-    members = served.members_of(os.path.join(base, "restored"), len(histories))
+    members = served.members_of(os.path.join(base, "restored"), len(histories), arguments)
     files = {}
     for m, history in zip(members, histories):
         if history not in files:
@@ -322,6 +323,21 @@ def a_member_that_lacks_a_write_is_found_while_another_is_down(base):
     members = restored(base, [right, right, right, wrong, right])
     with served.Running(members[:3]), served.Running(members[3:4]):
         await_alarm(members[0], members[3])
+
+
+@test(limit=120)
+def a_snapshot_does_not_replace_a_write_that_only_the_lagging_member_has(base):
+    *majority, minority = restored(base, [("put a 1",), ("put a 1",), ("put a the-only-copy",)],
+                                   ["--snapshot-catchup-entries", "1"])
+    with served.Running(majority), contextlib.closing(minority):
+        served.ctl(majority[0], "put", "b", "1")
+        for m in majority:
+            m.stop()  # which flushes the store, and trims the log
+        with served.Running(majority):
+            minority.spawn()
+            expect_equal(minority.reap(30), 1, "the exit status")
+            expect("has diverged" in minority.output(), minority.output()[-1500:])
+            expect(b"the-only-copy" in calls.read(store_of(minority)), "its store was replaced")
 
 
 # --- costs ---
