@@ -19,6 +19,7 @@
 #include "node/admin/upkeep.h"
 #include "node/auth.h"
 #include "node/node_internal.h"
+#include "node/peer/cluster_clock.h"
 #include "node/prefetch.h"
 #include "raft/wal/wal.h"
 
@@ -60,13 +61,25 @@ void node_fail(struct node *n, enum status why, const struct fault *fault)
     n->failed(n->arg, why, fault);
 }
 
-static struct replica_clock clock_now(void)
+static struct replica_clock clock_now(struct node *n)
 {
     struct timespec wall;
     must(clock_gettime(CLOCK_REALTIME, &wall) == 0);
-    return (struct replica_clock){.now_ns = loop_now_ns(),
-                                  .wall_ns = wall.tv_sec * INT64_C(1000000000) +
-                                             wall.tv_nsec};
+    const int64_t now_ns = loop_now_ns();
+    const int64_t wall_ns = wall.tv_sec * INT64_C(1000000000) + wall.tv_nsec;
+    return (struct replica_clock){
+        .now_ns = now_ns,
+        .wall_ns = cluster_clock_read(n->clock, now_ns, wall_ns)};
+}
+
+int64_t node_time_ns(struct node *n)
+{
+    return clock_now(n).wall_ns;
+}
+
+int64_t node_clock_error_s(const struct node *n)
+{
+    return cluster_clock_error_s(n->clock);
 }
 
 /* --- the loop's part --- */
@@ -80,7 +93,7 @@ static bool turn(void *arg)
         upkeep_stop(n->upkeep);
         return false;
     }
-    const struct replica_clock clock = clock_now();
+    const struct replica_clock clock = clock_now(n);
     struct fault fault;
     bool more;
     fetcher_turn(n->fetcher, clock.now_ns);
@@ -194,6 +207,7 @@ static enum status open_all(struct node *n, const struct node_options *o,
 static void free_all(struct node *n)
 {
     node_free_links(n);
+    cluster_clock_free(n->clock);
     fetcher_free(n->fetcher);
     node_auth_free(n->auth);
     upkeep_free(n->upkeep);
@@ -227,6 +241,7 @@ enum status node_start(struct loop *loop, const struct node_options *options,
     cache_record_init(&n->cache_record, loop);
     n->upkeep = upkeep_new(n, options);
     n->auth = node_auth_new(n, options->bcrypt_cost);
+    n->clock = cluster_clock_new(node_send_clock, n);
     n->fetcher = fetcher_new(loop, fetched, n);
     /* Before the links', so that what a turn sends leaves in that turn. */
     n->hook = (struct loop_hook){.run = turn, .arg = n};

@@ -88,6 +88,12 @@ void node_write_others(const struct node *n, struct buf *to);
 /* Its own, "url,…", until the membership changes. */
 const char *node_peer_urls(const struct node *n);
 
+/* Returns the cluster's Unix time (node/peer/cluster_clock.h). */
+int64_t node_time_ns(struct node *n);
+/* Returns how many seconds this machine's clock is ahead of those of most other
+ * members (negative: behind), or 0 if that is too little for a warning. */
+int64_t node_clock_error_s(const struct node *n);
+
 /* The member's keystore; lives as long as the node. */
 struct kv *node_kv(struct node *n);
 /* Its and its cluster's upkeep; likewise. */

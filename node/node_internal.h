@@ -70,6 +70,7 @@ struct promoting {
 struct upkeep;
 struct node_auth;
 struct fetcher;
+struct cluster_clock;
 
 struct node {
     struct loop *loop;
@@ -98,6 +99,7 @@ struct node {
     struct upkeep *upkeep; /* upkeep.h */
     struct node_auth *auth;
     struct fetcher *fetcher; /* prefetch.h */
+    struct cluster_clock *clock;
     struct save_job save;
     struct flush_job flush;
     struct markers_job markers;
@@ -178,6 +180,8 @@ void node_free_links(struct node *n);
 /* Of struct replica_options; arg is the node. */
 void node_send(void *arg, struct raft_message *take);
 void node_say(void *arg, uint64_t to, struct buf *take);
+/* For cluster_clock_new(). */
+bool node_send_clock(void *arg, uint64_t to, struct buf *take);
 bool node_makes_space(void *arg);
 int64_t node_connected_ms(void *arg, uint64_t member);
 unsigned node_peer_version(void *arg, uint64_t member);

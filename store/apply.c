@@ -63,6 +63,7 @@ static enum status apply_txn(struct store *s, const struct command *c,
                       .author = c->author,
                       .keeps_times = c->format >= FORMAT_TIMES,
                       .appends = c->format >= FORMAT_APPENDS,
+                      .corrects_times = c->format >= TIMELINE_FORMAT,
                       .reterr = reterr};
     st = txn_run(&a, &path, &s->outcome_txn);
     st = st == ST_OK ? links_finish(&a) : st;

@@ -5,6 +5,7 @@
 
 #include "lib/base/must.h"
 #include "lib/base/omap.h"
+#include "lib/kv/skew.h"
 #include "store/command.h"
 #include "store/internal.h"
 
@@ -24,6 +25,7 @@ struct apply {
     uint32_t along_size; /* kv_move.along, if they move one by one */
     bool keeps_times;    /* the command's format is FORMAT_TIMES or later */
     bool appends;        /* likewise FORMAT_APPENDS */
+    bool corrects_times; /* likewise TIMELINE_FORMAT */
     /* While a prefix is moved: new groups below `to` take over the identity of
      * those they replace. */
     const struct kv_move *moving;
@@ -35,14 +37,11 @@ static inline int64_t apply_newest(const struct apply *a)
 {
     return a->sub > 0 ? a->revision : a->revision - 1;
 }
-/* A later time than an earlier one's (but for a clock that says the end of
- * time). */
+/* Returns the commit time of a key's next version. */
 static inline int64_t apply_time_after(const struct apply *a, int64_t earlier)
 {
-    if (a->time_ns > earlier || earlier == INT64_MAX) {
-        return a->time_ns > earlier ? a->time_ns : earlier;
-    }
-    return earlier + 1;
+    return kv_time_after(earlier, a->time_ns,
+                         a->corrects_times ? KV_COMMIT_SKEW_NS : UINT64_MAX);
 }
 
 /* In commands of this format or later, moved keys and groups keep their time.

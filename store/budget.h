@@ -71,4 +71,14 @@ uint64_t store_txn_room(const struct store *s, const struct kv_txn_spec *txn);
  * compacted. */
 int64_t store_revision_time_ns(const struct store *s, int64_t revision);
 
+struct store_age {
+    int64_t now_ns, wall_ns; /* the monotonic clock, and Unix time */
+    int64_t age_ns;
+};
+/* Call this regularly, for store_aged_revision(). */
+void store_note_time(struct store *s, const struct store_age *age);
+/* Returns a revision up to which the history is at least age_ns old, or 0. It
+ * is the newest such revision unless a clock was wrong. */
+int64_t store_aged_revision(const struct store *s, const struct store_age *age);
+
 #endif

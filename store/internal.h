@@ -9,6 +9,7 @@
 #include "store/backend/state.h"
 #include "store/backend/tree.h"
 #include "store/backend/usage.h"
+#include "store/mvcc/timeline.h"
 #include "store/store.h"
 #include "store/watch/hub.h"
 
@@ -58,6 +59,7 @@ struct store {
 
     struct compacting compacting;
     struct survey survey;
+    struct timeline timeline;
     struct state state;           /* newest */
     struct auth_state *auth;      /* what its record `auth` says */
     struct state_numbers durable; /* what LMDB has */

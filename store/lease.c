@@ -177,6 +177,7 @@ enum status lease_apply_revoke(struct store *s, const struct command *c,
                       .time_ns = c->stamp.time_ns,
                       .revision = s->state.numbers.revision + 1,
                       .author = c->author,
+                      .corrects_times = c->format >= TIMELINE_FORMAT,
                       .reterr = reterr};
     struct bytes *keys;
     size_t count;

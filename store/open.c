@@ -14,6 +14,7 @@
 #include "store/backend/deletion_summary.h"
 #include "store/backend/flush.h"
 #include "store/backend/meta_check.h"
+#include "store/budget.h"
 #include "store/mvcc/file_numbers.h"
 #include "store/mvcc/steps.h"
 #include "store/watch/prepared_events.h"
@@ -152,6 +153,10 @@ static enum status load(struct store *s, struct fault *reterr)
     }
     s->durable = s->state.numbers;
     deletions_validate(&s->state);
+    if (st == ST_OK) {
+        s->timeline.newest_ns =
+            store_revision_time_ns(s, s->state.numbers.revision);
+    }
     return st;
 }
 

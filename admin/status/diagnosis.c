@@ -454,6 +454,28 @@ static void diagnose_mounts(struct overview *o)
     }
 }
 
+static void diagnose_clocks(struct overview *o)
+{
+    struct names wrong = {.count = 0};
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        const int64_t s = m->clock_error_s;
+        char text[256], size[32];
+        if (s != 0) {
+            (void)snprintf(text, sizeof text, "%s (%s %s)", m->name,
+                           overview_duration(s > 0 ? s : -s, size),
+                           s > 0 ? "ahead" : "behind");
+            add_name(&wrong, text);
+        }
+    }
+    if (wrong.count > 0) {
+        warning(o, "clock_wrong",
+                "the clock differs from the other machines' on %s\nthere: "
+                "timedatectl set-ntp true",
+                take_names(o, &wrong));
+    }
+}
+
 void overview_diagnose(struct overview *o)
 {
     o->used_bytes = o->quota_bytes = OVERVIEW_UNKNOWN;
@@ -472,6 +494,7 @@ void overview_diagnose(struct overview *o)
     diagnose_space(o);
     diagnose_certificates(o);
     diagnose_mounts(o);
+    diagnose_clocks(o);
     diagnose_backups(o);
     diagnose_foreign_backups(o);
 }

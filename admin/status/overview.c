@@ -197,6 +197,12 @@ static int64_t number_or_unknown(const struct buf *fields, const char *name)
                                         : fields_number(fields, name);
 }
 
+static int64_t clock_error_s(const struct buf *fields)
+{
+    return fields_number(fields, "clock_ahead") -
+           fields_number(fields, "clock_behind");
+}
+
 /* Returns the machine's row from the report of the member that had contact with
  * it most recently, or NULL. `hint` is the row's likely position. */
 static const struct buf *latest_contact(const struct collection *c,
@@ -259,6 +265,7 @@ static void assess_member(const struct collection *c, const struct buf *row,
         m->role = fields_number(&r->head, "is_leader") ? "leader" : m->role;
         m->version = fields_get(&r->head, "version");
         m->contact_s = 0;
+        m->clock_error_s = clock_error_s(&r->head);
         m->used_bytes = number_or_unknown(&r->head, "used");
         m->backup_age_s = number_or_unknown(&r->head, "backup_age");
         m->expires_s = number_or_unknown(&r->head, "expires");
@@ -310,6 +317,7 @@ static void assess_mount(const struct overview *o, const struct buf *contact,
     m->state = has_called && m->contact_s <= silence_s ? MACHINE_UP
                : has_all_calls(o, silence_s)           ? MACHINE_DOWN
                                                        : MACHINE_UNKNOWN;
+    m->clock_error_s = m->state == MACHINE_UP ? clock_error_s(contact) : 0;
     /* The expiry matters only while the machine is up. A machine that comes
      * back can renew even an expired certificate. */
     if (m->state == MACHINE_UP && fields_number(contact, "expires") > 0) {

@@ -35,6 +35,7 @@ struct machine_row {
     bool is_member, is_voter, is_self;
     enum machine_state state;
     int64_t contact_s, used_bytes, backup_age_s, expires_s;
+    int64_t clock_error_s; /* > 0: its clock is ahead; 0: no error is known */
     /* For a member, `report` has the fields in which it describes itself. If it
      * sent no report, `report` is empty and `failure` gives the reason. */
     struct buf report;

@@ -15,6 +15,8 @@
 /* A mount's periodic request may be this late, if the mount first tries members
  * that time out. */
 #define CALL_DELAY_S 15
+/* A smaller error of a mount's clock cannot be told from a slow request. */
+#define CLOCK_ERROR_S 30
 
 struct member_contact {
     uint64_t id, bytes_received;
@@ -23,7 +25,7 @@ struct member_contact {
 
 struct mount_contact {
     char id[PKI_ID_SIZE], version[24];
-    int64_t seen_ns, silence_s, expires_s;
+    int64_t seen_ns, silence_s, expires_s, clock_error_s;
 };
 
 struct reporter {
@@ -139,6 +141,10 @@ void reporter_note_call(struct reporter *r, const struct buf *request,
                    version[0] == '\0' ? REPORT_OLD_VERSION
                    : is_valid         ? version
                                       : "invalid");
+    const int64_t time_s = fields_number(request, "time");
+    const int64_t error_s =
+        time_s > 0 ? time_s - node_time_ns(r->node) / SECOND_NS : 0;
+    m->clock_error_s = llabs(error_s) >= CLOCK_ERROR_S ? error_s : 0;
     /* Record when the machine's certificate expires. Use the newly issued
      * certificate if the response has one, and otherwise the certificate in the
      * request, which has been verified. */
@@ -167,6 +173,14 @@ static void set_age(struct buf *to, const char *name, int64_t since_ns)
 {
     if (since_ns != 0) {
         fields_set_number(to, name, (loop_now_ns() - since_ns) / SECOND_NS);
+    }
+}
+
+static void set_clock_error(struct buf *to, int64_t error_s)
+{
+    if (error_s != 0) {
+        fields_set_number(to, error_s > 0 ? "clock_ahead" : "clock_behind",
+                          llabs(error_s));
     }
 }
 
@@ -225,6 +239,7 @@ static void describe_self(const struct reporter *r,
     fields_set_number(to, "disk_full", kv->disk_full);
     fields_set_number(to, "no_space", kv->no_space);
     fields_set_number(to, "behind", kv->behind || kv->no_state);
+    set_clock_error(to, node_clock_error_s(r->node));
     fields_set(to, "quota_warning", quota_warning ? quota_warning : "");
     tls_expiry_each(r->tls, note_expiry, to);
 }
@@ -273,6 +288,7 @@ static void describe_mount(const struct mount_contact *m, struct buf *to)
         set_age(to, "contact", m->seen_ns);
         fields_set_number(to, "silence", m->silence_s);
         fields_set_number(to, "expires", m->expires_s);
+        set_clock_error(to, m->clock_error_s);
     }
 }
 

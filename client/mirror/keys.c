@@ -3,6 +3,7 @@
 
 #include "client/mirror/internal.h"
 #include "lib/base/hash/crc32c.h"
+#include "lib/kv/skew.h"
 
 /* Limits on the number of parent directories that are tracked for one key, and
  * on the size of their names. A key could consist entirely of slashes. */
@@ -34,7 +35,7 @@ bool mirror_has_below(const struct mirror_keys *k, struct bytes beginning)
  * clock has not advanced. */
 static int64_t later(int64_t old_ns, int64_t now_ns)
 {
-    return now_ns > old_ns ? now_ns : old_ns + (old_ns < INT64_MAX);
+    return kv_time_after(old_ns, now_ns, KV_FILE_SKEW_NS);
 }
 
 /* --- tracking directories and their times --- */

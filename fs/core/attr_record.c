@@ -3,6 +3,7 @@
 #include "fs/core/attr_record.h"
 
 #include "lib/base/codec.h"
+#include "lib/kv/skew.h"
 
 #define FORMAT   1
 #define MODE_ALL 07777
@@ -172,8 +173,11 @@ void fs_record_give(struct fs_record *r, const struct fs_record *more)
     }
     r->given |= more->given;
     r->raises |= more->raises;
-    r->changed_ns =
-        more->changed_ns > r->changed_ns ? more->changed_ns : r->changed_ns;
+    if (more->changed_ns > r->changed_ns ||
+        (more->changed_ns != 0 &&
+         kv_time_is_ahead(r->changed_ns, more->changed_ns, KV_FILE_SKEW_NS))) {
+        r->changed_ns = more->changed_ns;
+    }
     r->mode = (more->given & FS_GIVEN_MODE) != 0 ? more->mode : r->mode;
     r->uid = (more->given & FS_GIVEN_UID) != 0 ? more->uid : r->uid;
     r->gid = (more->given & FS_GIVEN_GID) != 0 ? more->gid : r->gid;

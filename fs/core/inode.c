@@ -23,6 +23,7 @@
 #include "lib/base/hash/sha256.h"
 #include "lib/base/must.h"
 #include "lib/kv/locks.h"
+#include "lib/kv/skew.h"
 
 /* Numbers that mounts choose are above those that a store gives, and below what
  * programs that keep numbers as doubles can tell apart. */
@@ -520,8 +521,8 @@ void fs_node_update(struct fs *fs, struct fs_node *n,
     if (item->mtime_ns != 0) {
         n->mtime_ns = item->mtime_ns;
     } else if (n->mod_revision != item->mod_revision || n->mtime_ns == 0) {
-        const int64_t now_ns = fs_wall_ns(fs);
-        n->mtime_ns = now_ns > n->mtime_ns ? now_ns : n->mtime_ns + 1;
+        n->mtime_ns =
+            kv_time_after(n->mtime_ns, fs_wall_ns(fs), KV_FILE_SKEW_NS);
     }
     n->mod_revision = item->mod_revision;
     n->version = item->version;

@@ -354,10 +354,12 @@ static inline struct bytes fs_slice(struct bytes b, uint64_t offset,
     return (struct bytes){b.data, b.size < size ? b.size : size};
 }
 
-/* Unix time; close enough for what no store has stamped. */
+/* Returns this machine's Unix time. */
 static inline int64_t fs_wall_ns(const struct fs *fs)
 {
-    return fs->now_ns + fs->wall_offset_ns;
+    return fs->mount_point != NULL && fs->system.wall_ns != NULL
+               ? fs->system.wall_ns()
+               : fs->now_ns + fs->wall_offset_ns;
 }
 
 /* May free the mount, if it is closed. */

@@ -5,10 +5,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/kv/links.h"
-
-/* A timestamp that is further ahead of this machine's clock than this is
- * assumed to be wrong, and ignored. */
-#define SKEW_MAX_NS INT64_C(600000000000)
+#include "lib/kv/skew.h"
 
 #define TIMES ((uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN))
 
@@ -24,27 +21,33 @@ static int64_t after(int64_t ns)
 
 /* --- generating timestamps --- */
 
-static int64_t wall_ns(const struct fs *fs)
+bool fs_clock_doubts(const struct fs *fs, int64_t time_ns)
 {
-    return fs->mount_point != NULL && fs->system.wall_ns != NULL
-               ? fs->system.wall_ns()
-               : fs_wall_ns(fs);
+    return kv_time_is_ahead(time_ns, fs_wall_ns(fs), KV_FILE_SKEW_NS);
 }
 
 void fs_clock_saw(struct fs *fs, int64_t time_ns)
 {
-    if (time_ns > fs->newest_ns && time_ns <= wall_ns(fs) + SKEW_MAX_NS) {
+    if (time_ns > fs->newest_ns && !fs_clock_doubts(fs, time_ns)) {
         fs->newest_ns = time_ns;
+    }
+}
+
+void fs_clock_saw_item(struct fs *fs, const struct kv_item *item)
+{
+    struct fs_record r;
+    fs_clock_saw(fs, item->mtime_ns);
+    if (fs_record_read(item->attrs, &r)) {
+        fs_clock_saw(fs, r.changed_ns);
     }
 }
 
 int64_t fs_clock_next(struct fs *fs, int64_t after_ns)
 {
-    const int64_t now_ns = wall_ns(fs);
-    fs->newest_ns = fs->newest_ns > now_ns + SKEW_MAX_NS
-                        ? now_ns
-                        : later(now_ns, fs->newest_ns + 1);
-    return later(fs->newest_ns, after(after_ns));
+    const int64_t now_ns = fs_wall_ns(fs);
+    fs->newest_ns = kv_time_after(fs->newest_ns, now_ns, KV_FILE_SKEW_NS);
+    return later(fs->newest_ns,
+                 kv_time_after(after_ns, now_ns, KV_FILE_SKEW_NS));
 }
 
 /* --- reading times and events from an attribute record --- */
@@ -173,7 +176,8 @@ void fs_times_merge(const struct fs_node *n, const struct fs_record *pending,
      * later than its ctime: a program set that mtime explicitly, so it does not
      * show the order of writes. */
     if (fs_node_exists(n) && (pending->given & FS_GIVEN_WRITTEN) != 0 &&
-        pending->mtime_ns <= mtime_ns && mtime_ns <= ctime_ns) {
+        pending->mtime_ns <= mtime_ns && mtime_ns <= ctime_ns &&
+        !kv_time_is_ahead(ctime_ns, pending->mtime_ns, KV_FILE_SKEW_NS)) {
         r->mtime_ns = r->atime_ns = after(ctime_ns);
         r->changed_ns = later(r->changed_ns, r->mtime_ns);
     }

@@ -11,9 +11,13 @@
 #include "fs/core/inode.h"
 
 /* Returns the timestamp for a change: this machine's time, but later than
- * `after_ns` and than every change that the mount has received. */
+ * `after_ns` and than every change that the mount has received. Times that
+ * fs_clock_doubts() are ignored. */
 int64_t fs_clock_next(struct fs *fs, int64_t after_ns);
 void fs_clock_saw(struct fs *fs, int64_t time_ns);
+void fs_clock_saw_item(struct fs *fs, const struct kv_item *item);
+/* Whether the time is so far ahead that it must come from a wrong clock. */
+bool fs_clock_doubts(const struct fs *fs, int64_t time_ns);
 
 int64_t fs_mtime_of(const struct fs_node *n);
 int64_t fs_ctime_of(const struct fs_node *n);

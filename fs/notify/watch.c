@@ -75,11 +75,11 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
             if (feed->fs->plain) { /* stock etcd has no modes */
                 fs_note_lost_mode(feed->fs, &events[i].item);
             }
+            fs_clock_saw_item(feed->fs, &events[i].item);
             i++;
             t.count++;
         }
         feed->fs->event_ns = events[i - 1].item.mtime_ns;
-        fs_clock_saw(feed->fs, feed->fs->event_ns);
         feed->is_taking = true;
         fs_revision_take(&t);
         feed->is_taking = false;

@@ -14,6 +14,7 @@
 #include "fs/core/path.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
+#include "fs/core/times.h"
 #include "fs/core/unlinking.h"
 #include "fs/file/handle.h"
 #include "fs/file/page_cache.h"
@@ -103,7 +104,9 @@ static void got_virtual(struct fs_call *c)
     int64_t newest_ns = 0;
     for (size_t i = 0; i < r->items_count; i++) {
         const int64_t at_ns = r->items[i].mtime_ns;
-        newest_ns = at_ns > newest_ns ? at_ns : newest_ns;
+        if (at_ns > newest_ns && !fs_clock_doubts(c->fs, at_ns)) {
+            newest_ns = at_ns;
+        }
     }
     n->mtime_ns = newest_ns != 0 ? newest_ns : n->mtime_ns;
     n->written_ns = n->record.changed_ns = 0;

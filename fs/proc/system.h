@@ -99,8 +99,8 @@ struct fs_system {
     /* A clock that keeps running while the machine is suspended. If this is
      * NULL, fs->now_ns is used. */
     int64_t (*awake_ns)(void);
-    /* Returns the machine's current Unix time. If this is NULL, fs_wall_ns() is
-     * used. */
+    /* Returns the machine's current Unix time. If this is NULL, fs->now_ns and
+     * fs->wall_offset_ns are used. */
     int64_t (*wall_ns)(void);
     /* Returns a random number, fixed for this process, that users cannot guess.
      * If this is NULL, 0 is used. */

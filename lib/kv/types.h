@@ -57,8 +57,9 @@ struct kv_item {
     /* Extensions. */
     uint64_t ino; /* identity of this key's life: differs between lives, kept
                      by a move, never reused; 0 where the store has none */
-    int64_t mtime_ns;   /* commit time, Unix; grows with each revision of a key;
-                           0 where the store has none */
+    int64_t mtime_ns;   /* commit time, Unix; grows with each revision of a key,
+                           unless a clock was set back (lib/kv/skew.h); 0 where
+                           the store has none */
     int64_t written_ns; /* when the value, the record or a group's entries were
                            committed, if it was moved or given a lease since;
                            else 0 */

@@ -8,6 +8,7 @@
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
 #include "node/bootstrap/join.h"
+#include "node/peer/cluster_clock.h"
 #include "node/peer/hints.h"
 
 uint64_t node_random_seed(void)
@@ -175,6 +176,11 @@ static void hear(void *arg, uint64_t from, enum topic t, struct bytes frame)
                      (unsigned long long)from);
         }
         break;
+    case TOPIC_CLOCK_REQUEST:
+    case TOPIC_CLOCK_RESPONSE:
+        (void)node_time_ns(n); /* gives n->clock the present time */
+        cluster_clock_receive(n->clock, from, t, body);
+        break;
     case TOPIC_HASH_ASK:
         check_on_ask(n->upkeep, from, body);
         break;
@@ -217,9 +223,34 @@ void node_links_turn(struct node *n)
     }
 }
 
+bool node_send_clock(void *arg, uint64_t to, struct buf *take)
+{
+    const bool is_known = node_peer_version(arg, to) >= CLUSTER_CLOCK_VERSION;
+    if (is_known) {
+        node_say(arg, to, take);
+    }
+    buf_fini(take);
+    return is_known;
+}
+
+static void compare_clocks(struct node *n)
+{
+    const struct membership *m = replica_membership(n->replica);
+    uint64_t others[MEMBERSHIP_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < m->count; i++) {
+        if (m->members[i].id != n->member_id) {
+            others[count++] = m->members[i].id;
+        }
+    }
+    (void)node_time_ns(n); /* gives n->clock the present time */
+    cluster_clock_tick(n->clock, others, count);
+}
+
 void node_links_tick(struct node *n)
 {
     if (n->peers != NULL) {
+        compare_clocks(n);
         sender_on_tick(n->sender, loop_now_ns());
         receiver_on_tick(n->receiver, loop_now_ns());
         peers_record_directories(n->peers, replica_membership(n->replica));

@@ -25,12 +25,14 @@ enum topic {
     TOPIC_HASH_ASK = 32, /* hash comparison: check.h */
     TOPIC_HASH_ANSWER = 33,
 
-    TOPIC_NEW = 128,          /* newer types start here */
-    TOPIC_READ_LEASES = 128,  /* read_lease_frames.c */
-    TOPIC_DISK_FULL = 129,    /* has no body; handled in links.c */
-    TOPIC_RANGE_LEASES = 130, /* range_requests.c */
-    TOPIC_REPAIR = 131,       /* repair.c */
-    TOPIC_NONE = 256          /* a Raft message, or no known type */
+    TOPIC_NEW = 128,           /* newer types start here */
+    TOPIC_READ_LEASES = 128,   /* read_lease_frames.c */
+    TOPIC_DISK_FULL = 129,     /* has no body; handled in links.c */
+    TOPIC_RANGE_LEASES = 130,  /* range_requests.c */
+    TOPIC_REPAIR = 131,        /* repair.c */
+    TOPIC_CLOCK_REQUEST = 140, /* cluster_clock.h */
+    TOPIC_CLOCK_RESPONSE = 141,
+    TOPIC_NONE = 256 /* a Raft message, or no known type */
 };
 
 /* Members are connected by two streams. Urgent messages share one with Raft's

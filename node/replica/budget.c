@@ -160,23 +160,25 @@ static bool is_sweeping(const struct replica *r)
     return store_swept_revision(r->store) < store_compact_revision(r->store);
 }
 
+static struct store_age min_age(const struct replica *r)
+{
+    return (struct store_age){.now_ns = r->clock.now_ns,
+                              .wall_ns = r->clock.wall_ns,
+                              .age_ns =
+                                  store_budget(r->store).min_age_s * SECOND_NS};
+}
+
 /* Returns the revision to compact to next, at most `limit`, or 0 if there is
  * none. */
 static int64_t next_step(const struct replica *r, int64_t limit)
 {
     const int64_t compacted = store_compact_revision(r->store);
     const int64_t oldest = compacted > 1 ? compacted : 1;
-    const int64_t age_s = store_budget(r->store).min_age_s;
+    const struct store_age age = min_age(r);
     int64_t to = oldest + (store_revision(r->store) - oldest + 3) / 4;
     to = to < limit ? to : limit;
-    if (age_s > 0 && to > oldest) {
-        /* An error is ignored here, because reads of the revision report it. */
-        struct fault fault;
-        int64_t aged;
-        if (store_revision_at(r->store, r->clock.wall_ns - age_s * SECOND_NS,
-                              &aged, &fault) != ST_OK) {
-            return 0;
-        }
+    if (age.age_ns > 0 && to > oldest) {
+        const int64_t aged = store_aged_revision(r->store, &age);
         to = to < aged ? to : aged;
     }
     return to > oldest ? to : 0;
@@ -400,6 +402,8 @@ void replica_watch_budget(struct replica *r)
     b->due = false;
     struct store_stats stats;
     store_stats(r->store, &stats);
+    const struct store_age age = min_age(r);
+    store_note_time(r->store, &age);
     watch_setting(r);
     settle(r);
     measure(r, &stats);

@@ -11,6 +11,11 @@
 void change_record(struct apply *a, struct bytes key, struct version *v)
 {
     must(a->sub < UINT32_MAX);
+    if (a->sub == 0 && a->corrects_times) {
+        timeline_add(a->s, a->revision, v->mtime_ns);
+    } else if (a->sub == 0) {
+        a->s->timeline.newest_ns = v->mtime_ns;
+    }
     v->mod_revision = a->revision;
     v->sub = a->sub++;
     v->author = a->author;

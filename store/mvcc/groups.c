@@ -54,7 +54,9 @@ static void save(struct apply *a, struct bytes name, const struct group *g)
 
 static void touch(const struct apply *a, struct group *g)
 {
-    g->mtime_ns = apply_time_after(a, g->mtime_ns);
+    g->mtime_ns =
+        kv_time_after(g->mtime_ns, a->time_ns,
+                      a->corrects_times ? KV_FILE_SKEW_NS : UINT64_MAX);
     g->written_ns = g->changed_ns = 0;
 }
 

@@ -392,6 +392,9 @@ enum status store_load_version(struct store_load *l,
         arena_fini(&arena);
         return st;
     }
+    if (has_metadata && from->mod_revision > s->state.numbers.revision) {
+        timeline_add(s, from->mod_revision, v.mtime_ns);
+    }
     v.mod_revision = from->mod_revision;
     v.sub = (uint32_t)from->sub;
     memtable_add(s->active, from->key, &v);

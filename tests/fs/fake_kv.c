@@ -14,8 +14,6 @@
 #include "lib/base/must.h"
 #include "store/store.h"
 
-#define TIME_NS 1700000000000000000LL
-
 /* In kv_call.ticket. */
 enum request { RANGE, TXN, LEASE, FOREIGN };
 
@@ -169,7 +167,7 @@ static struct store_stamp begin_command(struct fake_kv *f)
 {
     buf_clear(&f->command);
     return (struct store_stamp){
-        .time_ns = TIME_NS + (store_revision(f->store) + 1) * 1000,
+        .time_ns = FAKE_TIME_NS + (store_revision(f->store) + 1) * 1000,
         .member = f->status.header.member_id,
         .format = STORE_FORMAT_MAX};
 }

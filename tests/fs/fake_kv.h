@@ -21,6 +21,9 @@ enum fake_server {
 
 #define FAKE_LEASES 8
 
+/* The commit time of revision 0; each revision adds a microsecond. */
+#define FAKE_TIME_NS 1700000000000000000LL
+
 /* The leader's timer of a lease.  Only the test makes it run down. */
 struct fake_lease {
     int64_t id; /* 0: the slot is free */

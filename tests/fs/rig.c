@@ -115,6 +115,7 @@ void rig_begin_as(struct rig *r, const char *options, struct auth *auth)
     }
     r->fd = fds[1];
     r->now_ns = 1000000000;
+    r->fs->wall_offset_ns = FAKE_TIME_NS - 60 * r->now_ns; /* a minute behind */
     r->options = o;
     r->fs->system = rig_system;
     const struct fuse_init_in init = {

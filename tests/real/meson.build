@@ -33,6 +33,7 @@ real_tests = {
   'fs/attributes': [180, []],
   'fs/given': [180, []],
   'fs/times': [180, []],
+  'fs/clock': [300, []],
   'fs/kernel_cache': [600, []],
   'fs/kernel_cache_stress': [1300, []],
   'fs/handover': [240, []],

@@ -92,6 +92,7 @@ static enum status renew(const char *dir, struct renewal *r,
     char *rest = st == ST_OK ? (char *)file.data : NULL, *address;
     while ((address = strsep(&rest, ",")) != NULL) {
         address[strcspn(address, "\n")] = '\0';
+        fields_set_number(&request, "time", pki_now_s());
         if (started_ns != 0) {
             pki_describe_caller(dir, started_ns, &request);
             fields_set_number(&request, "instance", started_ns / 1000000 + 1);

@@ -146,9 +146,9 @@ TEST(control, each_reason_for_refusing_writes_is_told)
     rig_end(&r);
     begin("ro");
     EXPECT_TEXT(cat("health"), "ok\n");
-    EXPECT(strstr(cat("status"), "\nwritable: no, this mount is read-only, "
-                                 "because it has the mount option ro\n") !=
-           NULL);
+    EXPECT(strstr(cat("status"),
+                  "\nwritable: no, this mount is read-only, "
+                  "because it has the mount option ro\n") != NULL);
     rig_end(&r);
 }
 
@@ -283,7 +283,7 @@ TEST(control, attributes)
     EXPECT_INT(rig_getattr(&r, walk("health"), &attr), 0);
     EXPECT_INT(attr.mode, 0100444);
     EXPECT_INT(attr.size, 0);
-    EXPECT_INT(attr.mtime, 1); /* now, by the rig's clock */
+    EXPECT_INT(attr.mtime, FAKE_TIME_NS / 1000000000 - 59); /* the rig's now */
     rig_forget(&r, walk("health"), 3);
     EXPECT_TEXT(cat("health"), "ok\n"); /* it cannot be forgotten */
     rig_end(&r);

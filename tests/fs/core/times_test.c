@@ -94,7 +94,7 @@ TEST(times, a_broken_clock_is_not_followed)
     rig_begin(&r, "");
     fs_clock_saw(r.fs, fs_wall_ns(r.fs) + 86400 * SECOND);
     EXPECT(fs_clock_next(r.fs, 0) < fs_wall_ns(r.fs) + SECOND);
-    EXPECT_INT(fs_clock_next(r.fs, INT64_MAX), INT64_MAX);
+    EXPECT(fs_clock_next(r.fs, INT64_MAX) < fs_wall_ns(r.fs) + SECOND);
     rig_end(&r);
 }
 
