@@ -5,7 +5,8 @@
  *      '----- another round ------'----------------'--- lost, or no leader
  *
  * Each loss goes on to the next endpoint at once; after all of them have failed
- * in a row there is a pause, which doubles up to BACKOFF_MS_MAX.  A connection
+ * in a row, or a connection did not last, there is a pause, which doubles up to
+ * BACKOFF_MAX_NS.  A connection
  * that is left because its member cannot serve, or says GOAWAY, drains: answers
  * still come, and it closes when there are none to come.
  */
@@ -17,8 +18,12 @@
 
 #include "lib/kv/author.h"
 
-#define BACKOFF_MS_MIN 50
-#define BACKOFF_MS_MAX 3000
+#define MS_NS          INT64_C(1000000)
+#define BACKOFF_MIN_NS (50 * MS_NS)
+/* A mount must reconnect within three seconds to keep its locks. */
+#define BACKOFF_MAX_NS (2000 * MS_NS)
+/* A connection that is lost sooner than this counts as a failure. */
+#define STABLE_NS (400 * MS_NS)
 
 /* The present connection, or one whose last answers are awaited. */
 struct channel_conn {
@@ -64,6 +69,12 @@ bool channel_is_open(const struct channel *ch)
 bool channel_is_ready(const struct channel *ch)
 {
     return ch->state == CHANNEL_READY && channel_is_open(ch);
+}
+
+bool channel_is_silent(const struct channel *ch, int64_t since_ns)
+{
+    return ch->state == CHANNEL_READY &&
+           grpc_conn_received_ns(ch->conn->grpc) < since_ns;
 }
 
 enum tls_refusal channel_refusal(const struct channel *ch)
@@ -128,18 +139,24 @@ void channel_next(struct channel *ch)
         return;
     }
     ch->endpoint = (ch->endpoint + 1) % count;
-    if (ch->chance == NULL || (was_ready && count > 1)) {
+    const int64_t now_ns = loop_now_ns();
+    const bool was_stable = was_ready && now_ns - ch->accepted_ns > STABLE_NS;
+    if (was_stable) {
+        ch->backoff = (struct backoff){0};
+    }
+    if (ch->chance == NULL || (was_stable && count > 1)) {
         open_next(ch);
         return;
     }
-    int64_t wait_ms = 0;
+    int64_t at_ns = now_ns;
     if (round_is_over) {
-        const size_t round = ch->failures / count;
-        wait_ms = (int64_t)BACKOFF_MS_MIN << (round < 10 ? round : 10) >> 1;
-        wait_ms = wait_ms < BACKOFF_MS_MAX ? wait_ms : BACKOFF_MS_MAX;
-        wait_ms += (int64_t)prng_below(ch->chance, (uint64_t)wait_ms / 4 + 1);
+        at_ns =
+            backoff_next(&ch->backoff, now_ns, BACKOFF_MIN_NS, BACKOFF_MAX_NS);
+        at_ns -=
+            (int64_t)prng_below(ch->chance, (uint64_t)ch->backoff.delay_ns / 2);
+        ch->backoff.due_ns = at_ns;
     }
-    loop_timer_at(ch->timer, loop_now_ns() + wait_ms * 1000000);
+    loop_timer_at(ch->timer, at_ns);
 }
 
 static void conn_draining(void *arg)
@@ -201,6 +218,7 @@ static void open_next(void *arg)
 void channel_accept(struct channel *ch)
 {
     ch->state = CHANNEL_READY;
+    ch->accepted_ns = loop_now_ns();
     ch->failures = 0;
 }
 

@@ -5,6 +5,7 @@
 #ifndef CLIENT_CHANNEL_H
 #define CLIENT_CHANNEL_H
 
+#include "lib/base/backoff.h"
 #include "lib/base/prng.h"
 #include "lib/net/grpc/grpc_dial.h"
 
@@ -68,6 +69,7 @@ struct channel {
     enum channel_state state;
     size_t endpoint; /* index of the current endpoint */
     char address[CHANNEL_ADDRESS_SIZE];
+    int64_t accepted_ns;       /* when it last became CHANNEL_READY */
     struct channel_conn *conn; /* NULL in CHANNEL_WAITING */
     struct channel_call login;
     /* The last login succeeded. The token may be invalid even so, because a
@@ -79,6 +81,7 @@ struct channel {
     struct list draining;
     struct loop_timer *timer;
     unsigned failures; /* number of endpoints that have failed in a row */
+    struct backoff backoff;
 };
 
 /* Converts an endpoint such as "http://host:port/" or "unix://PATH" to an
@@ -107,6 +110,8 @@ void channel_sweep(struct channel *ch);
  * owner has also called channel_accept(). */
 bool channel_is_open(const struct channel *ch);
 bool channel_is_ready(const struct channel *ch);
+/* Whether the channel is ready, but has received nothing since that time. */
+bool channel_is_silent(const struct channel *ch, int64_t since_ns);
 /* Returns which side's certificate was refused, if that is why the connection
  * has just failed. */
 enum tls_refusal channel_refusal(const struct channel *ch);

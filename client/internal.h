@@ -64,7 +64,6 @@ struct client {
     struct credentials credentials;
     struct channel_call probe; /* Status, then MemberList */
     struct loop_timer *timer;  /* the end of the greeting; the next probe */
-    int64_t ready_ns;          /* since when it is READY */
     bool is_proxied;           /* the endpoint is etcd's grpc-proxy */
 
     /* Why the cluster cannot be used; see reach.c. */
@@ -118,6 +117,7 @@ struct client {
     struct hmap watches;          /* by the server's id */
     struct list held;             /* events that wait for a write's answer */
     size_t held_size;
+    struct backoff watch_backoff;
     unsigned holds; /* see client_hold_events() */
 
     /* The member, as it said last. */
@@ -144,7 +144,7 @@ void client_again(struct client *c, int64_t ms);
 void member_begin(struct client *c);
 /* The member answered that it cannot serve: another one, if there is. */
 void member_suspect(struct client *c);
-/* The connection's user is no longer known: another connection. */
+/* Replaces the connection, even if there is only one endpoint. */
 void member_renew(struct client *c);
 /* Leaves an endpoint that is not accepted yet, and does not respond. */
 void member_give_up(struct client *c);
@@ -162,7 +162,8 @@ void reach_round_failed(struct channel *ch);
 void scouts_begin(struct channel *ch); /* an attempt to connect begins */
 void scouts_tick(void *client);        /* the timer's callback */
 /* While the channel is ready: moves to a member that has applied more than
- * client.stuck_index, if one is found. */
+ * client.stuck_index, or has the leader that this one lacks, if one is found.
+ */
 void scouts_replace(struct client *c);
 void scouts_end(struct client *c); /* the attempt is over */
 
@@ -180,6 +181,8 @@ struct client_request *request_new(struct client *c, struct kv_call *kv);
 /* Sends it, or lets it wait. */
 void request_go(struct client_request *r);
 void request_end(struct client_request *r, enum status st);
+/* Makes the request time out within `ms`, at the latest. */
+void request_limit(struct client_request *r, int64_t ms);
 /* Its call has ended badly: again, or the end. */
 void request_failed(struct client_request *r, const struct grpc_outcome *how);
 /* A step's reply has come. */

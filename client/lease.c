@@ -3,6 +3,7 @@
 
 #include "client/internal.h"
 #include "client/message.h"
+#include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
 
 static struct kv_lease *lease_of(const struct client_request *r)
@@ -14,7 +15,11 @@ static struct kv_lease *lease_of(const struct client_request *r)
 
 static void write_grant(struct client_request *r, struct buf *to)
 {
-    wire_add_number(to, 1, (uint64_t)lease_of(r)->ttl_s);
+    /* A keelfs member extends a lock session by itself; etcd does not. */
+    const bool extends = lease_of(r)->for_locks && r->client->facts.plain &&
+                         !r->client->is_proxied;
+    wire_add_number(to, 1,
+                    extends ? KV_LOCK_SESSION_S : (uint64_t)lease_of(r)->ttl_s);
     wire_add_number(to, 2, (uint64_t)lease_of(r)->id);
     wire_add_number(to, EXTENSION, lease_of(r)->for_locks);
 }

@@ -37,7 +37,7 @@ static void handshake_failed(struct client *c, const struct channel_call *q)
 void member_suspect(struct client *c)
 {
     if (c->channel.state == CHANNEL_READY && c->channel.endpoints_count > 1 &&
-        loop_now_ns() - c->ready_ns > SUSPECT_MS * NS_PER_MS) {
+        loop_now_ns() - c->channel.accepted_ns > SUSPECT_MS * NS_PER_MS) {
         channel_next(&c->channel);
         requests_recall(c);
     }
@@ -69,7 +69,6 @@ static void poll_done(struct client *c)
     channel_accept(&c->channel);
     scouts_end(c);
     reach_accepted(c);
-    c->ready_ns = loop_now_ns();
     client_gap(c);
     report(c, true, "");
     requests_resume(c);
@@ -165,7 +164,8 @@ static void timer_fired(void *arg)
         return;
     }
     /* Set the timer first, because the status response may never arrive. */
-    set_timer(c, c->options.status_ms);
+    const int64_t ms = 2 * stall_status_ms(c);
+    set_timer(c, ms < c->options.status_ms ? ms : c->options.status_ms);
     poll_status(c);
 }
 

@@ -271,14 +271,32 @@ void requests_expire(void *client)
         const bool under_way = r->call.client != NULL; /* may be done */
         const bool suspect =
             (under_way || r->is_keepalive) && r->conn == c->channel.conn;
+        /* TCP retransmits at growing intervals, so after a disconnection a new
+         * connection works seconds before the old one, in time for a lease. */
+        const bool is_dead = suspect && r->is_keepalive &&
+                             channel_is_silent(&c->channel, r->sent_ns);
         take_back(r);
         request_end(r, under_way || r->tried || r->is_keepalive ? ST_TIMEOUT
                                                                 : ST_NO_LEADER);
-        if (suspect) {
+        if (is_dead) {
+            member_renew(c);
+            requests_recall(c);
+        } else if (suspect) {
             member_suspect(c); /* alive, but no answer */
         }
     }
     set_deadline_timer(c);
+}
+
+void request_limit(struct client_request *r, int64_t ms)
+{
+    struct client *c = r->client;
+    const int64_t at_ns = loop_now_ns() + ms * NS_PER_MS;
+    if (heap_has(&r->expires) && at_ns < r->expires.at) {
+        heap_remove(&c->deadlines, &r->expires);
+        heap_push(&c->deadlines, &r->expires, at_ns);
+        set_deadline_timer(c);
+    }
 }
 
 void requests_cancel(struct client *c, struct kv_call *kv)

@@ -37,6 +37,7 @@ static void status_received(struct grpc_client_call *call, struct bytes message)
     s->is_usable = message_read_status(message, &status) == ST_OK &&
                    status.facts.leader != 0 && !status.is_learner &&
                    (s->client->channel.state != CHANNEL_READY ||
+                    s->client->facts.leader == 0 ||
                     status.facts.applied > s->client->stuck_index);
 }
 
@@ -60,11 +61,14 @@ static void request_status(struct scout *s)
         !grpc_client_is_open(grpc_conn_client(s->conn))) {
         return;
     }
-    const struct grpc_metadata needs_leader = {"hasleader", bytes_of("true")};
+    const struct bytes token = buf_bytes(&s->client->credentials.token);
+    const struct grpc_metadata metadata[] = {{"hasleader", bytes_of("true")},
+                                             {"token", token}};
     s->call = (struct grpc_client_call){.on_message = status_received,
                                         .on_end = call_ended};
     grpc_client_start(grpc_conn_client(s->conn), &s->call,
-                      "/etcdserverpb.Maintenance/Status", 0, &needs_leader, 1);
+                      "/etcdserverpb.Maintenance/Status", 0, metadata,
+                      token.size > 0 ? 2 : 1);
     (void)grpc_client_begin_message(&s->call);
     grpc_client_end_message(&s->call);
     grpc_client_half_close(&s->call);

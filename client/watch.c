@@ -22,7 +22,10 @@
 #include "lib/kv/locks.h"
 
 #define HELD_SIZE_MAX ((size_t)32 << 20)
-#define AGAIN_MS      100
+#define RETRY_MIN_NS  (100 * NS_PER_MS)
+#define RETRY_MAX_NS  (800 * NS_PER_MS)
+/* How long events wait for a write to a member that the client has left. */
+#define ABANDONED_MS 500
 /* The most pairs of a write and an event that must_wait() compares. They take
  * about a millisecond. */
 #define COMPARISONS_MAX 32768
@@ -128,6 +131,14 @@ void watches_leave(struct client *c)
     renew_all(c);
 }
 
+static void reopen_later(struct client *c)
+{
+    const int64_t now_ns = loop_now_ns();
+    const int64_t at_ns =
+        backoff_next(&c->watch_backoff, now_ns, RETRY_MIN_NS, RETRY_MAX_NS);
+    client_again(c, (at_ns - now_ns) / NS_PER_MS);
+}
+
 static void stream_ended(struct grpc_client_call *call,
                          const struct grpc_outcome *how)
 {
@@ -158,7 +169,7 @@ static void stream_ended(struct grpc_client_call *call,
         (how->code == GRPC_OK || status_of_outcome(how) != ST_NO_LEADER)) {
         client_gap(c);
     }
-    client_again(c, AGAIN_MS);
+    reopen_later(c);
 }
 
 static void message_came(struct grpc_client_call *call, struct bytes message);
@@ -196,7 +207,7 @@ void watches_resume(struct client *c)
 static void break_stream(struct client *c)
 {
     watches_leave(c);
-    client_again(c, AGAIN_MS);
+    reopen_later(c);
 }
 
 /* --- what it says --- */
@@ -325,6 +336,16 @@ static bool may_have_made(const struct client_request *write,
                            item->key));
 }
 
+/* Reads wait for the events that `write` holds back. If the client has left its
+ * member, the response may never come, so the write is given up soon. */
+static bool wait_for(struct client_request *write)
+{
+    if (write->conn != write->client->channel.conn) {
+        request_limit(write, ABANDONED_MS);
+    }
+    return true;
+}
+
 /* Does this hold what may be a write's of ours that is not answered? */
 static bool must_wait(const struct client *c, const struct message_watch *m)
 {
@@ -333,7 +354,7 @@ static bool must_wait(const struct client *c, const struct message_watch *m)
     }
     size_t comparisons = 0;
     list_each (link, &c->writes) {
-        const struct client_request *write =
+        struct client_request *write =
             container_of(link, struct client_request, write_link);
         if (m->events_count == 0 ||
             write->seen >= m->events[m->events_count - 1].item.mod_revision) {
@@ -341,11 +362,11 @@ static bool must_wait(const struct client *c, const struct message_watch *m)
         }
         comparisons += m->events_count;
         if (comparisons > COMPARISONS_MAX) {
-            return true; /* waiting is always correct */
+            return wait_for(write); /* waiting is always correct */
         }
         for (size_t i = 0; i < m->events_count; i++) {
             if (may_have_made(write, &m->events[i].item)) {
-                return true;
+                return wait_for(write);
             }
         }
     }

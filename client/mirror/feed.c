@@ -29,6 +29,7 @@
 #define PAGE_KEYS_MAX 4096
 #define PAGE_BYTES    (UINT64_C(2) << 20)
 #define RETRY_MS      300
+#define RETRY_MAX_MS  1200
 
 static const uint8_t zero[1];
 
@@ -340,7 +341,7 @@ static void report_failure(struct mirror *m, enum status st)
      * extends. The flag cannot simply be cleared on success, because no
      * callback reports that a watch has started. */
     if (st == ST_DENIED || st == ST_USER_EMPTY) {
-        m->denied_until_ns = loop_now_ns() + (RETRY_MS + 2000) * NS_PER_MS;
+        m->denied_until_ns = loop_now_ns() + (RETRY_MAX_MS + 1000) * NS_PER_MS;
     }
     if (m->gate != NULL) {
         m->gate->on_response(m->gate, st);
@@ -357,6 +358,12 @@ static void retry_at(struct mirror *m, int64_t at_ns)
 {
     m->retry_ns = at_ns;
     mirror_wake_at(m, at_ns);
+}
+
+static void retry_later(struct mirror *m)
+{
+    retry_at(m, backoff_next(&m->backoff, loop_now_ns(), RETRY_MS * NS_PER_MS,
+                             RETRY_MAX_MS * NS_PER_MS));
 }
 
 static void on_end(struct kv_watch *watch, enum status why,
@@ -381,7 +388,7 @@ static void on_end(struct kv_watch *watch, enum status why,
         return;
     }
     report_failure(m, why);
-    retry_at(m, loop_now_ns() + RETRY_MS * NS_PER_MS);
+    retry_later(m);
 }
 
 static void begin_watch(struct mirror *m)
@@ -514,7 +521,10 @@ static bool accept_response(struct mirror *m)
         if (!is_missing) {
             report_failure(m, call->status);
         }
-        retry_at(m, loop_now_ns() + RETRY_MS * NS_PER_MS);
+        /* After a cancellation, the next load is not a retry. */
+        m->backoff =
+            call->status == ST_CANCELED ? (struct backoff){0} : m->backoff;
+        retry_later(m);
         return false;
     }
     struct kv_status status;

@@ -9,6 +9,7 @@
 #include "client/mirror/leases.h"
 #include "client/mirror/mirror.h"
 #include "lib/base/arena.h"
+#include "lib/base/backoff.h"
 #include "lib/base/buf.h"
 #include "lib/base/hmap.h"
 #include "lib/base/list.h"
@@ -340,7 +341,8 @@ struct mirror {
     bool is_intact;
     struct client_stamp stamp;
     uint64_t page_epoch;
-    int64_t loaded_ns; /* when the last load ended */
+    struct backoff backoff; /* of failed loads and watches */
+    int64_t loaded_ns;      /* when the last load ended */
     /* The index in options.keys of the range being loaded; keys_count means the
      * lock records. */
     size_t page_range;

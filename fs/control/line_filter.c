@@ -234,7 +234,7 @@ static void on_response(struct fs_request *request, enum status st)
         destroy(f);
     } else if (st == ST_FUTURE_REVISION || st == ST_NO_LEADER ||
                st == ST_TIMEOUT || st == ST_TOO_MANY) {
-        fs_request_retry_in(request, RETRY_NS);
+        fs_request_back_off(request, RETRY_NS);
     } else if (st != ST_OK) {
         fail(f, st);
     } else if (f->at_key) {

@@ -258,10 +258,10 @@ static void on_response(struct fs_request *request, enum status st)
     } else if (st == ST_FUTURE_REVISION && p->state == READ) {
         p->state = PIN; /* the cluster may have been restored */
         request->range.spec.revision = 0;
-        fs_request_retry_in(request, RETRY_NS);
+        fs_request_back_off(request, RETRY_NS);
     } else if (st == ST_FUTURE_REVISION || st == ST_NO_LEADER ||
                st == ST_TIMEOUT || st == ST_TOO_MANY) {
-        fs_request_retry_in(request, RETRY_NS);
+        fs_request_back_off(request, RETRY_NS);
     } else if (st != ST_OK) {
         p->done(p->arg, st, FS_DIRECTORY_DENIED);
     } else if (p->state == PIN) {

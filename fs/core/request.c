@@ -5,6 +5,9 @@
 #include "fs/core/access/users.h"
 #include "fs/core/quorum.h"
 
+/* Short enough to renew a lock session in time after a disconnection. */
+#define BACKOFF_MAX_NS INT64_C(500000000)
+
 static void on_deadline(struct fs *fs, struct fs_timer *timer)
 {
     struct fs_request *r = container_of(timer, struct fs_request, deadline);
@@ -52,6 +55,13 @@ void fs_request_stop(struct fs_request *r)
 void fs_request_retry_in(struct fs_request *r, int64_t delay_ns)
 {
     fs_timer_set(r->fs, &r->retry, r->fs->now_ns + delay_ns);
+}
+
+void fs_request_back_off(struct fs_request *r, int64_t first_delay_ns)
+{
+    fs_timer_set(r->fs, &r->retry,
+                 backoff_next(&r->backoff, r->fs->now_ns, first_delay_ns,
+                              BACKOFF_MAX_NS));
 }
 
 /* Records which permission was missing, for the log. */

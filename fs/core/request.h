@@ -12,6 +12,7 @@
 #define FS_CORE_REQUEST_H
 
 #include "fs/core/fence.h"
+#include "lib/base/backoff.h"
 
 struct fs_request_ops {
     /* Called when the request has finished. `st` is the store's status or, if
@@ -57,6 +58,7 @@ struct fs_request {
     /* The value of call.progress when the deadline was set. */
     uint32_t progress;
     struct fs_timer deadline, retry;
+    struct backoff backoff;
 };
 
 void fs_request_init(struct fs_request *r, struct fs *fs,
@@ -70,6 +72,9 @@ void fs_request_stop(struct fs_request *r);
 void fs_request_prepare(struct fs_request *r, enum fs_request_type type);
 void fs_request_send(struct fs_request *r);
 void fs_request_retry_in(struct fs_request *r, int64_t delay_ns);
+/* Retries after a failure. The delay doubles with each failure in a row, up to
+ * half a second. */
+void fs_request_back_off(struct fs_request *r, int64_t first_delay_ns);
 
 /* Whether the request may change the store, and so create a revision. */
 bool fs_request_may_write(const struct fs_request *r);

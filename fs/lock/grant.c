@@ -631,7 +631,7 @@ static void handle_failure(struct fs_locked *l, enum status st,
                      over);
         }
     }
-    fs_request_retry_in(&l->request, FS_LOCK_RETRY_NS);
+    fs_request_back_off(&l->request, FS_LOCK_RETRY_NS);
 }
 
 static void written(struct fs_request *r, enum status st)

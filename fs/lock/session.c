@@ -246,7 +246,11 @@ static void fetched(struct fs_request *r, enum status st)
             learn(r->fs, &result->items[0], true);
         }
     }
-    fs_request_retry_in(r, found ? 0 : FS_LOCK_RETRY_NS);
+    if (found) {
+        fs_request_retry_in(r, 0);
+    } else {
+        fs_request_back_off(r, FS_LOCK_RETRY_NS);
+    }
 }
 
 /* Called when the watch has ended. Other mounts' lock records are then unknown,
@@ -283,7 +287,7 @@ static void loaded(struct fs_request *r, enum status st)
         return;
     }
     if (st != ST_OK || !s->watches) {
-        fs_request_retry_in(r, FS_LOCK_RETRY_NS);
+        fs_request_back_off(r, FS_LOCK_RETRY_NS);
         return;
     }
     list_each (at, &s->all) {
@@ -481,7 +485,7 @@ static void leased(struct fs_request *request, enum status st)
         return;
     }
     if (st != ST_OK && st != ST_LEASE_NOT_FOUND) {
-        fs_request_retry_in(request, FS_LOCK_RETRY_NS);
+        fs_request_back_off(request, FS_LOCK_RETRY_NS);
         return;
     }
     if (s->lease.lease.op == KV_LEASE_GRANT) {
@@ -513,9 +517,8 @@ static void send_lease_request(struct fs *fs, enum kv_lease_op op)
     fs_request_stop(&s->lease); /* cancel a pending retry */
     fs_request_prepare(&s->lease, FS_REQUEST_LEASE);
     lease->call.essential = true;
-    lease->call.timeout_ms = op == KV_LEASE_KEEPALIVE
-                                 ? FS_LOCK_RENEW_NS / 1000000
-                                 : fs->options.timeout_ms;
+    lease->call.timeout_ms = op == KV_LEASE_KEEPALIVE ? FS_LOCK_RENEW_TIMEOUT_MS
+                                                      : fs->options.timeout_ms;
     lease->op = op;
     lease->id = (int64_t)s->session;
     lease->ttl_s = FS_LOCK_TTL_S;

@@ -15,12 +15,13 @@
 #include "fs/lock/lock.h"
 #include "fs/lock/record.h"
 
-#define FS_LOCK_TTL_S    KV_LOCK_TTL_S
-#define FS_LOCK_RENEW_NS 3000000000LL
+#define FS_LOCK_TTL_S            KV_LOCK_TTL_S
+#define FS_LOCK_RENEW_NS         1000000000LL
+#define FS_LOCK_RENEW_TIMEOUT_MS 3000
 /* With lost_locks=kill, holders are killed this long before the lease can
  * expire. */
 #define FS_LOCK_KILL_NS 1500000000LL
-/* The delay before a failed store request is retried. */
+/* The first delay before a failed store request is retried. */
 #define FS_LOCK_RETRY_NS 250000000LL
 /* How long a non-blocking flock() waits before it fails. The previous holder
  * may have closed the file already: the RELEASE that unlocks it arrives after

@@ -24,9 +24,12 @@
  * keys of lock records. The store would split a larger value into chunks. */
 #define KV_LOCK_RECORD_MAX (((size_t)64 << 10) - 1)
 /* KV_LOCK_TTL_S is the TTL that a mount requests for the lease of its lock
- * records. A member may grant a longer TTL, up to KV_LOCK_TTL_MAX_S, which is
- * 1.5 times the longest allowed election timeout. */
+ * records; the rules for permissions depend on it. A member grants at least
+ * KV_LOCK_SESSION_S: a disconnection of ten seconds, the second since the last
+ * renewal, and three seconds to reconnect. It grants at most KV_LOCK_TTL_MAX_S,
+ * which is 1.5 times the longest allowed election timeout. */
 #define KV_LOCK_TTL_S     10
+#define KV_LOCK_SESSION_S 14
 #define KV_LOCK_TTL_MAX_S 75
 
 /* The limits that each member applies to a user who has no write permission.

@@ -66,6 +66,13 @@ static void revoke_came(struct grpc_call *c, struct bytes message)
     answer(f, f->on_revoke, c, message);
 }
 
+/* Never responds. */
+static void keepalive_came(struct grpc_call *c, struct bytes message)
+{
+    (void)c;
+    (void)message;
+}
+
 static void status_came(struct grpc_call *c, struct bytes message)
 {
     struct fake *fake = grpc_call_state(c);
@@ -177,12 +184,16 @@ static const struct grpc_handler handlers[] = {
     {.on_message = revoke_came, .on_cancel = gone},
     {.on_message = status_came, .on_cancel = gone},
     {.on_message = members_came, .on_cancel = gone},
-    {.on_message = watch_came, .on_cancel = gone}};
+    {.on_message = watch_came, .on_cancel = gone},
+    {.on_message = keepalive_came, .on_cancel = gone}};
 
-static const char *const paths[] = {
-    "/etcdserverpb.KV/Range",           "/etcdserverpb.KV/Txn",
-    "/etcdserverpb.Lease/LeaseRevoke",  "/etcdserverpb.Maintenance/Status",
-    "/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Watch/Watch"};
+static const char *const paths[] = {"/etcdserverpb.KV/Range",
+                                    "/etcdserverpb.KV/Txn",
+                                    "/etcdserverpb.Lease/LeaseRevoke",
+                                    "/etcdserverpb.Maintenance/Status",
+                                    "/etcdserverpb.Cluster/MemberList",
+                                    "/etcdserverpb.Watch/Watch",
+                                    "/etcdserverpb.Lease/LeaseKeepAlive"};
 
 static const struct grpc_handler *begin_call(void *arg, struct grpc_call *c)
 {
@@ -195,8 +206,6 @@ static const struct grpc_handler *begin_call(void *arg, struct grpc_call *c)
     unreachable("the server knows these paths only");
 }
 
-static struct grpc_method methods[count_of(paths)];
-
 /* --- life --- */
 
 static void start(struct fake *f)
@@ -205,16 +214,17 @@ static void start(struct fake *f)
     struct fault fault;
     char address[32];
     for (size_t i = 0; i < count_of(paths); i++) {
-        const bool streams = strcmp(paths[i], "/etcdserverpb.Watch/Watch") == 0;
-        methods[i] = (struct grpc_method){.path = paths[i],
-                                          .client_streams = streams,
-                                          .server_streams = streams,
-                                          .begin = begin_call,
-                                          .arg = f};
+        const bool streams = strstr(paths[i], "Watch") != NULL ||
+                             strstr(paths[i], "KeepAlive") != NULL;
+        f->methods[i] = (struct grpc_method){.path = paths[i],
+                                             .client_streams = streams,
+                                             .server_streams = streams,
+                                             .begin = begin_call,
+                                             .arg = f};
     }
     grpc_limits_default(&limits);
     f->server =
-        grpc_server_new(f->loop, &limits, methods, count_of(methods), NULL);
+        grpc_server_new(f->loop, &limits, f->methods, count_of(paths), NULL);
     (void)snprintf(address, sizeof address, "127.0.0.1:%u", f->port);
     EXPECT_INT(grpc_server_listen(f->server, address, NULL, &f->port, &fault),
                ST_OK);

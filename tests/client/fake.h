@@ -13,6 +13,7 @@ typedef void fake_answer(struct fake *f, struct grpc_call *c,
 struct fake {
     struct loop *loop;
     struct grpc_server *server;
+    struct grpc_method methods[8];
     struct loop_timer *timer;
     uint16_t port;
     char address[32];

@@ -12,6 +12,6 @@ if is_variable('keelfs_exe')
 endif
 
 # A server that fails on demand, on the same loop.
-client_test = executable('client_test', 'client_test.c', 'fake.c',
+client_test = executable('client_test', 'client_test.c', 'failover_test.c', 'fake.c',
   'message_test.c', 'reach_test.c', 'rig.c', virtual_time, dependencies: [client_dep, test_dep])
 test('client', client_test, protocol: 'tap', env: tap, suite: 'fast')

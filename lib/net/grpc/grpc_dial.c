@@ -270,6 +270,11 @@ struct grpc_client *grpc_conn_client(struct grpc_conn *c)
     return c->client;
 }
 
+int64_t grpc_conn_received_ns(const struct grpc_conn *c)
+{
+    return c->heard_ns;
+}
+
 enum tls_refusal grpc_conn_refusal(const struct grpc_conn *c)
 {
     return c->refusal;

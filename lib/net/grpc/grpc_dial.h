@@ -58,6 +58,8 @@ struct grpc_client *grpc_conn_client(struct grpc_conn *c);
 /* Which certificate was refused, if it ended for that reason.  Already known in
  * the callbacks of the calls that this ends. */
 enum tls_refusal grpc_conn_refusal(const struct grpc_conn *c);
+/* When data last arrived; needs keepalive_ms. */
+int64_t grpc_conn_received_ns(const struct grpc_conn *c);
 /* At once; its calls are over without a callback. From inside a callback, too.
  * NULL is fine. */
 void grpc_conn_close(struct grpc_conn *c);

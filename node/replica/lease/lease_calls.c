@@ -9,6 +9,7 @@
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "lib/kv/locks.h"
 #include "node/replica/replica_internal.h"
 #include "store/auth.h"
 
@@ -131,7 +132,9 @@ static enum status encode_grant(struct replica *r,
                                 const struct store_stamp *stamp,
                                 const struct kv_lease *lease)
 {
-    const int64_t least_s = ttl_min_s(r);
+    const int64_t least_s = lease->for_locks && ttl_min_s(r) < KV_LOCK_SESSION_S
+                                ? KV_LOCK_SESSION_S
+                                : ttl_min_s(r);
     const int64_t ttl_s =
         lease->ttl_s > READER_TTL_MAX_S &&
                 store_trust(r->store, lease->call.caller) == STORE_TRUST_READER

@@ -63,6 +63,7 @@ struct grpc_conn {
     bool is_dead; /* on the server's side */
     bool has_eof; /* EOF follows the bytes in to_client */
     bool was_heard, was_pinged;
+    int64_t received_ns;
 };
 
 enum sim_method {

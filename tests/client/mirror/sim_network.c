@@ -100,6 +100,7 @@ static void reach_client(void *arg)
     }
     if (bytes.size > 0) {
         c->was_heard = true;
+        c->received_ns = sim.now_ns;
         sim_maybe_garble(&bytes, 150);
         if (grpc_client_receive(c->client, buf_bytes(&bytes), &fault) !=
             ST_OK) {
@@ -219,6 +220,11 @@ enum status grpc_conn_open(struct grpc_dialer *d,
 struct grpc_client *grpc_conn_client(struct grpc_conn *c)
 {
     return c->client;
+}
+
+int64_t grpc_conn_received_ns(const struct grpc_conn *c)
+{
+    return c->received_ns;
 }
 
 enum tls_refusal grpc_conn_refusal(const struct grpc_conn *c)

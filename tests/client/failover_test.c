@@ -1,0 +1,132 @@
+/* How soon the client leaves a member, and how often it retries. */
+
+#include "fake.h"
+#include "lib/base/must.h"
+#include "rig.h"
+
+static struct rig rig;
+static struct fake fakes[2];
+static const struct kv_range_spec one = {
+    .keys = {{(const uint8_t *)"k", 1}, {NULL, 0}}};
+
+/* Returns the member that the client uses. The timeout is a mount's. */
+static struct fake *begin(size_t count)
+{
+    const char *endpoints[] = {fakes[0].address, fakes[1].address};
+    rig_begin(&rig);
+    fake_begin(&fakes[0], rig.loop);
+    fake_begin(&fakes[1], rig.loop);
+    rig_connect(&rig, endpoints, count,
+                &(struct client_options){.request_ms = 5000});
+    EXPECT_INT(rig_range(&rig, &one, NULL, 0), ST_OK);
+    return &fakes[fakes[0].ranges == 0];
+}
+
+static void end(void)
+{
+    rig_disconnect(&rig);
+    fake_end(&fakes[0]);
+    fake_end(&fakes[1]);
+    rig_end(&rig);
+}
+
+static void no_leader(struct fake *f, struct grpc_call *c, struct bytes message)
+{
+    (void)message;
+    fake_reply(f, c, BYTES_NONE);
+}
+
+/* A member loses its leader within 2 s of being cut off. */
+TEST(failover, an_idle_client_leaves_a_member_without_a_leader_in_a_second)
+{
+    begin(2)->on_status = no_leader;
+    rig_for_ms(&rig, 1300);
+    EXPECT_INT(rig.ups, 2);
+    end();
+}
+
+TEST(failover, an_idle_client_leaves_a_silent_member_in_three_seconds)
+{
+    begin(2)->on_status = fake_hold;
+    rig_for_ms(&rig, 3300);
+    EXPECT_INT(rig.ups, 2);
+    end();
+}
+
+TEST(failover, an_idle_client_stays_if_no_member_has_a_leader)
+{
+    (void)begin(2);
+    fakes[0].on_status = fakes[1].on_status = no_leader;
+    rig_for_ms(&rig, 2500);
+    EXPECT_INT(rig.ups, 1);
+    end();
+}
+
+static bool is_written;
+
+static void written(struct kv_call *call)
+{
+    (void)call;
+    is_written = true;
+}
+
+TEST(failover, events_do_not_wait_long_for_a_write_to_a_former_member)
+{
+    static struct rig_watch watch;
+    const struct kv_op put = {.type = KV_OP_PUT, .put = {.key = bytes_of("k")}};
+    struct kv_txn txn = {.call = {.done = written, .timeout_ms = 60000},
+                         .spec = {.success = &put, .success_count = 1}};
+    struct fake *old = begin(2), *next = &fakes[old == &fakes[0]];
+    rig_watch(&rig, &watch, keys_of("a", "z"), 0);
+    old->on_txn = fake_hold;
+    old->on_status = no_leader;
+    kv_txn(rig.kv, &txn);
+    rig_for_ms(&rig, 1300);
+    EXPECT_INT(next->starts_count, 1);
+    EXPECT(!is_written); /* its response may still come */
+    fake_event(next, 0, "k", next->revision + 1);
+    rig_for_ms(&rig, 700);
+    EXPECT_INT(watch.events, 1);
+    EXPECT(is_written);
+    EXPECT_INT(txn.call.status, ST_TIMEOUT);
+    end();
+}
+
+TEST(failover, a_silent_connection_is_replaced_for_a_lease)
+{
+    struct kv_lease lease = {.op = KV_LEASE_KEEPALIVE, .id = 1};
+    (void)begin(1);
+    rig_for_ms(&rig, 100);
+    lease.call.timeout_ms = 300;
+    EXPECT_INT(rig_lease(&rig, &lease), ST_TIMEOUT);
+    rig_for_ms(&rig, 200);
+    EXPECT_INT(rig.ups, 2);
+    end();
+}
+
+static unsigned drops;
+
+static void accept_and_drop(struct fake *f, struct grpc_call *c,
+                            struct bytes message)
+{
+    (void)message;
+    drops++;
+    fake_break(f);
+    fake_reply(f, c, BYTES_NONE);
+}
+
+/* Such as a load balancer in front of a member that is down. */
+TEST(failover, connections_that_do_not_last_are_retried_with_a_backoff)
+{
+    struct fake *f = begin(1);
+    f->on_members = accept_and_drop;
+    fake_break(f);
+    for (int i = 0; i < 300; i++) {
+        rig_for_ms(&rig, 10);
+        if (f->server == NULL) {
+            fake_restart(f);
+        }
+    }
+    EXPECT(drops > 3 && drops < 12);
+    end();
+}
