@@ -313,6 +313,7 @@ void node_stop(struct node *n)
     replica_stop(n->replica);
     node_auth_stop(n->auth);
     upkeep_stop(n->upkeep);
+    node_stop_install(n);
     node_free_links(n);
     node_flush_finish(n);
     free_all(n);

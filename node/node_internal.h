@@ -53,6 +53,25 @@ struct markers_job {
     struct fault fault;
 };
 
+/* The file operations for a state that has arrived (install.c). */
+struct install_job {
+    struct worker_job job;
+    enum install_phase {
+        INSTALL_IDLE,
+        INSTALL_OPENING,
+        INSTALL_WRITING,
+        INSTALL_WRITTEN /* the files are in place, but the old store is open */
+    } phase;
+    struct store_import *import; /* the receiver's */
+    struct store *opened;
+    /* Borrowed from the replica. A repair has no save, so no save.snapshot. */
+    struct raft_message save;
+    bool sets_aside;       /* the old store's file is kept */
+    int64_t read_lease_ns; /* node_new_read_lease_ns() */
+    enum status status;
+    struct fault fault;
+};
+
 /* What was installed, with the file whose place it took (install.c). */
 struct old_state {
     struct worker_job job;
@@ -103,6 +122,7 @@ struct node {
     struct save_job save;
     struct flush_job flush;
     struct markers_job markers;
+    struct install_job install;
     struct times log_syncs, store_commits;
     int64_t ticked_ns; /* the last heartbeat */
     uint64_t late_heartbeats;
@@ -142,9 +162,9 @@ enum status node_choose_read_leases(struct node *n,
 /* Before the member runs: leases of another duration have to end. */
 enum status node_outwait_read_leases(const struct node *n,
                                      struct fault *reterr) MUST_USE;
-/* After a snapshot is installed, which tells a new member the default. */
-enum status node_adopt_read_leases(struct node *n,
-                                   struct fault *reterr) MUST_USE;
+/* A snapshot tells a new member the default. Returns the read_lease_ns that
+ * this state turns on, or 0 if it changes nothing. */
+int64_t node_new_read_lease_ns(const struct node *n, const struct store *state);
 /* promote.c: with each heartbeat interval. */
 void node_promote(struct node *n, int64_t now_ns);
 /* This member is none any more. */
@@ -200,6 +220,8 @@ bool node_compare(struct node *n);
 bool node_install(struct node *n);
 /* The same for a snapshot that is due to replace a damaged store. */
 bool node_repair(struct node *n);
+/* Before a stop: waits for the WAL thread, if it works on an installation. */
+void node_stop_install(struct node *n);
 /* Nothing of a state that has arrived is used any more. */
 void node_forget_state(struct node *n);
 /* At start, between opening the log and using it: ends an installation that a

@@ -15,10 +15,10 @@
 
 #define LEASE_INTERVALS 3 /* heartbeat intervals per lease */
 
-static bool is_on_by_default(const struct node *n)
+static bool is_on_by_default(const struct node *n, const struct store *state)
 {
     return n->read_leases_by_default &&
-           store_record(n->store, STORE_READ_LEASES_RECORD).size > 0;
+           store_record(state, STORE_READ_LEASES_RECORD).size > 0;
 }
 
 enum status node_choose_read_leases(struct node *n,
@@ -30,7 +30,7 @@ enum status node_choose_read_leases(struct node *n,
                                             bytes_of("1"), reterr)
                         : ST_OK;
     n->read_leases_by_default = o->read_leases_by_default;
-    if (o->read_leases || is_on_by_default(n)) {
+    if (o->read_leases || is_on_by_default(n, n->store)) {
         n->read_lease_ns = LEASE_INTERVALS * n->heartbeat_ns;
     }
     return st;
@@ -61,16 +61,9 @@ enum status node_outwait_read_leases(const struct node *n, struct fault *reterr)
     return data_dir_set_read_lease(&n->dir, n->read_lease_ns, reterr);
 }
 
-enum status node_adopt_read_leases(struct node *n, struct fault *reterr)
+int64_t node_new_read_lease_ns(const struct node *n, const struct store *state)
 {
-    if (n->read_lease_ns != 0 || !is_on_by_default(n)) {
-        return ST_OK;
-    }
-    n->read_lease_ns = LEASE_INTERVALS * n->heartbeat_ns;
-    const enum status st =
-        data_dir_set_read_lease(&n->dir, n->read_lease_ns, reterr);
-    if (st == ST_OK) {
-        replica_enable_read_leases(n->replica, n->read_lease_ns);
-    }
-    return st;
+    return n->read_lease_ns == 0 && is_on_by_default(n, state)
+               ? LEASE_INTERVALS * n->heartbeat_ns
+               : 0;
 }

@@ -237,6 +237,17 @@ void store_close(struct store *s)
     free(s);
 }
 
+void store_succeed(struct store *s, struct store *old)
+{
+    char *const path = s->path;
+    const int lock_fd = s->lock_fd;
+    s->path = old->path;
+    s->lock_fd = old->lock_fd;
+    old->path = path;
+    old->lock_fd = lock_fd;
+    store_close(old);
+}
+
 enum status store_set_identity(struct store *s,
                                const struct store_identity *identity,
                                struct fault *reterr)

@@ -57,6 +57,9 @@ enum status store_open(const char *path, const struct store_options *options,
 /* Without flushing; the log has what is missing. Not while store_flush_run() is
  * at work on another thread. NULL is fine. */
 void store_close(struct store *s);
+/* After store_import_replace(): `s`, which was opened in the import's
+ * directory, takes over the directory and lock of `old`, and closes it. */
+void store_succeed(struct store *s, struct store *old);
 
 /* --- damage --- */
 

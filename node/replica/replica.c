@@ -244,6 +244,12 @@ bool replica_next_save_is_snapshot(const struct replica *r)
     return r->saves_count > 0 && r->saves[0].snapshot != NULL;
 }
 
+const struct raft_message *replica_next_save(const struct replica *r)
+{
+    must(r->saves_count > 0);
+    return &r->saves[0];
+}
+
 bool replica_snapshot_waits(const struct replica *r)
 {
     for (size_t i = 0; i < r->saves_count; i++) {

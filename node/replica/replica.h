@@ -225,6 +225,8 @@ int64_t replica_next_deadline(const struct replica *r);
  * moved to *to and comes back with replica_saved(). */
 bool replica_take_save(struct replica *r, struct raft_message *to);
 bool replica_has_save(const struct replica *r);
+/* The next save, which stays queued; there must be one. */
+const struct raft_message *replica_next_save(const struct replica *r);
 /* True when the next one carries a snapshot; and when any does, or a repair
  * will install one. */
 bool replica_next_save_is_snapshot(const struct replica *r);

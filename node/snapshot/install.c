@@ -9,11 +9,14 @@
  * the mark and the old store does 4. A repair does only 2, because the log has
  * the snapshot's last entry.
  *
- * The loop does all this itself: it is rare and short, and until it is over
- * there is no state to serve from.  What may take long comes before, while the
- * old state is served from and raft has not heard of the new one (else it could
- * not so much as vote, since what it saves comes after the new state): what
- * watches have to be told is found, some keys of both in each turn
+ * The WAL thread does all this, because the event loop must not open a file: an
+ * on-access scanner may hold up the open while it waits for the loop.  The old
+ * store stays open meanwhile and is served from, although its file has lost its
+ * name.  Afterwards the loop replaces it by the new one, which is open too.
+ *
+ * What may take long comes before, while raft has not heard of the new state
+ * (else it could not so much as vote, since what it saves comes after the new
+ * state): what watches have to be told is found, some keys of both in each turn
  * (store_compare_step()).  Entries that are applied meanwhile are rare, for
  * whoever is sent a state is sent none; they make it begin again.
  */
@@ -35,22 +38,61 @@ void node_forget_state(struct node *n)
     n->fresh = NULL;
 }
 
+void node_stop_install(struct node *n)
+{
+    struct install_job *j = &n->install;
+    if (j->phase == INSTALL_IDLE) {
+        return;
+    }
+    worker_free(n->wal_worker);
+    n->wal_worker = NULL;
+    store_close(j->opened);
+    /* The WAL no longer belongs to the open store. */
+    n->broken |= j->phase != INSTALL_OPENING;
+}
+
+static void job_done(struct worker_job *job)
+{
+    struct node *n = container_of(job, struct node, install.job);
+    struct install_job *j = &n->install;
+    if (j->phase == INSTALL_OPENING) {
+        n->fresh = j->opened;
+        j->opened = NULL;
+    }
+    j->phase = j->phase == INSTALL_OPENING ? INSTALL_IDLE : INSTALL_WRITTEN;
+    if (j->status != ST_OK) {
+        node_fail(n, j->status, &j->fault);
+    }
+}
+
+static void start_job(struct node *n, enum install_phase phase,
+                      void (*run)(struct worker_job *job))
+{
+    n->install.phase = phase;
+    n->install.import = receiver_complete(n->receiver);
+    n->install.job = (struct worker_job){.run = run, .done = job_done};
+    worker_run(n->wal_worker, &n->install.job);
+}
+
+static void open_store(struct worker_job *job)
+{
+    struct node *n = container_of(job, struct node, install.job);
+    struct install_job *j = &n->install;
+    j->status = store_open(store_import_path(j->import), &n->store_options,
+                           &j->opened, &j->fault);
+}
+
 /* The next step; true when nothing is left to do. */
 static bool compare(struct node *n)
 {
     struct fault fault;
-    enum status st = ST_OK;
     bool done = false;
-    if (n->fresh == NULL) {
-        st = store_open(receiver_complete(n->receiver), &n->store_options,
-                        &n->fresh, &fault);
-    }
-    if (st == ST_OK && n->comparison == NULL) {
+    must(n->fresh != NULL);
+    if (n->comparison == NULL) {
         n->comparison = store_compare_begin(n->store, n->fresh);
     }
-    if (st == ST_OK) {
-        st = store_compare_step(n->comparison, STEP_ROWS, &done, &fault);
-    }
+    const enum status st =
+        store_compare_step(n->comparison, STEP_ROWS, &done, &fault);
     if (st != ST_OK) {
         node_fail(n, st, &fault);
     }
@@ -64,74 +106,110 @@ bool node_compare(struct node *n)
         receiver_has_told(n->receiver)) {
         return false;
     }
+    if (n->fresh == NULL) {
+        if (!worker_is_busy(n->wal_worker)) {
+            start_job(n, INSTALL_OPENING, open_store);
+        }
+        return false;
+    }
     if (compare(n)) {
         receiver_tell(n->receiver);
     }
     return !n->broken;
 }
 
-/* A member that has lost its store set the file aside when it started. */
-static void set_aside_if_suspect(struct node *n)
+static enum status replace_file(struct node *n, struct fault *reterr)
 {
     struct fault fault;
-    if (store_applied_index(n->store) == 0 ||
-        (!replica_is_damaged(n->replica) &&
-         !store_has_alarm(n->store, n->member_id, ADMIN_ALARM_CORRUPT))) {
-        return;
+    if (n->install.sets_aside) {
+        if (store_set_aside(n->dir.store, false, &fault) == ST_OK) {
+            log_warn("the previous store is kept as '%s/" STORE_ASIDE_NAME
+                     "'; check the disk, and then delete that file",
+                     n->dir.store);
+        } else {
+            log_warn("%s", fault.text);
+        }
     }
-    if (store_set_aside(n->dir.store, false, &fault) == ST_OK) {
-        log_warn("the previous store is kept as '%s/" STORE_ASIDE_NAME
-                 "'; check the disk, and then delete that file",
-                 n->dir.store);
-    } else {
-        log_warn("%s", fault.text);
-    }
+    return store_import_replace(n->install.import, reterr);
 }
 
-static enum status exchange(struct node *n, struct store_import *import,
-                            const struct raft_snapshot *at,
-                            struct fault *reterr)
+static enum status replace_file_and_log(struct node *n, struct fault *reterr)
 {
-    enum status st = replica_check_state(n->replica, n->fresh, reterr);
-    set_aside_if_suspect(n);
-    replica_release_store(n->replica, n->comparison);
-    node_forget_state(n);
-    if (st != ST_OK) {
-        return st;
-    }
-    store_close(n->store); /* with a flush that was not run, if there is one */
-    n->store = NULL;
-    n->flush.flush = NULL;
-    n->flush_retry_ns = 0;
-    st = store_import_install(import, reterr);
+    const struct raft_message *save = &n->install.save;
+    const struct raft_snapshot *at = save->snapshot;
+    enum status st = data_dir_mark(&n->dir, at->index, at->term, reterr);
     if (st == ST_OK) {
-        st = store_open(n->dir.store, &n->store_options, &n->store, reterr);
+        st = replace_file(n, reterr);
     }
-    if (st == ST_OK && store_applied_index(n->store) != at->index) {
-        st = fault_set(reterr, ST_CORRUPT,
-                       "the snapshot that this member installed is damaged: it "
-                       "is at Raft index %llu instead of %llu",
-                       (unsigned long long)store_applied_index(n->store),
-                       (unsigned long long)at->index);
+    if (st == ST_OK) {
+        st = wal_restart_at(n->wal, at->index, at->term, reterr);
+    }
+    if (st == ST_OK) {
+        st = data_dir_unmark(&n->dir, reterr);
+    }
+    if (st == ST_OK) {
+        st = save_append(&n->save, save);
+        *reterr = n->save.fault;
+    }
+    if (st == ST_OK) {
+        st = wal_sync(n->wal, reterr);
+        n->save.unsynced = false;
     }
     return st;
 }
 
-/* The exchange failed half-way: one of the two states is there, whole, and the
- * node needs it to stop in good order. */
-static void reopen(struct node *n, const struct fault *why)
+static void write_files(struct worker_job *job)
 {
-    struct fault fault;
-    if (store_open(n->dir.store, &n->store_options, &n->store, &fault) !=
-        ST_OK) {
-        log_error("cannot install the snapshot (%s), and cannot reopen the "
-                  "previous store (%s)",
-                  why->text, fault.text);
-        must_fail(__FILE__, __LINE__,
-                  "this member is stopping: it cannot reopen its store after a "
-                  "failed snapshot installation; check the disk, and restart "
-                  "the member");
+    struct node *n = container_of(job, struct node, install.job);
+    struct install_job *j = &n->install;
+    j->status = j->save.snapshot != NULL ? replace_file_and_log(n, &j->fault)
+                                         : replace_file(n, &j->fault);
+    if (j->status == ST_OK && j->read_lease_ns != 0) {
+        j->status =
+            data_dir_set_read_lease(&n->dir, j->read_lease_ns, &j->fault);
     }
+}
+
+static void begin_writing(struct node *n, uint64_t index,
+                          const struct raft_message *save)
+{
+    struct install_job *j = &n->install;
+    j->save = save != NULL ? *save : (struct raft_message){.snapshot = NULL};
+    j->read_lease_ns = node_new_read_lease_ns(n, n->fresh);
+    /* A member that has lost its store set the file aside when it started. */
+    j->sets_aside =
+        store_applied_index(n->store) > 0 &&
+        (replica_is_damaged(n->replica) ||
+         store_has_alarm(n->store, n->member_id, ADMIN_ALARM_CORRUPT));
+    enum status st = replica_check_state(n->replica, n->fresh, &j->fault);
+    if (st == ST_OK && store_applied_index(n->fresh) != index) {
+        st = fault_set(&j->fault, ST_CORRUPT,
+                       "the snapshot that this member received is damaged: it "
+                       "is at Raft index %llu instead of %llu",
+                       (unsigned long long)store_applied_index(n->fresh),
+                       (unsigned long long)index);
+    }
+    if (st == ST_OK) {
+        start_job(n, INSTALL_WRITING, write_files);
+    } else {
+        node_fail(n, st, &j->fault);
+    }
+}
+
+/* Has the files written. Returns true once they are in place, and nothing uses
+ * the old store any more. `save` is NULL for a repair. */
+static bool prepare_exchange(struct node *n, uint64_t index,
+                             const struct raft_message *save)
+{
+    /* A defragmentation would put its own file in the new one's place. */
+    if (!upkeep_leave_store(n->upkeep)) {
+        return false;
+    }
+    if (n->install.phase == INSTALL_IDLE && !worker_is_busy(n->wal_worker)) {
+        begin_writing(n, index, save);
+    }
+    return n->install.phase == INSTALL_WRITTEN &&
+           !worker_is_busy(n->store_worker) && sender_stop(n->sender);
 }
 
 static void free_old(struct worker_job *job)
@@ -153,56 +231,26 @@ static void give_back(struct node *n, struct store_import *import)
     worker_run(n->store_worker, &n->old.job);
 }
 
-/* The replica has a store afterwards, even if this fails. */
-static enum status replace_store(struct node *n, struct store_import *import,
-                                 const struct raft_snapshot *at,
-                                 struct fault *reterr)
+static void exchange(struct node *n, uint64_t index)
 {
-    const enum status st = exchange(n, import, at, reterr);
+    struct store_import *import = receiver_take(n->receiver, index);
+    must(import == n->install.import);
+    replica_release_store(n->replica, n->comparison);
+    store_compare_free(n->comparison);
+    n->comparison = NULL;
+    /* The old store goes with a flush that was not run, if there is one. */
+    store_succeed(n->fresh, n->store);
+    n->store = n->fresh;
+    n->fresh = NULL;
+    n->flush.flush = NULL;
+    n->flush_retry_ns = 0;
     give_back(n, import);
-    if (n->store == NULL) {
-        reopen(n, reterr);
-    }
     replica_adopt_store(n->replica, n->store);
-    return st;
-}
-
-static enum status install(struct node *n, struct raft_message *m,
-                           struct fault *reterr)
-{
-    struct store_import *import =
-        receiver_take(n->receiver, m->snapshot->index);
-    must(import != NULL && n->fresh != NULL); /* raft heard of it after that */
-    enum status st =
-        data_dir_mark(&n->dir, m->snapshot->index, m->snapshot->term, reterr);
-    if (st != ST_OK) {
-        store_import_free(import);
-        return st;
+    if (n->install.read_lease_ns != 0) {
+        n->read_lease_ns = n->install.read_lease_ns;
+        replica_enable_read_leases(n->replica, n->read_lease_ns);
     }
-    st = replace_store(n, import, m->snapshot, reterr);
-    if (st == ST_OK) {
-        st = wal_restart_at(n->wal, m->snapshot->index, m->snapshot->term,
-                            reterr);
-    }
-    if (st == ST_OK) {
-        st = data_dir_unmark(&n->dir, reterr);
-    }
-    if (st == ST_OK) {
-        st = save_append(&n->save, m);
-        *reterr = n->save.fault;
-    }
-    if (st == ST_OK) {
-        st = wal_sync(n->wal, reterr);
-        n->save.unsynced = false;
-    }
-    return st == ST_OK ? node_adopt_read_leases(n, reterr) : st;
-}
-
-/* Returns true once nothing uses the store any more. */
-static bool leave_store(struct node *n)
-{
-    const bool left = upkeep_leave_store(n->upkeep);
-    return !worker_is_busy(n->store_worker) && sender_stop(n->sender) && left;
+    n->install.phase = INSTALL_IDLE;
 }
 
 bool node_repair(struct node *n)
@@ -214,20 +262,13 @@ bool node_repair(struct node *n)
     if (!compare(n)) {
         return !n->broken;
     }
-    if (!leave_store(n)) {
+    const uint64_t index = at->index;
+    if (!prepare_exchange(n, index, NULL)) {
         return false;
     }
     struct fault fault = {{0}};
-    const uint64_t index = at->index;
-    struct store_import *import = receiver_take(n->receiver, index);
-    must(import != NULL); /* the replica heard of it after it was complete */
-    enum status st = replace_store(n, import, at, &fault);
-    if (st == ST_OK) {
-        st = replica_repaired(n->replica, &fault);
-    }
-    if (st == ST_OK) {
-        st = node_adopt_read_leases(n, &fault);
-    }
+    exchange(n, index);
+    const enum status st = replica_repaired(n->replica, &fault);
     upkeep_store_replaced(n->upkeep);
     if (st != ST_OK) {
         node_fail(n, st, &fault);
@@ -244,7 +285,9 @@ bool node_install(struct node *n)
     if (!compare(n)) {
         return !n->broken; /* it was ready, but the last entries came late */
     }
-    if (!leave_store(n)) {
+    /* The save stays in the replica's queue until the stores are exchanged. */
+    const struct raft_message *save = replica_next_save(n->replica);
+    if (!prepare_exchange(n, save->snapshot->index, save)) {
         return false;
     }
     struct raft_message m;
@@ -253,16 +296,12 @@ bool node_install(struct node *n)
     struct fault fault = {{0}};
     const uint64_t index = m.snapshot->index;
     loop_does(n->loop, LOOP_LOG);
-    enum status st = install(n, &m, &fault);
-    if (st == ST_OK) {
-        st = replica_saved(n->replica, &m, &fault);
-        log_info("the Raft snapshot at index %llu is in place: installation is "
-                 "complete, and the snapshot has replaced this member's "
-                 "previous data",
-                 (unsigned long long)index);
-    } else {
-        raft_message_fini(&m);
-    }
+    exchange(n, index);
+    const enum status st = replica_saved(n->replica, &m, &fault);
+    log_info("the Raft snapshot at index %llu is in place: installation is "
+             "complete, and the snapshot has replaced this member's "
+             "previous data",
+             (unsigned long long)index);
     upkeep_store_replaced(n->upkeep);
     if (st != ST_OK) {
         node_fail(n, st, &fault);

@@ -161,9 +161,9 @@ static void complete(struct receiver *r)
     answer_nearly(r, r->received);
 }
 
-const char *receiver_complete(const struct receiver *r)
+struct store_import *receiver_complete(const struct receiver *r)
 {
-    return r->arrived == NULL ? NULL : store_import_path(r->arrived);
+    return r->arrived;
 }
 
 bool receiver_has_told(const struct receiver *r)

@@ -90,10 +90,10 @@ void receiver_on_frame(struct receiver *r, uint64_t from, enum topic what,
 /* Answers can reach that member again; earlier ones may have been lost. */
 void receiver_on_ready(struct receiver *r, uint64_t member);
 void receiver_on_tick(struct receiver *r, int64_t now_ns);
-/* Where the state is that has arrived, complete and verified; NULL when there
+/* The state that has arrived, complete and verified; NULL when there
  * is none.  Until it is taken or dropped nothing new is begun, and until raft
  * is told of it the sender waits. */
-const char *receiver_complete(const struct receiver *r);
+struct store_import *receiver_complete(const struct receiver *r);
 bool receiver_has_told(const struct receiver *r);
 /* Raft is to hear of it: arrived(). */
 void receiver_tell(struct receiver *r);

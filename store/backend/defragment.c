@@ -25,6 +25,7 @@ struct store_defragment {
     struct list taken;        /* the follower's */
 
     struct lmdb_env env; /* of the new file, when FOLLOWING */
+    struct incoming_directories directories; /* opened for the switch */
     struct state_local local;
     bool follows, failed;
     int old_fd; /* after the switch, of the old file; -1: none */
@@ -42,6 +43,7 @@ enum status store_defragment_begin(struct store *s,
     struct store_defragment *d = xcalloc(1, sizeof *d);
     d->s = s;
     d->old_fd = -1;
+    d->directories = (struct incoming_directories){-1, -1, -1};
     list_init(&d->kept.list);
     list_init(&d->taken);
     const enum status st =
@@ -140,7 +142,13 @@ enum status store_defragment_copy(struct store_defragment *d,
                            s->options.map_size, reterr);
     }
     if (st == ST_OK) {
+        st = meta_check(&d->env, reterr);
+    }
+    if (st == ST_OK) {
         st = load_local(d, reterr);
+    }
+    if (st == ST_OK) {
+        st = import_open_directories(d->import, &d->directories, reterr);
     }
     d->follows = st == ST_OK;
     return st;
@@ -192,20 +200,16 @@ enum status store_defragment_switch(struct store_defragment *d,
 {
     struct store *s = d->s;
     must(store_defragment_is_ready(d));
-    lmdb_env_close(&d->env);
     d->follows = false;
     view_close(s);
     /* Whoever drops the last hold on a large file waits until its blocks are
      * free: that shall not be the switch. */
     d->old_fd = lmdb_env_dup(&s->env); /* -1 is no harm: it is for later */
     lmdb_env_close(&s->env);
-    enum status st = import_replace(d->import, reterr);
-    if (st == ST_OK) {
-        st = lmdb_env_open(&s->env, s->path, s->options.map_size, reterr);
-    }
-    if (st == ST_OK) {
-        st = meta_check(&s->env, reterr);
-    }
+    /* The new file stays open while it is renamed. */
+    s->env = d->env;
+    d->env = (struct lmdb_env){0};
+    enum status st = import_swap(d->import, &d->directories, reterr);
     if (st == ST_OK) {
         st = view_open(s, reterr);
     }
@@ -237,6 +241,7 @@ void store_defragment_free(struct store_defragment *d)
     }
     store_export_free(d->export);
     lmdb_env_close(&d->env);
+    incoming_close(&d->directories);
     store_import_free(d->import);
     if (d->s->kept == &d->kept) {
         d->s->kept = NULL;

@@ -41,7 +41,7 @@ enum status store_defragment_follow(struct store_defragment *d,
 /* Loop: true when the switch can be made now: nothing is left to follow, no
  * flush is under way, no view but the store's own is held. */
 bool store_defragment_is_ready(const struct store_defragment *d);
-/* Loop; blocks for as long as a file takes to be opened.  Values borrowed from
+/* Loop; blocks while it renames the file, but opens none.  Values borrowed from
  * the store are no longer valid.  After any failure the store is closed to
  * everything but store_close(): ST_IO, ST_CORRUPT. */
 enum status store_defragment_switch(struct store_defragment *d,

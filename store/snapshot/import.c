@@ -565,7 +565,25 @@ enum status store_import_install(struct store_import *i, struct fault *reterr)
     return install(i, false, reterr);
 }
 
-enum status import_replace(struct store_import *i, struct fault *reterr)
+enum status store_import_replace(struct store_import *i, struct fault *reterr)
 {
+    i->old_fd = incoming_hold(&i->incoming);
     return install(i, true, reterr);
+}
+
+enum status import_open_directories(const struct store_import *i,
+                                    struct incoming_directories *ret,
+                                    struct fault *reterr)
+{
+    return incoming_open(&i->incoming, ret, reterr);
+}
+
+enum status import_swap(struct store_import *i,
+                        const struct incoming_directories *directories,
+                        struct fault *reterr)
+{
+    must(i->phase == FINISHED);
+    const enum status st = incoming_swap(&i->incoming, directories, reterr);
+    i->phase = st == ST_OK ? INSTALLED : i->phase;
+    return st;
 }

@@ -120,39 +120,51 @@ static enum status lock_store(int directory, const struct incoming *in,
     return ST_OK;
 }
 
-/* The directory, and its own name: it may be new. */
-static enum status sync_names(const struct incoming *in, int directory,
-                              struct fault *reterr)
+enum status incoming_open(const struct incoming *in,
+                          struct incoming_directories *ret,
+                          struct fault *reterr)
 {
-    const int above =
-        openat(directory, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC, 0);
-    enum status st = ST_OK;
-    if (above < 0 || fsync(directory) != 0 || fsync(above) != 0) {
-        st = fault_sys(reterr, errno, "cannot sync the directory '%s'",
-                       in->store);
+    char above[INCOMING_PATH_MAX + 3];
+    (void)snprintf(above, sizeof above, "%s/..", in->store);
+    *ret = (struct incoming_directories){-1, -1, -1};
+    enum status st = open_directory(in->path, O_NOFOLLOW, &ret->from, reterr);
+    st = st == ST_OK ? open_directory(in->store, 0, &ret->to, reterr) : st;
+    return st == ST_OK ? open_directory(above, 0, &ret->above, reterr) : st;
+}
+
+void incoming_close(const struct incoming_directories *d)
+{
+    const int all[] = {d->from, d->to, d->above};
+    for (size_t i = 0; i < sizeof all / sizeof all[0]; i++) {
+        if (all[i] >= 0) {
+            (void)close(all[i]); /* what mattered was synced */
+        }
     }
-    if (above >= 0) {
-        (void)close(above); /* nothing was written through it */
-    }
-    return st;
 }
 
 /* LMDB's lock file first: whoever looks on at the old state holds the old one
  * open, and is not to speak with those who open the new state.  What a lock
  * file says is of no account when nobody has it open. */
-static enum status swap(const struct incoming *in, int from, int to,
-                        struct fault *reterr)
+enum status incoming_swap(const struct incoming *in,
+                          const struct incoming_directories *d,
+                          struct fault *reterr)
 {
     static const char *const files[] = {"lock.mdb", "data.mdb"};
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
-        if (renameat(from, files[i], to, files[i]) != 0) {
+        if (renameat(d->from, files[i], d->to, files[i]) != 0) {
             return fault_sys(reterr, errno,
                              "cannot install the snapshot: cannot move its "
                              "file %s into the store's directory '%s'",
                              files[i], in->store);
         }
     }
-    return sync_names(in, to, reterr);
+    /* The directory's own name may be new too. */
+    if (fsync(d->to) != 0 || fsync(d->above) != 0) {
+        return fault_sys(reterr, errno, "cannot sync the directory '%s'",
+                         in->store);
+    }
+    incoming_clear(in);
+    return ST_OK;
 }
 
 int incoming_hold(const struct incoming *in)
@@ -169,35 +181,36 @@ int incoming_hold(const struct incoming *in)
 enum status incoming_install(const struct incoming *in, bool is_locked,
                              struct fault *reterr)
 {
-    int from = -1;
-    int to = -1;
+    struct incoming_directories d;
     int lock = -1;
-    enum status st = open_directory(in->path, O_NOFOLLOW, &from, reterr);
-    if (st == ST_OK) {
-        st = open_directory(in->store, 0, &to, reterr);
-    }
+    enum status st = incoming_open(in, &d, reterr);
     if (st == ST_OK && !is_locked) {
-        st = lock_store(to, in, &lock, reterr);
+        st = lock_store(d.to, in, &lock, reterr);
     }
     if (st == ST_OK) {
-        st = swap(in, from, to, reterr);
+        st = incoming_swap(in, &d, reterr);
     }
-    const int open_ones[] = {from, to, lock};
-    for (size_t i = 0; i < sizeof open_ones / sizeof open_ones[0]; i++) {
-        if (open_ones[i] >= 0) {
-            (void)close(open_ones[i]); /* what mattered was synced */
-        }
+    if (lock >= 0) {
+        (void)close(lock); /* nothing was written */
     }
-    if (st == ST_OK) {
-        incoming_clear(in);
-    }
+    incoming_close(&d);
     return st;
 }
 
+/* What stays is removed at the next start, or import. */
 void incoming_clear(const struct incoming *in)
 {
-    const enum status st = incoming_remove(in, NULL);
-    (void)st; /* what stays is removed at the next start, or import */
+    static const char *const files[] = {"data.mdb", "lock.mdb", "store.lock"};
+    char path[INCOMING_PATH_MAX + 16];
+    struct stat found;
+    if (lstat(in->path, &found) != 0 || !S_ISDIR(found.st_mode)) {
+        return;
+    }
+    for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
+        (void)snprintf(path, sizeof path, "%s/%s", in->path, files[i]);
+        (void)unlink(path);
+    }
+    (void)rmdir(in->path);
 }
 
 static enum status remove_files(int directory, const struct incoming *in,

@@ -21,6 +21,11 @@ struct incoming {
     char path[INCOMING_PATH_MAX];  /* the one below it */
 };
 
+/* Descriptors of the two directories, and of the store's parent; -1: none. */
+struct incoming_directories {
+    int from, to, above;
+};
+
 /*   ST_INVALID  the path is too long */
 enum status incoming_of(const char *store, const char *name,
                         struct incoming *ret, struct fault *reterr) MUST_USE;
@@ -41,10 +46,19 @@ int incoming_hold(const struct incoming *in);
  *   ST_BUSY  the store is in use */
 enum status incoming_install(const struct incoming *in, bool is_locked,
                              struct fault *reterr) MUST_USE;
+/* The steps of incoming_install(), for a caller that has the store's lock.
+ * Close *ret even after a failure.  incoming_swap() opens no file. */
+enum status incoming_open(const struct incoming *in,
+                          struct incoming_directories *ret,
+                          struct fault *reterr) MUST_USE;
+enum status incoming_swap(const struct incoming *in,
+                          const struct incoming_directories *d,
+                          struct fault *reterr) MUST_USE;
+void incoming_close(const struct incoming_directories *d);
 /* Removes it; fine when it is not there. */
 enum status incoming_remove(const struct incoming *in,
                             struct fault *reterr) MUST_USE;
-/* The same, where nothing depends on it. */
+/* The same, where nothing depends on it.  Opens no file. */
 void incoming_clear(const struct incoming *in);
 
 #endif

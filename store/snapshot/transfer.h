@@ -148,6 +148,10 @@ const char *store_import_path(const struct store_import *i);
  *            is not known: stop; store_open() finds one of them, whole */
 enum status store_import_install(struct store_import *i,
                                  struct fault *reterr) MUST_USE;
+/* The same, by the process that has the old store open.  That store keeps
+ * working, on a file without a name, until store_succeed(). */
+enum status store_import_replace(struct store_import *i,
+                                 struct fault *reterr) MUST_USE;
 /* Removes what was not installed, or gives the file that was replaced back to
  * the disk, which takes its time when it is large: on any thread. NULL is fine.
  */

@@ -190,6 +190,37 @@ def no_event_loop_makes_a_call_that_can_block(base):
     expect(not found, "calls that can block:\n" + "\n".join("%5d %s" % (n, call) for call, n in found.items()))
 
 
+@test(limit=120, needs=("strace",))
+def the_loop_opens_no_file_to_replace_the_store(base):
+    """An on-access scanner may hold up an open while it waits for the mount, which the loop serves."""
+    members = served.members_of(base, 3, ["--snapshot-catchup-entries=1"])
+    found = collections.Counter()
+
+    def ctl(m, *words):
+        code, _, err = served.keelfs("--endpoints", m.url, "--command-timeout=60s", *words)
+        return code == 0 or print("#", err.strip())
+    with served.Running(members):
+        lagging = members[2]
+        lagging.stop()
+        for n in range(3):
+            tap.wait_until(lambda: ctl(members[0], "put", "key", str(n)), 60, "a write")
+        for m in members[:2]:
+            m.stop()  # a start drops the entries that the store has
+        lagging.spawn()
+        tap.wait_until(lambda: served.keelfs("--endpoints", lagging.url, "endpoint", "status")[0] == 0, 30, "a start")
+        with traced(lagging, found):
+            for m in members[:2]:
+                m.spawn()
+            tap.wait_until(lambda: "installation is complete" in lagging.output(), 60, "the snapshot", pause=0.05)
+            expect(ctl(lagging, "defrag"), "defrag failed")
+            expect(ctl(lagging, "put", "key", "last"), "the write failed")
+        lagging.stop()
+        lagging.start(60)
+        expect_equal(served.keelfs("--endpoints", lagging.url, "get", "key")[1], "key\nlast\n")
+    opens = [call for call in found if re.match("open|creat|p?read", call) and "/dev/null" not in call]
+    expect(not opens, "the loop opened or read files:\n" + "\n".join(opens))
+
+
 if __name__ == "__main__":
     rig.keelfs()
     rig.need_fuse()
