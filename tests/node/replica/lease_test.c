@@ -23,6 +23,20 @@ static const char *ask(struct rig *r, enum kv_lease_op op, int64_t id,
     return rig_trace(r);
 }
 
+/* Mounts of every release request 10 s. */
+TEST(lease, a_lock_session_outlasts_a_disconnection_of_ten_seconds)
+{
+    struct rig r = {0};
+    struct rig_lease l;
+    rig_start(&r);
+    rig_settle(&r);
+    rig_lease(&r, &l, KV_LEASE_GRANT, 7, 10);
+    l.lease.for_locks = true; /* it is encoded in the next turn */
+    rig_settle(&r);
+    EXPECT_TEXT(rig_trace(&r), "grant 7 OK ttl 14\n");
+    rig_end(&r);
+}
+
 /* etcd-surface 1.6, row by row; the least TTL is one and a half election
  * timeouts, in whole seconds. */
 TEST(lease, calls_answer_what_etcd_answers)

@@ -2,10 +2,13 @@
 """`keelfs mount` when a member hangs, credentials are refused or renewed, or a proxy is in between."""
 
 import contextlib
+import fcntl
 import os
 import re
+import signal
 import socket
 import subprocess
+import time
 
 import harness  # noqa: F401
 import calls
@@ -70,6 +73,29 @@ def a_read_moves_on_from_a_member_that_hangs(base):
                 expect_equal(calls.read(mount.root + "/f"), b"1")
             finally:
                 endpoints[used].thaw()
+
+
+@test(limit=60, soak="the length of the pause needs an idle machine")
+def locks_survive_a_silence_of_ten_seconds(base):
+    with contextlib.ExitStack() as stack:
+        server = stack.enter_context(contextlib.closing(Server(base)))
+        server.start()
+        mounts = [stack.enter_context(contextlib.closing(Remote(base, server.endpoint, name))) for name in "abcd"]
+        files = []
+        for mount in mounts:
+            mount.start()
+            files.append(stack.enter_context(open(mount.root + "/" + os.path.basename(mount.root), "wb", 0)))
+            fcntl.flock(files[-1], fcntl.LOCK_EX)
+            time.sleep(0.7)  # the mounts renew at different moments
+        for mount in mounts:
+            os.kill(mount.pid, signal.SIGSTOP)
+        time.sleep(9.9)
+        for mount in mounts:
+            os.kill(mount.pid, signal.SIGCONT)
+        time.sleep(5)
+        for file in files:
+            file.write(b"still locked")
+            os.fsync(file.fileno())
 
 
 @test(limit=60)
