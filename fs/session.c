@@ -25,6 +25,7 @@
 #include "fs/file/orphans.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/process_index.h"
 #include "fs/init_flags.h"
 #include "fs/lock/lock.h"
 #include "fs/mount.h"
@@ -113,6 +114,7 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     list_init(&fs->calls);
     list_init(&fs->calls_idle);
     list_init(&fs->handles);
+    fs_process_index_init(fs);
     list_init(&fs->pages);
     list_init(&fs->close_notices);
     list_init(&fs->grants);
@@ -144,6 +146,7 @@ static void destroy(struct fs *fs)
     fs_coherence_fini(fs);
     fs_calls_fini(fs);
     fs_locks_free(fs);
+    fs_process_index_fini(fs);
     fs_delayed_renames_fini(fs);
     fs_locals_fini(fs);
     fs_linger_fini(fs);

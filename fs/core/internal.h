@@ -281,10 +281,10 @@ struct fs {
     struct list
         *closes;      /* while requests are read: judged together at the end */
     struct buf *seen; /* while they are: as in fs_file */
-    struct list close_notices; /* fs/file/close_notice.h */
-    struct list grants;        /* fs/lock/coherence.c */
-    size_t grants_count;
-    struct fs_last_lookup looked[FS_LOOKS_MAX];                 /* by thread */
+    struct list close_notices;                  /* fs/file/close_notice.h */
+    struct list grants;                         /* fs/lock/coherence.c */
+    struct fs_process_index *processes;         /* fs/file/process_index.h */
+    struct fs_last_lookup looked[FS_LOOKS_MAX]; /* by thread */
     struct fs_stale_rename stale_renames[FS_STALE_RENAMES_MAX]; /* likewise */
     struct list controls;     /* open files of the control directory */
     struct fs_vnodes *vnodes; /* its nodes (fs/control/vnode.h) */

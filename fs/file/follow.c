@@ -361,6 +361,7 @@ static void finish_move(struct fs_call *c, enum status st,
     }
     if (is_renewing(h, c->op.use) && st == ST_OK) {
         h->reading->renewal = FS_RENEWAL_NONE;
+        fs_handle_touch(h);
     }
     c->after(c);
 }

@@ -15,6 +15,7 @@
 #include "fs/file/lease_inherit.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/process_index.h"
 #include "fs/file/reading_private.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
@@ -51,6 +52,7 @@ struct fs_handle *fs_handle_inner(struct fs *fs, struct fs_node *n)
     list_init(&h->shown);
     list_init(&h->unchecked);
     list_init(&h->node_link);
+    list_init(&h->indexed);
     list_push(&fs->handles, &h->link);
     return h;
 }
@@ -112,6 +114,7 @@ void fs_handle_free(struct fs_handle *h)
     }
     fs_node_drop(fs, n);
     payload_drop(h->pinned);
+    fs_process_index_remove(h);
     free(h);
 }
 

@@ -141,6 +141,7 @@ enum fs_handle_shows {
     FS_SHOWS_EDITED  /* a write buffer that it has edited */
 };
 
+struct fs_bucket;
 struct fs_close_notice;
 struct fs_reading;
 
@@ -153,6 +154,8 @@ struct fs_handle {
     struct fs_index_entry *entries; /* fs/file/handle_index.h */
     size_t entries_count;
     struct list unchecked; /* in the inode's list of that name, or in none */
+    struct list indexed;   /* these two: fs/file/process_index.c */
+    struct fs_bucket *bucket;
     struct fs_journal_entry journal;
     enum fs_handle_state state;
 

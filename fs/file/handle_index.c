@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "fs/file/inode_private.h"
+#include "fs/file/process_index.h"
 #include "lib/base/codec.h"
 
 #define PREFIX_SIZE 5
@@ -43,6 +44,7 @@ static void remove_entries(struct fs_handle *h)
 
 void fs_handle_reindex(struct fs_handle *h)
 {
+    fs_process_index_touch(h);
     if (!fs_handle_is_attached(h)) {
         return;
     }
@@ -87,6 +89,7 @@ void fs_handle_detach(struct fs_handle *h)
 void fs_handle_touch(struct fs_handle *h)
 {
     fs_journal_touch(h->fs, FS_JOURNAL_HANDLE, &h->journal);
+    fs_process_index_touch(h);
     if (fs_handle_is_attached(h) && list_is_empty(&h->unchecked)) {
         list_push(&h->node->file->unchecked, &h->unchecked);
     }

@@ -11,7 +11,9 @@
 
 #include "fs/core/serialize.h"
 #include "fs/file/handle.h"
+#include "fs/file/handle_index.h"
 #include "fs/file/pages.h"
+#include "fs/file/process_index.h"
 #include "fs/lock/state.h"
 
 /* Each time this many struct fs_grant entries have been added, the entries
@@ -46,7 +48,7 @@ static struct fs_grant *find(const struct fs *fs, uint32_t process)
 static void forget(struct fs *fs, struct fs_grant *g)
 {
     list_remove(&g->link);
-    fs->grants_count--;
+    fs->locks->grants_count--;
     free(g);
 }
 
@@ -86,18 +88,13 @@ static void forget_idle(struct fs *fs)
             forget(fs, g);
         }
     }
-    fs->locks->grants_kept = fs->grants_count;
+    fs->locks->grants_kept = fs->locks->grants_count;
 }
 
 static bool uses(const struct fs_node *n, uint32_t group)
 {
-    list_each (at, &n->handles) {
-        if (fs_handle_has_user(container_of(at, struct fs_handle, node_link),
-                               group)) {
-            return true;
-        }
-    }
-    return false;
+    return fs_index_find(n, FS_BY_USER, group) != NULL ||
+           fs_index_find(n, FS_BY_EDITOR, group) != NULL;
 }
 
 static struct fs_grant *note(struct fs *fs, const struct fs_node *locked,
@@ -105,20 +102,21 @@ static struct fs_grant *note(struct fs *fs, const struct fs_node *locked,
 {
     struct fs_grant *g = find(fs, process);
     if (g == NULL) {
-        if (fs->grants_count >= fs->locks->grants_kept + IDLE_GRANTS_MAX) {
+        if (fs->locks->grants_count >=
+            fs->locks->grants_kept + IDLE_GRANTS_MAX) {
             forget_idle(fs);
         }
         g = xcalloc(1, sizeof *g);
         g->process = process;
         g->sequence = fs->uses;
         list_push(&fs->grants, &g->link);
-        fs->grants_count++;
+        fs->locks->grants_count++;
     }
     g->locked = locked->id;
     g->holders[0] = process;
     g->holders_count = 1;
     uint32_t up = process;
-    for (int i = 0; i < FS_LOCK_GENERATIONS_MAX && up > 1; i++) {
+    for (int i = 0; i < FS_ANCESTORS_MAX && up > 1; i++) {
         up = fs->system.parent(up);
         if (up > 1 && g->holders_count < FS_USERS_MAX && uses(locked, up)) {
             g->holders[g->holders_count++] = up;
@@ -130,21 +128,7 @@ static struct fs_grant *note(struct fs *fs, const struct fs_node *locked,
 /* Whether a holder, or a descendant of one, uses the handle. */
 static bool is_theirs(const struct fs_grant *g, const struct fs_handle *h)
 {
-    for (size_t i = 0; i < h->users_count; i++) {
-        if (fs_groups_have(g->holders, g->holders_count, h->users[i])) {
-            return true;
-        }
-    }
-    for (size_t i = 0; i < h->users_count; i++) {
-        uint32_t up = h->users[i];
-        for (int k = 0; k < FS_LOCK_GENERATIONS_MAX && up > 1; k++) {
-            up = h->fs->system.parent(up);
-            if (up > 1 && fs_groups_have(g->holders, g->holders_count, up)) {
-                return true;
-            }
-        }
-    }
-    return false;
+    return fs_process_index_matches(h, g->holders, g->holders_count);
 }
 
 static bool has_lock(const struct fs_handle *h)
@@ -156,11 +140,10 @@ static bool has_lock(const struct fs_handle *h)
 void fs_coherence_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
 {
     const struct fs_grant *g = note(fs, locked, fs_group_of(fs, process));
-    list_each (at, &fs->handles) {
-        struct fs_handle *h = container_of(at, struct fs_handle, link);
-        if (fs_handle_is_renewing(h) || !is_theirs(g, h)) {
-            continue;
-        }
+    struct buf found = {.size = 0};
+    fs_process_index_unrenewed(fs, g->holders, g->holders_count, &found);
+    for (size_t i = 0; i < found.size / sizeof(void *); i++) {
+        struct fs_handle *h = ((struct fs_handle **)(void *)found.data)[i];
         /* A file that is only being read may have nothing to do with the lock.
          */
         if (h->node == locked || fs_handle_writes(h) || has_lock(h)) {
@@ -169,6 +152,7 @@ void fs_coherence_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
             fs_handle_renew_after_pass(h);
         }
     }
+    buf_fini(&found);
 }
 
 bool fs_writer_has_lock(const struct fs_writing *w)
@@ -195,20 +179,24 @@ bool fs_writer_has_lock(const struct fs_writing *w)
 static struct fs_writing *next_of(const struct fs_call *c,
                                   const struct fs_grant *g, bool failed)
 {
-    list_each (at, &c->fs->handles) {
-        const struct fs_handle *h = container_of(at, struct fs_handle, link);
+    struct buf editors = {.size = 0};
+    struct fs_writing *next = NULL;
+    fs_process_index_editors(c->fs, &editors);
+    for (size_t i = 0; next == NULL && i < editors.size / sizeof(void *); i++) {
+        const struct fs_handle *h =
+            ((struct fs_handle **)(void *)editors.data)[i];
         struct fs_writing *w = h->writing;
-        if (w != NULL && h->shows == FS_SHOWS_EDITED &&
-            w->retained <= c->op.settle.began &&
+        if (w->retained <= c->op.settle.began &&
             (w->state == FS_WRITING_FAILED) == failed &&
             w->sequence > g->sequence &&
             (fs_writing_is_publishing(w) || fs_writing_is_dirty(w)) &&
             (fs_lock_is_noted(&w->publication.fence, g->process) ||
              is_theirs(g, h))) {
-            return w;
+            next = w;
         }
     }
-    return NULL;
+    buf_fini(&editors);
+    return next;
 }
 
 static bool is_locked_exclusively(struct fs *fs, const struct fs_node *n)
@@ -314,7 +302,7 @@ void fs_coherence_carry(struct fs_carry *c)
         CARRY(c, g->sequence);
         if (c->loads) {
             list_push(&fs->grants, &g->link);
-            fs->grants_count++;
+            fs->locks->grants_count++;
             at = &g->link;
         }
     }

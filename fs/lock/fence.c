@@ -48,7 +48,7 @@ static bool descends_from(struct subject *s, uint32_t process)
     }
     if (s->lineage.size == 0) {
         uint32_t up = s->process;
-        for (size_t i = 0; up != 0 && i < FS_LOCK_GENERATIONS_MAX; i++) {
+        for (size_t i = 0; up != 0 && i < FS_ANCESTORS_MAX; i++) {
             buf_append(&s->lineage,
                        (struct bytes){(const uint8_t *)&up, sizeof up});
             up = up > 1 ? s->fs->system.parent(up) : 0;

@@ -41,7 +41,7 @@ static bool has(const struct groups *g, uint32_t id)
 /* Whether the process is in the set, or descends from a process in it. */
 static bool descends(const struct fs *fs, uint32_t id, const struct groups *g)
 {
-    for (size_t i = 0; id > 1 && i < FS_LOCK_GENERATIONS_MAX; i++) {
+    for (size_t i = 0; id > 1 && i < FS_ANCESTORS_MAX; i++) {
         if (has(g, id)) {
             return true;
         }

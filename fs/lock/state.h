@@ -39,9 +39,6 @@
  * before it grants the file's locks without the store again. */
 #define FS_LOCK_SHARED_NS 2000000000LL
 #define FS_LOCK_IDLE_NS   3000000000LL
-/* The most ancestors of a process that are examined. The limit guards against
- * cycles. */
-#define FS_LOCK_GENERATIONS_MAX 4096
 /* The delay before a retry after ST_TOO_MANY. */
 #define FS_LOCK_BUSY_NS 100000000LL
 
@@ -177,9 +174,9 @@ struct fs_locks {
      * granted, and `losses` is incremented each time locks are lost. */
     uint64_t grants, losses;
     bool may_have_lost; /* false if no file has lost locks */
-    /* The number of struct fs_grant entries that remained when coherence.c last
+    /* The number of struct fs_grant entries: now, and when coherence.c last
      * freed the entries of released locks. */
-    size_t grants_kept;
+    size_t grants_count, grants_kept;
     struct list places; /* interrupted waiters' queue positions, oldest first */
     size_t places_count;
 

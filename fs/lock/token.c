@@ -18,7 +18,7 @@ static struct fs_lock *lock_of(const struct fs *fs, struct fs_lock_table *t,
 {
     const struct fs_system *s = &fs->system;
     uint32_t group = thread != 0 && t->count > 0 ? s->thread_group(thread) : 0;
-    for (size_t i = 0; group > 1 && i < FS_LOCK_GENERATIONS_MAX; i++) {
+    for (size_t i = 0; group > 1 && i < FS_ANCESTORS_MAX; i++) {
         for (size_t j = 0; j < t->count; j++) {
             struct fs_lock *l = &t->locks[j];
             if ((l->pid != 0 && s->thread_group(l->pid) == group) ||

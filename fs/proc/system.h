@@ -28,6 +28,9 @@ struct fs_descriptor {
 #define FS_UNSEEN       SIZE_MAX
 #define FS_OPENS_UNSEEN (-1)
 #define FS_FILE_COST    4 /* cost of reading a /proc file, in system calls */
+/* The most ancestors of a process that are examined. The limit guards against
+ * cycles. */
+#define FS_ANCESTORS_MAX 4096
 
 enum {
     /* The call creates a name: mkdir, mknod, symlink, link, bind or rename. */

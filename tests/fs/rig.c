@@ -43,8 +43,11 @@ static const struct rig_process *process_of(uint32_t group)
     return &nobody;
 }
 
+size_t rig_parent_lookups;
+
 static uint32_t parent_of(uint32_t group)
 {
+    rig_parent_lookups++;
     return process_of(group)->parent;
 }
 

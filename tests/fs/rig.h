@@ -44,6 +44,8 @@ struct rig_process {
 };
 #define RIG_PROCESSES 8
 extern struct rig_process rig_processes[RIG_PROCESSES];
+/* How often a process's parent was looked up. */
+extern size_t rig_parent_lookups;
 
 void rig_begin(struct rig *r, const char *options);
 /* The same for a store that has users. */

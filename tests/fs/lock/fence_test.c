@@ -376,9 +376,70 @@ TEST(fence, an_unlock_commits_however_many_processes_have_locked_since)
             EXPECT_INT(flock_file(lock_node, lock_handle, F_UNLCK), 0);
             EXPECT_INT(flock_file(lock_node, lock_handle, F_WRLCK), 0);
         }
-        EXPECT(r.fs->grants_count < 1100);
+        EXPECT(r.fs->locks->grants_count < 1100);
         EXPECT_INT(rig_release(&r, node, handle), 0);
         EXPECT_TEXT(rig_value(&r, "/f"), "late");
         rig_end(&r);
     }
+}
+
+/* Each of the other files is open in a process of its own, and every tenth has
+ * unpublished writes. */
+static size_t parent_lookups_of_a_lock(uint32_t other_files)
+{
+    begin("");
+    for (uint32_t i = 0; i < other_files; i++) {
+        char key[32];
+        uint64_t handle;
+        (void)snprintf(key, sizeof key, "/other%u", i);
+        (void)fake_put(&r.kv, key, "1");
+        r.pid = PID_B + 10 * i;
+        const uint64_t node = rig_walk(&r, key + 1);
+        EXPECT_INT(rig_open(&r, node, O_RDWR, &handle), 0);
+        if (i % 10 == 0) {
+            EXPECT_INT(rig_write(&r, node, handle, 0, "2", 0), 0);
+        }
+    }
+    r.pid = HOLDER;
+    for (int i = 0; i < 2; i++) { /* the first round indexes the handles */
+        rig_parent_lookups = 0;
+        EXPECT_INT(flock_file(lock_node, lock_handle, F_UNLCK), 0);
+        EXPECT_INT(flock_file(lock_node, lock_handle, F_WRLCK), 0);
+    }
+    const size_t lookups = rig_parent_lookups;
+    rig_end(&r);
+    return lookups;
+}
+
+TEST(fence, a_lock_inspects_no_process_that_has_only_other_files_open)
+{
+    EXPECT_INT(parent_lookups_of_a_lock(200), parent_lookups_of_a_lock(0));
+}
+
+/* The first open file is indexed under the ancestors of the ID's first process.
+ */
+TEST(fence, a_lock_updates_the_open_files_of_a_child_that_has_a_reused_id)
+{
+    uint64_t inherited;
+    uint64_t handle;
+    begin("");
+    r.pid = PID_B;
+    EXPECT_INT(rig_open(&r, rig_walk(&r, "g"), O_RDONLY, &inherited), 0);
+    r.pid = HOLDER;
+    EXPECT_INT(flock_file(lock_node, lock_handle, F_UNLCK), 0);
+    EXPECT_INT(flock_file(lock_node, lock_handle, F_WRLCK), 0);
+
+    (void)fake_put(&r.kv, "/f", "older");
+    rig_processes[2] = (struct rig_process){.group = PID_B, .parent = HOLDER};
+    r.pid = PID_B;
+    EXPECT_INT(rig_open(&r, file, O_RDONLY, &handle), 0);
+    r.pid = HOLDER;
+    EXPECT_INT(flock_file(lock_node, lock_handle, F_UNLCK), 0);
+    (void)fake_put(&r.kv, "/f", "newer");
+    EXPECT_INT(flock_file(lock_node, lock_handle, F_WRLCK), 0);
+    r.pid = PID_B;
+    const struct rig_reply *read = rig_pread(&r, file, handle, 2, 10);
+    EXPECT(
+        bytes_equal((struct bytes){read->body, read->size}, bytes_of("wer")));
+    rig_end(&r);
 }
