@@ -268,6 +268,9 @@ static enum status await(struct request *q, struct fault *reterr)
     if (q->call.status == ST_OK) {
         return ST_OK;
     }
+    if (q->call.status == ST_CANCELED && c->is_stopping) {
+        return fault_set(reterr, ST_CANCELED, "interrupted");
+    }
     (void)client_reach(c->client, &why);
     return fault_set(
         reterr, q->call.status, "cannot use the keys /deploy/%s/: %s%s%s",
