@@ -76,6 +76,9 @@ static void socket_ready(void *arg, int fd)
     if (getsockopt(fd, SOL_SOCKET, SO_ERROR, &d->error, &size) != 0) {
         d->error = errno;
     } else if (d->error == 0 && is_connected_to_itself(fd)) {
+        /* Reset it, or TIME_WAIT would occupy the port after the close. */
+        const struct linger reset = {.l_onoff = 1};
+        (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset, sizeof reset);
         d->error = ECONNREFUSED;
     }
     if (d->error != 0) {

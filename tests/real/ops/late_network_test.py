@@ -23,8 +23,11 @@ def ip(*words):
 
 
 def need_own_network():
+    """Each test gets a new one, because another test's closed connections may still occupy its ports."""
     rig.need_root("changing addresses")
-    if os.readlink("/proc/self/ns/net") == FIRST_NETWORK:
+    before = os.readlink("/proc/self/ns/net")
+    own_network()
+    if os.readlink("/proc/self/ns/net") == before:
         raise tap.Skip("no network namespace can be made here")
 
 
@@ -57,7 +60,7 @@ def members(base, hosts):
     urls = [["http://%s:%d" % ("[%s]" % host if ":" in host else host, port) for port in own]
             for host, own in zip(hosts, ports)]
     cluster = ",".join("n%d=%s" % (n, own[0]) for n, own in enumerate(urls))
-    nodes = [rig.Node(os.path.join(base, "n%d" % n), ("m",), mount_options="consistency=available", arguments=[
+    nodes = [rig.Node(os.path.join(base, "n%d" % n), ("m",), mount_options="consistency=available," + rig.PATIENT, arguments=[
         "--name", "n%d" % n, "--initial-cluster", cluster, "--listen-peer-urls", peer,
         "--initial-advertise-peer-urls", peer, "--listen-client-urls", client, "--advertise-client-urls", client,
         "--listen-metrics-urls", metrics]) for n, (peer, client, metrics) in enumerate(urls)]
@@ -203,7 +206,7 @@ def a_client_that_connects_to_itself_does_not_block_the_members_port(base):
     calls.put(setting, port + b" " + port)
     try:
         done = subprocess.run([os.environ["KEELFS"], "get", "key", "--endpoints", server.endpoint,
-                               "--dial-timeout", "1s"], capture_output=True, timeout=60)
+                               "--dial-timeout", "%gs" % (tap.SLOW / 2)], capture_output=True, timeout=60)
     finally:
         calls.put(setting, usual)
     expect(b"connection refused" in done.stderr.lower(), "unexpected error: %r" % done.stderr)
@@ -212,6 +215,5 @@ def a_client_that_connects_to_itself_does_not_block_the_members_port(base):
 
 
 if __name__ == "__main__":
-    FIRST_NETWORK = os.readlink("/proc/self/ns/net")
     own_network()
     tap.main(__doc__, lambda _: rig.NoNode())
