@@ -189,27 +189,39 @@ static bool open_and_close(int at, const char *name, int flags, uint32_t events)
     return true;
 }
 
+/* The functions below that return a bool return false if a program's lease
+ * (F_SETLEASE) has refused the open. The kernel then asks the program to give
+ * the lease up. They raise all events but CLOSE_WRITE, which is retried. */
+
 /* Raises one event. Mounts of 0.3.0 add CLOSE_WRITE to that of `touch`. */
-static void set_times(int at, const char *name, uint32_t raises)
+static bool set_times(int at, const char *name, uint32_t raises)
 {
+    const uint32_t others = raises & ~(uint32_t)FS_RAISES_CLOSE_WRITE;
     struct timespec times[2];
-    times_for(raises & ~(uint32_t)FS_RAISES_CLOSE_WRITE, times);
-    if (raises != FS_RAISES_NOTHING && ((raises & FS_RAISES_CLOSE_WRITE) == 0 ||
-                                        !open_and_close(at, name, 0, raises))) {
+    times_for(others, times);
+    if (others != raises && open_and_close(at, name, 0, raises)) {
+        return true;
+    }
+    const bool is_leased = others != raises && errno == EWOULDBLOCK;
+    if (is_leased ? (others & ~(uint32_t)FS_RAISES_NOTHING) != 0
+                  : raises != FS_RAISES_NOTHING) {
         (void)utimensat(at, name, times, AT_SYMLINK_NOFOLLOW);
     }
+    return !is_leased;
 }
 
-static void write_into(int at, const char *name, int flags, uint32_t events)
+static bool write_into(int at, const char *name, int flags, uint32_t events)
 {
     if (open_and_close(at, name, flags, events)) {
-        return;
+        return true;
     }
     if (errno == ETXTBSY || errno == ELOOP) {
         attrib(at, name); /* it runs, or is a link: nobody can write */
-    } else if (errno == EEXIST) {
-        write_into(at, name, 0, events); /* somebody has looked it up already */
+        return true;
     }
+    /* After EEXIST, somebody has looked it up already. */
+    return errno == EEXIST ? write_into(at, name, 0, events)
+                           : errno != EWOULDBLOCK;
 }
 
 static void refresh(int at, const char *name)
@@ -226,36 +238,35 @@ static uint32_t events_of(const struct fs_order *order)
            ~(uint32_t)(order->never_opens ? FS_RAISES_CLOSE_WRITE : 0);
 }
 
-static void modify(int at, const char *name, uint32_t events)
+static bool modify(int at, const char *name, int flags, uint32_t events)
 {
-    if ((events & FS_RAISES_CLOSE_WRITE) != 0) {
-        write_into(at, name, 0, events);
-        return;
+    const bool closes = (events & FS_RAISES_CLOSE_WRITE) != 0;
+    if (closes && write_into(at, name, flags, events)) {
+        return true;
     }
     if ((events & FS_RAISES_MODIFY) != 0) {
         /* The kernel drops cached pages if GETATTR brings a new mtime, but not
          * if SETATTR does. */
         refresh(at, name);
-        set_times(at, name, FS_RAISES_MODIFY);
+        (void)set_times(at, name, FS_RAISES_MODIFY);
     }
     if ((events & FS_RAISES_ATTRIB) != 0) {
         attrib(at, name);
     }
+    return !closes;
 }
 
-static void create(int at, const char *name, const struct fs_order *order)
+static bool create(int at, const char *name, const struct fs_order *order)
 {
     const uint32_t events = events_of(order);
     if (S_ISLNK(order->special)) {
         (void)!symlinkat("to", at, name); /* anywhere: nobody keeps it */
-    } else if (order->special != 0) {
-        (void)mknodat(at, name, order->special | 0644, 0);
-    } else if ((events & FS_RAISES_CLOSE_WRITE) != 0) {
-        write_into(at, name, O_CREAT | O_EXCL, events);
-    } else {
-        (void)mknodat(at, name, 0644, 0);
-        modify(at, name, events);
+        return true;
     }
+    if (order->special != 0 || (events & FS_RAISES_CLOSE_WRITE) == 0) {
+        (void)mknodat(at, name, order->special | 0644, 0);
+    }
+    return order->special != 0 || modify(at, name, O_CREAT | O_EXCL, events);
 }
 
 /* The old file stays open across the rename, so that its own watchers get
@@ -271,7 +282,7 @@ static void replace(int at, const char *name, const struct fs_order *order)
     if (replaced && old >= 0) {
         raise_on(old, FS_RAISES_MODIFY);
     } else if (replaced && writes) {
-        set_times(at, name, FS_RAISES_MODIFY);
+        (void)set_times(at, name, FS_RAISES_MODIFY);
     }
     if (old >= 0) {
         (void)close(old);
@@ -316,13 +327,14 @@ static void rename_to(const struct fs_worker_root *root, int at,
     }
 }
 
-static void carry_out(const struct fs_worker_root *root,
+static bool carry_out(const struct fs_worker_root *root,
                       const struct fs_order *order)
 {
     const char *name = order->at.name;
     const int at = open_directory(root, &order->at);
+    bool is_complete = true;
     if (at < 0) {
-        return;
+        return true;
     }
     if (order->verifies) {
         verify(at, name);
@@ -334,10 +346,10 @@ static void carry_out(const struct fs_worker_root *root,
     }
     switch (order->type) {
     case FS_OP_CREATE:
-        create(at, name, order);
+        is_complete = create(at, name, order);
         break;
     case FS_OP_MODIFY:
-        modify(at, name, events_of(order));
+        is_complete = modify(at, name, 0, events_of(order));
         break;
     case FS_OP_REPLACE:
         replace(at, name, order);
@@ -356,15 +368,16 @@ static void carry_out(const struct fs_worker_root *root,
         rename_to(root, at, name, order);
         break;
     case FS_OP_ATTRIB:
-        set_times(at, name,
-                  order->never_opens
-                      ? order->raises & ~(uint32_t)FS_RAISES_CLOSE_WRITE
-                      : order->raises);
+        is_complete =
+            set_times(at, name,
+                      order->never_opens
+                          ? order->raises & ~(uint32_t)FS_RAISES_CLOSE_WRITE
+                          : order->raises);
         break;
     case FS_OP_COMMIT:
         /* Not a truncation: while one extends the kernel's size, Linux 7.3
          * reports that size to every stat. */
-        set_times(at, name, FS_RAISES_MODIFY);
+        (void)set_times(at, name, FS_RAISES_MODIFY);
         break;
     case FS_OP_STAT:
     case FS_OP_PRUNE:
@@ -378,6 +391,7 @@ static void carry_out(const struct fs_worker_root *root,
         refresh(at, name);
     }
     (void)close(at); /* none stays open: it would keep the filesystem alive */
+    return is_complete;
 }
 
 /* The loop reads these for as long as any helper runs. */
@@ -404,11 +418,9 @@ void *fs_mount_holder_main(void *worker)
     struct fs_worker *w = worker;
     struct fs_worker_root *root = w->root;
     begin(w);
-    root->has_private =
-        w->isolated &&
-        fs_private_mount_open(root->mount_point, root->device,
-                              root->private_path) &&
-        (!root->read_only || fs_private_mount_allow_writes(root->private_path));
+    root->has_private = w->isolated && fs_private_mount_open(
+                                           root->mount_point, root->device,
+                                           root->read_only, root->private_path);
     report(w);
     if (root->has_private) {
         fs_private_mount_wait(root->device, w->orders[0]);
@@ -489,7 +501,7 @@ void *fs_worker_main(void *worker)
     const struct fs_order *order;
     while (w->isolated && w->helper != NULL &&
            read(w->orders[0], &order, sizeof order) == sizeof order) {
-        carry_out(w->root, order);
+        w->helper->met_lease = !carry_out(w->root, order);
         if (order->looks) {
             w->helper->watched = fs_watchers_exist(w->root->device);
         }

@@ -12,6 +12,8 @@
 
 /* The most attempts to replay a rename; see retries(). */
 #define RENAME_ATTEMPTS 20
+/* By default, the kernel removes a file lease 45 s after a refused open. */
+#define LEASE_ATTEMPTS (60000 / FS_PACE_LEASE_MS)
 
 /* Redirects one end of a replayed rename to the hidden stand-in directory
  * (fs-F15). The replay does not join that directory's queue, because it could
@@ -259,6 +261,24 @@ static void note_moved(const struct fs_op *op, const struct fs_place *to,
     }
 }
 
+/* Returns an operation that raises the CLOSE_WRITE that a file lease has
+ * prevented, or NULL. It rests (pace.h), so it delays no directory's queue. */
+static struct fs_op *close_after_lease(struct fs *fs, const struct fs_op *op)
+{
+    if (op->failures == LEASE_ATTEMPTS) {
+        fs_replay_lost(fs, op->place.in);
+        return NULL;
+    }
+    struct fs_op *next =
+        op->node != NULL ? change_of(fs, op->node, true) : NULL;
+    if (next != NULL) {
+        next->raises = FS_RAISES_ONLY_CLOSE;
+        next->failures = op->failures + 1;
+        next->deferred_ns = fs->now_ns;
+    }
+    return next;
+}
+
 void fs_replay_done(struct fs *fs, struct fs_helper *h)
 {
     struct fs_op *op = h->op;
@@ -287,6 +307,7 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
         unmoved = fs_node_hold(op->node);
     }
     struct fs_op *follows = overtaken ? fs_op_follow(fs, op) : NULL;
+    struct fs_op *closes = h->met_lease ? close_after_lease(fs, op) : NULL;
     if (failed) {
         fs_invalidate_for_failure(fs, op);
     }
@@ -297,6 +318,7 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
         fs_op_finish(fs, op);
     }
     fs_replay_add(fs, follows);
+    fs_replay_add(fs, closes);
     if (unmoved != NULL) {
         fs_replay_relink(fs, unmoved);
         fs_node_drop(fs, unmoved);

@@ -44,8 +44,11 @@ static int64_t due_ns(const struct fs_pace *p, const struct fs_op *op)
 {
     const int64_t own_ns =
         p->unwatched ? p->looked_ns + look_after_ns(p) : p->batch_ns;
-    return op->type == FS_OP_COMMIT && own_ns > free_ns(p) ? own_ns
-                                                           : free_ns(p);
+    const int64_t until_ns =
+        op->type == FS_OP_COMMIT ? own_ns
+        : op->failures > 0 ? op->deferred_ns + FS_PACE_LEASE_MS * 1000000LL
+                           : INT64_MIN;
+    return until_ns > free_ns(p) ? until_ns : free_ns(p);
 }
 
 static bool may_go(const struct fs *fs, const struct fs_op *op)

@@ -33,6 +33,7 @@
 #define FS_PACE_UNWATCHED 400
 #define FS_PACE_COMMITS   100 /* the burst of local commits */
 #define FS_PACE_BATCH_MS  10
+#define FS_PACE_LEASE_MS  20 /* the rest of an open that met a file lease */
 
 void fs_pace_init(struct fs_replay *r);
 /* Takes an operation that has to rest, or can be joined to one that does;

@@ -89,10 +89,10 @@ struct fs_op {
     struct fs_place place, other; /* other: the new name of renames */
     bool running;
     bool unlinks; /* FS_OP_STAT: the kernel is to drop the name, not learn it */
-    unsigned failures;          /* of a rename */
-    bool told;                  /* the request that tells it was answered */
-    bool overtaken[2];          /* while it runs: its name, the other one */
-    struct fs_node *node;       /* held: what has, or had, the name */
+    unsigned failures;    /* of a rename, or of an open that met a file lease */
+    bool told;            /* the request that tells it was answered */
+    bool overtaken[2];    /* while it runs: its name, the other one */
+    struct fs_node *node; /* held: what has, or had, the name */
     struct fs_node *other_node; /* what a rename replaces or exchanges */
     uint32_t raises;            /* as in fs_order */
     int64_t revision;
@@ -120,6 +120,7 @@ struct fs_helper {
     uint32_t thread_id; /* its requests come with this */
     struct fs_op *op;   /* what it is doing; NULL: nothing */
     bool watched;       /* the answer to order.looks */
+    bool met_lease;     /* a file lease kept it from raising CLOSE_WRITE */
 };
 
 struct fs_look;
