@@ -625,6 +625,11 @@ void fs_reply_missing(struct fs_call *c)
 static void reply_attr(struct fs_call *c, const struct stat *attr,
                        double cache_s)
 {
+    if (c->sets_acl) { /* this reply cannot give the kernel the new mode */
+        fs_node_invalidate(c->fs, c->node);
+        fs_reply_errno(c, 0);
+        return;
+    }
     if (c->node != NULL) {
         fs_unlinking_guard(c->fs, c->node);
         fs_attr_replies_add(c->fs, c->node, c->who.thread);

@@ -141,6 +141,10 @@ struct fs_node {
     bool told_stale;  /* a call got ESTALE, so its name was checked */
     bool contended;   /* a stat must send GETATTR: fs/cache/contention.c */
     enum fs_attr_cached attr_cached;
+    /* Who last listed its user.keelfs.* attributes, and when; 0 means never
+     * (fs_xattrs_were_listed()). */
+    uint32_t listed_by;
+    int64_t listed_ns;
     /* When it was renamed without the kernel, and for a file in which revision.
      * The time is 0 once the kernel has the new name. */
     int64_t renamed_ns, renamed_in;

@@ -250,7 +250,7 @@ void fs_process_index_unrenewed(struct fs *fs, const uint32_t *processes,
     for (size_t i = 0; i < count; i++) {
         const uint64_t process = processes[i];
         const struct bytes prefix = {(const uint8_t *)&process, sizeof process};
-        for (const struct omap_node *at = omap_from(&x->entries, prefix);
+        for (struct omap_node *at = omap_from(&x->entries, prefix);
              at != NULL && bytes_starts_with(at->key, prefix);
              at = omap_next(at)) {
             append_bucket(container_of(at, struct entry, by_key)->bucket,

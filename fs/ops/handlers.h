@@ -14,6 +14,8 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file);
 /* setattr.c */
 void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
                 struct fuse_file_info *file);
+/* Handles a SETXATTR of an ACL that equals these permission bits. */
+void fs_set_permissions(fuse_req_t req, fuse_ino_t id, mode_t permissions);
 /* open.c */
 void fs_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file);
 void fs_create(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode,

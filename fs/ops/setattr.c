@@ -24,6 +24,7 @@
 #include "fs/ops/local_names.h"
 #include "fs/ops/page_io.h"
 #include "fs/ops/used_name.h"
+#include "fs/ops/user_xattr.h"
 
 #define OWNERSHIP (FUSE_SET_ATTR_MODE | FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)
 #define TIMES_NOW (FUSE_SET_ATTR_ATIME_NOW | FUSE_SET_ATTR_MTIME_NOW)
@@ -194,6 +195,13 @@ static uint32_t raises(const struct fs_call *c)
                     : FS_RAISES_ATTRIB;
 }
 
+/* An ACL leaves the setuid, setgid and sticky bits as they are. */
+static mode_t wanted_mode(const struct fs_call *c, const struct stat *now)
+{
+    return (c->op.attr.st_mode | (c->sets_acl ? now->st_mode & 07000 : 0)) &
+           07777;
+}
+
 /* What the call gives the file or directory, which is `now`. */
 static struct fs_record given_by(const struct fs_call *c,
                                  const struct stat *now)
@@ -213,10 +221,10 @@ static struct fs_record given_by(const struct fs_call *c,
               ((to_set & FUSE_SET_ATTR_UID) != 0 ? FS_GIVEN_UID : 0) |
               ((to_set & FUSE_SET_ATTR_GID) != 0 ? FS_GIVEN_GID : 0);
     if ((to_set & FUSE_SET_ATTR_MODE) != 0) {
-        const bool inherits = (c->op.attr.st_mode & S_ISGID) == 0 ||
+        const bool inherits = (wanted_mode(c, now) & S_ISGID) == 0 ||
                               fs_is_in_group(&c->who, now->st_gid) ||
                               fs_is_capable(&c->who, CAP_FSETID, now);
-        r.mode = c->op.attr.st_mode & (inherits ? 07777 : 05777);
+        r.mode = wanted_mode(c, now) & (inherits ? 07777 : 05777);
     } else if ((to_set & (FUSE_SET_ATTR_UID | FUSE_SET_ATTR_GID)) != 0 &&
                !S_ISDIR(now->st_mode) &&
                fs_mode_unprivileged(r.mode) != r.mode) {
@@ -247,7 +255,7 @@ static bool clears_setid_for_write(const struct fs_call *c,
 {
     const mode_t cleared = (now->st_mode ^ c->op.attr.st_mode) & 07777;
     if ((c->flags & ~FUSE_SET_ATTR_CTIME) != FUSE_SET_ATTR_MODE || c->by_path ||
-        !fs_may(c->fs, c->node, &c->who, W_OK) || cleared == 0 ||
+        c->sets_acl || !fs_may(c->fs, c->node, &c->who, W_OK) || cleared == 0 ||
         (cleared & ~(now->st_mode & (S_ISUID | S_ISGID))) != 0) {
         return false;
     }
@@ -313,6 +321,18 @@ static void changed(struct fs_call *c)
     } else {
         change(c);
     }
+}
+
+/* See fs_xattrs_were_listed(). The atime need not advance, just as it does not
+ * when the file is read. */
+static bool restores_times(const struct fs_call *c, const struct stat *now,
+                           const struct fs_record *given)
+{
+    return fs_xattrs_were_listed(c) && (c->flags & OWNERSHIP) == 0 &&
+           (given->given & FS_GIVEN_TIMES) != 0 &&
+           given->mtime_ns == fs_ns_of(now->st_mtim) &&
+           (given->atime_ns == fs_ns_of(now->st_atim) ||
+            (c->flags & FUSE_SET_ATTR_ATIME_NOW) != 0);
 }
 
 /* With keys=plain, setting the mode or owner that a file shows already is no
@@ -430,7 +450,7 @@ static void change(struct fs_call *c)
         if (!publishes_creation(c)) {
             fs_getattr_reply(c);
         }
-    } else if (is_skipped(c, &now, &given)) {
+    } else if (is_skipped(c, &now, &given) || restores_times(c, &now, &given)) {
         fs_getattr_reply(c);
     } else if (sets_both_to_now(c) && n->lease != 0) {
         fs_lease_touch(c, touched);
@@ -461,6 +481,8 @@ static void directory_asked(struct fs_call *c)
     fs_record_give(&r, &given);
     if (error != 0) {
         fs_reply_errno(c, error);
+    } else if (restores_times(c, &now, &given)) {
+        fs_reply_attr(c, &now);
     } else if (fs_local_keeps_record(c->fs, n, marker)) {
         change_locally(c, &r);
     } else {
@@ -501,7 +523,7 @@ static void change_virtual(struct fs_call *c)
     struct stat now;
     fs_attr_of(c->fs, c->node, &now);
     if (((c->flags & FUSE_SET_ATTR_MODE) != 0 &&
-         ((to->st_mode ^ now.st_mode) & 07777) != 0) ||
+         wanted_mode(c, &now) != (now.st_mode & 07777)) ||
         ((c->flags & FUSE_SET_ATTR_UID) != 0 && to->st_uid != now.st_uid) ||
         ((c->flags & FUSE_SET_ATTR_GID) != 0 && to->st_gid != now.st_gid)) {
         fs_reply_errno(c, EPERM);
@@ -522,13 +544,9 @@ static bool is_ignored(const struct fs_call *c)
     return !fs_acts_as_owner(&c->who, &now);
 }
 
-void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
-                struct fuse_file_info *file)
+static void set_attributes(struct fs_call *c, const struct stat *attr,
+                           int to_set, const struct fuse_file_info *file)
 {
-    struct fs_call *c = fs_call_begin_on(req, FS_CALL_WRITES, id);
-    if (c == NULL) {
-        return;
-    }
     struct fs *fs = c->fs;
     struct fs_node *n = c->node;
     c->op.attr = *attr;
@@ -574,5 +592,24 @@ void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
     } else {
         fs_call_locks(c, n);
         fs_used_name_select(c, change);
+    }
+}
+
+void fs_setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr, int to_set,
+                struct fuse_file_info *file)
+{
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_WRITES, id);
+    if (c != NULL) {
+        set_attributes(c, attr, to_set, file);
+    }
+}
+
+void fs_set_permissions(fuse_req_t req, fuse_ino_t id, mode_t permissions)
+{
+    struct fs_call *c = fs_call_begin_on(req, FS_CALL_WRITES, id);
+    if (c != NULL) {
+        c->sets_acl = true;
+        set_attributes(c, &(struct stat){.st_mode = permissions},
+                       FUSE_SET_ATTR_MODE, NULL);
     }
 }

@@ -23,6 +23,8 @@
 #include "fs/ops/used_name.h"
 #include "lib/base/must.h"
 
+#define LISTED_NS 10000000000LL
+
 /* The requested change. */
 struct change {
     int flags; /* the flags argument of setxattr(2) */
@@ -70,6 +72,13 @@ void fs_xattr_ignore(fuse_req_t req, fuse_ino_t id)
     }
 }
 
+bool fs_xattrs_were_listed(const struct fs_call *c)
+{
+    const struct fs_node *n = c->node;
+    return n->listed_ns != 0 && n->listed_by == c->who.thread &&
+           c->fs->now_ns - n->listed_ns < LISTED_NS;
+}
+
 /* Returns 0 if the change is allowed on a file with the extended attributes
  * `set`, and otherwise the errno. */
 static int may_change(const struct fs_call *c, struct bytes set)
@@ -96,6 +105,16 @@ static int may_change(const struct fs_call *c, struct bytes set)
     const size_t size = fs_xattrs_size(buf_bytes(&after));
     buf_fini(&after);
     return wanted.removed || size <= FS_XATTRS_MAX ? 0 : ENOSPC;
+}
+
+static bool has_value(struct bytes set, struct bytes one)
+{
+    struct reader r = reader_of(one);
+    struct fs_xattr wanted;
+    struct fs_xattr there;
+    return fs_xattrs_next(&r, &wanted) && !wanted.removed &&
+           fs_xattrs_find(set, wanted.name, &there) &&
+           bytes_equal(there.value, wanted.value);
 }
 
 static void change(struct fs_call *c);
@@ -128,6 +147,10 @@ static void record_read(struct fs_call *c)
     const int error =
         item == NULL && !n->directory ? ESTALE : may_change(c, record.xattrs);
     if (fs_call_fails(c, error)) {
+        return;
+    }
+    if (fs_xattrs_were_listed(c) && has_value(record.xattrs, one_of(c))) {
+        fs_reply_errno(c, 0);
         return;
     }
     struct buf set = {.size = 0};

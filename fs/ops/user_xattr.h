@@ -18,11 +18,16 @@ void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
  * permission as a real change, because the kernel raises IN_ATTRIB if it
  * succeeds. */
 void fs_xattr_ignore(fuse_req_t req, fuse_ino_t id);
+/* Whether the caller has just listed the file's user.keelfs.* attributes. They
+ * make a program that synchronizes attributes take every file for changed. So
+ * if it then sets an attribute or the times to their present values, that makes
+ * no revision. */
+struct fs_call;
+bool fs_xattrs_were_listed(const struct fs_call *c);
 
 /* Defined in xattr.c. fs_xattr_begin() prepares a call that reads one
  * attribute, or all names if `name` is NULL. fs_xattr_reply_from() replies to
  * that call from an encoded set. */
-struct fs_call;
 void fs_xattr_begin(struct fs_call *c, const char *name, size_t size);
 void fs_xattr_reply_from(struct fs_call *c, struct bytes set);
 

@@ -4,11 +4,14 @@
  *
  * Tools that copy files try to set what they have read: that is accepted and
  * ignored.  Security and ACL attributes are "not supported" rather than absent,
- * which is what makes cp go on.
+ * which is what makes cp go on.  An ACL that equals a mode changes the mode.
  */
 
+#include <endian.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <linux/posix_acl.h>
+#include <linux/posix_acl_xattr.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +28,9 @@
 #include "fs/ops/user_xattr.h"
 #include "lib/base/must.h"
 
-#define OURS "user.keelfs."
+#define OURS        "user.keelfs."
+#define ACCESS_ACL  "system.posix_acl_access"
+#define DEFAULT_ACL "system.posix_acl_default"
 
 enum attribute {
     KEY,
@@ -217,6 +222,8 @@ static void answer_names(struct fs_call *c, const struct kv_item *item)
             add_value(c, i, item, &value)) {
             buf_append(&c->data, name);
             buf_append_byte(&c->data, 0);
+            c->node->listed_by = c->who.thread;
+            c->node->listed_ns = c->fs->now_ns;
         }
         buf_fini(&value);
     }
@@ -332,10 +339,35 @@ void fs_listxattr(fuse_req_t req, fuse_ino_t id, size_t size)
 
 /* --- writing --- */
 
+/* Converts an ACL that has only the entries for the owner, the group and
+ * others. The kernel has validated it, and it lists them in that order. */
+static bool acl_as_mode(struct bytes acl, mode_t *ret)
+{
+    static const uint16_t tags[] = {ACL_USER_OBJ, ACL_GROUP_OBJ, ACL_OTHER};
+    struct {
+        struct posix_acl_xattr_header header;
+        struct posix_acl_xattr_entry entries[count_of(tags)];
+    } plain;
+    if (acl.size != sizeof plain) {
+        return false;
+    }
+    memcpy(&plain, acl.data, sizeof plain);
+    mode_t mode = 0;
+    for (size_t i = 0; i < count_of(tags); i++) {
+        if (le16toh(plain.entries[i].e_tag) != tags[i]) {
+            return false;
+        }
+        mode = mode << 3 | (le16toh(plain.entries[i].e_perm) & 7);
+    }
+    *ret = mode;
+    return true;
+}
+
 void fs_setxattr(fuse_req_t req, fuse_ino_t id, const char *name,
                  const char *value, size_t size, int flags)
 {
     const struct bytes given = {(const uint8_t *)value, size};
+    mode_t mode;
     if (fs_lease_attribute_of(name) != FS_LEASE_NO_ATTRIBUTE) {
         fs_lease_set(req, id, name, given);
     } else if (is_theirs(name)) {
@@ -343,6 +375,8 @@ void fs_setxattr(fuse_req_t req, fuse_ino_t id, const char *name,
         fs_xattr_change(req, id, &x, flags);
     } else if (attribute_of(name) >= 0) {
         fs_xattr_ignore(req, id);
+    } else if (strcmp(name, ACCESS_ACL) == 0 && acl_as_mode(given, &mode)) {
+        fs_set_permissions(req, id, mode);
     } else {
         const int error = absence_of(name);
         (void)fuse_reply_err(req, error == ENODATA ? EOPNOTSUPP : error);
@@ -358,6 +392,9 @@ void fs_removexattr(fuse_req_t req, fuse_ino_t id, const char *name)
         fs_xattr_change(req, id, &x, 0);
     } else if (attribute_of(name) >= 0) {
         fs_xattr_ignore(req, id);
+    } else if (strcmp(name, ACCESS_ACL) == 0 ||
+               strcmp(name, DEFAULT_ACL) == 0) {
+        (void)fuse_reply_err(req, 0); /* as on a disk, for a file without one */
     } else {
         (void)fuse_reply_err(req, absence_of(name)); /* or aborted */
     }

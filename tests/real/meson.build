@@ -42,6 +42,7 @@ real_tests = {
   'fs/copies': [400, []],
   'fs/hard_links': [600, []],
   'fs/tools': [300, []],
+  'fs/interfaces': [400, []],
   'fs/saves': [300, []],
   'fs/plain_keys': [600, []],
   'ops/start': [180, []],
