@@ -29,7 +29,10 @@
 /* The most system calls that one search may make, which take a few
  * milliseconds. */
 #define BUDGET 1500
-#define CHEAP  64 /* budget of the first attempt to find children */
+/* The same for the closing process's own descriptors, of which a server has
+ * thousands. */
+#define CLOSER_BUDGET 10000
+#define CHEAP         64 /* budget of the first attempt to find children */
 /* The most system calls that held_by_orphan() may make. */
 #define ORPHANS_BUDGET 300
 
@@ -260,7 +263,10 @@ enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
     }
     add_ancestors(&s, closer);
     for (size_t i = 0; i < s.groups_count && !s.incomplete; i++) {
-        scan_descriptors(&s, s.groups[i], s.groups[i] == closer ? thread : 0);
+        const size_t left = s.budget;
+        s.budget = i == 0 ? CLOSER_BUDGET : left;
+        scan_descriptors(&s, s.groups[i], i == 0 ? thread : 0);
+        s.budget = i == 0 ? left : s.budget;
         if (s.found_count > 0 && s.found_count > count_others(&s).possible) {
             return FS_HELD;
         }
