@@ -52,11 +52,21 @@ static int64_t revision_of(const struct fs_handle *h)
     return h->writing != NULL ? h->writing->base_revision : h->pinned_revision;
 }
 
+/* Returns the next revision at which the file may still have the value that was
+ * not found at `tried`, or else `newest`. */
+static int64_t next_revision(const struct fs_call *c, int64_t tried,
+                             int64_t newest)
+{
+    const int64_t compacted = fs_status(c->fs).compact_revision;
+    const int64_t next = compacted > tried ? compacted : c->node->renamed_in;
+    return next > tried && (newest == 0 || next < newest) ? next : newest;
+}
+
 /* Handles the response to a fetch of the value that a handle appends to. So far
  * the handle knows only that value's size and checksum. If the fetched value
  * begins with bytes that match them, the handle gets those bytes. If not, as
- * after a compaction or a rename, the file's newest value is fetched and tested
- * in the same way. If that does not match either, the handle gets the whole
+ * after a compaction or a rename, later values up to the newest are tested
+ * in the same way. If none of them matches, the handle gets the whole
  * newest value, but only if nothing was read through the handle. */
 static void fetched(struct fs_call *c)
 {
@@ -64,16 +74,22 @@ static void fetched(struct fs_call *c)
     struct kv_range_spec *range = &c->range.spec;
     const struct kv_range_result *r = &c->range.result;
     const enum status st = fs_call_status(c);
-    const bool answered = st == ST_OK || st == ST_COMPACTED;
+    const bool answered =
+        st == ST_OK || st == ST_COMPACTED || st == ST_FUTURE_REVISION;
     /* The revision that has the file's newest value; 0 means the current
      * revision. */
     const int64_t newest =
         fs_node_is_removed(c->node) ? c->node->mod_revision : 0;
     const bool is_newest = range->revision == newest;
-    if (!fs_call_has_handle(c) || fs_handle_before(h)->size == 0 ||
-        (!is_newest && range->revision != revision_of(h))) {
+    if (!fs_call_has_handle(c) || fs_handle_before(h)->size == 0) {
         /* Restart the operation, which fetches again if necessary. */
         c->after(c);
+        return;
+    }
+    if (st == ST_FUTURE_REVISION && range->revision <= c->fs->seen_revision) {
+        /* After a crash, the store is older than the inode until the WAL has
+         * been replayed. */
+        fs_request_retry_in(&c->request, FS_ELECTION_LOOK_NS);
         return;
     }
     struct kv_item item = {0};
@@ -92,8 +108,9 @@ static void fetched(struct fs_call *c)
         take(h, &item);
         c->after(c);
     } else if (!is_newest && answered) {
+        const int64_t next = next_revision(c, range->revision, newest);
         range = fs_call_read(c, c->node);
-        range->revision = newest;
+        range->revision = next;
         range->serializable = true;
         fs_call_ask(c, fetched);
     } else {
