@@ -75,6 +75,7 @@ static void write_large_txn(struct client_request *r, struct buf *to)
 {
     const struct kv_put *append = message_txn_append(&txn_of(r)->spec);
     write_txn(r, to);
+    r->client->facts.used_bytes += to->size; /* until the next status */
     if (append != NULL) {
         wire_add_number(to, EXTENSION_BEHIND, (uint64_t)append->behind);
         wire_add_number(to, EXTENSION_BEHIND_SIZE, append->behind_size);

@@ -134,7 +134,7 @@ void mirror_run_txn(struct mirror_request *req)
     struct mirror *m = req->mirror;
     struct kv_txn *txn = txn_of(req);
     struct kv_keys missing = {.key = BYTES_NONE};
-    if (mirror_reads_history(req)) {
+    if (txn->is_probe || mirror_reads_history(req)) {
         mirror_forward_txn(req);
         return;
     }

@@ -89,6 +89,9 @@ struct kv_txn {
     bool large; /* extension: its values may be larger than a request, up to
                    kv_status.value_bytes_max; it takes as long as that takes,
                    as long as it goes on */
+    /* Its compares never hold. It only asks whether its writes would be
+     * accepted, so a copy of the keys cannot answer it. */
+    bool is_probe;
     struct kv_txn_result result; /* when status is ST_OK */
 };
 
