@@ -158,6 +158,9 @@ void fs_on_time(struct fs *fs, int64_t now_ns);
 /* True once the kernel has ended the session (umount from outside). */
 bool fs_ended(struct fs *fs);
 
+/* Whether a file that its program has closed is still being published. */
+bool fs_has_closed_files(const struct fs *fs);
+
 /* Why the store's watch, which events and caches live on, has ended; NULL: it
  * is there.  It is asked for again and again; what was missed comes then, or is
  * gone with a compaction. */

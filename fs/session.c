@@ -62,6 +62,7 @@ static const struct fs_hooks hooks = {
     .reply_attr = fs_kernel_size_reply_attr,
     .is_starting = fs_node_is_starting,
     .is_running = fs_node_is_running,
+    .waits_for_closed = fs_publish_delays,
     .file_stored = fs_writing_end_creation,
     .check_pages = fs_kernel_size_check,
     .pages_dropped = fs_pages_dropped,
@@ -318,6 +319,11 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
 bool fs_ended(struct fs *fs)
 {
     return fuse_session_exited(fs->session) != 0;
+}
+
+bool fs_has_closed_files(const struct fs *fs)
+{
+    return fs->released != NULL;
 }
 
 /* --- the device --- */

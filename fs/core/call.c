@@ -387,7 +387,7 @@ static void send_fenced(struct fs_call *c)
     }
 }
 
-void fs_call_resend(struct fs_call *c)
+static void send_now(struct fs_call *c)
 {
     if (!ends_early(c) && fs_users_judge(c, &c->request.call)) {
         c->request.kv = c->verbatim ? c->fs->options.original : c->fs->kv;
@@ -397,6 +397,14 @@ void fs_call_resend(struct fs_call *c)
         } else {
             fs_request_send(&c->request);
         }
+    }
+}
+
+void fs_call_resend(struct fs_call *c)
+{
+    if (!fs_request_may_write(&c->request) ||
+        !c->fs->hooks->waits_for_closed(c, send_now)) {
+        send_now(c);
     }
 }
 

@@ -49,6 +49,7 @@ struct fs_page_job {
     uint64_t id;       /* the kernel's inode; 0 if the worker is idle */
     uint64_t number;   /* fs->uses at the start */
     uint32_t shrinker; /* a shrink worker's thread, once it has got the size */
+    bool seeks;        /* it sets the size for a seek (fs/file/seek.h) */
     enum {
         FS_JOB_STARTED,
         FS_JOB_OPENED,
@@ -161,6 +162,8 @@ struct fs_hooks {
                          struct stat *attr);
     /* fs_writing_end_creation() of fs/file/handle.h. */
     void (*file_stored)(struct fs_node *n);
+    /* fs_publish_delays() of fs/file/handle.h. */
+    bool (*waits_for_closed)(struct fs_call *c, void (*next)(struct fs_call *));
     /* fs_node_is_starting() of fs/file/handle.h. */
     bool (*is_starting)(const struct fs_node *n, int64_t run_ns);
     /* fs_page_cache_adjust() of fs/file/page_cache.h. */
@@ -278,6 +281,8 @@ struct fs {
     int64_t fallback_ns;    /* when a call last went to its fallback; or 0 */
     int64_t detection_ms;   /* of kv_status */
     int64_t large_until_ns; /* the latest end of large publications */
+    /* The last unfinished publication that a RELEASE began (fs-W4). */
+    struct fs_writing *released;
     struct list
         *closes;      /* while requests are read: judged together at the end */
     struct buf *seen; /* while they are: as in fs_file */

@@ -51,6 +51,12 @@ static inline bool fs_draft_replaces(const struct fs_draft *d)
     return d->cut && d->kept == 0 && !d->appended;
 }
 
+/* Whether the draft has emptied the file, even if that changed nothing. */
+static inline bool fs_draft_is_rewrite(const struct fs_draft *d)
+{
+    return d->fresh || (d->cut && d->kept == 0);
+}
+
 /* Whether the draft replaces the value, and has bytes that were never written.
  */
 static inline bool fs_draft_has_hole(const struct fs_draft *d)

@@ -38,6 +38,7 @@
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
 #include "fs/file/reading_private.h"
+#include "fs/file/working_copy.h"
 
 #define PAUSE_NS       50000000LL
 #define PAGES_PAUSE_NS 1000000000LL
@@ -188,6 +189,9 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset)
     if (h->reading->renewal == FS_RENEWAL_AFTER_PASS && use != FS_USE_NAME &&
         (use != FS_USE_READ || offset != h->reading->read_to)) {
         fs_handle_renew(h);
+    }
+    if (use != FS_USE_NAME) {
+        fs_working_copy_join(h);
     }
     return is_between_passes(h, use, offset) || follows_pages(h, use);
 }
@@ -437,6 +441,10 @@ bool fs_handle_is_behind(const struct fs_handle *h)
 
 void fs_handle_catch_up(struct fs_call *c, struct fs_handle *h, fs_step *next)
 {
+    if (h->reading->renewal == FS_RENEWAL_AFTER_PASS) {
+        fs_handle_renew(h);
+    }
+    fs_working_copy_join(h);
     if (fs_handle_is_behind(h)) {
         fs_handle_move(c, h, FS_USE_STAT, next);
     } else {
@@ -444,12 +452,24 @@ void fs_handle_catch_up(struct fs_call *c, struct fs_handle *h, fs_step *next)
     }
 }
 
+static bool is_in_pass(const struct fs_handle *h)
+{
+    return h->reading->in_order && h->reading->read_to > 0 && !is_at_end(h);
+}
+
 void fs_handle_renew_after_pass(struct fs_handle *h)
 {
-    const bool is_in_pass =
-        h->reading->in_order && h->reading->read_to > 0 && !is_at_end(h);
-    h->reading->renewal = is_in_pass ? FS_RENEWAL_AFTER_PASS : FS_RENEWAL_NOW;
+    h->reading->renewal =
+        is_in_pass(h) ? FS_RENEWAL_AFTER_PASS : FS_RENEWAL_NOW;
     fs_handle_touch(h);
+}
+
+bool fs_handle_keeps_pass(struct fs_handle *h, bool replaced)
+{
+    if (replaced && is_in_pass(h) && !fs_handle_is_renewing(h)) {
+        fs_handle_renew_after_pass(h);
+    }
+    return h->reading->renewal == FS_RENEWAL_AFTER_PASS;
 }
 
 bool fs_handle_is_renewing(const struct fs_handle *h)

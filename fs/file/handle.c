@@ -17,6 +17,8 @@
 #include "fs/file/pages.h"
 #include "fs/file/process_index.h"
 #include "fs/file/reading_private.h"
+#include "fs/file/seek.h"
+#include "fs/file/working_copy.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "lib/base/hash/crc32c.h"
@@ -32,6 +34,7 @@ static void init_part(struct fs_node *n)
 static void fini_part(struct fs_node *n)
 {
     fs_inheritance_free(n->file->inherited);
+    fs_seek_free(n->file->seek);
 }
 
 const struct fs_node_part fs_file_part = {
@@ -223,6 +226,10 @@ void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)
         fs_node_drop(fs, made);
     }
     must(made->closing == 0);
+    if (to->file->working == NULL) {
+        to->file->working = made->file->working;
+    }
+    made->file->working = NULL;
     list_splice(&to->file->buffers, &made->file->buffers);
     list_splice(&to->waiters, &made->waiters);
     fs_node_joins(fs, made, to);
@@ -254,10 +261,10 @@ bool fs_handle_may_be_held_by(const struct fs_handle *h, uint32_t thread)
         return true;
     }
     uint32_t group = fs_group_of(h->fs, thread);
-    while (group > 1 && !fs_handle_has_user(h, group)) {
-        group = h->fs->system.parent(group);
+    while (group != 0 && !fs_handle_has_user(h, group)) {
+        group = group > 1 ? h->fs->system.parent(group) : 0;
     }
-    return group > 1;
+    return group != 0;
 }
 
 static void note_thread(struct fs_handle *h, uint32_t thread, bool to_write)
@@ -328,8 +335,8 @@ struct fs_handle *fs_handle_meant(struct fs *fs, const struct fs_node *n,
         h = fs_index_find(n, FS_BY_USER, group);
         /* It inherited the descriptor: from the nearest ancestor that has one.
          */
-        while (h == NULL && group != 0 &&
-               (group = fs->system.parent(group)) > 1) {
+        while (h == NULL && group > 1 &&
+               (group = fs->system.parent(group)) != 0) {
             h = fs_index_find(n, FS_BY_USER, group);
         }
     }
@@ -391,7 +398,9 @@ static void reply_open(struct fs_call *c)
 void fs_reply_open(struct fs_call *c, struct fs_handle *h)
 {
     fs_call_keep(c, h, free_kept);
-    fs_kernel_size_open(c, h, reply_open);
+    if ((c->flags & O_TRUNC) == 0 || !fs_seek_delays(c, h->node, reply_open)) {
+        fs_kernel_size_open(c, h, reply_open);
+    }
 }
 
 void fs_reply_create(struct fs_call *c, struct fs_handle *h)
@@ -413,14 +422,23 @@ void fs_reply_create(struct fs_call *c, struct fs_handle *h)
  * CLOSE_WRITE, so it cannot stand in for a writer's close. */
 struct fs_handle *fs_handle_co_writer(const struct fs_handle *h)
 {
+    size_t strangers = 0;
     list_each (at, &h->writing->views) {
         struct fs_handle *other = container_of(at, struct fs_handle, shown);
         if (other->shows != FS_SHOWS_EDITED) {
             break;
         }
-        if (other != h && !fs_handle_is_released(other) &&
-            (fs_handle_raises_close(other) || !fs_handle_raises_close(h))) {
+        if (other == h || fs_handle_is_released(other) ||
+            (!fs_handle_raises_close(other) && fs_handle_raises_close(h))) {
+            continue;
+        }
+        if (fs_writing_is_private(h->writing) ||
+            (h->users[0] != 0 &&
+             fs_handle_may_be_held_by(other, h->users[0]))) {
             return other;
+        }
+        if (++strangers == FS_USERS_MAX) {
+            break; /* each costs reads of /proc */
         }
     }
     return NULL;
@@ -446,8 +464,9 @@ static struct fs_handle *heir_of(const struct fs_handle *h)
 static bool is_superseded(const struct fs_handle *h)
 {
     const struct fs_writing *w = h->writing;
-    if (!fs_handle_has_user(h, 0) || w->wrote != FS_WROTE_NOTHING ||
-        !fs_draft_replaces(&w->draft) || w->draft.content.size > 0) {
+    if (h->number == 0 || !fs_handle_has_user(h, 0) ||
+        w->wrote != FS_WROTE_NOTHING || !fs_draft_replaces(&w->draft) ||
+        w->draft.content.size > 0) {
         return false;
     }
     list_each (at, &h->node->file->buffers) {
@@ -471,7 +490,7 @@ void fs_handle_release(struct fs_handle *h)
         fs_feed_closed(h->fs, h->node);
     }
     const bool ready = w != NULL && fs_writing_is_ready(w);
-    struct fs_handle *heir = ready ? heir_of(h) : NULL;
+    struct fs_handle *heir = ready && h->number != 0 ? heir_of(h) : NULL;
     if (fs_writing_is_publishing(w)) {
         h->node->closing++;
     } else if (ready && heir == NULL && !is_superseded(h)) {

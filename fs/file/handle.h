@@ -4,12 +4,11 @@
  * the file handle of OPEN, whoever uses it.  It pins one committed revision and
  * moves to a later one only between passes (fs/file/follow.c).
  *
- * What is written and not published yet is a writing.  The views of one family
- * share it: those of the process that writes, and those that it and its
- * descendants open meanwhile.  Everybody else sees what is committed.  It ends
- * with its publication (fs/file/publish.c), and then all of them show that.
- * While a publication is under way, calls that would change the writing wait
- * for it.
+ * What is written and not published yet is a writing, or write buffer.
+ * fs/file/working_copy.h says which views share one; all others see what is
+ * committed.  It ends with its publication (fs/file/publish.c), and then all of
+ * them show that.  While a publication is under way, calls that would change
+ * the writing wait for it.
  */
 #ifndef FS_FILE_HANDLE_H
 #define FS_FILE_HANDLE_H
@@ -47,7 +46,7 @@ struct fs_before {
  *   PUBLISHING -> OPEN           it failed, and nobody waited (see `untold`);
  *                                or it failed, and is retained;
  *                                or it is the only copy of a deleted file
- *   FAILED -> OPEN               the next edit, or fs_peers_retain()
+ *   FAILED -> OPEN               the next edit, or fs_writing_retain()
  */
 enum fs_writing_state {
     FS_WRITING_OPEN,       /* takes edits; published by itself when dirty */
@@ -60,6 +59,9 @@ enum { FS_FROM_CALLS = 1, FS_FROM_PAGES = 2 };
 
 struct fs_publication {
     enum fs_publish_cause cause;
+    /* The publications that wait for this one, and its place among those that
+     * wait for another. */
+    struct list followers, link;
     const struct fs_handle *closer; /* whose last close began it; or NULL */
     uint32_t events;                /* of the attempt: enum fs_raises */
     uint64_t name_id;               /* the file's name that it writes to */
@@ -82,6 +84,7 @@ struct fs_writing {
     struct list views;    /* the handles that show it; its editors come first */
     enum fs_writing_state state;
     struct fs_draft draft;
+    struct buf appends;      /* by other processes, during a replacement */
     struct fs_record given;  /* attributes that go out with it */
     struct buf xattrs;       /* changes of fs/core/xattr_codec.h that do */
     struct payload *base;    /* what the draft was laid over */
@@ -94,6 +97,8 @@ struct fs_writing {
     struct fs_timer due;       /* when it goes out by itself */
     int64_t first_ns, last_ns; /* of the writes that wait; 0: none do */
     uint64_t sequence;         /* of the last edit, among all of the mount's */
+    uint64_t replaced_at;      /* that of the replacement's start; or 0 */
+    uint64_t checked;          /* that of the last edit that a close checked */
     uint32_t uid;              /* of who wrote last: in whose name it goes */
     struct buf author;         /* likewise; the process may have ended */
     uint32_t author_thread;    /* of the last write */
@@ -239,8 +244,9 @@ void fs_handle_release(struct fs_handle *h);
  * would have changed does not happen. */
 void fs_reply_open(struct fs_call *c, struct fs_handle *h);
 void fs_reply_create(struct fs_call *c, struct fs_handle *h);
-/* Returns another open handle that has edited the same write buffer, and whose
- * close can publish it in place of this handle's close; or NULL. */
+/* Returns another open handle through which the same family has edited the
+ * write buffer, and whose close can publish it in place of this handle's close;
+ * or NULL. */
 struct fs_handle *fs_handle_co_writer(const struct fs_handle *h);
 /* At the end: nothing goes out. */
 void fs_handle_free(struct fs_handle *h);
@@ -337,6 +343,9 @@ struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread);
 void fs_handle_renew(struct fs_handle *h);
 /* Likewise, but a sequential read from the start first finishes its value. */
 void fs_handle_renew_after_pass(struct fs_handle *h);
+/* Whether the handle finishes the value that it is reading, although this mount
+ * has published a later one. That is so if the value was ever `replaced`. */
+bool fs_handle_keeps_pass(struct fs_handle *h, bool replaced);
 bool fs_handle_is_renewing(const struct fs_handle *h);
 /* Whether it must move at its next use, and the mount knows of a newer value.
  */
@@ -369,9 +378,15 @@ static inline bool fs_writing_is_publishing(const struct fs_writing *w)
 }
 /* Whether it is open, has something to publish, and may. */
 bool fs_writing_is_ready(const struct fs_writing *w);
-/* The one that the view, or a thread that opens the file by name, would show or
- * go on with; NULL: none. */
-struct fs_writing *fs_writing_of(const struct fs_handle *h, uint32_t thread);
+/* Whether its publication has stopped waiting for others. */
+static inline bool fs_writing_is_in_flight(const struct fs_writing *w)
+{
+    return fs_writing_is_publishing(w) && list_is_empty(&w->publication.link);
+}
+/* Returns the file's buffer for which that is true, or NULL. */
+struct fs_writing *fs_writing_in_flight(const struct fs_node *n);
+/* Returns the buffer that the thread's process or its nearest ancestor has
+ * edited, or NULL. */
 struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread);
 /* One that a process outside the pid namespace has emptied; or NULL. */
 struct fs_writing *fs_writing_hidden_rewrite(const struct fs_node *n);
@@ -390,10 +405,17 @@ void fs_writing_join(struct fs_writing *w, struct fs_handle *h);
 /* Like fs_writing_join(), but the handle never returns to an older value. If
  * the buffer is based on one, the handle's next use rebases it. */
 void fs_writing_share(struct fs_writing *w, struct fs_handle *h);
+/* As on a local disk, a process sees its writes through all its handles. Adds
+ * those that have no buffer. */
+void fs_writing_add_process(struct fs_writing *w, uint32_t process);
 /* What the view's edits go to; begun when there is none.  It must not be in
  * publication. */
 struct fs_writing *fs_writing_begin(struct fs_handle *h,
                                     const struct fs_asker *who);
+/* Like fs_writing_begin(), but always begins a new buffer, and a private one.
+ * The handle has none. */
+struct fs_writing *fs_writing_begin_private(struct fs_handle *h,
+                                            const struct fs_asker *who);
 /* Like fs_writing_begin(), for a write-back of pages. As on a local disk, a
  * write through a mapping keeps the file's setuid and setgid bits. */
 struct fs_writing *fs_writing_begin_pages(struct fs_handle *h,
@@ -402,9 +424,10 @@ struct fs_writing *fs_writing_begin_pages(struct fs_handle *h,
 void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
                       uint64_t offset, struct bytes more, bool append);
 void fs_writing_truncate(struct fs_writing *w, uint64_t size);
-/* After any other edit. */
-void fs_writing_edited(struct fs_writing *w);
-/* The same after a write-back of pages. The buffer is published after the
+/* `mode` has the flags of fallocate(2). */
+void fs_writing_allocate(struct fs_writing *w, int mode, uint64_t offset,
+                         uint64_t size);
+/* Called after a write-back of pages. The buffer is published after the
  * delay, and calls may wait in its `waiters` from now on. */
 void fs_writing_wrote_pages(struct fs_writing *w, int64_t delay_ns);
 /* A write there could not be taken: what is here is a part, until somebody
@@ -428,8 +451,9 @@ void fs_writing_leave(struct fs_handle *h);
 bool fs_writing_is_abandoned(const struct fs_writing *w);
 /* Frees such a buffer. Its readers show a committed value again. */
 void fs_writing_discard(struct fs_writing *w);
-/* Makes the handle count as a writer of the buffer that it shows. */
-void fs_writing_add_editor(struct fs_handle *h);
+/* Keeps a buffer whose publication has failed, and retries it for as long as a
+ * process that may map the file has it open (fs-M10). */
+void fs_writing_retain(struct fs_writing *w);
 /* Schedules another attempt after a failed publication. */
 void fs_writing_retry_later(struct fs_writing *w);
 /* It, and who its views are; NULL is made when it is read. */
@@ -470,6 +494,9 @@ void fs_publish_or_fail(struct fs_call *c, struct fs_writing *w, fs_step *next);
  * for that of `w`, and continues with `next`.  Either may be NULL. */
 bool fs_publish_waits(struct fs_call *c, struct fs_node *n,
                       struct fs_writing *w, fs_step *next);
+/* Returns true if the call waits until all files that were closed before are
+ * published, and will continue with `next` (fs-W4). */
+bool fs_publish_delays(struct fs_call *c, fs_step *next);
 /* Shows the unpublished edits over this later value, without repeating an
  * append that it already contains.  No publication may be in flight. */
 void fs_writing_rebase(struct fs_writing *w, const struct kv_item *item);

@@ -24,12 +24,18 @@ struct fs_file_part {
     uint32_t setter;
     int64_t setter_until_ns;
     struct fs_handle *latest; /* the handle that last got a value, or NULL */
-    /* The value of the counter fs->uses when this mount last replaced the
-     * file's value. */
-    uint64_t rewritten;
+    /* The values of the counter fs->uses when this mount last replaced the
+     * file's value, and when that replacement began. */
+    uint64_t rewritten, rewrite_began;
+    int64_t published; /* the revision of this mount's last publication */
+    /* The kernel's size of the file plus one, or 0 if that is not certain; and
+     * the last seek to the end, or NULL (fs/file/seek.h). */
+    uint64_t known_size;
+    struct fs_seek *seek;
     /* The index of the file's handles (fs/file/handle_index.h). */
     struct omap index;
-    struct list buffers; /* the file's write buffers, oldest first */
+    struct list buffers;        /* the file's write buffers, oldest first */
+    struct fs_writing *working; /* the shared one among them, or NULL */
     /* The handles that fs_node_has_only_current_readers() has yet to check. All
      * others passed that check at `checked_revision`, and have not changed
      * since. */

@@ -9,6 +9,7 @@
 #include "fs/file/inode_private.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/seek.h"
 #include "fs/proc/procfs.h"
 
 /* An OPEN is assumed to follow the start of its LOOKUP within this time. */
@@ -50,6 +51,7 @@ void fs_kernel_size_fini(struct fs_pages *p)
 {
     p->node->file->closed_size = p->is_temporary ? 0 : p->size.given;
     (void)allow(p->node, p->node->size);
+    fs_seek_forget_size(p->node);
     fs_call_wake(&p->size.waiters);
 }
 
@@ -188,6 +190,8 @@ bool fs_kernel_size_update(struct fs_pages *p, uint64_t drop)
         size = larger(all, smaller(s->given, s->filled));
     }
     if (is_being_cut(p, drop) ||
+        (size != s->given && list_is_empty(&s->waiters) &&
+         fs_seek_is_in_progress(p->node)) ||
         (size != s->given &&
          (fs_short_read_is_shrinking(p) || fs_kernel_size_is_being_set(p)))) {
         return false;
@@ -214,6 +218,9 @@ static void extend(const struct fs_call *c, const struct fs_node *n,
                    uint64_t end)
 {
     struct fs_pages *p = fs_pages_in(n);
+    if (end > 0) {
+        fs_seek_note_write(n, end);
+    }
     if (allow(n, end) <= (p != NULL ? p->size.given : n->size)) {
         return;
     }
@@ -430,7 +437,9 @@ uint64_t fs_kernel_size_for_reply(const struct fs_node *n, uint32_t thread)
     if (p != NULL) {
         fs_short_read_reserve(p);
     }
-    return allow(n, p != NULL ? p->size.given : fs_page_cache_size(n, thread));
+    return allow(n, p != NULL
+                        ? p->size.given
+                        : fs_seek_offer(n, fs_page_cache_size(n, thread)));
 }
 
 bool fs_kernel_size_lags(const struct fs_node *n)
@@ -453,6 +462,9 @@ void fs_kernel_size_set(const struct fs *fs, const struct fs_node *n,
 {
     struct fs_pages *p = fs_pages_in(n);
     (void)allow(n, size);
+    if (p == NULL) {
+        fs_seek_note_size(n, size);
+    }
     fs_kernel_size_will_set(fs, n, thread);
     if (p != NULL) {
         p->size.given = p->size.adopted = p->size.offered = size;
@@ -498,8 +510,11 @@ static void reply_setattr(struct fs_call *c)
 bool fs_kernel_size_reply_attr(struct fs_call *c, const struct stat *attr)
 {
     const uint64_t size = (uint64_t)attr->st_size;
-    if (c->node == NULL ||
-        (fs_pages_in(c->node) == NULL && c->kind == FS_CALL_READS)) {
+    if (c->node == NULL) {
+        return false;
+    }
+    if (fs_pages_in(c->node) == NULL && c->kind == FS_CALL_READS) {
+        fs_seek_guard(c->fs, c->node, size);
         return false;
     }
     /* If a reply to SETATTR raises the size, the kernel takes the new part for

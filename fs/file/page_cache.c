@@ -94,7 +94,7 @@ static bool lowers_size(const struct fs_handle *h)
     return (h->writing != NULL && h->writing->draft.cut) || size >= n->size;
 }
 
-void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
+bool fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
                               bool is_seek)
 {
     struct fs_node *n = h->node;
@@ -110,13 +110,16 @@ void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
         if (cuts_mapping) {
             fs_pages_discard(p); /* the worker restores the size */
         }
-    } else if (p == NULL && !is_seek && n->handles.next != n->handles.prev &&
-               size < fs_page_cache_size(n, FS_WORKER_THREAD)) {
+        return true;
+    }
+    if (p == NULL && !is_seek && n->handles.next != n->handles.prev &&
+        size < fs_page_cache_size(n, FS_WORKER_THREAD)) {
         /* Another handle may be about to read pages. */
         fs_node_invalidate(h->fs, n);
     } else if (p == NULL && h->writing == NULL && size < n->size) {
         fs_kernel_size_doubt(h->fs, n);
     }
+    return false;
 }
 
 void fs_page_cache_mark_stale(struct fs_node *n)

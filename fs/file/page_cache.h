@@ -33,8 +33,9 @@ void fs_page_cache_keep_size(struct fs *fs, const struct fs_node *n);
 bool fs_page_cache_cuts_mapping(const struct fs_node *n, uint64_t size);
 /* Called before a reply with the file size that this handle shows. Decides
  * whether the kernel adopts that size if it is smaller than the kernel's own.
- * `is_seek` means that the kernel needs the size itself, for a seek. */
-void fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
+ * `is_seek` means that the kernel needs the size itself, for a seek. Returns
+ * true if that lowers the size of a file with cached pages. */
+bool fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
                               bool is_seek);
 /* Makes the next look-up of the file drop its pages. */
 void fs_page_cache_mark_stale(struct fs_node *n);

@@ -6,8 +6,8 @@
  * remove all pages from the cache and from every mapping. The worker then
  * updates the kernel's size of the file (kernel_size.h).
  *
- * Shrink workers (short_read.h) make the same calls, but their open keeps the
- * pages.
+ * Shrink workers (short_read.h, seek.h) make the same calls, but their open
+ * keeps the pages.
  *
  * The worker opens a name in .keelfs that only it can see. That also reaches a
  * removed file, and raises no event in the file's directory. A second look-up
@@ -18,6 +18,7 @@
 
 #include "fs/file/inode_private.h"
 #include "fs/file/pages.h"
+#include "fs/file/seek.h"
 #include "fs/mount.h"
 #include "fs/notify/replay.h"
 
@@ -188,6 +189,9 @@ void fs_pages_dropped(struct fs *fs, size_t worker)
         if (p != NULL) {
             fs_short_read_finish(p, &drop);
         }
+        if (drop.seeks) {
+            fs_seek_finish(fs, &drop);
+        }
         return;
     }
     list_each (at, &fs->pages) {
@@ -245,19 +249,22 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     struct fs *fs = fuse_req_userdata(req);
     struct fs_page_job *drop = drop_of(req);
     const struct fs_pages *p = fs_pages_find(fs, drop->id);
+    struct fs_node *n = p != NULL     ? p->node
+                        : drop->seeks ? fs_node_of(fs, drop->id)
+                                      : NULL;
     (void)parent;
     (void)name;
-    if (p == NULL && drop->state == FS_JOB_STARTED) {
+    if (n == NULL && drop->state == FS_JOB_STARTED) {
         drop->state = FS_JOB_UNNEEDED;
     }
-    if (p == NULL ||
-        (drop->state == FS_JOB_OPENED && !fs_node_is_gone(p->node))) {
+    if (n == NULL ||
+        (drop->state == FS_JOB_OPENED && (p == NULL || !fs_node_is_gone(n)))) {
         (void)fuse_reply_err(req, ENOENT);
         return;
     }
-    struct fs_node *inode = fs_node_numbered(fs, p->id);
-    struct fuse_entry_param entry = entry_of(fs, p->node);
-    entry.ino = p->id;
+    struct fs_node *inode = fs_node_numbered(fs, drop->id);
+    struct fuse_entry_param entry = entry_of(fs, n);
+    entry.ino = drop->id;
     /* If the kernel adopted the attributes, the worker could block on a page
      * while it holds the name that a shrink worker needs. */
     fs_node_invalidate(fs, inode);
@@ -283,7 +290,9 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     } else if (p != NULL && is_shrink_worker(req)) {
         fs_short_read_getattr(req, p, drop);
         return;
-    } else if (p != NULL && !fs_kernel_size_update(p, drop->number)) {
+    } else if (p != NULL ? !fs_kernel_size_update(p, drop->number)
+                         : drop->seeks && drop->state == FS_JOB_OPENED &&
+                               fs_seek_awaits_reset(fs, n)) {
         (void)fuse_reply_err(req, EAGAIN);
         return;
     }

@@ -128,27 +128,6 @@ bool fs_node_is_running(const struct fs_node *n);
 /* Changes p->use, and keeps mapped files at the front of fs->pages. */
 void fs_pages_set_use(struct fs_pages *p, enum fs_pages_use use);
 
-/* Processes that map the same file for writing are called peers. They can use
- * that shared memory to coordinate their reads and writes of other files,
- * unnoticed by the mount, as SQLite does in WAL mode. Each must then see the
- * others' unpublished writes, so peers share their write buffers (fs-M6). */
-
-/* Returns the file's buffer that a peer of the thread has edited, or NULL. */
-struct fs_writing *fs_peers_buffer(struct fs *fs, const struct fs_node *n,
-                                   uint32_t thread);
-/* Makes the thread's peers (processes that map a file in common with it) share
- * the new write buffer, by adding their handles to it. Returns the handle with
- * the newest value, among the added handles and `newest`. */
-const struct fs_handle *fs_peers_join(struct fs_writing *w, uint32_t thread,
-                                      const struct fs_handle *newest);
-/* Called before a read or an edit. If a peer of the thread has a write buffer
- * for the file, makes the handle share it. This covers buffers that were
- * created before the two processes became peers. */
-void fs_peers_follow(struct fs_handle *h, uint32_t thread);
-/* Keeps a buffer whose publication has failed, and retries it for as long as
- * any peer has the file open (fs-M10). */
-void fs_peers_retain(struct fs_writing *w);
-
 /* Returns the list of the file's write buffers. */
 struct list *fs_buffers_of(const struct fs_node *n);
 /* Whether every page read must show the buffer's edits, because the processes

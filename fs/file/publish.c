@@ -12,6 +12,8 @@
  * removed file stays on this mount, as long as its inode does.
  */
 
+#include <fcntl.h>
+
 #include "fs/core/access/users.h"
 #include "fs/core/author.h"
 #include "fs/core/local.h"
@@ -20,15 +22,18 @@
 #include "fs/core/xattr_codec.h"
 #include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
+#include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/pages.h"
+#include "fs/file/working_copy.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 
 static void attempt(struct fs_writing *w);
+static void start(struct fs_writing *w);
 
 /* What the file becomes, behind w->before.  Nothing is copied as long as the
  * draft lies over the value that it began with. */
@@ -70,7 +75,8 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     struct fs *fs = w->fs;
     struct fs_publication *p = &w->publication;
     struct fs_node *n = w->node;
-    struct list waiters, released;
+    struct list waiters, followers, released;
+    const bool was_private = fs_writing_is_private(w);
     const bool stays = st == ST_OK && has_only_copy(w);
     must(w->state == FS_WRITING_PUBLISHING);
     w->draft.written = w->draft.written && !stays; /* it is done with */
@@ -83,7 +89,10 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     w->untold = p->cause == FS_PUBLISH_LATE ? st : ST_OK;
     list_init(&waiters);
     list_init(&released);
+    list_init(&followers);
     list_splice(&waiters, &w->waiters);
+    list_splice(&followers, &p->followers);
+    fs->released = fs->released != w ? fs->released : NULL;
     list_each (at, &waiters) {
         container_of(at, struct fs_call, waiting)->outcome = st;
     }
@@ -91,7 +100,7 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     if (lost_lock && has_pages) {
         fs_pages_lose(w->node);
     } else if (st != ST_OK && (has_pages || w->retained != 0)) {
-        fs_peers_retain(w);
+        fs_writing_retain(w);
     } else if (w->untold != ST_OK) {
         fs_writing_retry_later(w);
     }
@@ -121,6 +130,14 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     if (lost_lock) {
         fs_pages_closed(n);
     }
+    /* Replacements and edits of the working copy take turns. */
+    if (was_private) {
+        fs_call_wake(&waiters);
+    }
+    while (!list_is_empty(&followers)) {
+        start(
+            container_of(followers.next, struct fs_writing, publication.link));
+    }
     fs_call_wake(&waiters);
     end_released(fs, &released);
 }
@@ -141,6 +158,45 @@ static struct fs_before whole_of(const struct fs_writing *w)
         .sum = crc32c_join(w->before.sum, crc32c(0, value), value.size)};
 }
 
+/* What a publication has made of the file. */
+struct result {
+    struct payload *value;
+    struct fs_before whole;
+    int64_t revision;
+    bool lacks_value, is_large;
+};
+
+static void show_result(struct fs_handle *h, const struct result *r)
+{
+    const bool goes_without =
+        r->lacks_value || (r->is_large && h->access == FS_ACCESS_APPEND);
+    payload_drop(h->pinned);
+    h->pinned = goes_without ? NULL : payload_hold(r->value);
+    h->before = goes_without ? r->whole : (struct fs_before){0};
+    h->pinned_revision = r->revision;
+    h->pinned_sum = r->whole.sum;
+    fs_handle_touch(h);
+}
+
+/* Every writer of the mount sees the result, as on a local disk. One that is in
+ * the middle of reading a value that was replaced finishes it first. */
+static void show_to_writers(const struct fs_writing *w, uint32_t mode,
+                            const struct result *r)
+{
+    for (const struct fs_index_entry *e =
+             fs_index_first(w->node, FS_BY_MODE, mode);
+         e != NULL; e = fs_index_next(e)) {
+        struct fs_handle *h = e->handle;
+        if (h->writing == NULL &&
+            !fs_handle_keeps_pass(h, fs_writing_is_private(w))) {
+            show_result(h, r);
+        } else if (h->writing != NULL && h->writing != w &&
+                   !fs_draft_is_rewrite(&h->writing->draft)) {
+            fs_handle_renew(h);
+        }
+    }
+}
+
 /* It has become `value`, which its views pin from now on, but for those that
  * only append to a large one; the writing is of no use any more. */
 static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
@@ -149,16 +205,14 @@ static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
     const bool lacks = w->before.size > 0;
     struct payload *all =
         value->size > 0 && !lacks ? payload_take(value) : NULL;
+    const struct result result = {all, whole, revision, lacks, is_large};
     list_each (at, &w->views) {
         struct fs_handle *h = container_of(at, struct fs_handle, shown);
-        const bool goes_without =
-            lacks || (is_large && h->access == FS_ACCESS_APPEND);
-        payload_drop(h->pinned);
-        h->pinned = goes_without ? NULL : payload_hold(all);
-        h->before = goes_without ? whole : (struct fs_before){0};
-        h->pinned_revision = revision;
-        h->pinned_sum = whole.sum;
+        show_result(h, &result);
     }
+    w->node->file->published = revision;
+    show_to_writers(w, O_WRONLY, &result);
+    show_to_writers(w, O_RDWR, &result);
     payload_drop(all);
     fs_pages_settle(w, revision);
     w->sources = 0;
@@ -184,6 +238,7 @@ static void publish_to_inode(struct fs_writing *w)
             fs_draft_merge(&w->draft, payload_bytes(n->last_value), merged);
         }
         fs_node_rewrite(n, value_of(w).size);
+        fs_node_touch(w->fs, n);
         settle(w, w->rebased ? merged : &w->draft.content, n->mod_revision,
                whole_of(w), false);
         const struct fs_handle *h =
@@ -256,6 +311,9 @@ static void committed(struct fs_writing *w, const struct kv_item *item)
            fs_value_is_large(fs, item->value_size));
     if (fs_draft_replaces(&w->draft)) {
         w->node->file->rewritten = ++fs->uses;
+    }
+    if (w->replaced_at > w->node->file->rewrite_began) {
+        w->node->file->rewrite_began = w->replaced_at;
     }
     if (p->clears_setid) { /* the kernel does not know */
         fs_replay_add(fs, fs_op_on(fs, FS_OP_ATTRIB, w->node));
@@ -716,15 +774,70 @@ static uint64_t writers_name(const struct fs_writing *w)
     return last != NULL ? last->name_id : w->node->name_id;
 }
 
-void fs_publish(struct fs_writing *w, enum fs_publish_cause cause)
+/* As on a local disk, a replacement that began after the buffer's last edit has
+ * overwritten it. But a rewrite that is closed promptly gets its revision, and
+ * so does one that sets attributes. */
+static bool is_overwritten(const struct fs_writing *w)
 {
-    struct fs *fs = w->fs;
-    struct fs_publication *p = &w->publication;
+    const int64_t idle_ns = w->fs->options.publish_idle_ms * 1000000;
+    return w->sequence < w->node->file->rewrite_began && idle_ns > 0 &&
+           w->fs->now_ns - w->last_ns >= idle_ns &&
+           w->given.given == (FS_GIVEN_TIMES | FS_GIVEN_WRITTEN) &&
+           w->xattrs.size == 0 && fs_node_exists(w->node);
+}
+
+static void prepare(struct fs_writing *w, enum fs_publish_cause cause)
+{
     must(w->state != FS_WRITING_PUBLISHING);
     fs_draft_begin(&w->draft, payload_bytes(w->base)); /* a bare creation */
     w->state = FS_WRITING_PUBLISHING;
-    p->cause = cause;
-    p->name_id = writers_name(w);
+    w->publication.cause = cause;
+    w->publication.name_id = writers_name(w);
+    fs_timer_stop(w->fs, &w->due);
+}
+
+static void follow(struct fs_writing *w, struct fs_writing *first)
+{
+    list_remove(&w->publication.link);
+    list_push(&first->publication.followers, &w->publication.link);
+}
+
+/* A file's buffers are published one at a time. The working copy precedes a
+ * replacement, which has overwritten or repeated its edits (fs-W2). */
+static void start(struct fs_writing *w)
+{
+    struct fs *fs = w->fs;
+    struct fs_publication *p = &w->publication;
+    struct list waiting;
+    list_init(&waiting);
+    list_remove(&p->link);
+    list_push(&waiting, &p->link); /* it is not in flight yet */
+    struct fs_writing *first;
+    while (fs_writing_in_flight(w->node) == NULL &&
+           (first = fs_working_copy(w->node)) != NULL && first != w &&
+           (fs_writing_is_publishing(first) ||
+            (fs_writing_is_ready(first) && first->untold == ST_OK))) {
+        if (!fs_writing_is_publishing(first)) {
+            prepare(first, FS_PUBLISH_LATE);
+        }
+        start(first);
+    }
+    first = fs_writing_in_flight(w->node);
+    if (first != NULL) {
+        follow(w, first);
+        return;
+    }
+    list_remove(&p->link);
+    fs_replacement_add_appends(w);
+    if (is_overwritten(w)) {
+        p->events = FS_RAISES_MODIFY; /* so its close gets a notice */
+        (void)note_closes(w);
+        list_each (at, &w->views) {
+            fs_handle_renew(container_of(at, struct fs_handle, shown));
+        }
+        over(w, ST_OK);
+        return;
+    }
     int64_t deadline_ns = fs->now_ns + fs->options.timeout_ms * 1000000;
     if (w->draft.content.size > FS_LARGE) {
         deadline_ns += (int64_t)w->draft.content.size * FS_BYTE_NS;
@@ -732,8 +845,31 @@ void fs_publish(struct fs_writing *w, enum fs_publish_cause cause)
             deadline_ns > fs->large_until_ns ? deadline_ns : fs->large_until_ns;
     }
     fs_request_start(&p->request, deadline_ns);
-    fs_timer_stop(fs, &w->due);
     attempt(w);
+}
+
+void fs_publish(struct fs_writing *w, enum fs_publish_cause cause)
+{
+    struct fs *fs = w->fs;
+    struct fs_writing *closed = fs->released;
+    const struct fs_handle *closer = w->publication.closer;
+    prepare(w, cause);
+    /* A local or unnamed file may itself be waiting for a later call. */
+    if (closer != NULL && closer->number != 0 &&
+        fs_handle_is_released(closer) &&
+        (w->node->state == FS_NODE_STORED || w->node->state == FS_NODE_NEW)) {
+        fs->released = w;
+    }
+    closed != NULL ? follow(w, closed) : start(w);
+}
+
+bool fs_publish_delays(struct fs_call *c, fs_step *next)
+{
+    struct fs_writing *closed = c->fs->released;
+    if (closed != NULL) {
+        fs_call_wait(c, &closed->waiters, next);
+    }
+    return closed != NULL;
 }
 
 void fs_publish_for(struct fs_call *c, struct fs_writing *w,

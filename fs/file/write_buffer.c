@@ -1,7 +1,7 @@
-/* Write buffers: the unpublished edits of a process and its descendants, and
- * the handles that share them. */
+/* Write buffers: unpublished edits, and the handles that show them. */
 
 #include <fcntl.h>
+#include <linux/falloc.h>
 #include <stdlib.h>
 
 #include "fs/core/attr.h"
@@ -12,10 +12,13 @@
 #include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/pages.h"
+#include "fs/file/working_copy.h"
 #include "fs/notify/watch.h"
 #include "lib/base/must.h"
 
 #define GENERATIONS_MAX 64
+/* The interval at which a replacement checks whether its writer can run. */
+#define TICK_NS 250000000LL
 
 /* --- finding a process's buffer --- */
 
@@ -58,24 +61,22 @@ struct fs_writing *fs_writing_found(const struct fs_node *n, uint32_t thread)
         /* The calling process is unknown. Assume that it owns the first write
          * buffer only if the file was empty, so that a wrong guess cannot
          * damage a value. */
-        return first->had == 0 && has_user(first, 0)
-                   ? first
-                   : fs_peers_buffer(first->fs, n, 0);
+        return first->had == 0 && has_user(first, 0) ? first : NULL;
     }
     uint32_t group = system->thread_group(thread);
-    for (int i = 0; i < GENERATIONS_MAX && group > 1; i++) {
+    for (int i = 0; i < GENERATIONS_MAX && group != 0; i++) {
         const struct fs_handle *h = fs_index_find(n, FS_BY_EDITOR, group);
         if (h != NULL) {
             return h->writing;
         }
-        group = system->parent(group);
+        group = group > 1 ? system->parent(group) : 0;
     }
-    return fs_peers_buffer(first->fs, n, thread);
+    return NULL;
 }
 
-struct fs_writing *fs_writing_of(const struct fs_handle *h, uint32_t thread)
+struct fs_writing *fs_writing_in_flight(const struct fs_node *n)
 {
-    return h->writing != NULL ? h->writing : fs_writing_found(h->node, thread);
+    return first_of(n, fs_writing_is_in_flight);
 }
 
 struct fs_writing *fs_writing_published(const struct fs_node *n)
@@ -142,14 +143,7 @@ static void note_privilege(struct fs_handle *h, const struct fs_asker *who)
 
 /* --- creating and freeing --- */
 
-static void on_due(struct fs *fs, struct fs_timer *timer)
-{
-    struct fs_writing *w = container_of(timer, struct fs_writing, due);
-    must(w->fs == fs);
-    if (fs_writing_is_ready(w) || !list_is_empty(&w->waiters)) {
-        fs_publish(w, FS_PUBLISH_LATE);
-    }
-}
+static void on_due(struct fs *fs, struct fs_timer *timer);
 
 static struct fs_writing *buffer_new(struct fs *fs)
 {
@@ -160,6 +154,8 @@ static struct fs_writing *buffer_new(struct fs *fs)
     list_init(&w->link);
     list_init(&w->views);
     list_init(&w->waiters);
+    list_init(&w->publication.followers);
+    list_init(&w->publication.link);
     return w;
 }
 
@@ -170,6 +166,7 @@ static void buffer_free(struct fs_writing *w)
     fs_pages_settle(w, 0);
     fs_timer_stop(w->fs, &w->due);
     fs_draft_fini(&w->draft);
+    buf_fini(&w->appends);
     buf_fini(&w->xattrs);
     payload_drop(w->base);
     payload_drop(w->publication.doubt);
@@ -181,6 +178,12 @@ static void buffer_free(struct fs_writing *w)
     buf_fini(&w->author);
     fs_guard_fini(&w->publication.request.guard);
     list_remove(&w->link);
+    /* Only when the mount closes is a buffer freed during its publication. */
+    list_remove(&w->publication.link);
+    list_remove(&w->publication.followers);
+    if (w->node->file->working == w) {
+        w->node->file->working = NULL;
+    }
     fs_node_drop(w->fs, w->node);
     free(w);
 }
@@ -202,7 +205,7 @@ void fs_writing_share(struct fs_writing *w, struct fs_handle *h)
     }
 }
 
-void fs_writing_add_editor(struct fs_handle *h)
+static void add_editor(struct fs_handle *h)
 {
     if (h->shows != FS_SHOWS_EDITED) {
         h->shows = FS_SHOWS_EDITED;
@@ -242,7 +245,8 @@ bool fs_writing_is_abandoned(const struct fs_writing *w)
     }
     list_each (at, &w->views) {
         const struct fs_handle *h = container_of(at, struct fs_handle, shown);
-        if (fs_handle_writes(h) && !fs_handle_is_released(h)) {
+        if ((h->shows == FS_SHOWS_EDITED || w->retained != 0) &&
+            fs_handle_writes(h) && !fs_handle_is_released(h)) {
             return false;
         }
     }
@@ -316,49 +320,50 @@ static void set_writer(struct fs_writing *w, const struct fs_asker *who)
     w->fs->hooks->note_locks(w->fs, &w->publication.fence, who);
 }
 
-/* As on a local disk, a process's writes are visible through all its handles of
- * the file. A new buffer starts from the newest value that any of those handles
- * shows. */
-static struct fs_writing *begin_edit(struct fs_handle *h,
-                                     const struct fs_asker *who)
+void fs_writing_add_process(struct fs_writing *w, uint32_t process)
 {
-    struct fs *fs = h->fs;
-    const uint32_t thread = who->thread;
-    fs_handle_use(h, thread, true);
-    if (h->writing == NULL) {
-        struct fs_writing *w = fs_writing_found(h->node, thread);
-        if (w != NULL) {
-            fs_writing_share(w, h);
+    const struct fs_index_entry *e =
+        process != 0 && w->node->file->unbuffered > 0
+            ? fs_index_first(w->node, FS_BY_USER, process)
+            : NULL;
+    for (; e != NULL; e = fs_index_next(e)) {
+        if (e->handle->writing == NULL) {
+            w->draft.begun ? fs_writing_share(w, e->handle)
+                           : fs_writing_join(w, e->handle);
         }
     }
-    if (h->writing != NULL) {
-        must(!fs_writing_is_publishing(h->writing));
-        fs_writing_add_editor(h);
-        set_writer(h->writing, who);
-        return h->writing;
+}
+
+/* Makes the handle an editor of its buffer, which the other handles of the
+ * writer and of the opener then show too. */
+static void add_writer(struct fs_handle *h, uint32_t thread)
+{
+    add_editor(h);
+    if (h->node->file->unbuffered > 0) {
+        fs_writing_add_process(h->writing, fs_group_of(h->fs, thread));
+        fs_writing_add_process(h->writing, h->users[0]);
     }
-    struct fs_writing *w = buffer_new(fs);
+}
+
+/* A new buffer starts from the newest value that any of its handles shows. */
+static struct fs_writing *begin_buffer(struct fs_handle *h,
+                                       const struct fs_asker *who)
+{
+    struct fs_writing *w = buffer_new(h->fs);
     w->node = fs_node_hold(h->node);
     list_push(&w->node->file->buffers, &w->link);
     set_writer(w, who);
     fs_writing_join(w, h);
-    fs_writing_add_editor(h);
+    add_writer(h, who->thread);
     const struct fs_handle *newest = h;
-    const struct fs_index_entry *e =
-        thread != 0 && h->node->file->unbuffered > 0
-            ? fs_index_first(h->node, FS_BY_USER, fs_group_of(fs, thread))
-            : NULL;
-    for (; e != NULL; e = fs_index_next(e)) {
-        struct fs_handle *other = e->handle;
-        if (other->writing == NULL) {
-            fs_writing_join(w, other);
-            if (other->pinned_revision > newest->pinned_revision &&
-                (other->before.size == 0 || h->before.size > 0)) {
-                newest = other;
-            }
+    list_each (at, &w->views) {
+        const struct fs_handle *other =
+            container_of(at, struct fs_handle, shown);
+        if (other->pinned_revision > newest->pinned_revision &&
+            (other->before.size == 0 || h->before.size > 0)) {
+            newest = other;
         }
     }
-    newest = fs_peers_join(w, thread, newest);
     w->base = payload_hold(newest->pinned);
     w->before = newest->before;
     w->base_revision = newest->pinned_revision;
@@ -367,10 +372,45 @@ static struct fs_writing *begin_edit(struct fs_handle *h,
     return w;
 }
 
+static struct fs_writing *begin_edit(struct fs_handle *h,
+                                     const struct fs_asker *who)
+{
+    fs_handle_use(h, who->thread, true);
+    struct fs_writing *w = fs_writing_of(h, who->thread);
+    if (w == NULL) {
+        return h->node->file->working = begin_buffer(h, who);
+    }
+    must(!fs_writing_is_publishing(w));
+    if (h->writing == NULL) {
+        fs_writing_share(w, h);
+    }
+    if (h->shows != FS_SHOWS_EDITED) {
+        /* With a second writer it is no longer one program's rewrite, to be
+         * discarded if that is killed. */
+        if (!fs_writing_is_private(w) && fs_draft_is_rewrite(&w->draft) &&
+            fs_writing_found(w->node, who->thread) != w) {
+            w->edits = w->edits == FS_EDITS_EMPTY ? FS_EDITS_ANY : w->edits;
+            w->replaced_at = 0;
+        }
+        add_writer(h, who->thread);
+    }
+    set_writer(w, who);
+    return w;
+}
+
 struct fs_writing *fs_writing_begin(struct fs_handle *h,
                                     const struct fs_asker *who)
 {
     struct fs_writing *w = begin_edit(h, who);
+    note_privilege(h, who);
+    return w;
+}
+
+struct fs_writing *fs_writing_begin_private(struct fs_handle *h,
+                                            const struct fs_asker *who)
+{
+    fs_handle_use(h, who->thread, true);
+    struct fs_writing *w = begin_buffer(h, who);
     note_privilege(h, who);
     return w;
 }
@@ -438,6 +478,83 @@ void fs_writing_retry_later(struct fs_writing *w)
     }
 }
 
+static void schedule(struct fs_writing *w)
+{
+    int64_t at_ns = due_ns(w);
+    if (w->edits == FS_EDITS_EMPTY) {
+        const int64_t tick_ns =
+            heap_has(&w->due.node) ? w->due.node.at : w->fs->now_ns + TICK_NS;
+        at_ns = tick_ns < at_ns ? tick_ns : at_ns;
+    }
+    fs_timer_set(w->fs, &w->due, at_ns);
+}
+
+/* Whether programs on the mount have been kept waiting by the store. */
+static bool store_stalls(const struct fs *fs)
+{
+    const int64_t recent_ns =
+        fs->now_ns + fs->options.timeout_ms * 1000000 - TICK_NS;
+    list_each (at, &fs->calls) {
+        const struct fs_call *c = container_of(at, struct fs_call, link);
+        if (c->request.sent && c->kind != FS_CALL_WAITS) {
+            return c->request.deadline_ns <= recent_ns;
+        }
+    }
+    return !fs_status(fs).writable;
+}
+
+/* The timer would replace a value with a part of the next one. So the time in
+ * which this process did not run, or the store did not respond, does not count
+ * against the writer. Returns whether the writer has time left. */
+static bool has_time_left(struct fs_writing *w)
+{
+    const int64_t now_ns = w->fs->now_ns;
+    const int64_t late_ns = now_ns - w->due.node.at;
+    if (late_ns > TICK_NS || store_stalls(w->fs)) {
+        const int64_t lost_ns = late_ns + TICK_NS;
+        w->first_ns += lost_ns;
+        w->first_ns = w->first_ns < now_ns ? w->first_ns : now_ns;
+        w->last_ns = now_ns;
+    }
+    return now_ns < due_ns(w);
+}
+
+static void on_due(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_writing *w = container_of(timer, struct fs_writing, due);
+    must(w->fs == fs);
+    if (w->edits == FS_EDITS_EMPTY && w->sources == FS_FROM_CALLS &&
+        w->untold == ST_OK && w->retained == 0 && has_time_left(w)) {
+        schedule(w);
+    } else if (fs_writing_is_ready(w) || !list_is_empty(&w->waiters)) {
+        fs_publish(w, FS_PUBLISH_LATE);
+    }
+}
+
+void fs_writing_retain(struct fs_writing *w)
+{
+    /* As editors, the mappers' handles keep the buffer when its writer exits.
+     */
+    list_each (at, &w->node->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, node_link);
+        if (!fs_handle_may_map(h) || fs_handle_is_released(h)) {
+            continue;
+        }
+        if (h->writing == NULL &&
+            (fs_node_is_mapped(w->node) || !fs_writing_is_private(w))) {
+            fs_writing_share(w, h);
+        }
+        if (h->writing == w && h->shows != FS_SHOWS_EDITED) {
+            h->privileged = !w->unprivileged;
+            h->writer = UINT32_MAX;
+            add_editor(h);
+            fs_handle_touch(h);
+        }
+    }
+    w->retained = ++w->fs->uses;
+    fs_writing_retry_later(w);
+}
+
 /* Whether the file has an open handle that does not use this write buffer. */
 static bool has_other_handle(const struct fs_writing *w)
 {
@@ -471,13 +588,13 @@ void fs_writing_wrote_pages(struct fs_writing *w, int64_t delay_ns)
 }
 
 /* Records an edit, and schedules its publication. */
-void fs_writing_edited(struct fs_writing *w)
+static void edited(struct fs_writing *w)
 {
     struct fs *fs = w->fs;
     note_edit(w, FS_FROM_CALLS);
     if (fs->options.publish_idle_ms > 0 && list_is_empty(&w->waiters) &&
         (fs_writing_is_dirty(w) || w->draft.fresh)) {
-        fs_timer_set(fs, &w->due, due_ns(w));
+        schedule(w);
     }
     /* Refresh the kernel's file size only for other handles. It is already
      * right for the handles that use this buffer, and a refresh could change it
@@ -495,10 +612,15 @@ void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
     const uint64_t size = fs_writing_size(w);
     must(append || w->before.size == 0);
     if (append) {
+        fs_replacement_add_appends(w);
         offset = size;
         fs_draft_append(&w->draft, more);
     } else {
         fs_draft_write(&w->draft, offset, more);
+    }
+    for (struct fs_writing *r = NULL; (r = fs_replacement_next(w, r));) {
+        append ? buf_append(&r->appends, more)
+               : fs_draft_write(&r->draft, offset, more);
     }
     h->goes_on = h->goes_on && offset == size;
     if (w->edits == FS_EDITS_GROW && !append && !h->goes_on) {
@@ -511,7 +633,29 @@ void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
     if (offset + more.size > w->refused_at) {
         w->refused = ST_OK;
     }
-    fs_writing_edited(w);
+    edited(w);
+}
+
+static void allocate(struct fs_draft *d, int mode, uint64_t offset,
+                     uint64_t size)
+{
+    if ((mode & FALLOC_FL_KEEP_SIZE) == 0) {
+        fs_draft_extend(d, offset + size);
+    }
+    if ((mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) {
+        fs_draft_zero(d, offset, size);
+    }
+}
+
+void fs_writing_allocate(struct fs_writing *w, int mode, uint64_t offset,
+                         uint64_t size)
+{
+    w->edits = w->edits == FS_EDITS_GROW ? FS_EDITS_ANY : w->edits;
+    allocate(&w->draft, mode, offset, size);
+    for (struct fs_writing *r = NULL; (r = fs_replacement_next(w, r));) {
+        allocate(&r->draft, mode, offset, size);
+    }
+    edited(w);
 }
 
 void fs_writing_refuse(struct fs_writing *w, uint64_t offset, enum status why)
@@ -526,6 +670,13 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
 {
     const bool empties = size == 0 && w->had > 0;
     const bool emptied = w->edits == FS_EDITS_EMPTY;
+    for (struct fs_writing *r = NULL; (r = fs_replacement_next(w, r));) {
+        fs_replacement_add_appends(r);
+        fs_draft_truncate(&r->draft, size);
+    }
+    if (size == 0) {
+        buf_clear(&w->appends);
+    }
     /* Truncating the write buffer to its current size changes no bytes. This
      * shortcut requires that the buffer is based on the file's newest revision,
      * because a newer revision may have another size. */
@@ -534,7 +685,7 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
         if (size == 0 && !fs_draft_is_dirty(&w->draft)) {
             w->draft.fresh = true; /* later writes replace the whole value */
         }
-        fs_writing_edited(w);
+        edited(w);
         return;
     }
     must(size == 0 || w->before.size == 0);
@@ -544,7 +695,7 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
         w->refused = ST_OK;
     }
     fs_draft_truncate(&w->draft, size);
-    fs_writing_edited(w);
+    edited(w);
 }
 
 /* Whether the history budget is on and the buffer grows the file by more than a
@@ -609,7 +760,7 @@ static void carry_handles(struct fs_carry *c, struct fs_writing *w)
             h = fs_opened(c->fs, number);
             fs_writing_join(w, h);
             if (wrote) {
-                fs_writing_add_editor(h);
+                add_editor(h);
             }
             w->unprivileged |= wrote && !h->privileged;
             at = &h->shown;
@@ -650,6 +801,7 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
     if (c->loads && w->node != NULL) {
         list_push(&w->node->file->buffers, &w->link);
     }
+    fs_replacement_add_appends(w);
     carry_draft(c, &w->draft);
     CARRY(c, w->given);
     CARRY(c, w->xattrs);
@@ -682,6 +834,10 @@ void fs_writing_carry(struct fs_carry *c, struct fs_writing *w)
     CARRY(c, w->refused_at);
     CARRY(c, w->untold);
     CARRY(c, w->due);
+    if (c->loads && w->node != NULL && fs_working_copy(w->node) == NULL &&
+        w->edits != FS_EDITS_EMPTY) {
+        w->node->file->working = w;
+    }
 }
 
 void fs_attr_defer(struct fs *fs, struct fs_node *n, struct fs_writing *w,

@@ -212,7 +212,7 @@ static bool is_locked_exclusively(struct fs *fs, const struct fs_node *n)
 
 /* Whether the writes belong to the shared memory in the file `locked`, as those
  * to a database's log do. That memory may already refer to them, and the next
- * holder of its lock shares the buffer (fs-M6). A file with a lock of its own
+ * holder of its lock shares the buffer (fs-W1). A file with a lock of its own
  * may go to another machine next. */
 static bool belongs_to_mapping(const struct fs_writing *w,
                                const struct fs_node *locked)
@@ -230,7 +230,7 @@ static void end_grant(const struct fs_call *c, struct fs_grant *g,
     struct fs_writing *w;
     while ((w = next_of(c, g, true)) != NULL) {
         if (belongs_to_mapping(w, c->node)) {
-            fs_peers_retain(w);
+            fs_writing_retain(w);
         } else {
             fs_writing_drop(w, why != ST_OK ? why : ST_IO);
         }

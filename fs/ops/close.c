@@ -4,8 +4,9 @@
  * parent closes what it handed to a child, and each child that inherited it
  * closes it too.  So a close publishes only when nobody known to have the
  * description is left (fs/file/last_close.c); what nobody knew of goes out with
- * the last close.  So does everything, at RELEASE, where it is unknown who has
- * it.
+ * the last close.  Where it is unknown who has it, every close publishes, so
+ * that it can report a failure.  Only a replacement, which must be atomic, then
+ * waits for RELEASE, and its close checks that it can be published.
  */
 
 #include <stdlib.h>
@@ -13,6 +14,7 @@
 #include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
 #include "fs/file/pages.h"
+#include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
 
@@ -100,6 +102,69 @@ static void send_notice(struct fs_call *c)
     }
 }
 
+/* Whether a killed closer would leave a partial value behind. */
+static bool may_spoil(const struct fs_call *c)
+{
+    const struct fs_handle *h = c->handle;
+    return h->writing != NULL && h->writing->edits == FS_EDITS_EMPTY &&
+           c->who.thread != 0 &&
+           fs_handle_has_user(h, fs_group_of(c->fs, c->who.thread));
+}
+
+static void publish_unseen(struct fs_call *c, struct fs_writing *w)
+{
+    w->publication.closer = NULL;
+    fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);
+}
+
+/* A buffer whose close has failed is not published at RELEASE (fs-F10). */
+static void end_check(struct fs_call *c, enum status st)
+{
+    struct fs_writing *w = c->handle->writing;
+    c->fallback = NULL;
+    if (w != NULL && !fs_writing_is_publishing(w)) {
+        w->state = st == ST_OK ? FS_WRITING_OPEN : FS_WRITING_FAILED;
+        w->checked = st == ST_OK ? w->sequence : 0;
+    }
+    if (st != ST_OK) {
+        fs_reply_status(c, st);
+    } else if (w != NULL && fs_room_is_doubtful(c->fs, fs_writing_size(w))) {
+        publish_unseen(c, w); /* only the commit can tell */
+    } else {
+        leave_to_release(c, may_spoil(c));
+    }
+}
+
+static void checked(struct fs_call *c)
+{
+    end_check(c, fs_call_status(c));
+}
+
+static bool check_timed_out(struct fs_call *c)
+{
+    end_check(c, fs_call_status(c) == ST_NO_LEADER ? ST_NO_LEADER : ST_TIMEOUT);
+    return true;
+}
+
+/* Nothing shows whether this close is the last. A shell closes a copy of the
+ * descriptor before the first write, so an empty new file waits as well. */
+static void flush_unseen(struct fs_call *c, struct fs_writing *w)
+{
+    const bool has_data = w->wrote != FS_WROTE_NOTHING ||
+                          (!w->draft.fresh && fs_draft_is_dirty(&w->draft));
+    if ((has_data && w->edits != FS_EDITS_EMPTY) ||
+        fs_writing_spoils(w) != ST_OK) {
+        publish_unseen(c, w);
+    } else if ((w->checked != 0 && w->checked == w->sequence) ||
+               fs_node_is_gone(w->node) || w->node->local != NULL ||
+               (!has_data && fs_node_exists(w->node))) {
+        leave_to_release(c, may_spoil(c));
+    } else {
+        c->fallback = check_timed_out;
+        fs_ask_for_room(c, fs_writing_size(w), checked);
+    }
+}
+
 static void flush_step(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
@@ -115,22 +180,24 @@ static void flush_step(struct fs_call *c)
         return;
     }
     /* An exit closes all descriptions before it releases any. */
-    const enum fs_held held = !dirty            ? FS_HELD
-                              : is_shared(w, h) ? FS_HELD_UNKNOWN
-                                                : fs_handle_held(h, thread);
-    const struct fs_system *system = &c->fs->system;
-    const bool may_spoil = held != FS_HELD && w->edits == FS_EDITS_EMPTY &&
-                           thread != 0 &&
-                           fs_handle_has_user(h, system->thread_group(thread));
-    h->state = may_spoil && system->was_killed(thread) ? FS_HANDLE_KILLED
-                                                       : FS_HANDLE_OPEN;
-    /* Whole lines that are appended spoil nothing, and are due soon anyway. */
-    const bool logs = held == FS_HELD_UNKNOWN && w->edits == FS_EDITS_GROW &&
-                      w->wrote == FS_WROTE_LINES;
+    const bool shared = dirty && is_shared(w, h);
+    const enum fs_held held = !dirty   ? FS_HELD
+                              : shared ? FS_HELD_UNKNOWN
+                                       : fs_handle_held(h, thread);
+    const bool spoils = held != FS_HELD && may_spoil(c);
+    h->state = spoils && c->fs->system.was_killed(thread) ? FS_HANDLE_KILLED
+                                                          : FS_HANDLE_OPEN;
+    if (held == FS_HELD || shared ||
+        (held == FS_HELD_UNKNOWN && h->state == FS_HANDLE_KILLED)) {
+        leave_to_release(c, spoils);
+        return;
+    }
     /* An ambiguous close publishes, because it may be the last. Its CLOSE_WRITE
-     * waits for RELEASE, because it may not be. */
-    if (held != FS_HELD_NOT && held != FS_HELD_AMBIGUOUS && !logs) {
-        leave_to_release(c, may_spoil);
+     * waits for RELEASE, because it may not be. A process that never used the
+     * handle has most likely just inherited it. */
+    if (held == FS_HELD_UNKNOWN ||
+        (held == FS_HELD_AMBIGUOUS && w->edits == FS_EDITS_EMPTY && !spoils)) {
+        flush_unseen(c, w);
         return;
     }
     w->killed = h->state == FS_HANDLE_KILLED;
@@ -172,6 +239,9 @@ static void fsync_step(struct fs_call *c)
     struct fs_writing *w = c->handle->writing;
     if (is_held_up(c, fsync_step)) {
         return;
+    }
+    if (w == NULL || !fs_writing_is_dirty(w)) {
+        w = fs_working_copy(c->handle->node); /* whichever process wrote it */
     }
     /* The kernel may have written this handle's pages back through another. */
     struct fs_writing *pages = fs_pages_buffer(c->handle->node);

@@ -19,6 +19,8 @@
 #include "fs/file/handle.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/seek.h"
+#include "fs/file/working_copy.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 
@@ -164,7 +166,7 @@ static void ask_by_path(struct fs_call *c)
         fs_attr_of(c->fs, w->node, &attr);
         fs_attr_take(&attr, w);
         fs_attr_set_size(&attr, fs_writing_size(w));
-        fs_page_cache_guard_size(
+        (void)fs_page_cache_guard_size(
             container_of(w->views.next, struct fs_handle, shown), c->who.thread,
             false);
         fs_reply_own_attr(c, &attr);
@@ -190,21 +192,32 @@ static void renew_and_ask_by_path(struct fs_call *c)
     }
 }
 
-void fs_getattr_reply(struct fs_call *c)
+static void reply_for_handle(struct fs_call *c)
 {
     struct stat attr;
-    if (c->handle == NULL) {
+    fs_attr_of_handle(c->handle, &attr);
+    fs_reply_own_attr(c, &attr);
+}
+
+void fs_getattr_reply(struct fs_call *c)
+{
+    struct fs_handle *h = c->handle;
+    if (h == NULL) {
         ask_by_path(c);
         return;
     }
-    fs_attr_of_handle(c->handle, &attr);
-    const bool is_seek = c->kind == FS_CALL_READS && c->op.use == FS_USE_SEEK;
-    if (is_seek && fs_pages_in(c->node) != NULL &&
-        fs_handle_size(c->handle) != c->node->size) {
-        fs_handle_sought_newer(c->handle);
+    if (c->kind == FS_CALL_READS && c->op.use == FS_USE_STAT) {
+        h = c->handle = fs_handle_prefer_writer(h, c->who.thread);
     }
-    fs_page_cache_guard_size(c->handle, c->who.thread, is_seek);
-    fs_reply_own_attr(c, &attr);
+    if (c->kind != FS_CALL_READS || c->op.use != FS_USE_SEEK) {
+        (void)fs_page_cache_guard_size(h, c->who.thread, false);
+        reply_for_handle(c);
+        return;
+    }
+    if (fs_pages_in(c->node) != NULL && fs_handle_size(h) != c->node->size) {
+        fs_handle_sought_newer(h);
+    }
+    fs_seek_prepare(c, reply_for_handle);
 }
 
 void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
@@ -236,15 +249,19 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     const enum fs_use use = file != NULL ? FS_USE_SEEK : FS_USE_STAT;
     if (h != NULL) {
         fs_handle_clear_cut(h);
-        fs_peers_follow(h, thread);
     }
     const bool moves = h != NULL && fs_handle_moves(h, use, 0);
-    if (h != NULL && !moves && fs_pages_in(n) == NULL) {
+    if (h != NULL && !moves && file == NULL) {
+        h = fs_handle_prefer_writer(h, thread);
+    }
+    if (h != NULL && !moves && fs_pages_in(n) == NULL &&
+        (file == NULL || fs_seek_reserve(h, thread))) {
         struct stat attr;
         fs_attr_of_handle(h, &attr);
         fs_unlinking_guard(fs, n);
         fs_attr_replies_add(fs, n, thread);
-        fs_page_cache_guard_size(h, thread, file != NULL);
+        (void)fs_page_cache_guard_size(h, thread, file != NULL);
+        fs_seek_guard(fs, n, (uint64_t)attr.st_size);
         (void)fuse_reply_attr(req, &attr, 0); /* not for others to see */
         return;
     }

@@ -12,6 +12,7 @@
 #include "fs/file/handle.h"
 #include "fs/file/orphans.h"
 #include "fs/file/pages.h"
+#include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/page_io.h"
@@ -61,7 +62,6 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
         return;
     }
     fs_handle_use(h, fs_asker_of(req).thread, false);
-    fs_peers_follow(h, fs_asker_of(req).thread);
     const bool moves = size > 0 && offset >= 0 &&
                        fs_handle_moves(h, FS_USE_READ, (uint64_t)offset);
     if (!moves && fs_handle_before(h)->size == 0) {
@@ -166,21 +166,17 @@ static void reply_written(struct fs_call *c)
 /* True: a publication is under way, behind which `next` is called. */
 static bool waits(struct fs_call *c, void (*next)(struct fs_call *c))
 {
-    fs_peers_follow(c->handle, c->who.thread);
+    fs_working_copy_join(c->handle);
     struct fs_writing *w = fs_writing_of(c->handle, c->who.thread);
-    if (fs_node_is_mapped(c->handle->node)) {
+    if (c->node != c->handle->node) { /* a new file may have joined another */
+        fs_node_drop(c->fs, c->node);
+        c->node = NULL;
         fs_call_hold_node(c, c->handle->node);
-        fs_call_locks(c, c->handle->node);
-        if (fs_pages_wait_for_edits(c, w, next)) {
-            return true;
-        }
     }
-    if (!fs_writing_is_publishing(w)) {
-        return false;
+    if (fs_node_is_mapped(c->node)) {
+        fs_call_locks(c, c->node);
     }
-    fs_call_locks(c, c->handle->node);
-    fs_call_wait(c, &w->waiters, next);
-    return true;
+    return fs_pages_wait_for_edits(c, w, next) || fs_edit_waits(c, w, next);
 }
 
 static void write_step(struct fs_call *c);
@@ -202,18 +198,26 @@ static void asked_for_room(struct fs_call *c)
 /* What goes beyond the quota is refused at once, and not by the close.  The
  * store is asked, since a refusal raises its alarm; the compare never holds, so
  * that nothing is changed. */
-static void ask_for_room(struct fs_call *c, size_t size)
+void fs_ask_for_room(struct fs_call *c, size_t size, fs_step *next)
 {
     size = size < asked_max(c->fs) ? size : asked_max(c->fs);
-    void *zeros = xcalloc(1, size);
+    void *zeros = xcalloc(1, size + 1);
     fs_call_keep(c, zeros, free);
     const struct kv_keys key = fs_call_key(c, c->handle->node);
     (void)fs_call_txn(c);
+    c->txn.is_probe = true;
     fs_call_if(c, key, KV_COMPARE_CREATE, KV_COMPARE_EQUAL, -1);
     fs_call_then(
         c, (struct kv_op){.type = KV_OP_PUT,
                           .put = {.key = key.key, .value = {zeros, size}}});
-    fs_call_ask(c, asked_for_room);
+    fs_call_ask(c, next);
+}
+
+bool fs_room_is_doubtful(const struct fs *fs, uint64_t size)
+{
+    const struct kv_status status = fs_status(fs);
+    return size > asked_max(fs) && status.quota_bytes != 0 &&
+           status.used_bytes + size + size / 8 > status.quota_bytes;
 }
 
 static void write_step(struct fs_call *c)
@@ -235,7 +239,7 @@ static void write_step(struct fs_call *c)
     const size_t needs = (size_t)((uint64_t)offset + c->size - there);
     enum status st = may_grow(h, offset, c->size, there);
     if (st == ST_TOO_MANY && !c->op.has_room) {
-        ask_for_room(c, needs);
+        fs_ask_for_room(c, needs, asked_for_room);
         return;
     }
     if (st == ST_TOO_MANY) { /* a large one was asked for in part alone */
@@ -322,15 +326,10 @@ static void fallocate_step(struct fs_call *c)
         fs_handle_fetch(c, c->handle, fallocate_step);
         return;
     }
-    w->edits = w->edits == FS_EDITS_GROW ? FS_EDITS_ANY : w->edits;
-    if ((c->flags & FALLOC_FL_KEEP_SIZE) == 0) {
-        fs_draft_extend(&w->draft, offset + c->size);
-    }
+    fs_writing_allocate(w, c->flags, offset, c->size);
     if ((c->flags & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE)) != 0) {
-        fs_draft_zero(&w->draft, offset, c->size);
         fs_baseline_zero(w->node, offset, c->size);
     }
-    fs_writing_edited(w);
     finish_edit(c, w, c->handle->flags, reply_allocated);
 }
 
@@ -385,6 +384,7 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
     if (is_refused(req, from) || is_refused(req, fs_handle_of(from->fs, out))) {
         return;
     }
+    fs_working_copy_join(from);
     if (fs_handle_before(from)->size > 0 || fs_handle_is_behind(from)) {
         (void)fuse_reply_err(req, EXDEV); /* it is read and written instead */
         return;                           /* or aborted */

@@ -24,6 +24,7 @@
 #include "fs/file/lease_inherit.h"
 #include "fs/file/orphans.h"
 #include "fs/file/pages.h"
+#include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
 #include "fs/notify/replay.h"
 #include "fs/ops/handlers.h"
@@ -54,12 +55,11 @@ static struct fs_writing *writing_for(const struct fs_call *c,
 /* Whether a handle that joins the buffer must show the newest value below the
  * edits. Otherwise the buffer keeps its base, which its writer may be reading.
  */
-static bool must_be_current(const struct fs_call *c, const struct fs_writing *w)
+static bool must_be_current(const struct fs_writing *w)
 {
     return !fs_writing_is_dirty(w) ||
            fs_handle_is_renewing(
-               container_of(w->views.next, struct fs_handle, shown)) ||
-           fs_peers_buffer(c->fs, w->node, c->who.thread) == w;
+               container_of(w->views.next, struct fs_handle, shown));
 }
 
 /* A view of the file, which has this value (NULL: none yet); or of what its own
@@ -72,17 +72,17 @@ static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
     if (item != NULL) {
         fs_handle_pin(h, item);
     }
-    if (w != NULL && must_be_current(c, w)) {
+    if (w != NULL && must_be_current(w)) {
         fs_writing_share(w, h);
     } else if (w != NULL) {
         fs_writing_join(w, h);
     }
     if ((c->flags & O_TRUNC) != 0) {
-        w = fs_writing_begin(h, &c->who);
-        if (item != NULL && item->value_size > w->had) {
-            w->had = item->value_size;
-        }
-        fs_writing_truncate(w, 0);
+        (void)fs_writing_replace(h, &c->who,
+                                 item != NULL ? item->value_size : 0);
+    } else if (item != NULL && fs_handle_writes(h) &&
+               item->mod_revision < n->mod_revision) {
+        fs_handle_renew(h); /* another writer has published since the read */
     }
     return h;
 }
@@ -165,6 +165,32 @@ static bool replaces_inode(struct fs_call *c, struct fs_node *n)
     return true;
 }
 
+/* A new file has no committed value to show. So another process's read waits
+ * for the first one, and publishes it if the writer takes too long. */
+static bool waits_for_contents(struct fs_call *c)
+{
+    const struct fs_options *o = &c->fs->options;
+    struct fs_writing *w = fs_working_copy(c->node);
+    if (w == NULL || fs_writing_size(w) == 0 || !reads_committed(c) ||
+        o->publish_idle_ms == 0 || o->publish_idle_ms > o->timeout_ms) {
+        return false;
+    }
+    const int64_t waited_ms =
+        fs_read_timeout_ms(c->fs) -
+        (c->request.deadline_ns - c->fs->now_ns) / 1000000;
+    const bool is_ready = fs_writing_is_ready(w) && w->untold == ST_OK;
+    if (!is_ready && !fs_writing_is_publishing(w)) {
+        return false;
+    }
+    if (is_ready && waited_ms < o->publish_idle_ms &&
+        waited_ms < o->timeout_ms / 2) {
+        fs_request_retry_in(&c->request, (1 + waited_ms / 4) * 1000000);
+    } else {
+        fs_publish_for(c, w, FS_PUBLISH_LATE, open_ask);
+    }
+    return true;
+}
+
 static void opened(struct fs_call *c)
 {
     struct fs_node *n = c->node;
@@ -173,7 +199,9 @@ static void opened(struct fs_call *c)
         return;
     }
     if (n->state == FS_NODE_NEW) {
-        fs_reply_open(c, open_handle(c, n, NULL));
+        if (!waits_for_contents(c)) {
+            fs_reply_open(c, open_handle(c, n, NULL));
+        }
         return;
     }
     if (fs_node_is_gone(n)) {
@@ -452,7 +480,8 @@ static void create_looked(struct fs_call *c)
         fs_replay_overtake(fs, &c->target, fs_call_revision(c) + 1);
     }
     struct fs_handle *h = open_handle(c, n, found.file);
-    if (n->state == FS_NODE_NEW) {
+    if (n->state == FS_NODE_NEW &&
+        !fs_writing_is_publishing(fs_writing_of(h, c->who.thread))) {
         fs_writing_begin(h, &c->who)->makes = true;
     }
     fs_reply_create(c, h);

@@ -7,13 +7,12 @@
 #include "fs/ops/page_io.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <unistd.h>
 
 #include "fs/core/target.h"
-#include "fs/file/handle_index.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
 
 /* Write-backs that follow each other within this interval are published
@@ -332,6 +331,8 @@ static void read_step(struct fs_call *c)
         read_rebased(c, shown, p);
     } else if (finds_value(p)) {
         reply_pages(c, payload_bytes(p->value));
+    } else if (n->state == FS_NODE_REWRITTEN || fs_node_is_unnamed(n)) {
+        read_own(c); /* no revision has the value, and a crash has lost it */
     } else {
         /* This mount has received the revision, so no quorum is needed. */
         struct kv_range_spec *range = fs_call_read(c, n);
@@ -363,7 +364,7 @@ void fs_read_pages(fuse_req_t req, fuse_ino_t id, struct fs_handle *h,
     struct fs_call *c = begin(req, id, h, size, offset);
     struct fs_pages *p = pages_of(c);
     c->kind = FS_CALL_READS;
-    fs_peers_follow(h, c->who.thread);
+    fs_working_copy_join(h);
     /* The opener's credentials were lost in a crash, so use the reader's. */
     if (h->opener.gid == UINT32_MAX) {
         h->opener.uid = c->who.uid;
@@ -425,21 +426,6 @@ static void write_changes(struct fs_draft *d, uint64_t offset,
         from = to;
     }
     memcpy(baseline->bytes, block.data, block.size);
-}
-
-/* Makes the file's other O_RDWR handles switch to the newest revision at their
- * next use. The kernel may write a page back through the handle of any mapping,
- * so a process could otherwise miss its own writes. */
-static void renew_mappers(const struct fs_writing *w)
-{
-    for (const struct fs_index_entry *e =
-             fs_index_first(w->node, FS_BY_MODE, O_RDWR);
-         e != NULL; e = fs_index_next(e)) {
-        if (e->handle->writing != w) {
-            fs_handle_renew(e->handle);
-            fs_handle_touch(e->handle);
-        }
-    }
 }
 
 /* Whether this write-back continues a long run of single-page write-backs. Such
@@ -536,7 +522,6 @@ static void write_step(struct fs_call *c)
     buf_fini(&c->data);
     c->data = (struct buf){.size = 0};
     fs_mapping_fence(p, w);
-    renew_mappers(w);
     const bool is_run = continues_run(c, p, w);
     fs_writing_wrote_pages(w, is_run ? RUN_NS
                                      : BATCH_NS + (int64_t)fs_writing_size(w));

@@ -7,6 +7,7 @@
  */
 
 #include <errno.h>
+#include <fcntl.h>
 #include <unistd.h>
 
 #include "fs/core/attr.h"
@@ -18,6 +19,7 @@
 #include "fs/file/orphans.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/working_copy.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
@@ -34,13 +36,29 @@
 
 /* --- through a handle --- */
 
+/* A killed rewriter's edits are discarded, but never with another process's. */
+static void truncate_buffer(const struct fs_call *c, struct fs_writing *w)
+{
+    fs_writing_truncate(w, c->size);
+    if (w->edits == FS_EDITS_EMPTY && !fs_writing_is_private(w) &&
+        fs_writing_has_stranger(w, c->handle, c->who.thread)) {
+        w->edits = FS_EDITS_ANY;
+    }
+}
+
 static void truncate_handle(struct fs_call *c)
 {
     struct fs_handle *h = c->handle;
-    fs_peers_follow(h, c->who.thread);
+    fs_working_copy_join(h);
     struct fs_writing *w = fs_writing_of(h, c->who.thread);
-    if (fs_publish_waits(c, NULL, w, truncate_handle) ||
+    if (fs_edit_waits(c, w, truncate_handle) ||
         fs_pages_wait_for_edits(c, w, truncate_handle)) {
+        return;
+    }
+    /* Databases share their files through O_RDWR descriptors. */
+    if (c->size == 0 && (h->flags & O_ACCMODE) == O_WRONLY) {
+        (void)fs_writing_replace(h, &c->who, 0);
+        fs_getattr_reply(c);
         return;
     }
     w = fs_writing_begin(h, &c->who);
@@ -48,7 +66,7 @@ static void truncate_handle(struct fs_call *c)
         fs_handle_fetch(c, h, truncate_handle);
         return;
     }
-    fs_writing_truncate(w, c->size);
+    truncate_buffer(c, w);
     fs_getattr_reply(c);
 }
 
@@ -85,11 +103,18 @@ static bool may_not_write(struct fs_call *c)
     return fs_call_fails(c, fs_may(c->fs, c->node, &c->who, W_OK) ? 0 : EACCES);
 }
 
+/* Returns the buffer that a truncation by path edits, or NULL. */
+static struct fs_writing *buffer_for_path(const struct fs_call *c)
+{
+    struct fs_writing *w = fs_writing_found(c->node, c->who.thread);
+    return w != NULL ? w : fs_working_copy(c->node);
+}
+
 static void truncate_item(struct fs_call *c, const struct kv_item *item)
 {
     struct fs *fs = c->fs;
     struct fs_node *n = c->node;
-    if (fs_writing_found(n, c->who.thread) != NULL) {
+    if (buffer_for_path(c) != NULL || fs_writing_in_flight(n) != NULL) {
         truncate_path(c); /* begun meanwhile */
         return;
     }
@@ -131,8 +156,9 @@ static void truncate_fetched(struct fs_call *c)
 static void truncate_path(struct fs_call *c)
 {
     struct fs_node *n = c->node;
-    struct fs_writing *w = fs_writing_found(n, c->who.thread);
-    if (fs_publish_waits(c, n, w, truncate_path) ||
+    struct fs_writing *w = buffer_for_path(c);
+    if (fs_publish_waits(c, n, NULL, truncate_path) ||
+        fs_edit_waits(c, w, truncate_path) ||
         fs_pages_wait_for_edits(c, w, truncate_path)) {
         return;
     }
@@ -149,8 +175,14 @@ static void truncate_path(struct fs_call *c)
         if (!fs_keeps_setid(&c->who, n->record.mode | w->given.mode)) {
             fs_writing_drop_setid(w);
         }
-        fs_writing_truncate(w, c->size); /* goes out with the rest */
-        fs_getattr_reply(c);
+        fs_writing_add_process(w, fs_group_of(c->fs, c->who.thread));
+        truncate_buffer(c, w);
+        if (fs_writing_found(n, c->who.thread) == w ||
+            !fs_writing_is_dirty(w)) {
+            fs_getattr_reply(c); /* it goes out with the rest */
+        } else {
+            fs_publish_for(c, w, FS_PUBLISH_SYNC, truncated);
+        }
         return;
     }
     if (fs_node_is_gone(n)) {
@@ -459,6 +491,20 @@ static void change(struct fs_call *c)
     }
 }
 
+/* Other processes' earlier writes must not change the new mode or times. */
+static void change_after_writes(struct fs_call *c)
+{
+    struct fs_writing *w = fs_working_copy(c->node);
+    if (w != NULL && fs_node_exists(c->node) &&
+        (fs_writing_is_ready(w) || fs_writing_is_publishing(w)) &&
+        !fs_draft_is_rewrite(&w->draft) &&
+        fs_writing_found(c->node, c->who.thread) == NULL) {
+        fs_publish_for(c, w, FS_PUBLISH_LATE, change);
+    } else {
+        change(c);
+    }
+}
+
 /* --- directories: the record of the marker, which is made for it --- */
 
 static void directory_asked(struct fs_call *c)
@@ -591,7 +637,7 @@ static void set_attributes(struct fs_call *c, const struct stat *attr,
         }
     } else {
         fs_call_locks(c, n);
-        fs_used_name_select(c, change);
+        fs_used_name_select(c, change_after_writes);
     }
 }
 

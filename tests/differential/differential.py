@@ -108,7 +108,7 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))
     actors = Actors() if options.processes else None
     if actors:  # otherwise a slow machine would publish replacements
-        options.mount_options = ",".join(filter(None, ("publish_max=1h", options.mount_options)))
+        options.mount_options = ",".join(filter(None, ("publish_idle=0", options.mount_options)))
     tap.start_clock()
     subject = subjects.Directory(options.local) if options.self_check else \
         subjects.Cluster(options.delay_ms, options.read_leases, options.mount_options, options.kernel_cache, options.plain_keys)

@@ -9,6 +9,9 @@ test('real differential', python3, args: [differential, '--tap', '--calls', '300
 test('real differential cached', python3, args: [differential, '--tap', '--calls', '800', '--kernel-cache'],
   env: real_env, depends: real_needs, protocol: 'tap', suite: 'real', timeout: 600, priority: 200)
 
+test('real differential processes', python3, args: [differential, '--tap', '--calls', '2000', '--processes'],
+  env: real_env, depends: real_needs, protocol: 'tap', suite: 'real', timeout: 600, priority: 200)
+
 # With keys=plain, a directory's times miss changes of local names.
 plain_keys = ['--plain-keys', '--aspects', 'results,attributes,events']
 test('real differential plain keys', python3, args: [differential, '--tap', '--calls', '1500', plain_keys],
@@ -17,6 +20,7 @@ test('real differential plain keys', python3, args: [differential, '--tap', '--c
 # The soak passes a fresh seed.
 foreach name, more : {
   'long': ['--calls', '30000'],
+  'with several processes': ['--calls', '30000', '--processes'],
   'delayed': ['--calls', '3000', '--delay-ms', '5'],
   'with the kernel cache': ['--calls', '20000', '--kernel-cache'],
   'with plain keys': ['--calls', '20000', plain_keys],

@@ -3,7 +3,10 @@
 Every edit is also made on a local disk, which gives the expected contents. The promises are:
 
 - Writable descriptors show one working copy. So do the read-only descriptors of a process that has uncommitted edits.
-- Emptying a non-empty file begins a replacement. Only its process sees it, until an fsync or its last close publishes it.
+- Emptying a non-empty file by O_TRUNC or a write-only descriptor begins a replacement. Only its process sees it, until an
+  fsync or its last close publishes it.
+- Others' edits during a replacement keep their place, but their appends are never overwritten. Of two replacements, the
+  one that is published last stays.
 - Other descriptors show committed values, never go back, and keep one value until they reach its end.
 - The store holds only contents that the working copy had, and is up to date after an fsync or a last close."""
 
@@ -31,6 +34,8 @@ class Descriptor:
         self.writes = mode & os.O_ACCMODE != os.O_RDONLY
         self.appends, self.syncs = bool(mode & os.O_APPEND), bool(mode & os.O_DSYNC)
         self.edited = False
+        self.rewrites = False  # it has emptied a file that was empty
+        self.unread = not self.writes
         # For a read-only descriptor: indexes into Episode.history.
         self.oldest = oldest
         self.pinned = None  # the versions that fit the reads so far, while it has not reached the end
@@ -43,13 +48,18 @@ class Replacement:
         self.editors = set()
         self.edits = []  # (whether it is the replacing process's, operation, arguments)
 
-    def orders(self):
-        """Others' edits must not be lost. They keep their place as on a disk, or follow the replacement: all, or the appends."""
-        return (self.edits, sorted(self.edits, key=lambda e: not e[0]),
-                sorted(self.edits, key=lambda e: not e[0] and e[1] == "write"))
-
-    def own(self):
-        return [edit for edit in self.edits if edit[0]]
+    def order(self):
+        """Returns the edits in a disk's order, and apart from them the others' appends that an own write could overwrite."""
+        edits, appends = [], []
+        for edit in self.edits:
+            own, operation, arguments = edit
+            if operation == "write" and not own:
+                appends.append(edit)
+                continue
+            if operation == "write" or operation == "ftruncate" and (not own or arguments == ("0",)):
+                edits, appends = edits + appends, []
+            edits.append(edit)
+        return edits, appends
 
 
 class Episode:
@@ -75,6 +85,12 @@ class Episode:
     def size(self, process):
         return len(self.views(process)[0])
 
+    def takes_edits_back(self, process):
+        """Whether a new replacement would make unpublished contents private: its process's own, or another rewrite's."""
+        pending = {p for p, i in self.last_edit.items() if i > self.stored and self.history[i] != self.history[i - 1]}
+        return self.last_edit.get(process, 0) > self.stored and pending <= {process} or \
+            any(d.rewrites and d.process != process for d in self.descriptors.values())
+
     def is_possible(self, c):
         process, _, part = c.mount.partition(".")
         d = self.descriptors.get(c.arguments[0]) if c.operation not in ON_PATH else None
@@ -87,6 +103,10 @@ class Episode:
         if process == HIDDEN and (empties or process in self.replacements) and \
                 (c.operation in ON_PATH or any(other is not d for other in self.held(process).values())):
             return False
+        if process == HIDDEN and c.operation == "fstat" and any(o is not d and o.unread for o in self.held(process).values()):
+            return False
+        if empties and (d is None or not d.reads) and process not in self.replacements and self.takes_edits_back(process):
+            return False
         if c.operation in ON_PATH:  # a writer's truncate(2) is just another of its edits
             return c.operation != "truncate" or not any(other.edited for other in self.held(process).values())
         if c.operation == "open":
@@ -98,19 +118,22 @@ class Episode:
     # --- the expected contents ---
 
     def views(self, process):
-        """What the writable descriptors of a process may show. There is a choice only if others edit during its replacement."""
+        """What the writable descriptors of a process may show."""
         replacement = self.replacements.get(process)
         if replacement is None:
             return self.history[-1:]
-        return [self.judge.on_disk(b"", edits) for edits in (replacement.own(), *replacement.orders())]
+        return [self.judge.on_disk(b"", replacement.order()[0])]
 
     def advance(self, process, contents):
         self.history.append(contents)
         self.last_edit[process] = len(self.history) - 1
 
-    def edit(self, process, d, operation, arguments):
-        if d is not None and (operation, *arguments) == ("ftruncate", "0") and self.history[-1]:
-            self.replacements.setdefault(process, Replacement())
+    def edit(self, process, d, operation, arguments, opens=False):
+        if d is not None and (operation, *arguments) == ("ftruncate", "0") and (opens or not d.reads):
+            pending = [p for p, i in self.last_edit.items() if i > self.stored and p != process]
+            d.rewrites = not (self.history[-1] or self.history[self.stored] or self.replacements or pending)
+            if not d.rewrites:
+                self.replacements.setdefault(process, Replacement())
         if process in self.replacements:
             self.replacements[process].edits.append((True, operation, arguments))
             self.replacements[process].editors.add(d)
@@ -125,7 +148,9 @@ class Episode:
             other.oldest, other.pinned = max(other.oldest, self.last_edit.get(process, 0)), None
 
     def publish_replacement(self, process, at_release=False):
-        choices = [self.judge.on_disk(b"", edits) for edits in self.replacements.pop(process).orders()]
+        replacement = self.replacements.pop(process)
+        choices = [self.judge.on_disk(b"", sum(replacement.order(), []))]
+        self.committed.add(self.history[-1])  # the working copy is published first
         if at_release:  # the close did not wait, but the next open does
             self.judge.actors.run("a", self.path, "cat", ())
         value = self.judge.subject.get(self.key)
@@ -233,18 +258,21 @@ class Episode:
         if operation == "open":
             d = self.descriptors[c.arguments[0]] = Descriptor(process, flags(arguments[0]), self.published)
             if "O_TRUNC" in arguments[0]:
-                self.edit(process, d, "ftruncate", ("0",))
+                self.edit(process, d, "ftruncate", ("0",), opens=True)
         elif operation == "truncate":
             self.edit(process, None, "ftruncate", arguments)
             self.synced(process)
         elif operation in EDITS:
             self.edit(process, d, operation, arguments)
-        if operation == "fsync" or operation in ("write", "pwrite") and d.syncs:
+        if operation == "fsync" or operation in ("write", "pwrite", "fallocate") and d.syncs:
             self.synced(process)
         elif operation == "close":
             self.closed(d)
         self.check_store(operation)
+        if (operation == "truncate" or operation in EDITS and d.syncs) and len(self.history) > 1:
+            self.committed.add(self.history[-2])  # another user's writes get a revision of their own first
         if operation == "pread":
+            d.unread = False
             self.check_read(process, d, operation, result, *map(int, arguments))
         elif operation == "cat":
             self.check_read(process, Descriptor(process, os.O_RDONLY, self.published), operation, result, sys.maxsize, 0)

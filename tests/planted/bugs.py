@@ -453,8 +453,8 @@ BUGS = [
     ("close-before-commit",
      "close is answered before the value is committed",
      "fs/ops/close.c",
-     "    fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);",
-     "    if (BUG) {\n"
+     "? h : NULL;\n    fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);",
+     "? h : NULL;\n    if (BUG) {\n"
      "        fs_publish(w, FS_PUBLISH_CLOSE);\n"
      "        fs_reply_status(c, ST_OK);\n"
      "        return;\n"
@@ -466,8 +466,8 @@ BUGS = [
      ": BUG ? FS_HELD_NOT : fs_handle_held(h, thread);"),
     ("part-of-the-killed",
      "what was killed in its middle replaces the value that was there",
-     "fs/ops/close.c", "    h->state = may_spoil &&",
-     "    h->state = !BUG && may_spoil &&"),
+     "fs/ops/close.c", "    h->state = spoils &&",
+     "    h->state = !BUG && spoils &&"),
     ("reader-keeps-the-old", "a descriptor that is read anew shows no news",
      "fs/file/follow.c", "            return is_at_end(h) && h->reading->in_order;",
      "            return !BUG && is_at_end(h) && h->reading->in_order;"),

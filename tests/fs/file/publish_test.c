@@ -465,6 +465,47 @@ TEST(publish, unknown_writers_find_what_they_have_begun)
     end();
 }
 
+/* Unlike one rig_pass(), this does not look like a stall of the mount. */
+static void run_for(int64_t ms)
+{
+    for (; ms > 0; ms -= 50) {
+        rig_pass(&r, 50);
+    }
+}
+
+TEST(publish, an_idle_rewrite_does_not_undo_a_later_one)
+{
+    begin(O_WRONLY | O_TRUNC);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "running", 0), 0);
+    uint64_t later;
+    r.pid = PID_B;
+    EXPECT_INT(rig_open(&r, node, O_WRONLY | O_TRUNC, &later), 0);
+    EXPECT_INT(rig_write(&r, node, later, 0, "stopped", 0), 0);
+    EXPECT_INT(rig_flush(&r, node, later), 0);
+    EXPECT_INT(rig_release(&r, node, later), 0);
+    r.pid = PID_A;
+    run_for(11000);
+    EXPECT_INT(rig_flush(&r, node, handle), 0);
+    EXPECT_TEXT(rig_value(&r, "/k"), "stopped");
+    end();
+}
+
+TEST(publish, a_stall_does_not_count_against_a_rewriter)
+{
+    begin(O_WRONLY | O_TRUNC);
+    run_for(2000);
+    rig_pass(&r, 12000);
+    run_for(3000);
+    rig_hand_over(&r, NULL);
+    rig_pass(&r, 30000);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "a", 0), 0);
+    run_for(4500);
+    EXPECT_TEXT(rig_value(&r, "/k"), "old");
+    run_for(1500);
+    EXPECT_TEXT(rig_value(&r, "/k"), "a");
+    end();
+}
+
 /* `: > f`, and `sleep 9 > f`: the shell closes a copy first.  Readers would see
  * nothing where a good value was. */
 TEST(publish, emptying_goes_out_with_the_last_close_or_late)
@@ -481,9 +522,9 @@ TEST(publish, emptying_goes_out_with_the_last_close_or_late)
     end();
     begin(O_WRONLY | O_TRUNC);
     EXPECT_INT(rig_write(&r, node, handle, 0, "a", 0), 0);
-    rig_pass(&r, 9900);
+    run_for(9900);
     EXPECT_TEXT(rig_value(&r, "/k"), "old");
-    rig_pass(&r, 200);
+    run_for(200);
     EXPECT_TEXT(rig_value(&r, "/k"), "a");
     /* From then on it only grows. */
     EXPECT_INT(rig_write(&r, node, handle, 1, "b", 0), 0);

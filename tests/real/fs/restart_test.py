@@ -242,6 +242,34 @@ def a_crash_of_a_remote_mount_fails_only_descriptors_that_lost_something(base):
         survive_a_crash(service)
 
 
+def by_sendfile(fd):
+    with open(os.memfd_create("out"), "rb") as out:
+        return os.pread(out.fileno(), os.sendfile(out.fileno(), fd, 0, 99), 0)
+
+
+@test(limit=120)
+def after_a_crash_a_descriptor_gives_its_version_or_eio(base):
+    with member_service(base) as (service, _):
+        root = service.node.mounts[0]
+        for name in ("compacted", "renamed", "removed"):
+            put(root + "/" + name, b"old " + name.encode())
+        ctl(service.node, "compaction", str(calls.revision(root)))
+        readers = {name: os.open(root + "/" + name, os.O_RDONLY) for name in ("compacted", "renamed")}
+        lost = [os.open(root, os.O_TMPFILE | os.O_RDWR), os.open(root + "/removed", os.O_RDWR)]
+        os.unlink(root + "/removed")
+        for fd in lost:
+            os.write(fd, b"new")
+            os.fsync(fd)
+        for fd in readers.values():
+            os.read(fd, 4)
+        service.restart(SIGKILL)
+        os.rename(root + "/renamed", root + "/moved")
+        for name in ("compacted", "moved"):
+            ctl(service.node, "put", "/" + name, "another value")
+        expect_equal({name: os.read(fd, 99) for name, fd in readers.items()}, {name: name.encode() for name in readers})
+        expect_equal([errno_of(call, fd) for fd in lost for call in (by_sendfile, lambda fd: os.pread(fd, 99, 0))], ["EIO"] * 4)
+
+
 @test(limit=60, needs=["flock"])
 def a_crash_kills_lock_holders_on_request_and_fails_waiters(base):
     with member_service(base, "lost_locks=kill") as (service, _):

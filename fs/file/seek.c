@@ -1,0 +1,270 @@
+/* See seek.h. */
+
+#include "fs/file/seek.h"
+
+#include <stdlib.h>
+
+#include "fs/file/inode_private.h"
+#include "fs/file/page_cache.h"
+#include "fs/file/pages.h"
+#include "fs/mount.h"
+#include "fs/proc/procfs.h"
+
+#define POLL_NS 100000LL
+/* How long a thread gets to use a size or to reset it. If /proc shows that it
+ * has done so, the wait ends sooner. */
+#define THREAD_NS 500000000LL
+
+/* A file's last seek to the end. It is freed with the inode. */
+struct fs_seek {
+    struct fs *fs;
+    struct fs_node *node;
+    enum { SEEK_OVER, SEEK_NEEDS_WORKER, SEEK_HAS_WORKER, SEEK_ANSWERED } state;
+    uint64_t size;
+    uint32_t thread;
+    uint64_t handle, used; /* the handle's number, and its last use before */
+    int64_t answered_ns;
+    struct list seeker, others; /* waiting calls, which hold the inode */
+    struct fs_timer timer;      /* set while any call waits */
+};
+
+static bool is_kernels_size(const struct fs_node *n, uint64_t size)
+{
+    return n->file->known_size == size + 1;
+}
+
+/* Whether the thread has used the size. A hidden one shows that only by its
+ * next call on the handle. */
+static bool has_returned(const struct fs_seek *s)
+{
+    const int64_t age_ns = s->fs->now_ns - s->answered_ns;
+    const enum fs_thread_state state =
+        age_ns < THREAD_NS ? fs_proc_thread_state(s->thread) : FS_THREAD_ASLEEP;
+    if (state != FS_THREAD_UNKNOWN) {
+        return state == FS_THREAD_ASLEEP;
+    }
+    const struct fs_handle *h = fs_opened(s->fs, s->handle);
+    return age_ns >= FS_REPLY_NS || h == NULL || h->used != s->used;
+}
+
+static bool is_reserved(struct fs_seek *s)
+{
+    if (s != NULL && s->state == SEEK_ANSWERED && has_returned(s)) {
+        s->state = SEEK_OVER;
+    }
+    return s != NULL && s->state != SEEK_OVER;
+}
+
+static void wake(struct fs_seek *s, struct list *calls)
+{
+    struct fs *fs = s->fs;
+    struct fs_node *n = fs_node_hold(s->node);
+    fs_call_wake(calls);
+    fs_node_drop(fs, n);
+}
+
+static void answer(struct fs_seek *s)
+{
+    s->state = SEEK_ANSWERED;
+    s->answered_ns = s->fs->now_ns;
+    wake(s, &s->seeker);
+}
+
+static bool has_workers(const struct fs *fs, const struct fs_node *n)
+{
+    return fs->helpers != NULL && fs->phase == FS_PHASE_SERVING &&
+           !fs_node_is_gone(n);
+}
+
+static void start_worker(struct fs_seek *s)
+{
+    for (size_t i = FS_DROP_WORKERS; i < FS_PAGE_WORKERS; i++) {
+        if (s->fs->page_jobs[i].id == 0) {
+            s->fs->page_jobs[i] =
+                (struct fs_page_job){.id = s->node->id, .seeks = true};
+            s->state = SEEK_HAS_WORKER;
+            fs_helpers_start_page_job(s->fs, i);
+            return;
+        }
+    }
+}
+
+static void on_timer(struct fs *fs, struct fs_timer *timer)
+{
+    struct fs_seek *s = container_of(timer, struct fs_seek, timer);
+    struct fs_node *n = fs_node_hold(s->node);
+    if (s->state == SEEK_NEEDS_WORKER && has_workers(fs, n)) {
+        start_worker(s);
+    } else if (s->state == SEEK_NEEDS_WORKER) {
+        answer(s);
+    } else if (!is_reserved(s)) {
+        fs_call_wake(&s->others);
+    }
+    if (s->state == SEEK_NEEDS_WORKER || !list_is_empty(&s->others)) {
+        fs_timer_set(fs, timer, fs->now_ns + POLL_NS);
+    }
+    fs_node_drop(fs, n);
+}
+
+void fs_seek_free(struct fs_seek *s)
+{
+    if (s != NULL) {
+        fs_timer_stop(s->fs, &s->timer);
+        free(s);
+    }
+}
+
+/* Whether other processes can make the kernel ignore the seek's reply, and
+ * leave it with another size. */
+static bool is_contested(const struct fs_handle *h)
+{
+    const struct fs_node *n = h->node;
+    const uint64_t size = fs_handle_size(h);
+    return !is_kernels_size(n, size) && has_workers(h->fs, n) &&
+           fs_pages_in(n) == NULL &&
+           (size != n->size || n->handles.next != n->handles.prev ||
+            !list_is_empty(&n->file->buffers));
+}
+
+bool fs_seek_reserve(const struct fs_handle *h, uint32_t thread)
+{
+    struct fs_file_part *file = h->node->file;
+    struct fs_seek *s = file->seek;
+    if (s == NULL) {
+        s = file->seek = xcalloc(1, sizeof *s);
+        *s = (struct fs_seek){
+            .fs = h->fs, .node = h->node, .timer = {.fire = on_timer}};
+        list_init(&s->seeker);
+        list_init(&s->others);
+    }
+    s->state = SEEK_OVER;
+    fs_call_wake(&s->others);
+    s->size = fs_handle_size(h);
+    s->thread = thread;
+    s->handle = h->number;
+    s->used = h->used;
+    if (is_contested(h)) {
+        return false;
+    }
+    answer(s);
+    return true;
+}
+
+/* The worker may be blocked. The kernel may still adopt the seek's own reply.
+ */
+static bool on_timeout(struct fs_call *c)
+{
+    answer(c->handle->node->file->seek);
+    c->after(c);
+    return true;
+}
+
+void fs_seek_prepare(struct fs_call *c, fs_step *reply)
+{
+    /* This may answer an open that resets the size, so it comes first. */
+    const bool is_safe = fs_seek_reserve(c->handle, c->who.thread);
+    if (!fs_page_cache_guard_size(c->handle, c->who.thread, true) && is_safe) {
+        reply(c);
+        return;
+    }
+    struct fs_seek *s = c->handle->node->file->seek;
+    s->state = SEEK_NEEDS_WORKER;
+    fs_timer_set(c->fs, &s->timer, c->fs->now_ns);
+    c->after = reply;
+    c->fallback = on_timeout;
+    fs_request_start(&c->request, c->fs->now_ns + FS_PAGE_WAIT_NS);
+    fs_call_wait(c, &s->seeker, reply);
+}
+
+/* Whether the buffer's last edit may be an open with O_TRUNC. */
+static bool was_just_emptied(const struct fs_writing *w)
+{
+    return fs_draft_is_rewrite(&w->draft) && w->draft.content.size == 0;
+}
+
+bool fs_seek_awaits_reset(const struct fs *fs, const struct fs_node *n)
+{
+    list_each (at, &n->file->buffers) {
+        const struct fs_writing *w = container_of(at, struct fs_writing, link);
+        if (was_just_emptied(w) && fs->now_ns - w->last_ns < THREAD_NS &&
+            fs_proc_thread_state(w->author_thread) == FS_THREAD_RUNNABLE) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void fs_seek_finish(struct fs *fs, const struct fs_page_job *job)
+{
+    const struct fs_node *n = fs_node_of(fs, job->id);
+    struct fs_seek *s = n != NULL ? n->file->seek : NULL;
+    if (s == NULL || s->state != SEEK_HAS_WORKER) {
+        return;
+    }
+    /* O_TRUNC resets the size again once the seek has released the lock. */
+    bool lasts = job->state == FS_JOB_OPENED && fs_pages_in(n) == NULL;
+    list_each (at, &n->file->buffers) {
+        lasts &= !was_just_emptied(container_of(at, struct fs_writing, link));
+    }
+    n->file->known_size = lasts ? s->size + 1 : 0;
+    answer(s);
+}
+
+uint64_t fs_seek_offer(const struct fs_node *n, uint64_t size)
+{
+    struct fs_seek *s = n->file->seek;
+    if (s != NULL && size != s->size && is_reserved(s)) {
+        size = s->size;
+    }
+    if (n->lookups == 0) {
+        n->file->known_size = size + 1; /* the kernel makes a new inode */
+    } else if (!is_kernels_size(n, size)) {
+        fs_seek_forget_size(n);
+    }
+    return size;
+}
+
+bool fs_seek_is_in_progress(const struct fs_node *n)
+{
+    return is_reserved(n->file->seek);
+}
+
+void fs_seek_guard(struct fs *fs, const struct fs_node *n, uint64_t size)
+{
+    if (fs_seek_offer(n, size) != size) {
+        fs_node_invalidate(fs, n);
+    }
+}
+
+void fs_seek_note_size(const struct fs_node *n, uint64_t size)
+{
+    n->file->known_size = size + 1;
+    if (n->file->seek != NULL) {
+        n->file->seek->state = SEEK_OVER;
+    }
+}
+
+void fs_seek_note_write(const struct fs_node *n, uint64_t end)
+{
+    const uint64_t known = n->file->known_size;
+    fs_seek_note_size(n, end < known ? known - 1 : end);
+    if (known == 0) {
+        fs_seek_forget_size(n);
+    }
+}
+
+void fs_seek_forget_size(const struct fs_node *n)
+{
+    n->file->known_size = 0;
+}
+
+bool fs_seek_delays(struct fs_call *c, struct fs_node *n, fs_step *next)
+{
+    struct fs_seek *s = n->file->seek;
+    if (!is_reserved(s)) {
+        return false;
+    }
+    fs_timer_set(c->fs, &s->timer, c->fs->now_ns + POLL_NS);
+    fs_call_wait(c, &s->others, next);
+    return true;
+}
