@@ -570,6 +570,8 @@ static void end(struct mounting *m)
 {
     if (m->quiet_timeout != NULL) {
         suspend(m);
+    } else if (m->exit_status == 0) {
+        mounts_finish(m->mounts);
     }
     restart_leave(&m->waiting);
     mounts_free(m->mounts);

@@ -18,6 +18,9 @@
 #include "lib/base/log.h"
 
 #define REFUSED_NS 10000000000LL /* between two lines about refusals */
+/* How long a stop waits for closed files, and how often it looks at them. */
+#define FINISH_NS      30000000000LL
+#define FINISH_POLL_NS 1000000LL
 
 struct mount {
     struct mounts *all;
@@ -44,6 +47,7 @@ struct mounts {
     struct loop_timer *timer;
     int64_t timer_ns; /* what it is set to; INT64_MAX: off */
     struct loop_hook hook;
+    bool finishes; /* mounts_finish() runs the loop one iteration at a time */
     size_t count, alive;
     struct mount mounts[];
 };
@@ -295,7 +299,9 @@ static bool turn_over(void *arg)
         if (m->borrowed) {
             continue; /* nothing happens there yet */
         }
-        if (m->fs != NULL && fs_ended(m->fs)) {
+        if (m->fs != NULL && fs_ended(m->fs) && fs_has_closed_files(m->fs)) {
+            stop_polls(m);
+        } else if (m->fs != NULL && fs_ended(m->fs)) {
             mount_close(m);
             log_warn("'%s' was unmounted by another process; %s", m->path,
                      all->alive > 0 ? "the other mounts continue"
@@ -311,6 +317,9 @@ static bool turn_over(void *arg)
         }
     }
     set_timer(all, next_ns);
+    if (all->finishes) {
+        loop_stop(all->loop);
+    }
     return false;
 }
 
@@ -683,6 +692,41 @@ const char *mounts_at(const struct mounts *m, size_t i, struct fs **ret_fs)
     }
     *ret_fs = m->mounts[i].fs;
     return m->mounts[i].path;
+}
+
+/* The kernel reports a last close only after close(2) has returned, so the
+ * requests that it has queued are read first. */
+static const struct mount *first_unfinished(const struct mounts *all)
+{
+    for (size_t i = 0; i < all->count; i++) {
+        const struct mount *m = &all->mounts[i];
+        int fds[FS_FDS_MAX];
+        if (m->polls[0] != NULL && fs_fds(m->fs, fds) > 0) {
+            (void)fs_on_readable(m->fs, fds[0], loop_now_ns());
+        }
+        if (m->fs != NULL && fs_has_closed_files(m->fs)) {
+            return m;
+        }
+    }
+    return NULL;
+}
+
+void mounts_finish(struct mounts *m)
+{
+    if (m == NULL) {
+        return;
+    }
+    const int64_t until_ns = loop_now_ns() + FINISH_NS;
+    const struct mount *last;
+    m->finishes = true;
+    while ((last = first_unfinished(m)) != NULL && loop_now_ns() < until_ns) {
+        set_timer(m, loop_now_ns() + FINISH_POLL_NS);
+        loop_run(m->loop);
+    }
+    if (last != NULL) {
+        log_warn("mount '%s' stops before it has stored all closed files",
+                 last->path);
+    }
 }
 
 void mounts_free(struct mounts *m)

@@ -64,6 +64,9 @@ void mounts_metrics(const struct mounts *m, struct buf *to);
  * process that ends in a signal's handler. */
 void mounts_detach(void);
 
+/* Runs the stopped loop until the files that programs have closed are
+ * published, or for a limited time. NULL is fine. */
+void mounts_finish(struct mounts *m);
 /* Unmounts what is still mounted. NULL is fine. */
 void mounts_free(struct mounts *m);
 

@@ -696,6 +696,9 @@ static int serve(const struct server_options *given,
     } else {
         loop_run(s.loop);
     }
+    if (s.exit_status == 0 && s.successor.pid == 0 && s.quiet_timeout == NULL) {
+        mounts_finish(s.mounts);
+    }
     log_files_stop();
     const bool mounts_stay = s.quiet_timeout != NULL;
     const bool is_quiet =

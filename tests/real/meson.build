@@ -21,6 +21,8 @@ real_tests = {
   'fs/page_race on two nodes': [900, ['--nodes']],
   'fs/reading': [240, []],
   'fs/writing': [240, []],
+  'fs/sharing': [400, []],
+  'fs/hidden_close': [400, []],
   'fs/views': [240, []],
   'fs/views on two nodes': [400, ['--nodes']],
   'fs/fresh on two nodes': [240, ['--nodes']],
