@@ -273,6 +273,20 @@ def an_interrupted_deployer_takes_every_machine_back(base):
 
 
 @test(limit=60)
+def a_signal_during_a_request_is_reported_as_an_interruption(base):
+    with Site(base) as s:
+        s.start("a")
+        wire, source = Wire(s.members[0], limit=100_000), s.source("one")
+        (source / "large").write_bytes(os.urandom(500_000))
+        deployer = s.launch(source, endpoints=wire.endpoint)
+        tap.wait_until(lambda: wire.left <= 0, 30, "the stall of the upload")
+        deployer.process.send_signal(signal.SIGINT)
+        deployer.says("Error: ")
+        wire.left = float("inf")
+        deployer.ends(1, "interrupted")
+
+
+@test(limit=60)
 def the_end_of_the_lease_takes_every_machine_back(base):
     with Site(base) as s:
         a, b = s.start("a", "b")
