@@ -472,7 +472,8 @@ static bool is_superseded(const struct fs_handle *h)
     list_each (at, &h->node->file->buffers) {
         const struct fs_writing *other =
             container_of(at, struct fs_writing, link);
-        if (other != w && fs_draft_replaces(&other->draft)) {
+        if (other != w && other->author_thread == 0 &&
+            fs_draft_replaces(&other->draft)) {
             return true;
         }
     }

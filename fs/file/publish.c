@@ -309,7 +309,7 @@ static void committed(struct fs_writing *w, const struct kv_item *item)
     settle(w, w->rebased ? &p->merged : &w->draft.content, item->mod_revision,
            (struct fs_before){item->value_size, item->value_sum},
            fs_value_is_large(fs, item->value_size));
-    if (fs_draft_replaces(&w->draft)) {
+    if (fs_draft_replaces(&w->draft) && w->author_thread == 0) {
         w->node->file->rewritten = ++fs->uses;
     }
     if (w->replaced_at > w->node->file->rewrite_began) {

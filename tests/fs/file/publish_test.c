@@ -490,6 +490,19 @@ TEST(publish, an_idle_rewrite_does_not_undo_a_later_one)
     end();
 }
 
+TEST(publish, a_hidden_process_empties_a_file_that_another_rewrites)
+{
+    begin(O_WRONLY | O_TRUNC);
+    uint64_t hidden;
+    r.pid = 0;
+    EXPECT_INT(rig_open(&r, node, O_WRONLY | O_TRUNC, &hidden), 0);
+    EXPECT_INT(rig_flush(&r, node, hidden), 0);
+    EXPECT_INT(rig_release(&r, node, hidden), 0);
+    EXPECT_TEXT(rig_value(&r, "/k"), "");
+    r.pid = PID_A;
+    end();
+}
+
 TEST(publish, a_stall_does_not_count_against_a_rewriter)
 {
     begin(O_WRONLY | O_TRUNC);
