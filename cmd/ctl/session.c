@@ -13,6 +13,7 @@
 #define LOGINS_MAX    50 /* login attempts for one request */
 #define RETRY_MS      100
 #define REOPEN_MS     200
+#define REOPEN_MAX_MS 1000
 #define PAGE_SIZE_MAX ((size_t)64 << 20)
 #define SIZE_LIMIT    INT32_MAX
 
@@ -551,8 +552,16 @@ bool stream_try(struct stream *s, const char *path, bool needs_leader)
     return true;
 }
 
+static void back_off(struct backoff *b, int64_t first_ms)
+{
+    (void)backoff_next(b, loop_now_ns(), first_ms * 1000000,
+                       REOPEN_MAX_MS * INT64_C(1000000));
+    session_wait(NULL, b->delay_ns / 1000000);
+}
+
 void stream_open(struct stream *s, const char *path)
 {
+    struct backoff backoff = {0};
     while (!stream_try(s, path, true)) {
         /* Retry only if the connection is up and the error is temporary, as
          * when the login failed because the cluster has no leader. */
@@ -560,14 +569,15 @@ void stream_open(struct stream *s, const char *path)
             session_interrupted) {
             ctl_fail(CTL_ERROR, "%s", s->why);
         }
-        session_wait(NULL, RETRY_MS);
+        back_off(&backoff, RETRY_MS);
     }
 }
 
 void stream_reopen(struct stream *s, const char *path)
 {
+    struct backoff backoff = {0};
     do {
-        session_wait(NULL, REOPEN_MS);
+        back_off(&backoff, REOPEN_MS);
     } while (!session_interrupted && !stream_try(s, path, true) &&
              stream_is_lost(s));
 }

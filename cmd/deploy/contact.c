@@ -6,9 +6,10 @@
 #include "cmd/ctl/setup/machine.h"
 #include "lib/base/log.h"
 
-#define PROBE_MS   5000
-#define REQUEST_MS 5000
-#define AGAIN_MS   1000
+#define PROBE_MS     5000
+#define REQUEST_MS   5000
+#define RETRY_MIN_MS 1000
+#define RETRY_MAX_MS 4000
 /* How often the client requests its member's status. The client's default
  * request timeout must be at least five times this, or client/stall.c shortens
  * the interval. */
@@ -17,6 +18,13 @@
 static void wake(struct contact *c)
 {
     loop_stop(c->service.loop);
+}
+
+static void retry_later(struct contact *c)
+{
+    loop_timer_at(c->retry_timer,
+                  backoff_next(&c->backoff, loop_now_ns(), RETRY_MIN_MS * MS_NS,
+                               RETRY_MAX_MS * MS_NS));
 }
 
 /* Returns whether the call succeeded, and otherwise schedules a retry. */
@@ -30,7 +38,7 @@ static bool note_result(struct contact *c, const struct kv_call *call)
                      is_write ? "machines/" : "", is_write ? c->machine : "",
                      status_text(call->status));
         }
-        loop_timer_at(c->retry_timer, loop_now_ns() + AGAIN_MS * MS_NS);
+        retry_later(c);
     }
     c->logged[is_write] = call->status;
     wake(c);
@@ -87,7 +95,7 @@ static void on_watch_end(struct kv_watch *watch, enum status why,
     (void)why, (void)compact_revision;
     c->is_watching = false;
     c->is_stale = true;
-    loop_timer_at(c->retry_timer, loop_now_ns() + AGAIN_MS * MS_NS);
+    retry_later(c);
 }
 
 static void read_done(struct kv_call *call)

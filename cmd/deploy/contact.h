@@ -7,6 +7,7 @@
 
 #include "cmd/deploy/records.h"
 #include "cmd/deploy/service.h"
+#include "lib/base/backoff.h"
 
 /* The keys `stable` and `trial` at one revision. A key that cannot be parsed
  * counts as absent. */
@@ -38,6 +39,7 @@ struct contact {
     struct kv_txn read, probe, write;
     struct kv_watch watch;
     struct loop_timer *retry_timer, *probe_timer;
+    struct backoff backoff;
     struct client *probe_client;
     int64_t probe_ns;
     bool is_reading, is_stale, is_watching, has_gap, is_closing;
