@@ -102,6 +102,18 @@ enum status value_splice(struct apply *a, const struct kv_put *put,
                          const struct version *prev,
                          struct version *ret) MUST_USE;
 
+/* Returns the size of the value that the put writes, with the parts that it
+ * takes from the old value or from an upload. */
+static inline uint64_t put_value_size(const struct kv_put *put)
+{
+    const struct store_splice *p = put->splice;
+    return put->value.size +
+           (p != NULL
+                ? p->head + (p->staged != 0 ? p->staged_size : 0) + p->tail
+            : put->behind != 0 ? put->behind_size
+                               : 0);
+}
+
 /* --- append.c (format 3) --- */
 
 /* A value shorter than this is stored in its version's row instead of in

@@ -26,6 +26,17 @@ enum status linked_bytes_change(struct store *s, uint64_t removed,
                             (struct bytes){record, sizeof record}, reterr);
 }
 
+size_t linked_pieced_min(const struct store *s)
+{
+    return store_format(s) >= FORMAT_LINKS_PER_FILE ? LINKED_PIECED_MIN
+                                                    : FILE_PIECED_MIN;
+}
+
+static uint64_t limit(bool adds_names)
+{
+    return LINKED_BYTES_MAX / (adds_names ? 2 : 1);
+}
+
 struct estimate {
     const struct store *store;
     bool has_links;
@@ -54,17 +65,15 @@ static enum status add_key(struct estimate *e, struct bytes key,
     const uint64_t names = !adds_name ? had : had > 0 ? had + 1 : 2;
     uint64_t value = v.value_size, attrs = v.attrs.size;
     if (put != NULL && kv_put_writes_in_place(put, &link)) {
-        const struct store_splice *p = put->splice;
-        const uint64_t rest =
-            p != NULL ? p->head + p->staged_size + p->tail : 0;
-        value = put->ignore_value ? value : put->value.size + rest;
+        value = put->ignore_value ? value : put_value_size(put);
         attrs = put->set_attrs ? put->attrs.size : attrs;
     }
     const uint64_t before = had * linked_bytes_of(&v);
     const uint64_t after = names * (value + attrs);
     e->cost.growth += after > before ? after - before : 0;
     e->cost.written += names * (VERSION_OVERHEAD + key.size + attrs +
-                                (value < FILE_PIECED_MIN ? value : 0));
+                                (value < linked_pieced_min(s) ? value : 0));
+    e->cost.exceeds |= after > before && after > limit(adds_name);
     e->cost.adds_names |= adds_name;
     return ST_OK;
 }
@@ -110,9 +119,11 @@ enum status link_cost_of(const struct store *s, const struct kv_txn_spec *txn,
 
 bool link_cost_fits(const struct store *s, const struct link_cost *cost)
 {
+    if (store_format(s) >= FORMAT_LINKS_PER_FILE) {
+        return !cost->exceeds;
+    }
     return cost->growth == 0 ||
-           linked_bytes(s) + cost->growth <=
-               LINKED_BYTES_MAX / (cost->adds_names ? 2 : 1);
+           linked_bytes(s) + cost->growth <= limit(cost->adds_names);
 }
 
 uint64_t link_cost_written(const struct store *s, const struct kv_txn_spec *txn)

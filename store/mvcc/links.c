@@ -7,6 +7,8 @@
 #include "store/mvcc/link_index.h"
 #include "store/mvcc/steps.h"
 
+#define CONVERSIONS_MAX (1U << 19)
+
 /* A hard-linked file that the current command has changed. */
 struct touched {
     struct omap_node node; /* in apply.linked */
@@ -96,10 +98,10 @@ static struct version next_version(const struct apply *a,
     return v;
 }
 
-/* Moves a large value into chunks, so that it is stored once for all names. */
+/* Moves a value into chunks, so that it is stored once for all names. */
 static enum status use_chunks(struct apply *a, struct version *v)
 {
-    return !v->pieced && v->value.size >= FILE_PIECED_MIN
+    return !v->pieced && v->value.size >= linked_pieced_min(a->s)
                ? value_append(a, &(struct version){0}, NULL, v->value, v)
                : ST_OK;
 }
@@ -321,6 +323,12 @@ static enum status finish_file(struct apply *a, struct touched *t,
     struct version *live = arena_get(scratch, names.count * sizeof *live);
     t->link.count = (uint32_t)names.count;
     st = version_check(a->s, names.keys[0], &t->shared, a->reterr);
+    /* A file that was linked before format 5 may have a copy under each name.
+     * One command can touch more files than it has numbers for chunks. */
+    if (st == ST_OK && names.count > 1 && a->pieces < CONVERSIONS_MAX &&
+        store_format(a->s) >= FORMAT_LINKS_PER_FILE) {
+        st = use_chunks(a, &t->shared);
+    }
     for (size_t i = 0; i < names.count && st == ST_OK; i++) {
         st = read_name(a, t, names.keys[i], &live[i]);
     }

@@ -312,7 +312,8 @@ static enum status share_value(struct apply *a, struct bytes key,
     struct version source;
     bool found = false;
     enum status st = ST_OK;
-    if (size < APPENDED_SIZE_MIN) {
+    const bool is_linked = kv_link_of(v->attrs, a->revision).count > 1;
+    if (size < (is_linked ? LINKED_PIECED_MIN : APPENDED_SIZE_MIN)) {
         return ST_OK;
     }
     if (v->moved && v->other.size > 0) {
@@ -329,6 +330,7 @@ static enum status share_value(struct apply *a, struct bytes key,
     const bool appended = splice.head > 0 && splice.head == prev->value_size &&
                           (prev->pieced || splice.head < size);
     const bool is_large =
+        is_linked ||
         size >= (v->attrs.size > 0 ? FILE_PIECED_MIN : STORE_LARGE_MIN);
     if (st != ST_OK || (!appended && !is_large)) {
         return st;

@@ -10,7 +10,7 @@
 static void begin(struct rig *r)
 {
     rig_begin(r);
-    r->format = 4;
+    r->format = STORE_FORMAT_MAX;
 }
 
 /* The item has version 0 if the key does not exist. */
@@ -96,6 +96,7 @@ TEST(links, the_size_of_all_names_is_limited_and_counted)
         .put = {bytes_of("a"), {value, 8 << 20}, .keep_lease = true}};
     struct rig r;
     begin(&r);
+    r.format = 4;
     EXPECT_INT(rig_op(&r, &put), ST_OK);
     for (int names = 2; names <= 128; names++) { /* 128 times 8 MiB are 1 GiB */
         (void)rig_do(&r, "move a n%d link", names);
@@ -114,6 +115,81 @@ TEST(links, the_size_of_all_names_is_limited_and_counted)
     EXPECT_INT(rig_txn(&r, &txn), ST_OK);
     EXPECT(pauses > 0);
     rig_end(&r);
+}
+
+TEST(links, one_file_at_its_limit_blocks_no_other_from_format_5_on)
+{
+    static const uint8_t value[17 << 20];
+    struct kv_op put = {
+        .type = KV_OP_PUT,
+        .put = {bytes_of("a"), {value, 8 << 20}, .keep_lease = true}};
+    struct rig r;
+    begin(&r);
+    r.format = 4;
+    EXPECT_INT(rig_op(&r, &put), ST_OK);
+    put.put.key = bytes_of("b");
+    EXPECT_INT(rig_op(&r, &put), ST_OK);
+    for (int names = 2; names < 128; names++) {
+        (void)rig_do(&r, "move a a%d link", names);
+    }
+    (void)rig_do(&r, "move b c link");
+    EXPECT_INT(r.outcome.status, ST_TOO_LARGE);
+    r.format = 5;
+    for (int names = 2; names <= 128; names++) {
+        (void)rig_do(&r, "move b b%d link", names);
+        EXPECT_INT(r.outcome.status, names < 128 ? ST_OK : ST_TOO_LARGE);
+    }
+    put.put.value.size = 16 << 20;
+    EXPECT_INT(rig_op(&r, &put), ST_OK);
+    put.put.value.size = sizeof value;
+    EXPECT_INT(rig_op(&r, &put), ST_TOO_LARGE);
+    const uint32_t hash = rig_hash(&r);
+    rig_restart(&r);
+    EXPECT_INT(rig_hash(&r), hash);
+    EXPECT_INT(names_of(&r, "c"), 0); /* the old entry is refused again */
+    rig_end(&r);
+}
+
+static uint64_t bytes_in_use(struct rig *r)
+{
+    struct store_stats stats;
+    rig_settle(r);
+    store_stats(r->store, &stats);
+    return stats.used_bytes;
+}
+
+/* Returns the space that a file takes while it gets 100 names and loses them.
+ */
+static uint64_t space_for_names(size_t size, uint8_t format_of_links)
+{
+    const struct kv_op put = {.type = KV_OP_PUT,
+                              .put = {bytes_of("a"), {link_zeros, size}}};
+    struct rig r;
+    begin(&r);
+    r.format = format_of_links;
+    EXPECT_INT(rig_op(&r, &put), ST_OK);
+    for (int i = 1; i < 100; i++) {
+        (void)rig_do(&r, "move a n%d link", i);
+    }
+    const uint64_t before = format_of_links < 5 ? bytes_in_use(&r) : 0;
+    r.format = 5;
+    for (int i = 1; i < 100; i++) {
+        (void)rig_do(&r, "del n%d", i);
+    }
+    EXPECT(bytes_equal(get(&r, "a").value, put.put.value));
+    const uint64_t after = bytes_in_use(&r);
+    rig_end(&r);
+    return after - before;
+}
+
+TEST(links, a_small_value_is_stored_once)
+{
+    const uint64_t most = UINT64_C(10000) * 200; /* for 10,000 versions */
+    EXPECT(space_for_names(LINKED_PIECED_MIN - 1, 5) < most);
+    EXPECT(space_for_names(LINKED_PIECED_MIN, 5) < most);
+    EXPECT(space_for_names(200, 5) < most);
+    EXPECT(space_for_names(1500, 5) < most);
+    EXPECT(space_for_names(1500, 4) < most / 2);
 }
 
 TEST(links, a_copied_record_does_not_join_the_file)
