@@ -185,6 +185,10 @@ enum status message_read_range(struct arena *a, struct bytes answer,
             ret->more = f.value != 0;
         } else if (f.type == WIRE_VARINT && f.number == 4) {
             ret->count = number(&f);
+        } else if (f.type == WIRE_VARINT && f.number == EXTENSION_QUOTA_LIMIT) {
+            ret->quota.limit_bytes = f.value;
+        } else if (f.type == WIRE_VARINT && f.number == EXTENSION_QUOTA_USED) {
+            ret->quota.used_bytes = f.value;
         }
     }
     enum status st =
@@ -620,6 +624,10 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
             break;
         case EXTENSION_BEHIND_MIN:
             ret->facts.behind_min = f.value;
+            break;
+        case EXTENSION_QUOTA:
+            ret->facts.quotas =
+                f.value == KV_QUOTAS_SOME ? KV_QUOTAS_SOME : KV_QUOTAS_NONE_YET;
             break;
         case EXTENSION_MIN_AGE:
             ret->facts.history.min_age_s = (int64_t)f.value;

@@ -22,6 +22,7 @@ static void write_spec(struct buf *to, const struct kv_range_spec *spec)
     wire_add_number(to, EXTENSION_GROUP_FROM,
                     spec->grouped ? spec->group_from + UINT64_C(1) : 0);
     wire_add_number(to, EXTENSION_TIME, (uint64_t)spec->time_ns);
+    wire_add_number(to, EXTENSION_QUOTA, spec->quota);
     wire_add_bytes(to, EXTENSION_SCOPE, spec->lock_scope.key);
     wire_add_bytes(to, EXTENSION_SCOPE_END, spec->lock_scope.end);
 }
@@ -163,7 +164,8 @@ const struct client_step *value_step(const struct client *c,
     static const struct client_step parts = {PATH, write_first, read_first};
     static const struct client_step whole = {PATH, write_first, read_whole};
     if (spec->time_ns != 0 ||
-        (client_is_native(c) && spec->grouped && is_page(spec))) {
+        (client_is_native(c) && (spec->grouped || spec->quota) &&
+         is_page(spec))) {
         return &whole;
     }
     if (!client_is_native(c) || !is_simple(spec) || spec->keys_only ||

@@ -13,6 +13,25 @@
 #include "store/mvcc/link_cost.h"
 #include "store/mvcc/links.h"
 #include "store/mvcc/steps.h"
+#include "store/quota/quota.h"
+
+/* Sets *ret_outcome if the limit on linked files or a quota refuses the
+ * transaction. */
+static enum status check_sizes(struct store *s, const struct kv_txn_spec *txn,
+                               const struct path *path,
+                               enum status *ret_outcome, struct fault *reterr)
+{
+    struct link_cost cost;
+    bool fits = true;
+    enum status st = link_cost_of(s, txn, &cost, reterr);
+    if (st == ST_OK && !link_cost_fits(s, &cost)) {
+        *ret_outcome = ST_TOO_LARGE;
+    } else if (st == ST_OK) {
+        st = quota_admit(s, path, &fits, reterr);
+        *ret_outcome = fits ? ST_OK : ST_QUOTA;
+    }
+    return st;
+}
 
 static enum status apply_txn(struct store *s, const struct command *c,
                              struct arena *scratch, struct store_outcome *ret,
@@ -43,18 +62,13 @@ static enum status apply_txn(struct store *s, const struct command *c,
         st = guard_exchanges(s, &path, reterr);
         broken = st != ST_OK && st != ST_INVALID;
     }
-    if (st == ST_OK) {
-        struct link_cost cost;
-        st = link_cost_of(s, txn, &cost, reterr);
-        broken = st != ST_OK;
-        st = broken || link_cost_fits(s, &cost) ? st : ST_TOO_LARGE;
-    }
     if (broken) {
         return st;
     }
     ret->status = st;
-    if (st != ST_OK) {
-        return ST_OK;
+    st = st == ST_OK ? check_sizes(s, txn, &path, &ret->status, reterr) : ST_OK;
+    if (st != ST_OK || ret->status != ST_OK) {
+        return st;
     }
     struct apply a = {.s = s,
                       .arena = &s->outcome_arena,
@@ -152,6 +166,8 @@ enum status apply_command(struct store *s, const struct command *c,
             ret->status = apply_compact(s, c->budget.revision);
         }
         return ST_OK;
+    case COMMAND_QUOTA:
+        return quota_apply(s, &c->quota, &ret->status, reterr);
     case COMMAND_STAGE:
     case COMMAND_UNSTAGE:
         ret->status = staged_apply(s, c);
@@ -208,7 +224,11 @@ static enum status begin(struct store *s, uint64_t index, uint64_t term,
         steps_begin(s, c, term);
         return ST_OK;
     }
-    return st == ST_OK ? apply_command(s, c, term, ret, reterr) : st;
+    const int64_t before = s->state.numbers.revision;
+    st = st == ST_OK ? apply_command(s, c, term, ret, reterr) : st;
+    return st == ST_OK && s->state.numbers.revision > before
+               ? quota_account(s, reterr)
+               : st;
 }
 
 static enum status end_steps(struct store *s, struct store_outcome *ret,
@@ -322,5 +342,8 @@ enum status store_range(struct store *s, const struct kv_range_spec *spec,
     st = in_memory(s, range_run(s, spec, s->state.numbers.revision, &r->arena,
                                 false, ret, reterr));
     s->counts.ranges += st != ST_BUSY;
+    if (st == ST_OK && spec->quota) {
+        ret->quota = quota_covering(s, spec->keys.key);
+    }
     return st;
 }

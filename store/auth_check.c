@@ -433,6 +433,7 @@ enum status auth_check_command(const struct store *s, const struct command *c)
         return store_allows_auth(s, caller, &c->auth);
     case COMMAND_COMPACT:
     case COMMAND_BUDGET:
+    case COMMAND_QUOTA:
     case COMMAND_ALARM:
     case COMMAND_STAGE:
     case COMMAND_UNSTAGE:

@@ -10,6 +10,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 #include "lib/kv/author.h"
+#include "store/quota/quota.h"
 
 #define COMMAND_FORMAT 1 /* of all that needs no later one */
 #define FORMAT_PIECES  2 /* of what large values need */
@@ -259,6 +260,14 @@ void store_encode_budget(const struct store_stamp *stamp,
     write_u8(to, c->change.sets_min_age);
     write_svarint(to, c->change.min_age_s);
     write_svarint(to, c->revision);
+}
+
+void store_encode_quota(const struct store_stamp *stamp,
+                        const struct kv_quota_change *change, struct buf *to)
+{
+    write_head(to, STORE_QUOTAS_FORMAT, COMMAND_QUOTA, stamp);
+    write_sized(to, change->prefix);
+    write_varint(to, change->limit_bytes);
 }
 
 void store_encode_lease_grant(const struct store_stamp *stamp, int64_t id,
@@ -658,6 +667,11 @@ static bool read_command(struct decoding *d, uint8_t type, struct command *c)
         return read_staging(d, c);
     case COMMAND_BUDGET:
         return read_budget(d, &c->budget);
+    case COMMAND_QUOTA:
+        c->quota.prefix = read_sized(&d->r);
+        c->quota.limit_bytes = read_varint(&d->r);
+        return d->format >= STORE_QUOTAS_FORMAT &&
+               kv_quota_change_is_valid(&c->quota);
     case COMMAND_ALARM:
         read_alarm(d, &c->alarm);
         return true;

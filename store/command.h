@@ -24,7 +24,8 @@ enum command_type {
     COMMAND_BUDGET = 15,
     COMMAND_ALARM = 16,
     COMMAND_AUTH = 17,
-    COMMAND_CALLER = 18 /* comes before one of the others */
+    COMMAND_CALLER = 18, /* comes before one of the others */
+    COMMAND_QUOTA = 19
 };
 
 /* In whose name (store/auth.h). */
@@ -41,6 +42,7 @@ struct command {
     int64_t compact_revision;
     struct store_alarm_change alarm;
     struct store_budget_command budget;
+    struct kv_quota_change quota;
     struct auth_spec auth;
     uint64_t auth_checked; /* see store_encode_auth() */
 

@@ -49,6 +49,8 @@ static void respond(struct api_call *c, const struct kv_range_result *r)
     kv_response_range(b, &c->range.call.header, r);
     extension_add_items(b, r->items, r->items_count);
     wire_add_number(b, EXTENSION_OFFSET, r->value_offset);
+    wire_add_number(b, EXTENSION_QUOTA_LIMIT, r->quota.limit_bytes);
+    wire_add_number(b, EXTENSION_QUOTA_USED, r->quota.used_bytes);
     api_send_end(c);
 }
 

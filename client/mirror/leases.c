@@ -135,7 +135,7 @@ static struct bytes directory_for(const struct mirror_request *req)
     }
     const struct bytes directory = choose_directory(m, spec->keys.key);
     for (size_t i = 0; (spec = spec_at(req, i)) != NULL; i++) {
-        if (spec->revision > 0 || spec->time_ns != 0 ||
+        if (spec->revision > 0 || spec->time_ns != 0 || spec->quota ||
             kv_is_lock(spec->keys.key) ||
             !(directory.size == root.size
                   ? root_covers(root, spec)

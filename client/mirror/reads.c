@@ -355,7 +355,7 @@ void mirror_read_range(struct mirror_request *req)
     const int64_t revision = range->spec.revision;
     if (kv_are_locks(&range->spec.keys) && !m->has_locks) {
         load_locks(req);
-    } else if (range->spec.time_ns != 0) {
+    } else if (range->spec.time_ns != 0 || range->spec.quota) {
         m->is_native ? forward_range(req) : mirror_respond(req, ST_UNSUPPORTED);
     } else if (revision > mirror_current_revision(m)) {
         mirror_respond(req, ST_FUTURE_REVISION);

@@ -381,6 +381,7 @@ static bool read_last_known(struct mirror_request *req)
     if (!req->is_txn) {
         struct kv_range *r = range_of(req);
         return !kv_are_locks(&r->spec.keys) && r->spec.time_ns == 0 &&
+               !r->spec.quota &&
                (r->spec.revision <= 0 || r->spec.revision == m->revision) &&
                mirror_query(&m->keys, &req->arena, &r->spec, &r->result);
     }

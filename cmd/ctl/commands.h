@@ -46,6 +46,11 @@ CTL_COMMAND(del);
 CTL_FLAGS(del);
 CTL_COMMAND(compaction);
 CTL_FLAGS(compaction);
+/* Defined in quota.c. */
+CTL_COMMAND(quota_set);
+CTL_COMMAND(quota_list);
+CTL_COMMAND(quota_remove);
+
 /* Defined in budget.c. */
 CTL_COMMAND(history_budget);
 CTL_FLAGS(history_budget);

@@ -201,6 +201,9 @@ struct fs_handle {
     } refusal;
     uint32_t refused_thread;
 
+    /* The file size up to which writes need not ask for the prefix's quota. */
+    uint64_t quota_size;
+
     /* Its changes were committed without CLOSE_WRITE; or NULL. */
     struct fs_close_notice *notice;
 

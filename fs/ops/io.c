@@ -16,6 +16,7 @@
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/page_io.h"
+#include "fs/ops/quota.h"
 #include "lib/base/must.h"
 
 /* A process that lost a lock on the file gets nothing from it until it unlocks.
@@ -270,7 +271,7 @@ static void write_step(struct fs_call *c)
 static void write_first(struct fs_call *c)
 {
     c->op.has_room = false;
-    write_step(c);
+    fs_quota_check_write(c, write_step);
 }
 
 static void write_begin(fuse_req_t req, struct fs_handle *h, struct bytes data,

@@ -5,34 +5,77 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/path.h"
+#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lookup_directory.h"
+#include "fs/ops/quota.h"
 
 #define BLOCK_SIZE 4096
 /* Nothing limits how many there are. */
 #define FILES_FREE (UINT64_C(1) << 32)
 
-void fs_statfs(fuse_req_t req, fuse_ino_t id)
+/* `quota` is that of the inode's prefix, and has the limit 0 if there is none.
+ */
+static void reply_statfs(fuse_req_t req, const struct kv_quota *quota)
 {
-    (void)id;
-    const struct fs *fs = fuse_req_userdata(req);
-    const struct kv_status status = fs_status(fs);
-    const uint64_t size =
-        status.quota_bytes != 0 ? status.quota_bytes : status.size_bytes;
-    const uint64_t used = status.used_bytes < size ? status.used_bytes : size;
+    const struct kv_status status = fs_status(fuse_req_userdata(req));
+    const struct kv_quota store = {.limit_bytes = status.quota_bytes != 0
+                                                      ? status.quota_bytes
+                                                      : status.size_bytes,
+                                   .used_bytes = status.used_bytes};
+    const struct kv_quota *shown = quota->limit_bytes != 0 ? quota : &store;
+    const uint64_t left = kv_quota_left(shown),
+                   store_left = kv_quota_left(&store);
     const struct statvfs reply = {
         .f_bsize = BLOCK_SIZE,
         .f_frsize = BLOCK_SIZE,
-        .f_blocks = size / BLOCK_SIZE,
-        .f_bfree = (size - used) / BLOCK_SIZE,
-        .f_bavail = (size - used) / BLOCK_SIZE,
+        /* df omits a filesystem without blocks. */
+        .f_blocks = shown == quota && quota->limit_bytes < BLOCK_SIZE
+                        ? 1
+                        : shown->limit_bytes / BLOCK_SIZE,
+        .f_bfree = left / BLOCK_SIZE,
+        .f_bavail = (left < store_left ? left : store_left) / BLOCK_SIZE,
         .f_files = status.keys_count + FILES_FREE,
         .f_ffree = FILES_FREE,
         .f_favail = FILES_FREE,
         .f_namemax = FS_NAME_MAX,
     };
     (void)fuse_reply_statfs(req, &reply); /* or aborted */
+}
+
+static void got_quota(struct fs_call *c)
+{
+    const struct kv_quota none = {.limit_bytes = 0};
+    reply_statfs(c->req,
+                 fs_call_status(c) == ST_OK ? &c->range.result.quota : &none);
+    fs_call_replied(c);
+}
+
+static bool reply_without_quota(struct fs_call *c)
+{
+    reply_statfs(c->req, &(struct kv_quota){.limit_bytes = 0});
+    fs_call_replied(c);
+    return true;
+}
+
+void fs_statfs(fuse_req_t req, fuse_ino_t id)
+{
+    struct fs *fs = fuse_req_userdata(req);
+    const struct kv_status status = fs_status(fs);
+    const struct fs_node *n = fs_node_of(fs, id);
+    n = n != NULL && fs_node_key(n).size > 0 ? n : fs->root;
+    if (status.quotas == KV_QUOTAS_NONE || status.unreachable_since_ns != 0) {
+        reply_statfs(req, &(struct kv_quota){.limit_bytes = 0});
+        return;
+    }
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
+    if (c != NULL) {
+        fs_quota_request(c, n);
+        c->inner = true;
+        fs_call_hurry(c, reply_without_quota);
+        fs_call_ask(c, got_quota);
+    }
 }
 
 static void access_answered(struct fs_call *c)

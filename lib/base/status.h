@@ -139,7 +139,17 @@
     X(UNSUPPORTED, "not supported", EOPNOTSUPP, GRPC_UNIMPLEMENTED)            \
     X(LOCK_LIMIT,                                                              \
       "keelfs: a read-only user holds too many locks or leases: release some", \
-      ENOLCK, GRPC_RESOURCE_EXHAUSTED)
+      ENOLCK, GRPC_RESOURCE_EXHAUSTED)                                         \
+    X(QUOTA,                                                                   \
+      "keelfs: prefix quota exceeded: delete keys below the prefix, or raise " \
+      "the limit with 'keelfs quota set'",                                     \
+      EDQUOT, GRPC_RESOURCE_EXHAUSTED)                                         \
+    X(QUOTA_NESTED,                                                            \
+      "keelfs: quotas do not nest: first remove the quota above or below "     \
+      "this prefix",                                                           \
+      EINVAL, GRPC_FAILED_PRECONDITION)                                        \
+    X(QUOTA_COUNT, "keelfs: too many quotas: first remove one", EINVAL,        \
+      GRPC_FAILED_PRECONDITION)
 
 enum status {
 #define STATUS_ENUM(name, text, error, grpc) ST_##name,

@@ -100,6 +100,16 @@ struct admin_budget {
     struct kv_budget_change change;
 };
 
+/* Changes a prefix quota or, if change.prefix is empty, lists them all.
+ * ST_INVALID, ST_OLD_MEMBER, and the outcomes in store/quota/quota.h. */
+struct admin_quota {
+    struct kv_call call;
+    struct kv_quota_change change;
+
+    const struct kv_quota *quotas; /* of a list, in order of prefixes */
+    size_t quotas_count;
+};
+
 /* etcd's HashKV: CRC-32C over the kept versions up to `revision` (0: the
  * newest).  ST_COMPACTED, ST_FUTURE_REVISION. Runs beside the loop. */
 struct admin_hash {
@@ -204,6 +214,7 @@ struct admin_ops {
     void (*move_leader)(struct admin *a, struct admin_move_leader *call);
     void (*alarm)(struct admin *a, struct admin_alarm *call);
     void (*budget)(struct admin *a, struct admin_budget *call);
+    void (*quota)(struct admin *a, struct admin_quota *call);
     void (*hash)(struct admin *a, struct admin_hash *call);
     void (*defragment)(struct admin *a, struct admin_defragment *call);
     void (*snapshot)(struct admin *a, struct admin_snapshot *call);
@@ -236,6 +247,11 @@ static inline void admin_alarm(struct admin *a, struct admin_alarm *call)
 static inline void admin_budget(struct admin *a, struct admin_budget *call)
 {
     a->ops->budget(a, call);
+}
+
+static inline void admin_quota(struct admin *a, struct admin_quota *call)
+{
+    a->ops->quota(a, call);
 }
 
 static inline void admin_hash(struct admin *a, struct admin_hash *call)

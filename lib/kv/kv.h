@@ -289,8 +289,9 @@ struct kv_status {
                               with a leader; 0: not known */
     int64_t unreachable_since_ns; /* Unix time of the last contact with a
                                      quorum, or of the start; 0: reachable */
-    int64_t detection_ms; /* the longest time from a loss until that is set */
-    bool has_last_known;  /* there is a state for kv_call.last_known */
+    int64_t detection_ms;  /* the longest time from a loss until that is set */
+    enum kv_quotas quotas; /* whether prefixes have quotas */
+    bool has_last_known;   /* there is a state for kv_call.last_known */
 };
 
 struct kv;

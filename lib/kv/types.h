@@ -16,6 +16,7 @@
 
 #include "lib/base/bytes.h"
 #include "lib/base/status.h"
+#include "lib/kv/quota.h"
 
 /* A key, or a range of keys: etcd's convention.
  *   end empty     the single key `key`
@@ -120,8 +121,10 @@ struct kv_range_spec {
      * such bound.  Who does not know slices answers everything. */
     uint32_t slice_keys;
     uint32_t slice_bytes;
-    bool authors;      /* extension: a client asks for kv_item.author, which a
-                          member always fills in */
+    bool authors; /* extension: a client asks for kv_item.author, which a
+                     member always fills in */
+    bool quota; /* extension, of one key outside a transaction: also return the
+                   quota that covers it */
     bool group_itself; /* extension, of a client: keys.key is a group's name,
                           and the server's own item for it is wanted.  A server
                           before 0.3.0 returns keys */
@@ -152,6 +155,8 @@ struct kv_range_result {
      * is left. */
     struct bytes next;
     uint64_t value_offset; /* of the bytes that the only item has */
+    /* If kv_range_spec.quota is set; without its prefix. A limit of 0: none. */
+    struct kv_quota quota;
 };
 
 struct store_splice;

@@ -132,6 +132,8 @@ void extension_read_mount(struct bytes message, struct kv_range_spec *spec)
             spec->group_from = (uint32_t)(f.value - 1);
         } else if (f.type == WIRE_VARINT && f.number == EXTENSION_TIME) {
             spec->time_ns = (int64_t)f.value;
+        } else if (f.type == WIRE_VARINT && f.number == EXTENSION_QUOTA) {
+            spec->quota = f.value != 0;
         } else if (f.type == WIRE_BYTES && f.number == EXTENSION_SCOPE) {
             spec->lock_scope.key = f.bytes;
         } else if (f.type == WIRE_BYTES && f.number == EXTENSION_SCOPE_END) {

@@ -62,6 +62,13 @@
  *   RangeRequest         1030 wanted_ns  1031 directory  1032 scope
  *   RangeResponse        1030 granted_ns
  *
+ * For remote mounts, from 0.5.0 on, prefix quotas (lib/kv/quota.h):
+ *
+ *   StatusResponse       1050 enum kv_quotas
+ *   /keelfspb.Mount/Range
+ *       RangeRequest     1050 = 1: kv_range_spec.quota
+ *       RangeResponse    1051 limit  1052 bytes in use
+ *
  * A lock record is sent without its file's name and its author if the name is
  * outside the mount's scope.  A moved_from or moved_to that the user may not
  * read is replaced by "\0keelfs/hidden" followed by the event's own key.
@@ -103,6 +110,10 @@
 #define EXTENSION_LEASE_NS        1030 /* in RangeRequest and RangeResponse */
 #define EXTENSION_LEASE_DIRECTORY 1031
 #define EXTENSION_LEASE_SCOPE     1032
+
+#define EXTENSION_QUOTA       1050 /* in StatusResponse and RangeRequest */
+#define EXTENSION_QUOTA_LIMIT 1051
+#define EXTENSION_QUOTA_USED  1052
 
 /* The most bytes of a value in one response of Mount.Range. */
 #define EXTENSION_PART_MAX (256u << 10)

@@ -237,6 +237,11 @@ static void budget(struct admin *a, struct admin_budget *call)
     replica_budget(upkeep_node(a)->replica, call);
 }
 
+static void quota(struct admin *a, struct admin_quota *call)
+{
+    replica_quota(upkeep_node(a)->replica, call);
+}
+
 static void status(struct admin *a, struct admin_status *ret)
 {
     const struct node *n = upkeep_node(a);
@@ -261,6 +266,7 @@ static const struct admin_ops ops = {
     .move_leader = upkeep_move_leader,
     .alarm = alarm,
     .budget = budget,
+    .quota = quota,
     .hash = upkeep_hash,
     .defragment = upkeep_defragment,
     .snapshot = upkeep_snapshot,

@@ -63,6 +63,7 @@ enum status replica_allows(const struct replica *r, const struct pending *p)
         break;
     case PENDING_COMPACT:
     case PENDING_BUDGET:
+    case PENDING_QUOTA:
     case PENDING_MOVE:
     case PENDING_STAGE:
     /* This is a chunk of a large value. large_values.c has already authorized
@@ -87,10 +88,10 @@ static bool may_be_behind(const struct replica *r)
            store_applied_index(r->store) != s.hard.commit;
 }
 
-bool replica_defers_denial(struct replica *r, struct pending *p)
+bool replica_defers_denial(struct replica *r, struct pending *p, enum status st)
 {
     if (p->confirmed || p->kind == PENDING_MEMBERS || !may_be_behind(r) ||
-        replica_allows(r, p) == ST_OK) {
+        (st != ST_QUOTA && replica_allows(r, p) == ST_OK)) {
         return false;
     }
     pending_queue_as_read(&r->pending, p);

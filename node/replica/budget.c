@@ -288,7 +288,7 @@ void replica_refuse(struct replica *r, struct pending *p, enum status st)
     if (r->budget.must_wait) {
         r->budget.must_wait = false;
         pending_set_waiting(&r->pending, p);
-    } else if (!replica_defers_denial(r, p)) {
+    } else if (!replica_defers_denial(r, p, st)) {
         pending_finish(&r->pending, p, st);
     }
 }

@@ -22,6 +22,7 @@
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
 #include "store/guards.h"
+#include "store/quota/quota.h"
 
 /* The uploaded chunks of a large value are discarded if its upload makes no
  * progress for this long, or for up to twice as long if several values are
@@ -230,6 +231,20 @@ static void chunk_done(struct kv_call *call)
     }
 }
 
+/* Whether a mount's large value is sure to exceed its prefix's quota. It is
+ * then refused before its upload can fill the store for everybody. */
+static bool exceeds_quota(const struct replica *r, const struct pending *p,
+                          const struct kv_put *put)
+{
+    const struct kv_txn_spec *txn = unguarded(&txn_of(p)->spec);
+    size_t changes = 0;
+    for (size_t i = 0; i < txn->success_count; i++) {
+        changes += txn->success[i].type != KV_OP_RANGE;
+    }
+    return txn_of(p)->large && changes == 1 &&
+           store_put_exceeds_quota(r->store, put);
+}
+
 bool replica_stages(struct replica *r, struct pending *p)
 {
     const struct kv_put *put =
@@ -243,6 +258,10 @@ bool replica_stages(struct replica *r, struct pending *p)
     enum status st = replica_allows(r, p);
     st = st == ST_OK ? compute_splice(r, l, put) : st;
     const struct bytes fresh = st == ST_OK ? fresh_of(l, put) : BYTES_NONE;
+    if (st == ST_OK && begins && is_staged(r, fresh) &&
+        exceeds_quota(r, p, put)) {
+        st = ST_QUOTA;
+    }
     if (st == ST_OK && begins && !p->call->essential) {
         struct kv_op op = {.type = KV_OP_PUT, .put = *put};
         op.put.value = fresh;

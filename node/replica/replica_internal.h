@@ -294,8 +294,10 @@ enum status replica_allows_lease(const struct replica *r,
 enum status replica_name_caller(struct replica *r,
                                 const struct pending *p) MUST_USE;
 /* If the queued write lacks a permission that an unapplied entry may grant,
- * makes it wait for a read index and returns true. It is then checked again. */
-bool replica_defers_denial(struct replica *r, struct pending *p);
+ * or `st` is ST_QUOTA, makes it wait for a read index and returns true. It is
+ * then checked again. */
+bool replica_defers_denial(struct replica *r, struct pending *p,
+                           enum status st);
 /* True: its entry did nothing for want of a name, and is made again. */
 bool replica_name_later(struct replica *r, struct pending *p, enum status st);
 void replica_encode_auth(struct replica *r, const struct store_stamp *stamp,
@@ -448,5 +450,12 @@ bool replica_is_confirmed(const struct replica *r, uint64_t number);
 void replica_end_confirmation(struct replica *r);
 /* Runs what may be run; true when a call was answered. */
 bool replica_answer_reads(struct replica *r);
+
+/* --- quota.c --- */
+
+enum status replica_encode_quota(struct replica *r,
+                                 const struct store_stamp *stamp,
+                                 const struct pending *p) MUST_USE;
+void replica_list_quotas(struct replica *r, const struct pending *p);
 
 #endif

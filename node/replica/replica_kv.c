@@ -4,6 +4,7 @@
 
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
+#include "store/quota/quota.h"
 
 static struct replica *replica_of(struct kv *kv)
 {
@@ -218,6 +219,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
                                                           : stats.used_bytes,
         .used_bytes = stats.used_bytes,
         .quota_bytes = stats.quota_bytes,
+        .quotas = store_has_quotas(r->store) ? KV_QUOTAS_SOME : KV_QUOTAS_NONE,
         .keys_count = stats.keys_count,
         .log_bytes = log.bytes_on_disk,
         .log_entries = s.last_index - r->trimmed_index,

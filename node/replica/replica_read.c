@@ -16,7 +16,7 @@
 static bool is_serializable(const struct replica *r, const struct pending *p)
 {
     if (p->is_write || p->kind == PENDING_ALARM || p->kind == PENDING_LEASE ||
-        p->kind == PENDING_AUTH) {
+        p->kind == PENDING_AUTH || p->kind == PENDING_QUOTA) {
         return false;
     }
     if (p->kind == PENDING_MEMBERS) {
@@ -111,6 +111,8 @@ static void run(struct replica *r, struct pending *p)
         st = ST_OK;
     } else if ((st = replica_may_serve(r)) != ST_OK) {
         /* nothing of this state is to be believed */
+    } else if (p->kind == PENDING_QUOTA) {
+        replica_list_quotas(r, p);
     } else if (p->kind == PENDING_LEASE) {
         st = lease_list(r, p, &fault);
     } else if (p->kind == PENDING_RANGE) {

@@ -81,6 +81,9 @@ static enum status encode(struct replica *r, struct pending *p)
         replica_encode_budget(r, &stamp, p);
         return ST_OK;
     }
+    if (p->kind == PENDING_QUOTA) {
+        return replica_encode_quota(r, &stamp, p);
+    }
     if (p->kind == PENDING_LEASE) {
         return lease_encode(r, &stamp, p);
     }

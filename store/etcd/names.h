@@ -46,6 +46,7 @@ static inline bool etcd_revision_read(struct bytes from,
 
 /* Keys in "meta" that hold keelfs's cluster settings. etcd ignores them. */
 #define ETCD_META_BUDGET      "keelfsBudget"
+#define ETCD_META_QUOTAS      "keelfsQuotas"
 #define ETCD_META_READ_LEASES "keelfsReadLeases"
 
 /* --- rows of "keelfs", which etcd leaves alone --- */

@@ -14,6 +14,7 @@
 #include "store/etcd/bolt/write.h"
 #include "store/etcd/names.h"
 #include "store/etcd/users.h"
+#include "store/quota/quota.h"
 #include "store/snapshot/scan.h"
 
 #define CHUNK_BYTES  ((size_t)256 << 10)
@@ -265,6 +266,15 @@ static void list_ids(const struct etcd_save *s, bool learners, struct buf *to)
     }
 }
 
+static void add_setting(const struct etcd_save *s, struct rows *r,
+                        const char *key, const char *record)
+{
+    const struct bytes value = store_record(store_scan_store(s->scan), record);
+    if (value.size > 0) {
+        add_row(r, key, value);
+    }
+}
+
 static void fill_meta(const struct etcd_save *s, struct rows *r)
 {
     const int64_t compacted = store_compact_revision(store_scan_store(s->scan));
@@ -279,16 +289,9 @@ static void fill_meta(const struct etcd_save *s, struct rows *r)
     add_number(r, "consistent_index", s->info.index);
     add_number(r, "term", s->info.term);
     add_row(r, "storageVersion", bytes_of("3.6.0"));
-    const struct bytes budget =
-        store_record(store_scan_store(s->scan), STORE_BUDGET_RECORD);
-    if (budget.size > 0) {
-        add_row(r, ETCD_META_BUDGET, budget);
-    }
-    const struct bytes read_leases =
-        store_record(store_scan_store(s->scan), STORE_READ_LEASES_RECORD);
-    if (read_leases.size > 0) {
-        add_row(r, ETCD_META_READ_LEASES, read_leases);
-    }
+    add_setting(s, r, ETCD_META_BUDGET, STORE_BUDGET_RECORD);
+    add_setting(s, r, ETCD_META_QUOTAS, STORE_QUOTAS_RECORD);
+    add_setting(s, r, ETCD_META_READ_LEASES, STORE_READ_LEASES_RECORD);
     if (compacted > 0) {
         uint8_t bytes[ETCD_REVISION_SIZE_MAX];
         const struct etcd_revision rev = {.main = compacted};

@@ -7,6 +7,7 @@
 #include "store/backend/record.h"
 #include "store/internal.h"
 #include "store/lease.h"
+#include "store/quota/quota.h"
 
 struct hashing {
     const struct store *s;
@@ -254,6 +255,8 @@ enum status store_hash(struct store *s, uint32_t *ret_hash,
         buf_append(&h.row, auth);
         add_row(&h);
     }
+    buf_append(&h.row, store_record(s, STORE_QUOTAS_RECORD));
+    add_row(&h);
     buf_fini(&h.row);
     if (st == ST_OK) {
         *ret_hash = h.crc;

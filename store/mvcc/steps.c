@@ -5,6 +5,7 @@
 #include "lib/base/fiber.h"
 #include "lib/base/must.h"
 #include "store/apply.h"
+#include "store/quota/quota.h"
 #include "store/watch/prepared_events.h"
 
 static bool txn_is_large(const struct kv_txn_spec *txn);
@@ -46,7 +47,7 @@ static bool txn_is_large(const struct kv_txn_spec *txn)
 
 bool steps_are_for(const struct command *c)
 {
-    return c->type == COMMAND_LEASE_REVOKE ||
+    return c->type == COMMAND_LEASE_REVOKE || c->type == COMMAND_QUOTA ||
            (c->type == COMMAND_TXN && txn_is_large(&c->txn));
 }
 
@@ -59,6 +60,7 @@ static void run(void *arg)
             apply_command(t->s, t->command, t->term, &t->outcome, &t->fault);
         if (t->status == ST_OK && t->s->state.numbers.revision > before) {
             ready_make(t->s);
+            t->status = quota_account(t->s, &t->fault);
         }
         t->command = NULL;
         fiber_wait();

@@ -18,6 +18,7 @@
 #include "store/lease.h"
 #include "store/mvcc/link_cost.h"
 #include "store/mvcc/link_index.h"
+#include "store/quota/quota.h"
 
 /* A chunk's ID is derived from the log index (apply_piece_id()). After this
  * many chunks, a load advances the index to get new IDs. */
@@ -468,6 +469,7 @@ enum status store_load_end(struct store_load *l,
     const uint64_t numbered = n->index + (l->pieces > 0);
     n->index = end->index > numbered ? end->index : numbered;
     n->term = end->term;
-    st = store_flush_all(l->s, reterr);
+    st = quota_recount(l->s, reterr);
+    st = st == ST_OK ? store_flush_all(l->s, reterr) : st;
     return st == ST_OK ? lmdb_env_defer_sync(&l->s->env, false, reterr) : st;
 }

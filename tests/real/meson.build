@@ -109,6 +109,7 @@ real_tests = {
   'ops/restore': [600, []],
   'ops/status': [600, []],
   'ops/budget': [1800, []],
+  'ops/quota': [600, []], # builds the released commit first
   'ops/cold': [240, []],
   'cluster/repair': [1800, []], # the soak builds the released commit
   'cluster/stuck': [180, []],

@@ -9,6 +9,7 @@
 #include "lib/base/must.h"
 #include "lib/kv/author.h"
 #include "store/budget.h"
+#include "store/quota/quota.h"
 
 static void open_store(struct rig *r)
 {
@@ -170,6 +171,15 @@ enum status rig_budget_compact(struct rig *r, int64_t revision)
     const struct store_budget_command c = {.op = STORE_BUDGET_COMPACT,
                                            .revision = revision};
     store_encode_budget(&stamp, &c, &command);
+    return apply_next(r, &command);
+}
+
+enum status rig_quota(struct rig *r, const char *prefix, uint64_t limit_bytes)
+{
+    struct buf command = {0};
+    const struct store_stamp stamp = stamp_next(r);
+    const struct kv_quota_change change = {bytes_of(prefix), limit_bytes};
+    store_encode_quota(&stamp, &change, &command);
     return apply_next(r, &command);
 }
 

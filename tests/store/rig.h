@@ -56,6 +56,8 @@ enum status rig_op(struct rig *r, const struct kv_op *op);
 enum status rig_compact(struct rig *r, int64_t revision);
 /* The same, by the history budget. */
 enum status rig_budget_compact(struct rig *r, int64_t revision);
+/* Sets a prefix's quota; the limit 0 removes it. */
+enum status rig_quota(struct rig *r, const char *prefix, uint64_t limit_bytes);
 /* Of a large value on its way (store_encode_stage()); the rig is member 7. */
 enum status rig_stage(struct rig *r, uint64_t id, uint64_t at,
                       struct bytes more);

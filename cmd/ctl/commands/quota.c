@@ -1,0 +1,155 @@
+/* `quota set`, `quota list` and `quota remove`: limits on the size of the keys
+ * below a prefix. api/services/quota.c describes the messages. */
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/mount_path.h"
+#include "cmd/ctl/print.h"
+#include "cmd/ctl/result.h"
+#include "cmd/ctl/session.h"
+#include "lib/base/size.h"
+#include "lib/base/status.h"
+#include "lib/kv/quota.h"
+#include "lib/proto/wire.h"
+
+/* The response has the field numbers and types of a RangeResponse, so the
+ * decoder for that message reads it. */
+static const Etcdserverpb__RangeResponse *request(struct kv_quota_change change)
+{
+    struct buf message = {0};
+    const char *why;
+    wire_add_bytes(&message, 1, change.prefix);
+    wire_add_number(&message, 2, change.limit_bytes);
+    const Etcdserverpb__RangeResponse *r =
+        session_try_bytes("/keelfspb.Maintenance/Quota", buf_bytes(&message),
+                          &etcdserverpb__range_response__descriptor, &why);
+    buf_fini(&message);
+    if (r != NULL) {
+        return r;
+    }
+    if (strstr(why, "unknown method") != NULL ||
+        strstr(why, "unknown service") != NULL ||
+        strstr(why, status_text(ST_OLD_MEMBER)) != NULL) {
+        ctl_fail(CTL_BAD_FEATURE,
+                 "the cluster at %s does not support quotas: every member must "
+                 "run keelfs 0.5.0 or later, and be connected",
+                 session_current_endpoint());
+    }
+    if (strstr(why, status_text(ST_NOT_FOUND)) != NULL) {
+        ctl_fail(CTL_ERROR,
+                 "the prefix '%.*s' has no quota; see 'keelfs quota list'",
+                 (int)change.prefix.size, (const char *)change.prefix.data);
+    }
+    ctl_fail(CTL_ERROR, "%s", why);
+}
+
+static struct kv_quota quota_of(const Mvccpb__KeyValue *row)
+{
+    return (struct kv_quota){.prefix = {row->key.data, row->key.len},
+                             .limit_bytes = (uint64_t)row->create_revision,
+                             .used_bytes = (uint64_t)row->mod_revision};
+}
+
+static void show(const struct kv_quota *q)
+{
+    struct buf prefix = {0};
+    buf_append(&prefix, q->prefix);
+    buf_append_byte(&prefix, 0);
+    result_text("prefix", (const char *)prefix.data);
+    result_number("limit_bytes", (int64_t)q->limit_bytes);
+    result_number("used_bytes", (int64_t)q->used_bytes);
+    buf_fini(&prefix);
+    if (!result_is_wanted()) {
+        print_name(q->prefix);
+        (void)printf(": %" PRIu64 " of %" PRIu64 " bytes used (%.0f %%)\n",
+                     q->used_bytes, q->limit_bytes,
+                     100.0 * (double)q->used_bytes / (double)q->limit_bytes);
+    }
+}
+
+static struct bytes prefix_of(const struct args *a)
+{
+    const struct kv_quota_change change = {.prefix = bytes_of(a->words[0])};
+    if (!kv_quota_change_is_valid(&change)) {
+        ctl_fail(CTL_BAD_ARGS, "the prefix must have 1 to %d bytes",
+                 KV_QUOTA_PREFIX_MAX);
+    }
+    return change.prefix;
+}
+
+static void warn_of_path(const char *word)
+{
+    struct mount_path path;
+    if (word[0] == '/' && mount_path_find(word, &path) && path.is_directory &&
+        !bytes_equal(buf_bytes(&path.prefix), bytes_of(word))) {
+        ctl_warn("'%s' is taken as a prefix of keys, not as a path; the "
+                 "directory's prefix is '%.*s'",
+                 word, (int)path.prefix.size, (const char *)path.prefix.data);
+    }
+}
+
+int ctl_quota_set(const struct args *a)
+{
+    int64_t limit = 0;
+    if (a->words_count != 2) {
+        ctl_fail(CTL_BAD_ARGS, "quota set needs a prefix and a size");
+    }
+    const struct bytes prefix = prefix_of(a);
+    if (!size_parse(a->words[1], &limit) || limit == 0) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "'%s' is not a size of at least one byte, such as 100MiB; to "
+                 "end a quota, use 'keelfs quota remove'",
+                 a->words[1]);
+    }
+    session_begin(a);
+    (void)request((struct kv_quota_change){prefix, (uint64_t)limit});
+    const Etcdserverpb__RangeResponse *all =
+        request((struct kv_quota_change){0});
+    for (size_t i = 0; i < all->n_kvs; i++) {
+        const struct kv_quota q = quota_of(all->kvs[i]);
+        if (bytes_equal(q.prefix, prefix)) {
+            show(&q);
+        }
+    }
+    warn_of_path(a->words[0]);
+    return 0;
+}
+
+int ctl_quota_list(const struct args *a)
+{
+    if (a->words_count != 0) {
+        ctl_fail(CTL_BAD_ARGS, "quota list takes no arguments");
+    }
+    session_begin(a);
+    const Etcdserverpb__RangeResponse *all =
+        request((struct kv_quota_change){0});
+    result_open_array("quotas");
+    for (size_t i = 0; i < all->n_kvs; i++) {
+        const struct kv_quota q = quota_of(all->kvs[i]);
+        result_open_object(NULL);
+        show(&q);
+        result_close();
+    }
+    result_close();
+    return 0;
+}
+
+int ctl_quota_remove(const struct args *a)
+{
+    if (a->words_count != 1) {
+        ctl_fail(CTL_BAD_ARGS, "quota remove needs a prefix");
+    }
+    const struct bytes prefix = prefix_of(a);
+    session_begin(a);
+    (void)request((struct kv_quota_change){.prefix = prefix});
+    result_text("removed", a->words[0]);
+    if (!result_is_wanted()) {
+        (void)fputs("Removed the quota of ", stdout);
+        print_name(prefix);
+        (void)putchar('\n');
+    }
+    return 0;
+}

@@ -1,0 +1,16 @@
+/* Prefix quotas on a mount. The store enforces them when a file is published;
+ * the mount asks for them so that programs get the error from write(2). */
+#ifndef FS_OPS_QUOTA_H
+#define FS_OPS_QUOTA_H
+
+#include "fs/core/call.h"
+
+/* Continues a WRITE with `next`, or ends it with EDQUOT if the file would
+ * outgrow the space that is left in its quota. */
+void fs_quota_check_write(struct fs_call *c, fs_step *next);
+
+/* Prepares a serializable request for the quota that covers the inode's key.
+ * The response is in c->range.result.quota. */
+void fs_quota_request(struct fs_call *c, const struct fs_node *n);
+
+#endif
