@@ -1,15 +1,18 @@
 #include "cmd/deploy/command.h"
 
 #include <fcntl.h>
+#include <libgen.h>
 #include <poll.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mount.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/deploy/descendants.h"
 #include "cmd/deploy/records.h"
 
 #define PIPE_BYTES 65536
@@ -23,7 +26,9 @@ static char **make_environment(char *release)
         count++;
     }
     char **all = (char **)xcalloc(count + 2, sizeof all[0]);
-    all[kept++] = release;
+    if (release != NULL) {
+        all[kept++] = release;
+    }
     for (size_t i = 0; i < count; i++) {
         if (strncmp(environ[i], "ETCDCTL_", 8) != 0 &&
             strncmp(environ[i], "KEELFS_RELEASE=", 15) != 0 &&
@@ -41,13 +46,16 @@ static const char *enter_candidate(const struct command *c)
     static const char warning[] =
         "warning: the agent may not create a mount namespace, so `check` runs "
         "inside the new release, and absolute paths lead to the old one\n";
-    if (unshare(CLONE_NEWNS) == 0 &&
-        mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) == 0 &&
-        mount(c->candidate, c->directory, NULL, MS_BIND, NULL) == 0) {
-        return c->directory;
+    const char *path = c->directory;
+    struct stat s;
+    if (unshare(CLONE_NEWNS) != 0 ||
+        mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0 ||
+        mount(c->candidate, c->directory, NULL, MS_BIND, NULL) != 0) {
+        (void)!write(STDERR_FILENO, warning, sizeof warning - 1);
+        path = c->candidate;
     }
-    (void)!write(STDERR_FILENO, warning, sizeof warning - 1);
-    return c->candidate;
+    return stat(path, &s) == 0 && S_ISREG(s.st_mode) ? dirname(strdup(path))
+                                                     : path;
 }
 
 static _Noreturn void run_child(const struct command *c, int output,
@@ -91,25 +99,31 @@ enum status command_start(struct command *c, struct loop *loop,
                           struct fault *reterr)
 {
     char release[RELEASE_ID_SIZE + 16];
+    sigset_t all, before;
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return fault_sys(reterr, errno, "cannot run %s", c->name);
     }
-    (void)snprintf(release, sizeof release, "KEELFS_RELEASE=%s", c->release);
-    char **environment = make_environment(release);
+    (void)snprintf(release, sizeof release, "KEELFS_RELEASE=%s",
+                   c->release != NULL ? c->release : "");
+    char **environment = make_environment(c->release != NULL ? release : NULL);
+    const pid_t self = getpid();
+    /* A signal must not run this process's handlers in the child. */
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     c->pid = fork();
     if (c->pid == 0) {
+        descendants_supervise(self);
         run_child(c, ends[1], environment);
     }
     const int error = errno;
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     free((void *)environment);
     (void)close(ends[1]);
     if (c->pid < 0) {
         (void)close(ends[0]);
         return fault_sys(reterr, error, "cannot run %s", c->name);
     }
-    /* Set the process group here too, in case the child has not done so yet. */
-    (void)setpgid(c->pid, c->pid);
     (void)fcntl(ends[0], F_SETFL, O_NONBLOCK);
     c->output_fd = ends[0];
     c->poll = loop_poll_start(loop, ends[0], read_output, c);
@@ -157,8 +171,7 @@ enum status command_finish(struct command *c, struct fault *reterr)
     char output[COMMAND_OUTPUT_MAX + 1];
     const bool has_ended = command_has_ended(c);
     if (!has_ended) {
-        /* Do not wait for the exit: the process may be stuck in the kernel. */
-        (void)kill(-c->pid, SIGKILL);
+        descendants_kill(c->pid);
     }
     while (waitpid(-1, NULL, WNOHANG) > 0) {
         /* Reap the commands that were killed earlier. */

@@ -1,5 +1,5 @@
-/* Runs one of the settings' commands with /bin/sh, in a process group of its
- * own, without blocking the event loop. */
+/* Runs one of the settings' commands with /bin/sh, without blocking the event
+ * loop. */
 #ifndef CMD_DEPLOY_COMMAND_H
 #define CMD_DEPLOY_COMMAND_H
 
@@ -15,9 +15,10 @@
 struct command {
     /* Set by the caller. */
     const char *name, *text;
-    const char *release; /* becomes $KEELFS_RELEASE */
+    const char *release; /* becomes $KEELFS_RELEASE, unless it is NULL */
     /* For `check`, `candidate` is the new release's directory. It is
      * bind-mounted over the service's `directory`, where the command then runs.
+     * If the two are files, it runs in the directory that holds the file.
      * For other commands both are NULL. */
     const char *candidate, *directory;
 
@@ -33,7 +34,7 @@ enum status command_start(struct command *c, struct loop *loop,
                           struct fault *reterr) MUST_USE;
 /* Reaps the command if it has exited. Call this after each SIGCHLD. */
 bool command_has_ended(struct command *c);
-/* Kills the command's process group if the command is still running, and then
+/* If the command is still running, kills it with all its descendants, and
  * returns ST_TIMEOUT. Otherwise returns the command's result. */
 enum status command_finish(struct command *c, struct fault *reterr) MUST_USE;
 

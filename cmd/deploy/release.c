@@ -2,6 +2,7 @@
 
 #include <archive.h>
 #include <archive_entry.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +10,9 @@
 #include "lib/base/array.h"
 
 #define OWNER_SIZE 32 /* size of the user and group fields in a tar header */
+/* The entries of an archive have this mtime if release.has_owners is set, and
+ * otherwise 0. Agents of 0.4.0 ignore the mtime, and always set the owners. */
+#define HAS_OWNERS_MTIME 1
 
 void release_fini(struct release *r)
 {
@@ -71,14 +75,61 @@ enum status release_add(struct release *r, const struct release_file *file,
         .mode = file->mode & (S_IFMT | 0777),
         .user = copy_owner(r, file->user),
         .group = copy_owner(r, file->group),
-        .contents = {*ret_contents, size}};
+        .contents = {*ret_contents, size},
+        .uid = file->uid,
+        .gid = file->gid};
     return ST_OK;
+}
+
+enum status release_copy(struct release *r, const struct release_file *file,
+                         struct fault *reterr)
+{
+    uint8_t *contents = NULL;
+    const enum status st = release_add(r, file, &contents, reterr);
+    if (contents != NULL && file->contents.size > 0) {
+        memcpy(contents, file->contents.data, file->contents.size);
+    }
+    return st;
 }
 
 static int by_path(const void *a, const void *b)
 {
     return strcmp(((const struct release_file *)a)->path,
                   ((const struct release_file *)b)->path);
+}
+
+const struct release_file *release_find(const struct release *r,
+                                        const char *path)
+{
+    return r->count > 0
+               ? bsearch(&(struct release_file){.path = path}, r->files,
+                         r->count, sizeof r->files[0], by_path)
+               : NULL;
+}
+
+const struct release_file *release_parent(const struct release *r,
+                                          const char *path)
+{
+    const char *slash = strrchr(path, '/');
+    char above[RELEASE_PATH_MAX + 1];
+    (void)snprintf(above, sizeof above, "%.*s",
+                   slash != NULL ? (int)(slash - path) : 0, path);
+    return release_find(r, above);
+}
+
+bool release_is_key(const struct release_file *f)
+{
+    static const char *const marks[] = {
+        "PRIVATE KEY-----", "PRIVATE KEY BLOCK-----",
+        "Private-key-format:", "AGE-SECRET-KEY-", "PuTTY-User-Key-File"};
+    bool is_key =
+        (f->mode & S_IROTH) == 0 && (fnmatch("*[._]key", f->path, 0) == 0 ||
+                                     fnmatch("*.keytab", f->path, 0) == 0);
+    for (size_t i = 0; i < count_of(marks) && f->contents.size > 0; i++) {
+        is_key |= memmem(f->contents.data, f->contents.size, marks[i],
+                         strlen(marks[i])) != NULL;
+    }
+    return is_key && S_ISREG(f->mode);
 }
 
 enum status release_require_files(const struct release *r, struct fault *reterr)
@@ -92,13 +143,8 @@ enum status release_finish(struct release *r, struct fault *reterr)
 {
     qsort(r->files, r->count, sizeof r->files[0], by_path);
     for (size_t i = 0; i < r->count; i++) {
-        const char *path = r->files[i].path, *slash = strrchr(path, '/');
-        char above[RELEASE_PATH_MAX + 1];
-        (void)snprintf(above, sizeof above, "%.*s",
-                       slash != NULL ? (int)(slash - path) : 0, path);
-        const struct release_file *parent =
-            bsearch(&(struct release_file){.path = above}, r->files, r->count,
-                    sizeof r->files[0], by_path);
+        const char *path = r->files[i].path;
+        const struct release_file *parent = release_parent(r, path);
         if (i > 0 && strcmp(r->files[i - 1].path, path) == 0) {
             return fault_set(reterr, ST_INVALID, "'%.200s' occurs twice", path);
         }
@@ -126,13 +172,17 @@ static la_ssize_t append(struct archive *a, void *to, const void *data,
     return (la_ssize_t)size;
 }
 
-static bool pack_file(struct archive *a, const struct release_file *f)
+static bool pack_file(struct archive *a, const struct release_file *f,
+                      bool has_owners)
 {
     const size_t size = S_ISREG(f->mode) ? f->contents.size : 0;
     struct archive_entry *e = archive_entry_new();
     must(e != NULL);
     archive_entry_copy_pathname(e, f->path[0] != '\0' ? f->path : ".");
     archive_entry_set_mode(e, f->mode);
+    if (has_owners) {
+        archive_entry_set_mtime(e, HAS_OWNERS_MTIME, 0);
+    }
     archive_entry_copy_uname(e, f->user);
     archive_entry_copy_gname(e, f->group);
     archive_entry_set_size(e, (la_int64_t)size);
@@ -157,7 +207,7 @@ enum status release_pack(const struct release *r, struct buf *to,
               archive_write_set_bytes_per_block(a, 0) == ARCHIVE_OK &&
               archive_write_open(a, to, NULL, append, NULL) == ARCHIVE_OK;
     for (size_t i = 0; ok && i < r->count; i++) {
-        ok = pack_file(a, &r->files[i]);
+        ok = pack_file(a, &r->files[i], r->has_owners);
     }
     const enum status st = ok && archive_write_close(a) == ARCHIVE_OK
                                ? ST_OK
@@ -184,6 +234,7 @@ static enum status unpack_file(struct archive *a, struct archive_entry *e,
     if (name == NULL) {
         return archive_failed(a, reterr);
     }
+    r->has_owners = archive_entry_mtime(e) == HAS_OWNERS_MTIME;
     /* tar writes directories as "./" and "./name/". */
     name += strncmp(name, "./", 2) == 0 ? 2 : strcmp(name, ".") == 0;
     const size_t size = strlen(name);

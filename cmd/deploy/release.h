@@ -20,21 +20,37 @@ struct release_file {
     const char *user, *group; /* "" if unknown */
     /* For a symbolic link: its target, followed by a NUL. */
     struct bytes contents;
+    /* The owner on this machine. An archive has only the names. */
+    uid_t uid;
+    gid_t gid;
 };
 
 /* A zeroed struct is an empty release. */
 struct release {
     struct release_file *files;
     size_t count, capacity, size_bytes;
+    /* The owners were chosen with --owner, and are not merely the source's. */
+    bool has_owners;
     struct arena arena;
 };
 void release_fini(struct release *r);
+
+/* These return NULL if there is no such file. The release must be sorted. */
+const struct release_file *release_find(const struct release *r,
+                                        const char *path);
+const struct release_file *release_parent(const struct release *r,
+                                          const char *path);
+/* Whether the file looks like a private key, by its contents or its name. */
+bool release_is_key(const struct release_file *f);
 
 /* Adds a copy of the file, or fails if its type or path is not allowed or the
  * release would exceed a limit. The contents are not copied: the caller writes
  * file->contents.size bytes to *ret_contents. */
 enum status release_add(struct release *r, const struct release_file *file,
                         uint8_t **ret_contents, struct fault *reterr) MUST_USE;
+/* Like release_add(), but copies the contents too. */
+enum status release_copy(struct release *r, const struct release_file *file,
+                         struct fault *reterr) MUST_USE;
 /* Fails if the release has nothing but its top directory. */
 enum status release_require_files(const struct release *r,
                                   struct fault *reterr) MUST_USE;

@@ -62,9 +62,31 @@ static int read_contents(int at, const char *name, const struct stat *s,
     return error == 0 && size != room - 1 ? EAGAIN : error;
 }
 
+struct reader {
+    struct release *to;
+    bool is_live;
+    const struct release *const *only;
+};
+
+static bool is_wanted(const struct reader *r, int at, const char *path)
+{
+    const char *name = safe_path_last(path);
+    struct stat s;
+    if (r->only != NULL) {
+        return release_find(r->only[0], path) != NULL ||
+               release_find(r->only[1], path) != NULL;
+    }
+    if (tree_skips(name) || !r->is_live) {
+        return !tree_skips(name);
+    }
+    return fstatat(at, name, &s, AT_SYMLINK_NOFOLLOW) == 0 &&
+           (S_ISLNK(s.st_mode) || ((S_ISREG(s.st_mode) || S_ISDIR(s.st_mode)) &&
+                                   faccessat(at, name, R_OK, 0) == 0));
+}
+
 /* NOLINTNEXTLINE(misc-no-recursion): release_add() limits the depth */
 static enum status read_file(int at, const char *name, const char *path,
-                             struct release *r, struct fault *reterr)
+                             const struct reader *r, struct fault *reterr)
 {
     struct stat s;
     uint8_t *contents = NULL;
@@ -78,8 +100,10 @@ static enum status read_file(int at, const char *name, const char *path,
         .mode = s.st_mode,
         .user = user != NULL ? user->pw_name : NULL,
         .group = group != NULL ? group->gr_name : NULL,
-        .contents.size = S_ISDIR(s.st_mode) ? 0 : (size_t)s.st_size};
-    enum status st = release_add(r, &file, &contents, reterr);
+        .contents.size = S_ISDIR(s.st_mode) ? 0 : (size_t)s.st_size,
+        .uid = s.st_uid,
+        .gid = s.st_gid};
+    enum status st = release_add(r->to, &file, &contents, reterr);
     if (st != ST_OK) {
         return st;
     }
@@ -93,9 +117,9 @@ static enum status read_file(int at, const char *name, const char *path,
     const struct dirent *entry;
     while (st == ST_OK && (errno = 0, entry = readdir(dir)) != NULL) {
         char below[RELEASE_PATH_MAX + NAME_MAX + 2];
-        if (!is_dot(entry->d_name) && !tree_skips(entry->d_name)) {
-            (void)snprintf(below, sizeof below, "%s%s%s", path,
-                           path[0] != '\0' ? "/" : "", entry->d_name);
+        (void)snprintf(below, sizeof below, "%s%s%s", path,
+                       path[0] != '\0' ? "/" : "", entry->d_name);
+        if (!is_dot(entry->d_name) && is_wanted(r, dirfd(dir), below)) {
             st = read_file(dirfd(dir), entry->d_name, below, r, reterr);
         }
     }
@@ -106,16 +130,29 @@ static enum status read_file(int at, const char *name, const char *path,
     return st;
 }
 
+static enum status read_tree(int fd, const char *path, struct reader r,
+                             struct fault *reterr)
+{
+    struct fault why;
+    *r.to = (struct release){0};
+    enum status st = read_file(fd, ".", "", &r, &why);
+    if (st == ST_OK) {
+        st = release_finish(r.to, &why);
+    }
+    return st == ST_OK ? st : fault_set(reterr, st, "%s: %s", path, why.text);
+}
+
 enum status tree_read_open(int fd, const char *path, struct release *ret,
                            struct fault *reterr)
 {
-    struct fault why;
-    *ret = (struct release){0};
-    enum status st = read_file(fd, ".", "", ret, &why);
-    if (st == ST_OK) {
-        st = release_finish(ret, &why);
-    }
-    return st == ST_OK ? st : fault_set(reterr, st, "%s: %s", path, why.text);
+    return read_tree(fd, path, (struct reader){.to = ret}, reterr);
+}
+
+enum status tree_read_live(int fd, const char *path,
+                           const struct release *const only[2],
+                           struct release *ret, struct fault *reterr)
+{
+    return read_tree(fd, path, (struct reader){ret, true, only}, reterr);
 }
 
 enum status tree_read(const char *path, struct release *ret,
@@ -133,7 +170,7 @@ enum status tree_read(const char *path, struct release *ret,
 
 /* --- writing; the static functions return 0 or an errno --- */
 
-static int create_file(int top, const struct release_file *f)
+int tree_create_file(int top, const struct release_file *f)
 {
     if (!S_ISREG(f->mode)) {
         return (S_ISDIR(f->mode) ? mkdirat(top, f->path, 0700)
@@ -214,7 +251,7 @@ enum status tree_write(const struct release *r, int at, const char *path,
     }
     for (size_t i = 1; error == 0 && i < r->count; i++) {
         last = r->files[i].path;
-        error = create_file(top, &r->files[i]);
+        error = tree_create_file(top, &r->files[i]);
     }
     for (size_t i = r->count; error == 0 && i-- > 0;) {
         last = r->files[i].path;
@@ -246,6 +283,22 @@ void tree_remove(int at, const char *path)
     if (dir != NULL) {
         (void)closedir(dir);
     }
+}
+
+int tree_open_parent(int top, const char *path)
+{
+    const int flags = O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+    int fd = openat(top, ".", flags);
+    for (const char *end; fd >= 0 && (end = strchr(path, '/')) != NULL;
+         path = end + 1) {
+        char name[RELEASE_PATH_MAX + 1];
+        (void)snprintf(name, sizeof name, "%.*s", (int)(end - path), path);
+        const int next = openat(fd, name, flags), error = errno;
+        (void)close(fd);
+        fd = next;
+        errno = error;
+    }
+    return fd;
 }
 
 int tree_sync(int directory)

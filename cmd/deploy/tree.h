@@ -17,6 +17,12 @@ enum status tree_read(const char *path, struct release *ret,
 /* The same for an open directory. `path` is its name in messages. */
 enum status tree_read_open(int fd, const char *path, struct release *ret,
                            struct fault *reterr) MUST_USE;
+/* Reads a directory that is in use, without files that are special or
+ * unreadable. If `only` is not NULL, it instead reads exactly those paths that
+ * one of the two releases has. */
+enum status tree_read_live(int fd, const char *path,
+                           const struct release *const only[2],
+                           struct release *ret, struct fault *reterr) MUST_USE;
 /* Writes the release to the new directory `path`, whose parent is open as `at`,
  * and syncs it. After a failure, the directory is removed again. */
 enum status tree_write(const struct release *r, int at, const char *path,
@@ -25,6 +31,12 @@ enum status tree_write(const struct release *r, int at, const char *path,
  * AT_FDCWD. */
 void tree_remove(int at, const char *path);
 
+/* Creates a file, directory or link that only this user can use, and does not
+ * sync it. Returns 0 or an errno. */
+int tree_create_file(int top, const struct release_file *f);
+/* Opens the directory that holds a relative path, with O_PATH. Returns -1 and
+ * sets errno on failure. */
+int tree_open_parent(int top, const char *path);
 /* Syncs a directory, which may be open with O_PATH. Returns 0 or an errno. */
 int tree_sync(int directory);
 /* Returns true if the path is on a keelfs mount. ret_mount is then the mount
