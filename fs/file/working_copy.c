@@ -45,7 +45,7 @@ struct fs_handle *fs_handle_prefer_writer(struct fs_handle *h, uint32_t thread)
         fs_index_first(n, FS_BY_USER, fs_group_of(h->fs, thread));
     for (int i = 0; e != NULL && i < SEARCHED_MAX; i++, e = fs_index_next(e)) {
         if (fs_handle_writes(e->handle) &&
-            (is_edited || e->handle->pinned_revision == n->file->published)) {
+            (is_edited || e->handle->pinned_revision >= n->file->published)) {
             fs_working_copy_join(e->handle);
             return e->handle;
         }
