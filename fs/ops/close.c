@@ -17,6 +17,7 @@
 #include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/quota.h"
 
 #define INTERRUPT_NS 50000000 /* that the kernel gets to send one */
 
@@ -135,9 +136,26 @@ static void end_check(struct fs_call *c, enum status st)
     }
 }
 
+static void quota_checked(struct fs_call *c)
+{
+    const struct fs_writing *w = c->handle->writing;
+    c->inner = false;
+    end_check(c, w == NULL || fs_quota_allows(c, fs_writing_size(w))
+                     ? ST_OK
+                     : ST_QUOTA);
+}
+
+/* The probe changes nothing, so no prefix quota refuses it. It has brought the
+ * member up to date, so a serializable request for the quota is enough. */
 static void checked(struct fs_call *c)
 {
-    end_check(c, fs_call_status(c));
+    if (fs_call_status(c) == ST_OK &&
+        fs_status(c->fs).quotas == KV_QUOTAS_SOME) {
+        fs_quota_request(c, c->handle->node);
+        fs_call_ask(c, quota_checked);
+    } else {
+        end_check(c, fs_call_status(c));
+    }
 }
 
 static bool check_timed_out(struct fs_call *c)

@@ -72,7 +72,6 @@ void fs_statfs(fuse_req_t req, fuse_ino_t id)
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
     if (c != NULL) {
         fs_quota_request(c, n);
-        c->inner = true;
         fs_call_hurry(c, reply_without_quota);
         fs_call_ask(c, got_quota);
     }

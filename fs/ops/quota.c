@@ -9,6 +9,7 @@ void fs_quota_request(struct fs_call *c, const struct fs_node *n)
 {
     struct kv_range_spec *spec = fs_call_read(c, n);
     spec->quota = spec->keys_only = spec->serializable = true;
+    c->inner = true; /* the caller may lack the permission to read */
 }
 
 /* Returns where the write ends. */
@@ -30,6 +31,15 @@ static uint64_t size_allowed(const struct fs_call *c)
     return r->items_count > 0 ? left + r->items[0].value_size
            : left > key_size  ? left - key_size
                               : 0;
+}
+
+bool fs_quota_allows(const struct fs_call *c, uint64_t size)
+{
+    const struct kv_range_result *r = &c->range.result;
+    const uint64_t allowed = size_allowed(c);
+    return size <= allowed &&
+           (allowed > 0 || r->items_count > 0 ||
+            kv_quota_left(&r->quota) >= c->range.spec.keys.key.size);
 }
 
 static void ask(struct fs_call *c, bool serializable);
@@ -62,7 +72,6 @@ static void ask(struct fs_call *c, bool serializable)
 {
     fs_quota_request(c, c->handle->node);
     c->range.spec.serializable = serializable;
-    c->inner = true; /* the caller may lack the permission to read */
     c->fallback = timed_out;
     fs_call_ask(c, answered);
 }

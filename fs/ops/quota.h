@@ -10,7 +10,9 @@
 void fs_quota_check_write(struct fs_call *c, fs_step *next);
 
 /* Prepares a serializable request for the quota that covers the inode's key.
- * The response is in c->range.result.quota. */
+ * It sets c->inner. The response is in c->range.result.quota. */
 void fs_quota_request(struct fs_call *c, const struct fs_node *n);
+/* Whether, by that response, the file fits into its quota with this size. */
+bool fs_quota_allows(const struct fs_call *c, uint64_t size);
 
 #endif

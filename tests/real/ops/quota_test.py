@@ -126,6 +126,24 @@ def mounts_refuse_growth_beyond_a_quota_and_show_it(base):
         expect_equal([quotas(one) for one in c.members], [{"/a/": (len("/a/"), MIB)}] * 3)
 
 
+@test(limit=60, needs=("unshare",))
+def a_hidden_process_gets_the_error_from_close(base):
+    """In another container's pid namespace, keelfs commits a new file only after its close has returned."""
+    def create(name, size):
+        fd = os.open(m.root + name, os.O_WRONLY | os.O_CREAT)
+        os.ftruncate(fd, size)
+        return calls.errno_of(os.close, fd)
+
+    rig.need_root("a pid namespace")
+    c = Served(base, [STORE])
+    m, = c.members
+    m.wrap = ["unshare", "--pid", "--fork", "--kill-child"]
+    with c:
+        keelfs(m, "quota", "set", "/", "100")
+        expect_equal([create("/a", 99), create("/b", 98), create("/c", 0)], ["EDQUOT", "ok", "EDQUOT"])
+        expect_equal(quotas(m), {"/": (100, 100)})
+
+
 @test(limit=120)
 def quotas_and_shared_values_survive_a_restart_and_a_restore(base):
     with Served(base, [STORE]) as c:
