@@ -170,14 +170,15 @@ static void print_hunks(struct bytes from, struct bytes to)
 /* --- headers --- */
 
 /* Quotes the name if patch would otherwise misread it. A space needs quotes
- * only if no tab follows the name. */
+ * only if it ends the name, or if no tab follows the name. */
 static void print_path(struct bytes name, bool quotes_spaces)
 {
     bool has_control = false, needs_quotes = false;
     for (size_t i = 0; i < name.size; i++) {
         has_control |= name.data[i] < ' ';
         needs_quotes |=
-            name.data[i] == '"' || (quotes_spaces && name.data[i] == ' ');
+            name.data[i] == '"' ||
+            (name.data[i] == ' ' && (quotes_spaces || i + 1 == name.size));
     }
     if (print_is_seen() || !(has_control || needs_quotes)) {
         print_name(name);

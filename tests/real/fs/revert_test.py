@@ -155,13 +155,14 @@ def diff_prints_the_hunks_of_diffutils(base):
 def patch_applies_the_output_of_diff(base):
     with served(base) as (server, (root, _)):
         shell("mkdir t; cd t; seq 200 >long; seq 5 >'a b'; echo 1 >mode; echo 1 >'mode 2'; : >gone; echo 1 >removed; "
-              "echo 1 >becomes-link; ln -s long becomes-file; ln -s long link; seq 3 >$(printf 'c\\001d')", root)
+              "echo 1 >becomes-link; ln -s long becomes-file; ln -s long link; seq 3 >$(printf 'c\\001d'); "
+              "echo 1 >'space '", root)
         before = calls.revision(root)
         for copy in ("with", "without"):
             shutil.copytree(root + "/t", "%s/%s/t" % (base, copy), symlinks=True)
         shell("cd t; sed -i '3d; 190s/$/ on/' long; printf 6 >>'a b'; chmod 600 mode 'mode 2'; rm gone removed; : >empty; "
               "ln -sf long becomes-link; rm becomes-file; echo 2 >becomes-file; ln -sf mode link; echo 4 >>c?d; "
-              "mkdir -p new/sub; echo 3 >new/sub/run; chmod 755 new/sub/run", root)
+              "mkdir -p new/sub; echo 3 >new/sub/run; chmod 755 new/sub/run; echo 2 >'space '", root)
         for copy, path in (("with", os.environ["PATH"]), ("without", base)):
             done = subprocess.run([rig.keelfs(), "--endpoints", server.endpoint, "diff", str(before), "/t/"],
                                   capture_output=True, check=True, env={"PATH": path})
