@@ -134,6 +134,14 @@ int ctl_make_mirror(const struct args *a)
     session_select_cluster(0);
     session_catch_signals();
     examine_sites(is_standby);
+    if (bytes_starts_with(sites.prefix[SITE_DESTINATION],
+                          sites.prefix[SITE_SOURCE]) &&
+        sites_are_one_cluster()) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "the source and the destination are the same cluster, so the "
+                 "mirror would copy its own writes: name the source with "
+                 "--endpoints, or choose a --dest-prefix outside --prefix");
+    }
     if (is_standby) {
         standby_begin(a);
     }

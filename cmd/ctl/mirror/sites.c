@@ -1,13 +1,15 @@
 #include "cmd/ctl/mirror/sites.h"
 
 #include <stdlib.h>
+#include <sys/random.h>
 
 #include "cmd/common/progress.h"
 #include "lib/kv/prefix.h"
 #include "lib/proto/extension.h"
 
-#define PAGE_KEYS 1000
-#define RETRY_MS  200
+#define PAGE_KEYS   1000
+#define RETRY_MS    200
+#define PROBE_TTL_S 60
 /* Lock records and checkpoints have keys with this prefix. */
 #define RESERVED ((struct bytes){(const uint8_t *)"\0keelfs/", 8})
 
@@ -152,6 +154,57 @@ bool site_is_keelfs(enum site site)
     }
     site_free(r);
     return is_keelfs;
+}
+
+static void *try_message(enum site site, const char *path,
+                         const ProtobufCMessage *message,
+                         const ProtobufCMessageDescriptor *response_type,
+                         const char **ret_why)
+{
+    struct buf request = {0};
+    (void)protobuf_c_message_pack(
+        message,
+        buf_extend(&request, protobuf_c_message_get_packed_size(message)));
+    void *response =
+        try_once(site, path, buf_bytes(&request), response_type, ret_why);
+    buf_fini(&request);
+    return response;
+}
+
+/* Cluster IDs cannot decide this: a restored copy has the same ID, and so do
+ * any two members with default settings. A lease needs no permission at the
+ * source, and creates no revision. */
+bool sites_are_one_cluster(void)
+{
+    Etcdserverpb__LeaseGrantRequest grant =
+        ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
+    Etcdserverpb__LeaseTimeToLiveRequest ask =
+        ETCDSERVERPB__LEASE_TIME_TO_LIVE_REQUEST__INIT;
+    Etcdserverpb__LeaseRevokeRequest revoke =
+        ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
+    const char *why;
+    uint64_t id;
+    if (getrandom(&id, sizeof id, 0) != (ssize_t)sizeof id) {
+        ctl_fail(CTL_ERROR, "cannot get a random number from the kernel");
+    }
+    grant.id = ask.id = revoke.id = (int64_t)(id >> 1 | 1);
+    grant.ttl = PROBE_TTL_S;
+    void *granted = try_message(
+        SITE_DESTINATION, "/etcdserverpb.Lease/LeaseGrant", &grant.base,
+        &etcdserverpb__lease_grant_response__descriptor, &why);
+    if (granted == NULL) {
+        return false;
+    }
+    site_free(granted);
+    Etcdserverpb__LeaseTimeToLiveResponse *r = try_message(
+        SITE_SOURCE, "/etcdserverpb.Lease/LeaseTimeToLive", &ask.base,
+        &etcdserverpb__lease_time_to_live_response__descriptor, &why);
+    const bool has_lease = r != NULL && r->grantedttl > 0;
+    site_free(r);
+    site_free(try_message(
+        SITE_DESTINATION, "/etcdserverpb.Lease/LeaseRevoke", &revoke.base,
+        &etcdserverpb__lease_revoke_response__descriptor, &why));
+    return has_lease;
 }
 
 Etcdserverpb__RangeResponse *site_read(enum site site, const char *path,

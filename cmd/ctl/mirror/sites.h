@@ -41,6 +41,8 @@ void *site_try(enum site site, const char *path, struct bytes request,
 void site_free(void *response);
 Etcdserverpb__StatusResponse *site_status(enum site site);
 bool site_is_keelfs(enum site site);
+/* Returns true if both sites turn out to be the same cluster. */
+bool sites_are_one_cluster(void);
 
 /* Sends a RangeRequest. With sites.retries, it returns NULL if the revision
  * cannot be read, or if the source is unreachable and so must be verified

@@ -314,6 +314,29 @@ def a_standby_keeps_its_data_if_the_source_is_restored(base):
             expect_equal(sorted(os.listdir(s.there)), ["last", "new", "old"], "the standby's files")
 
 
+@test(limit=120, needs=NEEDS)
+def a_mirror_refuses_to_copy_its_own_writes(base):
+    with sites(base) as s:
+        for flags in (["--standby"], [], ["--prefix=/a/", "--dest-prefix=/a/copy/"], ["--standby", "--dest-prefix=/copy"]):
+            s.start(*flags, to=s.source.url.replace("127.0.0.1", "localhost"))
+            tap.wait_until(lambda: s.mirror.poll() is not None, 10, "the end of the mirror with %s" % flags)
+            expect(s.mirror.returncode == 128 and "same cluster" in s.output(), s.output())
+        expect_equal(s.run(s.source, "get", "--prefix", "") + s.run(s.source, "lease", "list"), "found 0 leases\n")
+        # A restored copy has the source's cluster ID and member ID, but is another cluster.
+        s.shell("echo 1 >f")
+        s.run(s.source, "snapshot", "save", base + "/snapshot")
+        s.standby.stop()
+        shutil.rmtree(s.standby.data)
+        s.run(s.source, "snapshot", "restore", base + "/snapshot", "--data-dir", s.standby.data, "--name", s.source.name,
+              "--initial-cluster", s.source.initial, "--initial-advertise-peer-urls", s.source.own,
+              "--initial-cluster-token=test")
+        s.standby.start()
+        expect_equal(calls.attribute(s.there, "cluster_id"), calls.attribute(s.here, "cluster_id"), "the copy's ID")
+        s.shell("echo 2 >f")
+        s.start()
+        s.becomes_equal()
+
+
 @test(limit=120, needs=("etcd",))
 def a_mirror_to_etcd_warns_and_is_no_standby(base):
     client, peer = ("http://127.0.0.1:%d" % port for port in free_ports(2))
