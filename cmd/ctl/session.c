@@ -9,6 +9,10 @@
 #include "cmd/ctl/tls.h"
 #include "lib/proto/json_write.h"
 
+#define PLAIN_HINT                                                             \
+    "; if the server uses TLS, start the endpoint with https:// and give the " \
+    "CA certificate with "
+
 #define ENDPOINTS_MAX 256
 #define LOGINS_MAX    50 /* login attempts for one request */
 #define RETRY_MS      100
@@ -702,8 +706,8 @@ static void begin_cluster(struct cluster *c, const char *prefix,
         .tls_hint = prefix[0] == '\0'
                         ? "; check --cacert, --cert and --key"
                         : "; check --dest-cacert, --dest-cert and --dest-key",
-        .plain_hint = "; if the server uses TLS, start the endpoint with "
-                      "https:// and give the CA certificate with --cacert",
+        .plain_hint = prefix[0] == '\0' ? PLAIN_HINT "--cacert"
+                                        : PLAIN_HINT "--dest-cacert",
         .message_size_max = (size_t)limit_of(a, "max-recv-bytes", SIZE_LIMIT),
         .connect_ms = args_ms(a, "dial-timeout"),
         .keepalive_ms =

@@ -70,10 +70,13 @@ void defaults_apply(struct args *a)
                                 : args_text(a, "endpoints");
     /* Endpoints that the user gave may belong to another cluster if they use no
      * TLS, or if the user also gave --cacert or --insecure-skip-tls-verify. In
-     * those cases, do not apply this machine's client settings. */
+     * those cases, do not apply this machine's client settings. A command that
+     * acts only on this machine's cluster assumes TLS without https://. */
+    const bool has_tls =
+        tls_is_in(endpoints) || a->command->connection == CTL_MACHINE;
     const bool is_other =
         has_endpoints &&
-        (!tls_is_in(endpoints) || strstr(endpoints, "http://") != NULL ||
+        (!has_tls || strstr(endpoints, "http://") != NULL ||
          args_given(a, "cacert") || args_given(a, "insecure-skip-tls-verify"));
     if (!is_other && settings_read(m.etc, CLIENT_SETTINGS, &settings)) {
         struct buf listed = {0};

@@ -197,12 +197,13 @@ def administration_refuses_another_clusters_endpoints(_):
     here.environment["ETCDCTL_ENDPOINTS"] = there.url
     expect("cannot tell" in here.run("token", "create", "--dial-timeout=50ms", status=3), "without its certificates")
     # An address that is in no file of this machine makes the command compare the clusters' IDs.
-    for own in (here.url, "%s,https://127.0.0.1:%d" % (here.url, joined.three_ports())):
+    for own in (here.url, "%s,https://127.0.0.1:%d" % (here.url, joined.three_ports()), "localhost:%d" % here.port):
         here.environment["ETCDCTL_ENDPOINTS"] = own
         done = here.attempt("token", "list")
         expect_equal((done.returncode, done.stdout, done.stderr), (0, tokens, ""), "with " + own)
     del here.environment["ETCDCTL_ENDPOINTS"]
     expect("--user is ignored" in here.attempt("token", "list", "--user", "u:p").stderr, "a login")
+    expect("with --dest-cacert" in here.attempt("make-mirror", "127.0.0.1:%d" % there.port).stderr, "the destination's flag")
 
 
 @test(limit=60)
