@@ -483,6 +483,7 @@ static int64_t revision_of(const char *word)
 
 int ctl_diff(const struct args *a)
 {
+    ctl_warn_ignored(a, "name-only", "text");
     if (a->words_count != 2 && a->words_count != 3) {
         ctl_fail(CTL_BAD_ARGS, "diff takes REV [REV] PREFIX|PATH");
     }

@@ -120,6 +120,10 @@ int ctl_make_mirror(const struct args *a)
         ctl_fail(CTL_BAD_ARGS, "--rev cannot be used with --standby, which "
                                "finds the revision in its checkpoint");
     }
+    if (args_typed(a, "dest-password") &&
+        args_text(a, "dest-user")[0] == '\0') {
+        ctl_warn("--dest-password is ignored, because no --dest-user is given");
+    }
     sites.prefix[SITE_SOURCE] = bytes_of(args_text(a, "prefix"));
     sites.prefix[SITE_DESTINATION] = none ? BYTES_NONE
                                      : args_given(a, "dest-prefix")

@@ -279,6 +279,7 @@ int ctl_user_add(const struct args *a)
                      "user add command requires user name as its argument");
     char *name = strdup(a->words[0]);
     char *colon = strchr(name, ':');
+    ctl_warn_ignored(a, "no-password", "new-user-password");
     options.no_password = args_bool(a, "no-password");
     request.options = &options;
     if (options.no_password || args_given(a, "new-user-password")) {

@@ -207,6 +207,17 @@ def administration_refuses_another_clusters_endpoints(_):
 
 
 @test(limit=60)
+def a_flag_that_another_makes_pointless_causes_a_warning(_):
+    n1, = machines("n1")
+    nowhere = "127.0.0.1:%d" % n1.port
+    for flag, words in (("--new-user-password", ["user", "add", "u", "--no-password", "--new-user-password=p"]),
+                        ("--text", ["diff", "1", "/", "--name-only", "--text"]),
+                        ("--dest-password", ["make-mirror", nowhere, "--dest-password=p"])):
+        said = n1.attempt(*words, "--endpoints", nowhere, "--dial-timeout=10ms", "--command-timeout=10ms").stderr
+        expect("Warning: %s is ignored" % flag in said, "%s: %s" % (words, said))
+
+
+@test(limit=60)
 def a_repeated_init_or_join_changes_nothing_and_names_other_flags(_):
     n1, web = machines("n1", "web")
     n1.init("--cert-lifetime", "30d")
