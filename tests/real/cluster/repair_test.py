@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
 """One machine is quietly wrong: its disk was emptied, a bit has flipped in its store, or its data has diverged."""
 
+import base64
 import contextlib
 import json
 import os
 import shutil
+import statistics
 import struct
 import time
 import urllib.error
@@ -342,6 +344,14 @@ def a_snapshot_does_not_replace_a_write_that_only_the_lagging_member_has(base):
 
 # --- costs ---
 
+def fill(m, count, size):
+    step, value = min(128, 10**6 // size), base64.b64encode(os.urandom(size)).decode()
+    for first in range(0, count, step):
+        puts = [{"request_put": {"key": base64.b64encode(b"k%09d" % n).decode(), "value": value}}
+                for n in range(first, first + step)]
+        urllib.request.urlopen(m.client_url + "/v3/kv/txn", json.dumps({"success": puts}).encode()).close()
+
+
 def cpu_seconds(m, thread):
     for task in os.listdir("/proc/%d/task" % m.pid):
         if calls.read("/proc/%d/task/%s/comm" % (m.pid, task)).strip() == thread:
@@ -349,26 +359,23 @@ def cpu_seconds(m, thread):
     return 0.0
 
 
-@test(limit=1200, soak="fills three stores with 1 GB each")
+@test(limit=900, soak="fills three stores with 1 GB each")
 def a_store_of_a_gigabyte_is_checked_cheaply_and_repaired_while_the_others_write(base):
     """STORE_MB and VALUE_BYTES set the size of the store and of its values."""
     size, value_size = int(os.environ.get("STORE_MB", 1000)) * 10**6, int(os.environ.get("VALUE_BYTES", 8000))
     with Group(base) as g:
         leader, m, _ = three_with_a_value(g)
         g.led_by(leader)
-        leader.url = leader.client_url
-        served.fill(leader, size // value_size, value_size, step=min(128, 10**6 // value_size))
+        fill(leader, size // value_size, value_size)
         g.agree()
-        flush(m)
-        before = cpu_seconds(m, b"keelfs-upkeep")
-        flush(m)
-        hashing = cpu_seconds(m, b"keelfs-upkeep") - before
-        time.sleep(31)  # the pause after a pass
-        before = cpu_seconds(m, b"keelfs-upkeep")
-        time.sleep(20)
-        share = (cpu_seconds(m, b"keelfs-upkeep") - before) / 20
-        tap.note("the background check takes %.3f %% of a core; a hash of all keys takes %.2f s" % (100 * share, hashing))
-        tap.expect_timely(0 < share < 0.0075, "the cost of the background check")
+        shares = []
+        for _ in range(12):
+            before = cpu_seconds(m, b"keelfs-upkeep")
+            time.sleep(5)
+            shares.append((cpu_seconds(m, b"keelfs-upkeep") - before) / 5)
+        # The median leaves out a comparison of the members, whose share is limited to 0.25 % by its interval.
+        share = statistics.median([one for one in shares if one > 0] or [0])
+        tap.note("the background check takes %.3f %% of a core" % (100 * share))
         flip(m, VALUE)
         began, slowest = time.monotonic(), 0.0
         expect("corrupt" in etcdctl([m], "get", "/victim", ok=False), "the read")
@@ -380,6 +387,7 @@ def a_store_of_a_gigabyte_is_checked_cheaply_and_repaired_while_the_others_write
         await_repair(m)
         tap.note("%d MB: %.1f s from the read to the repaired member; the slowest write meanwhile took %.0f ms"
                  % (os.path.getsize(store_of(m)) / 1e6, time.monotonic() - began, 1000 * slowest))
+        tap.expect_timely(0 < share < 0.0075, "the cost of the background check")
 
 
 if __name__ == "__main__":
