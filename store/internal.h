@@ -109,6 +109,11 @@ enum status find_group(const struct store *s, struct bytes name,
  * while no flush is running and no command is being applied in steps. */
 enum status shadow_open(struct store *s, bool unflushed, struct store **ret,
                         struct fault *reterr) MUST_USE;
+/* The same in two steps, without the memtables. Beginning and ending a read
+ * transaction writes to LMDB's mapped lock file, which a stalled disk may
+ * block, so another thread can do both: shadow_load(), and view_close(). */
+struct store *shadow_new(struct store *s);
+enum status shadow_load(struct store *shadow, struct fault *reterr) MUST_USE;
 void shadow_close(struct store *shadow); /* NULL is fine */
 
 /* --- merge.c: all sources in key order --- */

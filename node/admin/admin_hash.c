@@ -62,11 +62,16 @@ static void begin(struct upkeep *u, struct upkeep_op *op)
 {
     struct hash_op *h = hash_of(op);
     struct store *store = u->node->store;
-    enum status st =
-        op->unflushed ? store_hasher_begin_unflushed(
-                            store, h->kind, h->revision, &h->hasher, &h->fault)
-                      : store_hasher_begin(store, h->kind, h->revision,
-                                           &h->hasher, &h->fault);
+    enum status st = ST_OK;
+    if (op->unflushed) {
+        st = store_hasher_begin_unflushed(store, h->kind, h->revision,
+                                          &h->hasher, &h->fault);
+    } else if (h->kind == STORE_HASH_STATE) { /* even on a stalled disk */
+        h->hasher = store_hasher_prepare(store, h->kind, h->revision);
+    } else {
+        st = store_hasher_begin(store, h->kind, h->revision, &h->hasher,
+                                &h->fault);
+    }
     if (st == ST_OK) {
         h->job = (struct lane_job){.run = run, .done = done};
         st = lane_run(&u->slow, &h->job, &h->fault);

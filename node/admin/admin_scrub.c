@@ -37,8 +37,8 @@ static void begin(struct upkeep *u, struct upkeep_op *op)
 {
     struct scrub_op *s = container_of(op, struct scrub_op, op);
     struct fault fault;
-    if (store_scrub_begin(&u->scrub, u->node->store, &fault) != ST_OK ||
-        lane_run(&u->slow, &s->job, &fault) != ST_OK) {
+    store_scrub_begin(&u->scrub, u->node->store);
+    if (lane_run(&u->slow, &s->job, &fault) != ST_OK) {
         done(&s->job); /* the next slice retries */
     }
 }

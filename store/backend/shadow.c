@@ -20,31 +20,44 @@ static void copy_unflushed(struct store *shadow, const struct store *s)
     state_records_copy(&shadow->state.records, &s->state.records);
 }
 
-enum status shadow_open(struct store *s, bool unflushed, struct store **ret,
-                        struct fault *reterr)
+struct store *shadow_new(struct store *s)
 {
     struct store *shadow = xcalloc(1, sizeof *shadow);
-    bool found = false;
     shadow->original = s;
     atomic_fetch_add(&s->views, 1);
     shadow->options = s->options;
     shadow->lock_fd = -1;
     shadow->env = s->env;
     shadow->active = memtable_new();
+    shadow->durable = s->durable;
     state_init(&shadow->state);
+    return shadow;
+}
+
+enum status shadow_load(struct store *shadow, struct fault *reterr)
+{
+    bool found = false;
     enum status st = view_open(shadow, reterr);
     if (st == ST_OK) {
         state_fini(&shadow->state);
         st = state_load(&shadow->env, shadow->view.txn, &shadow->state, &found,
                         reterr);
     }
-    if (st == ST_OK && shadow->state.numbers.index < s->durable.index) {
+    if (st == ST_OK && shadow->state.numbers.index < shadow->durable.index) {
         st = fault_set(reterr, ST_CORRUPT,
                        "the store is damaged: committed writes are missing "
                        "from its file data.mdb; replace this member, or "
                        "restore a backup if no member is intact");
     }
     shadow->durable = shadow->state.numbers;
+    return st;
+}
+
+enum status shadow_open(struct store *s, bool unflushed, struct store **ret,
+                        struct fault *reterr)
+{
+    struct store *shadow = shadow_new(s);
+    const enum status st = shadow_load(shadow, reterr);
     if (st != ST_OK) {
         shadow_close(shadow);
         return st;

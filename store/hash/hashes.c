@@ -11,41 +11,60 @@
 #include "store/hash/hash_internal.h"
 #include "store/large/chunks.h"
 
+/* Once the view is open. */
+static enum status choose_revision(struct store_hasher *h, struct fault *reterr)
+{
+    const struct state *state = &h->shadow->state;
+    const struct state_numbers *n = &state->numbers;
+    h->revision = h->revision > 0 ? h->revision : n->revision;
+    h->compact_revision = n->compact_revision;
+    if (h->revision > n->revision) {
+        return fault_set(
+            reterr, ST_FUTURE_REVISION,
+            "cannot compute the KV hash: revision %lld has not been "
+            "written to this member's store yet; retry later",
+            (long long)h->revision);
+    }
+    if (h->revision < n->compact_revision) {
+        return fault_set(reterr, ST_COMPACTED, "revision %lld is compacted",
+                         (long long)h->revision);
+    }
+    if (h->kind == STORE_HASH_KV_AT && h->revision == h->compact_revision) {
+        h->compacted = compacted_read(n, &state->local, &state->records);
+        h->compact_revision =
+            h->compacted.to > 0 ? h->compacted.from : h->compact_revision;
+    }
+    return ST_OK;
+}
+
 static enum status begin(struct store *s, bool unflushed,
                          enum store_hash_kind kind, int64_t revision,
                          struct store_hasher **ret, struct fault *reterr)
 {
     struct store_hasher *h = xcalloc(1, sizeof *h);
     h->kind = kind;
+    h->revision = revision;
     enum status st = shadow_open(s, unflushed, &h->shadow, reterr);
     if (st == ST_OK) {
-        const struct state_numbers *n = &h->shadow->state.numbers;
-        h->revision = revision > 0 ? revision : n->revision;
-        h->compact_revision = n->compact_revision;
-        if (h->revision > n->revision) {
-            st = fault_set(
-                reterr, ST_FUTURE_REVISION,
-                "cannot compute the KV hash: revision %lld has not been "
-                "written to this member's store yet; retry later",
-                (long long)h->revision);
-        } else if (h->revision < n->compact_revision) {
-            st = fault_set(reterr, ST_COMPACTED, "revision %lld is compacted",
-                           (long long)h->revision);
-        }
+        st = choose_revision(h, reterr);
     }
     if (st != ST_OK) {
         store_hasher_free(h);
         return st;
     }
-    if (kind == STORE_HASH_KV_AT && h->revision == h->compact_revision) {
-        const struct state *state = &h->shadow->state;
-        h->compacted =
-            compacted_read(&state->numbers, &state->local, &state->records);
-        h->compact_revision =
-            h->compacted.to > 0 ? h->compacted.from : h->compact_revision;
-    }
     *ret = h;
     return ST_OK;
+}
+
+struct store_hasher *store_hasher_prepare(struct store *s,
+                                          enum store_hash_kind kind,
+                                          int64_t revision)
+{
+    struct store_hasher *h = xcalloc(1, sizeof *h);
+    h->kind = kind;
+    h->revision = revision;
+    h->shadow = shadow_new(s);
+    return h;
 }
 
 enum status store_hasher_begin(struct store *s, enum store_hash_kind kind,
@@ -133,8 +152,8 @@ static enum status hash_state(struct store_hasher *h, struct fault *reterr)
     return st;
 }
 
-enum status store_hasher_run(struct store_hasher *h, struct store_hash *ret,
-                             struct fault *reterr)
+static enum status run(struct store_hasher *h, struct store_hash *ret,
+                       struct fault *reterr)
 {
     enum status st = ST_OK;
     switch (h->kind) {
@@ -157,5 +176,18 @@ enum status store_hasher_run(struct store_hasher *h, struct store_hash *ret,
                                    .compact_revision = h->compact_revision,
                                    .revision = h->revision};
     }
+    return st;
+}
+
+enum status store_hasher_run(struct store_hasher *h, struct store_hash *ret,
+                             struct fault *reterr)
+{
+    enum status st = ST_OK;
+    if (h->shadow->view.txn == NULL) {
+        st = shadow_load(h->shadow, reterr);
+        st = st == ST_OK ? choose_revision(h, reterr) : st;
+    }
+    st = st == ST_OK ? run(h, ret, reterr) : st;
+    view_close(h->shadow);
     return st;
 }

@@ -49,6 +49,11 @@ enum status store_hasher_begin_unflushed(struct store *s,
                                          int64_t revision,
                                          struct store_hasher **ret,
                                          struct fault *reterr) MUST_USE;
+/* Like store_hasher_begin(), but does not touch the disk: the run takes the
+ * view, and returns those errors too. */
+struct store_hasher *store_hasher_prepare(struct store *s,
+                                          enum store_hash_kind kind,
+                                          int64_t revision);
 /* Blocks: reads everything.  On any thread, once.
  *   ST_CANCELED  store_hasher_stop() was called
  *   ST_CORRUPT, ST_IO                                                        */

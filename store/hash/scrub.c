@@ -2,10 +2,9 @@
 
 #include "store/internal.h"
 
-enum status store_scrub_begin(struct store_scrub *c, struct store *s,
-                              struct fault *reterr)
+void store_scrub_begin(struct store_scrub *c, struct store *s)
 {
-    return shadow_open(s, false, &c->view, reterr);
+    c->view = shadow_new(s);
 }
 
 void store_scrub_end(struct store_scrub *c)
@@ -43,14 +42,25 @@ static enum status scrub_tree(struct store_scrub *c, uint64_t *left)
 
 bool store_scrub_run(struct store_scrub *c, uint64_t bytes)
 {
-    enum status st = ST_OK;
+    struct fault fault;
+    enum status st = shadow_load(c->view, &fault);
+    if (st == ST_CORRUPT) {
+        /* LMDB gives a reader a mismatched view if two commits overtake it. */
+        view_close(c->view);
+        st = shadow_load(c->view, &fault);
+    }
+    if (st == ST_CORRUPT) {
+        store_note_damage(c->view, &fault);
+    }
     while (st == ST_OK && c->tree < TREES_COUNT && bytes > 0) {
         st = scrub_tree(c, &bytes);
     }
+    view_close(c->view);
     if (st == ST_OK && c->tree < TREES_COUNT) {
         return false;
     }
     c->tree = 0;
+    buf_clear(&c->key);
     return true;
 }
 

@@ -13,9 +13,8 @@ struct store_scrub {
     struct store *view; /* during a slice */
 };
 
-/* Begins and ends a slice, on the loop. */
-enum status store_scrub_begin(struct store_scrub *c, struct store *s,
-                              struct fault *reterr) MUST_USE;
+/* Begins and ends a slice, on the loop. Neither touches the disk. */
+void store_scrub_begin(struct store_scrub *c, struct store *s);
 void store_scrub_end(struct store_scrub *c);
 /* Reads about that many bytes; on any thread. Returns true if the pass is over,
  * because all rows were read or one cannot be: see store_damage(). */
