@@ -7,8 +7,8 @@
 #include "node/admin/upkeep.h"
 
 #define SECOND_NS INT64_C(1000000000)
-/* In each second. A pass over 2 GiB then takes 35 minutes. */
-#define SLICE_BYTES ((uint64_t)1 << 20)
+/* In each second. A pass over 2 GiB then takes 70 minutes. */
+#define SLICE_BYTES ((uint64_t)512 << 10)
 #define FIRST_NS    (5 * SECOND_NS)  /* after the start */
 #define PAUSE_NS    (30 * SECOND_NS) /* between two passes */
 

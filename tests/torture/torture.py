@@ -318,7 +318,7 @@ class Torture:
     def step_clock(self):
         """The clock stays wrong through the faults that follow."""
         for m in self.leader() if self.random.random() < 0.3 else self.some():
-            m.set_clock(self.random.choice((0, 0, 3, -3, 600, -600, YEAR, -YEAR)))
+            m.set_clock(self.random.choice((0, 3, -3, 600, -600, YEAR, -YEAR)))
         self.lasts(1.0, 2.0)
 
     # --- what operators do meanwhile ---

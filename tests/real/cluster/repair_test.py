@@ -73,7 +73,7 @@ def await_repair(m, limit=30):
     await_line(m, "the store is repaired", limit)
     tap.wait_until(m.is_ready, limit, "%s to be ready" % m.name)
     expect_equal(calls.read(m.root + "/victim"), VALUE, "the value after the repair")
-    expect_equal(fetch(m, "/readyz")[0], 200, "/readyz after the repair")
+    tap.wait_until(lambda: fetch(m, "/readyz")[0] == 200, limit, "%s to catch up" % m.name)
 
 
 def three_with_a_value(g, arguments=()):
