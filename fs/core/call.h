@@ -83,7 +83,8 @@ struct fs_call {
     bool renames;              /* counted in fs->renames_parked */
     bool replaces_file;        /* a rename without flags, onto other.key */
     struct buf data;
-    struct buf author; /* of its writes; empty until the first */
+    struct buf author;     /* of its writes; empty until the first */
+    int64_t default_lease; /* for the key that it creates, or 0 */
     void *kept;
     void (*kept_free)(void *kept);
 

@@ -1,9 +1,10 @@
 /* TTLs and ids of leases as text. */
 
+#include "fs/core/lease_text.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "fs/ops/lease.h"
 #include "lib/base/text.h"
 
 /* Without the blanks around it. */

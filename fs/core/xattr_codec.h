@@ -15,6 +15,9 @@
  * and their names with a NUL each. */
 #define FS_XATTRS_MAX 65536
 
+/* A directory's set may have this entry (fs/file/default_lease.h). */
+#define FS_DEFAULT_TTL_NAME "user.keelfs.default_ttl"
+
 struct fs_xattr {
     struct bytes name, value; /* borrowed */
     bool removed;             /* only in a list of changes */

@@ -57,6 +57,19 @@ enum fs_writing_state {
 /* How edits have reached a write buffer. */
 enum { FS_FROM_CALLS = 1, FS_FROM_PAGES = 2 };
 
+/* A publication's progress in fs/file/default_lease.h. */
+enum fs_leasing_step {
+    FS_LEASING_NONE,
+    FS_LEASING_RENEW,
+    FS_LEASING_GRANT,
+    FS_LEASING_COMPARE,
+    FS_LEASING_CREATE
+};
+struct fs_leasing {
+    enum fs_leasing_step asked, last; /* in flight, and last answered */
+    int64_t live, expired;            /* the IDs of leases, or 0 */
+};
+
 struct fs_publication {
     enum fs_publish_cause cause;
     /* The publications that wait for this one, and its place among those that
@@ -70,6 +83,7 @@ struct fs_publication {
     struct fs_request request;
     struct kv_compare compares[3];
     struct fs_fence fence;
+    struct fs_leasing leasing;
     struct kv_op success[3], failure[1];
     struct buf key, merged, attrs, author;
     /* What an attempt of unknown outcome would have made of the file. */

@@ -5,14 +5,15 @@
 #include <stdlib.h>
 
 #include "fs/core/serialize.h"
+#include "fs/file/default_lease.h"
 #include "fs/file/inode_private.h"
 
 #define KEPT_NS  2000000000LL
 #define KEPT_MAX 256
 
 struct fs_inheritance {
-    struct list link; /* in fs->inheritances, oldest first */
-    struct buf key;
+    struct list link;  /* in fs->inheritances, oldest first */
+    struct buf key;    /* empty if a program has chosen the lease */
     struct buf backup; /* key of the backup file; empty if none */
     int64_t lease;     /* 0 if the lease has expired */
     uint32_t process;
@@ -76,6 +77,7 @@ void fs_inheritance_leave(struct fs_call *c)
     }
     const bool moves = c->other.parent != NULL;
     if (n == NULL || !fs_node_exists(n) || n->lease == 0 ||
+        fs_default_ttl(c->target.parent) > 0 ||
         (moves && strstr((const char *)c->other.name.data,
                          (const char *)c->target.name.data) == NULL)) {
         return;
@@ -106,6 +108,18 @@ struct fs_inheritance *fs_inheritance_take(struct fs *fs, struct bytes key,
     list_remove(&b->link);
     fs->inheritances_count--;
     return b;
+}
+
+void fs_inheritance_choose(struct fs_node *n, int64_t lease)
+{
+    fs_inheritance_free(n->file->inherited);
+    n->file->inherited = xcalloc(1, sizeof *n->file->inherited);
+    n->file->inherited->lease = lease;
+}
+
+bool fs_inheritance_is_own(const struct fs_inheritance *b)
+{
+    return b != NULL && b->key.size == 0 && b->lease != 0;
 }
 
 size_t fs_inheritance_give(struct fs_inheritance *b, struct kv_put *put,

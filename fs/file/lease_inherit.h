@@ -24,12 +24,16 @@ struct fs_inheritance *fs_inheritance_take(struct fs *fs, struct bytes key,
 /* Attaches the inherited lease `b`, which may be NULL, to a new file. The
  * file's key gets the lease when it is first published. */
 void fs_inheritance_attach(struct fs_node *n, struct fs_inheritance *b);
+/* Gives a new file a lease that a program has chosen, or none if it is 0. */
+void fs_inheritance_choose(struct fs_node *n, int64_t lease);
+/* Whether `b`, which may be NULL, holds such a lease. */
+bool fs_inheritance_is_own(const struct fs_inheritance *b);
 /* Attaches the lease to the new file's put. If the lease must be detached from
  * a backup, writes an operation for that to `ret` and returns 1; otherwise
  * returns 0. The operation points into `b`, which must outlive the request. */
 size_t fs_inheritance_give(struct fs_inheritance *b, struct kv_put *put,
                            struct kv_op *ret);
-/* Called when the store reports that the lease has expired. */
+/* Called when the lease has been attached, or has expired. */
 void fs_inheritance_end(struct fs_inheritance *b);
 void fs_inheritance_free(void *inheritance); /* accepts NULL */
 void fs_inheritance_fini(struct fs *fs);

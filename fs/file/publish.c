@@ -21,6 +21,7 @@
 #include "fs/core/times.h"
 #include "fs/core/xattr_codec.h"
 #include "fs/file/close_notice.h"
+#include "fs/file/default_lease.h"
 #include "fs/file/handle.h"
 #include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
@@ -302,7 +303,7 @@ static bool note_closes(struct fs_writing *w)
     return released;
 }
 
-static void committed(struct fs_writing *w, const struct kv_item *item)
+static void settle_as(struct fs_writing *w, const struct kv_item *item)
 {
     struct fs *fs = w->fs;
     struct fs_publication *p = &w->publication;
@@ -315,6 +316,14 @@ static void committed(struct fs_writing *w, const struct kv_item *item)
     if (w->replaced_at > w->node->file->rewrite_began) {
         w->node->file->rewrite_began = w->replaced_at;
     }
+}
+
+static void committed(struct fs_writing *w, const struct kv_item *item)
+{
+    struct fs *fs = w->fs;
+    const struct fs_publication *p = &w->publication;
+    settle_as(w, item);
+    fs_inheritance_end(w->node->file->inherited);
     if (p->clears_setid) { /* the kernel does not know */
         fs_replay_add(fs, fs_op_on(fs, FS_OP_ATTRIB, w->node));
     }
@@ -468,8 +477,16 @@ static void failed(struct fs_writing *w, enum status st)
         over(w, ST_OK); /* `exec 9>lock; flock 9` works in a full store */
         return;
     }
+    if (st == ST_LEASE_NOT_FOUND && w->node->state == FS_NODE_NEW &&
+        fs_inheritance_is_own(w->node->file->inherited)) {
+        /* The file has expired before its first revision. */
+        fs_node_end(w->fs, w->node, FS_NODE_NOT_CREATED);
+        over(w, ST_NOT_FOUND);
+        return;
+    }
     if (st == ST_LEASE_NOT_FOUND) {
         fs_inheritance_end(w->node->file->inherited);
+        p->leasing.live = 0;
         attempt(w);
         return;
     }
@@ -505,6 +522,32 @@ static void select_name(struct fs_writing *w)
     p->name_id = w->node->name_id;
 }
 
+/* Returns what fs/file/default_lease.h takes for the file's new value. */
+static struct bytes leased_value_of(const struct fs_writing *w)
+{
+    return fs_node_is_gone(w->node) ? buf_bytes(&w->draft.content)
+                                    : value_of(w);
+}
+
+static void leasing_done(struct fs_writing *w, enum status st)
+{
+    struct fs_leasing *l = &w->publication.leasing;
+    l->last = l->asked;
+    l->asked = FS_LEASING_NONE;
+    const struct kv_item *same =
+        st == ST_OK ? fs_default_lease_take(w, leased_value_of(w)) : NULL;
+    if (same != NULL) {
+        settle_as(w, same);
+        over(w, ST_OK);
+    } else if (w->publication.request.canceled != ST_OK) {
+        over(w, ST_TIMEOUT);
+    } else if (st == ST_OK || l->last == FS_LEASING_COMPARE) {
+        attempt(w); /* the comparison is optional: the user may not read */
+    } else {
+        over(w, st);
+    }
+}
+
 static void attempt_done(struct fs_request *request, enum status st)
 {
     struct fs_writing *w =
@@ -512,7 +555,9 @@ static void attempt_done(struct fs_request *request, enum status st)
     const struct kv_txn_result *r = &request->txn.result;
     const bool missed = request->guard.state == FS_GUARD_MISSED;
     select_name(w);
-    if (st != ST_OK) {
+    if (w->publication.leasing.asked != FS_LEASING_NONE) {
+        leasing_done(w, st);
+    } else if (st != ST_OK) {
         failed(w, st);
     } else if (request->canceled != ST_OK && (missed || !r->succeeded)) {
         over(w, ST_TIMEOUT); /* no further attempt */
@@ -627,6 +672,7 @@ static void attempt(struct fs_writing *w)
     struct fs_node *n = w->node;
     struct fs_publication *p = &w->publication;
     must(w->state == FS_WRITING_PUBLISHING);
+    p->leasing.asked = FS_LEASING_NONE;
     if (fs_node_is_gone(n)) {
         if (fs_node_is_lost(n)) {
             over(w, ST_IO); /* perhaps it is there: nobody can say */
@@ -634,7 +680,7 @@ static void attempt(struct fs_writing *w)
             over(w, ST_NOT_FOUND);                /* as for the first writer */
         } else if (n->state == FS_NODE_LINKING) { /* it may get a key */
             fs_request_retry_in(&p->request, FS_ELECTION_LOOK_NS);
-        } else {
+        } else if (!fs_default_lease_asks(w, leased_value_of(w))) {
             publish_to_inode(w);
         }
         return;
@@ -684,6 +730,9 @@ static void attempt(struct fs_writing *w)
         publish_locally(w);
         return;
     }
+    if (fs_default_lease_asks(w, value)) {
+        return;
+    }
     const bool replaces = fs_draft_replaces(&w->draft);
     /* Else the value is asked for, since nothing is equal to -1. */
     const bool knows = w->before.size == 0 || fs_status(fs).behind_min > 0;
@@ -715,8 +764,9 @@ static void attempt(struct fs_writing *w)
         p->success[0].put.behind_size = w->before.size + unchanged;
     }
     p->success[1] = fs_op_key(key);
+    fs_default_lease_give(w, &p->success[0].put);
     const size_t changes =
-        n->state != FS_NODE_NEW
+        n->state != FS_NODE_NEW && !fs_inheritance_is_own(n->file->inherited)
             ? 2
             : 2 + fs_inheritance_give(n->file->inherited, &p->success[0].put,
                                       &p->success[2]);
@@ -792,6 +842,7 @@ static void prepare(struct fs_writing *w, enum fs_publish_cause cause)
     fs_draft_begin(&w->draft, payload_bytes(w->base)); /* a bare creation */
     w->state = FS_WRITING_PUBLISHING;
     w->publication.cause = cause;
+    w->publication.leasing = (struct fs_leasing){0};
     w->publication.name_id = writers_name(w);
     fs_timer_stop(w->fs, &w->due);
 }

@@ -4,6 +4,8 @@
  *   set attach  (published?) ----------> attach
  *
  * Attaching is a change of the key: a revision, and ATTRIB for who watches.
+ * The lease of a file that the caller is still creating joins its first
+ * revision instead.
  */
 
 #include "fs/ops/lease.h"
@@ -16,7 +18,9 @@
 #include "fs/core/attr.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
+#include "fs/core/temp_names.h"
 #include "fs/file/handle.h"
+#include "fs/file/lease_inherit.h"
 #include "fs/ops/local_names.h"
 #include "fs/ops/used_name.h"
 #include "lib/base/must.h"
@@ -41,6 +45,12 @@ static bool is_the_file(struct fs_call *c, const struct kv_item *item)
         return false;
     }
     return true;
+}
+
+/* Whether the file has no name, and cannot get one. */
+static bool has_ended(const struct fs_node *n)
+{
+    return fs_node_is_gone(n) && n->state != FS_NODE_UNNAMED;
 }
 
 /* --- reading what is left --- */
@@ -80,13 +90,17 @@ void fs_lease_get(fuse_req_t req, fuse_ino_t id, const char *name, size_t size)
     if (c == NULL) {
         return;
     }
-    if (fs_node_is_gone(c->node)) {
+    const struct fs_node *n = c->node;
+    c->size = size;
+    if (has_ended(n)) {
         fs_reply_errno(c, ESTALE);
-    } else if (fs_lease_attribute_of(name) != FS_LEASE_TTL ||
-               c->node->directory || c->node->state == FS_NODE_NEW) {
+    } else if (fs_lease_attribute_of(name) != FS_LEASE_TTL || n->directory ||
+               (!fs_node_exists(n) && n->lease == 0)) {
         fs_reply_errno(c, ENODATA);
+    } else if (!fs_node_exists(n)) {
+        (void)fs_call_lease(c, KV_LEASE_TTL, n->lease);
+        fs_call_ask_or_fail(c, got_ttl);
     } else {
-        c->size = size;
         fs_used_name_select(c, read_lease);
     }
 }
@@ -102,6 +116,9 @@ static void attach(struct fs_call *c);
 static int attach_refusal(const struct fs_call *c)
 {
     struct stat attr;
+    if (c->node->state == FS_NODE_UNNAMED) {
+        return 0;
+    }
     fs_attr_for(c->fs, c->node, &c->who, &attr);
     const int error = c->op.lease != 0
                           ? fs_removal_refusal(c, fs_node_key(c->node), &attr)
@@ -126,13 +143,26 @@ static void attached(struct fs_call *c)
 
 static void attach(struct fs_call *c)
 {
-    const struct fs_node *n = c->node;
-    if (fs_node_is_gone(n)) {
+    struct fs_node *n = c->node;
+    if (has_ended(n)) {
         fs_reply_errno(c, ESTALE);
+        return;
+    }
+    if (n->state == FS_NODE_NEW &&
+        fs_publish_waits(c, n, fs_writing_making(n), attach)) {
         return;
     }
     if (fs_call_fails(c, attach_refusal(c))) {
         return; /* the file was moved, or has lost the selected name */
+    }
+    if (!fs_node_exists(n)) {
+        n->lease = c->op.lease;
+        if (n->state == FS_NODE_NEW) {
+            fs_inheritance_choose(n, n->lease);
+        }
+        fs_node_touch(c->fs, n);
+        fs_reply_errno(c, 0);
+        return;
     }
     if (n->local != NULL) { /* the put that stores it attaches the lease */
         if (fs_local_may_change(c, fs_node_key(n))) {
@@ -168,24 +198,42 @@ static void granted(struct fs_call *c)
     attach(c);
 }
 
-/* A file that is not in the store yet has to be there first. */
+static void attach_if_alive(struct fs_call *c)
+{
+    if (!fs_call_fails(c, c->lease.result.ttl_s < 0 ? ENOENT : 0)) {
+        attach(c);
+    }
+}
+
+/* Whether the lease can wait for the first revision of a new file. */
+static bool joins_creation(const struct fs_call *c)
+{
+    return c->op.lease != 0 &&
+           fs_writing_found(c->node, c->who.thread) != NULL &&
+           !fs_is_temp_name(c->fs, fs_node_key(c->node));
+}
+
+/* Any other file that is not in the store yet has to be there first. */
 static void set_when_published(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     struct fs_writing *w = fs_writing_making(n);
-    if (fs_node_is_gone(n)) {
+    if (has_ended(n)) {
         fs_reply_errno(c, ESTALE);
     } else if (n->closing > 0) {
         fs_call_wait(c, &n->waiters, set_when_published);
     } else if (n->state == FS_NODE_NEW && w == NULL) {
         fs_reply_errno(c, EIO); /* its creation has failed */
-    } else if (n->state == FS_NODE_NEW) {
+    } else if (n->state == FS_NODE_NEW && !joins_creation(c)) {
         fs_publish_for(c, w, FS_PUBLISH_SYNC, set_when_published);
     } else if (c->flags == FS_LEASE_TTL && c->op.lease != 0) {
         fs_call_lease(c, KV_LEASE_GRANT, 0)->ttl_s = c->op.lease;
         fs_call_ask_or_fail(c, granted);
     } else if (c->op.lease != 0 && fs_lease_asks_keys(c, c->op.lease)) {
         fs_call_ask_or_fail(c, attach_if_allowed);
+    } else if (c->op.lease != 0 && !fs_node_exists(n)) {
+        (void)fs_call_lease(c, KV_LEASE_TTL, c->op.lease);
+        fs_call_ask_or_fail(c, attach_if_alive);
     } else {
         attach(c);
     }
@@ -193,8 +241,7 @@ static void set_when_published(struct fs_call *c)
 
 static void set_if_allowed(struct fs_call *c)
 {
-    if (!fs_call_fails(c,
-                       fs_node_is_gone(c->node) ? ESTALE : attach_refusal(c))) {
+    if (!fs_call_fails(c, has_ended(c->node) ? ESTALE : attach_refusal(c))) {
         /* A new file stays reachable for the caller once it is published. */
         fs_last_lookup_of(c->fs, c->who.thread)->name_id = c->node->name_id;
         set_when_published(c);
@@ -212,7 +259,7 @@ void fs_lease_set(fuse_req_t req, fuse_ino_t id, const char *name,
     const bool valid = c->flags == FS_LEASE_TTL
                            ? fs_lease_read_ttl(value, &c->op.lease)
                            : fs_lease_read_id(value, &c->op.lease);
-    if (fs_node_is_gone(c->node)) {
+    if (has_ended(c->node)) {
         fs_reply_errno(c, ESTALE);
     } else if (c->node->directory) {
         fs_reply_errno(c, EOPNOTSUPP);

@@ -12,6 +12,7 @@
 #define FS_OPS_LEASE_H
 
 #include "fs/core/call.h"
+#include "fs/core/lease_text.h"
 
 enum fs_lease_attribute {
     FS_LEASE_NO_ATTRIBUTE,
@@ -39,16 +40,5 @@ enum fs_lease_use { FS_LEASE_RENEWS, FS_LEASE_REVOKES };
  * a lock session is never the caller's.  Otherwise EACCES, or `ended` if the
  * lease has. */
 int fs_lease_refusal(const struct fs_call *c, enum fs_lease_use use, int ended);
-
-/* --- lease_text.c --- */
-
-/* A number as people and tools write it, perhaps with a newline; false when it
- * is none, or negative, or too large. */
-bool fs_lease_read_ttl(struct bytes text, int64_t *ret);
-/* A lease's id in hex, as user.keelfs.lease shows it, perhaps with "0x", zeros
- * before it, or a newline. */
-bool fs_lease_read_id(struct bytes text, int64_t *ret);
-#define FS_LEASE_NAME_SIZE 17 /* with its end */
-void fs_lease_name(int64_t id, char ret[FS_LEASE_NAME_SIZE]);
 
 #endif

@@ -8,6 +8,7 @@
 #include "fs/core/target.h"
 #include "fs/core/temp_names.h"
 #include "fs/core/times.h"
+#include "fs/file/default_lease.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/notify/empty_dirs.h"
@@ -180,8 +181,10 @@ static void stored(struct fs_call *c)
 {
     struct renaming *r = c->kept;
     const enum status st = fs_call_status(c);
-    if (st == ST_LEASE_NOT_FOUND && r->inheritance != NULL) {
-        retry(c); /* retry without the inherited lease, which has expired */
+    if (st == ST_LEASE_NOT_FOUND &&
+        (r->inheritance != NULL || c->default_lease != 0)) {
+        c->default_lease = 0;
+        retry(c); /* retry without that lease, which has expired */
     } else if (st != ST_OK) {
         fs_reply_status(c, st);
     } else if (!c->txn.result.succeeded) {
@@ -199,6 +202,10 @@ static void store(struct fs_call *c, struct fs_node *n, fs_step *again)
     const struct bytes key = buf_bytes(&c->other.key);
     const bool replaces = is_file(c->fs, &c->other);
     struct fs_record record;
+    if (n->lease == 0 && fs_default_lease_waits(c, c->other.parent, again)) {
+        return;
+    }
+    const int64_t lease = n->lease != 0 ? n->lease : c->default_lease;
     if (replaces && fs_record_read(n->local->item.attrs, &record) &&
         record.number == 0) {
         /* Other mounts detect the replacement by the changed inode number. */
@@ -210,8 +217,8 @@ static void store(struct fs_call *c, struct fs_node *n, fs_step *again)
     }
     struct renaming *r = begin_request(c, again);
     fs_call_hold_node(c, n);
-    fs_call_then(c, fs_local_copy_begin(&r->copy, n, key, n->lease));
-    r->inheritance = n->lease == 0 && !replaces
+    fs_call_then(c, fs_local_copy_begin(&r->copy, n, key, lease));
+    r->inheritance = lease == 0 && !replaces
                          ? fs_inheritance_take(c->fs, key, c->who.thread)
                          : NULL;
     c->txn.spec.success_count +=

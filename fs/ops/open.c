@@ -20,6 +20,7 @@
 #include "fs/core/target.h"
 #include "fs/core/temp_names.h"
 #include "fs/file/close_notice.h"
+#include "fs/file/default_lease.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/orphans.h"
@@ -372,6 +373,7 @@ static void created_exclusively(struct fs_call *c)
     struct fs *fs = c->fs;
     if (fs_call_status(c) == ST_LEASE_NOT_FOUND) {
         fs_inheritance_end(c->kept);
+        c->default_lease = 0;
         create_exclusively(c);
         return;
     }
@@ -412,10 +414,14 @@ static void create_exclusively(struct fs_call *c)
         }
         return;
     }
+    if (fs_default_lease_waits(c, c->target.parent, create_exclusively)) {
+        return;
+    }
     struct kv_txn_spec *txn = fs_call_txn(c);
     fs_call_if_absent(c, key);
     fs_call_if_no_directory(c, &c->target);
     fs_call_then_create(c, key.key, target, &record);
+    c->success[0].put.lease = c->default_lease;
     fs_call_then(c, fs_op_key(key));
     txn->success_count +=
         fs_inheritance_give(c->kept, &c->success[0].put, &c->success[2]);

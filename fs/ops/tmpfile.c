@@ -12,6 +12,7 @@
 
 #include "fs/core/target.h"
 #include "fs/core/times.h"
+#include "fs/file/default_lease.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/pages.h"
@@ -115,8 +116,11 @@ static void put_done(struct fs_call *c)
 {
     const struct linking *l = c->kept;
     const enum status st = fs_call_status(c);
-    if (st == ST_LEASE_NOT_FOUND) {
+    if (st == ST_LEASE_NOT_FOUND && c->node->lease != 0) {
+        fs_reply_errno(c, ENOENT); /* the file has expired */
+    } else if (st == ST_LEASE_NOT_FOUND) {
         fs_inheritance_end(l->inheritance);
+        c->default_lease = 0;
         put(c);
     } else if (st != ST_OK) {
         fs_reply_status(c, st);
@@ -142,16 +146,24 @@ static void put(struct fs_call *c)
     record.sum = crc32c(0, value);
     record.raises = FS_RAISES_NOTHING; /* a link raises only CREATE */
     record.version = 1;
+    const int64_t lease = c->node->lease;
     if (fs_local_takes(c->fs, key.key, value.size)) {
         if (fs_local_create(c, false, value, &record) != NULL) {
+            c->node->local->item.lease = c->node->lease = lease;
             fs_reply_entry(c, c->node);
         }
+        return;
+    }
+    if (lease != 0) {
+        fs_inheritance_end(l->inheritance);
+    } else if (fs_default_lease_waits(c, c->target.parent, put)) {
         return;
     }
     struct kv_txn_spec *txn = fs_call_txn(c);
     fs_call_if_absent(c, key);
     fs_call_if_no_directory(c, &c->target);
     fs_call_then_create(c, key.key, value, &record);
+    c->success[0].put.lease = lease != 0 ? lease : c->default_lease;
     fs_call_then(c, fs_op_key(key));
     txn->success_count +=
         fs_inheritance_give(l->inheritance, &c->success[0].put, &c->success[2]);

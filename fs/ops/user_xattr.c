@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/lease_text.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
@@ -79,6 +80,19 @@ bool fs_xattrs_were_listed(const struct fs_call *c)
            c->fs->now_ns - n->listed_ns < LISTED_NS;
 }
 
+/* A default TTL makes other users' files expire, so only the directory's owner
+ * may change it. */
+static int default_ttl_error(const struct fs_call *c, const struct fs_xattr *x)
+{
+    struct stat attr;
+    int64_t ttl_s;
+    fs_attr_of(c->fs, c->node, &attr);
+    return !c->node->directory                                 ? ENOTDIR
+           : !fs_acts_as_owner(&c->who, &attr)                 ? EPERM
+           : x->removed || fs_lease_read_ttl(x->value, &ttl_s) ? 0
+                                                               : EINVAL;
+}
+
 /* Returns 0 if the change is allowed on a file with the extended attributes
  * `set`, and otherwise the errno. */
 static int may_change(const struct fs_call *c, struct bytes set)
@@ -90,7 +104,9 @@ static int may_change(const struct fs_call *c, struct bytes set)
     const bool is_one = fs_xattrs_next(&r, &wanted);
     must(is_one);
     const bool has = fs_xattrs_find(set, wanted.name, &there);
-    const int error = permission_error(c);
+    const int error = bytes_equal(wanted.name, bytes_of(FS_DEFAULT_TTL_NAME))
+                          ? default_ttl_error(c, &wanted)
+                          : permission_error(c);
     if (error != 0) {
         return error;
     }

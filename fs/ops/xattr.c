@@ -95,7 +95,8 @@ static bool has(const struct fs *fs, const struct fs_node *n, int attribute)
 static bool is_theirs(const char *name)
 {
     return strncmp(name, "user.", 5) == 0 && name[5] != 0 &&
-           strncmp(name, OURS, sizeof OURS - 1) != 0;
+           (strncmp(name, OURS, sizeof OURS - 1) != 0 ||
+            strcmp(name, FS_DEFAULT_TTL_NAME) == 0);
 }
 
 /* The errno for one that no file has. */

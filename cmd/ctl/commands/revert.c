@@ -423,13 +423,21 @@ int ctl_revert(const struct args *a)
     plan.changes_max = is_atomic ? REVERTS_MAX : SIZE_MAX;
     session_default_timeout(TIMEOUT_MS);
     revert_plan_make(&plan);
+    if (plan.spared_count > 0) {
+        ctl_warn("%zu %s left alone, because keys with a lease belong to "
+                 "running programs: name a key to revert it",
+                 plan.spared_count,
+                 plan.spared_count == 1 ? "registration is"
+                                        : "registrations are");
+    }
     if (plan.changes_count == 0) {
         const char *why = selection_why_unknown(&plan.selection);
         why = why != NULL ? why : advice_for_marker();
         if (why != NULL) {
             ctl_fail(CTL_ERROR, "%s", why);
         }
-        (void)printf("nothing differs from revision %" PRId64 "\n", plan.to);
+        (void)printf("nothing %sdiffers from revision %" PRId64 "\n",
+                     plan.spared_count > 0 ? "else " : "", plan.to);
         add_result(0, 0, plan.now);
         return 0;
     }

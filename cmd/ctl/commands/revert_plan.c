@@ -9,6 +9,7 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/defaults.h"
 #include "fs/core/path.h"
+#include "fs/core/xattr_codec.h"
 #include "lib/base/array.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
@@ -301,6 +302,42 @@ static void decide(const struct revert_plan *plan, struct revert_entry *e)
     }
 }
 
+static bool has_default_ttl(const struct revert_version *directory)
+{
+    struct fs_xattr x;
+    return fs_xattrs_find(directory->record.xattrs,
+                          bytes_of(FS_DEFAULT_TTL_NAME), &x);
+}
+
+/* A registration belongs to a running program, so it changes only if the
+ * command names it. That covers each key that has a lease, and each expired key
+ * of a directory with a default TTL. The directories that a registration needs
+ * stay too. */
+static bool spares_registration(struct revert_plan *plan,
+                                const struct revert_entry *e)
+{
+    const Mvccpb__KeyValue *kv = e->now.kv != NULL ? e->now.kv : e->old.kv;
+    if (kv->lease == 0 || bytes_equal(e->key, plan->selection.key)) {
+        return false;
+    }
+    bool is_registration = e->now.kv != NULL;
+    struct revert_entry *parent;
+    size_t at = 0;
+    while (plan->count > 0 &&
+           (parent = revert_plan_parent(plan, e->key, &at)) != NULL) {
+        const bool has_ttl = has_default_ttl(&parent->now);
+        is_registration |= has_ttl;
+        if (e->now.kv != NULL && parent->action != REVERT_NOTHING &&
+            (parent->action == REVERT_DELETE ||
+             (has_ttl && !has_default_ttl(&parent->old)))) {
+            parent->action = REVERT_NOTHING;
+            plan->changes_count--;
+        }
+    }
+    plan->spared_count += is_registration;
+    return is_registration;
+}
+
 /* Adds the entry to the plan. Returns false if it is left out, because the plan
  * does not need it. */
 static bool add_entry(struct revert_plan *plan, struct revert_entry e)
@@ -317,7 +354,8 @@ static bool add_entry(struct revert_plan *plan, struct revert_entry e)
     if (e.is_selected) {
         decide(plan, &e);
     }
-    if (e.action == REVERT_NOTHING && !revert_is_marker(e.key)) {
+    if (e.action == REVERT_NOTHING ? !revert_is_marker(e.key)
+                                   : spares_registration(plan, &e)) {
         return false;
     }
     plan->changes_count += e.action != REVERT_NOTHING;

@@ -67,6 +67,7 @@ struct revert_plan {
     struct revert_entry *entries; /* sorted by key */
     size_t count, capacity;
     size_t changes_count; /* the number of selected keys that change */
+    size_t spared_count;  /* the number of registrations that differ but stay */
     /* Whether any response from the cluster included the keys' file attributes
      * (mode and owner), and whether any lacked them. */
     bool has_records, lacks_records;
