@@ -2,7 +2,8 @@
 keelfs_paths = {'bindir': get_option('prefix') / get_option('bindir'),
   'helperdir': get_option('prefix') / 'lib/keelfs'}
 foreach unit : ['keelfs.service', 'keelfs-mount.service', 'keelfs-guard@.service',
-    'keelfs-share@.service', 'keelfs-agent@.service']
+    'keelfs-share@.service', 'keelfs-agent@.service', 'keelfs-register@.service',
+    'keelfs-render@.service']
   configure_file(input: unit + '.in', output: unit, configuration: keelfs_paths,
     install_dir: get_option('prefix') / 'lib/systemd/system')
 endforeach

@@ -1,5 +1,6 @@
 #include "cmd/deploy/command.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
 #include <poll.h>
@@ -12,7 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cmd/deploy/descendants.h"
+#include "cmd/common/descendants.h"
 #include "cmd/deploy/records.h"
 
 #define PIPE_BYTES 65536
@@ -39,6 +40,24 @@ static char **make_environment(char *release)
     return all;
 }
 
+static bool enter_mount_namespace(void)
+{
+    return unshare(CLONE_NEWNS) == 0 &&
+           mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) == 0;
+}
+
+bool command_may_mount(void)
+{
+    int status = -1;
+    const pid_t pid = fork();
+    if (pid == 0) {
+        _exit(enter_mount_namespace() ? 0 : 1);
+    }
+    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR) {
+    }
+    return status == 0;
+}
+
 /* Runs in the child. Bind-mounts the new release over the service's directory,
  * if that is permitted, and returns the command's working directory. */
 static const char *enter_candidate(const struct command *c)
@@ -48,8 +67,7 @@ static const char *enter_candidate(const struct command *c)
         "inside the new release, and absolute paths lead to the old one\n";
     const char *path = c->directory;
     struct stat s;
-    if (unshare(CLONE_NEWNS) != 0 ||
-        mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0 ||
+    if (!enter_mount_namespace() ||
         mount(c->candidate, c->directory, NULL, MS_BIND, NULL) != 0) {
         (void)!write(STDERR_FILENO, warning, sizeof warning - 1);
         path = c->candidate;
@@ -58,21 +76,30 @@ static const char *enter_candidate(const struct command *c)
                                                      : path;
 }
 
-static _Noreturn void run_child(const struct command *c, int output,
-                                char *const *environment)
+void command_reset_signals(void)
 {
-    static const char failed[] = "cannot start /bin/sh";
-    const char *const words[] = {"sh", "-c", c->text, NULL};
     sigset_t none;
-    (void)setpgid(0, 0);
     for (int number = 1; number < NSIG; number++) {
         (void)signal(number, SIG_DFL);
     }
     (void)sigemptyset(&none);
     (void)sigprocmask(SIG_SETMASK, &none, NULL);
+}
+
+static _Noreturn void run_child(const struct command *c, int output,
+                                char *const *environment)
+{
+    static const char failed[] = "cannot start /bin/sh";
+    const char *const words[] = {"sh", "-c", c->text, NULL};
+    const int input = c->files != NULL
+                          ? c->files[0]
+                          : open("/dev/null", O_RDONLY | O_CLOEXEC);
+    (void)setpgid(0, 0);
+    command_reset_signals();
     if (chdir(c->candidate != NULL ? enter_candidate(c) : "/") == 0 &&
-        dup2(open("/dev/null", O_RDONLY | O_CLOEXEC), STDIN_FILENO) >= 0 &&
-        dup2(output, STDOUT_FILENO) >= 0 && dup2(output, STDERR_FILENO) >= 0) {
+        dup2(input, STDIN_FILENO) >= 0 &&
+        dup2(c->files != NULL ? c->files[1] : output, STDOUT_FILENO) >= 0 &&
+        dup2(output, STDERR_FILENO) >= 0) {
         (void)execve("/bin/sh", (char *const *)words, environment);
     }
     (void)!write(output, failed, sizeof failed - 1);
@@ -166,6 +193,17 @@ static void discard_later_output(int fd)
     }
 }
 
+/* Reaps the commands that were killed earlier. */
+static void reap_others(const struct command *c)
+{
+    siginfo_t ended = {0};
+    while (waitid(P_ALL, 0, &ended, WEXITED | WNOHANG | WNOWAIT) == 0 &&
+           ended.si_pid != 0 && ended.si_pid != c->sibling) {
+        (void)waitpid(ended.si_pid, NULL, 0);
+        ended.si_pid = 0;
+    }
+}
+
 enum status command_finish(struct command *c, struct fault *reterr)
 {
     char output[COMMAND_OUTPUT_MAX + 1];
@@ -173,9 +211,7 @@ enum status command_finish(struct command *c, struct fault *reterr)
     if (!has_ended) {
         descendants_kill(c->pid);
     }
-    while (waitpid(-1, NULL, WNOHANG) > 0) {
-        /* Reap the commands that were killed earlier. */
-    }
+    reap_others(c);
     read_output(c, c->output_fd);
     loop_poll_stop(c->poll);
     if (has_ended) {

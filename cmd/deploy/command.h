@@ -21,6 +21,10 @@ struct command {
      * If the two are files, it runs in the directory that holds the file.
      * For other commands both are NULL. */
     const char *candidate, *directory;
+    /* Descriptors for standard input and output. If this is NULL, there is no
+     * input, and the output only serves the error message. */
+    const int *files;
+    pid_t sibling; /* a child that the caller reaps itself, or 0 */
 
     /* The fields below are private to command.c. */
     pid_t pid;
@@ -37,5 +41,10 @@ bool command_has_ended(struct command *c);
 /* If the command is still running, kills it with all its descendants, and
  * returns ST_TIMEOUT. Otherwise returns the command's result. */
 enum status command_finish(struct command *c, struct fault *reterr) MUST_USE;
+
+/* Whether a command can see its `candidate` in place of its `directory`. */
+bool command_may_mount(void);
+/* In a new child, restores the default handling of all signals. */
+void command_reset_signals(void);
 
 #endif

@@ -272,9 +272,13 @@ static enum status await(struct request *q, struct fault *reterr)
         return fault_set(reterr, ST_CANCELED, "interrupted");
     }
     (void)client_reach(c->client, &why);
-    return fault_set(
-        reterr, q->call.status, "cannot use the keys /deploy/%s/: %s%s%s",
-        c->name, status_text(q->call.status), why[0] != '\0' ? "; " : "", why);
+    char what[128] = "the cluster";
+    if (c->name != NULL) {
+        (void)snprintf(what, sizeof what, "the keys /deploy/%s/", c->name);
+    }
+    return fault_set(reterr, q->call.status, "cannot use %s: %s%s%s", what,
+                     status_text(q->call.status), why[0] != '\0' ? "; " : "",
+                     why);
 }
 
 enum status service_read(struct service *c, struct kv_range_spec spec,
@@ -335,7 +339,8 @@ enum status service_lease(struct service *c, struct kv_lease request,
         struct request q = {.lease = request, .service = c};
         kv_lease(c->kv, &q.lease);
         st = await(&q, reterr);
-        *ret_id = st == ST_OK ? q.lease.result.id : 0;
+        *ret_id =
+            st == ST_OK && q.lease.result.ttl_s > 0 ? q.lease.result.id : 0;
     }
     return st;
 }

@@ -16,7 +16,7 @@
 #define NEVER_NS  INT64_MAX
 
 struct service {
-    const char *name;
+    const char *name; /* NULL for a command that uses other keys */
     struct loop *loop;
     struct client *client;
     struct kv *kv;
@@ -76,8 +76,8 @@ enum status service_read(struct service *c, struct kv_range_spec spec,
 enum status service_write(struct service *c, struct kv_txn_spec spec,
                           struct arena *arena, struct response *ret,
                           struct fault *reterr) MUST_USE;
-/* Grants or revokes a lease: request.op is KV_LEASE_GRANT or KV_LEASE_REVOKE.
- * Sets *ret_id to the lease's ID. */
+/* Grants, renews or revokes a lease. Sets *ret_id to the lease's ID, or to 0 if
+ * it has ended. */
 enum status service_lease(struct service *c, struct kv_lease request,
                           int64_t *ret_id, struct fault *reterr) MUST_USE;
 

@@ -9,6 +9,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/setup/status.h"
 #include "cmd/deploy/commands.h"
+#include "cmd/discovery/commands.h"
 #include "cmd/dispatch/help.h"
 #include "cmd/mount/commands.h"
 #include "cmd/server/options/help.h"
@@ -220,6 +221,25 @@ static const struct ctl_command deploying[] = {
      .example = "nginx",
      .connection = CTL_CLIENT,
      .run = ctl_agent_remove,
+     .is_exact = true},
+};
+
+static const struct ctl_command discovery[] = {
+    {.name = "register",
+     .words = "KEY VALUE [-- COMMAND]",
+     .help = "Keep a key while a service runs and is healthy",
+     .example = "/services/web/n1 10.0.0.1:80 --ttl 10s",
+     .connection = CTL_CLIENT,
+     .run = ctl_register,
+     .flags = ctl_register_flags,
+     .is_exact = true},
+    {.name = "render",
+     .words = "PREFIX --to FILE",
+     .help = "Keep a local file current with the keys of a directory",
+     .example = "/services/web/ --to web.conf --each 'server {value};'",
+     .connection = CTL_CLIENT,
+     .run = ctl_render,
+     .flags = ctl_render_flags,
      .is_exact = true},
 };
 
@@ -747,6 +767,7 @@ const struct ctl_group ctl_groups[] = {
     {"Serving", serving, count_of(serving)},
     {"Setting up", setup, count_of(setup)},
     {"Deploying", deploying, count_of(deploying)},
+    {"Discovery", discovery, count_of(discovery)},
     {"Keys", keys, count_of(keys)},
     {"Leases and locks", leases, count_of(leases)},
     {"Cluster", cluster, count_of(cluster)},

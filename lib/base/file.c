@@ -29,3 +29,15 @@ int file_read_rest(int fd, struct buf *to, size_t size_max)
     } while (got > 0 && to->size <= size_max);
     return got < 0 ? errno : 0;
 }
+
+int file_write_all(int fd, struct bytes data)
+{
+    while (data.size > 0) {
+        const ssize_t done = write(fd, data.data, data.size);
+        if (done < 0 && errno != EINTR) {
+            return errno;
+        }
+        data = bytes_after(data, done > 0 ? (size_t)done : 0);
+    }
+    return 0;
+}

@@ -94,6 +94,8 @@ real_tests = {
   'fs/large': [400, []],
   'fs/lease': [400, []],
   'fs/lease_rights': [200, []],
+  'fs/default_ttl': [400, []],
+  'ops/discovery': [900, []],
   'cluster/read_lease': [900, []], # may build the released commit
   'cluster/catch_up': [400, []],
   'cluster/links': [240, []],

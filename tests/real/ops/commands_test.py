@@ -103,9 +103,10 @@ def no_command_ignores_its_endpoints(_):
     nowhere = "127.0.0.1:%d" % joined.three_ports()
     words = {"lock": ["l"], "txn": [], "user add": ["u:p"], "user passwd": ["u", "--interactive=false"],
              "auth disable": [], "snapshot restore": ["none"], "guard": [], "mount": [], "join": [], "init": ["x"],
-             "restore": [], "make-mirror": [nowhere], "deploy": ["app", "--status", "--command-timeout=1s"]}
-    # The server refuses the flag. The agents' tests give it.
-    names = [name for name in all_commands() if name != "server" and not name.startswith("agent ")]
+             "restore": [], "make-mirror": [nowhere], "deploy": ["app", "--status", "--command-timeout=1s"],
+             "render": ["/a/", "--to=f", "--each={name}", "--once", "--command-timeout=1s"]}
+    # The server refuses the flag. The tests of the agents and of register give it.
+    names = [name for name in all_commands() if name not in ("server", "register") and not name.startswith("agent ")]
 
     def attempt(name):
         example = shlex.split(help_of(*name.split()).splitlines()[0])[2 + len(name.split()):]

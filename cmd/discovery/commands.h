@@ -1,0 +1,12 @@
+/* Declares `keelfs register` and `keelfs render`, for the command table. */
+#ifndef CMD_DISCOVERY_COMMANDS_H
+#define CMD_DISCOVERY_COMMANDS_H
+
+#include "cmd/ctl/commands.h"
+
+CTL_COMMAND(register);
+CTL_FLAGS(register);
+CTL_COMMAND(render);
+CTL_FLAGS(render);
+
+#endif

@@ -1,0 +1,306 @@
+/* The command `register`: keeps a key with a lease while this process runs and
+ * the service's health check passes. */
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "cmd/ctl/message.h"
+#include "cmd/deploy/command.h"
+#include "cmd/discovery/commands.h"
+#include "cmd/discovery/follower.h"
+
+const struct ctl_flag ctl_register_flags[] = {
+    {"ttl", 0, FLAG_SECONDS, "10",
+     "Remove the key this long after its machine has died or been cut off"},
+    {"health", 0, CTL_TEXT, "",
+     "Keep the key only while this shell command succeeds. It runs three times "
+     "per TTL, and fails if it takes more than a third of the TTL"},
+    {"drain", 0, CTL_TIME, "2s",
+     "At a stop, wait this long between removing the key and sending SIGTERM "
+     "to COMMAND. Without COMMAND, the default is not to wait"},
+    {0},
+};
+
+struct registration {
+    struct follower follower;
+    const char *key, *value;
+    int64_t ttl_s, period_ns;
+
+    int64_t lease;    /* 0 if there is none */
+    int64_t renew_ns; /* when to renew it */
+    enum {
+        KEY_UNCLAIMED, /* it has not been put with this lease */
+        KEY_HELD,
+        KEY_TAKEN /* another registration has replaced it */
+    } key_state;
+
+    const char *health; /* "" if there is no check */
+    enum { HEALTH_UNKNOWN, HEALTH_GOOD, HEALTH_BAD } health_state;
+    struct command check; /* it runs if check.name is set */
+    int64_t check_ns;     /* when it times out, or else when it starts */
+
+    pid_t child; /* COMMAND while it runs; otherwise 0 */
+    int exit_status;
+};
+
+static int64_t earlier(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* --- the service's process --- */
+
+static void start_child(struct registration *r, const struct args *a)
+{
+    char **words = (char **)xcalloc(a->words_count, sizeof words[0]);
+    sigset_t all, before;
+    for (size_t i = 2; i < a->words_count; i++) {
+        words[i - 2] = (char *)(uintptr_t)a->words[i];
+    }
+    const pid_t self = getpid();
+    (void)sigfillset(&all);
+    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
+    r->child = fork();
+    if (r->child == 0) {
+        command_reset_signals();
+        (void)prctl(PR_SET_PDEATHSIG, SIGTERM);
+        if (getppid() == self) {
+            (void)execvp(words[0], words);
+            (void)fprintf(stderr, "Error: %s: %s\n", words[0], strerror(errno));
+        }
+        _exit(127);
+    }
+    if (r->child < 0) {
+        ctl_fail(CTL_ERROR, "%s: %s", words[0], strerror(errno));
+    }
+    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    free((void *)words);
+}
+
+/* Returns true if the child has just ended. */
+static bool reap_child(struct registration *r)
+{
+    int status;
+    if (r->child == 0 || waitpid(r->child, &status, WNOHANG) != r->child) {
+        return false;
+    }
+    r->child = 0;
+    r->exit_status =
+        WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+    return true;
+}
+
+/* --- the health check --- */
+
+static void set_health(struct registration *r, enum status st,
+                       const struct fault *why)
+{
+    if (st != ST_OK && r->health_state != HEALTH_BAD) {
+        ctl_warn("%s is not registered: %s", r->key, why->text);
+    }
+    r->health_state = st == ST_OK ? HEALTH_GOOD : HEALTH_BAD;
+    r->check.name = NULL;
+    if (st != ST_OK) { /* notice a recovery soon */
+        r->check_ns = loop_now_ns() + earlier(r->period_ns, SECOND_NS);
+    }
+}
+
+static void check_health(struct registration *r)
+{
+    struct fault why;
+    const int64_t now_ns = loop_now_ns();
+    if (r->check.name != NULL) {
+        if (command_has_ended(&r->check) || now_ns >= r->check_ns) {
+            set_health(r, command_finish(&r->check, &why), &why);
+        }
+    } else if (now_ns >= r->check_ns) {
+        r->check = (struct command){
+            .name = "the health check", .text = r->health, .sibling = r->child};
+        r->check_ns = now_ns + r->period_ns;
+        const enum status st =
+            command_start(&r->check, r->follower.service.loop, &why);
+        if (st != ST_OK) {
+            set_health(r, st, &why);
+        }
+    }
+}
+
+/* --- the key --- */
+
+static enum status revoke_lease(struct registration *r, struct fault *reterr)
+{
+    int64_t id;
+    const enum status st = service_lease(
+        &r->follower.service,
+        (struct kv_lease){.op = KV_LEASE_REVOKE, .id = r->lease}, &id, reterr);
+    if (st != ST_OK && st != ST_LEASE_NOT_FOUND) {
+        return st;
+    }
+    r->lease = 0;
+    return ST_OK;
+}
+
+/* Renews the lease, or grants one if there is none. */
+static enum status keep_lease(struct registration *r, struct fault *reterr)
+{
+    const int64_t sent_ns = loop_now_ns();
+    const struct kv_lease request = {.op = r->lease != 0 ? KV_LEASE_KEEPALIVE
+                                                         : KV_LEASE_GRANT,
+                                     .id = r->lease,
+                                     .ttl_s = r->ttl_s};
+    int64_t id;
+    const enum status st =
+        service_lease(&r->follower.service, request, &id, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (id != r->lease) {
+        r->key_state = KEY_UNCLAIMED;
+        follower_touch(&r->follower);
+    }
+    r->lease = id;
+    r->renew_ns = sent_ns + r->period_ns;
+    return ST_OK;
+}
+
+/* A new lease takes the key over, as a restarted service must. The previous
+ * owner then waits, so that two registrations of one key do not fight. */
+static enum status keep_key(struct registration *r, struct arena *arena,
+                            struct fault *reterr)
+{
+    struct response found;
+    enum status st = follower_read(&r->follower, arena, &found, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    const int64_t lease = found.count > 0 ? found.items[0].lease : 0;
+    if (lease != 0 && lease != r->lease && r->key_state != KEY_UNCLAIMED) {
+        if (r->key_state != KEY_TAKEN) {
+            ctl_warn("another process has registered %s; waiting until it ends",
+                     r->key);
+        }
+        r->key_state = KEY_TAKEN;
+        return ST_OK;
+    }
+    const struct kv_op put = {.type = KV_OP_PUT,
+                              .put = {.key = bytes_of(r->key),
+                                      .value = bytes_of(r->value),
+                                      .lease = r->lease}};
+    if (lease != r->lease ||
+        !bytes_equal(found.items[0].value, put.put.value)) {
+        st = service_write(
+            &r->follower.service,
+            (struct kv_txn_spec){.success = &put, .success_count = 1}, arena,
+            &found, reterr);
+        if (st == ST_LEASE_NOT_FOUND) {
+            r->lease = 0;
+            return ST_OK;
+        }
+        if (st != ST_OK) {
+            return st;
+        }
+        ctl_note("registered %s", r->key);
+    }
+    (void)follower_recover(&r->follower);
+    r->key_state = KEY_HELD;
+    return ST_OK;
+}
+
+/* Returns when the next request is due. */
+static int64_t request_due_ns(const struct registration *r)
+{
+    const struct follower *f = &r->follower;
+    const int64_t due_ns = r->health_state != HEALTH_GOOD
+                               ? (r->lease != 0 ? 0 : NEVER_NS)
+                           : r->lease == 0 ? 0
+                                           : earlier(r->renew_ns, f->first_ns);
+    return due_ns > f->retry_ns ? due_ns : f->retry_ns;
+}
+
+static void make_request(struct registration *r)
+{
+    struct arena arena = {0};
+    struct fault why;
+    const enum status st = r->health_state != HEALTH_GOOD
+                               ? revoke_lease(r, &why)
+                           : r->lease == 0 || loop_now_ns() >= r->renew_ns
+                               ? keep_lease(r, &why)
+                               : keep_key(r, &arena, &why);
+    arena_fini(&arena);
+    if (st != ST_OK) {
+        follower_fail(&r->follower, &why, earlier(r->period_ns, SECOND_NS));
+    }
+}
+
+/* --- the command --- */
+
+static void stop(struct registration *r, int64_t drain_ms)
+{
+    struct service *c = &r->follower.service;
+    struct fault why;
+    const bool was_registered = r->lease != 0;
+    if (r->check.name != NULL) {
+        set_health(r, ST_OK, NULL);
+        (void)!command_finish(&r->check, NULL);
+    }
+    if (was_registered && revoke_lease(r, &why) != ST_OK) {
+        ctl_warn("%s stays until its lease expires: %s", r->key, why.text);
+    }
+    const int64_t until_ns = loop_now_ns() + drain_ms * MS_NS;
+    while (was_registered && loop_now_ns() < until_ns && !reap_child(r)) {
+        service_wait(c, until_ns);
+    }
+    if (r->child != 0) {
+        (void)kill(r->child, SIGTERM);
+    }
+    while (r->child != 0 && !reap_child(r)) {
+        service_wait(c, NEVER_NS);
+    }
+}
+
+int ctl_register(const struct args *a)
+{
+    static struct registration r;
+    const bool has_child = a->words_count > 2;
+    if (a->words_count < 2 || a->words[0][0] == '\0' ||
+        (has_child && a->words_before_dashes > 2)) {
+        ctl_fail(CTL_BAD_ARGS, "usage: keelfs register %s", a->command->words);
+    }
+    r = (struct registration){.key = a->words[0],
+                              .value = a->words[1],
+                              .ttl_s = args_int(a, "ttl"),
+                              .health = args_text(a, "health")};
+    if (r.ttl_s < 1 || r.ttl_s > KV_LEASE_TTL_MAX) {
+        ctl_fail(CTL_BAD_ARGS, "--ttl must be at least 1s, and less than 285 "
+                               "years");
+    }
+    r.period_ns = earlier(r.ttl_s, 86400) * SECOND_NS / 3;
+    if (r.health[0] == '\0') {
+        r.health_state = HEALTH_GOOD;
+        r.check_ns = NEVER_NS;
+    }
+    follower_open(&r.follower, a, (struct kv_keys){.key = bytes_of(r.key)});
+    struct service *c = &r.follower.service;
+    if (has_child) {
+        start_child(&r, a);
+    }
+    while (!c->is_stopping && !reap_child(&r)) {
+        check_health(&r);
+        const int64_t due_ns = request_due_ns(&r);
+        if (loop_now_ns() >= due_ns) {
+            make_request(&r);
+        } else {
+            service_wait(c, earlier(due_ns, r.check_ns));
+        }
+    }
+    const bool drains = has_child ? r.child != 0 : args_given(a, "drain");
+    stop(&r, drains ? args_ms(a, "drain") : 0);
+    service_close(c);
+    return r.exit_status;
+}

@@ -1,0 +1,255 @@
+/* The command `render`: keeps a local file equal to a function of the keys in a
+ * directory. */
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "cmd/ctl/message.h"
+#include "cmd/deploy/command.h"
+#include "cmd/discovery/commands.h"
+#include "cmd/discovery/follower.h"
+#include "cmd/discovery/target.h"
+#include "cmd/discovery/template.h"
+#include "lib/base/file.h"
+#include "lib/base/quote.h"
+#include "lib/base/text.h"
+#include "lib/kv/prefix.h"
+
+/* A burst ends after a pause, or when it has lasted too long. */
+#define PAUSE_NS         (200 * MS_NS)
+#define BURST_MAX_NS     SECOND_NS
+#define RETRY_READ_NS    SECOND_NS
+#define RETRY_UPDATE_NS  (60 * SECOND_NS)
+#define OUTPUT_BYTES_MAX ((size_t)256 << 20)
+
+const struct ctl_flag ctl_render_flags[] = {
+    {"to", 0, CTL_TEXT, "", "Write this local file"},
+    {"each", 0, CTL_TEXT, "",
+     "Write this line for each key, with {name}, {value} and {key} replaced"},
+    {"command", 0, CTL_TEXT, "",
+     "Write the output of this shell command, which gets the keys as a JSON "
+     "array on its standard input"},
+    {"check", 0, CTL_TEXT, "",
+     "Keep the old file unless this shell command accepts the new one"},
+    {"reload", 0, CTL_TEXT, "", "Run this shell command after each change"},
+    {"min", 0, CTL_COUNT, "1", "Keep the old file if fewer keys are left"},
+    {"timeout", 0, CTL_TIME, "1m", "Set the time limit of each shell command"},
+    {"once", 0, CTL_BOOL, "false", "Update the file once, and exit"},
+    {0},
+};
+
+struct renderer {
+    struct follower follower;
+    struct target target;
+    struct buf prefix; /* it ends in '/' */
+    const char *each, *command;
+    int64_t count_min;
+    int64_t reported; /* skipped keys up to this revision were reported */
+    int64_t retry_ns; /* when to repeat a failed update, or NEVER_NS */
+    struct backoff backoff;
+    struct fault failure; /* of the last update, if it failed */
+};
+
+static void report_skipped(struct bytes key, const char *field)
+{
+    struct buf name = {0};
+    quote_put(&name, key, QUOTE_NAME);
+    ctl_warn("skipped %.*s, because its %s is not one word of letters, digits "
+             "and . _ - : / @ + [ ]",
+             (int)name.size, (const char *)name.data, field);
+    buf_fini(&name);
+}
+
+/* Appends the lines, or the command's input. Returns the number of keys. */
+static int64_t put_keys(struct renderer *r, const struct response *keys,
+                        struct buf *to)
+{
+    const bool is_json = r->each[0] == '\0';
+    int64_t count = 0;
+    buf_puts(to, is_json ? "[" : "");
+    for (size_t i = 0; i < keys->count; i++) {
+        struct template_entry e;
+        const char *field = NULL;
+        if (!template_entry_of(&keys->items[i], r->prefix.size, &e)) {
+            continue;
+        }
+        if (is_json) {
+            buf_puts(to, count > 0 ? ",\n" : "");
+            template_put_json(to, &e);
+        } else {
+            field = template_put_line(to, r->each, &e);
+        }
+        count += field == NULL;
+        if (field != NULL && keys->items[i].mod_revision > r->reported) {
+            report_skipped(e.key, field);
+        }
+    }
+    buf_puts(to, is_json ? "]\n" : "");
+    r->reported = keys->revision;
+    return count;
+}
+
+/* Replaces the text by the output of the command that reads it. */
+static enum status filter(struct renderer *r, struct buf *text,
+                          struct fault *reterr)
+{
+    const int files[2] = {memfd_create("keys", MFD_CLOEXEC),
+                          memfd_create("output", MFD_CLOEXEC)};
+    struct command c = {
+        .name = "--command", .text = r->command, .files = files};
+    int error = files[0] < 0 || files[1] < 0
+                    ? errno
+                    : file_write_all(files[0], buf_bytes(text));
+    (void)lseek(files[0], 0, SEEK_SET);
+    enum status st = error == 0 ? target_run(&r->target, &c, reterr) : ST_OK;
+    if (error == 0 && st == ST_OK) {
+        buf_clear(text);
+        (void)lseek(files[1], 0, SEEK_SET);
+        error = file_read_rest(files[1], text, OUTPUT_BYTES_MAX);
+        error = text->size > OUTPUT_BYTES_MAX ? EFBIG : error;
+    }
+    if (error != 0) {
+        st = fault_sys(reterr, error, "cannot run --command");
+    }
+    (void)close(files[0]);
+    (void)close(files[1]);
+    return st;
+}
+
+static enum status update(struct renderer *r, const struct response *keys,
+                          struct fault *reterr)
+{
+    struct buf text = {0};
+    enum status st = ST_OK;
+    bool has_changed = false;
+    const int64_t count = put_keys(r, keys, &text);
+    if (count < r->count_min) {
+        st = fault_set(reterr, ST_NOT_FOUND,
+                       "%s is left as it is: %.*s has %" PRId64
+                       " usable keys, and --min is %" PRId64,
+                       r->target.path, (int)r->prefix.size,
+                       (const char *)r->prefix.data, count, r->count_min);
+    } else if (r->command[0] != '\0') {
+        st = filter(r, &text, reterr);
+    }
+    if (st == ST_OK) {
+        st = target_update(&r->target, buf_bytes(&text), &has_changed, reterr);
+    }
+    if (st == ST_OK && (has_changed || r->failure.text[0] != '\0')) {
+        ctl_note("%s has %" PRId64 " %s, from revision %" PRId64,
+                 r->target.path, count, count == 1 ? "key" : "keys",
+                 keys->revision);
+    }
+    buf_fini(&text);
+    return st;
+}
+
+/* A failed update is repeated, because its cause may be on this machine. */
+static void update_or_report(struct renderer *r, const struct response *keys)
+{
+    struct fault why = {0};
+    const enum status st = update(r, keys, &why);
+    if (st != ST_OK && strcmp(why.text, r->failure.text) != 0) {
+        ctl_warn("%s", why.text);
+    }
+    r->failure = st != ST_OK ? why : (struct fault){0};
+    r->retry_ns = st == ST_OK ? NEVER_NS
+                              : backoff_next(&r->backoff, loop_now_ns(),
+                                             SECOND_NS, RETRY_UPDATE_NS);
+}
+
+static int64_t read_due_ns(const struct follower *f)
+{
+    if (f->first_ns == NEVER_NS) {
+        return NEVER_NS;
+    }
+    const int64_t pause_ns = f->last_ns + PAUSE_NS;
+    const int64_t limit_ns = f->first_ns + BURST_MAX_NS;
+    const int64_t due_ns = pause_ns < limit_ns ? pause_ns : limit_ns;
+    return due_ns > f->retry_ns ? due_ns : f->retry_ns;
+}
+
+static void follow(struct renderer *r)
+{
+    struct follower *f = &r->follower;
+    struct arena arena = {0};
+    struct response keys = {0};
+    while (!f->service.is_stopping) {
+        const int64_t due_ns = read_due_ns(f), now_ns = loop_now_ns();
+        struct fault why;
+        if (now_ns >= due_ns) {
+            arena_fini(&arena);
+            arena = (struct arena){0};
+            r->retry_ns = NEVER_NS;
+            if (follower_read(f, &arena, &keys, &why) != ST_OK) {
+                follower_fail(f, &why, RETRY_READ_NS);
+                continue;
+            }
+            if (follower_recover(f)) {
+                ctl_note("the cluster responds again");
+            }
+            update_or_report(r, &keys);
+        } else if (now_ns >= r->retry_ns) {
+            update_or_report(r, &keys);
+        } else {
+            service_wait(&f->service,
+                         due_ns < r->retry_ns ? due_ns : r->retry_ns);
+        }
+    }
+    arena_fini(&arena);
+}
+
+static void render_once(struct renderer *r, struct arena *arena)
+{
+    struct response keys;
+    struct fault why;
+    if (follower_read(&r->follower, arena, &keys, &why) != ST_OK ||
+        update(r, &keys, &why) != ST_OK) {
+        ctl_fail(CTL_ERROR, "%s", why.text);
+    }
+}
+
+int ctl_render(const struct args *a)
+{
+    static struct renderer r;
+    struct arena arena = {0};
+    struct fault why;
+    r = (struct renderer){.target = {.service = &r.follower.service,
+                                     .path = args_text(a, "to"),
+                                     .check = args_text(a, "check"),
+                                     .reload = args_text(a, "reload"),
+                                     .command_ms = args_ms(a, "timeout")},
+                          .each = args_text(a, "each"),
+                          .command = args_text(a, "command"),
+                          .count_min = args_int(a, "min"),
+                          .retry_ns = NEVER_NS};
+    if (a->words_count != 1 || a->words[0][0] == '\0' ||
+        r.target.path[0] == '\0' ||
+        (r.each[0] == '\0') == (r.command[0] == '\0')) {
+        ctl_fail(CTL_BAD_ARGS, "render needs a prefix, --to FILE, and either "
+                               "--each LINE or --command COMMAND");
+    }
+    if (r.each[0] != '\0' && !template_has_field(r.each)) {
+        ctl_fail(CTL_BAD_ARGS, "--each must contain {name}, {value} or {key}");
+    }
+    if (target_prepare(&r.target, &why) != ST_OK) {
+        ctl_fail(CTL_ERROR, "%s", why.text);
+    }
+    buf_puts(&r.prefix, a->words[0]);
+    buf_puts(&r.prefix, r.prefix.data[r.prefix.size - 1] == '/' ? "" : "/");
+    const struct bytes prefix = buf_bytes(&r.prefix);
+    follower_open(&r.follower, a,
+                  (struct kv_keys){prefix, prefix_end(&arena, prefix)});
+    if (args_bool(a, "once")) {
+        render_once(&r, &arena);
+    } else {
+        follow(&r);
+    }
+    service_close(&r.follower.service);
+    arena_fini(&arena);
+    return 0;
+}
