@@ -8,8 +8,12 @@ set -eu
 mine=$1/.$(hostname).$$
 trap 'rm -f "$mine"' EXIT
 while true; do
-    version=$(ls "$1" | sort -n | tail -n 1)
-    number=$(($(cat "$1/$version" 2>/dev/null || echo 0) + 1))
+    # A read that fails during an outage ends the script. It must not count as zero.
+    versions=$(ls "$1")
+    version=$(echo "$versions" | sort -n | tail -n 1)
+    number=0
+    [ -z "$version" ] || number=$(cat "$1/$version")
+    number=$((number + 1))
     echo "$number" > "$mine"
     mv -n "$mine" "$1/$((${version:-0} + 1))"
     if [ ! -e "$mine" ]; then

@@ -2,21 +2,21 @@
 # usage: mount.sh register DIRECTORY NAME ADDRESS   until it is ended: then NAME goes
 #        mount.sh watch DIRECTORY                   who is there, and who comes and goes
 # Service registration and discovery with a file each, on the mount.
-set -eu
+set -u
 dir=$2
+[ -d "$dir" ] || { echo "$0: $dir is not a directory" >&2; exit 1; }
 
 register() {
     ttl=${TTL:-10}
+    # Any step may fail during an outage, and is then repeated.
     while true; do
-        # Under another name until it has its lease; then it appears at once, whole.
-        echo "$2" > "$dir/.$1"
-        setfattr -n user.keelfs.ttl -v "$ttl" "$dir/.$1"
-        mv "$dir/.$1" "$dir/$1"
-        # touch renews the lease; -c: a file that is gone is not made again by it.
-        while [ -e "$dir/$1" ]; do
-            sleep "$((ttl / 4)).3"
-            touch -c "$dir/$1"
-        done
+        # touch renews the lease. With -c, it does not create a file that has expired.
+        if ! touch -c "$dir/$1" || [ "$(cat "$dir/$1" 2>/dev/null)" != "$2" ] ||
+            ! getfattr -n user.keelfs.ttl "$dir/$1" >/dev/null 2>&1; then
+            # The file has a hidden name until it has its lease and its contents.
+            { setfattr -n user.keelfs.ttl -v "$ttl" "$dir/.$1" && echo "$2"; } >"$dir/.$1" && mv "$dir/.$1" "$dir/$1"
+        fi
+        sleep "$((ttl / 4)).3"
     done
 }
 
