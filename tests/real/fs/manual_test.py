@@ -17,7 +17,7 @@ from tap import expect, expect_equal, test
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..")
 PAGES = ("guides/FILESYSTEM", "reference/MOUNT-OPTIONS", "guides/INOTIFY", "guides/CONTROL", "guides/LOCKS",
-         "guides/MAPPINGS")
+         "guides/MAPPINGS", "guides/DISCOVERY", "guides/ELECTION")
 END = "<end of output>"
 
 
