@@ -264,6 +264,23 @@ size_t fs_fds(struct fs *fs, int ret[FS_FDS_MAX])
     return count;
 }
 
+/* An unmount discards the RELEASE requests that were not read yet. */
+static void release_closed_files(struct fs *fs)
+{
+    struct list *at = fs->handles.next;
+    while (at != &fs->handles) {
+        struct fs_handle *h = container_of(at, struct fs_handle, link);
+        const struct fs_writing *w = h->writing;
+        if (h->state == FS_HANDLE_OPEN && h->shows == FS_SHOWS_EDITED &&
+            h->number != 0 && w->checked != 0 && w->checked == w->sequence &&
+            fs_writing_is_ready(w)) {
+            fs_handle_release(h);
+            at = &fs->handles; /* that may have freed other handles */
+        }
+        at = at->next;
+    }
+}
+
 size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
 {
     fs->now_ns = now_ns > fs->now_ns ? now_ns : fs->now_ns;
@@ -286,6 +303,7 @@ size_t fs_on_readable(struct fs *fs, int fd, int64_t now_ns)
         if (size <= 0) {
             if (size != -EAGAIN) {
                 fuse_session_exit(fs->session);
+                release_closed_files(fs);
             }
             break;
         }

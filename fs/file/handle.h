@@ -202,9 +202,12 @@ struct fs_handle {
     struct fs_writing *writing; /* NULL with FS_SHOWS_PINNED */
     struct list shown;          /* in writing->views */
 
-    uint32_t writer;    /* the user who wrote last; UINT32_MAX: not known */
-    bool privileged;    /* that process had CAP_FSETID */
-    bool goes_on;       /* it has only appended since its last publication */
+    uint32_t writer; /* the user who wrote last; UINT32_MAX: not known */
+    bool privileged; /* that process had CAP_FSETID */
+    bool goes_on;    /* it has only appended since its last publication */
+    /* Where its SEEK_END and later writes have left it beside a replacement, or
+     * 0. A write there counts as an append (fs-W2). */
+    uint64_t sought_end;
     enum status untold; /* why its writes under a lock were discarded */
     /* What its last lock request has run into, if that was F_GETLK or exclusive
      * and non-blocking (fs-M12). */

@@ -25,8 +25,9 @@ struct fs_file_part {
     int64_t setter_until_ns;
     struct fs_handle *latest; /* the handle that last got a value, or NULL */
     /* The values of the counter fs->uses when a hidden process last replaced
-     * the file's value, and when the newest published replacement began. */
-    uint64_t rewritten, rewrite_began;
+     * the file's value, and when the newest published and the newest synced
+     * replacement began. */
+    uint64_t rewritten, rewrite_began, synced_began;
     int64_t published; /* the revision of this mount's last publication */
     /* The kernel's size of the file plus one, or 0 if that is not certain; and
      * the last seek to the end, or NULL (fs/file/seek.h). */

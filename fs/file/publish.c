@@ -315,6 +315,9 @@ static void settle_as(struct fs_writing *w, const struct kv_item *item)
     }
     if (w->replaced_at > w->node->file->rewrite_began) {
         w->node->file->rewrite_began = w->replaced_at;
+        if (w->publication.cause == FS_PUBLISH_SYNC) {
+            w->node->file->synced_began = w->replaced_at;
+        }
     }
 }
 
@@ -825,13 +828,14 @@ static uint64_t writers_name(const struct fs_writing *w)
 }
 
 /* As on a local disk, a replacement that began after the buffer's last edit has
- * overwritten it. But a rewrite that is closed promptly gets its revision, and
- * so does one that sets attributes. */
+ * overwritten it. But a rewrite that is closed promptly gets its revision
+ * unless that would undo a synced one, and so does one that sets attributes. */
 static bool is_overwritten(const struct fs_writing *w)
 {
     const int64_t idle_ns = w->fs->options.publish_idle_ms * 1000000;
     return w->sequence < w->node->file->rewrite_began && idle_ns > 0 &&
-           w->fs->now_ns - w->last_ns >= idle_ns &&
+           (w->fs->now_ns - w->last_ns >= idle_ns ||
+            w->sequence < w->node->file->synced_began) &&
            w->given.given == (FS_GIVEN_TIMES | FS_GIVEN_WRITTEN) &&
            w->xattrs.size == 0 && fs_node_exists(w->node);
 }

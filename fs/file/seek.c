@@ -7,6 +7,7 @@
 #include "fs/file/inode_private.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/working_copy.h"
 #include "fs/mount.h"
 #include "fs/proc/procfs.h"
 
@@ -126,7 +127,7 @@ static bool is_contested(const struct fs_handle *h)
             !list_is_empty(&n->file->buffers));
 }
 
-bool fs_seek_reserve(const struct fs_handle *h, uint32_t thread)
+bool fs_seek_reserve(struct fs_handle *h, uint32_t thread)
 {
     struct fs_file_part *file = h->node->file;
     struct fs_seek *s = file->seek;
@@ -140,6 +141,7 @@ bool fs_seek_reserve(const struct fs_handle *h, uint32_t thread)
     s->state = SEEK_OVER;
     fs_call_wake(&s->others);
     s->size = fs_handle_size(h);
+    h->sought_end = fs_replacement_is_open(h->node) ? s->size : 0;
     s->thread = thread;
     s->handle = h->number;
     s->used = h->used;

@@ -19,7 +19,7 @@
 
 /* Reserves the kernel's size for the thread's seek. Returns false if the seek
  * must not be answered before fs_seek_prepare(). */
-bool fs_seek_reserve(const struct fs_handle *h, uint32_t thread);
+bool fs_seek_reserve(struct fs_handle *h, uint32_t thread);
 /* Reserves the size for c->handle, and calls `reply` once the kernel has it. */
 void fs_seek_prepare(struct fs_call *c, fs_step *reply);
 

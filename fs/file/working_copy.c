@@ -210,6 +210,17 @@ struct fs_writing *fs_replacement_next(const struct fs_writing *w,
     return NULL;
 }
 
+bool fs_replacement_is_open(const struct fs_node *n)
+{
+    list_each (at, &n->file->buffers) {
+        const struct fs_writing *r = container_of(at, struct fs_writing, link);
+        if (fs_writing_is_private(r) && fs_draft_is_rewrite(&r->draft)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void fs_replacement_add_appends(struct fs_writing *r)
 {
     if (r->appends.size > 0) {

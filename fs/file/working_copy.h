@@ -48,6 +48,7 @@ bool fs_edit_waits(struct fs_call *c, struct fs_writing *w, fs_step *next);
  * `w` is not the working copy. */
 struct fs_writing *fs_replacement_next(const struct fs_writing *w,
                                        const struct fs_writing *after);
+bool fs_replacement_is_open(const struct fs_node *n);
 /* Puts the bytes that other processes have appended behind the contents. */
 void fs_replacement_add_appends(struct fs_writing *r);
 

@@ -618,9 +618,11 @@ void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
     } else {
         fs_draft_write(&w->draft, offset, more);
     }
+    const bool is_at_end = offset == size && size > 0 && size == h->sought_end;
+    h->sought_end = is_at_end ? size + more.size : 0;
     for (struct fs_writing *r = NULL; (r = fs_replacement_next(w, r));) {
-        append ? buf_append(&r->appends, more)
-               : fs_draft_write(&r->draft, offset, more);
+        append || is_at_end ? buf_append(&r->appends, more)
+                            : fs_draft_write(&r->draft, offset, more);
     }
     h->goes_on = h->goes_on && offset == size;
     if (w->edits == FS_EDITS_GROW && !append && !h->goes_on) {

@@ -220,6 +220,20 @@ void fs_getattr_reply(struct fs_call *c)
     fs_seek_prepare(c, reply_for_handle);
 }
 
+/* A hidden process's replacement is published after its close has returned. A
+ * writer that seeks to the end must get the new size. */
+static void seek_after_closes(struct fs_call *c)
+{
+    if (c->node->closing > 0) {
+        fs_call_locks(c, c->node);
+        fs_call_wait(c, &c->node->waiters, seek_after_closes);
+    } else if (fs_handle_moves(c->handle, FS_USE_SEEK, 0)) {
+        fs_handle_move(c, c->handle, FS_USE_SEEK, fs_getattr_reply);
+    } else {
+        fs_getattr_reply(c);
+    }
+}
+
 void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     struct fs *fs = fuse_req_userdata(req);
@@ -250,7 +264,9 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     if (h != NULL) {
         fs_handle_clear_cut(h);
     }
-    const bool moves = h != NULL && fs_handle_moves(h, use, 0);
+    const bool waits =
+        file != NULL && h != NULL && fs_handle_writes(h) && n->closing > 0;
+    const bool moves = waits || (h != NULL && fs_handle_moves(h, use, 0));
     if (h != NULL && !moves && file == NULL) {
         h = fs_handle_prefer_writer(h, thread);
     }
@@ -271,12 +287,12 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
     fs_call_hold_node(c, n);
     c->by_path = by_path;
-    if (moves) {
+    if (moves && !waits) {
         fs_handle_move(c, h, use, fs_getattr_reply);
     } else if (h != NULL) {
         c->handle = h;
         c->op.use = use;
-        fs_getattr_reply(c);
+        waits ? seek_after_closes(c) : fs_getattr_reply(c);
     } else if (n->directory && fs_node_is_removed(n) && !by_path) {
         reply(c);
     } else {

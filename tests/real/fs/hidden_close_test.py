@@ -74,6 +74,25 @@ def a_replacement_stays_atomic_across_the_closes_of_copies(base):
         expect_equal([read(sidecar.root + "/f"), read(other + "/f")], [b"ab", b"ab"])
 
 
+@test(limit=60)
+def other_writers_follow_a_closed_replacement(base):
+    with member(base) as (server, _), started(Sidecar(server)) as sidecar:
+        path = sidecar.root + "/f"
+        put(path, b"old\n")
+        with open(path, "wb", buffering=0) as first:
+            log = os.open(path, os.O_WRONLY | os.O_APPEND)
+            first.write(b"first\n")
+            os.write(log, b"a line\n")
+        put(path, b"second\n")
+        expect_equal(read(path), b"second\n")
+        os.write(log, b"the last line\n")
+        os.close(log)
+        expect_equal(read(path), b"second\nthe last line\n")
+        with open(path, "r+b", buffering=0) as mailbox:
+            put(path, b"x" * 300_000)
+            expect_equal(mailbox.seek(0, os.SEEK_END), 300_000)
+
+
 @test(limit=120)
 def a_full_store_fails_the_close_of_each_file_that_it_loses(base):
     for size, is_new in ((300_000, True), (300_000, False), (1_500_000, False)):

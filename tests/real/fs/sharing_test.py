@@ -132,6 +132,32 @@ def an_earlier_write_does_not_undo_a_later_replacement(tree):
             expect_equal(read(other), b"stopped\n", name)
 
 
+@test(plain=True)
+def a_write_after_a_seek_to_the_end_follows_a_replacement(tree):
+    with siblings(tree, "mailbox", b"old\n") as (path, other, a, b):
+        first, second = a(os.open, path, O_WRONLY | O_TRUNC), b(os.open, path, O_RDWR)
+        a(os.write, first, b"a long new line\n")
+        b(os.lseek, second, 0, SEEK_END)
+        for part in (b"From b", b"\n"):
+            b(os.write, second, part)
+        b(os.close, second)
+        a(os.close, first)
+        expect_equal(read(other), b"a long new line\nFrom b\n")
+
+
+@test(plain=True)
+def a_close_does_not_undo_a_later_synced_replacement(tree):
+    with siblings(tree, "synced", b"old") as (path, other, a, b):
+        first = a(os.open, path, O_WRONLY | O_TRUNC)
+        a(os.write, first, b"first")
+        second = b(os.open, path, O_WRONLY | O_TRUNC)
+        b(os.write, second, b"second")
+        b(os.fsync, second)
+        b(os.close, second)
+        a(os.close, first)
+        expect_equal(read(other), b"second")
+
+
 @test()
 def overlapping_rewrites_do_not_mix(tree):
     for name, value in (("full", b"old"), ("empty", b""), ("new", None)):
