@@ -420,14 +420,15 @@ void fs_reply_create(struct fs_call *c, struct fs_handle *h)
 
 /* A read-only open can create or truncate a file. Its close raises no
  * CLOSE_WRITE, so it cannot stand in for a writer's close. */
-/* An appender, such as a daemon with its log, does not keep a replacement open
- * once that has contents and its own descriptor is closed. */
+/* Another process's appender, such as a daemon with its log, does not keep a
+ * replacement open once that has contents and its own descriptor is closed. */
 static bool only_follows(const struct fs_handle *other,
                          const struct fs_handle *h)
 {
     return (other->flags & (O_APPEND | O_TRUNC)) == O_APPEND &&
            (h->flags & O_TRUNC) != 0 && fs_writing_is_private(h->writing) &&
-           h->writing->wrote != FS_WROTE_NOTHING;
+           h->writing->wrote != FS_WROTE_NOTHING &&
+           (h->users[0] == 0 || h->users[0] != other->users[0]);
 }
 
 struct fs_handle *fs_handle_co_writer(const struct fs_handle *h)

@@ -211,10 +211,11 @@ static void flush_step(struct fs_call *c)
         return;
     }
     /* An ambiguous close publishes, because it may be the last. Its CLOSE_WRITE
-     * waits for RELEASE, because it may not be. A process that never used the
-     * handle has most likely just inherited it. */
+     * waits for RELEASE, because it may not be. A process other than the
+     * opener has most likely just inherited the handle. */
     if (held == FS_HELD_UNKNOWN ||
-        (held == FS_HELD_AMBIGUOUS && w->edits == FS_EDITS_EMPTY && !spoils)) {
+        (held == FS_HELD_AMBIGUOUS && w->edits == FS_EDITS_EMPTY &&
+         h->users[0] != fs_group_of(c->fs, thread))) {
         flush_unseen(c, w);
         return;
     }

@@ -5,8 +5,8 @@ Every edit is also made on a local disk, which gives the expected contents. The 
 - Writable descriptors show one working copy. So do the read-only descriptors of a process that has uncommitted edits.
 - Emptying a non-empty file by O_TRUNC or a write-only descriptor begins a replacement. Only its process sees it, until an
   fsync or its last close publishes it.
-- Others' edits during a replacement keep their place, but their appends are never overwritten. Of two replacements, the
-  one that is published last stays.
+- Others' edits during a replacement keep their place, but their appends are never overwritten. A write after a seek to
+  the end is an append too. Of two replacements, the one that is published last stays.
 - Other descriptors show committed values, never go back, and keep one value until they reach its end.
 - The store holds only contents that the working copy had, and is up to date after an fsync or a last close."""
 
@@ -36,6 +36,7 @@ class Descriptor:
         self.edited = False
         self.rewrites = False  # it has emptied a file that was empty
         self.unread = not self.writes
+        self.sought_end = 0  # where a seek to the end has left it during a replacement
         # For a read-only descriptor: indexes into Episode.history.
         self.oldest = oldest
         self.pinned = None  # the versions that fit the reads so far, while it has not reached the end
@@ -134,6 +135,12 @@ class Episode:
             d.rewrites = not (self.history[-1] or self.history[self.stored] or self.replacements or pending)
             if not d.rewrites:
                 self.replacements.setdefault(process, Replacement())
+        repeated = (False, operation, arguments)
+        if operation in ("write", "pwrite"):
+            size = self.size(process)
+            at_end = 0 < d.sought_end == size and (operation == "write" or int(arguments[2]) == size)
+            d.sought_end = size + int(arguments[0]) if at_end else 0
+            repeated = (False, "write", arguments[:2]) if at_end else repeated
         if process in self.replacements:
             self.replacements[process].edits.append((True, operation, arguments))
             self.replacements[process].editors.add(d)
@@ -141,7 +148,7 @@ class Episode:
         else:
             self.advance(process, self.judge.on_disk(self.history[-1], [(True, operation, arguments)]))
             for replacement in self.replacements.values():
-                replacement.edits.append((False, operation, arguments))
+                replacement.edits.append(repeated)
         if d is not None:
             d.edited = True
         for other in self.held(process).values() if process != HIDDEN else ():
@@ -278,6 +285,8 @@ class Episode:
             self.check_read(process, Descriptor(process, os.O_RDONLY, self.published), operation, result, sys.maxsize, 0)
         elif operation in ("stat", "fstat", "seek_end"):
             self.check_size(process, d, operation, result)
+        if operation == "seek_end":
+            d.sought_end = result if self.replacements else 0
 
     def finish(self):
         """Once everything is closed, the store and a new descriptor must have the working copy."""
