@@ -123,7 +123,8 @@ def a_lease_needs_the_right_to_remove_the_name(base):
                     calls.errno_of(os.setxattr, path, "user.keelfs.attach", lease.encode()),
                     calls.errno_of(os.rmdir, root + "/.keelfs/leases/" + lease)])
                 expect_equal(results, repr(["ok", expected, expected, "ok" if expected == "ok" else "EACCES"]), directory)
-                expect_equal(as_other(lambda: calls.errno_of(os.unlink, path)), repr("ENOENT" if expected == "ok" else expected), "unlink agrees")
+                expect_equal(as_other(lambda: calls.errno_of(os.unlink, path)),
+                             repr("ENOENT" if expected == "ok" else expected), "unlink agrees")
 
 
 @test(limit=60)
