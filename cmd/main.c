@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "cmd/common/bus_error.h"
+#include "cmd/common/core_dump.h"
 #include "cmd/dispatch/contract.h"
 #include "cmd/dispatch/help.h"
 #include "cmd/dispatch/table.h"
@@ -69,6 +70,11 @@ static int run(const struct ctl_command *c, int argc, char **argv)
 {
     struct args a;
     struct fault fault;
+    if (strcmp(c->name, "mount") == 0) {
+        core_dump_disable_for_service();
+    } else if (strcmp(c->name, "server") != 0) {
+        core_dump_disable();
+    }
     if (c->main != NULL) {
         if (argc > 0 && strcmp(argv[argc - 1], "--help") == 0) {
             ctl_help_example(stdout, c);

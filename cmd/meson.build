@@ -2,6 +2,7 @@ yaml = dependency('yaml-0.1')
 cmd_lib = static_library('cmd',
   'common/bus_error.c',
   'common/descendants.c',
+  'common/core_dump.c',
   'common/progress.c',
   'common/signals.c',
   'common/systemd.c',

@@ -26,6 +26,7 @@
 #include <unistd.h>
 
 #include "admin/enroll/enroll.h"
+#include "cmd/common/core_dump.h"
 #include "cmd/common/progress.h"
 #include "cmd/common/signals.h"
 #include "cmd/common/systemd.h"
@@ -951,6 +952,7 @@ static int run(const struct flags *f, const struct server_options *o,
                  fault.text);
     }
     raise_file_limit();
+    core_dump_disable_for_service();
     warn_about_places(o, &mounted);
     server_tls_warn(o);
     const int exit_status = serve_on(o, &fs_options, &mounted);
