@@ -27,7 +27,8 @@ struct wal {
     size_t live_count;
     uint32_t *spares; /* ids, in order of use; all segment_sectors long */
     size_t spares_count;
-    uint32_t id_next; /* above every id in use */
+    uint32_t id_next;      /* above every id in use */
+    uint32_t erased_below; /* a segment with a lower id is never recycled */
 
     struct disk_file *making; /* MAKING_NAME while it is being filled */
     uint64_t made;            /* bytes of it */

@@ -270,7 +270,8 @@ enum status wal_retire(struct wal *w, const struct segment *s,
     segment_name(s->id, name);
     const size_t spares_max =
         w->options.recycled_max > 0 ? w->options.recycled_max : 1;
-    if (s->sectors != w->segment_sectors || w->spares_count >= spares_max) {
+    if (s->sectors != w->segment_sectors || w->spares_count >= spares_max ||
+        s->id < w->erased_below) {
         return w->disk->ops->remove(w->disk, name, why);
     }
     char new_name[SEGMENT_NAME_SIZE];

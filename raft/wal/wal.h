@@ -162,6 +162,22 @@ enum status wal_trim(struct wal *w, uint64_t index, uint64_t term,
 enum status wal_restart_at(struct wal *w, uint64_t index, uint64_t term,
                            struct fault *reterr) MUST_USE;
 
+/* The progress of an erasure, which deletes every file that holds or has held
+ * an entry from before it began. */
+struct wal_erasure {
+    enum {
+        WAL_ERASURE_DONE,
+        WAL_ERASURE_BEGIN,
+        WAL_ERASURE_ROLLING,
+        WAL_ERASURE_TRIMMING /* it waits for a wal_trim() up to `index` */
+    } phase;
+    uint64_t index;
+};
+/* Does one step, which fills at most bytes_max of a new segment.  Appends may
+ * happen between steps.  ST_NO_SPACE is not final. */
+enum status wal_erase(struct wal *w, struct wal_erasure *e, uint64_t bytes_max,
+                      struct fault *reterr) MUST_USE;
+
 struct wal_stats {
     uint64_t syncs, writes, bytes_written;
     uint64_t segments, bytes_on_disk;

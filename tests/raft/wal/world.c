@@ -192,12 +192,25 @@ static enum status tend(struct world *w, struct fault *reterr)
     return st != ST_OK && is_usable(w) ? ST_OK : st;
 }
 
+static enum status erase(struct world *w, struct fault *reterr)
+{
+    if (w->erasure.phase == WAL_ERASURE_DONE) {
+        w->erasure.phase = WAL_ERASURE_BEGIN;
+    }
+    tell(w, "erase, in phase %d\n", (int)w->erasure.phase);
+    const enum status st = wal_erase(w->wal, &w->erasure, 1 << 20, reterr);
+    return st != ST_OK && is_usable(w) ? ST_OK : st;
+}
+
 enum status world_step(struct world *w, struct fault *reterr)
 {
     must(w->wal != NULL);
     const uint64_t dice = prng_below(&w->prng, 100);
     if (dice < 55) {
         return append(w, reterr);
+    }
+    if (dice < 61) {
+        return erase(w, reterr);
     }
     if (dice < 80) {
         return sync_log(w, reterr);
@@ -222,6 +235,7 @@ void world_end(struct world *w, enum world_end how)
     }
     wal_close(w->wal); /* writes nothing: the same as being killed */
     w->wal = NULL;
+    w->erasure = (struct wal_erasure){0};
 }
 
 static bool is_possible(const struct world *w, const struct rig_log *got)

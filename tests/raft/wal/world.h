@@ -11,6 +11,7 @@ struct world {
     struct disk_sim *sim;
     struct wal_options options;
     struct wal *wal; /* NULL while it is closed */
+    struct wal_erasure erasure;
     struct prng prng;
     struct rig_log *states; /* the first is durable, the last is now */
     size_t states_count;
