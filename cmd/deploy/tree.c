@@ -225,7 +225,7 @@ static int finish_file(int top, const struct release_file *f)
 }
 
 /* Creates and opens the top directory. A user who may write to its parent could
- * exchange it between the two calls, so this checks what it has opened. */
+ * exchange it between the two calls, so root checks what it has opened. */
 static int create_top(int at, const char *name, int *ret)
 {
     struct stat s;
@@ -235,7 +235,7 @@ static int create_top(int at, const char *name, int *ret)
     if (*ret < 0 || fstat(*ret, &s) != 0) {
         return errno;
     }
-    return s.st_uid == geteuid() ? 0 : EEXIST;
+    return geteuid() != 0 || s.st_uid == 0 ? 0 : EEXIST;
 }
 
 /* The top directory gets its owner and mode last, so no other user can enter
