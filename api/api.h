@@ -22,6 +22,7 @@ struct api_options {
     uint32_t txn_ops_max;         /* --max-txn-ops */
     uint64_t request_bytes_max;   /* --max-request-bytes */
     uint64_t value_bytes_max;     /* --max-value-bytes */
+    uint64_t memory_bytes;        /* of which clients get shares */
     int64_t progress_interval_ms; /* --watch-progress-notify-interval */
     int64_t election_ms; /* how long the loss of a leader is tolerated: three of
                             these end streams that asked for a leader */

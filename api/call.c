@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "api/auth/internal.h"
+#include "api/response_share.h"
 
 #define POOL_MAX 1024
 
@@ -42,6 +43,7 @@ void api_release(struct api_call *c)
     struct api *a = c->api;
     must(c->grpc == NULL);
     must(c->waiting == NULL);
+    (void)api_share_hold(c, 0, false); /* which cannot fail */
     if (c->free_own != NULL) {
         c->free_own(c->own);
     }

@@ -82,6 +82,7 @@ struct api {
     struct list calls; /* of one request, in progress */
     struct list pool;  /* calls to be used again */
     size_t pool_count;
+    struct api_shares *shares; /* response_share.h; NULL until it is needed */
     struct list watch_streams;
     struct list lease_streams;
     struct list leaderless_calls;   /* writes that wait for a leader */
@@ -148,6 +149,7 @@ struct api_call {
     /* The client has gone while something is under way: ends it and releases
      * the call when it may. NULL: cancelling what is waited for does that. */
     void (*gone)(struct api_call *c);
+    struct api_claim *claim; /* response_share.h; or NULL */
     void *own;
     void (*free_own)(void *own);
 
@@ -323,6 +325,7 @@ void api_quota(struct api_call *c, struct bytes message);
 void api_overview(struct api_call *c, struct bytes message);
 void api_status_rpc(struct api_call *c, struct bytes message);
 void api_defragment(struct api_call *c, struct bytes message);
+void api_erase(struct api_call *c, struct bytes message);
 void api_hash(struct api_call *c, struct bytes message);
 void api_hash_kv(struct api_call *c, struct bytes message);
 void api_snapshot(struct api_call *c, struct bytes message);

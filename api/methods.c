@@ -61,6 +61,7 @@ const struct api_rpc api_rpcs[] = {
     UNARY(ROOT, "/etcdserverpb.Maintenance/Downgrade", api_downgrade),
     UNARY(ROOT, "/keelfspb.Maintenance/HistoryBudget", api_history_budget),
     UNARY(ROOT, "/keelfspb.Maintenance/Quota", api_quota),
+    UNARY_ANYWHERE(ROOT_LOCAL, "/keelfspb.Maintenance/Erase", api_erase),
     UNARY_ANYWHERE(ROOT_LOCAL, "/keelfspb.Maintenance/Overview", api_overview),
 
     UNARY(CHECKED, "/etcdserverpb.Auth/AuthEnable", api_auth_enable),

@@ -4,9 +4,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "api/response_share.h"
 #include "api/services/watch.h"
+#include "lib/base/capacity.h"
 #include "lib/base/json.h"
 
+#define CONNECTION_BYTES     (128 << 10) /* of the memory, for each connection */
+#define CONNECTIONS_RESERVED 32
 #define REQUEST_OVERHEAD                                                       \
     ((size_t)512 << 10) /* etcd's, over --max-request-bytes                    \
                          */
@@ -23,6 +27,7 @@ void api_options_default(struct api_options *ret)
                                 .server_version = "3.6.14",
                                 .cluster_version = "3.6.0",
                                 .txn_ops_max = 128,
+                                .memory_bytes = capacity_memory_bytes(),
                                 .request_bytes_max = 1536 * 1024,
                                 .progress_interval_ms = 600000,
                                 .election_ms = 1000,
@@ -225,12 +230,26 @@ static void make_methods(struct api *a)
     }
 }
 
-static struct grpc_limits limits_of(const struct api_options *o)
+static uint64_t at_most(uint64_t value, uint64_t max)
+{
+    return value < max ? value : max;
+}
+
+/* The ports leave descriptors for each other, the peers and the disk. */
+static struct grpc_limits limits_of(const struct api_options *o,
+                                    enum api_port what)
 {
     struct grpc_limits l;
     grpc_limits_default(&l);
     l.message_max = (size_t)o->request_bytes_max + REQUEST_OVERHEAD;
     const size_t largest = l.message_max + (size_t)o->value_bytes_max;
+    const uint64_t sixteenth = capacity_descriptors() / 16;
+    l.connections_max = (uint32_t)at_most(
+        at_most(l.connections_max, o->memory_bytes / CONNECTION_BYTES),
+        what == API_PORT_CLIENTS ? 10 * sixteenth : sixteenth);
+    l.connections_reserved = CONNECTIONS_RESERVED;
+    l.sending_max = at_most(l.sending_max, o->memory_bytes / 4 + largest);
+    l.receiving_max = at_most(l.receiving_max, o->memory_bytes / 8);
     if (l.receiving_max < 2 * largest) {
         l.receiving_max = 2 * largest;
     }
@@ -269,7 +288,7 @@ struct api *api_new(struct loop *loop, struct kv *kv, struct admin *admin,
     a->hook =
         (struct loop_hook){.run = turn_over, .arg = a, .does = LOOP_WATCHES};
     loop_hook_add(loop, &a->hook);
-    struct grpc_limits limits = limits_of(options);
+    struct grpc_limits limits = limits_of(options, API_PORT_CLIENTS);
     a->server = grpc_server_new(loop, &limits, a->grpc_methods, api_rpcs_count,
                                 options->http_apart ? NULL : &a->http);
     return a;
@@ -311,7 +330,7 @@ static struct grpc_server *server_of(struct api *a, enum api_port what)
     }
     struct grpc_server **pages = &a->pages[what == API_PORT_METRICS];
     if (*pages == NULL) {
-        const struct grpc_limits limits = limits_of(&a->options);
+        const struct grpc_limits limits = limits_of(&a->options, what);
         *pages = grpc_server_new(a->loop, &limits, NULL, 0,
                                  what == API_PORT_METRICS ? &a->metrics_http
                                                           : &a->http);
@@ -381,6 +400,7 @@ void api_free(struct api *a)
     must(list_is_empty(&a->calls));
     must(!has_streams(a));
     api_auth_free(a);
+    api_shares_free(a);
     struct list *node;
     while ((node = list_pop(&a->pool)) != NULL) {
         free(container_of(node, struct api_call, link));

@@ -4,6 +4,7 @@
 #include "fs/cache/cache.h"
 #include "fs/core/quorum.h"
 #include "fs/file/handle.h"
+#include "fs/file/memory.h"
 #include "fs/notify/replay.h"
 
 static uint64_t unsaved_bytes(const struct fs *fs)
@@ -37,7 +38,7 @@ void fs_figures(const struct fs *fs, struct fs_figures *ret)
         .stale_since_s = (uint64_t)fs_stale_since_s(fs, &status),
         .nodes = fs->nodes_by_id.count,
         .files = length(&fs->handles),
-        .values_bytes = fs_views_bytes(fs) +
+        .values_bytes = fs_memory_values_bytes(fs) +
                         (fs->options.no_open ? fs->last_values_bytes : 0),
         .unsaved_bytes = unsaved_bytes(fs),
         .listings_bytes = fs->listings_bytes,

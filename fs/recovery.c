@@ -162,7 +162,7 @@ void fs_recovery_commit(struct fs *fs)
     }
     struct fs_carry c = {.fs = fs,
                          .to = &r->record,
-                         .version = FS_CARRY_VERSION_MAX,
+                         .version = FS_CARRY_VERSION_USUAL,
                          .is_journal = true};
     r->progress.has_hidden_users = fs->has_hidden_users;
     r->progress.lost_modes = fs->lost_modes;

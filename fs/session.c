@@ -18,6 +18,7 @@
 #include "fs/core/inode.h"
 #include "fs/core/listing.h"
 #include "fs/core/number_index.h"
+#include "fs/core/shares.h"
 #include "fs/core/temp_names.h"
 #include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
@@ -39,7 +40,10 @@
 #include "fs/proc/worker_process.h"
 #include "fs/recovery.h"
 #include "fs/router.h"
+#include "lib/base/capacity.h"
 #include "lib/base/must.h"
+
+#define VIEWS_BYTES_MIN (UINT64_C(256) << 20)
 
 /* --- life --- */
 
@@ -104,11 +108,10 @@ struct fs *fs_new(struct kv *kv, const struct fs_options *options)
     fs->calls_max = FS_CALLS_MAX;
     fs->ops_max = FS_OPS_MAX;
     fs->write_max = FS_WRITE_MAX;
+    /* A file of the default maximum size and its write buffer always fit. */
+    fs->views_max = capacity_memory_bytes() / 4;
     fs->views_max =
-        (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE) / 4;
-    if (fs->views_max < FS_VIEWS_BYTES_MIN) {
-        fs->views_max = FS_VIEWS_BYTES_MIN;
-    }
+        fs->views_max > VIEWS_BYTES_MIN ? fs->views_max : VIEWS_BYTES_MIN;
     list_init(&fs->pending);
     list_init(&fs->aliases);
     list_init(&fs->inheritances);
@@ -157,6 +160,7 @@ static void destroy(struct fs *fs)
     fs_users_free(fs);
     fs_opened_fini(fs);
     fs_recovery_free(fs);
+    fs_shares_free(fs);
     buf_fini(&fs->temp_names);
     must(heap_first(&fs->timers) == NULL);
     heap_fini(&fs->timers);

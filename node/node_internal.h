@@ -11,6 +11,7 @@
 #include "node/replica/replica.h"
 #include "node/snapshot/transfer.h"
 #include "node/worker.h"
+#include "raft/wal/wal.h"
 
 /* Everything saved since the last sync, on its way to the disk together. */
 struct save_job {
@@ -27,6 +28,9 @@ struct save_job {
     bool trim;                      /* after the sync, forget up to: */
     uint64_t trim_index, trim_term;
     bool tends; /* nothing to save: goes on making the next segment */
+    /* The loop's state of an erasure, and the copy that a job advances. */
+    struct wal_erasure erasure, erasure_step;
+    enum status erasure_status, erasure_step_status;
     enum status status;
     struct fault fault;
 };

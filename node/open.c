@@ -9,6 +9,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/capacity.h"
 #include "lib/base/disk.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
@@ -128,6 +129,7 @@ static enum status open_store(struct node *n, const struct node_options *o,
     struct store_options *so = &n->store_options;
     store_options_default(so);
     so->txn_ops_max = o->txn_ops_max;
+    so->results_bytes_max = capacity_memory_bytes() / 8;
     if (o->quota_bytes > 0) {
         so->quota_bytes = o->quota_bytes;
     }

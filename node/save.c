@@ -91,6 +91,14 @@ static void carry_out(struct worker_job *job)
     if (j->status == ST_OK && j->trim) {
         j->status = wal_trim(j->wal, j->trim_index, j->trim_term, &j->fault);
     }
+    j->erasure_step_status = ST_OK;
+    if (j->status == ST_OK && j->erasure_step.phase != WAL_ERASURE_DONE) {
+        j->erasure_step_status =
+            wal_erase(j->wal, &j->erasure_step, TEND_BYTES, &j->fault);
+        j->status = j->erasure_step_status == ST_NO_SPACE
+                        ? ST_OK
+                        : j->erasure_step_status;
+    }
 }
 
 /* Only the WAL thread waits here. */
@@ -111,12 +119,41 @@ bool node_wait_for_room(void *arg, const struct fault *why)
     return true;
 }
 
+/* Returns true if the next job has to advance an erasure. */
+static bool prepare_erasure(struct node *n)
+{
+    struct save_job *j = &n->save;
+    j->erasure_step = j->erasure;
+    if (j->erasure.phase == WAL_ERASURE_BEGIN) {
+        j->erasure.phase = WAL_ERASURE_ROLLING; /* see end_erasure_step() */
+    }
+    return j->erasure.phase == WAL_ERASURE_TRIMMING
+               ? replica_forget_log(n->replica, j->erasure.index)
+               : j->erasure.phase != WAL_ERASURE_DONE;
+}
+
+static void end_erasure_step(struct save_job *j)
+{
+    if (j->erasure.phase == WAL_ERASURE_BEGIN ||
+        j->erasure.phase == WAL_ERASURE_DONE) {
+        return; /* there is none, or a new one has begun during the job */
+    }
+    j->erasure = j->erasure_step;
+    j->erasure_status = j->erasure_step_status;
+    if (j->erasure_status != ST_OK) {
+        j->erasure.phase = WAL_ERASURE_DONE;
+    }
+}
+
 static void saved(struct worker_job *job)
 {
     struct save_job *j = container_of(job, struct save_job, job);
     struct node *n = container_of(j, struct node, save);
     loop_does(n->loop, LOOP_CONSENSUS);
     n->log_waits = false;
+    if (!j->tends) {
+        end_erasure_step(j);
+    }
     if (j->tends && j->status == ST_NO_SPACE) {
         n->tend_retry_ns = loop_now_ns() + RETRY_NS; /* not final */
         return;
@@ -224,9 +261,10 @@ bool node_save(struct node *n)
     if (j->count == 0 && replica_next_save_is_snapshot(n->replica)) {
         return node_install(n);
     }
+    const bool erases = prepare_erasure(n);
     gather(n);
     j->job = (struct worker_job){.run = carry_out, .done = saved};
-    j->tends = j->count == 0 && !j->trim;
+    j->tends = j->count == 0 && !j->trim && !erases;
     if (j->tends) {
         /* Elections have the disk to themselves. */
         if (can_make_space(n) && loop_now_ns() >= n->idle_ns &&
@@ -235,7 +273,7 @@ bool node_save(struct node *n)
         }
         return false;
     }
-    if (!j->trim && !may_write(j)) {
+    if (!j->trim && !may_write(j) && j->erasure.phase == WAL_ERASURE_DONE) {
         carry_out(&j->job);
         saved(&j->job);
         return true;

@@ -87,7 +87,7 @@ static enum status apply_txn(struct store *s, const struct command *c,
     if (a.sub > 0) {
         s->state.numbers.revision = a.revision;
     }
-    ret->txn = &s->outcome_txn;
+    ret->txn = a.is_cut ? NULL : &s->outcome_txn;
     return ST_OK;
 }
 
@@ -319,7 +319,7 @@ enum status store_read_txn(struct store *s, const struct kv_txn_spec *txn,
                       .reterr = reterr};
     st = txn_run(&a, &path, ret);
     must(a.sub == 0);
-    st = in_memory(s, st);
+    st = in_memory(s, st == ST_OK && a.is_cut ? ST_RESPONSE_LIMIT : st);
     if (st == ST_BUSY) {
         s->counts = counts; /* it is carried out later */
     }

@@ -18,7 +18,11 @@ struct apply {
     uint32_t sub;        /* of the next change; 0: nothing changed yet */
     uint32_t pieces;     /* made so far */
     bool reads_only;     /* results may be borrowed from memtable and map */
-    struct bytes author; /* of the command */
+    /* The results exceed their memory limit, and are incomplete. The limit is
+     * this member's own, so it must not affect any change. */
+    bool is_cut;
+    uint64_t results_bytes; /* that they take in the arena */
+    struct bytes author;    /* of the command */
     struct fault *reterr;
 
     bool along; /* the keys being moved go with a directory above them */
@@ -92,6 +96,9 @@ enum status txn_validate(const struct store *s, const struct path *path,
 /* After that only the store itself can fail. */
 enum status txn_run(struct apply *a, const struct path *path,
                     struct kv_txn_result *ret) MUST_USE;
+/* Reads a range for the results, within their limit (apply.is_cut). */
+enum status txn_read(struct apply *a, const struct kv_range_spec *range,
+                     int64_t newest, struct kv_range_result *ret) MUST_USE;
 
 /* --- change.c --- */
 

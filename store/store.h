@@ -45,6 +45,9 @@ struct store_options {
     uint32_t apply_keys_max;    /* that one step of store_apply_step() looks at
                                    or changes; 0: 2048 */
     uint32_t txn_ops_max;       /* 128 */
+    /* The memory for the results of a transaction, which one value may exceed.
+     * 0: only the limit that follows from the store's size. */
+    uint64_t results_bytes_max;
 };
 void store_options_default(struct store_options *ret);
 
@@ -222,7 +225,8 @@ struct store_outcome {
     struct store_stamp stamp;
     enum status status;      /* the command's own outcome: ST_COMPACTED, ... */
     struct kv_header header; /* revision and nothing else filled in */
-    const struct kv_txn_result *txn; /* NULL for other commands */
+    /* NULL for other commands, and if the results exceed their memory limit. */
+    const struct kv_txn_result *txn;
     /* An alarm's command: what was raised or cleared; type NONE: nothing. */
     struct admin_alarm_member alarm;
     enum store_lease_change lease_change; /* what was carried out */

@@ -12,6 +12,7 @@
 
 #include "admin/enroll/agent.h"
 #include "admin/status/report.h"
+#include "lib/base/capacity.h"
 #include "lib/net/grpc/grpc.h"
 #include "lib/pki/request.h"
 #include "node/data_dir.h"
@@ -24,14 +25,19 @@
  * their addresses and a newer CA. */
 #define FETCH_NS (3 * SECOND_NS)
 
-#define JOBS_MAX         64
-#define CONNECTIONS_MAX  256
-#define REQUEST_SIZE_MAX 16384
+#define JOBS_MAX 64
+/* Beyond JOBS_MAX, each address may still have a few jobs, and so may root. */
+#define JOBS_PER_ADDRESS     4
+#define CONNECTIONS_RESERVED 16
+#define CONNECTIONS_MAX      256
+#define REQUEST_SIZE_MAX     16384
 
 struct job {
     struct list link;
     /* Used only by the loop. NULL once the client has disconnected. */
     struct grpc_http_request *http;
+    struct list queue_link; /* in enroll.jobs; used only by the loop */
+    uint64_t client;
     struct operation op;
     enum status status;
 };
@@ -49,6 +55,7 @@ struct enroll {
     struct loop_post respond, refusal;
     enroll_refused *refused;
     void *arg;
+    struct list jobs; /* all that are not finished */
     size_t jobs_count;
     pthread_t thread;
     bool has_thread;
@@ -227,6 +234,7 @@ static void finish(struct enroll *e, struct job *j)
     buf_fini(&op->request);
     buf_fini(&op->response);
     buf_fini(&op->machine);
+    list_remove(&j->queue_link);
     free(j);
     e->jobs_count--;
 }
@@ -262,6 +270,20 @@ static void report_site(struct enroll *e, struct job *j)
     finish(e, j);
 }
 
+static bool is_over_share(const struct enroll *e, const struct job *j)
+{
+    size_t own = 0;
+    if (e->jobs_count <= JOBS_MAX) {
+        return false;
+    }
+    list_each (link, &e->jobs) {
+        own += container_of(link, struct job, queue_link)->client == j->client;
+    }
+    return own > JOBS_PER_ADDRESS ||
+           (e->jobs_count > JOBS_MAX + CONNECTIONS_MAX &&
+            !grpc_http_is_local_root(j->http));
+}
+
 static void on_request(void *arg, struct grpc_http_request *r,
                        struct bytes method, struct bytes target,
                        struct bytes body)
@@ -272,12 +294,14 @@ static void on_request(void *arg, struct grpc_http_request *r,
     j->http = r;
     grpc_http_set_state(r, j);
     j->op.received_ns = loop_now_ns();
+    j->client = grpc_http_origin(r);
+    list_push(&e->jobs, &j->queue_link);
     e->jobs_count++;
     if (bytes_equal(target, bytes_of("/site"))) {
         report_site(e, j);
         return;
     }
-    if (e->jobs_count > JOBS_MAX) {
+    if (is_over_share(e, j)) {
         j->status = ST_TOO_MANY;
         finish(e, j);
         return;
@@ -296,7 +320,8 @@ static void on_request(void *arg, struct grpc_http_request *r,
         return;
     }
     must(pthread_mutex_lock(&e->lock) == 0);
-    list_push(&e->waiting, &j->link);
+    list_insert_before(
+        grpc_http_is_local_root(r) ? e->waiting.next : &e->waiting, &j->link);
     must(pthread_cond_signal(&e->wake) == 0);
     must(pthread_mutex_unlock(&e->lock) == 0);
 }
@@ -324,7 +349,10 @@ static enum status open_port(struct enroll *e, const struct enroll_options *o,
     struct grpc_limits limits;
     uint16_t port;
     grpc_limits_default(&limits);
-    limits.connections_max = CONNECTIONS_MAX;
+    const uint64_t descriptors = capacity_descriptors() / 16;
+    limits.connections_max =
+        descriptors < CONNECTIONS_MAX ? (uint32_t)descriptors : CONNECTIONS_MAX;
+    limits.connections_reserved = CONNECTIONS_RESERVED;
     limits.http_body_max = REQUEST_SIZE_MAX;
     limits.http_idle_ms = limits.handshake_ms;
     e->http = (struct grpc_http){
@@ -490,6 +518,7 @@ enum status enroll_start(struct loop *loop, struct node *node,
     (void)snprintf(e->agent.url, sizeof e->agent.url, "%.*s",
                    (int)strcspn(o->advertise_peer_urls, ","),
                    o->advertise_peer_urls);
+    list_init(&e->jobs);
     list_init(&e->waiting);
     list_init(&e->finished);
     must(pthread_mutex_init(&e->lock, NULL) == 0);

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "api/response_share.h"
 #include "api/services/contest.h"
 #include "lib/proto/election.pb-c.h"
 #include "lib/proto/kv_response.h"
@@ -210,7 +211,7 @@ static void electorate_free(void *own)
 static void leader_found(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, range.call);
-    if (!api_call_back(c)) {
+    if (!api_call_back(c) || !api_share_takes_range(c)) {
         return;
     }
     if (c->range.result.items_count == 0) {

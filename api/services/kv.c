@@ -1,5 +1,6 @@
 /* etcdserverpb.KV: what changes something. */
 
+#include "api/response_share.h"
 #include "api/services/slices.h"
 #include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
@@ -22,7 +23,7 @@ static void submit_op(struct api_call *c, void (*done)(struct kv_call *))
 static void put_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, txn.call);
-    if (api_call_back(c)) {
+    if (api_call_back(c) && api_share_takes_txn(c)) {
         must(c->txn.result.results_count == 1);
         kv_response_put(api_begin(c), &c->txn.call.header,
                         c->txn.result.results[0].put.prev);
@@ -47,7 +48,7 @@ void api_put(struct api_call *c, struct bytes message)
 static void delete_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, txn.call);
-    if (api_call_back(c)) {
+    if (api_call_back(c) && api_share_takes_txn(c)) {
         must(c->txn.result.results_count == 1);
         const struct kv_op_result *r = &c->txn.result.results[0];
         kv_response_delete(api_begin(c), &c->txn.call.header,
@@ -73,7 +74,7 @@ void api_delete(struct api_call *c, struct bytes message)
 static void txn_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, txn.call);
-    if (api_call_back(c) && !api_long_txn(c)) {
+    if (api_call_back(c) && api_share_takes_txn(c) && !api_long_txn(c)) {
         kv_response_txn(api_begin(c), &c->txn.call.header, &c->txn.result);
         api_send_end(c);
     }

@@ -271,6 +271,48 @@ void api_defragment(struct api_call *c, struct bytes message)
     }
 }
 
+static void respond_erased(struct api_call *c)
+{
+    kv_response_header(api_begin(c), &api_status(c->api)->header);
+    api_send_end(c);
+}
+
+static void erase_done(struct kv_call *call)
+{
+    struct api_call *c = container_of(call, struct api_call, defragment.call);
+    if (call->status != ST_EXISTS) {
+        if (api_call_back_from_disk(c)) {
+            respond_erased(c);
+        }
+    } else if (api_call_returned(c)) {
+        api_fail(c, (struct api_error){
+                        GRPC_FAILED_PRECONDITION,
+                        "its data directory has an unused copy of old data, in "
+                        "member/ or store/damaged.mdb: delete that copy"});
+    }
+}
+
+/* The request's field 1 is the revision of a compaction. Without it, nothing is
+ * done, so that a client can first check every member. */
+void api_erase(struct api_call *c, struct bytes message)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    c->defragment = (struct admin_defragment){0};
+    while (wire_next(&r, &f)) {
+        if (f.number == 1 && f.type == WIRE_VARINT) {
+            c->defragment.erase_revision = (int64_t)f.value;
+        }
+    }
+    if (r.failed || c->defragment.erase_revision < 0) {
+        api_fail(c, API_UNKNOWN_ACTION);
+    } else if (c->defragment.erase_revision == 0) {
+        respond_erased(c);
+    } else if (api_submit_admin(c, &c->defragment.call, erase_done)) {
+        admin_defragment(c->api->admin, &c->defragment);
+    }
+}
+
 static void move_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, move_leader.call);

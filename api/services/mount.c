@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "api/internal.h"
+#include "api/response_share.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
@@ -57,7 +58,7 @@ static void respond(struct api_call *c, const struct kv_range_result *r)
 static void read_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, range.call);
-    if (api_call_back(c)) {
+    if (api_call_back(c) && api_share_takes_range(c)) {
         respond(c, &c->range.result);
     }
 }

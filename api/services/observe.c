@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "api/response_share.h"
 #include "api/services/contest.h"
 #include "lib/proto/election.pb-c.h"
 #include "lib/proto/kv_response.h"
@@ -46,7 +47,8 @@ static void watch(struct observer *o);
 
 static void go_on(struct observer *o)
 {
-    if (o->full || o->watching || o->call->waiting != NULL) {
+    if (o->full || o->watching || o->call->waiting != NULL ||
+        o->call->claim != NULL) {
         return;
     }
     if (o->look) {
@@ -140,9 +142,10 @@ static void watch(struct observer *o)
 static void looked(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, range.call);
-    if (!api_call_back(c)) {
+    if (!api_call_back(c) || !api_share_takes_range(c)) {
         return;
     }
+    (void)api_share_hold(c, 0, false); /* which cannot fail */
     struct observer *o = c->own;
     o->look = false;
     buf_clear(&o->key);

@@ -17,6 +17,7 @@
 
 #include <stdlib.h>
 
+#include "api/response_share.h"
 #include "api/services/slices.h"
 #include "api/services/sorted.h"
 #include "lib/proto/extension.h"
@@ -144,10 +145,16 @@ static void add_items(struct long_answer *l, struct part *p,
     }
 }
 
-static bool is_too_large(const struct long_answer *l, const struct part *p)
+/* Returns false, and fails the call, if the response has become too large. */
+static bool hold_response(struct long_answer *l, const struct part *p)
 {
-    return l->size + (p->sorted == NULL ? 0 : api_sorted_bytes(p->sorted)) >
-           API_MESSAGE_MAX;
+    const size_t size =
+        l->size + (p->sorted == NULL ? 0 : api_sorted_bytes(p->sorted));
+    if (size > API_MESSAGE_MAX) {
+        api_fail(l->call, API_MESSAGE_TOO_LARGE);
+        return false;
+    }
+    return api_share_hold(l->call, size, l->is_txn);
 }
 
 /* --- the answer --- */
@@ -203,6 +210,7 @@ static void long_send(struct long_answer *l)
         api_fail(c, API_MESSAGE_TOO_LARGE);
         return;
     }
+    (void)api_share_hold(c, 0, false); /* the connection counts it from now */
     grpc_begin_pieces(c->grpc, l->size);
     c->resume = send_some;
     send_some(c);
@@ -338,11 +346,9 @@ static void long_done(struct kv_call *call)
         ask_again(c, l);
     } else if (call->status != ST_OK) {
         api_fail_status(c, call->status);
-    } else {
+    } else if (api_share_takes_range(c)) {
         take_slice(l, p, c->range.result, &call->header);
-        if (is_too_large(l, p)) {
-            api_fail(c, API_MESSAGE_TOO_LARGE);
-        } else {
+        if (hold_response(l, p)) {
             go_on(l);
         }
     }
@@ -351,7 +357,7 @@ static void long_done(struct kv_call *call)
 static void range_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, range.call);
-    if (!api_call_back(c)) {
+    if (!api_call_back(c) || !api_share_takes_range(c)) {
         return;
     }
     if (c->range.result.next.size == 0) {
@@ -367,7 +373,9 @@ static void range_done(struct kv_call *call)
     struct long_answer *l = long_new(c, 1);
     take_slice(l, begin_part(l, 0, &c->range.spec, false), c->range.result,
                &call->header);
-    go_on(l);
+    if (hold_response(l, l->parts)) {
+        go_on(l);
+    }
 }
 
 bool api_long_txn(struct api_call *c)
@@ -392,7 +400,9 @@ bool api_long_txn(struct api_call *c)
         take_slice(l, begin_part(l, i, &ops[i].range, r->next.size == 0), *r,
                    &header);
     }
-    go_on(l);
+    if (hold_response(l, l->parts)) {
+        go_on(l);
+    }
     return true;
 }
 

@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "api/response_share.h"
 #include "api/services/slices.h"
 #include "lib/proto/kv_response.h"
 
@@ -20,7 +21,7 @@ static void stream_free(void *own)
 static void slice_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, range.call);
-    if (!api_call_back(c)) {
+    if (!api_call_back(c) || !api_share_takes_range(c)) {
         return;
     }
     struct api_slices *s = c->own;
@@ -39,6 +40,7 @@ static void slice_done(struct kv_call *call)
         kv_response_range_stream(api_begin(c), NULL, &piece);
         room = api_send(c);
     }
+    (void)api_share_hold(c, 0, false); /* it holds no slice */
     if (room) {
         api_slices_ask(c, s, slice_done);
     }
@@ -46,7 +48,7 @@ static void slice_done(struct kv_call *call)
 
 static void resume(struct api_call *c)
 {
-    if (c->waiting == NULL) {
+    if (c->waiting == NULL && c->claim == NULL) {
         api_slices_ask(c, c->own, slice_done);
     }
 }

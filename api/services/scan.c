@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "api/response_share.h"
 #include "api/services/slices.h"
 #include "lib/proto/extension.h"
 #include "lib/proto/kv_response.h"
@@ -88,6 +89,9 @@ static void slice_done(struct kv_call *call)
     }
     if (call->status != ST_OK) {
         api_fail_status(c, call->status);
+        return;
+    }
+    if (!api_share_takes_range(c)) {
         return;
     }
     struct kv_range_result *r = &c->range.result;

@@ -54,6 +54,10 @@ CTL_COMMAND(quota_remove);
 /* Defined in budget.c. */
 CTL_COMMAND(history_budget);
 CTL_FLAGS(history_budget);
+
+/* Defined in erase.c. */
+CTL_COMMAND(erase_history);
+CTL_FLAGS(erase_history);
 /* Defined in txn.c. */
 CTL_COMMAND(txn);
 CTL_FLAGS(txn);

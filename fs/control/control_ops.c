@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "fs/control/history.h"
+#include "fs/control/past_values.h"
 #include "fs/control/present.h"
 #include "fs/control/txn.h"
 #include "fs/core/fh_table.h"
@@ -232,8 +233,10 @@ static void read_file(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     } else {
         const bool stream =
             f->type == FS_VFILE_STREAM || f->type == FS_VFILE_GRANT;
-        const struct bytes b = fs_slice(
-            buf_bytes(&f->text), stream ? f->read : (uint64_t)offset, size);
+        const struct bytes b =
+            fs_slice(f->value != NULL ? payload_bytes(f->value->payload)
+                                      : buf_bytes(&f->text),
+                     stream ? f->read : (uint64_t)offset, size);
         if (fuse_reply_buf(req, (const char *)b.data, b.size) == 0) {
             f->read += b.size;
         }

@@ -11,6 +11,7 @@
 
 #include "fs/control/history.h"
 #include "fs/control/line_filter.h"
+#include "fs/control/past_values.h"
 #include "fs/core/access/users.h"
 #include "fs/core/author.h"
 #include "fs/core/fh_table.h"
@@ -43,12 +44,19 @@ static void opened(struct fs_call *c)
     const struct kv_range_result *r = &c->range.result;
     if (r->items_count == 0) {
         fs_reply_errno(c, ESTALE);
-    } else if (!fs_views_have_room(c->fs, r->items[0].value.size)) {
-        fs_reply_errno(c, ENOMEM);
-    } else {
-        c->file.keep_cache = fs_past_cache_s(c->fs) > 0;
-        fs_vfile_opened(c, FS_VFILE_VALUE, r->items[0].value);
+        return;
     }
+    struct fs_past_value *value =
+        fs_past_value_take(c->fs, c->who.uid, r->items[0].value);
+    if (value == NULL) {
+        fs_reply_errno(c, ENOMEM);
+        return;
+    }
+    struct fs_vfile *f = fs_vfile_new(c->fs, FS_VFILE_VALUE, BYTES_NONE);
+    f->value = value;
+    c->file.keep_cache = fs_past_cache_s(c->fs) > 0;
+    fs_vfile_reply_open(c->req, &c->file, f);
+    fs_call_replied(c);
 }
 
 static void open_file(fuse_req_t req, const struct fs_vnode *v,

@@ -5,15 +5,10 @@
 #include <string.h>
 
 #include "fs/control/history.h"
+#include "fs/control/past_values.h"
 #include "fs/control/txn.h"
 #include "fs/core/fh_table.h"
 #include "fs/core/serialize.h"
-
-static void add(struct fs *fs, struct fs_vfile *f)
-{
-    list_push(&fs->controls, &f->link);
-    fs->past_bytes += f->type == FS_VFILE_VALUE ? f->text.size : 0;
-}
 
 struct fs_vfile *fs_vfile_new(struct fs *fs, enum fs_vfile_type type,
                               struct bytes text)
@@ -22,7 +17,7 @@ struct fs_vfile *fs_vfile_new(struct fs *fs, enum fs_vfile_type type,
     f->type = type;
     f->number = fs_opened_add(fs, f);
     buf_append(&f->text, text);
-    add(fs, f);
+    list_push(&fs->controls, &f->link);
     return f;
 }
 
@@ -38,7 +33,7 @@ void fs_vfile_free(struct fs *fs, struct fs_vfile *f)
     if (f->log != NULL) {
         fs_log_free(f->log);
     }
-    fs->past_bytes -= f->type == FS_VFILE_VALUE ? f->text.size : 0;
+    fs_past_value_drop(fs, f->value);
     list_remove(&f->link);
     buf_fini(&f->text);
     free(f);
@@ -140,6 +135,35 @@ static void carry_leases(struct fs_carry *c, struct fs_vfile *f)
     }
 }
 
+/* From FS_CARRY_PAST_VALUES on, a value that several files share is written
+ * once. Before, it takes the place of the file's text. */
+static void carry_text(struct fs_carry *c, struct fs_vfile *f)
+{
+    struct payload *value = f->value != NULL ? f->value->payload : NULL;
+    if (c->version >= FS_CARRY_PAST_VALUES) {
+        CARRY(c, value);
+    } else if (value != NULL) {
+        write_sized(c->to, payload_bytes(value));
+        return;
+    }
+    CARRY(c, f->text);
+    if (c->loads && value != NULL) {
+        f->value = fs_past_value_restore(c->fs, payload_bytes(value));
+        payload_drop(value);
+    }
+}
+
+bool fs_control_shares_values(const struct fs *fs)
+{
+    list_each (at, &fs->controls) {
+        const struct fs_vfile *f = container_of(at, struct fs_vfile, link);
+        if (f->value != NULL && f->value->files > 1) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Saves or restores one open file. The format groups the file types in pairs.
  * When loading, f->type must be the first type of its pair, and a saved flag
  * selects the second. */
@@ -153,7 +177,7 @@ static void carry_file(struct fs_carry *c, struct fs_vfile *f)
         CARRY(c, f->text);
         CARRY(c, f->read);
     } else {
-        CARRY(c, f->text);
+        carry_text(c, f);
         CARRY(c, second);
     }
     f->type |= second;
@@ -188,7 +212,11 @@ static void carry_files(struct fs_carry *c, enum fs_vfile_type type)
         f->type = type;
         carry(c, f);
         fs_opened_put(c->fs, f->number, f);
-        add(c->fs, f);
+        if (f->type == FS_VFILE_VALUE && f->value == NULL) {
+            f->value = fs_past_value_restore(c->fs, buf_bytes(&f->text));
+            buf_fini(&f->text);
+        }
+        list_push(&c->fs->controls, &f->link);
     }
 }
 

@@ -146,6 +146,7 @@ void fs_control_fini(struct fs *fs)
     if (fs->vnodes->renames != NULL) {
         fs_renames_free(fs->vnodes->renames);
     }
+    hmap_fini(&fs->vnodes->values);
     hmap_fini(&fs->vnodes->by_id);
     hmap_fini(&fs->vnodes->by_identity);
     free(fs->vnodes);

@@ -99,6 +99,7 @@ struct fs_vnode_slot {
 };
 struct fs_vnodes {
     struct hmap by_id, by_identity;
+    struct hmap values; /* of struct fs_past_value */
     struct fs_vnode_range {
         fuse_ino_t first;
         /* The distance between node IDs: slot i has the ID first + i * step. */
@@ -140,7 +141,7 @@ enum fs_vfile_type {
     FS_VFILE_STREAM, /* read sequentially; offsets are ignored */
     /* Like FS_VFILE_STREAM, but a write replaces its text (leases/grant). */
     FS_VFILE_GRANT,
-    FS_VFILE_VALUE, /* a file in at/; counted in fs->past_bytes */
+    FS_VFILE_VALUE, /* a file in at/; it has `value` in place of `text` */
     FS_VFILE_LOG,
     FS_VFILE_LEASES /* leases/ itself; `text` is an array of lease IDs */
 };
@@ -150,6 +151,7 @@ struct fs_vfile {
     uint64_t number;  /* the file handle (fs/core/fh_table.h) */
     enum fs_vfile_type type;
     struct buf text;
+    struct fs_past_value *value;
     size_t read; /* bytes of a stream read so far */
     struct fs_txn *txn;
     struct fs_log *log;

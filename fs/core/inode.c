@@ -16,6 +16,7 @@
 #include "fs/core/local.h"
 #include "fs/core/path.h"
 #include "fs/core/serialize.h"
+#include "fs/core/shares.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "lib/base/array.h"
@@ -288,6 +289,11 @@ void fs_node_set_last_value(struct fs *fs, struct fs_node *n,
 {
     fs->last_values_bytes -= payload_bytes(n->last_value).size;
     fs->last_values_bytes += payload_bytes(value).size;
+    fs_share_add(fs, FS_POOL_REMOVED, n->last_value_uid,
+                 -(int64_t)payload_bytes(n->last_value).size);
+    n->last_value_uid = n->record.uid;
+    fs_share_add(fs, FS_POOL_REMOVED, n->last_value_uid,
+                 (int64_t)payload_bytes(value).size);
     payload_drop(n->last_value);
     n->last_value = value;
 }
@@ -918,7 +924,9 @@ static enum fs_node_state carry_end(struct fs_carry *c, struct fs_node *n)
         CARRY(c, n->last_value);
     }
     if (c->loads) {
-        c->fs->last_values_bytes += payload_bytes(n->last_value).size;
+        struct payload *loaded = n->last_value;
+        n->last_value = NULL;
+        fs_node_set_last_value(c->fs, n, loaded);
     }
     return end < count_of(ends) ? ends[end] : FS_NODE_LOST;
 }

@@ -132,6 +132,7 @@ struct fs_node {
      * at its first lock; or 0. */
     uint64_t locked_as;
     struct payload *last_value; /* fs/file/orphans.h; or NULL */
+    uint32_t last_value_uid;    /* whose share it counts against */
     bool fetching; /* a READ of a noopen mount is fetching that value */
 
     /* What the kernel knows. */

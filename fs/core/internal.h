@@ -269,12 +269,12 @@ struct fs {
     size_t requests_sent;   /* fs/core/request.h */
     uint64_t requests_read; /* from the kernel, by this process */
     struct heap timers;
-    struct fs_opened opened;         /* all that is, by number */
-    struct list handles, listings;   /* open ones */
-    uint64_t listings_bytes;         /* that the latter keep */
-    uint64_t views_bytes, views_max; /* that the former keep, at the most */
-    uint64_t uses;                   /* of handles, so far */
-    uint64_t device;                 /* of the mount, as stat shows it */
+    struct fs_opened opened;       /* all that is, by number */
+    struct list handles, listings; /* open ones */
+    uint64_t listings_bytes;       /* that the latter keep */
+    uint64_t views_max;            /* that the former keep, at the most */
+    uint64_t uses;                 /* of handles, so far */
+    uint64_t device;               /* of the mount, as stat shows it */
     int64_t leaderless_ns;      /* since when no leader is known; 0: one is */
     struct fs_timer leaderless; /* looks for one */
     int64_t stale_since_s;  /* from before a reload, until a leader is seen */
@@ -293,7 +293,7 @@ struct fs {
     struct fs_stale_rename stale_renames[FS_STALE_RENAMES_MAX]; /* likewise */
     struct list controls;     /* open files of the control directory */
     struct fs_vnodes *vnodes; /* its nodes (fs/control/vnode.h) */
-    uint64_t past_bytes;      /* values that open files of at/ keep */
+    struct fs_shares *shares; /* fs/core/shares.h; or NULL */
     uint64_t logs_bytes;      /* changes that those of log/ keep */
     uint64_t txns_bytes;      /* questions and answers that those of txn keep */
     struct fs_locks *locks;

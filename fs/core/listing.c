@@ -14,6 +14,7 @@
 #include "fs/core/fh_table.h"
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"
+#include "fs/core/shares.h"
 #include "fs/core/target.h"
 #include "lib/base/must.h"
 
@@ -22,6 +23,7 @@ static void count_bytes(struct fs_listing *l)
     const uint64_t now =
         l->text.capacity + l->entries_capacity * sizeof l->entries[0];
     l->fs->listings_bytes += now - l->counted;
+    fs_share_add(l->fs, FS_POOL_LISTINGS, l->uid, (int64_t)(now - l->counted));
     l->counted = now;
 }
 

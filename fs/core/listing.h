@@ -57,6 +57,7 @@ struct fs_listing {
     size_t decided;      /* the first doubtful entry */
     struct buf text;
     uint64_t counted; /* bytes, in fs->listings_bytes */
+    uint32_t uid;     /* whose share they count against */
 };
 
 struct fs_listing *fs_listing_new(struct fs *fs, struct fs_node *n);

@@ -31,8 +31,14 @@
 #define FS_CARRY_NAME_IDS 5
 /* The version that added fs/file/pages.h. A mount that allows shared mappings
  * always writes it, because 0.3.0 could not serve them safely. */
-#define FS_CARRY_PAGES       5
-#define FS_CARRY_VERSION_MAX 5
+#define FS_CARRY_PAGES 5
+/* The version that writes a value once, however many open files in .keelfs/at
+ * share it. Release 0.4.0 reads up to version 5. */
+#define FS_CARRY_PAST_VALUES 6
+#define FS_CARRY_VERSION_MAX 6
+/* The version that is written unless a mount needs another, and always for the
+ * journal. */
+#define FS_CARRY_VERSION_USUAL FS_CARRY_PAGES
 
 struct fs_carry {
     struct fs *fs;
@@ -101,6 +107,8 @@ void fs_coherence_carry(struct fs_carry *c);
 void fs_locks_carry(struct fs_carry *c);
 void fs_ops_carry(struct fs_carry *c);
 void fs_control_carry(struct fs_carry *c);
+/* Whether fs_control_carry() needs FS_CARRY_PAST_VALUES. */
+bool fs_control_shares_values(const struct fs *fs);
 void fs_locals_carry(struct fs_carry *c);
 
 /* --- records of the journal (fs/recovery.c) --- */

@@ -149,52 +149,9 @@ void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
     fs_handle_touch(h);
 }
 
-static int by_address(const void *a, const void *b)
-{
-    return memcmp(a, b, sizeof(struct payload *));
-}
-
 bool fs_writing_is_first(const struct fs_handle *h)
 {
     return h->writing != NULL && h->writing->views.next == &h->shown;
-}
-
-/* Counts each value once, however many handles and caches share it. */
-uint64_t fs_views_bytes(const struct fs *fs)
-{
-    struct buf all = {.size = 0};
-    list_each (at, &fs->handles) {
-        const struct fs_handle *h = container_of(at, struct fs_handle, link);
-        const struct payload *held[] = {
-            h->pinned, h->writing != NULL ? h->writing->base : NULL};
-        buf_append(&all, (struct bytes){(const uint8_t *)held, sizeof held});
-    }
-    struct payload **values = (void *)all.data;
-    const size_t count = all.size / sizeof *values;
-    if (count > 0) {
-        qsort(values, count, sizeof *values, by_address);
-    }
-    uint64_t bytes = fs->past_bytes;
-    for (size_t i = 0; i < count; i++) {
-        if (i == 0 || values[i] != values[i - 1]) {
-            bytes += payload_bytes(values[i]).size;
-        }
-    }
-    buf_fini(&all);
-    return bytes;
-}
-
-/* What goes is not taken off: all is counted anew when that much has come. */
-bool fs_views_have_room(struct fs *fs, uint64_t more)
-{
-    if (fs->views_bytes + more > fs->views_max) {
-        fs->views_bytes = fs_views_bytes(fs);
-    }
-    if (fs->views_bytes + more > fs->views_max) {
-        return false;
-    }
-    fs->views_bytes += more;
-    return true;
 }
 
 void fs_node_join(struct fs *fs, struct fs_node *made, struct fs_node *to)

@@ -271,13 +271,6 @@ struct fs_handle *fs_handle_co_writer(const struct fs_handle *h);
 /* At the end: nothing goes out. */
 void fs_handle_free(struct fs_handle *h);
 
-/* Values that open files keep, whatever is written or compacted since, those of
- * .keelfs/at too; and whether there is room for another one. */
-#define FS_VIEWS_BYTES_MIN                                                     \
-    (UINT64_C(1) << 30) /* or a quarter of the memory                          \
-                         */
-uint64_t fs_views_bytes(const struct fs *fs);
-bool fs_views_have_room(struct fs *fs, uint64_t more);
 /* Whether the view is the first of its writing's: for who counts those. */
 bool fs_writing_is_first(const struct fs_handle *h);
 

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "fs/core/request.h"
+#include "fs/core/shares.h"
 #include "fs/core/target.h"
 #include "lib/base/must.h"
 #include "lib/base/payload.h"
@@ -150,7 +151,8 @@ bool fs_orphan_takes_writes(const struct fs_call *c)
 bool fs_orphan_fits(const struct fs *fs, const struct fs_node *n, uint64_t size)
 {
     return !fs_node_is_removed(n) || size <= n->size ||
-           fs->last_values_bytes + (size - n->size) <= fs->views_max;
+           fs_share_has_room(fs, FS_POOL_REMOVED, n->record.uid,
+                             size - n->size);
 }
 
 void fs_orphans_stop(struct fs *fs)

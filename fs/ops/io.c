@@ -10,6 +10,7 @@
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/file/memory.h"
 #include "fs/file/orphans.h"
 #include "fs/file/pages.h"
 #include "fs/file/working_copy.h"
@@ -116,7 +117,8 @@ static enum status may_grow(const struct fs_handle *h, off_t offset,
     if (offset < 0 || size > max || (uint64_t)offset > max - size) {
         return ST_TOO_LARGE;
     }
-    if (!fs_orphan_fits(h->fs, h->node, (uint64_t)offset + size)) {
+    if (!fs_orphan_fits(h->fs, h->node, (uint64_t)offset + size) ||
+        !fs_memory_take_edit(h, (uint64_t)offset + size)) {
         return ST_NO_SPACE;
     }
     uint64_t needs = (uint64_t)offset + size - there;

@@ -23,6 +23,7 @@
 #include "fs/file/default_lease.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
+#include "fs/file/memory.h"
 #include "fs/file/orphans.h"
 #include "fs/file/pages.h"
 #include "fs/file/working_copy.h"
@@ -106,8 +107,9 @@ static int lack_of_room(const struct fs_call *c, const struct kv_item *item)
         fs_status(c->fs).no_space && !fs_status(c->fs).history.ends_alarm) {
         return ENOSPC;
     }
-    return item == NULL || fs_views_have_room(c->fs, item->value.size) ? 0
-                                                                       : ENOMEM;
+    return item == NULL || fs_memory_take_open(c->fs, c->who.uid, c->node, item)
+               ? 0
+               : ENOMEM;
 }
 
 /* 0, or EACCES; by the attributes that hold now. */

@@ -20,6 +20,7 @@
 #include "fs/core/fh_table.h"
 #include "fs/core/local.h"
 #include "fs/core/quorum.h"
+#include "fs/core/shares.h"
 #include "fs/core/target.h"
 #include "fs/core/unlinking.h"
 #include "fs/notify/empty_dirs.h"
@@ -177,6 +178,8 @@ void fs_opendir_begin(struct fs_call *c, struct fs_listing *l,
 {
     c->file = *file;
     c->file.fh = l->number;
+    must(l->counted == 0);
+    l->uid = c->who.uid;
     fs_call_keep(c, l, free_listing);
 }
 
@@ -514,7 +517,7 @@ static void read_on(struct fs_call *c)
     }
     const int64_t began_ns =
         c->request.deadline_ns - fs->options.timeout_ms * 1000000;
-    const bool full = fs->listings_bytes > FS_LISTINGS_BYTES_MAX;
+    const bool full = !fs_share_has_room(fs, FS_POOL_LISTINGS, l->uid, 0);
     l->reads_ahead =
         left < FS_LISTING_PAGE ||
         (l->reads_ahead && left < AHEAD && fs->now_ns - began_ns < AHEAD_NS);

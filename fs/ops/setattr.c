@@ -16,6 +16,7 @@
 #include "fs/core/times.h"
 #include "fs/file/close_notice.h"
 #include "fs/file/handle.h"
+#include "fs/file/memory.h"
 #include "fs/file/orphans.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
@@ -606,7 +607,10 @@ static void set_attributes(struct fs_call *c, const struct stat *attr,
     } else if (sizes && (uint64_t)attr->st_size >
                             fs_value_size_max(fs, fs_node_key(n))) {
         error = EFBIG;
-    } else if (sizes && !fs_orphan_fits(fs, n, (uint64_t)attr->st_size)) {
+    } else if (sizes && (!fs_orphan_fits(fs, n, (uint64_t)attr->st_size) ||
+                         (file != NULL && attr->st_size > 0 &&
+                          !fs_memory_take_edit(fs_handle_of(fs, file),
+                                               (uint64_t)attr->st_size)))) {
         error = ENOSPC;
     } else if (!fs_is_writable(fs)) {
         error = EROFS;

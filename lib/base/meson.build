@@ -1,6 +1,7 @@
 base_lib = static_library('base',
   'arena.c',
   'buf.c',
+  'capacity.c',
   'codec.c',
   'comma_list.c',
   'disk.c',

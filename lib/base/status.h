@@ -149,7 +149,11 @@
       "this prefix",                                                           \
       EINVAL, GRPC_FAILED_PRECONDITION)                                        \
     X(QUOTA_COUNT, "keelfs: too many quotas: first remove one", EINVAL,        \
-      GRPC_FAILED_PRECONDITION)
+      GRPC_FAILED_PRECONDITION)                                                \
+    X(RESPONSE_LIMIT,                                                          \
+      "keelfs: the response exceeds this client's share of the member's "      \
+      "memory: read less at a time; any writes were committed",                \
+      ENOMEM, GRPC_RESOURCE_EXHAUSTED)
 
 enum status {
 #define STATUS_ENUM(name, text, error, grpc) ST_##name,

@@ -125,6 +125,10 @@ struct admin_hash {
  * writes. */
 struct admin_defragment {
     struct kv_call call;
+    /* If not 0, the revision of a compaction.  The call then also removes what
+     * that discarded from the member's log.  ST_EXISTS: it has done so, but the
+     * data directory holds another copy of old data. */
+    int64_t erase_revision;
 };
 
 /* The member's whole state as a file's bytes, from one consistent view.

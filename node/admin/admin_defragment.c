@@ -10,6 +10,7 @@
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "node/admin/erasure.h"
 #include "node/admin/upkeep.h"
 #include "store/backend/defragment.h"
 
@@ -19,6 +20,7 @@ struct defragment_op {
     struct upkeep_op op; /* first */
     struct upkeep *upkeep;
     struct lane_job job;
+    struct erasure erasure; /* its revision is 0 if nothing is erased */
     struct store_defragment *defragment; /* NULL: not begun */
     bool works;                          /* a job is out */
     bool copied;                         /* COPYING is over */
@@ -47,6 +49,9 @@ static void end(struct defragment_op *d, enum status st)
 {
     store_defragment_free(d->defragment);
     d->defragment = NULL;
+    if (st == ST_OK && d->erasure.revision != 0) {
+        st = erasure_check_copies(d->upkeep->node);
+    }
     upkeep_end(d->upkeep, &d->op, st);
 }
 
@@ -106,8 +111,15 @@ static void begin(struct upkeep *u, struct upkeep_op *op)
 static bool try_begin(struct defragment_op *d)
 {
     struct upkeep *u = d->upkeep;
-    const enum status st =
-        store_defragment_begin(u->node->store, &d->defragment, &d->fault);
+    enum status st = d->erasure.revision != 0
+                         ? erasure_continue(u->node, &d->erasure)
+                         : ST_OK;
+    if (st == ST_OK) {
+        st = store_defragment_begin(u->node->store, &d->defragment, &d->fault);
+    } else if (st != ST_BUSY) {
+        st = fault_set(&d->fault, st, "cannot erase the WAL: %s",
+                       status_text(st));
+    }
     if (st == ST_BUSY) {
         return false; /* after the flush, or the other one */
     }
@@ -263,5 +275,6 @@ void upkeep_defragment(struct admin *a, struct admin_defragment *call)
     struct defragment_op *d = xcalloc(1, sizeof *d);
     d->op.kind = &defragment_kind;
     d->upkeep = u;
+    d->erasure.revision = call->erase_revision;
     upkeep_add(u, &d->op, &call->call);
 }

@@ -281,6 +281,11 @@ enum status replica_repaired(struct replica *r, struct fault *reterr) MUST_USE;
 bool replica_trim_point(struct replica *r, uint64_t *ret_index,
                         uint64_t *ret_term);
 
+/* Drops the entries up to `index` as soon as the store has them durably, even
+ * if a follower then needs a snapshot.  Call it until it returns true: then
+ * replica_trim_point() has reached the index, or does so at its next call. */
+bool replica_forget_log(struct replica *r, uint64_t index);
+
 /* Knows a leader, has applied all that was committed when it learnt that, and
  * the list of the members says of it what it says of itself. */
 bool replica_is_ready(const struct replica *r);

@@ -239,6 +239,26 @@ void replica_compact_log(struct replica *r)
     must(st == ST_OK); /* applied entries are in the log */
 }
 
+bool replica_forget_log(struct replica *r, uint64_t index)
+{
+    const uint64_t first = raft_memory_storage_first_index(r->log);
+    if (store_durable_index(r->store) < index) {
+        r->flush_wanted |= store_applied_index(r->store) >= index;
+        return false;
+    }
+    if (first > index) {
+        return true;
+    }
+    const uint64_t until =
+        index < first + FORGET_ENTRIES_MAX ? index : first + FORGET_ENTRIES_MAX;
+    if (!replica_is_alone(r) && replica_retained_index(r) < until) {
+        return false; /* a snapshot that is being sent needs these entries */
+    }
+    const enum status st = raft_memory_storage_compact(r->log, until);
+    must(st == ST_OK); /* applied entries are in the log */
+    return until == index;
+}
+
 /* --- as raft sees it --- */
 
 static struct raft_storage *memory_of(struct raft_storage *s)

@@ -258,7 +258,10 @@ static void answer(struct replica *r, const struct raft_entry *e,
     p->call->header = replica_header(r);
     p->call->header.revision = outcome->header.revision;
     if (p->kind == PENDING_TXN && outcome->status == ST_OK) {
-        must(outcome->txn != NULL);
+        if (outcome->txn == NULL) {
+            pending_done(&r->pending, p, ST_RESPONSE_LIMIT);
+            return;
+        }
         container_of(p->call, struct kv_txn, call)->result = *outcome->txn;
     }
     if (p->kind == PENDING_LEASE && outcome->status == ST_OK) {

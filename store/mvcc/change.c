@@ -187,14 +187,13 @@ enum status change_delete_range(struct apply *a,
     enum status st = ST_OK;
     if (d->prev_kv) {
         const struct kv_range_spec all = {.keys = d->keys};
-        st = range_run(a->s, &all, a->revision, a->arena, true, &prevs,
-                       a->reterr);
+        st = txn_read(a, &all, a->revision, &prevs);
     }
     if (st == ST_OK) {
         st = keys_single(&d->keys) ? delete_single(a, d->keys.key, &deleted)
                                    : delete_many(a, &d->keys, &deleted);
     }
-    must(st != ST_OK || !d->prev_kv || prevs.count == deleted);
+    must(st != ST_OK || !d->prev_kv || a->is_cut || prevs.count == deleted);
     ret->delete_range.deleted = deleted;
     ret->delete_range.prevs = prevs.items;
     return st;

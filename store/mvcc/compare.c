@@ -4,49 +4,43 @@
 #include "store/apply.h"
 #include "store/mvcc/steps.h"
 
-/* Compares the first `limit` keys; 0: all. *ret_more: there may be others. */
-static enum status compare_first(const struct store *s,
-                                 const struct kv_compare *c, int64_t revision,
-                                 int64_t limit, struct arena *arena, bool *ret,
-                                 bool *ret_more, struct fault *reterr)
-{
-    const struct kv_range_spec spec = {.keys = c->keys,
-                                       .keys_only =
-                                           c->target != KV_COMPARE_VALUE,
-                                       .limit = limit,
-                                       .count_bounded = limit > 0};
-    struct kv_range_result found;
-    const enum status st =
-        range_run(s, &spec, revision, arena, false, &found, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    *ret = found.items_count > 0 || compare_holds_absent(c);
-    *ret_more =
-        limit > 0 && found.items_count == (size_t)limit && c->keys.end.size > 0;
-    enum status passed = ST_OK;
-    for (size_t i = 0; i < found.items_count && *ret && passed == ST_OK; i++) {
-        *ret = compare_holds(c, &found.items[i]);
-        passed = steps_pass(s, 1);
-    }
-    return passed;
-}
+#define SLICE_KEYS_MAX 4096
+#define SLICE_BYTES    (1 << 20)
 
-/* A compare that fails at an early key does not read the keys that follow. */
+/* Reads the keys in slices of growing size. A compare that fails at an early
+ * key thus reads no more, and a large range is never in memory as a whole. */
 static enum status compare_one(const struct store *s,
                                const struct kv_compare *c, int64_t revision,
                                struct arena *arena, bool *ret,
                                struct fault *reterr)
 {
-    static const int64_t limits[] = {1, 64, 0};
-    enum status st = ST_OK;
-    bool more = true;
+    struct kv_range_spec spec = {.keys = c->keys,
+                                 .keys_only = c->target != KV_COMPARE_VALUE,
+                                 .slice_keys = 1,
+                                 .slice_bytes = SLICE_BYTES};
+    struct kv_range_result found;
+    struct buf next = {0};
+    bool has_keys = false;
+    enum status st;
     *ret = true;
-    for (size_t i = 0; i < count_of(limits) && st == ST_OK && *ret && more;
-         i++) {
-        st =
-            compare_first(s, c, revision, limits[i], arena, ret, &more, reterr);
+    while ((st = range_run(s, &spec, revision, arena, false, &found, reterr)) ==
+           ST_OK) {
+        has_keys |= found.items_count > 0;
+        for (size_t i = 0; i < found.items_count && *ret && st == ST_OK; i++) {
+            *ret = compare_holds(c, &found.items[i]);
+            st = steps_pass(s, 1);
+        }
+        if (st != ST_OK || !*ret || found.next.size == 0) {
+            break;
+        }
+        buf_clear(&next);
+        buf_append(&next, found.next);
+        arena_clear(arena);
+        spec.keys.key = buf_bytes(&next);
+        spec.slice_keys *= spec.slice_keys < SLICE_KEYS_MAX ? 64 : 1;
     }
+    buf_fini(&next);
+    *ret = *ret && (has_keys || compare_holds_absent(c));
     return st;
 }
 

@@ -7,6 +7,8 @@
 #include "store/apply.h"
 #include "store/lease.h"
 
+#define SMALL_RESULTS (1 << 20)
+
 enum status txn_decide(const struct store *s, const struct kv_txn_spec *txn,
                        struct arena *arena, struct path *ret,
                        struct fault *reterr)
@@ -154,6 +156,61 @@ enum status txn_validate(const struct store *s, const struct path *path,
     return st == ST_OK ? validate_pass(s, path, false, ret_broken, reterr) : st;
 }
 
+/* Returns how many more bytes the results may take. If none, it marks them as
+ * incomplete. */
+static uint32_t results_room(struct apply *a)
+{
+    struct store_stats stats;
+    store_stats(a->s, &stats);
+    /* A transaction can read one key many times, so its results are also
+     * limited to a multiple of what is stored. */
+    uint64_t max = ((uint64_t)64 << 20) + 4 * stats.used_bytes;
+    if (a->s->options.results_bytes_max > 0 &&
+        a->s->options.results_bytes_max < max) {
+        max = a->s->options.results_bytes_max;
+    }
+    a->is_cut |= a->results_bytes >= max;
+    const uint64_t room = a->is_cut ? 0 : max - a->results_bytes;
+    return room < UINT32_MAX ? (uint32_t)room : UINT32_MAX;
+}
+
+enum status txn_read(struct apply *a, const struct kv_range_spec *range,
+                     int64_t newest, struct kv_range_result *ret)
+{
+    struct kv_range_spec spec = *range;
+    const size_t before = a->arena->asked_bytes;
+    const bool is_sliced = spec.slice_bytes > 0 || spec.slice_keys > 0;
+    *ret = (struct kv_range_result){.items = NULL};
+    /* Most transactions read a few small keys, and need no limit. */
+    if (!keys_single(&spec.keys) || a->results_bytes >= SMALL_RESULTS) {
+        const uint32_t room = results_room(a);
+        if (room == 0) {
+            return ST_OK;
+        }
+        spec.slice_bytes = is_sliced ? spec.slice_bytes : room;
+    }
+    const enum status st = range_run(a->s, &spec, newest, a->arena,
+                                     !a->reads_only, ret, a->reterr);
+    a->results_bytes += a->arena->asked_bytes - before;
+    a->is_cut |= !is_sliced && ret->next.size > 0;
+    return st;
+}
+
+static enum status run_put(struct apply *a, const struct kv_put *put,
+                           struct kv_op_result *ret)
+{
+    struct kv_put plain;
+    if (put->prev_kv && a->results_bytes >= SMALL_RESULTS &&
+        results_room(a) == 0) {
+        plain = *put;
+        plain.prev_kv = false;
+        put = &plain;
+    }
+    const enum status st = change_put(a, put, &ret->put.prev);
+    a->results_bytes += ret->put.prev != NULL ? ret->put.prev->value.size : 0;
+    return st;
+}
+
 static enum status run_inner(struct apply *a, const struct path *path,
                              const struct kv_txn_result **ret)
 {
@@ -171,11 +228,10 @@ static enum status run_op(struct apply *a, const struct path *path, size_t i,
     switch (op->type) {
     case KV_OP_RANGE:
         counts->ranges++;
-        return range_run(a->s, &op->range, apply_newest(a), a->arena,
-                         !a->reads_only, &ret->range, a->reterr);
+        return txn_read(a, &op->range, apply_newest(a), &ret->range);
     case KV_OP_PUT:
         counts->puts++;
-        return change_put(a, &op->put, &ret->put.prev);
+        return run_put(a, &op->put, ret);
     case KV_OP_DELETE_RANGE:
         counts->deletes++;
         return change_delete_range(a, &op->delete_range, ret);

@@ -77,6 +77,7 @@ def rows() -> dict[str, tuple[str, Any]]:
         "keelfspb.Maintenance/HistoryBudget": ("root", b""),
         "keelfspb.Maintenance/Quota": ("root", b""),
         "keelfspb.Maintenance/Overview": ("root", b""),
+        "keelfspb.Maintenance/Erase": ("root", b""),
         upkeep + "Alarm": ("user", pb.AlarmRequest()),
         upkeep + "Status": ("user", pb.StatusRequest()),
         upkeep + "Defragment": ("root", pb.DefragmentRequest()),

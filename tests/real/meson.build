@@ -51,6 +51,7 @@ real_tests = {
   'ops/late_network': [400, []],
   'ops/guard': [160, []],
   'ops/certificates': [330, []],
+  'ops/erase': [400, []],
   'ops/input': [360, []],
   'fs/close_write': [300, []],
   'fs/nfs': [600, []],

@@ -34,7 +34,8 @@ struct grpc_limits {
                              connection that has most is closed */
     uint32_t streams_max; /* at once on one connection */
     uint32_t connections_max;
-    int64_t ping_interval_min_ms; /* faster pings get too_many_pings */
+    uint32_t connections_reserved; /* further ones, for root on this machine */
+    int64_t ping_interval_min_ms;  /* faster pings get too_many_pings */
     int64_t keepalive_ms, keepalive_timeout_ms; /* our own pings */
     int64_t handshake_ms; /* for the first bytes, and an HTTP/1 request */
     int64_t http_idle_ms; /* between requests of HTTP/1 */
@@ -117,6 +118,10 @@ struct bytes grpc_http_field(const struct grpc_http_request *r,
 bool grpc_http_is_secure(const struct grpc_http_request *r);
 /* As grpc_call_peer_name(). */
 const char *grpc_http_peer_name(const struct grpc_http_request *r);
+/* A number that stands for the client's address. */
+uint64_t grpc_http_origin(const struct grpc_http_request *r);
+/* As local_peer_is_root(); always false without connections_reserved. */
+bool grpc_http_is_local_root(const struct grpc_http_request *r);
 /* One more field for the answer, at most GRPC_HTTP_FIELDS_MAX.  The name is a
  * constant, in lower case. */
 #define GRPC_HTTP_FIELDS_MAX 8
@@ -166,6 +171,12 @@ struct bytes grpc_call_metadata(const struct grpc_call *c, const char *name);
 const char *grpc_call_peer_name(const struct grpc_call *c);
 /* The client's IP address without the port, or "unix"; empty: not known. */
 struct bytes grpc_call_address(const struct grpc_call *c);
+/* Returns a number that stands for the call's client: the last user of its
+ * connection, or else its address. `user` is empty if it is not known. */
+uint64_t grpc_call_client(struct grpc_call *c, struct bytes user);
+/* The bytes that wait to be sent on all of that client's connections. It may
+ * return 0 in place of a size up to `small`, which is faster. */
+size_t grpc_call_client_unsent(const struct grpc_call *c, size_t small);
 /* Whether this process made the call itself (struct grpc_local). */
 bool grpc_call_is_local(const struct grpc_call *c);
 /* Monotonic deadline from grpc-timeout; INT64_MAX: none. The server itself ends

@@ -78,6 +78,7 @@ struct grpc_call {
     struct grpc_http_request page; /* when it is no call: grpc_page.c */
     struct grpc_local local;       /* of this process: grpc_local.c */
     struct grpc_address local_address;
+    struct grpc_session *local_session; /* of the request that it serves */
 };
 
 enum grpc_mode {
@@ -100,6 +101,9 @@ struct grpc_session {
     bool secure;     /* over TLS */
     char *peer_name; /* by certificate; NULL: none */
     struct grpc_address address;
+    uint64_t origin; /* see grpc_http_origin() */
+    uint64_t client; /* see grpc_call_client() */
+    bool is_local_root;
 
     struct http2 *h2;
     struct list parked;    /* calls with input that waits for us */
@@ -124,7 +128,8 @@ void grpc_host_call_free(struct grpc_host *h, struct grpc_call *c);
 
 /* --- grpc_session.c --- */
 void grpc_session_wake(struct grpc_session *s);
-/* The one with the largest part of host.receiving, or host.waiting. */
+/* The largest connection of the client that has the largest part of
+ * host.receiving, or host.waiting (grpc_clients.c). */
 struct grpc_session *grpc_session_greediest(const struct grpc_host *h,
                                             bool waiting);
 /* Ends it, with a GOAWAY, and everything that it holds. Not from inside its own

@@ -32,6 +32,7 @@ void grpc_local_set_client(struct grpc_call *c,
                            const struct grpc_http_request *r)
 {
     c->local_address = r->session->address;
+    c->local_session = r->session;
 }
 
 void grpc_local_begin(struct grpc_call *c)

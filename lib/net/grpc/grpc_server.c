@@ -79,6 +79,7 @@ struct grpc_server *grpc_server_new(struct loop *l,
     grpc_host_init(&s->host, limits, methods, methods_count, http);
     s->host.wake = session_wake;
     list_init(&s->conns);
+    list_init(&s->silent);
     list_init(&s->listeners);
     list_init(&s->ports);
     (void)buf_reserve(&s->in, GRPC_READ_SIZE);
@@ -100,19 +101,10 @@ static void accepted(void *arg, int fd, struct tls *unused)
         (void)close(fd);
         return;
     }
-    if (s->host.counts.connections >= s->host.limits.connections_max) {
-        grpc_host_report_limit(
-            &s->host,
-            "refused a client: this member has reached its limit of %u "
-            "connections; close unused connections, or use another member",
-            s->host.limits.connections_max);
-        (void)close(fd);
-        return;
-    }
     if (list_is_empty(&s->conns)) {
         loop_timer_at(s->tick, loop_now_ns() + TICK_NS);
     }
-    grpc_socket_new(port, fd);
+    grpc_admit(port, fd);
 }
 
 static void exhausted(void *arg, int error)
@@ -225,6 +217,7 @@ void grpc_server_free(struct grpc_server *s)
     loop_timer_free(s->tick);
     loop_timer_free(s->deadline);
     grpc_host_fini(&s->host);
+    hmap_fini(&s->origins);
     buf_fini(&s->in);
     buf_fini(&s->out);
     buf_fini(&s->plain);

@@ -2,6 +2,7 @@
 #ifndef LIB_NET_GRPC_GRPC_SERVER_H
 #define LIB_NET_GRPC_GRPC_SERVER_H
 
+#include "lib/base/hmap.h"
 #include "lib/net/grpc/grpc_session.h"
 #include "lib/net/liveness.h"
 
@@ -43,6 +44,10 @@ struct grpc_server {
     struct loop_timer *deadline;
     int64_t deadline_ns; /* what it is set to; INT64_MAX: off */
     bool draining;
+    /* Private to grpc_admission.c. */
+    struct hmap origins;
+    struct grpc_origin *heaviest; /* updated at least once a second */
+    struct list silent;           /* of grpc_socket.silent_link, oldest first */
 };
 
 struct grpc_socket {
@@ -59,11 +64,22 @@ struct grpc_socket {
     int64_t linger_ns; /* when our last byte was sent; 0: not yet */
     bool is_stale;     /* the client was asked to reconnect */
     bool closing;      /* nothing more is read */
+    struct grpc_origin *origin;
+    struct list origin_link;
+    struct list silent_link; /* until a request begins to arrive */
+    int64_t accepted_ns;
 };
+
+/* --- grpc_admission.c --- */
+/* Takes the descriptor, and serves or closes it. */
+void grpc_admit(const struct grpc_port *port, int fd);
+void grpc_admission_remove(struct grpc_socket *c);
+/* Notes whether the socket's address now has the most connections. */
+void grpc_admission_weigh(struct grpc_socket *c);
 
 /* --- grpc_socket.c --- */
 /* Takes the descriptor. */
-void grpc_socket_new(const struct grpc_port *port, int fd);
+struct grpc_socket *grpc_socket_new(const struct grpc_port *port, int fd);
 void grpc_socket_close(struct grpc_socket *c);
 void grpc_socket_mark(struct grpc_socket *c);
 /* Sends what there is and there is room for. It may be gone afterwards. */

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "lib/base/hmap.h"
 #include "lib/base/must.h"
 #include "lib/net/grpc/grpc_internal.h"
 
@@ -65,6 +66,9 @@ void grpc_session_secure(struct grpc_session *s, const char *name)
     must(s->mode == GRPC_MODE_UNKNOWN);
     s->secure = true;
     s->peer_name = name[0] != '\0' ? strdup(name) : NULL;
+    if (s->peer_name != NULL) {
+        s->client = hash_bytes(bytes_of(name), 0);
+    }
 }
 
 void grpc_session_wake(struct grpc_session *s)
@@ -185,23 +189,6 @@ void grpc_session_receive_end(struct grpc_session *s)
         s->work = false;
         s->mode = GRPC_MODE_HTTP1;
     }
-}
-
-struct grpc_session *grpc_session_greediest(const struct grpc_host *h,
-                                            bool waiting)
-{
-    struct grpc_session *greediest = NULL;
-    size_t most = 0;
-    list_each (link, &h->sessions) {
-        struct grpc_session *s = container_of(link, struct grpc_session, link);
-        const size_t has = waiting ? s->waiting : s->receiving;
-        if (greediest == NULL || has > most) {
-            greediest = s;
-            most = has;
-        }
-    }
-    must(greediest != NULL);
-    return greediest;
 }
 
 void grpc_host_shed(struct grpc_host *h)

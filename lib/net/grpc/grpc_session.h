@@ -60,6 +60,9 @@ void grpc_session_free(struct grpc_session *s);
 
 /* For grpc_call_address(). */
 void grpc_session_set_address(struct grpc_session *s, const char *text);
+/* `key` stands for the client's address. */
+void grpc_session_set_origin(struct grpc_session *s, uint64_t key,
+                             bool is_root);
 
 /* The connection is secured; name: of whoever is at its other end, or "".
  * Before the first byte. */

@@ -44,6 +44,7 @@ void grpc_socket_close(struct grpc_socket *c)
     must(counts->connections > 0);
     counts->connections--;
     list_remove(&c->link);
+    grpc_admission_remove(c);
     grpc_session_free(c->session); /* may call handlers, which mark nobody */
     tls_session_free(c->tls);
     list_remove(&c->dirty);
@@ -235,6 +236,8 @@ static void received(struct grpc_socket *c, struct bytes bytes)
     if ((c->tls != NULL && !unseal(c, bytes, &bytes)) ||
         !grpc_session_receive(c->session, bytes, loop_now_ns())) {
         c->closing = true;
+    } else if (bytes.size > 0) {
+        list_remove(&c->silent_link);
     }
     grpc_socket_mark(c);
     if (c->tls != NULL && tls_session_has_ended(c->tls)) {
@@ -288,7 +291,7 @@ static void set_address(struct grpc_session *s, int fd)
     grpc_session_set_address(s, port != NULL ? text : "unix");
 }
 
-void grpc_socket_new(const struct grpc_port *port, int fd)
+struct grpc_socket *grpc_socket_new(const struct grpc_port *port, int fd)
 {
     const int on = 1;
     struct grpc_server *s = port->server;
@@ -310,10 +313,12 @@ void grpc_socket_new(const struct grpc_port *port, int fd)
     set_address(c->session, fd);
     c->poll = loop_poll_start(s->loop, fd, ready, c);
     loop_poll_does(c->poll, LOOP_API);
+    return c;
 }
 
 void grpc_socket_tick(struct grpc_socket *c, int64_t now_ns)
 {
+    grpc_admission_weigh(c);
     if (c->linger_ns != 0) {
         if (now_ns - c->linger_ns >= GRPC_LINGER_NS) {
             grpc_socket_close(c);

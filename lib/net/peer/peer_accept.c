@@ -376,23 +376,33 @@ static const struct peer_conn_ops conn_ops = {
 
 /* --- accepting --- */
 
-/* Room for one more: whoever has not said who it is goes first, the oldest of
- * them, so that a flood of silent connections keeps no member out for long. */
-static bool make_room(struct peer_hub *h)
+/* Makes room for one more connection by closing the oldest that has not
+ * finished its handshake. An address that has several of those loses its own,
+ * so that its flood cannot interrupt the handshake of a member. */
+static bool make_room(struct peer_hub *h, const union peer_socket_address *from)
 {
+    struct peer_incoming *oldest = NULL, *own = NULL;
+    size_t own_count = 0;
     if (h->stats.incoming < h->options.incoming_max) {
         return true;
     }
+    const uint64_t key = peer_address_key(from);
     list_each (link, &h->incoming) {
         struct peer_incoming *i =
             container_of(link, struct peer_incoming, link);
-        if (!i->welcomed) {
-            h->stats.evicted++;
-            peer_incoming_close(i);
-            return true;
+        if (i->welcomed) {
+            continue;
+        }
+        oldest = oldest != NULL ? oldest : i;
+        if (peer_address_key(&i->from_address) == key && own_count++ == 0) {
+            own = i;
         }
     }
-    return false;
+    if (oldest != NULL) {
+        h->stats.evicted++;
+        peer_incoming_close(own_count >= PEER_STREAMS ? own : oldest);
+    }
+    return oldest != NULL;
 }
 
 void peer_incoming_accept(void *hub, int fd, struct tls *tls)
@@ -400,10 +410,10 @@ void peer_incoming_accept(void *hub, int fd, struct tls *tls)
     struct peer_hub *h = hub;
     struct fault fault;
     loop_count_event(h->loop);
-    const bool has_room = make_room(h);
     struct peer_incoming *i = xcalloc(1, sizeof *i);
     socklen_t size = sizeof i->from_address;
     (void)getpeername(fd, &i->from_address.any, &size); /* it may be gone */
+    const bool has_room = make_room(h, &i->from_address);
     peer_address_text(&i->from_address.any, i->address);
     i->hub = h;
     i->conn = peer_conn_new(h->loop, &conn_ops, i, STUCK_MS(h->options));

@@ -9,6 +9,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "lib/base/hmap.h"
 #include "lib/base/must.h"
 #include "lib/net/loop_internal.h"
 
@@ -300,4 +301,16 @@ enum status peer_address_lookup(struct loop *l,
     }
     *ret = list[chosen < count ? chosen : 0];
     return ST_OK;
+}
+
+uint64_t peer_address_key(const union peer_socket_address *a)
+{
+    struct bytes host = BYTES_NONE;
+    if (a->any.sa_family == AF_INET) {
+        host = (struct bytes){(const uint8_t *)&a->v4.sin_addr, 4};
+    } else if (a->any.sa_family == AF_INET6) {
+        const size_t skip = IN6_IS_ADDR_V4MAPPED(&a->v6.sin6_addr) ? 12 : 0;
+        host = (struct bytes){a->v6.sin6_addr.s6_addr + skip, 16 - skip};
+    }
+    return hash_bytes(host, 1);
 }

@@ -77,4 +77,8 @@ size_t peer_lookup_result(const char *host, int error, struct addrinfo *list,
                           union peer_socket_address ret[PEER_LOOKUP_MAX],
                           struct fault *reterr);
 
+/* Returns a hash that is equal for connections from one machine: of its IPv4
+ * address, or of its IPv6 address. All unix sockets have the same. */
+uint64_t peer_address_key(const union peer_socket_address *a);
+
 #endif

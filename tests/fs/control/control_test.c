@@ -356,7 +356,9 @@ TEST(control, metrics_count_what_open_files_keep)
                 "files 4 values 30 unsaved 1 requests 0 revision 3\n");
     /* Whoever closes first, the others share what is left. */
     EXPECT_INT(rig_release(&r, f, files[2]), 0);
-    r.fs->views_max = 40;
+    (void)fake_put(&r.kv, "/f", "abcdefghijabcdefghij");
+    r.pid = PID_A + PID_B;
+    r.fs->views_max = 60; /* for two values of 20 bytes, and the edited copy */
     EXPECT_INT(rig_open(&r, rig_walk(&r, "f"), O_RDONLY, &files[2]), ENOMEM);
     r.pid = PID_A;
     EXPECT_TEXT(rig_read_text(&r, f, files[0]), "0123456789");

@@ -6,7 +6,8 @@ foreach name : wrapped
 endforeach
 
 base_test = executable('base_test',
-  'buf_test.c', 'codec_test.c', 'crc32c_test.c', 'sha1_test.c', 'sha256_test.c', 'disk_both_test.c',
+  'buf_test.c', 'capacity_test.c',
+  'codec_test.c', 'crc32c_test.c', 'sha1_test.c', 'sha256_test.c', 'disk_both_test.c',
   'disk_sim_test.c',
   'disk_test.c', 'fiber_test.c', 'json_test.c', 'log_test.c', 'maps_test.c', 'mount_table_test.c', 'must_test.c',
   'offload_test.c', 'prng_test.c', 'quote_test.c', 'size_test.c', 'status_test.c',

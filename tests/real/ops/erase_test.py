@@ -1,0 +1,94 @@
+#!/usr/bin/env python3
+"""`keelfs erase-history` removes deleted values from every member's data directory."""
+
+import contextlib
+import os
+import random
+import subprocess
+
+import harness  # noqa: F401
+import calls
+import cluster
+import remote
+import rig
+import tap
+from ports import free_ports
+from tap import expect, expect_equal, test
+
+
+def holders(member, text):
+    return subprocess.run(["grep", "-rlaF", text, member.data], capture_output=True, text=True).stdout.split()
+
+
+def write_secrets(root):
+    """Each secret stops being current in another way. Returns the files that remain."""
+    filler = random.Random(tap.SEED).randbytes(600000)
+    calls.put(root + "/overwritten", b"SECRET-overwritten")
+    calls.put(root + "/overwritten", b"KEPT")
+    for name in ("edited", "truncated", "large"):
+        calls.put(root + "/" + name, filler + b"SECRET-" + name.encode() + filler)
+    with open(root + "/edited", "r+b") as file:
+        os.pwrite(file.fileno(), b"x" * 13, len(filler))
+    os.truncate(root + "/truncated", len(filler))
+    os.unlink(root + "/large")
+    calls.put(root + "/linked", b"SECRET-linked")
+    os.link(root + "/linked", root + "/name")
+    calls.put(root + "/name", b"KEPT")
+    os.setxattr(root + "/name", "user.note", b"SECRET-attribute")
+    os.removexattr(root + "/name", "user.note")
+    calls.put(root + "/deleted", b"SECRET-deleted")
+    os.rename(root + "/deleted", root + "/renamed")
+    os.unlink(root + "/renamed")
+    return {"overwritten": b"KEPT", "linked": b"KEPT", "truncated": filler, "edited": filler + b"x" * 13 + filler}
+
+
+@test(limit=400)
+def no_member_has_a_deleted_value_afterwards(base):
+    ports = free_ports(8)
+    urls = ["http://127.0.0.1:%d" % port for port in ports]
+    members = [cluster.Member(base, n, ports[:3] if n < 4 else ports[:4], mount_options="timeout=600s", arguments=[
+        "--listen-client-urls", urls[3 + n], "--advertise-client-urls", urls[3 + n]]) for n in range(1, 5)]
+    newcomer = members.pop()
+
+    def run(*words, status=0):
+        done = remote.run("--endpoints", urls[4], "--dial-timeout=60s", *words)
+        expect_equal(done.returncode, status, "the exit status of %s: %s%s" % (words, done.stdout, done.stderr))
+        return done.stdout + done.stderr
+
+    with contextlib.ExitStack() as stack:
+        for member in (*members, newcomer):
+            stack.callback(member.close)
+        for member in members:
+            member.spawn()
+        for member in members:
+            member.wait_ready(60)
+        root = members[0].root
+        kept = write_secrets(root)
+        members[2].stop()  # which also moves the secrets into its store's file
+        expect(all(holders(member, "SECRET-") for member in members), "the search finds nothing")
+        expect("discards the history of ALL keys" in run("erase-history", status=128), "the warning")
+        expect("(n3) cannot erase" in run("erase-history", "--yes", "--dial-timeout=2s", status=1), "an absent member")
+        run("get", "--rev=2", "/overwritten")
+
+        members[2].start(60)
+        expect("backups" in run("erase-history", "--yes"), "the other copies are not named")
+        for member in members:
+            expect_equal(holders(member, "SECRET-"), [], member.name)
+
+        run("member", "add", "n4", "--learner", "--peer-urls", urls[3])
+        newcomer.arguments += ["--initial-cluster-state", "existing"]
+        newcomer.start(60)
+        tap.wait_until(lambda: holders(newcomer, "KEPT"), 60, "the new member's data")
+        expect_equal(holders(newcomer, "SECRET-"), [], "a member that joins later")
+
+        os.mkdir(members[1].data + "/member")
+        expect("delete that copy" in run("erase-history", "--yes", status=1), "etcd's files")
+        calls.put(root + "/later", b"later")
+        members[1].kill()
+        members[1].start(60)
+        for name, value in {**kept, "later": b"later"}.items():
+            expect(calls.read(members[1].root + "/" + name) == value, name + " after a restart")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
