@@ -171,19 +171,18 @@ TEST(lease, what_changes_a_lease_is_never_listed)
 
 /* Danger: a file that is only being written gets no lease, or its lease is
  * attached to nothing. */
-TEST(lease, a_file_that_is_not_published_is_published_first)
+TEST(lease, the_lease_of_a_new_file_joins_its_first_revision)
 {
     rig_begin(&r, "");
     uint64_t n, h;
     EXPECT_INT(rig_create(&r, FUSE_ROOT_ID, "new", O_WRONLY, &n, &h), 0);
     EXPECT_INT(rig_write(&r, n, h, 0, "text", 0), 0);
     EXPECT_INT(set(n, "user.keelfs.ttl", "10"), 0);
-    EXPECT_INT(lease_of("/new"), 0x1000);
-    EXPECT_TEXT(rig_value(&r, "/new"), "text");
+    EXPECT_INT(lease_of("/new"), -1); /* there is no key yet */
     EXPECT_INT(rig_write(&r, n, h, 4, " more", 0), 0);
     EXPECT_INT(rig_flush(&r, n, h), 0);
     EXPECT_TEXT(rig_value(&r, "/new"), "text more");
-    EXPECT_INT(lease_of("/new"), 0x1000); /* a write keeps it */
+    EXPECT_INT(lease_of("/new"), 0x1000);
     EXPECT_INT(rig_release(&r, n, h), 0);
     rig_end(&r);
 }
