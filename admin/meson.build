@@ -1,4 +1,6 @@
 admin_lib = static_library('admin',
+  'deploy/records.c',
+  'deploy/survey.c',
   'enroll/admission.c',
   'enroll/enroll.c',
   'enroll/identity.c',

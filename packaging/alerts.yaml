@@ -101,6 +101,11 @@ groups:
         for: 5m
         annotations: {summary: "{{ $labels.instance }} runs on a CA that the cluster has retired: run 'keelfs ca rotate'"}
 
+      - alert: DeploymentIncomplete
+        expr: max by (problem) (keelfs_deploy_problems{job="etcd"}) > 0
+        for: 15m
+        annotations: {summary: "{{ $value }} deployment agents are {{ $labels.problem }}: run 'keelfs status'"}
+
       - alert: QuotaNear
         expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"} > 0.95 * etcd_server_quota_backend_bytes{job="etcd"}
         for: 10m

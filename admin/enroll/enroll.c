@@ -527,7 +527,8 @@ enum status enroll_start(struct loop *loop, struct node *node,
     (void)record_name(RECORD_MACHINE, e->agent.id, e->user);
     memcpy(e->site, e->agent.site, sizeof e->site);
     set_gates(e, tls);
-    e->reporter = reporter_new(loop, node, tls->peers, e->agent.id, o->version);
+    e->reporter = reporter_new(loop, node, tls->peers, e->agent.id, o->version,
+                               o->survey);
     /* Open the port even if the certificate's renewal failed, because the
      * thread retries it. */
     if (e->agent.id[0] != '\0') {

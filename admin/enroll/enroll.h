@@ -9,6 +9,7 @@
 
 struct enroll;
 struct node;
+struct survey;
 
 /* The server's settings. The strings must outlive the enrollment port. */
 struct enroll_options {
@@ -19,6 +20,7 @@ struct enroll_options {
     const char *listen_peer_urls, *advertise_peer_urls, *advertise_client_urls;
     bool join; /* --initial-cluster-state=existing */
     int64_t cert_lifetime_s;
+    const struct survey *survey; /* of deployments; for enroll_start() */
 };
 
 /* The server's TLS configurations, on which the gates are installed. */

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "admin/enroll/agent.h"
+#include "lib/base/comma_list.h"
 #include "lib/base/text.h"
 #include "lib/pki/request.h"
 
@@ -109,6 +110,52 @@ static enum status mark_removed(struct agent *a, const char *id)
     return st == ST_USER_EXISTS ? ST_OK : st;
 }
 
+#define SERVICES_MAX 1000
+
+/* Deletes the reports of the machine's deployment agents, so that deployments
+ * no longer wait for it. A machine chooses its own name, so this deletes only
+ * keys that it could have written. */
+static void delete_reports(struct agent *a, const struct buf *record)
+{
+    static const char root[] = "/deploy/";
+    struct buf key = {0}, found = {0};
+    enum status st = ST_OK;
+    buf_puts(&key, root);
+    for (size_t n = 0; st == ST_OK && n < SERVICES_MAX; n++) {
+        st = registry_first_key(
+            a->registry,
+            (struct kv_keys){buf_bytes(&key), bytes_of("/deploy0")}, &found);
+        if (found.size == 0) {
+            break;
+        }
+        const char *service = fields_text(&found) + strlen(root);
+        const int size = (int)strcspn(service, "/");
+        buf_clear(&key);
+        buf_printf(&key, "%s%.*s/machines/%s", root, size, service,
+                   fields_get(record, "name"));
+        if (fields_has(record, "kind", "member") ||
+            comma_list_has(fields_get(record, "agents"), service,
+                           (size_t)size) ||
+            (fields_has(record, "kind", "mount") &&
+             bytes_starts_with(buf_bytes(&key),
+                               bytes_of(fields_get(record, "prefix"))))) {
+            st = registry_delete_key(a->registry, buf_bytes(&key));
+        }
+        buf_resize(&key,
+                   service[size] == '/' ? strlen(root) + (size_t)size : 0);
+        buf_append(&key, service[size] == '/'
+                             ? bytes_of("0")
+                             : (struct bytes){found.data, found.size + 1});
+    }
+    if (st != ST_OK) {
+        log_warn("cannot delete the keys /deploy/*/machines/%s: %s; "
+                 "deployments wait for that machine until you delete them",
+                 fields_get(record, "name"), status_text(st));
+    }
+    buf_fini(&key);
+    buf_fini(&found);
+}
+
 static enum status remove_record(struct agent *a, const char *id,
                                  const struct buf *record)
 {
@@ -125,6 +172,7 @@ static enum status remove_record(struct agent *a, const char *id,
         st = registry_delete(a->registry, RECORD_MACHINE, id);
     }
     if (st == ST_OK) {
+        delete_reports(a, record);
         log_info("machine '%s' (%s) was removed from the cluster, which no "
                  "longer accepts that machine's certificate",
                  fields_get(record, "name"), id);

@@ -17,6 +17,8 @@ struct registry {
     struct loop_post post;
     struct arena arena; /* holds the request's data */
     struct auth_call auth;
+    struct kv_txn txn;
+    struct kv_op op;
     struct admin_members members;
     struct bytes peer_url;
     enum admin_backup_ca ca_state;
@@ -321,6 +323,52 @@ static enum status auth_request(struct registry *r,
         *all[i] = keep(r, *all[i]);
     }
     return run(r, submit_auth);
+}
+
+static void txn_done(struct kv_call *call)
+{
+    struct registry *r = container_of(call, struct registry, txn.call);
+    if (call->status == ST_OK && r->op.type == KV_OP_RANGE &&
+        r->txn.result.results[0].range.items_count > 0) {
+        buf_append(&r->bytes, r->txn.result.results[0].range.items[0].key);
+    }
+    finish(r, call->status);
+}
+
+static void submit_txn(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    r->txn = (struct kv_txn){.call.done = txn_done,
+                             .spec = {.success = &r->op, .success_count = 1}};
+    kv_txn(node_kv(r->node), &r->txn);
+}
+
+enum status registry_first_key(struct registry *r, struct kv_keys keys,
+                               struct buf *ret)
+{
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->op =
+        (struct kv_op){.type = KV_OP_RANGE,
+                       .range = {.keys = {keep(r, keys.key), keep(r, keys.end)},
+                                 .limit = 1,
+                                 .keys_only = true,
+                                 .count_bounded = true}};
+    const enum status st = run(r, submit_txn);
+    buf_clear(ret);
+    buf_append(ret, st == ST_OK ? buf_bytes(&r->bytes) : BYTES_NONE);
+    return st;
+}
+
+enum status registry_delete_key(struct registry *r, struct bytes key)
+{
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->op = (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                           .delete_range.keys.key = keep(r, key)};
+    return run(r, submit_txn);
 }
 
 enum status registry_barrier(struct registry *r)

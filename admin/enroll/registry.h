@@ -80,6 +80,11 @@ enum status registry_update(struct registry *r, const char *prefix,
 enum status registry_delete(struct registry *r, const char *prefix,
                             const char *id) MUST_USE;
 
+/* Finds the first key in the range; *ret is empty if there is none. */
+enum status registry_first_key(struct registry *r, struct kv_keys keys,
+                               struct buf *ret) MUST_USE;
+enum status registry_delete_key(struct registry *r, struct bytes key) MUST_USE;
+
 /* Changes users or roles. Adding one that exists, or deleting one that does
  * not, succeeds. */
 enum status registry_ensure(struct registry *r,

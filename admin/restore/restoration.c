@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "admin/deploy/records.h"
 #include "admin/restore/old_members.h"
 #include "lib/base/comma_list.h"
 #include "lib/base/text.h"
@@ -185,6 +186,18 @@ static enum status review(void *arg, const char *peer_urls,
     return st;
 }
 
+static void note_stable(void *arg, const struct kv_item *item)
+{
+    const struct review *v = arg;
+    char path[128], release[RELEASE_ID_SIZE];
+    record_printable(bytes_after(item->key, strlen("/deploy/")), path,
+                     sizeof path);
+    if (stable_parse(item->value, release)) {
+        buf_printf(&v->restoration->services, "  - %.*s: release %.8s\n",
+                   (int)strcspn(path, "/"), path, release);
+    }
+}
+
 enum status restoration_check_directory(const char *data_dir,
                                         struct fault *reterr)
 {
@@ -215,6 +228,9 @@ enum status restoration_run(struct restoration *r, struct fault *reterr)
         .name = r->name,
         .initial_cluster = fields_text(&cluster),
         .review = review,
+        .on_leaf = note_stable,
+        .folder = "/deploy/",
+        .leaf = "stable",
         .arg = &v,
         .bump_revision = r->bump_revision,
         .mark_compacted = r->bump_revision > 0,

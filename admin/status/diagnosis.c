@@ -476,6 +476,39 @@ static void diagnose_clocks(struct overview *o)
     }
 }
 
+/* Uses the most current of the members that name any machine. */
+static void diagnose_deployments(struct overview *o)
+{
+    static const char *const kinds[][4] = {
+        {"deploy_behind", "deploy_behind_service",
+         "machines lack their service's stable release",
+         "start the agent there, or correct what it reports"},
+        {"deploy_drifted", "deploy_drifted_service",
+         "deployed files were changed by hand",
+         "take the changes into the source or drop them, and deploy again"},
+        {"deploy_unhealthy", "deploy_unhealthy_service",
+         "deployed services are unhealthy",
+         "repair the service there, or deploy a fix"}};
+    for (size_t k = 0; k < count_of(kinds); k++) {
+        const struct buf *found = NULL;
+        for (size_t i = 0; i < o->machines_count; i++) {
+            const struct machine_row *m = &o->machines[i];
+            if (m->state == MACHINE_UP &&
+                !fields_has(&m->report, kinds[k][0], "") &&
+                (found == NULL || fields_number(&m->report, "applied") >
+                                      fields_number(found, "applied"))) {
+                found = &m->report;
+            }
+        }
+        if (found != NULL) {
+            warning(o, kinds[k][0],
+                    "%s: %s\n%s; for details: keelfs deploy %s --status",
+                    kinds[k][2], fields_get(found, kinds[k][0]), kinds[k][3],
+                    fields_get(found, kinds[k][1]));
+        }
+    }
+}
+
 void overview_diagnose(struct overview *o)
 {
     o->used_bytes = o->quota_bytes = OVERVIEW_UNKNOWN;
@@ -494,6 +527,7 @@ void overview_diagnose(struct overview *o)
     diagnose_space(o);
     diagnose_certificates(o);
     diagnose_mounts(o);
+    diagnose_deployments(o);
     diagnose_clocks(o);
     diagnose_backups(o);
     diagnose_foreign_backups(o);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "admin/deploy/survey.h"
 #include "lib/net/tls/tls_expiry.h"
 #include "lib/pki/files.h"
 #include "lib/pki/records.h"
@@ -31,6 +32,7 @@ struct mount_contact {
 struct reporter {
     struct node *node;
     struct tls *tls;
+    const struct survey *survey;
     const char *version;
     char id[PKI_ID_SIZE];
     int64_t started_ns;
@@ -399,6 +401,9 @@ enum status reporter_write(struct reporter *r, const char *id, const char *key,
     admin_status(node_admin(r->node), &s);
     describe_self(r, &s, &self);
     describe_backups(&s.backups, is_member, &self);
+    if (is_member) {
+        survey_describe(r->survey, &self);
+    }
     end_group(&self, to);
     write_machines(r, &s.kv, is_member ? NULL : id, to);
     if (is_member) {
@@ -410,11 +415,12 @@ enum status reporter_write(struct reporter *r, const char *id, const char *key,
 
 struct reporter *reporter_new(struct loop *loop, struct node *node,
                               struct tls *tls, const char *id,
-                              const char *version)
+                              const char *version, const struct survey *survey)
 {
     struct reporter *r = xcalloc(1, sizeof *r);
     r->node = node;
     r->tls = tls;
+    r->survey = survey;
     r->version = version;
     (void)snprintf(r->id, sizeof r->id, "%s", id);
     r->started_ns = loop_now_ns();

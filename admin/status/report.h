@@ -19,12 +19,13 @@
 
 struct node;
 struct reporter;
+struct survey;
 
-/* `id` is this machine's ID. `tls` has the machine's certificates, and is
- * borrowed. */
+/* `id` is this machine's ID. `tls` has the machine's certificates. It and
+ * the survey are borrowed. */
 struct reporter *reporter_new(struct loop *loop, struct node *node,
                               struct tls *tls, const char *id,
-                              const char *version);
+                              const char *version, const struct survey *survey);
 void reporter_free(struct reporter *r); /* accepts NULL */
 
 /* Records that a mount-only machine is alive, after its periodic "renew"

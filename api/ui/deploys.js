@@ -50,31 +50,61 @@ async function smallValues(from, end, limit) {
   return listing;
 }
 
+const stateOf = text => (STATES.includes(field(text, "state")) ? field(text, "state") : "malformed");
+const troubles = text => ["unhealthy", "drift"].filter(name => field(text, name)).map(name => name + ": " + field(text, name).slice(0, 512));
+
 function machineRow(item, name, stable) {
   const text = item.value ?? "";
-  const state = STATES.includes(field(text, "state")) ? field(text, "state") : "malformed";
-  const isWell = state === "idle" && field(text, "release") === stable;
+  const state = stateOf(text);
+  const isIll = state === "failed" || state === "malformed" || troubles(text).length > 0;
+  const isWell = !isIll && state === "idle" && field(text, "release") === stable;
   return el("tr", {},
     el("th", { scope: "row" }, el("a.key", { href: linkTo(item.key) }, el("bdi", {}, nameOf(name)))),
     el("td.whole", {}, el("code", {}, shortId(field(text, "release")))),
-    el("td.whole", {}, el("span.health" + (isWell ? ".well" : state === "failed" || state === "malformed" ? ".ill" : ""), {}, state)),
+    el("td.whole", {}, el("span.health" + (isWell ? ".well" : isIll ? ".ill" : ""), {}, state)),
     el("td", {}, time(item.time)),
-    el("td", {}, el("bdi.key", {}, nameOf(field(text, "error").slice(0, 512)))));
+    el("td", {}, el("bdi.key", {}, nameOf([field(text, "error").slice(0, 512), ...troubles(text)].filter(part => part).join("; ")))));
 }
 
+const messageOf = (messages, base, id) =>
+  el("bdi", {}, (messages.keys.find(item => item.key === base + "messages/" + id)?.value ?? "").split("\n")[0].slice(0, 200));
+
 // A commit writes the archive's key a second time.
-const releaseRow = (item, id, stable) => el("tr", {},
+const releaseRow = (item, id, stable, message) => el("tr", {},
   el("th", { scope: "row" }, el("code", {}, shortId(id)), id === stable ? " (stable)" : null),
+  el("td", {}, message),
   el("td", {}, size(item.size)),
   el("td", {}, item.version > 1 ? "deployed " : "uploaded ", time(item.time), author(item.author)));
 
-async function serviceSections(name, pages, showMore) {
+async function readService(name, pages) {
   const base = ROOT + name + "/";
   const one = async key => (await range(base + key, null)).keys[0];
-  const [stableKey, trial, machines, releases] = await Promise.all([one("stable"), one("trial"),
+  const [stableKey, trial, machines, messages] = await Promise.all([one("stable"), one("trial"),
     smallValues(base + "machines/", endOf(base + "machines/"), pages * PAGE),
-    range(base + "releases/", endOf(base + "releases/"), { keys_only: true, limit: PAGE })]);
-  const stable = stableKey?.value.trim();
+    smallValues(base + "messages/", endOf(base + "messages/"), PAGE)]);
+  return { base, stableKey, stable: stableKey?.value.trim(), trial, machines, messages };
+}
+
+async function overviewRow(name) {
+  const { base, stableKey, stable, trial, machines, messages } = await readService(name, 1);
+  const reports = machines.keys.filter(item => item.key !== base + "machines/").map(item => item.value ?? "");
+  const problems = Object.entries({
+    behind: text => stableKey && field(text, "confirmed") !== stable,
+    drifted: text => field(text, "drift"),
+    unhealthy: text => field(text, "unhealthy"),
+  }).map(([word, has]) => [reports.filter(has).length, word]).filter(([number]) => number > 0).map(pair => pair.join(" "));
+  return el("tr", {},
+    el("th", { scope: "row" }, el("a", { href: linkTo(name, "deploys") }, el("bdi", {}, nameOf(name)))),
+    el("td", {}, stableKey ? [el("code", {}, shortId(stable)), " ", messageOf(messages, base, stable)] : "none"),
+    el("td", {}, stableKey ? time(stableKey.time) : null),
+    el("td", {}, reports.length + (machines.more ? " or more" : "")),
+    el("td", {}, el("span.health" + (problems.length > 0 ? ".ill" : trial ? "" : ".well"), {},
+      [...(trial ? ["on trial"] : []), ...problems].join(", ") || "ok")));
+}
+
+async function serviceSections(name, pages, showMore) {
+  const { base, stableKey, stable, trial, machines, messages } = await readService(name, pages);
+  const releases = await range(base + "releases/", endOf(base + "releases/"), { keys_only: true, limit: PAGE });
   const below = (listing, folder, row) => listing.keys.filter(item => item.key !== base + folder)
     .map(item => row(item, item.key.slice((base + folder).length), stable));
   releases.keys.sort((a, b) => b.revision - a.revision);
@@ -90,7 +120,8 @@ async function serviceSections(name, pages, showMore) {
       machines.more ? el(".actions", {}, button("Show more machines", showMore)) : null),
     el("section", {}, el("h2", {}, "Releases"),
       releases.keys.length === 0 ? el("p.empty", {}, "No release is stored.")
-        : [table("Releases", ["Release", "Size", "Origin"], below(releases, "releases/", releaseRow)),
+        : [table("Releases", ["Release", "Message", "Size", "Origin"],
+          below(releases, "releases/", (item, id) => releaseRow(item, id, stable, messageOf(messages, base, id)))),
           el("p.state", {}, "To go back to one, run ", el("code", {}, `keelfs deploy ${/^[\w.-]+$/.test(name) ? name : "NAME"} --release ID`), ".")]),
   ];
 }
@@ -135,16 +166,20 @@ export class DeploysView {
 
   async build() {
     const names = await serviceNames();
-    const name = fromLink(this.wanted) || names[0];
-    if (name === undefined) {
+    const name = fromLink(this.wanted) || "";
+    if (name === "" && names.length === 0) {
       return [el("section", {}, el("h2", {}, "Deployments"),
         el("p.empty", {}, "There are no deployments to show. See ", el("code", {}, "keelfs help deploy"), "."))];
     }
     // The links stay in place during a rollout, so that a refresh loses no click.
     if (this.linked !== [name, ...names].join("/")) {
       this.linked = [name, ...names].join("/");
-      fill(this.links, names.map(other =>
-        el("a.button", { href: linkTo(other, "deploys"), "aria-current": other === name }, el("bdi", {}, nameOf(other)))));
+      fill(this.links, ["", ...names].map(other => el("a.button", { href: other ? linkTo(other, "deploys") : "#/deploys",
+        "aria-current": other === name }, el("bdi", {}, other ? nameOf(other) : "All services"))));
+    }
+    if (name === "") {
+      return [el("section", {}, el("h2", {}, "Services"),
+        table("Services", ["Service", "Stable release", "Since", "Machines", "State"], await Promise.all(names.map(overviewRow))))];
     }
     return serviceSections(name, this.pages, () => {
       this.pages++;

@@ -15,7 +15,10 @@
 #include "cmd/deploy/command.h"
 #include "cmd/deploy/commands.h"
 #include "cmd/deploy/contact.h"
-#include "cmd/deploy/installation.h"
+#include "cmd/deploy/drift.h"
+#include "cmd/deploy/inspection.h"
+#include "cmd/deploy/switchover.h"
+#include "lib/base/backoff.h"
 #include "lib/base/log.h"
 
 /* A machine rolls back a release that it is still testing if no new connection
@@ -27,6 +30,15 @@
  * final. */
 #define STABLE_PASSES  3
 #define LAST_REPORT_NS (5 * SECOND_NS)
+/* The pauses between attempts to catch up, and between the health tests of an
+ * unhealthy service. */
+#define RETRY_MIN_NS  (10 * SECOND_NS)
+#define RETRY_MAX_NS  (3600 * SECOND_NS)
+#define RETEST_MAX_NS (30 * SECOND_NS)
+
+/* These errors, in the state file, delay or prevent a retry. */
+#define RESTARTED_TEXT "the agent restarted during the trial"
+#define CHANGED_TEXT   "were changed on this machine"
 
 const struct ctl_flag ctl_agent_run_flags[] = {
     {"config", 0, CTL_TEXT, "",
@@ -59,6 +71,16 @@ struct agent {
     /* The deployment whose release has passed the `check` command on this
      * machine; zeroed if there is none. */
     struct trial checked;
+    struct report findings; /* that check's plan and ports */
+    struct drift drift;
+    /* The installed release whose archive was last requested. */
+    char requested[RELEASE_ID_SIZE];
+    struct backoff retry; /* of the stable release */
+    /* When to test the service's health between trials, or NEVER_NS. */
+    int64_t health_due_ns;
+    struct backoff retest;
+    /* Until when it may still be starting after a rollback, or 0. */
+    int64_t recovery_ns;
 };
 
 static bool equal(const char *a, const char *b)
@@ -96,6 +118,8 @@ static void describe(const struct agent *a, struct report *r)
     const struct orders *o = &a->contact.orders;
     const struct failure *failures = a->installation.record.failures;
     const char *attempt = "", *error = "";
+    *r = (struct report){.is_recovering =
+                             a->recovery_ns != 0 && !is_stopping(a)};
     if (has_trial(a)) {
         attempt = o->trial.attempt;
         r->state = has_failed(a, FOR_TRIAL, attempt) ? REPORT_FAILED
@@ -116,6 +140,19 @@ static void describe(const struct agent *a, struct report *r)
     } else {
         r->state = REPORT_CHECKING;
     }
+    if (r->state == REPORT_CHECKED) {
+        memcpy(r->plan, a->findings.plan, sizeof r->plan);
+        memcpy(r->ports, a->findings.ports, sizeof r->ports);
+        r->is_member = a->findings.is_member;
+    }
+    if (a->contact.ports.pending == 0) {
+        r->tested = a->contact.tested;
+        memcpy(r->answers, a->contact.ports.answers, sizeof r->answers);
+    }
+    memcpy(r->drift, a->drift.text, sizeof r->drift);
+    memcpy(r->unhealthy, a->installation.record.unhealthy, sizeof r->unhealthy);
+    (void)snprintf(r->install, sizeof r->install, "%s",
+                   a->settings.installs_files ? "files" : "link");
     r->step = r->state == REPORT_RUNNING ? a->job.step : 0;
     memcpy(r->release, a->installation.linked, sizeof r->release);
     memcpy(r->confirmed, a->installation.record.confirmed, sizeof r->confirmed);
@@ -211,6 +248,55 @@ static enum status reload(struct agent *a, struct fault *reterr)
                NULL, reterr);
 }
 
+/* --- the service's health between trials --- */
+
+static void save(struct agent *a)
+{
+    struct fault why;
+    if (installation_save(&a->installation, &a->installation.record, &why) !=
+        ST_OK) {
+        log_warn("%s", why.text);
+    }
+}
+
+static enum status check_stop(const struct agent *a, struct fault *reterr)
+{
+    return is_stopping(a) ? fault_set(reterr, ST_CANCELED, "%s", "") : ST_OK;
+}
+
+/* Runs `health` once. An unhealthy service is tested again until it passes. */
+static void test_health(struct agent *a,
+                        enum status (*check_end)(const struct agent *a,
+                                                 struct fault *reterr))
+{
+    char *unhealthy = a->installation.record.unhealthy;
+    const bool was_healthy = unhealthy[0] == '\0';
+    struct fault why = {""};
+    const enum status st =
+        run(a,
+            (struct command){.name = "health",
+                             .text = a->settings.health,
+                             .release = a->installation.linked},
+            check_end, &why);
+    const int64_t now_ns = loop_now_ns();
+    if (st != ST_OK &&
+        (now_ns < a->recovery_ns || check_end(a, NULL) != ST_OK)) {
+        a->health_due_ns = now_ns + HEALTH_NS;
+        return;
+    }
+    a->recovery_ns = 0;
+    a->health_due_ns = st == ST_OK ? NEVER_NS
+                                   : backoff_next(&a->retest, now_ns, HEALTH_NS,
+                                                  RETEST_MAX_NS);
+    /* Keep the first error, so that a retest causes no write. */
+    if (was_healthy != (st == ST_OK)) {
+        record_printable(bytes_of(why.text), unhealthy, REPORT_HEALTH_SIZE);
+        log_line(st == ST_OK ? LOG_INFO : LOG_WARN, "the service is %s%s",
+                 st == ST_OK ? "healthy again" : "unhealthy: ", why.text);
+        save(a);
+    }
+}
+
 /* --- installing a release, and rolling it back --- */
 
 static void begin_job(struct agent *a, enum cause cause)
@@ -224,16 +310,10 @@ static void begin_job(struct agent *a, enum cause cause)
     memcpy(job->release, cause == FOR_TRIAL ? o->trial.release : o->stable,
            sizeof job->release);
     memcpy(job->stable_attempt, o->stable_attempt, sizeof job->stable_attempt);
-    a->installation.record.failures[cause] = (struct failure){.error = ""};
-}
-
-static void save(struct agent *a)
-{
-    struct fault why;
-    if (installation_save(&a->installation, &a->installation.record, &why) !=
-        ST_OK) {
-        log_warn("%s", why.text);
+    if (cause == FOR_STABLE && !has_failed(a, cause, job->attempt)) {
+        a->retry = (struct backoff){0};
     }
+    a->installation.record.failures[cause] = (struct failure){.error = ""};
 }
 
 /* Checks for local edits when the machine is asked to install the release that
@@ -249,7 +329,7 @@ static enum status notice_changes(struct agent *a, const struct release *files,
     if (!equal(a->job.release, i->record.confirmed)) {
         memcpy(f->attempt, a->job.stable_attempt, sizeof f->attempt);
         (void)snprintf(f->error, sizeof f->error,
-                       "the files of release %.8s were changed on this machine",
+                       "the files of release %.8s " CHANGED_TEXT,
                        a->job.release);
         log_warn("%s", f->error);
         save(a);
@@ -257,14 +337,15 @@ static enum status notice_changes(struct agent *a, const struct release *files,
     return st;
 }
 
-static enum status unpack(struct agent *a, struct fault *reterr)
+/* Downloads a release's archive into the state directory. */
+static enum status fetch(struct agent *a, const char *release,
+                         struct fault *reterr)
 {
-    struct installation *i = &a->installation;
     struct arena arena = {0};
     struct release files = {0};
     struct bytes archive;
-    enum status st = service_download(&a->contact.service, a->job.release,
-                                      &arena, &archive, reterr);
+    enum status st = service_download(&a->contact.service, release, &arena,
+                                      &archive, reterr);
     if (st == ST_OK) {
         st = release_unpack(archive, &files, reterr);
     } else if (st != ST_NOT_FOUND && st != ST_INVALID) {
@@ -272,15 +353,81 @@ static enum status unpack(struct agent *a, struct fault *reterr)
         wait_for_event(a, loop_now_ns() + SECOND_NS);
         st = ST_CANCELED; /* the job will be retried */
     }
+    release_fini(&files);
+    if (st == ST_OK) {
+        st = inspection_store(&a->installation, release, archive,
+                              a->checked.release, reterr);
+    }
     arena_fini(&arena);
-    if (st == ST_OK && equal(a->job.release, i->linked)) {
+    return st;
+}
+
+/* The installed release's archive is missing if 0.4.0 installed it. */
+static void fetch_installed(struct agent *a)
+{
+    const char *release = a->installation.linked;
+    struct fault why;
+    if (!equal(release, RELEASE_ORIGINAL) && !equal(release, a->requested) &&
+        (inspection_has_archive(&a->installation, release) ||
+         fetch(a, release, &why) != ST_CANCELED)) {
+        memcpy(a->requested, release, sizeof a->requested);
+    }
+}
+
+/* Unpacks the release for `install: link`. */
+static enum status unpack(struct agent *a, const struct plan *plan,
+                          struct fault *reterr)
+{
+    struct installation *i = &a->installation;
+    const char *release = a->job.release;
+    struct release files;
+    /* In two cases, use the release's files that are on disk instead of
+     * unpacking them again. One is that the release has already passed the
+     * `check` command. The other follows a failed switch, which can leave the
+     * target of the service's symbolic link different from the confirmed (last
+     * good) release: neither of those two is unpacked again. */
+    if (equal(release, i->record.confirmed) != equal(release, i->linked) ||
+        equal(release, a->checked.release)) {
+        return ST_OK;
+    }
+    enum status st = plan_result(plan, &files, reterr);
+    if (st == ST_OK && equal(release, i->linked)) {
         st = notice_changes(a, &files, reterr);
     }
-    if (st == ST_OK && !equal(a->job.release, i->linked)) {
-        st = installation_unpack(i, a->job.release, &files, a->checked.release,
-                                 reterr);
+    if (st == ST_OK && !equal(release, i->linked)) {
+        st =
+            installation_unpack(i, release, &files, a->checked.release, reterr);
     }
     release_fini(&files);
+    return st;
+}
+
+static bool replaces_keys(const struct agent *a)
+{
+    return a->job.cause == FOR_TRIAL && a->contact.orders.trial.replaces_keys;
+}
+
+/* Finds out what the release changes, and returns the path of its files for
+ * the `check` command. */
+static enum status prepare(struct agent *a, char ret[PATH_MAX],
+                           struct fault *reterr)
+{
+    struct installation *i = &a->installation;
+    struct plan plan;
+    enum status st = inspection_plan(i, a->job.release, &plan, reterr);
+    if (st == ST_OK && a->job.cause == FOR_TRIAL) {
+        plan_describe(&plan, a->findings.plan, sizeof a->findings.plan);
+    }
+    if (st == ST_OK && !a->settings.installs_files) {
+        st = unpack(a, &plan, reterr);
+        (void)installation_path(i, a->job.release, ret);
+    } else if (st == ST_OK) {
+        st = plan_check(&plan, replaces_keys(a), reterr);
+        if (st == ST_OK && a->settings.check[0] != '\0') {
+            st = switchover_preview(i, &plan, ret, reterr);
+        }
+    }
+    plan_fini(&plan);
     return st;
 }
 
@@ -288,31 +435,26 @@ static enum status check(struct agent *a, struct fault *reterr)
 {
     struct installation *i = &a->installation;
     const char *release = a->job.release;
-    char path[PATH_MAX];
+    char path[PATH_MAX] = "";
     log_info("checking release %.8s", release);
     send_report(a);
     if (!has_trial(a) || a->job.cause == FOR_TRIAL) {
         a->checked = (struct trial){0};
     }
-    /* In two cases, use the release's files that are on disk instead of
-     * unpacking them again. One is that the release has already passed the
-     * `check` command. The other follows a failed switch, which can leave the
-     * target of the service's symbolic link different from the confirmed (last
-     * good) release: neither of those two is unpacked again. */
-    const bool keeps_files =
-        equal(release, i->record.confirmed) != equal(release, i->linked) ||
-        equal(release, a->checked.release);
     enum status st = installation_verify(i, reterr);
-    if (st == ST_OK && !keeps_files) {
-        st = unpack(a, reterr);
+    if (st == ST_OK) {
+        fetch_installed(a);
+        st = fetch(a, release, reterr);
     }
+    st = st == ST_OK ? prepare(a, path, reterr) : st;
     const struct command command = {.name = "check",
                                     .text = a->settings.check,
                                     .release = release,
-                                    .candidate =
-                                        installation_path(i, release, path),
+                                    .candidate = path,
                                     .directory = a->settings.directory};
-    return st == ST_OK ? run(a, command, check_job, reterr) : st;
+    st = st == ST_OK ? run(a, command, check_job, reterr) : st;
+    switchover_end_preview(i);
+    return st;
 }
 
 static void note_failure(struct local_record *record, const struct job *job,
@@ -331,20 +473,20 @@ static enum status go_live(struct agent *a, struct fault *reterr)
 {
     struct installation *i = &a->installation;
     struct local_record after_crash = i->record;
-    const bool switches = !equal(a->job.release, i->linked);
-    note_failure(&after_crash, &a->job, "the agent restarted during the trial");
-    after_crash.needs_reload |= switches;
-    enum status st = installation_save(i, &after_crash, reterr);
+    bool has_switched;
+    note_failure(&after_crash, &a->job, RESTARTED_TEXT);
+    const enum status st =
+        switchover_forward(i, a->job.release, replaces_keys(a), after_crash,
+                           &has_switched, reterr);
     if (st != ST_OK) {
         return st;
     }
-    a->job.switched_ns = loop_now_ns();
-    if (switches) {
-        log_info("switching to release %.8s", a->job.release);
-        st = installation_switch(i, a->job.release, reterr);
+    if (has_switched) {
+        log_info("switched to release %.8s", a->job.release);
     }
+    a->job.switched_ns = loop_now_ns();
     contact_probe(&a->contact);
-    return st == ST_OK && switches ? reload(a, reterr) : st;
+    return has_switched ? reload(a, reterr) : ST_OK;
 }
 
 /* Runs the `health` command repeatedly until this installation of a release
@@ -358,6 +500,7 @@ static enum status supervise(struct agent *a, struct fault *reterr)
                                    .text = a->settings.health,
                                    .release = a->job.release};
     const bool has_health = health.text[0] != '\0';
+    const int64_t started_ns = loop_now_ns() + a->settings.grace_ms * MS_NS;
     struct job *job = &a->job;
     /* A service needs a moment to act on a reload. */
     int64_t due_ns = loop_now_ns() + (has_health ? HEALTH_NS : 0);
@@ -380,11 +523,16 @@ static enum status supervise(struct agent *a, struct fault *reterr)
             wait_for_event(a, due_ns);
             continue;
         }
-        if ((st = run(a, health, check_job, reterr)) != ST_OK) {
+        const bool may_fail = passes == 0 && loop_now_ns() < started_ns;
+        st = run(a, health, check_job, reterr);
+        due_ns = loop_now_ns() + HEALTH_NS;
+        if (st != ST_OK && may_fail) {
+            continue; /* the service may still be starting */
+        }
+        if (st != ST_OK) {
             break;
         }
         passes++;
-        due_ns = loop_now_ns() + HEALTH_NS;
         if (step != healthy_step) {
             healthy_step = step;
             healthy_ns = loop_now_ns();
@@ -408,19 +556,15 @@ static enum status confirm(struct agent *a, struct fault *reterr)
     const enum status st = installation_save(&a->installation, &record, reterr);
     if (st == ST_OK) {
         a->installation.record = record;
+        a->drift.text[0] = '\0';
+        a->health_due_ns = NEVER_NS;
+        a->recovery_ns = 0;
         log_info("confirmed release %.8s", a->job.release);
+        if (switchover_finish(&a->installation, reterr) != ST_OK) {
+            log_warn("%s", reterr->text);
+        }
     }
     return st;
-}
-
-static enum status restore_link(struct installation *i, struct fault *reterr)
-{
-    if (equal(i->linked, i->record.confirmed)) {
-        return ST_OK;
-    }
-    log_info("going back to release %.8s", i->record.confirmed);
-    i->record.needs_reload = true;
-    return installation_switch(i, i->record.confirmed, reterr);
 }
 
 /* Rolls back to the confirmed (last good) release. If that fails, the reason is
@@ -429,10 +573,18 @@ static void go_back(struct agent *a, struct fault *error)
 {
     struct installation *i = &a->installation;
     struct fault why, first = *error;
-    enum status st = restore_link(i, &why);
-    if (i->record.needs_reload && equal(i->linked, i->record.confirmed)) {
+    enum status st = switchover_back(i, &why);
+    const bool has_switched = i->record.needs_reload;
+    if (st == ST_OK && has_switched) {
         st = reload(a, &why);
         i->record.needs_reload = false;
+    }
+    if (has_switched && a->settings.health[0] != '\0') {
+        a->health_due_ns = loop_now_ns() + HEALTH_NS;
+        a->recovery_ns = loop_now_ns() + a->settings.grace_ms * MS_NS;
+    } else if (has_switched) {
+        record_printable(bytes_of(st != ST_OK ? why.text : ""),
+                         i->record.unhealthy, sizeof i->record.unhealthy);
     }
     if (st != ST_OK) {
         log_error("while going back: %s", why.text);
@@ -456,9 +608,16 @@ static void end_job(struct agent *a, enum status st, struct fault *why)
         if (why->text[0] != '\0') {
             note_failure(&a->installation.record, &a->job, why->text);
         }
+        if (why->text[0] != '\0' && a->job.cause == FOR_STABLE) {
+            /* Count from the last retry's due time, which may be long ago. */
+            a->retry.due_ns = loop_now_ns();
+            (void)backoff_next(&a->retry, a->retry.due_ns, RETRY_MIN_NS,
+                               RETRY_MAX_NS);
+        }
         save(a);
     }
     a->job.switched_ns = 0;
+    a->drift.due_ns = 0;
 }
 
 /* --- choosing between the release being deployed and the stable one --- */
@@ -469,7 +628,13 @@ static void check_trial(struct agent *a)
     struct fault why;
     begin_job(a, FOR_TRIAL);
     enum status st = check(a, &why);
+    if (st == ST_OK && a->settings.health[0] != '\0') {
+        a->recovery_ns = 0;
+        test_health(a, check_job);
+    }
     if (st == ST_OK) {
+        ports_describe(a->contact.service.loop, a->settings.ports,
+                       a->contact.service.options.endpoints[0], &a->findings);
         a->checked = trial;
     } else if (st == ST_NOT_FOUND) {
         /* The archive may be missing only because `keelfs deploy` has just
@@ -496,6 +661,17 @@ static void try_release(struct agent *a, enum cause cause)
     end_job(a, st, &why);
 }
 
+/* Returns when to install the stable release, or NEVER_NS. */
+static int64_t catch_up_ns(const struct agent *a)
+{
+    const struct failure *f = &a->installation.record.failures[FOR_STABLE];
+    return !lacks_stable(a) ? NEVER_NS
+           : !has_failed(a, FOR_STABLE, a->contact.orders.stable_attempt) ? 0
+           : has_trial(a) || strstr(f->error, CHANGED_TEXT) != NULL
+               ? NEVER_NS
+               : a->retry.due_ns;
+}
+
 static bool do_next_job(struct agent *a)
 {
     const struct orders *o = &a->contact.orders;
@@ -506,13 +682,30 @@ static bool do_next_job(struct agent *a)
         check_trial(a);
     } else if (is_open && o->is_named) {
         try_release(a, FOR_TRIAL);
-    } else if (lacks_stable(a) &&
-               !has_failed(a, FOR_STABLE, o->stable_attempt)) {
+    } else if (loop_now_ns() >= catch_up_ns(a)) {
         try_release(a, FOR_STABLE);
     } else {
         return false;
     }
     return true;
+}
+
+/* Does the next piece of work between jobs, or waits. */
+static void idle(struct agent *a)
+{
+    const bool scans = a->settings.reports && a->contact.orders.revision != 0;
+    const int64_t scan_ns = scans ? a->drift.due_ns : NEVER_NS;
+    const int64_t retry_ns = catch_up_ns(a);
+    const int64_t due_ns =
+        scan_ns < a->health_due_ns ? scan_ns : a->health_due_ns;
+    if (loop_now_ns() >= scan_ns) {
+        fetch_installed(a);
+        drift_scan(&a->drift, &a->installation);
+    } else if (loop_now_ns() >= a->health_due_ns) {
+        test_health(a, check_stop);
+    } else {
+        wait_for_event(a, retry_ns < due_ns ? retry_ns : due_ns);
+    }
 }
 
 /* Installs the stable release, for --once. Returns the exit status. */
@@ -536,7 +729,7 @@ static int run_once(struct agent *a)
     return equal(record->confirmed, RELEASE_ORIGINAL) ? CTL_ERROR : 0;
 }
 
-/* Starts the agent. It points the service's symbolic link back to the confirmed
+/* Starts the agent. It restores the confirmed
  * (last good) release before it reports readiness to systemd, so that services
  * that start after the agent never read an unconfirmed release. The `reload`
  * command runs after the notification, because it may wait for such a
@@ -547,8 +740,16 @@ static void start(struct agent *a, const struct args *args)
     struct fault why;
     machine_check(installation_open(i, &a->settings, &why), &why);
     machine_check(installation_take_over(i, &why), &why);
-    machine_check(restore_link(i, &why), &why);
+    machine_check(switchover_back(i, &why), &why);
     contact_open(&a->contact, args, a->settings.machine);
+    drift_init(&a->drift, a->contact.service.loop);
+    a->health_due_ns = i->record.unhealthy[0] != '\0' ? 0 : NEVER_NS;
+    /* A release that may have crashed the machine gets the longest pause. */
+    a->retry.due_ns =
+        loop_now_ns() +
+        (equal(i->record.failures[FOR_STABLE].error, RESTARTED_TEXT)
+             ? RETRY_MAX_NS
+             : RETRY_MIN_NS);
     struct notify *manager = notify_new(a->contact.service.loop);
     notify_ready(manager);
     notify_free(manager);
@@ -579,7 +780,7 @@ int ctl_agent_run(const struct args *args)
     }
     while (!is_once && !is_stopping(&a)) {
         if (!do_next_job(&a)) {
-            wait_for_event(&a, NEVER_NS);
+            idle(&a);
         }
     }
     const int64_t until_ns = loop_now_ns() + LAST_REPORT_NS;
@@ -587,6 +788,7 @@ int ctl_agent_run(const struct args *args)
     while (!contact_has_reported(&a.contact) && loop_now_ns() < until_ns) {
         wait_for_event(&a, until_ns);
     }
+    drift_fini(&a.drift);
     contact_close(&a.contact);
     installation_close(&a.installation);
     arena_fini(&a.settings.arena);

@@ -9,6 +9,7 @@
 #include "cmd/deploy/commands.h"
 #include "cmd/deploy/installation.h"
 #include "cmd/deploy/service.h"
+#include "cmd/deploy/switchover.h"
 #include "lib/base/disk.h"
 #include "lib/base/text.h"
 
@@ -16,17 +17,28 @@
 
 const struct ctl_flag ctl_agent_add_flags[] = {
     {"directory", 0, CTL_TEXT, "",
-     "Install releases at this absolute path, which becomes a symbolic link"},
+     "Install releases into this directory, or as this existing file"},
+    {"install", 0, CTL_TEXT, "link",
+     "With 'files', replace single files in the directory, which is "
+     "recommended. With 'link', replace the directory with a symbolic link, "
+     "and switch all files at once"},
+    {"keep", 0, CTL_LIST, "",
+     "Never change the files that match this pattern; may be repeated"},
     {"check", 0, CTL_TEXT, "",
      "Run this shell command to check a release before any machine runs it"},
     {"reload", 0, CTL_TEXT, "",
      "Run this shell command after each change of the directory"},
     {"health", 0, CTL_TEXT, "",
      "Run this shell command every second while a release is on trial"},
+    {"grace", 0, CTL_TIME, "10s",
+     "Give the service this long after a reload to become healthy"},
+    {"ports", 0, CTL_TEXT, "",
+     "Reject a release that closes one of these TCP ports, such as 22,443, to "
+     "other machines"},
     {"machine", 0, CTL_TEXT, "",
      "Report under this name; default: the machine's name"},
     {"state", 0, CTL_TEXT, "",
-     "Unpack releases below this directory; default: "
+     "Keep releases and copies of local changes here; default: "
      "/var/lib/keelfs-agent/NAME"},
     {"report", 0, CTL_BOOL, "true",
      "Take part in trials. With --report=false, only follow the stable "
@@ -121,18 +133,27 @@ static enum status enlist(struct service *c, const struct agent_settings *s,
 }
 
 /* Fails if the new settings change an existing agent's directory, state
- * directory, machine name or `report` setting. */
+ * directory, machine name or `report` setting, or turn its directory into a
+ * link. */
 static enum status check_change(const char *path, const char *service,
                                 const struct agent_settings *new,
                                 struct fault *reterr)
 {
     struct agent_settings old;
-    const bool moves =
-        agent_settings_read(path, service, &old, NULL) == ST_OK &&
-        (strcmp(old.directory, new->directory) != 0 ||
-         strcmp(old.state, new->state) != 0 ||
-         strcmp(old.machine, new->machine) != 0 || old.reports != new->reports);
+    const bool exists = agent_settings_read(path, service, &old, NULL) == ST_OK;
+    const bool moves = exists && (strcmp(old.directory, new->directory) != 0 ||
+                                  strcmp(old.state, new->state) != 0 ||
+                                  strcmp(old.machine, new->machine) != 0 ||
+                                  old.reports != new->reports);
     arena_fini(&old.arena);
+    if (exists && old.installs_files && !new->installs_files) {
+        return fault_set(
+            reterr, ST_EXISTS,
+            "the agent for '%s' installs files, and a link would hide this "
+            "machine's own: "
+            "add --install files, or run 'keelfs agent remove %s' first",
+            service, service);
+    }
     return moves ? fault_set(reterr, ST_EXISTS,
                              "the agent for '%s' has another directory, state, "
                              "machine or report setting: run 'keelfs agent "
@@ -150,6 +171,7 @@ static enum status add(struct service *c, const char *draft, const char *path,
     struct installation i = {.lock = -1, .parent = -1};
     enum status st = agent_settings_read(draft, c->name, &s, reterr);
     st = st == ST_OK ? check_change(path, c->name, &s, reterr) : st;
+    st = st == ST_OK ? agent_settings_check_others(&s, c->name, reterr) : st;
     st = st == ST_OK ? enlist(c, &s, NULL, reterr) : st;
     st = st == ST_OK ? installation_open(&i, &s, reterr) : st;
     if (st == ST_OK) {
@@ -195,6 +217,13 @@ int ctl_agent_add(const struct args *a)
     save_connection(a, dir);
     machine_check(disk_sync_parent(path, &why), &why);
     (void)unit_of(service, unit);
+    if (!args_given(a, "install")) {
+        ctl_note("Note: %s is now a symbolic link. '--install files' is "
+                 "recommended instead: it keeps the real directory, "
+                 "so that bind mounts, AppArmor and package upgrades keep "
+                 "working. Repeat this command with it to convert the agent.",
+                 args_text(a, "directory"));
+    }
     if (!m.has_systemd || args_bool(a, "no-start")) {
         (void)printf("Wrote %s. Start the agent with:\n  %s %s\n", path,
                      m.has_systemd ? "systemctl enable --now"
@@ -256,6 +285,9 @@ int ctl_agent_remove(const struct args *a)
                  unit);
     }
     machine_check(installation_open(&i, &s, &why), &why);
+    if (!i.has_link) {
+        machine_check(switchover_back(&i, &why), &why);
+    }
     machine_check(installation_dissolve(&i, &why), &why);
     installation_close(&i);
     if (s.reports) {
@@ -263,7 +295,13 @@ int ctl_agent_remove(const struct args *a)
     }
     (void)unlink(path);
     (void)unlink(agent_settings_path(service, ".env", path));
-    (void)printf("%s is an ordinary directory again.\n", s.directory);
+    (void)printf("%s %s.\n", s.directory,
+                 i.has_link ? "is an ordinary directory again"
+                            : "is no longer managed by an agent");
+    if (access(i.saved, F_OK) == 0) {
+        (void)printf("Local files that deployments replaced are in %s.\n",
+                     i.saved);
+    }
     if (access(i.original, F_OK) == 0) {
         (void)printf("Its files from before the first deployment are in %s.\n",
                      i.original);

@@ -186,7 +186,8 @@ static enum status find_commit(struct attempt *t, struct fault *reterr)
     return ST_OK;
 }
 
-enum status attempt_commit(struct attempt *t, struct fault *reterr)
+enum status attempt_commit(struct attempt *t, const char *message,
+                           struct fault *reterr)
 {
     struct service *c = t->service;
     struct stored_release *all;
@@ -195,7 +196,7 @@ enum status attempt_commit(struct attempt *t, struct fault *reterr)
     (void)snprintf(line, sizeof line, "%s\n", t->trial.release);
     /* The second put rewrites the archive's key with its current value, so that
      * the key records this deployment's time and author. */
-    struct kv_op ops[3 + PRUNED_MAX] = {
+    struct kv_op ops[4 + 2 * PRUNED_MAX] = {
         {.type = KV_OP_PUT,
          .put = {.key = service_key(c, &t->arena, "", "stable"),
                  .value = bytes_of(line)}},
@@ -206,12 +207,21 @@ enum status attempt_commit(struct attempt *t, struct fault *reterr)
     if (st != ST_OK) {
         return st == ST_TIMEOUT ? ST_NO_LEADER : st;
     }
-    for (size_t i = 0; i < stored && count < count_of(ops); i++) {
+    if (message[0] != '\0') {
+        ops[count++] = service_private_put(
+            c, service_key(c, &t->arena, "messages/", t->trial.release),
+            bytes_of(message));
+    }
+    for (size_t i = 0; i < stored && count + 1 < count_of(ops); i++) {
         if (strcmp(all[i].id, t->trial.release) != 0 &&
             ++kept > RELEASES_KEPT) {
             ops[count++] =
                 (struct kv_op){.type = KV_OP_DELETE_RANGE,
                                .delete_range.keys.key = all[i].item->key};
+            ops[count++] =
+                (struct kv_op){.type = KV_OP_DELETE_RANGE,
+                               .delete_range.keys.key = service_key(
+                                   c, &t->arena, "messages/", all[i].id)};
         }
     }
     st = write_as_holder(t, ops, count, reterr);

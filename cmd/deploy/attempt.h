@@ -4,7 +4,7 @@
 #ifndef CMD_DEPLOY_ATTEMPT_H
 #define CMD_DEPLOY_ATTEMPT_H
 
-#include "cmd/deploy/records.h"
+#include "admin/deploy/records.h"
 #include "cmd/deploy/service.h"
 
 struct attempt {
@@ -35,9 +35,11 @@ enum status attempt_upload(struct attempt *t, struct bytes archive,
 enum status attempt_advance(struct attempt *t, struct bytes machines,
                             struct fault *reterr) MUST_USE;
 /* Writes the release's ID to the key `stable`, deletes the key `trial` and
- * prunes old releases, all in one transaction. ST_TIMEOUT: the outcome is
+ * prunes old releases, all in one transaction. An empty message leaves the
+ * release's message as it is. ST_TIMEOUT: the outcome is
  * unknown. */
-enum status attempt_commit(struct attempt *t, struct fault *reterr) MUST_USE;
+enum status attempt_commit(struct attempt *t, const char *message,
+                           struct fault *reterr) MUST_USE;
 /* Revokes the lease, and deletes an archive that only this attempt needed.
  * Returns false if the cluster did not respond. */
 bool attempt_end(struct attempt *t);

@@ -13,8 +13,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "admin/deploy/records.h"
 #include "cmd/common/descendants.h"
-#include "cmd/deploy/records.h"
 
 #define PIPE_BYTES 65536
 

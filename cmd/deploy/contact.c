@@ -62,11 +62,19 @@ static void accept_orders(struct contact *c, const struct kv_txn *read)
      * its deployment would never end. */
     if (trial->items_count == 1 && trial->items[0].lease != 0 &&
         trial_parse(trial->items[0].value, &o.trial)) {
-        o.is_named = trial_names(&o.trial, c->machine);
-        o.trial.machines = BYTES_NONE;
+        o.is_named = record_has_word(o.trial.machines, c->machine);
     } else {
         o.trial = (struct trial){0};
     }
+    if (!record_has_word(o.trial.witnesses, c->machine)) {
+        ports_end_test(&c->ports);
+        c->tested = 0;
+    } else if (c->tested != o.trial.step ||
+               strcmp(o.trial.attempt, c->orders.trial.attempt) != 0) {
+        ports_test(&c->ports, c->service.loop, o.trial.ports);
+        c->tested = o.trial.step;
+    }
+    o.trial.machines = o.trial.witnesses = o.trial.ports = BYTES_NONE;
     c->orders = o;
 }
 
@@ -239,15 +247,22 @@ bool contact_has_reported(const struct contact *c)
 /* --- connecting and reconnecting --- */
 
 /* Adds the endpoints from the PKI directory's list of members, which
- * keelfs-mount.service keeps current on a mount-only machine. */
+ * keelfs-mount.service keeps current on a mount-only machine, and from the
+ * client settings, which `keelfs move` changes on a member. */
 static void learn_endpoints(struct contact *c)
 {
     struct machine m;
     struct buf list = {0};
     char trusted[PATH_MAX];
     machine_open(&m);
-    if (strcmp(c->cacert, pki_path(m.pki, PKI_TRUSTED, trusted)) == 0 &&
-        pki_read(m.pki, PKI_ENDPOINTS, &list, NULL) == ST_OK) {
+    if (strcmp(c->cacert, pki_path(m.pki, PKI_TRUSTED, trusted)) != 0) {
+        return;
+    }
+    if (settings_read(m.etc, CLIENT_SETTINGS, &list)) {
+        service_add_endpoints(&c->service,
+                              fields_get(&list, "ETCDCTL_ENDPOINTS"));
+    }
+    if (pki_read(m.pki, PKI_ENDPOINTS, &list, NULL) == ST_OK) {
         service_add_endpoints(&c->service, fields_text(&list));
     }
     buf_fini(&list);
@@ -321,6 +336,7 @@ void contact_close(struct contact *c)
     if (c->is_watching) {
         kv_unwatch(c->service.kv, &c->watch);
     }
+    ports_end_test(&c->ports);
     /* Free the client first, because its callbacks use the timers. */
     client_free(c->service.client);
     c->service.client = NULL;

@@ -5,7 +5,8 @@
 #ifndef CMD_DEPLOY_CONTACT_H
 #define CMD_DEPLOY_CONTACT_H
 
-#include "cmd/deploy/records.h"
+#include "admin/deploy/records.h"
+#include "cmd/deploy/ports.h"
 #include "cmd/deploy/service.h"
 #include "lib/base/backoff.h"
 
@@ -17,8 +18,8 @@ struct orders {
     /* The ID under which the agent records its attempt to install the release
      * in `stable`. It changes with each write of that key. */
     char stable_attempt[ATTEMPT_ID_SIZE];
-    /* The contents of the key `trial`, zeroed if it is absent. trial.machines
-     * is always empty; see is_named. */
+    /* The contents of the key `trial`, zeroed if it is absent. Its lists are
+     * always empty; see is_named. */
     struct trial trial;
     /* The key `trial` lists this machine among those that must run the
      * release. */
@@ -31,6 +32,10 @@ struct contact {
     /* When the last successful read over a new connection began
      * (contact_probe()). */
     int64_t reached_ns;
+    /* As a witness, this machine tests the ports that the key `trial` lists.
+     * `tested` is the step of that test, or 0. */
+    struct port_test ports;
+    uint64_t tested;
 
     /* The fields below are private to contact.c. */
     const char *machine, *cacert;

@@ -8,6 +8,7 @@
 #include "cmd/deploy/commands.h"
 #include "cmd/deploy/display.h"
 #include "cmd/deploy/inventory.h"
+#include "cmd/deploy/origin.h"
 #include "cmd/deploy/rollout.h"
 #include "cmd/deploy/source.h"
 #include "lib/base/quote.h"
@@ -15,6 +16,13 @@
 #include "lib/pki/token.h"
 
 const struct ctl_flag ctl_deploy_flags[] = {
+    {"message", 'm', CTL_TEXT, "",
+     "Describe the release in one line; default: the source's git commit"},
+    {"owner", 0, CTL_TEXT, "",
+     "Give all files this USER[:GROUP], or with 'source' their owners in the "
+     "source"},
+    {"replace-keys", 0, CTL_BOOL, "false",
+     "Let the release replace private keys that no release has installed"},
     {"first", 0, CTL_TEXT, "",
      "Try the release on this machine first; default: the first by name"},
     {"wait", 0, CTL_TIME, "10s",
@@ -29,6 +37,9 @@ const struct ctl_flag ctl_deploy_flags[] = {
      "Switch all machines in one stage, after all have checked the release"},
     {"dry-run", 0, CTL_BOOL, "false",
      "Show the difference from the stable release, and run only the checks"},
+    {"show-private", 0, CTL_BOOL, "false",
+     "With --dry-run, also print private keys and files that not all users may "
+     "read"},
     {"follow", 0, CTL_BOOL, "false",
      "Keep running, and deploy DIRECTORY whenever it has changed and then been "
      "quiet for two seconds"},
@@ -47,7 +58,7 @@ static void check_flags(const struct args *a)
         {"follow", "release"},    {"follow", "confirm"},
         {"follow", "dry-run"},    {"all-at-once", "confirm"},
         {"all-at-once", "first"}, {"status", "follow"},
-        {"status", "dry-run"}};
+        {"status", "dry-run"},    {"release", "owner"}};
     if ((a->words_count == 2) + args_given(a, "release") +
             args_bool(a, "status") !=
         1) {
@@ -60,9 +71,10 @@ static void check_flags(const struct args *a)
                      conflicts[i][0], conflicts[i][1]);
         }
     }
-    ctl_warn_ignored(
-        a, "status",
-        "first,wait,confirm,skip-offline,all-at-once,offline-after,timeout");
+    ctl_warn_ignored(a, "status",
+                     "first,wait,confirm,skip-offline,all-at-once,offline-"
+                     "after,timeout,message,owner,replace-keys,show-private");
+    origin_check_owner(a);
     ctl_warn_ignored(a, "dry-run", "wait,confirm,all-at-once");
     if (args_ms(a, "timeout") <= 0 || args_ms(a, "offline-after") <= 0) {
         ctl_fail(CTL_BAD_ARGS,
@@ -98,11 +110,12 @@ static enum status read_stable(struct service *c, char ret[RELEASE_ID_SIZE],
     return st;
 }
 
-/* Prints how many files differ from the stable release, and with `prints` also
+/* Prints how many files differ from the stable release, and with --dry-run also
  * the differences. If the stable release is missing or damaged, all files count
  * as new. */
 static enum status announce(struct service *c, const struct release *files,
-                            const char *id, bool prints, struct fault *reterr)
+                            const char *id, const struct args *a,
+                            struct fault *reterr)
 {
     struct arena arena = {0};
     struct release old = {0};
@@ -115,11 +128,16 @@ static enum status announce(struct service *c, const struct release *files,
         release_fini(&old);
     }
     if (st == ST_OK) {
-        const size_t count = display_difference(&old, files, prints);
+        const size_t count =
+            display_difference(&old, files,
+                               !args_bool(a, "dry-run")       ? SHOW_NOTHING
+                               : args_bool(a, "show-private") ? SHOW_ALL
+                                                              : SHOW_PUBLIC);
         result_text("release", id);
         result_number("changed_files", (int64_t)count);
         (void)printf("release %.8s: %zu file%s changed\n", id, count,
                      count == 1 ? "" : "s");
+        origin_print_owners(&old, files);
     }
     release_fini(&old);
     arena_fini(&arena);
@@ -131,11 +149,11 @@ static enum status announce(struct service *c, const struct release *files,
 static enum status deploy(struct service *c, const struct args *a,
                           const struct release *files, struct bytes archive)
 {
-    char id[RELEASE_ID_SIZE];
+    char id[RELEASE_ID_SIZE], message[RELEASE_MESSAGE_SIZE];
     struct kv_status facts;
     struct fault why;
     pki_hash(archive, id);
-    if (announce(c, files, id, args_bool(a, "dry-run"), &why) != ST_OK) {
+    if (announce(c, files, id, a, &why) != ST_OK) {
         (void)print_error(&why);
         return ST_BUSY;
     }
@@ -151,7 +169,8 @@ static enum status deploy(struct service *c, const struct args *a,
                       archive.size, size_max);
         return ST_TOO_LARGE;
     }
-    const enum status st = rollout_run(c, a, id, archive);
+    origin_message(a, message);
+    const enum status st = rollout_run(c, a, id, archive, message);
     result_bool("deployed", st == ST_OK && !args_bool(a, "dry-run"));
     return st;
 }
@@ -163,6 +182,8 @@ static enum status deploy_directory(struct service *c, const struct args *a)
     struct fault why;
     enum status st = source_read(c, a->words[1], &files, &why);
     if (st == ST_OK) {
+        origin_warn_if_live(a->words[1]);
+        origin_set_owner(a, &files);
         st = release_pack(&files, &archive, &why);
     }
     st = st == ST_OK ? deploy(c, a, &files, buf_bytes(&archive))
@@ -246,6 +267,7 @@ static void follow(struct service *c, const struct args *a)
         struct fault why = {""};
         enum status st = source_watch_next(&watch, &files, &why);
         if (st == ST_OK) {
+            origin_set_owner(a, &files);
             st = deploy_change(c, a, &files, &why);
         }
         release_fini(&files);

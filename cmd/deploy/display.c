@@ -49,18 +49,40 @@ static const struct diff_file *describe(const struct release_file *f,
     return ret;
 }
 
+/* The top directory is ignored, because temporary directories are private. */
+static bool is_private(const struct release *r, const struct release_file *f)
+{
+    if (f == NULL || !S_ISREG(f->mode)) {
+        return false;
+    }
+    bool is_closed = (f->mode & S_IROTH) == 0 || release_is_key(f);
+    while ((f = release_parent(r, f->path))->path[0] != '\0') {
+        is_closed |= (f->mode & S_IXOTH) == 0;
+    }
+    return is_closed;
+}
+
 static void print_file(const struct release_file *old,
-                       const struct release_file *new)
+                       const struct release_file *new, bool hides)
 {
     struct arena arena = {0};
     struct diff_file from, to;
+    if (hides) {
+        (void)fputs("# ", stdout);
+        print_name(bytes_of(new != NULL ? new->path : old->path));
+        (void)printf(": private file %s; --show-private prints it\n",
+                     old == NULL   ? "added"
+                     : new == NULL ? "removed"
+                                   : "changed");
+        return;
+    }
     diff_print(describe(old, "stable", &arena, &from),
                describe(new, "new", &arena, &to));
     arena_fini(&arena);
 }
 
 size_t display_difference(const struct release *old, const struct release *new,
-                          bool prints)
+                          enum display_level level)
 {
     size_t count = 0;
     /* If there is no old release, skip the new one's top directory. */
@@ -74,8 +96,10 @@ size_t display_difference(const struct release *old, const struct release *new,
         if (order != 0 || !has_same_attributes(a, b) ||
             !bytes_equal(a->contents, b->contents)) {
             count++;
-            if (prints) {
-                print_file(a, b);
+            if (level != SHOW_NOTHING) {
+                print_file(a, b,
+                           level != SHOW_ALL &&
+                               (is_private(old, a) || is_private(new, b)));
             }
         }
     }
@@ -112,8 +136,17 @@ static void show_pointer(const char *name, const struct kv_item *item,
     }
 }
 
-static void show_release(const struct stored_release *r, struct arena *arena)
+static void show_release(struct service *c, const struct stored_release *r,
+                         struct arena *arena)
 {
+    const struct kv_range_spec spec = {
+        .keys.key = service_key(c, arena, "messages/", r->id)};
+    struct response found;
+    char message[RELEASE_MESSAGE_SIZE] = "";
+    if (service_read(c, spec, arena, &found, NULL) == ST_OK &&
+        found.count > 0) {
+        record_message(found.items[0].value, message);
+    }
     /* The upload creates the key that holds a release's archive, and each
      * successful deployment rewrites it. A key that is still at version 1 was
      * therefore never deployed. */
@@ -123,6 +156,7 @@ static void show_release(const struct stored_release *r, struct arena *arena)
         open_release(NULL, r->id, r->item);
         result_number("bytes", (int64_t)r->item->value_size);
         result_bool("deployed", was_deployed);
+        result_text("message", message);
         result_close();
         return;
     }
@@ -130,6 +164,9 @@ static void show_release(const struct stored_release *r, struct arena *arena)
     (void)printf("  %.8s  %6s  %s%s\n", r->id, size,
                  was_deployed ? "deployed" : "uploaded",
                  inventory_origin(r->item, arena));
+    if (message[0] != '\0') {
+        (void)printf("            %s\n", message);
+    }
 }
 
 static void show_machine(const struct fleet_machine *m, int width)
@@ -141,15 +178,20 @@ static void show_machine(const struct fleet_machine *m, int width)
         result_text("release", r->release);
         result_text("state", report_state_name(r->state));
         result_text("error", r->error);
+        result_text("install", r->install);
+        result_text("drift", r->drift);
+        result_text("unhealthy", r->unhealthy);
         result_close();
         return;
     }
-    (void)printf("  %-*s  %-8.8s  %s%s%s\n", width, m->name, r->release,
+    (void)printf("  %-*s  %-8.8s  %s%s%s%s%s%s%s\n", width, m->name, r->release,
                  report_state_name(r->state),
                  r->error[0] == '\0'         ? ""
                  : r->state == REPORT_FAILED ? ": "
                                              : "; last error: ",
-                 r->error);
+                 r->error, r->unhealthy[0] != '\0' ? "; unhealthy: " : "",
+                 r->unhealthy, r->drift[0] != '\0' ? "; drift: " : "",
+                 r->drift);
 }
 
 static void open_list(const char *name, size_t count)
@@ -193,7 +235,7 @@ static enum status print_releases(struct service *c, struct arena *arena,
                  arena);
     open_list("releases", count);
     for (size_t i = 0; i < count; i++) {
-        show_release(&all[i], arena);
+        show_release(c, &all[i], arena);
     }
     result_close();
     return ST_OK;

@@ -5,10 +5,11 @@
 #include "cmd/deploy/release.h"
 #include "cmd/deploy/service.h"
 
-/* Returns the number of files that differ. If `prints` is true, also prints
- * each difference. */
+enum display_level { SHOW_NOTHING, SHOW_PUBLIC, SHOW_ALL };
+
+/* Returns the number of files that differ, and prints the differences. */
 size_t display_difference(const struct release *old, const struct release *new,
-                          bool prints);
+                          enum display_level level);
 /* Prints the output of `keelfs deploy --status`. */
 enum status display_status(struct service *c, struct fault *reterr) MUST_USE;
 

@@ -95,6 +95,8 @@ enum status installation_save(const struct installation *i,
     struct buf text = {0};
     buf_printf(&text, "confirmed: %s\nneeds-reload: %s\n", record->confirmed,
                record->needs_reload ? "yes" : "no");
+    buf_printf(&text, "unhealthy: %s\nsingle-file: %s\n", record->unhealthy,
+               i->is_file ? "yes" : "no");
     for (size_t n = 0; n < count_of(failure_fields); n++) {
         buf_printf(&text, "%s: %s\n%s: %s\n", failure_fields[n][0],
                    record->failures[n].attempt, failure_fields[n][1],
@@ -125,7 +127,11 @@ static void read_record(struct installation *i)
             ? buf_bytes(&file)
             : BYTES_NONE;
     (void)record_release(record_field(text, "confirmed"), r->confirmed);
-    if (!is_unpacked(i, r->confirmed)) {
+    record_printable(record_field(text, "unhealthy"), r->unhealthy,
+                     sizeof r->unhealthy);
+    i->is_file =
+        bytes_equal(record_field(text, "single-file"), bytes_of("yes"));
+    if (i->has_link ? !is_unpacked(i, r->confirmed) : r->confirmed[0] == '\0') {
         (void)snprintf(r->confirmed, sizeof r->confirmed, "%s",
                        is_unpacked(i, i->linked) ? i->linked
                                                  : RELEASE_ORIGINAL);
@@ -231,6 +237,9 @@ enum status installation_verify(struct installation *i, struct fault *reterr)
     const char *directory = i->settings->directory;
     char target[PATH_MAX];
     struct stat s;
+    if (!i->has_link) {
+        return i->is_file ? ST_OK : make_directory(directory, NULL, reterr);
+    }
     if (!is_unpacked(i, i->linked)) {
         return link_lost(i, reterr);
     }
@@ -257,11 +266,16 @@ enum status installation_open(struct installation *i,
                               struct fault *reterr)
 {
     char lock[PATH_MAX];
+    struct stat s;
     *i = (struct installation){.settings = settings, .lock = -1, .parent = -1};
     name_sibling(settings->directory, "original", i->original);
     name_sibling(settings->directory, "spare", i->spare);
+    (void)pki_path(settings->state, "releases", i->releases);
+    (void)pki_path(settings->state, "archives", i->archives);
+    (void)pki_path(settings->state, "saved", i->saved);
+    (void)pki_path(settings->state, "preview", i->preview);
     const enum status st = make_directory(
-        pki_path(settings->state, "releases", i->releases), NULL, reterr);
+        settings->installs_files ? settings->state : i->releases, NULL, reterr);
     if (st != ST_OK) {
         return st;
     }
@@ -278,7 +292,18 @@ enum status installation_open(struct installation *i,
                    : fault_sys(reterr, errno, "cannot lock '%s'", lock);
     }
     read_link(i);
+    i->has_link = !settings->installs_files || i->linked[0] != '\0';
     read_record(i);
+    if (stat(settings->directory, &s) == 0) {
+        i->is_file = S_ISREG(s.st_mode);
+    }
+    i->is_file &= !i->has_link;
+    (void)snprintf(i->journal, sizeof i->journal, "%s%s.keelfs",
+                   i->is_file ? "." : "",
+                   i->is_file ? safe_path_last(settings->directory) : "");
+    if (!i->has_link) {
+        memcpy(i->linked, i->record.confirmed, sizeof i->linked);
+    }
     return ST_OK;
 }
 
@@ -333,8 +358,10 @@ static enum status replace_directory(struct installation *i,
                    : make_directory(i->original, NULL, reterr);
     }
     if (stat(directory, &s) == 0 && !S_ISDIR(s.st_mode)) {
-        return fault_set(reterr, ST_INVALID, "'%s' is not a directory",
-                         directory);
+        return fault_set(
+            reterr, ST_INVALID,
+            "'%s' is not a directory: for a single file, use --install files",
+            directory);
     }
     if (lstat(directory, &s) != 0) {
         /* The service's directory never existed, or its link was deleted, so
@@ -360,12 +387,6 @@ static enum status replace_directory(struct installation *i,
                                ? "; it is part of a container's image, so "
                                  "replace it with a copy first"
                                : "");
-}
-
-enum status installation_take_over(struct installation *i, struct fault *reterr)
-{
-    const enum status st = replace_directory(i, reterr);
-    return st == ST_OK ? open_releases(i, NULL, reterr) : st;
 }
 
 /* Writes the confirmed release to i->spare. If the original directory was
@@ -394,27 +415,31 @@ static enum status copy_confirmed(const struct installation *i,
     return st;
 }
 
-/* Deletes the state directory. */
-static void remove_state(const struct installation *i)
+/* Deletes the unpacked releases and, with `removes_all`, the rest of the state
+ * directory except the copies of local changes. */
+static void remove_state(const struct installation *i, bool removes_all)
 {
     char path[PATH_MAX];
     int state;
     if (safe_path_open_parent(pki_path(i->settings->state, "lock", path),
                               &state, NULL) == ST_OK) {
         tree_remove(state, safe_path_last(i->releases));
-        (void)unlinkat(state, RECORD_FILE, 0);
-        (void)unlinkat(state, "lock", 0);
+        if (removes_all) {
+            tree_remove(state, safe_path_last(i->archives));
+            tree_remove(state, safe_path_last(i->preview));
+            (void)unlinkat(state, RECORD_FILE, 0);
+            (void)unlinkat(state, "lock", 0);
+        }
         (void)close(state);
         (void)rmdir(i->settings->state);
     }
 }
 
-enum status installation_dissolve(struct installation *i, struct fault *reterr)
+static enum status replace_link(struct installation *i, struct fault *reterr)
 {
     const char *directory = i->settings->directory, *from = i->original;
     enum status st = open_parent(i, reterr);
     if (st == ST_NOT_FOUND) { /* the directory was deleted with its parent */
-        remove_state(i);
         return ST_OK;
     }
     if (st != ST_OK) {
@@ -441,9 +466,40 @@ enum status installation_dissolve(struct installation *i, struct fault *reterr)
     if (st == ST_OK) {
         /* This succeeds only if the directory is empty. */
         (void)unlinkat(i->parent, safe_path_last(i->original), AT_REMOVEDIR);
-        remove_state(i);
     }
     return st;
+}
+
+enum status installation_dissolve(struct installation *i, struct fault *reterr)
+{
+    const enum status st = i->has_link ? replace_link(i, reterr) : ST_OK;
+    if (st == ST_OK) {
+        remove_state(i, true);
+    }
+    return st;
+}
+
+enum status installation_take_over(struct installation *i, struct fault *reterr)
+{
+    enum status st = ST_OK;
+    if (i->has_link) {
+        st = replace_directory(i, reterr);
+    }
+    if (!i->settings->installs_files) {
+        return st == ST_OK ? open_releases(i, NULL, reterr) : st;
+    }
+    i->record.needs_reload |= strcmp(i->linked, i->record.confirmed) != 0;
+    if (st == ST_OK && i->has_link) {
+        st = installation_save(i, &i->record, reterr);
+        st = st == ST_OK ? replace_link(i, reterr) : st;
+    }
+    if (st != ST_OK) {
+        return st;
+    }
+    remove_state(i, false);
+    i->has_link = false;
+    memcpy(i->linked, i->record.confirmed, sizeof i->linked);
+    return installation_verify(i, reterr);
 }
 
 /* --- unpacking releases and keeping local edits --- */

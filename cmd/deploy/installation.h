@@ -1,10 +1,10 @@
-/* A service's files on this machine: the symbolic link that replaces its
- * directory, the unpacked releases, and the agent's state file (struct
- * local_record). README.md has the layout. */
+/* A service's files on this machine: the agent's state file (struct
+ * local_record) and, with `install: link`, the symbolic link that replaces its
+ * directory and the unpacked releases. README.md has the layout. */
 #ifndef CMD_DEPLOY_INSTALLATION_H
 #define CMD_DEPLOY_INSTALLATION_H
 
-#include "cmd/deploy/records.h"
+#include "admin/deploy/records.h"
 #include "cmd/deploy/release.h"
 #include "cmd/deploy/settings.h"
 
@@ -13,8 +13,7 @@
 enum cause { FOR_TRIAL, FOR_STABLE };
 
 struct failure {
-    /* The ID of an installation attempt that failed and must not be retried; ""
-     * if none. */
+    /* The ID of an installation attempt that failed; "" if none. */
     char attempt[ATTEMPT_ID_SIZE];
     char error[REPORT_ERROR_SIZE];
 };
@@ -26,15 +25,21 @@ struct local_record {
      * good one. */
     bool needs_reload;
     struct failure failures[FOR_STABLE + 1];
+    char unhealthy[REPORT_HEALTH_SIZE]; /* as in the report */
 };
 
 struct installation {
     const struct agent_settings *settings;
-    /* The release that the service's symbolic link points to. */
+    /* The release that the service's directory shows. */
     char linked[RELEASE_ID_SIZE];
     struct local_record record;
 
     char original[PATH_MAX], spare[PATH_MAX], releases[PATH_MAX];
+    char archives[PATH_MAX], saved[PATH_MAX], preview[PATH_MAX];
+    char journal[NAME_MAX + 16]; /* its name, for journal.h */
+    /* The setting `install` is "link", or the link is not yet converted. */
+    bool has_link;
+    bool is_file; /* the setting `directory` names a single file */
     int lock;
     int parent; /* the directory that holds the link; -1 if it is not open */
 };
@@ -49,7 +54,8 @@ enum status installation_open(struct installation *i,
 void installation_close(struct installation *i);
 
 /* Replaces the service's directory with a symbolic link, through which the
- * agent switches releases, unless that has been done already. */
+ * agent switches releases, unless that has been done already. With `install:
+ * files`, it instead replaces such a link with a directory. */
 enum status installation_take_over(struct installation *i,
                                    struct fault *reterr) MUST_USE;
 /* Replaces the service's symbolic link with an ordinary directory that holds

@@ -2,7 +2,7 @@
 #ifndef CMD_DEPLOY_INVENTORY_H
 #define CMD_DEPLOY_INVENTORY_H
 
-#include "cmd/deploy/records.h"
+#include "admin/deploy/records.h"
 #include "cmd/deploy/service.h"
 
 /* The most machines, and the most releases, that can be listed. */

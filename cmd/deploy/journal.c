@@ -213,13 +213,18 @@ static enum status each_step(const struct journal *j,
     return st;
 }
 
-/* Returns -1 unless the journal exists and belongs to this user. */
+/* Returns -1 unless the journal exists and belongs to this user. For a user
+ * other than root, the owner of `top` counts too: a filesystem may map all
+ * owners to one. */
 static int open_work(const struct journal *j)
 {
-    struct stat s;
+    struct stat s, top;
+    const uid_t mapped =
+        geteuid() != 0 && fstat(j->top, &top) == 0 ? top.st_uid : geteuid();
     const int fd = openat(j->top, j->name, OPEN_FLAGS | O_DIRECTORY);
-    if (fd >= 0 && (fstat(fd, &s) != 0 || s.st_uid != geteuid() ||
-                    (s.st_mode & 022) != 0)) {
+    if (fd >= 0 &&
+        (fstat(fd, &s) != 0 || (s.st_uid != geteuid() && s.st_uid != mapped) ||
+         (s.st_mode & 022) != 0)) {
         (void)close(fd);
         errno = EEXIST;
         return -1;

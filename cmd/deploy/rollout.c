@@ -10,6 +10,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/deploy/attempt.h"
 #include "cmd/deploy/inventory.h"
+#include "cmd/deploy/witnesses.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
 
@@ -18,6 +19,8 @@
 /* Request timeout; long enough to outlast a leader election. */
 #define TIMEOUT_MS      30000
 #define NAMES_SHOWN_MAX 10
+/* How long a port may stay closed while its service restarts. */
+#define PORT_GRACE_NS (10 * SECOND_NS)
 
 /* The state that the deployer waits for the machines to report. GOAL_BACK is a
  * finished rollback. */
@@ -31,6 +34,9 @@ struct participant {
     const char *name;
     enum progress progress;
     bool is_error_shown;
+    /* From its report at the end of the check. */
+    const char *ports;
+    bool is_member, is_witness;
 };
 
 struct rollout {
@@ -49,6 +55,8 @@ struct rollout {
     size_t count, named;
     struct buf names; /* the names of the first `named` machines */
     struct buf skipped;
+    struct witnesses witnesses;
+    const char *message;
     struct arena arena;
 };
 
@@ -121,6 +129,9 @@ static enum progress progress_of(const struct rollout *r, size_t i,
     const struct report *report = &m->report;
     const bool is_ours = strcmp(report->attempt, trial->attempt) == 0;
     const bool has_failed = report->state == REPORT_FAILED;
+    const bool is_testing = r->machines[i].is_witness &&
+                            trial->ports.size > 0 &&
+                            (!is_ours || report->tested != trial->step);
     switch (goal) {
     case GOAL_CHECKED:
         return !is_ours                          ? SILENT
@@ -129,6 +140,7 @@ static enum progress progress_of(const struct rollout *r, size_t i,
                                                  : WORKING;
     case GOAL_HEALTHY:
         return is_ours && has_failed ? FAILED
+               : is_testing          ? WORKING
                : i >= r->named || (is_ours && report->state == REPORT_RUNNING &&
                                    report->step == trial->step)
                    ? DONE
@@ -139,7 +151,8 @@ static enum progress progress_of(const struct rollout *r, size_t i,
                : has_failed && !is_ours                         ? FAILED
                                                                 : WORKING;
     case GOAL_BACK:
-        return i >= r->named ||
+        return i < r->named && report->is_recovering ? WORKING
+               : i >= r->named ||
                        ((!is_ours || has_failed) &&
                         strcmp(report->release, report->confirmed) == 0)
                    ? DONE
@@ -293,6 +306,76 @@ static enum status skip_offline(struct rollout *r, struct fault *reterr)
                : ST_OK;
 }
 
+/* Prints a line for each distinct plan, after the machines that have it. */
+static void print_plans(struct rollout *r)
+{
+    const char **plans =
+        (const char **)arena_new(&r->arena, r->count + 1, sizeof(char *));
+    for (size_t i = 0; i < r->count; i++) {
+        const struct fleet_machine *m =
+            inventory_find(&r->fleet, r->machines[i].name);
+        plans[i] = m == NULL ? ""
+                   : m->report.install[0] != '\0'
+                       ? m->report.plan
+                       : "replaces the whole directory; upgrade the agent to "
+                         "see which files";
+    }
+    for (size_t i = 0; i < r->count; i++) {
+        const char *plan = plans[i];
+        for (size_t j = i; j < r->count && plan[0] != '\0'; j++) {
+            if (strcmp(plans[j], plan) == 0) {
+                (void)printf("%s%s", j > i ? " " : "", r->machines[j].name);
+                plans[j] = "";
+            }
+        }
+        if (plan[0] != '\0') {
+            (void)printf(": %s\n", plan);
+        }
+    }
+}
+
+/* Of the first `count` machines, names those that are unhealthy, and returns
+ * their number. */
+static size_t name_unhealthy(const struct rollout *r, size_t count,
+                             const char *what)
+{
+    size_t found = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct fleet_machine *m =
+            inventory_find(&r->fleet, r->machines[i].name);
+        if (m != NULL && m->report.unhealthy[0] != '\0') {
+            (void)fprintf(stderr, "%s: %s: %s\n", m->name, what,
+                          m->report.unhealthy);
+            found++;
+        }
+    }
+    return found;
+}
+
+/* Notes each machine's ports, and chooses the witnesses. Members come first,
+ * because a firewall may open some ports only to them. */
+static void read_findings(struct rollout *r)
+{
+    struct kv_status facts;
+    size_t witnesses = 0;
+    kv_status(r->service->kv, &facts);
+    for (size_t i = 0; i < 2 * r->count; i++) {
+        struct participant *p = &r->machines[i % r->count];
+        const struct report *report =
+            &inventory_find(&r->fleet, p->name)->report;
+        p->ports = arena_text(&r->arena, bytes_of(report->ports));
+        p->is_member = report->is_member;
+        for (size_t n = 0; n < facts.members_count; n++) {
+            p->is_member |= strcmp(facts.members[n].name, p->name) == 0;
+        }
+        if (p->is_member == (i < r->count) && report->install[0] != '\0' &&
+            witnesses++ < WITNESSES_MAX) {
+            p->is_witness = true;
+            witnesses_add(&r->witnesses, p->name);
+        }
+    }
+}
+
 static enum status check_everywhere(struct rollout *r, struct fault *reterr)
 {
     enum status st = attempt_advance(&r->attempt, BYTES_NONE, reterr);
@@ -311,6 +394,9 @@ static enum status check_everywhere(struct rollout *r, struct fault *reterr)
     }
     if (st == ST_OK) {
         (void)printf("checked on %zu machine%s\n", r->count, plural(r->count));
+        print_plans(r);
+        (void)name_unhealthy(r, r->count, "is already unhealthy");
+        read_findings(r);
     }
     return st;
 }
@@ -327,6 +413,41 @@ static enum status verify(struct rollout *r, struct fault *reterr)
                    name_late(r, "has not reported its health in time") > 0
                ? fault_set(reterr, ST_TIMEOUT, "%s", "")
                : st;
+}
+
+/* Like verify(), but the stage's ports are tested in this step too. */
+static enum status test_ports(struct rollout *r, struct fault *reterr)
+{
+    struct witnesses *w = &r->witnesses;
+    r->attempt.trial.witnesses = buf_bytes(&w->names);
+    r->attempt.trial.ports = buf_bytes(&w->ports);
+    ports_test(&w->own, r->service->loop, buf_bytes(&w->ports));
+    const enum status st = verify(r, reterr);
+    r->attempt.trial.ports = BYTES_NONE;
+    while (st == ST_OK && w->own.pending > 0) {
+        service_wait(r->service, NEVER_NS);
+    }
+    return st;
+}
+
+/* Fails if a port that answered before this stage stays closed. */
+static enum status verify_ports(struct rollout *r, struct fault *reterr)
+{
+    const int64_t until_ns = loop_now_ns() + PORT_GRACE_NS;
+    enum status st;
+    while ((st = test_ports(r, reterr)) == ST_OK) {
+        const bool is_last = loop_now_ns() >= until_ns;
+        if (witnesses_count_closed(&r->witnesses, &r->fleet, is_last) == 0) {
+            break;
+        }
+        st = is_last ? fault_set(reterr, ST_INVALID, "%s", "")
+                     : observe(r, loop_now_ns() + SECOND_NS, &(bool){false},
+                               reterr);
+        if (st != ST_OK) {
+            break;
+        }
+    }
+    return st;
 }
 
 struct prompt {
@@ -368,9 +489,44 @@ static enum status ask_to_continue(struct rollout *r, struct fault *reterr)
                : st;
 }
 
+/* Moves the machines of the next stage behind those that run the release, so
+ * that there are at most `size` in all, and returns that number. A stage has at
+ * most one member, so that a bad release cannot cost the quorum. */
+static size_t choose_stage(struct rollout *r, size_t size)
+{
+    const bool takes_all = args_bool(r->args, "all-at-once");
+    bool has_member = false;
+    size_t end = r->named;
+    witnesses_clear_ports(&r->witnesses);
+    for (size_t i = end; i < r->count && end < size; i++) {
+        const struct participant p = r->machines[i];
+        if (p.is_member && has_member && !takes_all) {
+            continue;
+        }
+        if (!witnesses_add_ports(&r->witnesses, p.name, p.ports)) {
+            if (!takes_all) {
+                break;
+            }
+            (void)printf("%s: its ports are not tested, because the stage has "
+                         "too many\n",
+                         p.name);
+        }
+        has_member |= p.is_member;
+        memmove(&r->machines[end + 1], &r->machines[end], (i - end) * sizeof p);
+        r->machines[end++] = p;
+    }
+    return end;
+}
+
 static enum status run_stage(struct rollout *r, size_t size,
                              struct fault *reterr)
 {
+    const bool has_ports = r->witnesses.ports_count > 0;
+    enum status st = has_ports ? test_ports(r, reterr) : ST_OK;
+    if (st != ST_OK) {
+        return st;
+    }
+    witnesses_note_before(&r->witnesses, &r->fleet);
     const size_t before = r->named;
     const int64_t wait_ms = args_ms(r->args, "wait");
     const bool asks =
@@ -386,7 +542,10 @@ static enum status run_stage(struct rollout *r, size_t size,
         (void)printf(" and %zu more", r->named - before - NAMES_SHOWN_MAX);
     }
     (void)putchar('\n');
-    enum status st = verify(r, reterr);
+    st = verify(r, reterr);
+    if (st == ST_OK && has_ports) {
+        st = verify_ports(r, reterr);
+    }
     if (st == ST_OK) {
         st =
             observe(r, loop_now_ns() + wait_ms * MS_NS, &(bool){false}, reterr);
@@ -396,7 +555,7 @@ static enum status run_stage(struct rollout *r, size_t size,
     }
     /* After a wait or a prompt, ask the machines for their health again: one
      * that lost its connection meanwhile could not report a failure. */
-    return st == ST_OK && (wait_ms > 0 || asks) ? verify(r, reterr) : st;
+    return st == ST_OK && (wait_ms > 0 || asks) ? verify_ports(r, reterr) : st;
 }
 
 static enum status run_trial(struct rollout *r, struct bytes archive,
@@ -415,8 +574,8 @@ static enum status run_trial(struct rollout *r, struct bytes archive,
     size_t size = args_bool(r->args, "all-at-once") ? r->count : 1;
     while (st == ST_OK && r->named < r->count &&
            !args_bool(r->args, "dry-run")) {
-        st = run_stage(r, size, reterr);
-        size *= STAGE_GROWTH;
+        st = run_stage(r, choose_stage(r, size), reterr);
+        size = r->named * STAGE_GROWTH;
     }
     return st;
 }
@@ -438,6 +597,11 @@ static void report_rollback(struct rollout *r, bool has_ended)
         name_late(r, "has not reported going back") > 0) {
         (void)puts("stopped; machines that cannot be reached go back by "
                    "themselves");
+        return;
+    }
+    if (name_unhealthy(r, r->named, "is unhealthy after going back") > 0) {
+        (void)puts("stopped; all machines have their previous files, but not "
+                   "all are healthy");
         return;
     }
     const char *common = r->fleet.machines[0].report.release;
@@ -486,7 +650,7 @@ static enum status deploy(struct rollout *r, struct bytes archive)
     enum status st = run_trial(r, archive, &why);
     const bool commits = st == ST_OK && !is_dry;
     if (commits) {
-        st = attempt_commit(&r->attempt, &why);
+        st = attempt_commit(&r->attempt, r->message, &why);
     }
     if (st != ST_OK) {
         print_error(&why);
@@ -508,14 +672,16 @@ static enum status deploy(struct rollout *r, struct bytes archive)
 }
 
 enum status rollout_run(struct service *c, const struct args *a,
-                        const char *release, struct bytes archive)
+                        const char *release, struct bytes archive,
+                        const char *message)
 {
-    struct rollout r = {.service = c, .args = a};
+    struct rollout r = {.service = c, .args = a, .message = message};
     struct fault why;
     const int64_t timeout_ms = c->timeout_ms;
     enum status st = attempt_begin(&r.attempt, c, release, &why);
     if (st == ST_OK) {
         c->timeout_ms = timeout_ms > TIMEOUT_MS ? timeout_ms : TIMEOUT_MS;
+        r.attempt.trial.replaces_keys = args_bool(a, "replace-keys");
         st = deploy(&r, archive);
         c->timeout_ms = timeout_ms;
     } else {
@@ -526,6 +692,7 @@ enum status rollout_run(struct service *c, const struct args *a,
     if (r.is_watching) {
         kv_unwatch(c->kv, &r.watch);
     }
+    witnesses_fini(&r.witnesses);
     buf_fini(&r.names);
     buf_fini(&r.skipped);
     arena_fini(&r.fleet.arena);

@@ -11,6 +11,7 @@
  * error. ST_BUSY means that the deployment could not begin, and that a retry
  * may succeed. */
 enum status rollout_run(struct service *c, const struct args *a,
-                        const char *release, struct bytes archive) MUST_USE;
+                        const char *release, struct bytes archive,
+                        const char *message) MUST_USE;
 
 #endif

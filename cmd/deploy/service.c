@@ -6,12 +6,12 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "admin/deploy/records.h"
 #include "cmd/common/signals.h"
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/ctl/tls.h"
-#include "cmd/deploy/records.h"
 #include "fs/core/attr_record.h"
 #include "lib/kv/prefix.h"
 

@@ -1,14 +1,16 @@
 #include "cmd/deploy/settings.h"
 
+#include <glob.h>
 #include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "admin/deploy/records.h"
 #include "cmd/ctl/setup/machine.h"
-#include "cmd/deploy/records.h"
 #include "cmd/deploy/tree.h"
+#include "lib/base/comma_list.h"
 #include "lib/base/json.h"
 #include "lib/base/text.h"
 
@@ -22,10 +24,12 @@
         .group = FLAG_GROUP_OWN                                                \
     }
 static const struct flag keys[] = {
-    KEY("directory", FLAG_TEXT, ""),  KEY("check", FLAG_TEXT, ""),
-    KEY("reload", FLAG_TEXT, ""),     KEY("health", FLAG_TEXT, ""),
-    KEY("machine", FLAG_TEXT, ""),    KEY("state", FLAG_TEXT, ""),
-    KEY("report", FLAG_BOOL, "true"), KEY("timeout", FLAG_DURATION, "30s")};
+    KEY("directory", FLAG_TEXT, ""),   KEY("check", FLAG_TEXT, ""),
+    KEY("reload", FLAG_TEXT, ""),      KEY("health", FLAG_TEXT, ""),
+    KEY("machine", FLAG_TEXT, ""),     KEY("state", FLAG_TEXT, ""),
+    KEY("report", FLAG_BOOL, "true"),  KEY("timeout", FLAG_DURATION, "30s"),
+    KEY("install", FLAG_TEXT, "link"), KEY("keep", FLAG_LIST, ""),
+    KEY("ports", FLAG_TEXT, ""),       KEY("grace", FLAG_DURATION, "10s")};
 
 const char *agent_settings_path(const char *service, const char *suffix,
                                 char ret[PATH_MAX])
@@ -44,13 +48,21 @@ void agent_settings_write(const struct args *a, struct buf *to)
                "keelfs-agent@%s after you edit them.\n",
                a->words[0], a->words[0]);
     for (size_t i = 0; i < count_of(keys); i++) {
-        if (args_given(a, keys[i].name)) {
-            buf_printf(to, "%s: ", keys[i].name);
-            /* Quote the value as a JSON string, which is also valid YAML. */
-            json_put_text(
-                to, bytes_of(flags_setting(&a->flags, keys[i].name)->value));
-            buf_append_byte(to, '\n');
+        const struct flag_setting *s = flags_setting(&a->flags, keys[i].name);
+        if (!args_given(a, keys[i].name)) {
+            continue;
         }
+        /* Quote each value as a JSON string, which is also valid YAML. */
+        buf_printf(to, "%s:", keys[i].name);
+        for (size_t n = 0; n < s->count && keys[i].kind == FLAG_LIST; n++) {
+            buf_puts(to, "\n  - ");
+            json_put_text(to, bytes_of(s->values[n]));
+        }
+        if (keys[i].kind != FLAG_LIST) {
+            buf_append_byte(to, ' ');
+            json_put_text(to, bytes_of(s->value));
+        }
+        buf_append_byte(to, '\n');
     }
 }
 
@@ -148,6 +160,23 @@ static enum status check_directory(const char *key, const char *path,
                : ST_OK;
 }
 
+static bool are_ports(const char *list)
+{
+    size_t size;
+    for (const char *at; (at = comma_list_next(&list, &size)) != NULL;) {
+        const char *colon = memrchr(at, ':', size);
+        const size_t skip = colon != NULL ? (size_t)(colon - at) + 1 : 0;
+        uint64_t port;
+        if (!text_number(
+                (struct bytes){(const uint8_t *)at + skip, size - skip}, 10,
+                UINT16_MAX, &port) ||
+            port == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static enum status check(const struct agent_settings *s, const char *file,
                          struct fault *reterr)
 {
@@ -157,6 +186,13 @@ static enum status check(const struct agent_settings *s, const char *file,
                          "'machine' to at most 64 letters, digits, dots, "
                          "hyphens and underscores",
                          s->machine);
+    }
+    if (!are_ports(s->ports) || s->grace_ms < 0) {
+        return fault_set(reterr, ST_INVALID,
+                         s->grace_ms < 0
+                             ? "the setting 'grace' must not be negative"
+                             : "the setting 'ports' must list TCP ports or "
+                               "addresses, such as 22,10.0.0.7:443");
     }
     if (s->timeout_ms <= 0) {
         return fault_set(reterr, ST_INVALID,
@@ -230,7 +266,21 @@ enum status agent_settings_read(const char *path, const char *service,
     }
     *ret = (struct agent_settings){
         .timeout_ms = flags_duration_ns(&f, "timeout") / 1000000,
-        .reports = flags_bool(&f, "report")};
+        .grace_ms = flags_duration_ns(&f, "grace") / 1000000,
+        .reports = flags_bool(&f, "report"),
+        .installs_files = strcmp(flags_text(&f, "install"), "files") == 0};
+    if (st == ST_OK && !ret->installs_files &&
+        strcmp(flags_text(&f, "install"), "link") != 0) {
+        st = fault_set(reterr, ST_INVALID,
+                       "the setting 'install' must be 'files' or 'link'");
+    }
+    const struct flag_setting *keep = flags_setting(&f, "keep");
+    ret->keep =
+        (const char **)arena_new(&ret->arena, keep->count + 1, sizeof(char *));
+    for (size_t i = 0; i < keep->count; i++) {
+        ret->keep[ret->keep_count++] = copy_path(ret, keep->values[i]);
+    }
+    ret->ports = copy_text(ret, flags_text(&f, "ports"));
     ret->directory = copy_path(ret, flags_text(&f, "directory"));
     ret->state = copy_path(
         ret, flags_given(&f, "state") ? flags_text(&f, "state") : state);
@@ -242,4 +292,38 @@ enum status agent_settings_read(const char *path, const char *service,
                        : default_machine(ret, &m);
     flags_fini(&f);
     return st == ST_OK ? check(ret, path, reterr) : st;
+}
+
+/* Two agents that install files may be nested, because each changes only the
+ * files of its own releases. */
+enum status agent_settings_check_others(const struct agent_settings *s,
+                                        const char *service,
+                                        struct fault *reterr)
+{
+    char pattern[PATH_MAX], own[PATH_MAX];
+    glob_t all = {0};
+    enum status st = ST_OK;
+    (void)agent_settings_path(service, ".yaml", own);
+    (void)glob(agent_settings_path("*", ".yaml", pattern), 0, NULL, &all);
+    for (size_t i = 0; st == ST_OK && i < all.gl_pathc; i++) {
+        const char *path = all.gl_pathv[i];
+        struct agent_settings other;
+        struct fault why;
+        if (agent_settings_read(path, service, &other, &why) == ST_OK &&
+            strcmp(path, own) != 0) {
+            const int overlaps = is_below(s->directory, other.directory) +
+                                 is_below(other.directory, s->directory);
+            if (overlaps > (s->installs_files && other.installs_files)) {
+                st = fault_set(reterr, ST_EXISTS,
+                               "'%s' overlaps '%s', which the agent of '%s' "
+                               "manages: choose another "
+                               "directory; one may be inside the other only if "
+                               "both agents have --install files",
+                               s->directory, other.directory, path);
+            }
+        }
+        arena_fini(&other.arena);
+    }
+    globfree(&all);
+    return st;
 }

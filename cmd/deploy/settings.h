@@ -13,8 +13,12 @@ struct agent_settings {
     const char *directory, *state; /* absolute, without a trailing slash */
     const char *check, *reload, *health; /* shell commands; "" if not set */
     const char *machine;
+    const char *ports; /* separated by commas */
+    const char **keep; /* patterns of files that no release changes */
+    size_t keep_count;
     int64_t timeout_ms; /* time limit for each command */
-    bool reports;
+    int64_t grace_ms;   /* how long `health` may fail after a reload */
+    bool reports, installs_files;
     struct arena arena;
 };
 
@@ -26,6 +30,11 @@ const char *agent_settings_path(const char *service, const char *suffix,
 enum status agent_settings_read(const char *path, const char *service,
                                 struct agent_settings *ret,
                                 struct fault *reterr) MUST_USE;
+/* Fails if this machine's agent for another service would change the same
+ * files. */
+enum status agent_settings_check_others(const struct agent_settings *s,
+                                        const char *service,
+                                        struct fault *reterr) MUST_USE;
 /* Appends a settings file with the flags that `keelfs agent add` was given. */
 void agent_settings_write(const struct args *a, struct buf *to);
 

@@ -112,10 +112,36 @@ static enum status read_pinned(const struct service *c, const char *path,
     return st == ST_OK ? release_require_files(ret, reterr) : st;
 }
 
+/* One read() of a file sees one revision, even on a mount. */
+static enum status read_single(const char *path, struct release *ret,
+                               struct fault *reterr)
+{
+    struct release_file wanted = {.path = safe_path_last(path)};
+    const struct release list = {.files = &wanted, .count = 1};
+    int parent;
+    *ret = (struct release){0};
+    enum status st = safe_path_open_parent(path, &parent, reterr);
+    if (st == ST_OK) {
+        st = tree_read_live(parent, path,
+                            (const struct release *const[]){&list, &list}, ret,
+                            reterr);
+        (void)close(parent);
+    }
+    if (st == ST_OK) {
+        /* The directory that happens to hold the file is no part of it. */
+        ret->files[0].mode = S_IFDIR | 0755;
+        ret->files[0].user = ret->files[0].group = "root";
+    }
+    return st == ST_OK ? release_require_files(ret, reterr) : st;
+}
+
 enum status source_read(const struct service *c, const char *path,
                         struct release *ret, struct fault *reterr)
 {
-    return read_pinned(c, path, &(struct stat){0}, ret, reterr);
+    struct stat s;
+    return lstat(path, &s) == 0 && S_ISREG(s.st_mode)
+               ? read_single(path, ret, reterr)
+               : read_pinned(c, path, &(struct stat){0}, ret, reterr);
 }
 
 /* --- watching the source directory with inotify --- */

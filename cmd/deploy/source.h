@@ -6,9 +6,9 @@
 #include "cmd/deploy/release.h"
 #include "cmd/deploy/service.h"
 
-/* Reads the directory into *ret. On a keelfs mount, all files are read at one
- * revision. A link in `path` that another user could have placed is an error.
- * Call release_fini() on *ret even after a failure. */
+/* Reads the directory, or a single file, into *ret. On a keelfs mount, all
+ * files are read at one revision. A link in `path` that another user could have
+ * placed is an error. Call release_fini() on *ret even after a failure. */
 enum status source_read(const struct service *c, const char *path,
                         struct release *ret, struct fault *reterr) MUST_USE;
 

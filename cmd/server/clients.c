@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "admin/deploy/survey.h"
 #include "admin/status/overview_cache.h"
 #include "api/api.h"
 #include "cmd/common/version.h"
@@ -40,6 +41,7 @@ struct clients {
     struct limit limits[LIMITS_MAX];
     struct expiry_set certificates;
     struct admin *admin;
+    const struct survey *survey;
     struct overview_cache *overview; /* NULL without --pki-dir */
     const struct mounts *mounts;     /* NULL: not yet */
 };
@@ -148,6 +150,7 @@ static void more_metrics(void *arg, struct buf *to)
 {
     const struct clients *c = arg;
     host_log_metrics(to);
+    survey_metrics(c->survey, to);
     expiry_metrics(&c->certificates, to);
     if (c->mounts != NULL) {
         mounts_metrics(c->mounts, to);
@@ -211,7 +214,7 @@ static struct api_options options_of(const struct server_options *o)
 }
 
 enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
-                         struct auth *auth,
+                         struct auth *auth, const struct survey *survey,
                          const struct server_options *options,
                          const struct server_tls *tls, struct clients **ret,
                          struct fault *reterr)
@@ -226,6 +229,7 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
     api_options.metrics = more_metrics;
     api_options.warnings = clients_warnings;
     c->admin = admin;
+    c->survey = survey;
     if (options->pki_dir[0] != '\0') {
         c->overview =
             overview_cache_new(options->pki_dir, options->advertise_peer_urls);

@@ -7,12 +7,13 @@
 #include "lib/kv/admin.h"
 
 struct clients;
+struct survey;
 
 /* Listens at every URL of the options.  A default that somebody else listens at
  * is no failure when there are mounts to serve: a warning says so.  The status
  * and text are api_listen()'s.  tls is borrowed until the end. */
 enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
-                         struct auth *auth,
+                         struct auth *auth, const struct survey *survey,
                          const struct server_options *options,
                          const struct server_tls *tls, struct clients **ret,
                          struct fault *reterr) MUST_USE;

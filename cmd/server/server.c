@@ -25,6 +25,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "admin/deploy/survey.h"
 #include "admin/enroll/enroll.h"
 #include "cmd/common/core_dump.h"
 #include "cmd/common/progress.h"
@@ -63,6 +64,7 @@ struct server {
     struct expiry_log *expiry_log;
     struct node *node;
     struct enroll *enroll;
+    struct survey *survey;
     struct clients *clients;
     struct mounts *mounts;
     struct notify *notify; /* NULL: no service manager */
@@ -332,8 +334,8 @@ static void checked(void *arg, enum status st, const struct fault *fault)
 static enum status open_clients(struct server *s, struct fault *reterr)
 {
     return clients_open(s->loop, node_kv(s->node), node_admin(s->node),
-                        node_auth(s->node), s->options, s->tls, &s->clients,
-                        reterr);
+                        node_auth(s->node), s->survey, s->options, s->tls,
+                        &s->clients, reterr);
 }
 
 static void defragmented(struct kv_call *call)
@@ -582,8 +584,8 @@ static enum status start_node(struct server *s, struct fault *reterr)
         restart_identity(&settings, &s->identity);
         s->fs_options.identity = buf_bytes(&s->identity);
     }
-    const struct enroll_options enrollment =
-        server_options_to_enroll(s->options);
+    struct enroll_options enrollment = server_options_to_enroll(s->options);
+    enrollment.survey = s->survey = survey_new(s->loop, node_kv(s->node));
     const struct enroll_tls tls = server_tls_to_enroll(s->tls);
     st = enroll_start(s->loop, s->node, &enrollment, &tls, was_refused, s,
                       &s->enroll, reterr);
@@ -619,7 +621,9 @@ static void finish(struct server *s)
     signals_unwatch();
     notify_free(s->notify);
     enroll_stop(s->enroll);
+    survey_stop(s->survey);
     node_stop(s->node);
+    survey_free(s->survey);
     enroll_free(s->enroll);
     clients_free(s->clients);
     stop_waiting_for_successor(s);

@@ -263,6 +263,41 @@ static enum status set_members(struct restore *r, struct fault *reterr)
     return st;
 }
 
+#define LEAVES_MAX 10000
+
+static void find_leaves(const struct restore_options *o, struct store *store)
+{
+    struct store_results *memory = store_results_new();
+    struct kv_range_result all, one;
+    struct buf key = {0}, end = {0};
+    const size_t size = strlen(o->folder);
+    buf_printf(&end, "%.*s0", (int)size - 1, o->folder);
+    const struct kv_range_spec spec = {
+        .keys = {bytes_of(o->folder), buf_bytes(&end)},
+        .limit = LEAVES_MAX,
+        .keys_only = true,
+        .grouped = true,
+        .group_from = (uint32_t)size};
+    const enum status st = store_range(store, &spec, memory, &all, NULL);
+    for (size_t i = 0; st == ST_OK && i < all.items_count; i++) {
+        struct store_results *own = store_results_new();
+        buf_clear(&key);
+        buf_append(&key, all.items[i].key);
+        buf_puts(&key, o->leaf);
+        if (all.items[i].group &&
+            store_range(store,
+                        &(struct kv_range_spec){.keys.key = buf_bytes(&key)},
+                        own, &one, NULL) == ST_OK &&
+            one.items_count == 1) {
+            o->on_leaf(o->arg, &one.items[0]);
+        }
+        store_results_free(own);
+    }
+    store_results_free(memory);
+    buf_fini(&key);
+    buf_fini(&end);
+}
+
 static enum status review(struct restore *r, struct fault *reterr)
 {
     struct store_options so;
@@ -279,6 +314,9 @@ static enum status review(struct restore *r, struct fault *reterr)
         buf_append_byte(&urls, ',');
     }
     buf_append_byte(&urls, '\0');
+    if (r->options->on_leaf != NULL) {
+        find_leaves(r->options, store);
+    }
     const bool is_valid = auth_state_read(store_record(store, "auth"), &users);
     must(is_valid); /* store_open() has read it */
     const size_t count = users.users_count;

@@ -60,6 +60,10 @@ struct restore_options {
      * a failure ends the restore. */
     enum status (*review)(void *arg, const char *peer_urls,
                           struct auth_state *users, struct fault *reterr);
+    /* May be NULL, and needs review(). Called with each key that has the name
+     * `leaf` in a directory directly below `folder`, which ends in a slash. */
+    void (*on_leaf)(void *arg, const struct kv_item *item);
+    const char *folder, *leaf;
     void *arg;
     bool skip_hash_check;   /* of the file's SHA-256; the stream in it has
                                checksums of its own, which are verified */

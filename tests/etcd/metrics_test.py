@@ -253,6 +253,7 @@ BAD: dict[str, tuple[str, Change]] = {
     "ProposalsFail": ("etcd_server_proposals_failed_total", growing(1000)),
     "LogSyncsSlow": ("etcd_disk_wal_fsync_duration_seconds_bucket", slow),
     "StoreCommitsSlow": ("etcd_disk_backend_commit_duration_seconds_bucket", slow),
+    "DeploymentIncomplete": ("keelfs_deploy_problems", always(1)),
     "StoreDamaged": ("keelfs_store_damaged", always(1)),
     "StoreRepaired": ("keelfs_store_repairs_total", growing(1)),
     "QuotaNear": ("etcd_mvcc_db_total_size_in_use_in_bytes", always((2 << 30) - 1)),

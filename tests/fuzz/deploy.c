@@ -1,7 +1,7 @@
 /* What `keelfs agent` and `keelfs deploy` read from the store: archives,
  * trials and reports. */
 
-#include "cmd/deploy/records.h"
+#include "admin/deploy/records.h"
 #include "cmd/deploy/release.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -49,17 +49,20 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct buf copy = {0};
     struct trial trial;
     struct report report, again;
-    char id[RELEASE_ID_SIZE];
+    char id[RELEASE_ID_SIZE], message[RELEASE_MESSAGE_SIZE];
     must(!stable_parse(input, id) || strlen(id) == sizeof id - 1);
     if (trial_parse(input, &trial)) {
         must(strspn(trial.release, RELEASE) == sizeof trial.release - 1);
-        must(!trial_names(&trial, "a b"));
+        must(!record_has_word(trial.machines, "a b"));
     }
     report_parse(input, &report);
     for (const char *c = report.error; *c != '\0'; c++) {
         must(*c >= ' ' && *c <= '~');
     }
+    record_message(input, message);
+    must(strpbrk(message, "\n\r\033") == NULL);
     report_write(&report, &copy);
+    must(copy.size <= REPORT_SIZE_MAX);
     report_parse(buf_bytes(&copy), &again);
     must(again.state == report.state && strcmp(again.error, report.error) == 0);
     buf_clear(&copy);
@@ -92,12 +95,20 @@ bool fuzz_seed(size_t n, struct buf *to)
     if (n == 0) {
         write_archive(to);
     } else if (n == 1) {
-        trial_write(
-            &(struct trial){"0123456789abcdef", RELEASE, 2, bytes_of(" a b")},
-            to);
+        trial_write(&(struct trial){"0123456789abcdef", RELEASE, 2,
+                                    bytes_of(" a b"), bytes_of(" a"),
+                                    bytes_of(" b:22"), true},
+                    to);
     } else if (n == 2) {
-        report_write(&(struct report){REPORT_FAILED, RELEASE, RELEASE_ORIGINAL,
-                                      "0123456789abcdef", 2, "check failed"},
+        report_write(&(struct report){.state = REPORT_FAILED,
+                                      .release = RELEASE,
+                                      .confirmed = RELEASE_ORIGINAL,
+                                      .attempt = "0123456789abcdef",
+                                      .step = 2,
+                                      .error = "check failed",
+                                      .plan = "replaces a",
+                                      .tested = 2,
+                                      .answers = "01"},
                      to);
     } else if (n == 3) {
         buf_append(to, bytes_of(RELEASE "\n"));

@@ -28,7 +28,7 @@ fuzz_targets = {
   'membership': [[], [node_dep]],
   'member': ['directory.c', [node_dep]],
   'kv_request': [[], [proto_dep, client_dep]],
-  'deploy': [files('../../cmd/deploy/records.c', '../../cmd/deploy/release.c'), [pki_dep, libarchive]],
+  'deploy': [files('../../admin/deploy/records.c', '../../cmd/deploy/release.c'), [pki_dep, libarchive]],
   'cache_record': [[], [client_dep]],
   'client_answer': [[], [proto_dep, client_dep]],
 }

@@ -40,6 +40,8 @@ class Agent:
         self.settings = {"directory": str(self.directory), "state": str(self.home / "state"), "machine": name,
                          "timeout": "%ds" % (60 * tap.SLOW),
                          **{word: "sh %s/hook %s" % (self.home, word) for word in commands}}
+        if "health" in commands:
+            self.settings["grace"] = "0s"
         self.configure(**settings)
         self.process = None
         self.binary = None  # instead of rig.keelfs()

@@ -72,6 +72,8 @@ real_tests = {
   'ops/mirror': [1200, []],
   'ops/join': [500, []],
   'ops/deploy': [1200, []],
+  'ops/deploy_files': [900, []],
+  'ops/deploy_fleet': [900, []],
   'ops/deploy_input': [600, []],
   'ops/deploy_systemd': [900, []], # needs the Debian of packaging/try
   'ops/move': [600, []], # builds the released commit first

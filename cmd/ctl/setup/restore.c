@@ -197,6 +197,13 @@ static void print_result(const struct install *i, const struct restoration *r)
         r->source == RESTORATION_BACKUP || r->source == RESTORATION_SAME
             ? "  - CA rotations, and replacements of the recovery key;\n"
             : "");
+    if (r->services.size > 0) {
+        (void)printf("\nThese deployed services go back to the backup's "
+                     "release, on all machines at\nonce, "
+                     "as soon as their agents connect. To prevent that, stop "
+                     "the agents first.\n%.*s",
+                     (int)r->services.size, (const char *)r->services.data);
+    }
 }
 
 /* --- running `keelfs restore` --- */
@@ -283,6 +290,7 @@ int ctl_restore(const struct args *a)
     machine_check(st, &why);
     write_files(&i, &r, args_ms(a, "cert-lifetime") / 1000);
     pki_ca_free(r.ca);
+    buf_fini(&r.services);
     buf_fini(&url);
     install_start(&i, NULL);
     init_print_tokens(&i.machine, a);

@@ -75,8 +75,8 @@ def set_up(n1, n2, n3, web):
     say(web, invitation(n1, " --agent nginx"), "enabled and running")
     for m in (n1, n2, n3, web):
         eventually(m, "systemctl is-active nginx")
-        say(m, "keelfs agent add nginx --directory /etc/nginx --check 'nginx -t' --reload 'systemctl reload nginx' "
-               "--health 'curl -fsS -o /dev/null localhost'", "enabled and running")
+        say(m, "keelfs agent add nginx --directory /etc/nginx --install files --check 'nginx -t' "
+               "--reload 'systemctl reload nginx' --health 'curl -fsS -o /dev/null localhost'", "enabled and running")
     say(web, "! keelfs put /deploy/nginx/stable x", "permission denied")
     say(n1, "cp -a /etc/nginx/ /cluster/nginx && " + DEPLOY, "to 4 machines")
 

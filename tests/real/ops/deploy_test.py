@@ -53,8 +53,8 @@ def a_release_is_checked_everywhere_and_then_goes_live_in_stages(base):
         output = deployer.ends(0)
         release = s.get("stable")
         expect_equal(output.splitlines(), [
-            "release %s: 5 files changed" % release[:8], "checked on 6 machines", "running on c", "running on a b d",
-            "running on e f", "deployed %s to 6 machines" % release[:8]])
+            "release %s: 5 files changed" % release[:8], "checked on 6 machines", "c a b d e f: replaces version",
+            "running on c", "running on a b d", "running on e f", "deployed %s to 6 machines" % release[:8]])
         for agent in agents:
             expect_equal((agent.events("check"), agent.events("reload")), (["one"], ["one"]), agent.name)
         expect_equal((s.get("trial"), s.keelfs("lease", "list")), ("", "found 0 leases\n"), "what the deployer left")
@@ -240,11 +240,11 @@ def health_is_repeated_until_the_trial_ends(base):
 @test(limit=120)
 def a_command_that_hangs_is_killed(base):
     with Site(base) as s:
-        a = s.agent("a", commands=(), timeout="300ms")
+        a = s.agent("a", commands=(), timeout="300ms", grace="0s")
         for command in ALL:
             pid = a.home / "pid"
             a.configure(**dict.fromkeys(ALL, ""))
-            a.configure(**{command: "[ $KEELFS_RELEASE = original ] || { sleep 1000 & echo $! >%s; yes; }" % pid})
+            a.configure(**{command: "[ $KEELFS_RELEASE = original ] || { setsid sleep 1000 & echo $! >%s; yes; }" % pid})
             a.start()
             s.reports(a, "state: idle")
             s.launch(s.source("one")).ends(1, "a: %s timed out" % command)
@@ -463,13 +463,9 @@ def an_offline_machine_catches_up_with_its_own_checks(base):
             if tap.ended(deployer.process, 90) == 0:
                 break
         deployer.ends(0, "skipped: a\n")
-        for _ in range(2):  # it does not try again, even after a restart
-            s.keelfs("del", "/deploy/app/machines/a")
-            a.start()
-            s.reports(a, "state: failed", "reload failed")
-            a.stop()
-        expect_equal((a.version(), a.events("reload")), ("original", ["one", "original"]))
         a.start()
+        s.reports(a, "state: failed", "reload failed")
+        expect_equal(a.events("reload")[:2], ["one", "original"])
         s.deploy("two")
         expect_equal(s.versions(), ["two", "two"])
 

@@ -36,7 +36,7 @@ SYSTEMCTL = r"""#!/bin/bash
 # systemctl [OPTION...] start|stop|restart|kill|disable UNIT [OPTION]: as the unit does
 while [[ $1 == -* ]]; do shift; done
 log=/var/log/keelfs.log pid=/run/keelfs.pid
-[[ $1$2 != reloadnginx ]] || exec nginx -s reload
+[[ $1$2 != reload*nginx ]] || exec nginx -s reload
 if [[ $2 == keelfs-agent@* ]]; then
     name=${2#*@} pid=/run/$2.pid
     [[ $1 == restart ]] && { setsid keelfs agent run ${name%.*} </dev/null >/var/log/$2.log 2>&1 & echo $! >$pid; }

@@ -177,9 +177,11 @@ def deployments_show_releases_and_reports_as_text(b: Browser, s: Server) -> None
         with open(source + "/file", "w") as f:
             f.write("one")
         for name in ("nginx", "haproxy"):
-            subprocess.run([rig.keelfs(), "deploy", name, source, "--skip-offline", "--endpoints", own.url], check=True,
-                           stdout=subprocess.DEVNULL)
+            subprocess.run([rig.keelfs(), "deploy", name, source, "--skip-offline", "-m", name + MARKUP, "--endpoints",
+                            own.url], check=True, stdout=subprocess.DEVNULL)
         release = (own.get("/deploy/nginx/stable") or "").strip()
+        own.put("/deploy/haproxy/machines/web1", "state: idle\nconfirmed: original\ndrift: changed file\n")
+        b.sees("All services", "nginx" + MARKUP, "haproxy" + MARKUP, "1 behind, 1 drifted")
         b.click("nginx")
         b.sees(release[:8] + " (stable)", "program=keelfs", "No machine has an agent", "keelfs deploy nginx --release")
         for name, state, runs, error in (("web1", "idle", release, ""), ("web2", "failed", "original", MARKUP),

@@ -1,0 +1,42 @@
+/* Decides what a release changes on this machine. It compares three trees in
+ * memory, and does not access the disk. */
+#ifndef CMD_DEPLOY_PLAN_H
+#define CMD_DEPLOY_PLAN_H
+
+#include "cmd/deploy/journal.h"
+#include "cmd/deploy/settings.h"
+
+struct plan {
+    const struct agent_settings *settings;
+    /* The installed release as it was deployed; empty if there is none. */
+    struct release base;
+    /* The files on disk; empty if they could not be read. */
+    struct release found;
+    struct release next; /* the release to install */
+};
+void plan_fini(struct plan *p);
+
+/* These write one line of printable text, which is "" if there is nothing to
+ * say. The first names what `next` changes, and the second names the files that
+ * differ from `base`. */
+void plan_describe(const struct plan *p, char *ret, size_t size);
+void plan_describe_drift(const struct plan *p, char *ret, size_t size);
+
+/* For `install: files`. Fails if an owner is unknown here, or if the release
+ * would destroy a private key that no release has installed. */
+enum status plan_check(const struct plan *p, bool replaces_keys,
+                       struct fault *reterr) MUST_USE;
+
+/* Call release_fini() on *ret even after a failure of these two. */
+/* Returns the files that would be lost, because no release has them. */
+enum status plan_losses(const struct plan *p, struct release *ret,
+                        struct fault *reterr) MUST_USE;
+/* Returns the tree as it will be after the installation. */
+enum status plan_result(const struct plan *p, struct release *ret,
+                        struct fault *reterr) MUST_USE;
+
+/* Prepares the steps that turn `found` into that tree. */
+enum status plan_prepare(const struct plan *p, struct journal *j,
+                         struct fault *reterr) MUST_USE;
+
+#endif

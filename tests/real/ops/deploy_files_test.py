@@ -1,0 +1,214 @@
+#!/usr/bin/env python3
+"""What a deployment does to a machine's files, mostly with `install: files` (docs/guides/DEPLOY.md)."""
+
+import grp
+import itertools
+import os
+import pwd
+import shutil
+import subprocess
+
+import harness  # noqa: F401
+import rig
+import tap
+from deployed import Site
+from tap import expect, expect_equal, test
+
+KEY = "-----BEGIN PRIVATE KEY-----\n%s\n-----END PRIVATE KEY-----\n"
+
+
+def write(top, files):
+    for name, text in files.items():
+        (top / name).parent.mkdir(parents=True, exist_ok=True)
+        (top / name).write_text(text)
+    return top
+
+
+def tree(top):
+    return {str(p.relative_to(top)): p.read_text() if p.is_file() else None for p in top.rglob("*")
+            if ".keelfs" not in p.parts}
+
+
+def saved(agent):
+    return sorted((p.name, p.read_text()) for p in (agent.home / "state/saved").rglob("*") if p.is_file())
+
+
+@test(limit=90)
+def only_the_files_of_releases_change(base):
+    with Site(base) as s:
+        a, b = s.start("a", "b", install="files")
+        write(a.directory, {"own": "mine", "gone/own": "mine"})
+        inode = a.directory.stat().st_ino
+        s.launch(write(s.source("one"), {"same": "x", "gone/f": "1", "old/f": "1", "d/f": "1", "f": "1"})).ends(0)
+        before, same = tree(a.directory), (a.directory / "same").stat()
+        two = write(s.source("two"), {"same": "x", "d": "2", "f/g": "2"})
+        deployer = s.paused(two)
+        deployer.says("a b: removes d/f, gone/f, old/f; replaces d, f, version\n")
+        after = {**tree(two), "own": "mine", "gone": None, "gone/own": "mine"}
+        expect_equal(tree(a.directory), after, "the files on trial")
+        tried_ns = (a.directory / "version").stat().st_mtime_ns
+        tap.settle(0.05)
+        deployer.answer("n")
+        deployer.ends(1, "stopped; all machines run")
+        expect_equal(tree(a.directory), before, "the files after the rollback")
+        expect((a.directory / "version").stat().st_mtime_ns > tried_ns, "a restored file is not newer")
+        s.launch(two).ends(0)
+        expect_equal((tree(a.directory), tree(b.directory)), (after, tree(two)))
+        now = (a.directory / "same").stat()
+        expect_equal((now.st_ino, now.st_mtime_ns), (same.st_ino, same.st_mtime_ns), "an unchanged file")
+        expect_equal((a.directory.lstat().st_ino, (a.directory / ".keelfs").exists()), (inode, False), "the directory")
+
+
+@test(limit=90)
+def local_changes_are_named_and_saved(base):
+    with Site(base) as s:
+        agents = s.start("a", install="files", keep=["host*"]) + s.start("b", keep=["host*"])
+        s.deploy("one", "--all-at-once")
+        for agent in agents:
+            write(agent.directory, {"version": "edited\n", "sub/host.id": agent.name})
+            s.reports(agent, "drift: changed version")
+        s.launch("--status").ends(0, "idle; drift: changed version\n")
+        source = write(s.source("two"), {"sub/host.id": "other"})
+        plan = "a b: saves a copy of the local changes in version; replaces version; does not install sub/host.id\n"
+        s.launch(source, "--dry-run").ends(0, plan)
+        s.launch(source, "--all-at-once").ends(0, plan)
+        for agent in agents:
+            expect_equal(tree(agent.directory), {"version": "two\n", "sub": None, "sub/host.id": agent.name})
+            expect(("version", "edited\n") in saved(agent), "%s has no copy of the edit" % agent.name)
+            expect("drift" not in s.get("machines/" + agent.name), "the drift is still reported")
+        (agents[0].directory / "version").unlink()
+        s.reports(agents[0], "drift: deleted version")
+        s.launch(source).ends(0)
+        expect_equal([agent.events("reload") for agent in agents], [["one", "two", "two"], ["one", "two"]])
+
+
+@test(limit=60)
+def a_private_key_is_replaced_only_on_request(base):
+    with Site(base) as s:
+        a, = s.start("a", install="files")
+        write(a.directory, {"tls": KEY % "mine"})
+        source = write(s.source("one"), {"tls": KEY % "first", "password": "hidden"})
+        (source / "password").chmod(0o600)
+        output = s.launch(source, "--dry-run").ends(1, "a: 'tls' is a private key", "# password: private file added")
+        expect("first" not in output and "hidden" not in output, output)
+        s.launch(source, "--dry-run", "--show-private", "--replace-keys").ends(0, "+first\n", "+hidden\n")
+        s.launch(source, "--replace-keys").ends(0)
+        expect(("tls", KEY % "mine") in saved(a), "there is no copy of the key")
+        s.launch(write(source, {"tls": KEY % "second"})).ends(0)
+        expect_equal((a.directory / "tls").read_text(), KEY % "second")
+
+
+@test(limit=60)
+def owners_stay_unless_the_deployer_chooses_them(base):
+    rig.need_root("changing owners")
+    daemon, nobody = pwd.getpwnam("daemon").pw_uid, pwd.getpwnam("nobody").pw_uid
+    with Site(base) as s:
+        a, = s.start("a", install="files")
+        os.chown(a.directory, 0, 4242)
+        os.chown(a.directory / "version", daemon, 0)
+        source = write(s.source("one"), {"sub/new": ""})
+        for path in (source, *source.rglob("*")):
+            os.chown(path, nobody, 0)
+
+        def owners():
+            return [(p.stat().st_uid, p.stat().st_gid) for p in (a.directory / n for n in (".", "version", "sub", "sub/new"))]
+        s.launch(source).ends(0, "nobody:root", "--owner")
+        expect_equal(owners(), [(0, 4242), (daemon, 0), (0, 4242), (0, 4242)])
+        s.launch(source, "--owner", "no-such-user").ends(1, "does not exist on this machine")
+        s.launch(source, "--owner", "nobody:daemon").ends(0, "changes the owner of sub to nobody:daemon, ")
+        expect_equal(owners(), [(0, 4242)] + [(nobody, grp.getgrnam("daemon").gr_gid)] * 3)
+
+
+@test(limit=60)
+def the_target_can_be_one_file_and_the_check_sees_the_result(base):
+    rig.need_root("the check's mount namespace")
+    with Site(base) as s:
+        a, b = s.agent("a", commands=(), install="files"), s.agent("b", commands=(), install="files")
+        a.configure(directory=str(a.directory / "version"), check="grep good %s/version" % a.directory)
+        b.configure(check="grep good %s/version && test -e own" % b.directory)
+        (b.directory / "own").touch()
+        for agent in (a, b):
+            agent.start()
+            s.reports(agent, "state: idle")
+        s.launch(s.source("bad")).ends(1, "check failed")
+        s.launch(s.source("good-2", "second")).ends(1, "a: ", "exactly one regular file")
+        s.launch(s.source("good") / "version", "-m", "Größe\x1b\nmore").ends(0)
+        expect_equal((s.versions(), os.listdir(a.directory)), (["good"] * 2, ["version"]))
+        s.launch("--status").ends(0, "  Größe?\n")
+
+
+@test(limit=60, needs=("git",))
+def a_link_is_converted_and_a_commit_becomes_the_message(base):
+    with Site(base) as s:
+        a, = s.start("a")
+        source = s.source("one", "dropped")
+        subprocess.run("git init -q . && git add . && git -c user.name=a -c user.email=a@b commit -qm 'Add files'",
+                       shell=True, cwd=source, check=True)
+        s.launch(source).ends(0)
+        s.launch("--status").ends(0, " Add files\n")
+        a.stop()
+        shutil.rmtree(a.home / "state/archives")  # as after 0.4.0
+        a.configure(install="files")
+        a.start()
+        s.reports(a, "install: files", "confirmed: " + s.get("stable"))
+        expect_equal((a.directory.is_symlink(), tree(a.directory)), (False, {"version": "one\n", "dropped": ""}))
+        s.deploy("two")
+        expect_equal((tree(a.directory), a.events("reload")), ({"version": "two\n"}, ["one", "two"]))
+
+
+@test(limit=300, needs=("strace",))
+def a_crash_at_any_step_is_undone_at_the_next_start(base):
+    with Site(base) as s:
+        a = s.agent("a", report=False, commands=(), install="files")
+        one = write(s.source("one"), {"d/f": "1", "f": "1"})
+        two = write(s.source("two"), {"d": "2", "f/g": "2"})
+        releases = []
+        for source in (one, two):
+            s.launch(source, "--skip-offline").ends(0)
+            releases.append(s.get("stable"))
+        mixed = 0
+        for calls in ("?rename,?renameat,?renameat2", "unlinkat"):
+            for number in itertools.count(1):
+                s.put("stable", releases[0])
+                expect_equal(a.once().returncode, 0, "the exit status")
+                s.put("stable", releases[1])
+                done = a.once(wrap=["strace", "-o", "/dev/null", "-e", "trace=" + calls,
+                                    "-e", "inject=%s:signal=KILL:when=%d" % (calls, number)])
+                mixed += tree(a.directory) not in (tree(one), tree(two))
+                is_confirmed = "confirmed: " + releases[1] in (a.home / "state/record").read_text()
+                a.endpoints = "127.0.0.1:%d" % s.members[0].peer  # no client is served there
+                a.configure(timeout="1ms")
+                a.once()
+                expect_equal((tree(a.directory), (a.directory / ".keelfs").exists()),
+                             (tree(two if is_confirmed else one), False), "after crash %d in %s" % (number, calls))
+                a.endpoints = s.endpoints
+                a.configure(timeout="1m")
+                if is_confirmed or done.returncode == 0:
+                    break
+        expect(mixed >= 4, "only %d crashes came between two files" % mixed)
+
+
+@test(limit=90)
+def going_back_needs_no_free_space(base):
+    rig.need_root("mounting a tmpfs")
+    os.mkdir(base + "/a")
+    tap.AT_END.append(lambda: rig.unmount(base + "/a"))
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m,nr_inodes=64", "small", base + "/a"], check=True)
+    with Site(base) as s:
+        a, b = s.start("a", "b", commands=(), install="files")
+        one = write(s.source("one"), {"old/f": "1"})
+        s.launch(one).ends(0)
+        large = write(s.source("large"), {"data": "x" * (600 << 10)})  # it fits only once
+        s.launch(large).ends(1, "No space left on device")
+        expect_equal((tree(a.directory), (a.directory / ".keelfs").exists()), (tree(one), False))
+        deployer = s.paused(s.source("two", "new"))
+        subprocess.run("cat /dev/zero >fill; for n in $(seq 64); do touch fill$n; done", shell=True, cwd=a.home,
+                       stderr=subprocess.DEVNULL)
+        deployer.answer("n")
+        deployer.ends(1, "stopped; all machines run " + s.get("stable")[:8])
+        expect_equal(tree(a.directory), tree(one))
+
+
+if __name__ == "__main__":
+    rig.need_fuse()
+    tap.main(__doc__, lambda options: rig.NoNode())
