@@ -53,7 +53,8 @@ struct client_options {
     int64_t keepalive_ms;         /* silence before a ping (10,000) */
     int64_t keepalive_timeout_ms; /* for its answer (5,000) */
     int64_t status_ms;            /* between looks at the member (5,000) */
-    uint64_t seed;                /* of back-off and first endpoint */
+    bool learns_members; /* the members' client URLs become endpoints too */
+    uint64_t seed;       /* of back-off and first endpoint */
     /* The connection came, or went and why; text is borrowed. May be NULL. */
     void (*on_connection)(void *arg, bool up, const char *endpoint,
                           const char *why);

@@ -4,6 +4,7 @@
 
 #include "client/internal.h"
 #include "client/message.h"
+#include "lib/proto/wire.h"
 
 #define HANDSHAKE_MS 3000
 /* After connecting to a member, the client stays with it for at least this long
@@ -86,6 +87,23 @@ static bool is_proxy(const struct kv_member *members, size_t count)
     return count > 0 && members[0].id == 0;
 }
 
+/* Adds the client URLs of a MemberListResponse to the endpoints. */
+static void learn_endpoints(struct client *c, struct bytes response)
+{
+    struct wire_reader list = wire_reader_of(response);
+    struct wire_field member, f;
+    while (wire_next(&list, &member)) {
+        const bool is_member = member.number == 2 && member.type == WIRE_BYTES;
+        struct wire_reader r =
+            wire_reader_of(is_member ? member.bytes : BYTES_NONE);
+        while (wire_next(&r, &f)) {
+            if (f.number == 4 && f.type == WIRE_BYTES) {
+                client_add_endpoint(c, arena_text(&c->members_arena, f.bytes));
+            }
+        }
+    }
+}
+
 static void members_received(struct channel_call *q)
 {
     struct client *c = container_of(q, struct client, probe);
@@ -101,6 +119,9 @@ static void members_received(struct channel_call *q)
         c->members_count = count;
         c->is_proxied = is_proxy(members, count);
         c->facts.plain |= c->is_proxied;
+        if (c->options.learns_members) {
+            learn_endpoints(c, buf_bytes(&q->reply));
+        }
     } else {
         arena_fini(&arena);
     }

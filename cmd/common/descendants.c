@@ -178,7 +178,7 @@ void descendants_fence(pid_t parent, int timer, int grace_ms)
     const int status = signals >= 0 ? await_fence(command, 0, signals, grace_ms)
                                     : W_EXITCODE(127, 0);
     descendants_kill_own();
-    end_with(status);
+    _exit(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
 }
 
 void descendants_kill(pid_t supervisor)

@@ -26,7 +26,6 @@
 #define KEEPALIVE_MS_MIN 10000
 
 bool session_interrupted;
-int session_signal;
 static const char *connection_advice = "";
 
 /* The connection to one cluster. */
@@ -113,7 +112,7 @@ void session_wait_for_streams(const bool *until, int64_t ms)
 static void on_signal(void *arg, int signal)
 {
     (void)arg;
-    session_signal = signal;
+    (void)signal;
     session_interrupted = true;
 }
 
@@ -198,13 +197,6 @@ void session_use(size_t i)
 {
     cluster->channel.limits.tls = tls_for(cluster->endpoints[i]);
     channel_use(&cluster->channel, &cluster->endpoints[i], 1);
-}
-
-void session_leave_member(void)
-{
-    if (cluster->endpoints_count > 1 && channel_is_ready(&cluster->channel)) {
-        channel_next(&cluster->channel);
-    }
 }
 
 /* --- connecting to a member --- */

@@ -37,9 +37,6 @@ void session_use_members(void);
 /* Sends all further requests to endpoint i only. */
 void session_use(size_t i);
 
-/* Abandons a member that does not respond, if there is another endpoint. */
-void session_leave_member(void);
-
 /* Returns true if the error means that the member is running, but the command's
  * TLS flags do not match its TLS settings. */
 bool session_lacks_tls(const char *why);
@@ -152,7 +149,6 @@ bool stream_is_lost(const struct stream *s);
 
 /* Becomes true on SIGINT or SIGTERM, which also ends every wait. */
 extern bool session_interrupted;
-extern int session_signal; /* that signal, or 0 */
 void session_catch_signals(void);
 /* Waits until *until is true or `ms` milliseconds have passed (0 means no
  * limit). */

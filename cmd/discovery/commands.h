@@ -1,9 +1,10 @@
-/* Declares `keelfs register` and `keelfs render`, for the command table. */
+/* Declares this folder's commands, for the command table. */
 #ifndef CMD_DISCOVERY_COMMANDS_H
 #define CMD_DISCOVERY_COMMANDS_H
 
 #include "cmd/ctl/commands.h"
 
+CTL_COMMAND(lock_or_fence);
 CTL_COMMAND(register);
 CTL_FLAGS(register);
 CTL_COMMAND(render);

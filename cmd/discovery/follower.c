@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cmd/ctl/message.h"
+#include "cmd/ctl/setup/machine.h"
 
 #define RETRY_MIN_NS (200 * MS_NS)
 #define WATCH_MAX_NS (5 * SECOND_NS)
@@ -47,14 +48,29 @@ static void on_gap(void *arg)
     wake(f);
 }
 
+/* Whether the connection is the one that `init` or `join` has set up. On a
+ * member, that names only the member itself. */
+static bool uses_own_cluster(const struct args *a)
+{
+    struct machine m;
+    char trusted[PATH_MAX];
+    machine_open(&m);
+    return !args_typed(a, "endpoints") &&
+           strcmp(args_text(a, "cacert"),
+                  pki_path(m.pki, PKI_TRUSTED, trusted)) == 0;
+}
+
 void follower_open(struct follower *f, const struct args *a,
-                   struct kv_keys keys)
+                   struct kv_keys keys, int64_t ttl_s)
 {
     *f = (struct follower){.watch = {.keys = keys,
                                      .no_values = true,
                                      .on_events = on_events,
                                      .on_end = on_end}};
-    service_open(&f->service, a, NULL, (struct client_options){0});
+    service_open(
+        &f->service, a, NULL,
+        (struct client_options){.request_ms = ttl_s < 10 ? ttl_s * 700 : 0,
+                                .learns_members = uses_own_cluster(a)});
     f->service.timeout_ms = args_ms(a, "command-timeout");
     client_on_gap(f->service.client, on_gap, f);
 }

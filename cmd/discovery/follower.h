@@ -22,9 +22,11 @@ struct follower {
     struct fault reported; /* the last failure, until a success */
 };
 
-/* Connects to the cluster. The keys are borrowed. The first read is due. */
+/* Connects to the cluster. The keys are borrowed. The first read is due.
+ * `ttl_s` is that of the caller's lease, or 0. A member that hangs is left well
+ * within that time. */
 void follower_open(struct follower *f, const struct args *a,
-                   struct kv_keys keys);
+                   struct kv_keys keys, int64_t ttl_s);
 /* Makes a read due. */
 void follower_touch(struct follower *f);
 /* Reads the keys at one revision, and watches for later changes. */

@@ -56,6 +56,29 @@ static int64_t earlier(int64_t a, int64_t b)
 
 /* --- the service's process --- */
 
+static volatile sig_atomic_t signaled_pid;
+
+static void pass_on(int number)
+{
+    const int error = errno;
+    if (signaled_pid != 0) {
+        (void)kill(signaled_pid, number);
+    }
+    errno = error;
+}
+
+/* Services use these signals to reload, and to reopen their logs. */
+static void pass_on_signals(pid_t child)
+{
+    static const int numbers[] = {SIGHUP, SIGUSR1, SIGUSR2};
+    const struct sigaction action = {.sa_handler = pass_on,
+                                     .sa_flags = SA_RESTART};
+    signaled_pid = child;
+    for (size_t i = 0; i < count_of(numbers); i++) {
+        (void)sigaction(numbers[i], &action, NULL);
+    }
+}
+
 static void start_child(struct registration *r, const struct args *a)
 {
     char **words = (char **)xcalloc(a->words_count, sizeof words[0]);
@@ -79,6 +102,7 @@ static void start_child(struct registration *r, const struct args *a)
     if (r->child < 0) {
         ctl_fail(CTL_ERROR, "%s: %s", words[0], strerror(errno));
     }
+    pass_on_signals(r->child);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     free((void *)words);
 }
@@ -90,7 +114,7 @@ static bool reap_child(struct registration *r)
     if (r->child == 0 || waitpid(r->child, &status, WNOHANG) != r->child) {
         return false;
     }
-    r->child = 0;
+    signaled_pid = r->child = 0;
     r->exit_status =
         WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
     return true;
@@ -285,7 +309,8 @@ int ctl_register(const struct args *a)
         r.health_state = HEALTH_GOOD;
         r.check_ns = NEVER_NS;
     }
-    follower_open(&r.follower, a, (struct kv_keys){.key = bytes_of(r.key)});
+    follower_open(&r.follower, a, (struct kv_keys){.key = bytes_of(r.key)},
+                  r.ttl_s);
     struct service *c = &r.follower.service;
     if (has_child) {
         start_child(&r, a);

@@ -243,7 +243,7 @@ int ctl_render(const struct args *a)
     buf_puts(&r.prefix, r.prefix.data[r.prefix.size - 1] == '/' ? "" : "/");
     const struct bytes prefix = buf_bytes(&r.prefix);
     follower_open(&r.follower, a,
-                  (struct kv_keys){prefix, prefix_end(&arena, prefix)});
+                  (struct kv_keys){prefix, prefix_end(&arena, prefix)}, 0);
     if (args_bool(a, "once")) {
         render_once(&r, &arena);
     } else {

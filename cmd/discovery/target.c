@@ -163,7 +163,18 @@ static bool has_contents(const struct update *u, struct bytes contents)
     return is_equal;
 }
 
-/* The new file keeps the old one's owner and mode. */
+/* Gives the new file the old one's owner and mode. If the user may not keep the
+ * group, the user's own group gets no more than others do. */
+static bool copy_access(int fd, const struct stat *old)
+{
+    const mode_t mode = old->st_mode & 0777;
+    if (fchown(fd, old->st_uid, old->st_gid) == 0) {
+        return fchmod(fd, mode) == 0;
+    }
+    return errno == EPERM && old->st_uid == geteuid() &&
+           fchmod(fd, mode & (0707 | mode << 3)) == 0;
+}
+
 static enum status write_new(const struct update *u, struct bytes contents,
                              struct fault *reterr)
 {
@@ -178,10 +189,7 @@ static enum status write_new(const struct update *u, struct bytes contents,
     const int error = file_write_all(fd, contents);
     errno = error;
     const bool is_written =
-        error == 0 &&
-        (!exists || (fchown(fd, u->old.st_uid, u->old.st_gid) == 0 &&
-                     fchmod(fd, u->old.st_mode & 0777) == 0)) &&
-        fsync(fd) == 0;
+        error == 0 && (!exists || copy_access(fd, &u->old)) && fsync(fd) == 0;
     const enum status st = is_written ? ST_OK : cannot_write(u, reterr);
     (void)close(fd);
     return st;

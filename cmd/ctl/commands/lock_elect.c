@@ -4,17 +4,13 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/syscall.h>
-#include <sys/timerfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cmd/common/descendants.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/print.h"
@@ -43,65 +39,26 @@ const struct ctl_flag ctl_elect_flags[] = {
 
 static struct {
     int64_t lease, ttl_s;
-    /* These two are on CLOCK_BOOTTIME, which counts a suspension. */
-    int64_t ends_ns;  /* the lease cannot expire before this time */
-    int64_t sent_ns;  /* of the renewal that is in flight, or 0 */
+    int64_t ends_ns;  /* when the lease expires unless it is renewed */
     int64_t retry_ns; /* earliest time to reopen `keep_alive` */
-    int fence;        /* with --fence, the timerfd that ends the command */
     struct stream keep_alive;
     struct loop_timer *timer;
     char *key;
     int64_t created; /* the key's create revision */
-} own = {.fence = -1};
+} own;
 
 static const bool at_once = true;
 
 /* --- granting, renewing and revoking this client's lease --- */
 
-static int64_t boot_ns(void)
-{
-    struct timespec now;
-    (void)clock_gettime(CLOCK_BOOTTIME, &now);
-    return now.tv_sec * SECOND_NS + now.tv_nsec;
-}
-
-/* A fenced command gets SIGTERM two tenths of the TTL before the lease can
- * expire, and SIGKILL one tenth later. */
-static int64_t tenth_ns(void)
-{
-    return (own.ttl_s < 3600 ? own.ttl_s : 3600) * SECOND_NS / 10;
-}
-
-static int64_t fence_ns(void)
-{
-    return own.ends_ns - 2 * tenth_ns();
-}
-
-static void set_end(int64_t sent_ns, int64_t ttl_s)
-{
-    own.ends_ns = ttl_s > 0 ? sent_ns + ttl_s * SECOND_NS : 0;
-    if (own.fence >= 0) {
-        const int64_t ns = fence_ns() > 0 ? fence_ns() : 1;
-        const struct itimerspec at = {
-            .it_value = {ns / SECOND_NS, ns % SECOND_NS}};
-        (void)timerfd_settime(own.fence, TFD_TIMER_ABSTIME, &at, NULL);
-    }
-}
-
-/* Only one renewal is in flight, so that a response identifies its request. */
 static void renew(void *arg)
 {
     Etcdserverpb__LeaseKeepAliveRequest request =
         ETCDSERVERPB__LEASE_KEEP_ALIVE_REQUEST__INIT;
     (void)arg;
     request.id = own.lease;
-    if (own.sent_ns == 0) {
-        own.sent_ns = boot_ns();
-        stream_send(&own.keep_alive, &request.base);
-    }
-    loop_timer_at(own.timer,
-                  loop_now_ns() + (own.fence >= 0 ? tenth_ns()
-                                                  : own.ttl_s * SECOND_NS / 3));
+    stream_send(&own.keep_alive, &request.base);
+    loop_timer_at(own.timer, loop_now_ns() + own.ttl_s * SECOND_NS / 3);
 }
 
 /* Returns true if the lease has not expired. Also reopens the keep-alive stream
@@ -113,23 +70,11 @@ static bool check_lease(void)
         (r = stream_next(&own.keep_alive,
                          &etcdserverpb__lease_keep_alive_response__descriptor,
                          &at_once)) != NULL) {
-        if (own.sent_ns != 0) {
-            set_end(own.sent_ns, r->ttl);
-        }
-        own.sent_ns = 0;
+        own.ends_ns = r->ttl > 0 ? loop_now_ns() + r->ttl * SECOND_NS : 0;
         protobuf_c_message_free_unpacked(&r->base, NULL);
     }
-    if (own.fence >= 0 && own.keep_alive.open && own.sent_ns != 0 &&
-        boot_ns() - own.sent_ns > 2 * tenth_ns()) {
-        stream_end(&own.keep_alive);
-        own.keep_alive.code = GRPC_UNAVAILABLE;
-    }
     if (loop_now_ns() >= own.retry_ns && stream_is_lost(&own.keep_alive)) {
-        if (own.fence >= 0) { /* the member may be hung or cut off */
-            session_leave_member();
-        }
         if (stream_try(&own.keep_alive, SESSION_KEEP_ALIVE, true)) {
-            own.sent_ns = 0;
             renew(NULL);
         } else if (!stream_is_lost(&own.keep_alive)) {
             (void)fprintf(stderr, "Error: cannot renew the lease: %s\n",
@@ -137,14 +82,13 @@ static bool check_lease(void)
         }
         own.retry_ns = loop_now_ns() + RETRY_MS * INT64_C(1000000);
     }
-    return boot_ns() < own.ends_ns;
+    return loop_now_ns() < own.ends_ns;
 }
 
 /* Waits until *until is true, or until check_lease() may have work to do. */
 static void wait_a_while(const bool *until)
 {
-    session_wait_for_streams(
-        until, own.keep_alive.open && own.fence < 0 ? 1000 : RETRY_MS);
+    session_wait_for_streams(until, own.keep_alive.open ? 1000 : RETRY_MS);
 }
 
 /* Keeps the lease alive until *until is true or a signal arrives; `until` may
@@ -165,13 +109,12 @@ static void grant_lease(int64_t ttl_s)
     Etcdserverpb__LeaseGrantRequest request =
         ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
     request.ttl = ttl_s;
-    const int64_t sent_ns = boot_ns();
     const Etcdserverpb__LeaseGrantResponse *r =
         session_request("/etcdserverpb.Lease/LeaseGrant", &request.base,
                         &etcdserverpb__lease_grant_response__descriptor);
     own.lease = r->id;
     own.ttl_s = r->ttl;
-    set_end(sent_ns, r->ttl);
+    own.ends_ns = loop_now_ns() + r->ttl * SECOND_NS;
     stream_open(&own.keep_alive, SESSION_KEEP_ALIVE);
     own.timer = loop_timer_new(session_loop(), renew, NULL);
     renew(NULL);
@@ -328,64 +271,28 @@ static void report_start_failure(const char *program)
     (void)fprintf(stderr, "Error: %s: %s\n", program, strerror(errno));
 }
 
-/* Runs in the child, with all signals blocked. */
-static _Noreturn void run_child(char *const *words, pid_t parent,
-                                const sigset_t *mask)
-{
-    char revision[32];
-    if (own.fence >= 0) {
-        descendants_fence(parent, own.fence, (int)(tenth_ns() / 1000000));
-        (void)signal(SIGPIPE, SIG_DFL);
-    }
-    (void)signal(SIGINT, SIG_DFL);
-    (void)signal(SIGTERM, SIG_DFL);
-    (void)sigprocmask(SIG_SETMASK, mask, NULL);
-    (void)snprintf(revision, sizeof revision, "%" PRId64, own.created);
-    (void)setenv("ETCD_LOCK_KEY", own.key, 1);
-    (void)setenv("ETCD_LOCK_REV", revision, 1);
-    (void)execvp(words[0], words);
-    report_start_failure(words[0]);
-    _exit(127);
-}
-
-/* After an outage, a fenced command must wait for a renewal. */
-static void await_renewal(void)
-{
-    const int64_t until_ns = boot_ns() + own.ttl_s * SECOND_NS;
-    for ((void)check_lease(); boot_ns() + tenth_ns() >= fence_ns();
-         (void)check_lease()) {
-        if (own.ends_ns == 0 || boot_ns() > until_ns || session_interrupted) {
-            ctl_fail(CTL_ERROR, "session expired");
-        }
-        wait_a_while(NULL);
-    }
-}
-
 static int run_command(const struct args *a)
 {
     char **words = (char **)xcalloc(a->words_count, sizeof(char *));
-    const pid_t self = getpid();
-    sigset_t all, before;
+    char revision[32];
     bool is_lost = false;
     for (size_t i = 1; i < a->words_count; i++) {
         words[i - 1] = (char *)(uintptr_t)a->words[i];
     }
     (void)fflush(stdout);
-    if (own.fence >= 0) {
-        await_renewal();
-        (void)prctl(PR_SET_CHILD_SUBREAPER, 1); /* if the supervisor dies */
-    }
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     struct child child = {.pid = fork()};
-    if (child.pid == 0) {
-        run_child(words, self, &before);
-    }
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (child.pid < 0) {
         report_start_failure(words[0]);
         free((void *)words);
         return CTL_ERROR;
+    }
+    if (child.pid == 0) {
+        (void)snprintf(revision, sizeof revision, "%" PRId64, own.created);
+        (void)setenv("ETCD_LOCK_KEY", own.key, 1);
+        (void)setenv("ETCD_LOCK_REV", revision, 1);
+        (void)execvp(words[0], words);
+        report_start_failure(words[0]);
+        _exit(127);
     }
     const int fd = (int)syscall(SYS_pidfd_open, child.pid, 0);
     struct loop_poll *poll = NULL;
@@ -396,10 +303,6 @@ static int run_command(const struct args *a)
         reap(&child);
     }
     while (!child.has_exited) { /* keep the lock even after a signal */
-        if (session_interrupted && session_signal == SIGTERM &&
-            own.fence >= 0) {
-            (void)kill(child.pid, SIGUSR1);
-        }
         session_interrupted = false;
         if (is_lost) {
             session_wait(&child.has_exited, 0);
@@ -416,14 +319,6 @@ static int run_command(const struct args *a)
         (void)close(fd);
     }
     free((void *)words);
-    if (own.fence >= 0) {
-        descendants_kill_own();
-        if (!is_lost && boot_ns() >= fence_ns()) {
-            ctl_note("Error: the command was ended, because the lock's lease "
-                     "was not renewed in time");
-            return CTL_ERROR;
-        }
-    }
     return WIFEXITED(child.status) ? WEXITSTATUS(child.status)
                                    : 128 + WTERMSIG(child.status);
 }
@@ -433,13 +328,6 @@ int ctl_lock(const struct args *a)
     if (a->words_count == 0) {
         ctl_fail(CTL_BAD_ARGS, "lock takes a lock name argument and an "
                                "optional command to execute");
-    }
-    if (args_bool(a, "fence") && a->words_count == 1) {
-        ctl_fail(CTL_BAD_ARGS, "--fence needs a command to run");
-    }
-    if (args_bool(a, "fence") &&
-        (own.fence = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC)) < 0) {
-        ctl_fail(CTL_ERROR, "cannot create a timer: %s", strerror(errno));
     }
     int exit_status = 0;
     session_begin(a);
@@ -458,8 +346,7 @@ int ctl_lock(const struct args *a)
         hold_until_signal();
     }
     revoke_lease();
-    /* A fenced command that never ran has not succeeded. */
-    return ours == NULL && own.fence >= 0 ? CTL_INTERRUPTED : exit_status;
+    return exit_status;
 }
 
 /* --- the command `elect` --- */

@@ -274,6 +274,21 @@ def descendants_end_with_a_killed_lock(base):
         until(lambda: not any(map(is_alive, pids)), "the end of the descendants")
 
 
+@test(limit=60)
+def a_revoked_lock_ends_its_command_and_the_next_candidate_runs(base):
+    with site_of(base) as site:
+        process, pids = start_leader(site, "--ttl=20")
+        heir = site.start("lock", "--fence", "/leader", "--", "sh", "-c", "echo $ETCD_LOCK_KEY $ETCD_LOCK_REV; exit 4")
+
+        def queue():
+            return json.loads(site.run("get", "--prefix", "/leader/", "--sort-by=CREATE", "-w=json").stdout)["kvs"]
+        until(lambda: len(queue()) == 2, "the second candidate")
+        first, second = queue()
+        site.run("lease", "revoke", "%x" % first["lease"])
+        heir.says("/leader/%x %d\n" % (second["lease"], second["create_revision"]))
+        expect_equal([heir.wait(), process.wait(), *map(is_alive, pids)], [4, 1, False, False])
+
+
 # --- the soak ---
 
 @contextlib.contextmanager
@@ -293,6 +308,18 @@ def stopped(*pids):
     finally:
         for pid in pids:
             os.kill(pid, signal.SIGCONT)
+
+
+@test(limit=120, soak="waits for a TTL")
+def a_hung_member_does_not_end_the_leader(base):
+    with three(base) as site:
+        process, _ = start_leader(site)
+        for member in site.members:
+            with stopped(member.pid):
+                time.sleep(12)
+                site.run("lock", "--fence", "/other", "true")
+            expect_equal(process.poll(), None)
+            time.sleep(3)
 
 
 @test(limit=1200, soak="takes minutes")
