@@ -25,11 +25,18 @@ take() {
     is_ours && touch -c "$lock" && is_ours
 }
 
+family() {
+    echo "$1"
+    for child in $(cat /proc/"$1"/task/*/children 2>/dev/null); do family "$child"; done
+}
+
 fence() {
     tenths 7
-    kill "$job"
+    trap '' TERM
+    all=$(family "$job")
+    kill $all
     tenths 2
-    kill -KILL "$job"
+    kill -KILL $all $(family "$job")
 }
 
 # Each renewal starts a timer before it is sent. If it succeeds, that timer replaces the previous one.
@@ -57,9 +64,10 @@ until take; do
     inotifywait -qq -t "$((ttl / 3 + 1))" -e delete -e moved_from "$(dirname "$lock")" || [ $? = 2 ] || sleep 1
 done
 
-"$@" &
+exec 3<&0
+"$@" <&3 3<&- &
 job=$!
-trap 'kill $job 2>/dev/null' INT TERM HUP
+trap 'kill $(family $job) 2>/dev/null' INT TERM HUP
 keep >/dev/null 2>&1 &
 keeper=$!
 wait $job
