@@ -313,6 +313,9 @@ int64_t store_compact_revision(const struct store *s);
 enum status store_revision_at(const struct store *s, int64_t time_ns,
                               int64_t *ret, struct fault *reterr) MUST_USE;
 
+/* Whether a step of the clock has put commit times out of order. */
+bool store_times_go_back(const struct store *s);
+
 /* Results live in an arena that is cleared by store_results_clear(). */
 struct store_results;
 struct store_results *store_results_new(void);

@@ -214,7 +214,7 @@ static void create(struct watch_stream *s,
     /* Not the revision after it: that may be in the future, and progress
      * requests are not answered until a watcher has reached its start. */
     int64_t before;
-    if (q->since_ns != 0 &&
+    if (q->since_ns != 0 && !api_fresh_status(a)->times_go_back &&
         kv_revision_at(a->kv, q->since_ns, &before) == ST_OK &&
         before > w->next_revision) {
         w->start_revision = w->next_revision = before;

@@ -291,6 +291,7 @@ struct kv_status {
                                      quorum, or of the start; 0: reachable */
     int64_t detection_ms;  /* the longest time from a loss until that is set */
     enum kv_quotas quotas; /* whether prefixes have quotas */
+    bool times_go_back;    /* a wrong clock has put commit times out of order */
     bool has_last_known;   /* there is a state for kv_call.last_known */
 };
 

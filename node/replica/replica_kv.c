@@ -220,6 +220,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .used_bytes = stats.used_bytes,
         .quota_bytes = stats.quota_bytes,
         .quotas = store_has_quotas(r->store) ? KV_QUOTAS_SOME : KV_QUOTAS_NONE,
+        .times_go_back = store_times_go_back(r->store),
         .keys_count = stats.keys_count,
         .log_bytes = log.bytes_on_disk,
         .log_entries = s.last_index - r->trimmed_index,

@@ -212,8 +212,11 @@ static enum status open_databases(struct lmdb_env *e, struct fault *reterr)
         return make_databases(e, reterr);
     }
     if (missing > 0 || stat.ms_entries != TREES_COUNT + 1) {
+        const bool has_damaged_name =
+            missing == 1 && stat.ms_entries == TREES_COUNT + 1;
         return fault_set(
-            reterr, stat.ms_entries == 0 ? ST_CORRUPT : ST_INVALID,
+            reterr,
+            stat.ms_entries == 0 || has_damaged_name ? ST_CORRUPT : ST_INVALID,
             "the file data.mdb is not a keelfs store, or is damaged: %d of its "
             "%d tables are missing; check --data-dir; if that is correct, "
             "replace this member, or restore a backup if no member is intact",

@@ -191,6 +191,11 @@ enum status store_revision_at(const struct store *s, int64_t time_ns,
                                          status_text(ST_COMPACTED));
 }
 
+bool store_times_go_back(const struct store *s)
+{
+    return store_record(s, STEPS_RECORD).size > 0;
+}
+
 /* --- the age of revisions --- */
 
 void store_note_time(struct store *s, const struct store_age *age)
