@@ -30,7 +30,8 @@ static void published(struct fs_call *c)
  * one value, unless it only grows. */
 static bool is_shared(const struct fs_writing *w, const struct fs_handle *h)
 {
-    return w->edits != FS_EDITS_GROW && fs_handle_co_writer(h) != NULL;
+    return (w->edits != FS_EDITS_GROW || fs_writing_is_private(w)) &&
+           fs_handle_co_writer(h) != NULL;
 }
 
 /* True: the call has reported an earlier failure, or waits. */

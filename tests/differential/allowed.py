@@ -3,8 +3,7 @@
 Code that makes an exception names its row in a comment: `# allowed: ID`. That code has the exact conditions."""
 
 TABLE = {
-    "publish": ("writes", "Other machines, and [processes that only read](#several-processes-on-one-machine), see writes only "
-                "once they are [published](#writing). The same holds for all other processes during a replacement. "
+    "publish": ("writes", "Other machines and readers see writes only once they are [published](#writing). "
                 "A new file changes its directory's times only then."),
     "revision": ("open files", "A descriptor may keep an old value until it is [read to the end](#reading). "
                  "Writes to a removed file do not reach other mounts."),
