@@ -355,6 +355,8 @@ class Torture:
         import schema
         m = self.random.choice(self.members)
         others = [x for x in self.members if x is not m]
+        for other in others:  # one that an earlier fault has ended would cost the quorum
+            self.await_intact(other)
         m.kill()
         m.forget()
         away = self.random.choice(others) if len(self.members) > 3 else None
