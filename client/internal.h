@@ -124,6 +124,7 @@ struct client {
     struct kv_header header;
     struct kv_status facts;
     const char *member_error;
+    bool member_is_damaged;
     struct kv_member *members;
     size_t members_count;
     struct arena members_arena;

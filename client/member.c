@@ -138,6 +138,7 @@ static void status_received(struct channel_call *q)
         client_saw(c, &status.header);
         c->facts = status.facts;
         c->member_error = status.error;
+        c->member_is_damaged = status.is_damaged;
         c->facts.plain |= c->is_proxied;
         if (status.is_learner && ch->endpoints_count > 1) {
             channel_next(ch); /* a learner serves almost no requests */

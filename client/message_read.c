@@ -560,6 +560,7 @@ static void note_error(struct bytes error, struct message_status *to)
             "requests, because its data differs from that of the others";
     } else if (to->error == NULL && has_text(error, "store is damaged")) {
         to->error = "the store of the member that this mount uses is damaged";
+        to->is_damaged = true;
     } else if (to->error == NULL && has_text(error, "disk has stalled")) {
         to->error = "the disk of the member that this mount uses has stalled";
     } else if (to->error == NULL && has_text(error, "NOSPACE")) {

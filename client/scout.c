@@ -34,11 +34,13 @@ static void status_received(struct grpc_client_call *call, struct bytes message)
 {
     struct scout *s = container_of(call, struct scout, call);
     struct message_status status;
-    s->is_usable = message_read_status(message, &status) == ST_OK &&
-                   status.facts.leader != 0 && !status.is_learner &&
-                   (s->client->channel.state != CHANNEL_READY ||
-                    s->client->facts.leader == 0 ||
-                    status.facts.applied > s->client->stuck_index);
+    s->is_usable =
+        message_read_status(message, &status) == ST_OK &&
+        status.facts.leader != 0 && !status.is_learner &&
+        !(status.is_damaged && s->client->channel.state == CHANNEL_READY) &&
+        (s->client->channel.state != CHANNEL_READY ||
+         s->client->facts.leader == 0 || s->client->member_is_damaged ||
+         status.facts.applied > s->client->stuck_index);
 }
 
 static void call_ended(struct grpc_client_call *call,

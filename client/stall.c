@@ -10,7 +10,8 @@
  * watches has no request that could be slow.  So the status is also polled
  * every fifth of the timeout.  If the member has committed entries and applies
  * none of them in that time, scouts (scout.c) look for a member that has
- * applied more. If it has no leader, they look for a member that has one. */
+ * applied more. If it has no leader, they look for a member that has one, and
+ * if its store is damaged, for one that is intact. */
 
 #include "client/internal.h"
 #include "client/message.h"
@@ -119,7 +120,8 @@ void stall_note_status(struct client *c, uint64_t commit_index)
     const bool lags = applied > 0 && applied < commit_index;
     const bool is_cut_off = c->facts.leader == 0;
     const bool is_stuck =
-        is_cut_off || (lags && c->stuck_ns != 0 && applied == c->stuck_index);
+        is_cut_off || c->member_is_damaged ||
+        (lags && c->stuck_ns != 0 && applied == c->stuck_index);
     if (c->channel.state == CHANNEL_READY &&
         (!is_stuck || now_ns - c->stuck_ns > SEARCH_NS)) {
         scouts_end(c);

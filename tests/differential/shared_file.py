@@ -108,6 +108,10 @@ class Episode:
             return False
         if empties and (d is None or not d.reads) and process not in self.replacements and self.takes_edits_back(process):
             return False
+        # Whether emptying a file that is already empty is private depends on what was published, which nothing promises.
+        if empties and (d is None or not d.reads) and process not in self.replacements and \
+                self.stored < len(self.history) - 1 and not self.history[-1]:
+            return False
         if c.operation in ON_PATH:  # a writer's truncate(2) is just another of its edits
             return c.operation != "truncate" or not any(other.edited for other in self.held(process).values())
         if c.operation == "open":
