@@ -22,8 +22,8 @@ static uint64_t read_limit(const char *root, const char *group,
 {
     char path[PATH_MAX], text[32] = "";
     uint64_t limit;
-    (void)snprintf(path, sizeof path, "%s%s/%s", root, group, name);
-    FILE *f = fopen(path, "re");
+    const int size = snprintf(path, sizeof path, "%s%s/%s", root, group, name);
+    FILE *f = (size_t)size < sizeof path ? fopen(path, "re") : NULL;
     if (f != NULL) {
         (void)!fgets(text, sizeof text, f);
         (void)fclose(f);
