@@ -43,6 +43,9 @@ struct fs_handle *fs_handle_prefer_writer(struct fs_handle *h, uint32_t thread)
     }
     const struct fs_index_entry *e =
         fs_index_first(n, FS_BY_USER, fs_group_of(h->fs, thread));
+    if (e == NULL) { /* the caller has inherited its descriptors */
+        e = fs_index_first(n, FS_BY_USER, h->users[0]);
+    }
     for (int i = 0; e != NULL && i < SEARCHED_MAX; i++, e = fs_index_next(e)) {
         if (fs_handle_writes(e->handle) &&
             (is_edited || e->handle->pinned_revision >= n->file->published)) {

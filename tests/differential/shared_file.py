@@ -187,6 +187,8 @@ class Episode:
             if not replacement.editors:
                 self.publish_replacement(d.process, at_release=d.process == HIDDEN)
         elif d.edited and not any(other.edited for other in self.held(d.process).values()):
+            if d.process == HIDDEN:  # if it has emptied the file, its close did not wait, but the next open does
+                self.judge.actors.run("a", self.path, "cat", ())
             self.must_be_stored(self.last_edit[d.process])
 
     def check_store(self, operation):
