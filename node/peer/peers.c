@@ -277,10 +277,13 @@ static void set_alarm(struct peers *p, int64_t at_ns)
     if (at_ns >= p->alarm_ns) {
         return;
     }
+    /* libfaketime would shift an absolute time, even on this clock. */
+    const int64_t left_ns = at_ns - loop_now_ns();
+    const int64_t in_ns = left_ns > 0 ? left_ns : 1;
     const struct itimerspec when = {
-        .it_value = {.tv_sec = at_ns / 1000000000,
-                     .tv_nsec = at_ns % 1000000000}};
-    must(timerfd_settime(p->alarm_fd, TFD_TIMER_ABSTIME, &when, NULL) == 0);
+        .it_value = {.tv_sec = in_ns / 1000000000,
+                     .tv_nsec = in_ns % 1000000000}};
+    must(timerfd_settime(p->alarm_fd, 0, &when, NULL) == 0);
     p->alarm_ns = at_ns;
 }
 
