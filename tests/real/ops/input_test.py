@@ -193,6 +193,9 @@ def limits_that_refuse_clients_are_logged(base):
             expect(node.output().count(text) <= 2 + tap.clock() - began, "a line for each client:\n" + node.output())
         for _ in range(128):
             send(b"")
+        logged("has reached its limit of")  # of connections, which leaves descriptors for the member itself
+        resource.prlimit(node.pid, resource.RLIMIT_NOFILE, (3, 3))
+        send(b"")
         logged(os.strerror(24))
 
 
