@@ -132,12 +132,14 @@ def a_stalled_members_mount_keeps_its_locks_and_renews_leases_by_id(base):
             post(healthy, "kv/put", key="YQ==")
             tap.wait_until(lambda: leader(healthy) not in (None, identity(stalled)), 20, "another leader", pause=0.05)
             rival = subprocess.Popen(["flock", "-w", str(30 * tap.SLOW), there + "/lock", "true"])
-            began, left = time.monotonic(), []
+            began, left, ends = time.monotonic(), [], []
 
             def both_were_renewed():
                 os.utime(lease)
+                passed = time.monotonic() - began
                 left.append(int(post(healthy, "lease/timetolive", ID=lock_lease).get("TTL", 0)))
-                return time.monotonic() - began > TTL + 2 and left != sorted(left, reverse=True)
+                ends.append(passed + left[-1])
+                return passed > TTL + 2 and left[-1] > 0 and ends[-1] > ends[0] + 3
             tap.wait_until(both_were_renewed, 30, "renewals for longer than the TTL", pause=0.2)
             expect_equal(calls.read(there + "/service"), b"address")
             expect_equal(rival.poll(), None, "the status of flock while the lock is held")
