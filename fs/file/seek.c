@@ -115,16 +115,14 @@ void fs_seek_free(struct fs_seek *s)
     }
 }
 
-/* Whether other processes can make the kernel ignore the seek's reply, and
- * leave it with another size. */
+/* Whether the kernel would be left with another size if it ignored the seek's
+ * reply. Even a file's only user can meet that, because a replay makes requests
+ * too. */
 static bool is_contested(const struct fs_handle *h)
 {
     const struct fs_node *n = h->node;
-    const uint64_t size = fs_handle_size(h);
-    return !is_kernels_size(n, size) && has_workers(h->fs, n) &&
-           fs_pages_in(n) == NULL &&
-           (size != n->size || n->handles.next != n->handles.prev ||
-            !list_is_empty(&n->file->buffers));
+    return !is_kernels_size(n, fs_handle_size(h)) && has_workers(h->fs, n) &&
+           fs_pages_in(n) == NULL;
 }
 
 bool fs_seek_reserve(struct fs_handle *h, uint32_t thread)

@@ -135,7 +135,7 @@ def a_reader_that_seeks_to_the_end_for_the_size_moves_on(tree):
     a, b = tree.fresh("seek")
     calls.put(a + "/f", b"")
     with opened(b + "/f") as fd:
-        for value in (b"", b"aaaa", b"bbbb", b"c" * 9000, b"dd"):
+        for value in (b"", b"aaaa", b"bbbb", b"c" * 9000, b"dd") * 60:  # so that some seeks overlap a replay
             calls.put(a + "/f", value)
             size = os.lseek(fd, 0, os.SEEK_END)
             os.lseek(fd, 0, os.SEEK_SET)
