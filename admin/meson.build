@@ -1,6 +1,7 @@
 admin_lib = static_library('admin',
   'deploy/records.c',
   'deploy/survey.c',
+  'enroll/access.c',
   'enroll/admission.c',
   'enroll/enroll.c',
   'enroll/identity.c',

@@ -15,7 +15,6 @@
 
 #include "admin/enroll/agent.h"
 #include "lib/base/text.h"
-#include "lib/kv/prefix.h"
 #include "lib/pki/request.h"
 
 #define TOKENS_MAX 1000
@@ -246,65 +245,6 @@ static enum status add_member(struct agent *a, struct operation *op,
                : st;
 }
 
-/* For each service in the machine's field "agents", lets the role read
- * /deploy/SERVICE/ and write the machine's own report there. */
-static enum status grant_agents(struct agent *a, const struct buf *machine,
-                                struct bytes role)
-{
-    struct arena scratch = {0};
-    struct buf key = {0};
-    char *rest = arena_text(&scratch, bytes_of(fields_get(machine, "agents")));
-    enum status st = ST_OK;
-    while (st == ST_OK && rest != NULL && rest[0] != '\0') {
-        buf_clear(&key);
-        buf_printf(&key, "/deploy/%s/", strsep(&rest, ","));
-        struct auth_spec grant = {.op = AUTH_ROLE_GRANT,
-                                  .role = role,
-                                  .permission.access = AUTH_READ};
-        /* Grant read access to /deploy/SERVICE/, unless the machine mounts
-         * exactly this prefix. In that case the read permission would replace
-         * the mount's own permission, which may allow writes. */
-        if (!fields_has(machine, "prefix", fields_text(&key))) {
-            grant.permission.keys = (struct kv_keys){
-                buf_bytes(&key), prefix_end(&scratch, buf_bytes(&key))};
-            st = registry_ensure(a->registry, &grant);
-        }
-        buf_printf(&key, "machines/%s", fields_get(machine, "name"));
-        grant.permission.access = AUTH_READWRITE;
-        grant.permission.keys = (struct kv_keys){.key = buf_bytes(&key)};
-        st = st == ST_OK ? registry_ensure(a->registry, &grant) : st;
-    }
-    buf_fini(&key);
-    arena_fini(&scratch);
-    return st;
-}
-
-static enum status add_mount(struct agent *a, const struct buf *machine,
-                             struct bytes user)
-{
-    static const uint8_t zero[1];
-    struct arena scratch = {0};
-    const struct bytes prefix = bytes_of(fields_get(machine, "prefix"));
-    /* A mount of "/" also shows the keys that do not begin with a slash. */
-    const struct kv_keys keys =
-        bytes_equal(prefix, bytes_of("/"))
-            ? (struct kv_keys){{zero, 1}, {zero, 1}}
-            : (struct kv_keys){prefix, prefix_end(&scratch, prefix)};
-    const bool writes = fields_has(machine, "kind", "mount");
-    const struct auth_spec steps[] = {
-        {.op = AUTH_ROLE_ADD, .role = user},
-        {.op = AUTH_ROLE_GRANT,
-         .role = user,
-         .permission = {writes ? AUTH_READWRITE : AUTH_READ, keys}},
-        {.op = AUTH_USER_GRANT, .user = user, .role = user}};
-    enum status st = ST_OK;
-    for (size_t i = 0; st == ST_OK && i < count_of(steps); i++) {
-        st = registry_ensure(a->registry, &steps[i]);
-    }
-    arena_fini(&scratch);
-    return st == ST_OK ? grant_agents(a, machine, user) : st;
-}
-
 static enum status use_token(struct agent *a, struct operation *op,
                              const char *id, struct buf *token)
 {
@@ -319,7 +259,7 @@ static enum status use_token(struct agent *a, struct operation *op,
     if (st == ST_OK) {
         st = fields_has(&op->machine, "kind", "member")
                  ? add_member(a, op, user)
-                 : add_mount(a, &op->machine, user);
+                 : access_apply(a, name, name, &op->machine);
     }
     if (st == ST_OK) {
         st = registry_delete(a->registry, RECORD_TOKEN, id);

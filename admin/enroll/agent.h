@@ -49,6 +49,14 @@ enum status identity_refresh(struct agent *a, struct fault *reterr) MUST_USE;
 enum status identity_replace_ca(struct agent *a, struct pki_ca *ca,
                                 struct fault *reterr) MUST_USE;
 
+/* --- access.c: roles that are derived from a description of the access --- */
+
+/* Gives `role` exactly the permissions that the fields `access` describe, and
+ * grants it to `user`. It can be repeated after any step. */
+enum status access_apply(struct agent *a, const char *user, const char *role,
+                         const struct buf *access) MUST_USE;
+bool access_allows_writing(const struct buf *access, struct bytes key);
+
 /* --- machines.c: finding and removing machines --- */
 
 /* Finds the member that a machine's record describes, or returns
@@ -146,6 +154,8 @@ enum status operation_run(struct agent *a, struct operation *op) MUST_USE;
 
 #define OPERATION(name)                                                        \
     enum status operation_##name(struct agent *a, struct operation *op) MUST_USE
+/* Defined in access.c. */
+OPERATION(grant);
 /* Defined in admission.c. */
 OPERATION(join);
 OPERATION(token_create);

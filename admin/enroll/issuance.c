@@ -108,6 +108,9 @@ enum status operation_issue(struct agent *a, struct operation *op)
     if (st == ST_OK) {
         st = add_cert(a, &subject, op);
     }
+    if (st == ST_OK) {
+        st = machine_addresses(a, &op->response);
+    }
     add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
     /* Record the latest expiry of the user's certificates from this CA: an
      * earlier one may outlast the new one. */

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "admin/enroll/agent.h"
-#include "lib/base/comma_list.h"
 #include "lib/base/text.h"
 #include "lib/pki/request.h"
 
@@ -134,11 +133,7 @@ static void delete_reports(struct agent *a, const struct buf *record)
         buf_printf(&key, "%s%.*s/machines/%s", root, size, service,
                    fields_get(record, "name"));
         if (fields_has(record, "kind", "member") ||
-            comma_list_has(fields_get(record, "agents"), service,
-                           (size_t)size) ||
-            (fields_has(record, "kind", "mount") &&
-             bytes_starts_with(buf_bytes(&key),
-                               bytes_of(fields_get(record, "prefix"))))) {
+            access_allows_writing(record, buf_bytes(&key))) {
             st = registry_delete_key(a->registry, buf_bytes(&key));
         }
         buf_resize(&key,

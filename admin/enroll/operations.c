@@ -58,6 +58,7 @@ static const struct row {
     {"token-revoke", LOCAL, true, operation_token_revoke},
     {"machine-list", LOCAL, true, operation_machine_list},
     {"machine-remove", LOCAL, true, operation_machine_remove},
+    {"grant", LOCAL, true, operation_grant},
     {"issue", LOCAL, true, operation_issue},
     {"rotate-begin", LOCAL, true, operation_rotate_begin},
     {"rotate-finish", LOCAL, true, operation_rotate_finish},

@@ -30,6 +30,8 @@ struct registry {
     struct registry_status status;
     struct registry_member *list;
     size_t count;
+    struct auth_permission *permissions; /* in the arena */
+    size_t permissions_count;
 
     pthread_mutex_t lock; /* protects the fields below */
     pthread_cond_t changed;
@@ -286,12 +288,32 @@ enum status registry_set_hint(struct registry *r, uint64_t id,
 
 /* --- users and roles --- */
 
+static struct auth_permission *
+copy_permissions(struct arena *a, const struct auth_permission *from,
+                 size_t count)
+{
+    struct auth_permission *to = arena_new(a, count + 1, sizeof *to);
+    for (size_t i = 0; i < count; i++) {
+        to[i] = from[i];
+        to[i].keys.key.data = (const uint8_t *)arena_text(a, from[i].keys.key);
+        to[i].keys.end.data = (const uint8_t *)arena_text(a, from[i].keys.end);
+    }
+    return to;
+}
+
 static void auth_done(struct kv_call *call)
 {
     struct registry *r = container_of(call, struct registry, auth.call);
-    const struct bytes prefix = r->auth.spec.user;
+    const enum auth_op op = r->auth.spec.op;
+    const struct bytes prefix =
+        op == AUTH_USER_LIST ? r->auth.spec.user : bytes_of("");
     const bool lists =
-        call->status == ST_OK && r->auth.spec.op == AUTH_USER_LIST;
+        call->status == ST_OK && (op == AUTH_USER_LIST || op == AUTH_USER_GET);
+    if (call->status == ST_OK && op == AUTH_ROLE_GET) {
+        r->permissions_count = r->auth.result.permissions_count;
+        r->permissions = copy_permissions(&r->arena, r->auth.result.permissions,
+                                          r->permissions_count);
+    }
     for (size_t i = 0; lists && i < r->auth.result.names_count; i++) {
         const struct bytes name = r->auth.result.names[i];
         if (bytes_starts_with(name, prefix)) {
@@ -376,14 +398,40 @@ enum status registry_barrier(struct registry *r)
     return auth_request(r, &(struct auth_spec){.op = AUTH_STATUS});
 }
 
-enum status registry_list(struct registry *r, const char *prefix,
-                          struct buf *ret)
+static enum status list_names(struct registry *r, enum auth_op op,
+                              const char *user, struct buf *ret)
 {
-    const enum status st = auth_request(
-        r, &(struct auth_spec){.op = AUTH_USER_LIST, .user = bytes_of(prefix)});
+    const enum status st =
+        auth_request(r, &(struct auth_spec){.op = op, .user = bytes_of(user)});
     buf_clear(ret);
     if (st == ST_OK) {
         buf_append(ret, buf_bytes(&r->bytes));
+    }
+    return st;
+}
+
+enum status registry_list(struct registry *r, const char *prefix,
+                          struct buf *ret)
+{
+    return list_names(r, AUTH_USER_LIST, prefix, ret);
+}
+
+enum status registry_roles(struct registry *r, const char *user,
+                           struct buf *ret)
+{
+    return list_names(r, AUTH_USER_GET, user, ret);
+}
+
+enum status registry_permissions(struct registry *r, const char *role,
+                                 struct arena *arena,
+                                 struct auth_permission **ret,
+                                 size_t *ret_count)
+{
+    const enum status st = auth_request(
+        r, &(struct auth_spec){.op = AUTH_ROLE_GET, .role = bytes_of(role)});
+    if (st == ST_OK) {
+        *ret = copy_permissions(arena, r->permissions, r->permissions_count);
+        *ret_count = r->permissions_count;
     }
     return st;
 }
@@ -427,6 +475,7 @@ enum status registry_ensure(struct registry *r, const struct auth_spec *spec)
     const enum status st = auth_request(r, spec);
     const bool was_so =
         st == ST_USER_EXISTS || st == ST_ROLE_EXISTS ||
+        st == ST_PERMISSION_NOT_GRANTED ||
         (st == ST_USER_NOT_FOUND && spec->op == AUTH_USER_DELETE) ||
         (st == ST_ROLE_NOT_FOUND && spec->op == AUTH_ROLE_DELETE);
     return was_so ? ST_OK : st;

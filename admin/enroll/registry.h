@@ -8,6 +8,7 @@
 #ifndef ADMIN_ENROLL_REGISTRY_H
 #define ADMIN_ENROLL_REGISTRY_H
 
+#include "lib/base/arena.h"
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
 #include "lib/pki/records.h"
@@ -70,6 +71,17 @@ enum status registry_barrier(struct registry *r) MUST_USE;
  * registry_barrier(), it waits for all earlier changes. */
 enum status registry_list(struct registry *r, const char *prefix,
                           struct buf *ret) MUST_USE;
+
+/* Lists the user's roles, each terminated by a NUL, or returns
+ * ST_USER_NOT_FOUND. */
+enum status registry_roles(struct registry *r, const char *user,
+                           struct buf *ret) MUST_USE;
+/* Copies the role's permissions into the arena, or returns
+ * ST_ROLE_NOT_FOUND. */
+enum status registry_permissions(struct registry *r, const char *role,
+                                 struct arena *arena,
+                                 struct auth_permission **ret,
+                                 size_t *ret_count) MUST_USE;
 
 /* Creates a record. Returns ST_USER_EXISTS if it exists already. */
 enum status registry_create(struct registry *r, const char *prefix,

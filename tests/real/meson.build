@@ -71,6 +71,7 @@ real_tests = {
   'ops/commands': [300, []],
   'ops/mirror': [1200, []],
   'ops/join': [500, []],
+  'ops/fleet': [600, []],
   'ops/deploy': [1200, []],
   'ops/deploy_files': [900, []],
   'ops/deploy_fleet': [900, []],

@@ -1,16 +1,11 @@
-/* The administrator's commands for tokens, machines, client certificates and
- * the CA. */
+/* The administrator's commands for tokens, machines and the CA. */
 
 #include "cmd/ctl/setup/admin.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <time.h>
-#include <unistd.h>
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/print.h"
@@ -18,13 +13,12 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/ctl/setup/status.h"
-#include "lib/base/file.h"
-#include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 
 /* How long to retry a busy member, as during an election. */
-#define BUSY_NS    INT64_C(15000000000)
-#define AGENTS_MAX 16 /* the most services that one token can cover */
+#define BUSY_NS      INT64_C(15000000000)
+#define SERVICES_MAX 16
+#define PREFIXES_MAX 8
 
 const struct buf *admin_request(const char *operation,
                                 const struct buf *request)
@@ -44,11 +38,16 @@ const struct buf *admin_request(const char *operation,
         ctl_fail(CTL_BAD_CONNECTION, "%s; is this member's server running?",
                  why.text);
     }
+    if (st == ST_INVALID && strncmp(why.text, "unknown operation", 17) == 0) {
+        ctl_fail(CTL_ERROR,
+                 "this member's server runs an earlier release, which lacks "
+                 "this feature: upgrade and restart it, or use another member");
+    }
     machine_check(st, &why);
     return &response;
 }
 
-static void expect_arguments(const struct args *a, size_t count)
+void admin_expect_arguments(const struct args *a, size_t count)
 {
     if (a->words_count != count) {
         ctl_fail(CTL_BAD_ARGS, "usage: keelfs %s %s", a->command->name,
@@ -56,11 +55,43 @@ static void expect_arguments(const struct args *a, size_t count)
     }
 }
 
+const char *admin_read_services(const struct args *a, const char *flag,
+                                struct buf *to)
+{
+    const char *service;
+    for (size_t i = 0; (service = args_item(a, flag, i)) != NULL; i++) {
+        if (!pki_is_name(service) || i == SERVICES_MAX) {
+            ctl_fail(CTL_BAD_ARGS,
+                     "--%s takes the name of one service, and can be given at "
+                     "most %d times",
+                     flag, SERVICES_MAX);
+        }
+        buf_printf(to, "%s%s", i > 0 ? "," : "", service);
+    }
+    return fields_text(to);
+}
+
+const char *admin_read_prefixes(const struct args *a, struct buf *to)
+{
+    const char *prefix;
+    for (size_t i = 0; (prefix = args_item(a, "prefix", i)) != NULL; i++) {
+        if (!pki_is_prefix(prefix) || i == PREFIXES_MAX) {
+            ctl_fail(CTL_BAD_ARGS,
+                     "--prefix must end with a slash, must not contain a "
+                     "comma, a quote or a control character, and can be given "
+                     "at most %d times",
+                     PREFIXES_MAX);
+        }
+        buf_printf(to, "%s%s", i > 0 ? "," : "", prefix);
+    }
+    return fields_text(to);
+}
+
 /* Returns a copy of the list, whose lines have columns separated by ", ". No
  * column contains that separator or a newline. */
 static char *fetch_list(const struct args *a, const char *operation)
 {
-    expect_arguments(a, 0);
+    admin_expect_arguments(a, 0);
     return strdup(
         fields_get(admin_request(operation, &(struct buf){0}), "text"));
 }
@@ -104,19 +135,7 @@ const struct ctl_flag ctl_token_create_flags[] = {
 static void describe_agents(const struct args *a, struct buf *request)
 {
     struct buf list = {0}, prefix = {0};
-    const char *service;
-    for (size_t i = 0; (service = args_item(a, "agent", i)) != NULL; i++) {
-        if (!pki_is_name(service) || i == AGENTS_MAX) {
-            ctl_fail(CTL_BAD_ARGS,
-                     "--agent takes the name of one service, and can be given "
-                     "at most %d times",
-                     AGENTS_MAX);
-        }
-        buf_printf(&list, "%s%s", i > 0 ? "," : "", service);
-    }
-    if (list.size > 0) {
-        fields_set(request, "agents", fields_text(&list));
-    }
+    fields_set(request, "agents", admin_read_services(a, "agent", &list));
     if (list.size > 0 && !args_bool(a, "mount-only")) {
         buf_printf(&prefix, "/deploy/%s/", args_item(a, "agent", 0));
         fields_set(request, "kind", "read-only mount");
@@ -134,7 +153,7 @@ int ctl_token_create(const struct args *a)
     struct pki_token token = pki_token_new(!mounts && !args_given(a, "agent"));
     struct buf request = {0}, text = {0};
     char hash[PKI_HASH_SIZE];
-    expect_arguments(a, 0);
+    admin_expect_arguments(a, 0);
     if (!mounts && (args_given(a, "prefix") || is_read_only)) {
         ctl_fail(CTL_BAD_ARGS, "--prefix and --read-only need --mount-only");
     }
@@ -208,7 +227,7 @@ int ctl_token_revoke(const struct args *a)
 {
     struct buf request = {0};
     struct pki_token token;
-    expect_arguments(a, 1);
+    admin_expect_arguments(a, 1);
     const char *id =
         pki_token_parse(bytes_of(a->words[0]), &token) ? token.id : a->words[0];
     if (!pki_is_id(id)) {
@@ -266,7 +285,7 @@ int ctl_machine_list(const struct args *a)
 int ctl_machine_remove(const struct args *a)
 {
     struct buf request = {0};
-    expect_arguments(a, 1);
+    admin_expect_arguments(a, 1);
     fields_set(&request, "machine", a->words[0]);
     const struct buf *r = admin_request("machine-remove", &request);
     result_text("removed", a->words[0]);
@@ -277,127 +296,6 @@ int ctl_machine_remove(const struct args *a)
                        "cluster's CA. If you no longer trust the machine, "
                        "replace the CA with 'keelfs ca rotate'.\n"
                      : "");
-    buf_fini(&request);
-    return 0;
-}
-
-/* --- certificates of clients --- */
-
-const struct ctl_flag ctl_cert_issue_flags[] = {
-    {"lifetime", 0, CTL_TIME, "8760h",
-     "Make the client certificate expire after this duration"},
-    {0},
-};
-
-#define KEY_FILE_MAX 65536
-#define CLIENT_KEY   "client.key"
-#define CLIENT_CERT  "client.crt"
-
-/* Checks that `dir` has this user's certificate, and reads its private key. A
- * renewal reuses the key, so that key and certificate match at every moment,
- * and the key file keeps its owner and mode. */
-static void read_key_to_renew(const char *user, const char *dir,
-                              struct buf *ret_key)
-{
-    char name[PKI_NAME_SIZE];
-    struct buf cert = {0};
-    struct fault why;
-    if (pki_read(".", CLIENT_CERT, &cert, NULL) != ST_OK ||
-        !pki_cert_name(buf_bytes(&cert), name)) {
-        ctl_fail(CTL_ERROR,
-                 "'%s' is not empty, and has no certificate to renew: give a "
-                 "new directory",
-                 dir);
-    }
-    if (strcmp(name, user) != 0) {
-        ctl_fail(CTL_ERROR,
-                 "'%s' has the certificate of another user, '%s': give a new "
-                 "directory",
-                 dir, name);
-    }
-    if (pki_exists(".", CLIENT_KEY)) {
-        int fd;
-        machine_check(
-            safe_path_open(CLIENT_KEY, O_RDONLY | O_NONBLOCK, 0, &fd, &why),
-            &why);
-        if (file_read_rest(fd, ret_key, KEY_FILE_MAX) != 0) {
-            ctl_fail(CTL_ERROR, "cannot read '%s/" CLIENT_KEY "'", dir);
-        }
-        (void)close(fd);
-    }
-    buf_fini(&cert);
-}
-
-/* Makes the directory the current one, and creates it if necessary. It may
- * belong to the certificate's user, who could replace it with a link. */
-static void enter_directory(const char *dir)
-{
-    struct fault why;
-    int fd;
-    const mode_t mask = umask(0);
-    machine_check(
-        safe_path_open(dir, O_PATH | O_DIRECTORY | O_CREAT, 0700, &fd, &why),
-        &why);
-    (void)umask(mask);
-    if (fchdir(fd) != 0) {
-        machine_check(fault_sys(&why, errno, "cannot enter '%s'", dir), &why);
-    }
-    (void)close(fd);
-}
-
-static void write_certificate(const char *name, const char *pem)
-{
-    struct fault why;
-    machine_check(pki_update(".", name, 0644, bytes_of(pem), &why), &why);
-}
-
-int ctl_cert_issue(const struct args *a)
-{
-    struct buf key = {0}, request = {0};
-    char public_key[PKI_KEY_SIZE];
-    struct fault why;
-    expect_arguments(a, 2);
-    const char *user = a->words[0], *dir = a->words[1];
-    if (!pki_is_name(user)) {
-        ctl_fail(CTL_BAD_ARGS,
-                 "the user name for a certificate must have at most 64 "
-                 "characters, each a letter, a digit or one of ._-@");
-    }
-    if (dir[0] == '\0') {
-        ctl_fail(CTL_ERROR,
-                 "the directory's name is empty: give a new directory");
-    }
-    enter_directory(dir);
-    if (!machine_is_empty(".")) {
-        read_key_to_renew(user, dir, &key);
-    }
-    const bool keeps_key = key.size > 0;
-    if (!keeps_key) {
-        pki_key_new(&key);
-    }
-    if (!pki_key_public(buf_bytes(&key), public_key)) {
-        ctl_fail(CTL_ERROR,
-                 "'%s/" CLIENT_KEY "' is not a private key that keelfs can "
-                 "certify: give a new directory",
-                 dir);
-    }
-    fields_set(&request, "user", user);
-    fields_set(&request, "key", public_key);
-    fields_set_number(&request, "lifetime", args_ms(a, "lifetime") / 1000);
-    const struct buf *r = admin_request("issue", &request);
-    write_certificate(PKI_TRUSTED, fields_get(r, PKI_TRUSTED));
-    machine_check(pki_write(".", CLIENT_KEY, 0600, buf_bytes(&key), &why),
-                  &why);
-    write_certificate(CLIENT_CERT, fields_get(r, PKI_CERT));
-    (void)printf(keeps_key ? "Renewed client.crt and ca.crt for the user '%s' "
-                             "in %s; client.key is unchanged\n"
-                           : "Wrote client.key, client.crt and ca.crt for the "
-                             "user '%s' to %s\n",
-                 user, dir);
-    result_text("user", user);
-    result_text("directory", dir);
-    result_bool("renewed", keeps_key);
-    buf_fini(&key);
     buf_fini(&request);
     return 0;
 }
@@ -467,7 +365,7 @@ int ctl_ca_rotate(const struct args *a)
 {
     const int64_t timeout_ms = args_ms(a, "timeout");
     struct buf request = {0};
-    expect_arguments(a, 0);
+    admin_expect_arguments(a, 0);
     const int64_t generation =
         fields_number(admin_request("rotate-begin", &request), "generation");
     (void)printf("CA %" PRId64 " issues certificates from now on.\n",
