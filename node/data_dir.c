@@ -93,6 +93,21 @@ static void warn_of_others(const char *path)
     }
 }
 
+/* Returns false if an entry that keelfs uses belongs to another user than this
+ * process's or root. */
+static bool has_only_own_data(const char *path)
+{
+    bool is_own = true;
+    for (size_t i = 0; i < count_of(ours); i++) {
+        char entry[DATA_DIR_PATH_MAX];
+        struct stat there;
+        (void)snprintf(entry, sizeof entry, "%s/%s", path, ours[i]);
+        is_own &= ours[i][0] == '.' || lstat(entry, &there) != 0 ||
+                  there.st_uid == 0 || there.st_uid == geteuid();
+    }
+    return is_own;
+}
+
 /* Whoever may write here could give the member another past. */
 static enum status close_to_others(const char *path, struct fault *reterr)
 {
@@ -104,7 +119,12 @@ static enum status close_to_others(const char *path, struct fault *reterr)
     if (others == 0 || chmod(path, there.st_mode & 07777 & ~others) == 0) {
         return ST_OK;
     }
-    return fault_sys(reterr, errno,
+    const int error = errno;
+    /* Root has prepared it for us, as Kubernetes does with a volume. */
+    if (error == EPERM && there.st_uid == 0 && has_only_own_data(path)) {
+        return ST_OK;
+    }
+    return fault_sys(reterr, error,
                      "the data directory '%s' is writable by other users (mode "
                      "%03o), and keelfs cannot change its mode: use a "
                      "directory owned by the user that runs keelfs",
