@@ -1,0 +1,40 @@
+# See docs/guides/KUBERNETES.md.
+
+image:
+  repository: localhost/keelfs
+  tag: ""  # default: the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: []  # such as [{name: my-registry}]
+
+clusterDomain: cluster.local
+
+members:
+  enabled: true
+  # After a change, also change the cluster with 'keelfs machine replace' or
+  # 'keelfs machine remove'.
+  replicas: 3
+  # Create an empty cluster at installation. Set it to false to restore a backup
+  # instead, or if a tool applies the output of 'helm template' repeatedly.
+  create: true
+  # The name of a Secret whose key "secret" has at least 24 random characters.
+  # Default: the chart generates one.
+  existingSecret: ""
+  storage:
+    size: 10Gi  # for the data, and up to 4 GiB of hourly backups
+    className: ""  # default: the cluster's default class
+  # required: one member on a node. preferred: members may share a node.
+  antiAffinity: required
+  # Settings of 'keelfs server', such as {ETCD_QUOTA_BACKEND_BYTES: "4294967296"}.
+  env: {}
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  # On OpenShift, set the three IDs to null.
+  podSecurityContext:
+    runAsNonRoot: true
+    runAsUser: 65534
+    runAsGroup: 65534
+    fsGroup: 65534
+    fsGroupChangePolicy: OnRootMismatch
+    seccompProfile: {type: RuntimeDefault}
+  nodeSelector: {}
+  tolerations: []
