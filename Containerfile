@@ -1,4 +1,4 @@
-# The keelfs image: see docs/getting-started/INSTALL.md.
+# The keelfs image: see docs/guides/CONTAINERS.md.
 ARG BASE=debian:12-slim
 FROM $BASE AS build
 COPY . /src
@@ -8,9 +8,10 @@ RUN /src/dev image --root /image
 # VOLUME, WORKDIR, ENTRYPOINT and CMD.
 FROM scratch
 COPY --from=build /image /
-ENV PATH=/usr/bin
+ENV PATH=/usr/local/bin:/usr/bin
+ENV KEELFS_STATE_DIR=/var/lib/keelfs
 EXPOSE 2379 2380
 VOLUME ["/var/lib/keelfs"]
 WORKDIR /var/lib/keelfs
 ENTRYPOINT ["/usr/bin/keelfs"]
-CMD ["server", "--data-dir", "/var/lib/keelfs/data"]
+CMD ["start"]

@@ -1,5 +1,6 @@
 /* The one binary: picks the command. */
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -96,8 +97,21 @@ static int run(const struct ctl_command *c, int argc, char **argv)
     return exit_status;
 }
 
+/* The image's entry point is this program, whereas etcd's image has none. A
+ * command that was written for that image begins with a program's name. */
+static bool names_program(const char *word)
+{
+    return is_called(word, "etcd") || is_called(word, "etcdctl") ||
+           is_called(word, "etcdutl") || is_called(word, "keelfs");
+}
+
 static int pick(int argc, char **argv)
 {
+    if (argc > 1 && is_called(argv[0], "keelfs") && names_program(argv[1])) {
+        argc--;
+        argv++;
+        program_invocation_short_name = basename(argv[0]);
+    }
     const char *word = argc > 1 ? argv[1] : "";
     if (strcmp(word, "--version") == 0) {
         help_version();

@@ -50,6 +50,9 @@ def make_root(program: str, root: Path) -> None:
     libraries = re.findall(r"(/\S+) \(0x", linked)
     add(root, "usr/bin/keelfs", b"", 0o755)
     output("strip", "--strip-debug", "-o", str(root / "usr/bin/keelfs"), program)
+    (root / "usr/local/bin").mkdir(parents=True)
+    for name in ("etcd", "etcdctl", "etcdutl"):  # where etcd's image has them
+        (root / "usr/local/bin" / name).symlink_to("../../bin/keelfs")
     for library in libraries:
         add(root, library, Path(library).read_bytes(), 0o755)
     # For licences and vulnerability scanners.
@@ -122,7 +125,8 @@ def make_layout(root: Path, version: str, layout: Path) -> None:
                 "config": blob(layout, "config.v1+json", json.dumps(config).encode()),
                 "layers": [blob(layout, "layer.v1.tar+gzip", gzip.compress(layer.getvalue(), 6, mtime=0))]}
     entry = {**blob(layout, "manifest.v1+json", json.dumps(manifest).encode()), "platform": platform,
-             "annotations": {"org.opencontainers.image.ref.name": "keelfs:" + version}}
+             "annotations": {"org.opencontainers.image.ref.name": "keelfs:" + version,
+                             "io.containerd.image.name": "localhost/keelfs:" + version}}
     index = {"schemaVersion": 2, "mediaType": MEDIA + "index.v1+json", "manifests": [entry]}
     add(layout, "index.json", json.dumps(index).encode())
     add(layout, "oci-layout", b'{"imageLayoutVersion": "1.0.0"}')

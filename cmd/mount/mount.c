@@ -17,6 +17,7 @@
 #include "client/cache/cache.h"
 #include "client/client.h"
 #include "client/mirror/mirror.h"
+#include "cmd/common/container.h"
 #include "cmd/common/signals.h"
 #include "cmd/common/systemd.h"
 #include "cmd/ctl/password.h"
@@ -29,6 +30,7 @@
 #include "cmd/server/expiry.h"
 #include "cmd/server/fdstore.h"
 #include "cmd/server/host.h"
+#include "cmd/server/immutable.h"
 #include "cmd/server/mounts.h"
 #include "cmd/server/options/paths.h"
 #include "cmd/server/restart.h"
@@ -780,8 +782,13 @@ int ctl_mount(const struct args *a)
     m.options.source = endpoints;
     m.tls = tls_from_args(a, "", endpoints, true);
     read_credentials(&m, a);
-    const int exit_status =
-        args_bool(a, "foreground") ? serve(&m, a) : serve_in_background(&m, a);
+    if (m.waiting.count == 0) {
+        immutable_protect_in_container(m.path);
+    }
+    /* A background process would be killed together with the container. */
+    const int exit_status = args_bool(a, "foreground") || container_is_main()
+                                ? serve(&m, a)
+                                : serve_in_background(&m, a);
     free_settings(&m);
     tls_free(m.tls);
     free(endpoints);

@@ -16,6 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/container.h"
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 
@@ -214,6 +215,13 @@ static char *new_variable(const char *name, const char *value)
     return text;
 }
 
+static bool ends_container;
+
+void handover_note_start(void)
+{
+    ends_container = container_may_wait();
+}
+
 enum status handover_begin(const char *others, const char *own_urls,
                            const char *listen_urls, struct successor *ret,
                            struct fault *reterr)
@@ -222,12 +230,12 @@ enum status handover_begin(const char *others, const char *own_urls,
     int pair[2];
     struct buf text = {.size = 0};
     posix_spawn_file_actions_t actions;
-    if (getpid() == 1) {
+    if (ends_container) {
         return fault_set(
             reterr, ST_UNSUPPORTED,
-            "keelfs cannot reload while it runs as PID 1, because the "
-            "container would stop when the old process exits: restart the "
-            "server instead, or run keelfs under an init process");
+            "keelfs cannot reload while it runs as a container's PID 1 or main "
+            "process, because the container would stop when the old process "
+            "exits: restart the container instead");
     }
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
         return fault_sys(reterr, errno,

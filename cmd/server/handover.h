@@ -114,6 +114,9 @@ pid_t handover_old_process(void);
 /* Closes the descriptors that an old process of version 0.2.0 leaks to this
  * one. Call this before opening anything. */
 void handover_close_inherited(void);
+/* Call this instead at a start that is not a reload. If the container would end
+ * with this process, handover_begin() then refuses. */
+void handover_note_start(void);
 /* Reports that this process is ready, and waits for the mounts. */
 enum status handover_receive(struct handover *ret,
                              struct fault *reterr) MUST_USE;

@@ -37,6 +37,7 @@
 #include "cmd/server/fdstore.h"
 #include "cmd/server/handover.h"
 #include "cmd/server/host.h"
+#include "cmd/server/immutable.h"
 #include "cmd/server/initial_check.h"
 #include "cmd/server/log_files.h"
 #include "cmd/server/mounts.h"
@@ -880,6 +881,9 @@ static void warn_about_places(const struct server_options *o,
                      "until keelfs is unmounted",
                      o->mounts[i]);
         }
+        if (!is_mounted(waiting, o->mounts[i])) {
+            immutable_protect_in_container(o->mounts[i]);
+        }
     }
     if (o->quota_bytes > (UINT64_C(8) << 30) && o->quota_bytes != UINT64_MAX) {
         log_warn("--quota-backend-bytes exceeds etcd's recommended maximum of "
@@ -1001,6 +1005,8 @@ int server_main(int argc, char *const *argv, char *const *environment)
                  SIG_IGN); /* a reload must not kill a starting server */
     if (handover_is_offered()) {
         handover_close_inherited();
+    } else {
+        handover_note_start();
     }
     flags_init(&f, server_flags, server_flags_count);
     enum status st = flags_read_line(&f, argc, argv, &fault);

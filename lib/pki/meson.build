@@ -6,6 +6,7 @@ pki_lib = static_library('pki',
   'records.c',
   'recovery.c',
   'request.c',
+  'sealed.c',
   'survey.c',
   'token.c',
   include_directories: root, dependencies: [net_dep])

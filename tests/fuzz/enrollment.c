@@ -5,6 +5,7 @@
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
 #include "lib/pki/recovery.h"
+#include "lib/pki/sealed.h"
 #include "tests/fuzz/fuzz.h"
 
 /* From pki_ca_write(), for a CA of generation 2 that is used nowhere else.
@@ -93,6 +94,23 @@ static void use_for_recovery(struct bytes input)
     }
 }
 
+static void use_as_sealed(struct bytes input)
+{
+    const struct bytes secret = bytes_of("secret");
+    struct buf sealed = {0}, opened = {0};
+    must(!pki_unseal(secret, input, &opened));
+    if (input.size <= PKI_SEALED_SIZE_MAX) {
+        pki_seal(secret, input, &sealed);
+        must(pki_unseal(secret, buf_bytes(&sealed), &opened));
+        must(bytes_equal(buf_bytes(&opened), input));
+        must(!pki_unseal(bytes_of("other"), buf_bytes(&sealed), &opened));
+        sealed.data[input.size * 7 % sealed.size] ^= 1;
+        must(!pki_unseal(secret, buf_bytes(&sealed), &opened));
+    }
+    buf_fini(&sealed);
+    buf_fini(&opened);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const struct bytes input = {data, size};
@@ -113,6 +131,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     must(!pki_trusted_select(input, "", &text));
     use_as_ca(input);
     use_for_recovery(input);
+    use_as_sealed(input);
     buf_fini(&fields);
     buf_fini(&text);
     return 0;

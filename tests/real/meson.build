@@ -132,7 +132,8 @@ real_tests = {
   'ops/install': [1100, []], # builds the packages first
   'ops/install_commands': [2200, []], # compiles the program again
   'ops/units': [5400, []], # builds the packages and a Debian first
-  'ops/image': [300, []],
+  'ops/image': [600, []],
+  'ops/roster': [1100, []],
   'ops/compat': [900, []], # may build the released commit
   'ops/authors': [400, []],
   'fs/container': [400, []],

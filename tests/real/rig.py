@@ -121,6 +121,9 @@ def clear(path):
         abort_connection(point)
         unmount(point)
     shutil.rmtree(path, ignore_errors=True)
+    if os.path.isdir(path) and shutil.which("chattr"):  # a container leaves its mount point immutable
+        subprocess.run(["chattr", "-R", "-f", "-i", path], stderr=subprocess.DEVNULL)
+        shutil.rmtree(path, ignore_errors=True)
 
 
 def _clean():

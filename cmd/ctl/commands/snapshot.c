@@ -67,7 +67,8 @@ static enum status write_all(struct save *s, struct bytes b,
             continue;
         }
         if (done < 0) {
-            return fault_sys(reterr, errno, "cannot write '%s'", part);
+            return fault_sys(reterr, errno, "cannot write '%s'",
+                             part[0] != '\0' ? part : s->path);
         }
         b = bytes_after(b, (size_t)done);
         s->size += (uint64_t)done;
@@ -271,6 +272,23 @@ static enum status receive(struct save *s, struct fault *reterr)
                : fault_set(reterr, ST_IO, "%s", stream.why);
 }
 
+/* For a container without a shell, from which no file can be copied. */
+static int save_to_output(struct save *s)
+{
+    struct fault fault;
+    if (isatty(STDOUT_FILENO)) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "a snapshot cannot be written to a terminal: redirect the "
+                 "output to a file, and run 'exec' without -t");
+    }
+    s->fd = STDOUT_FILENO;
+    if (receive(s, &fault) != ST_OK || verify(s, &fault) != ST_OK) {
+        ctl_fail(CTL_ERROR, "%s", fault.text);
+    }
+    progress_end();
+    return 0;
+}
+
 int ctl_snapshot_save(const struct args *a)
 {
     struct save s = {.fd = -1};
@@ -284,6 +302,9 @@ int ctl_snapshot_save(const struct args *a)
     sha256_init(&s.sha);
     session_begin(a);
     s.compact = args_bool(a, "compact");
+    if (strcmp(s.path, "-") == 0) {
+        return save_to_output(&s);
+    }
     must(atexit(remove_part) == 0);
     enum status st = safe_path_open_parent(s.path, &directory, &fault);
     if (st == ST_OK) {

@@ -115,36 +115,44 @@ static void create(const struct install *i, int64_t lifetime_s)
     buf_fini(&key);
 }
 
-void init_print_tokens(const struct machine *m, const struct args *a)
+void init_make_token(const struct machine *m, int64_t ttl_s, struct buf *ret)
 {
-    struct buf text = {0}, address = {0}, record = {0};
+    struct buf text = {0}, record = {0};
     struct fault why;
-    (void)settings_read(m->etc, MEMBER_SETTINGS, &text);
-    (void)pki_write_enrollment(
-        fields_get(&text, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &address);
+    char hash[PKI_HASH_SIZE];
     machine_check(pki_read(m->pki, PKI_CA, &text, &why), &why);
     struct pki_ca *ca = pki_ca_parse(buf_bytes(&text));
     if (ca == NULL) {
         ctl_fail(CTL_ERROR, "'%s/%s' is damaged", m->pki, PKI_CA);
     }
+    struct pki_token token = pki_token_new(true);
+    memcpy(token.ca_hash, pki_ca_hash(ca), sizeof token.ca_hash);
+    pki_hash(bytes_of(token.secret), hash);
+    fields_set(&record, "hash", hash);
+    fields_set(&record, "kind", "member");
+    fields_set_number(&record, "expires", pki_now_s() + ttl_s);
+    buf_clear(&text);
+    buf_printf(&text, PKI_TOKEN "%s", token.id);
+    machine_check(
+        pki_write(m->pki, fields_text(&text), 0600, buf_bytes(&record), &why),
+        &why);
+    buf_clear(ret);
+    pki_token_write(&token, ret);
+    pki_ca_free(ca);
+    buf_fini(&text);
+    buf_fini(&record);
+}
+
+void init_print_tokens(const struct machine *m, const struct args *a)
+{
+    struct buf text = {0}, address = {0};
+    (void)settings_read(m->etc, MEMBER_SETTINGS, &text);
+    (void)pki_write_enrollment(
+        fields_get(&text, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &address);
     result_text("address", fields_text(&address));
     result_open_array("tokens");
     for (int64_t n = 0; n < args_int(a, "tokens"); n++) {
-        char hash[PKI_HASH_SIZE];
-        struct pki_token token = pki_token_new(true);
-        memcpy(token.ca_hash, pki_ca_hash(ca), sizeof token.ca_hash);
-        pki_hash(bytes_of(token.secret), hash);
-        fields_set(&record, "hash", hash);
-        fields_set(&record, "kind", "member");
-        fields_set_number(&record, "expires",
-                          pki_now_s() + args_ms(a, "ttl") / 1000);
-        buf_clear(&text);
-        buf_printf(&text, PKI_TOKEN "%s", token.id);
-        machine_check(pki_write(m->pki, fields_text(&text), 0600,
-                                buf_bytes(&record), &why),
-                      &why);
-        buf_clear(&text);
-        pki_token_write(&token, &text);
+        init_make_token(m, args_ms(a, "ttl") / 1000, &text);
         result_text(NULL, fields_text(&text));
         if (result_is_wanted()) {
             continue;
@@ -158,10 +166,8 @@ void init_print_tokens(const struct machine *m, const struct args *a)
     result_close();
     (void)printf("\nEach token lets one machine join. For more tokens, run "
                  "'keelfs token create'.\n");
-    pki_ca_free(ca);
     buf_fini(&text);
     buf_fini(&address);
-    buf_fini(&record);
 }
 
 void init_check_flags(const struct args *a)

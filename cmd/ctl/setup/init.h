@@ -25,6 +25,8 @@ void init_detect_address(char ret[NI_MAXHOST]);
 /* Writes the files of a cluster's first member, whose private key is `key`. */
 void init_install(const struct install *i, struct bytes key,
                   const struct pki_ca *ca, int64_t lifetime_s);
+/* Makes a member's join token, which the server registers when it starts. */
+void init_make_token(const struct machine *m, int64_t ttl_s, struct buf *ret);
 void init_print_tokens(const struct machine *m, const struct args *a);
 
 #endif

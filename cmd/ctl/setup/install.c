@@ -12,9 +12,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/container.h"
 #include "cmd/common/progress.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/mount_options.h"
+#include "cmd/ctl/setup/roster.h"
 #include "fs/fs.h"
 #include "lib/base/text.h"
 
@@ -69,6 +71,10 @@ static void read_backup_dir(struct install *i, const struct args *a)
          pki_path(i->machine.root, dir + 1, i->backup_dir)[0] == '\0')) {
         ctl_fail(CTL_BAD_ARGS, "--backup-dir must be an absolute path that "
                                "contains no quote or newline");
+    }
+    if (i->is_member && i->machine.state[0] != '\0' &&
+        !args_given(a, "backup-dir")) {
+        (void)pki_path(i->machine.state, "backups", i->backup_dir);
     }
 }
 
@@ -413,6 +419,14 @@ static void print_start(const struct install *i)
     if (i->machine.has_systemd) {
         (void)printf("Start the service with:\n  systemctl enable --now %s\n",
                      machine_unit(i->is_member));
+        return;
+    }
+    if (getenv(ROSTER_MEMBERS) != NULL) {
+        return; /* `keelfs start` is running already */
+    }
+    if (getenv(CONTAINER_STATE_DIR) != NULL) {
+        (void)printf("To start this machine, run the image's default command, "
+                     "'keelfs start', on the same volumes.\n");
         return;
     }
     const bool is_known =

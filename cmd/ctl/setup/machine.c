@@ -11,10 +11,30 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "cmd/common/container.h"
 #include "cmd/ctl/session.h"
 #include "lib/base/text.h"
 
 #define LOCAL_TIMEOUT_MS 30000
+
+/* Puts the settings and the data on a container's only volume. A container that
+ * was given its own /etc/keelfs keeps a host's paths. */
+static void use_state_dir(struct machine *m)
+{
+    const char *state = getenv(CONTAINER_STATE_DIR);
+    const char *data = getenv("ETCD_DATA_DIR");
+    if (state == NULL || state[0] != '/' ||
+        (pki_exists(m->root, "etc/keelfs") && !pki_exists(state, "etc"))) {
+        return;
+    }
+    (void)snprintf(m->state, sizeof m->state, "%s", state);
+    (void)pki_path(state, "etc", m->etc);
+    (void)pki_path(state, "etc/pki", m->pki);
+    (void)pki_path(state, "data", m->data);
+    if (data != NULL && data[0] == '/') {
+        (void)snprintf(m->data, sizeof m->data, "%s", data);
+    }
+}
 
 void machine_open(struct machine *m)
 {
@@ -27,6 +47,7 @@ void machine_open(struct machine *m)
     (void)pki_path(m->root, "etc/keelfs", m->etc);
     (void)pki_path(m->root, "etc/keelfs/pki", m->pki);
     (void)pki_path(m->root, "var/lib/keelfs", m->data);
+    use_state_dir(m);
     m->is_member = pki_exists(m->etc, MEMBER_SETTINGS);
     m->is_mount = pki_exists(m->etc, MOUNT_SETTINGS);
     m->has_systemd = pki_exists(m->root, "run/systemd/system");

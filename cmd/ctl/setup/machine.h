@@ -23,6 +23,8 @@
 struct machine {
     char root[PATH_MAX]; /* "" if KEELFS_ROOT is not set */
     char etc[PATH_MAX], pki[PATH_MAX], data[PATH_MAX];
+    /* $KEELFS_STATE_DIR if the other paths are inside it, or else "". */
+    char state[PATH_MAX];
     bool is_member, is_mount, has_systemd;
 };
 void machine_open(struct machine *m);

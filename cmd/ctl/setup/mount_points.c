@@ -1,92 +1,22 @@
 #include "cmd/ctl/setup/mount_points.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/fs.h>
-#include <linux/mount.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/ioctl.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
+#include "cmd/server/immutable.h"
 #include "lib/base/log.h"
-#include "lib/base/mount_table.h"
 
 #define RECORDS "var/lib/keelfs-guard"
 
-static bool has_mount(const char *path)
-{
-    char point[PATH_MAX];
-    return mount_table_find_path(path, point) && strcmp(point, path) == 0;
-}
-
 int mount_points_open_mount(const char *path)
 {
-    return has_mount(path) ? open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC) : -1;
-}
-
-/* Opens the directory on the local disk, even if a mount hides it. For that it
- * clones the parent's mount with open_tree(), because the clone has no
- * submounts. Returns NULL with errno set on failure. */
-static DIR *open_bare(const char *path)
-{
-    const char *name = strrchr(path, '/') + 1;
-    char parent[PATH_MAX];
-    (void)snprintf(parent, sizeof parent, "%.*s", (int)(name - path), path);
-    const int above = has_mount(path)
-                          ? (int)syscall(SYS_open_tree, AT_FDCWD, parent,
-                                         OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC)
-                          : open(parent, O_PATH | O_CLOEXEC);
-    if (above < 0) {
-        return NULL;
-    }
-    const int fd =
-        openat(above, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
-    const int error = errno;
-    if (dir == NULL && fd >= 0) {
-        (void)close(fd);
-    }
-    (void)close(above);
-    errno = error;
-    return dir;
-}
-
-static bool is_empty(DIR *dir)
-{
-    const struct dirent *entry;
-    while ((entry = readdir(dir)) != NULL) {
-        if (strcmp(entry->d_name, ".") != 0 &&
-            strcmp(entry->d_name, "..") != 0) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Returns 0 or an errno.  A directory with files is not made immutable, because
- * a mistyped mount point such as /etc would break the machine. */
-static int set_immutable(const char *path, bool is_wanted)
-{
-    DIR *dir = open_bare(path);
-    if (dir == NULL) {
-        return errno;
-    }
-    int flags = 0;
-    int error = ioctl(dirfd(dir), FS_IOC_GETFLAGS, &flags) == 0 ? 0 : errno;
-    if (error == 0 && ((flags & FS_IMMUTABLE_FL) != 0) != is_wanted) {
-        flags ^= FS_IMMUTABLE_FL;
-        if (is_wanted && !is_empty(dir)) {
-            error = ENOTEMPTY;
-        } else if (ioctl(dirfd(dir), FS_IOC_SETFLAGS, &flags) != 0) {
-            error = errno;
-        }
-    }
-    (void)closedir(dir);
-    return error;
+    return immutable_has_mount(path)
+               ? open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC)
+               : -1;
 }
 
 /* Creates the directory like `mkdir -p`, and writes its canonical path to
@@ -141,7 +71,7 @@ static void release_former(const struct machine *m, const char *unit,
         const char *path = (const char *)former.data + at;
         const int error = path[0] != '/' || lists(current, path)
                               ? 0
-                              : set_immutable(path, false);
+                              : immutable_set(path, false);
         /* ENOTTY and EOPNOTSUPP mean that the filesystem has no immutable
          * attribute. */
         if (error != 0 && error != ENOENT && error != ENOTTY &&
@@ -192,7 +122,7 @@ void mount_points_set(const struct machine *m, const char *unit,
     }
     for (size_t at = 0; at < current.size;) {
         const char *path = (const char *)current.data + at;
-        const int error = set_immutable(path, true);
+        const int error = immutable_set(path, true);
         if (error != 0) {
             log_warn("cannot make the mount point '%s' immutable: %s; while "
                      "nothing is mounted there, writes go to the local disk",

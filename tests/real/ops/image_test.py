@@ -1,17 +1,19 @@
 #!/usr/bin/env python3
 """The container image of the program under test: umoci verifies and unpacks it, and enter.py runs it
-with the rights that docs/getting-started/INSTALL.md names, and without each of them."""
+with the rights that docs/guides/CONTAINERS.md names, and without each of them."""
 
 import contextlib
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import tarfile
 
 import harness  # noqa: F401
 import calls
+import joined
 import remote
 import rig
 import tap
@@ -23,7 +25,7 @@ SOURCE = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../.."))
 # What Podman gives a container; Docker gives a few more.
 USUAL = "CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT".split()
 NUMBERS = dict(CHOWN=0, DAC_OVERRIDE=1, FOWNER=3, FSETID=4, KILL=5, SETGID=6, SETUID=7, SETPCAP=8, NET_BIND_SERVICE=10,
-               SYS_CHROOT=18, SYS_PTRACE=19, SYS_ADMIN=21, SETFCAP=31)
+               LINUX_IMMUTABLE=9, SYS_CHROOT=18, SYS_PTRACE=19, SYS_ADMIN=21, SETFCAP=31)
 
 
 def run(*command):
@@ -39,7 +41,7 @@ class Image(rig.NoNode):
         super().__init__()
         try:
             rig.need_root("a container")
-            rig.need_program("umoci", "unshare", "dpkg-query")
+            rig.need_program("umoci", "chattr", "unshare", "dpkg-query")
         except tap.Skip as reason:
             tap.skip_all(str(reason))
         self.folder = rig.directory()
@@ -57,7 +59,7 @@ class Container(rig.Node):
     """The image's own command, with a read-only root, on the test's network."""
 
     def __init__(self, base, bundle, capabilities=(), user=0, fuse=False, mount=False, host_pids=False,
-                 is_shared=True, more=()):
+                 is_shared=True, options="", mounts=(), arguments=None, variables=True):
         super().__init__(base, mounts=())
         process = json.loads(calls.read(bundle + "/config.json"))["process"]
         self.endpoint = "127.0.0.1:%d" % free_ports(1)[0]
@@ -66,9 +68,11 @@ class Container(rig.Node):
             os.makedirs(self.root, exist_ok=True)
         if not os.path.exists(base + "/volume"):
             run("cp", "-a", bundle + "/rootfs/var/lib/keelfs", base + "/volume")  # as a new named volume is made
-        process["args"] += ["--listen-client-urls", "http://" + self.endpoint,
-                            "--advertise-client-urls", "http://" + self.endpoint,
-                            *(["--mount", "/cluster/tree"] if mount else []), *more]
+        if arguments is not None:
+            process["args"][1:] = arguments
+        if variables:
+            process["env"] += ["ETCD_%s_CLIENT_URLS=http://%s" % (kind, self.endpoint) for kind in ("LISTEN", "ADVERTISE")]
+        process["env"] += ["KEELFS_MOUNT=" + ":".join(["/cluster/tree", *mounts]), "KEELFS_MOUNT_OPTIONS=" + options] * mount
         binds = [(base + "/volume", "/var/lib/keelfs"), (base + "/shared", "/cluster")]
         binds += [(device, device) for device in ["/dev/null", "/dev/urandom"] + ["/dev/fuse"] * fuse]
         self.spec = {"root": bundle + "/rootfs", "process": process, "binds": binds, "user": user,
@@ -102,6 +106,7 @@ def shared(base):
         yield
     finally:
         run("umount", "--recursive", "--lazy", base + "/shared")
+        subprocess.run(["chattr", "-f", "-i", base + "/shared/tree"])
 
 
 @test(limit=60)
@@ -154,7 +159,7 @@ def the_kernel_cache_and_noopen_need_no_more_rights(base, bundle):
         os.mkdir(base + "/shared/ro")
         for rights in (dict(capabilities=usual), dict(capabilities=usual + ["SYS_PTRACE"], host_pids=True)):
             with Container(base, bundle, fuse=True, mount=True, **rights,
-                           more=["--mount", "/cluster/ro", "--mount-options", "noopen=/cluster/ro"]) as c:
+                           mounts=["/cluster/ro"], options="noopen=/cluster/ro") as c:
                 c.start()
                 ro, name = base + "/shared/ro", "/" + c.endpoint
                 for value in (b"old", b"newer"):
@@ -178,7 +183,7 @@ def root_on_the_host_needs_the_pid_namespace_or_trust_root(base, bundle):
     usual = USUAL + ["SYS_ADMIN"]
     with shared(base):
         for rights, wanted in ((dict(capabilities=usual), "EPERM"),
-                               (dict(capabilities=usual, more=["--mount-options", "trust_root"]), "ok"),
+                               (dict(capabilities=usual, options="trust_root"), "ok"),
                                (dict(capabilities=usual + ["SYS_PTRACE"], host_pids=True), "ok")):
             with Container(base, bundle, fuse=True, mount=True, **rights) as c:
                 c.start()
@@ -198,6 +203,87 @@ def the_next_container_replaces_a_dead_mount(base, bundle):
                     c.client("put", "/k", "v")
                 expect_equal((calls.read(c.root + "/k"), len(rig.mounts_at(c.root))), (b"v", 1))
                 c.kill()
+
+
+def run_in(base, bundle, *arguments, **more):
+    with Container(base, bundle, arguments=list(arguments), variables=False, **more) as c:
+        return run(*c.command())
+
+
+@test(limit=60)
+def etcds_commands_run_on_a_volume_of_a_group(base, bundle):
+    index = json.loads(calls.read(bundle + "/../layout/index.json"))
+    expect(index["manifests"][0]["annotations"]["io.containerd.image.name"].startswith("localhost/keelfs:"), index)
+    os.mkdir(base + "/volume")
+    os.chown(base + "/volume", 0, 65534)
+    os.chmod(base + "/volume", 0o2775)
+    etcd = dict(user=65534, arguments=["/usr/local/bin/etcd", "--data-dir", "/var/lib/keelfs"])
+    with shared(base):
+        with Container(base, bundle, **etcd) as c:
+            c.start()
+            expect_equal(run_in(base, bundle, "etcdctl", "--endpoints", c.endpoint, "put", "k", "v"), "OK\n")
+            expect_equal(run(bundle + "/rootfs/usr/local/bin/etcdctl", "--endpoints", c.endpoint, "get", "k"), "k\nv\n")
+            c.stop()
+        os.chown(base + "/volume/store", 1000, 65534)  # another user of the group could have made it
+        with Container(base, bundle, **etcd) as c:
+            c.spawn()
+            expect(c.reap() == 1 and "writable by other users" in c.output(), c.output())
+
+
+@test(limit=60)
+def the_default_command_starts_the_member_of_init(base, bundle):
+    port = joined.three_ports()
+    with shared(base):
+        run_in(base, bundle, "init", "--name", "n1", "--address", "127.0.0.1", "--port", str(port), "--mount", "", user=65534)
+        with Container(base, bundle, user=65534, variables=False) as c:
+            c.start()
+            tap.wait_until(lambda: not [f for f in os.listdir(base + "/volume/etc/pki") if f.startswith("token.")], 30, "setup")
+            expect("true" in run_in(base, bundle, "auth", "status", user=65534), "authentication")
+            expect("https://127.0.0.1:%d" % port in c.output(), c.output())
+
+
+@test(limit=60)
+def a_mount_outlives_neither_its_container_nor_a_reload(base, bundle):
+    rights = dict(capabilities=USUAL + ["SYS_ADMIN", "LINUX_IMMUTABLE"], fuse=True)
+    with shared(base):
+        with Container(base, bundle, mount=True, host_pids=True, **rights) as c:
+            c.start()
+            c.client("put", "/k", "v")
+            os.kill(c._server_under_wrapper(), signal.SIGUSR2)
+            tap.wait_until(lambda: "cannot reload" in c.output(), 20, "the refusal")
+            expect_equal(calls.read(c.root + "/k"), b"v")
+            c.stop()
+        expect_equal(calls.errno_of(calls.put, c.root + "/k", b"lost"), "EPERM", "a write while the container is stopped")
+        with Container(base, bundle) as member:
+            member.start()
+            for host_pids in (False, True):
+                with Container(base, bundle, arguments=["mount", member.endpoint, "/cluster/tree"], host_pids=host_pids,
+                               **rights) as c:
+                    c.spawn()
+                    tap.wait_until(lambda: "mounted at" in c.output(), 20, "the mount, in the foreground")
+                    expect_equal(calls.read(c.root + "/k"), b"v")
+                    expect_equal((c.stop(), rig.mounts_at(c.root)), (0, []), "exit status, and mounts")
+
+
+@test(limit=60)
+def below_an_init_process_a_reload_is_refused_and_a_mount_stays(base, bundle):
+    init = ["unshare", "--pid", "--kill-child", "--mount-proc", "--propagation=unchanged", "sh", "-c", '"$@"; exit', "init"]
+    url = "http://127.0.0.1:%d" % free_ports(1)[0]
+    with shared(base), contextlib.ExitStack() as stack:
+        os.mkdir(base + "/shared/tree")
+        for name, words, line in (("server", ["--data-dir", base + "/data", "--listen-client-urls", url,
+                                              "--advertise-client-urls", url], b"ready to serve"),
+                                  ("mount", [url, base + "/shared/tree"], b"mounted at")):
+            log = stack.enter_context(open("%s/%s.log" % (base, name), "wb"))
+            process = stack.enter_context(subprocess.Popen([*init, rig.keelfs(), name, *words], stdout=log, stderr=log))
+            stack.callback(process.kill)
+            tap.wait_until(lambda: line in calls.read(log.name), 30, name)
+            pid = process.pid
+            for _ in range(2):
+                pid = int(calls.read("/proc/%d/task/%d/children" % (pid, pid)).split()[0])
+            os.kill(pid, signal.SIGUSR2)
+            tap.wait_until(lambda: re.search(b"cannot reload|not support reloading", calls.read(log.name)), 20, "the refusal")
+        expect_equal(calls.read(base + "/shared/tree/.keelfs/health"), b"ok\n")
 
 
 if __name__ == "__main__":

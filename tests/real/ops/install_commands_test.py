@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The meson commands and the podman commands of docs/getting-started/INSTALL.md,
+"""The meson commands of docs/getting-started/INSTALL.md and the podman commands of docs/guides/CONTAINERS.md,
 as the pages show them.
 
 Both run in namespaces without a network route, and install nothing on this machine."""
@@ -7,6 +7,7 @@ Both run in namespaces without a network route, and install nothing on this mach
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 
@@ -32,6 +33,7 @@ log_driver = "k8s-file"
 default_ulimits = []
 [engine]
 cgroup_manager = "cgroupfs"
+runtime = "runc"  # crun refuses machines that have both versions of cgroups
 events_logger = "none"
 pull_policy = "never"
 [network]
@@ -44,7 +46,7 @@ ip link set lo up
 for folder in /run /srv /dev/shm /var/lib /var/cache; do mount -t tmpfs host $folder; done
 mount --make-rshared /
 trap 'podman logs --latest >&2' ERR
-trap 'podman rm --all --force >/dev/null 2>&1 || true' EXIT
+trap 'podman rm --all --force >/dev/null 2>&1 || true; rmdir /sys/fs/cgroup/*/libpod_parent 2>/dev/null || true' EXIT
 await() {
     until "$@" >/dev/null 2>&1; do
         test "$(podman ps --quiet)"
@@ -94,17 +96,18 @@ def with_podman(base, heading, checks):
     os.mkdir(base + "/build")
     subprocess.run([sys.executable, TOP + "/packaging/image.py", rig.keelfs()], cwd=base, check=True,
                    stdout=subprocess.DEVNULL)
+    shutil.copytree(TOP + "/examples", base + "/examples")
     pathlib.Path(base, "storage.conf").write_text(STORAGE_CONF % base)
     pathlib.Path(base, "containers.conf").write_text(CONTAINERS_CONF)
-    load = re.search(r"`(podman load .*?)`", page("getting-started/INSTALL.md")).group(1)
-    image = re.search(r"`(keelfs:\S+)`", page("getting-started/INSTALL.md")).group(1)
+    load = re.search(r"`(podman load .*?)`", page("guides/CONTAINERS.md")).group(1)
+    image = re.search(r"`(keelfs:\S+)`", page("guides/CONTAINERS.md")).group(1)
     script = "\n".join((
         PODMAN_HOST,
         "podman info >/dev/null || exit %d" % CANNOT_RUN,
         "%s >&2" % load,
         "podman image exists %s" % image,
         "podman run --rm %s version >&2 || exit %d" % (image, CANNOT_RUN),
-        "{\n%s\n} >&2" % commands_under("getting-started/INSTALL.md", heading),
+        "{\n%s\n} >&2" % commands_under("guides/CONTAINERS.md", heading),
         checks))
     done = subprocess.run(["unshare", "--net", "--mount", "--pid", "--mount-proc", "--kill-child", "bash", "-eEc", script],
                           cwd=base, capture_output=True, text=True, preexec_fn=rig.die_with_parent,
@@ -117,7 +120,7 @@ def with_podman(base, heading, checks):
     return done.stdout.split()
 
 
-@test(limit=180, needs=("ip", "unshare", "podman"), soak="starts containers")
+@test(limit=180, needs=("ip", "unshare", "podman", "runc"), soak="starts containers")
 def podman_runs_a_member_without_a_mount(base):
     printed = with_podman(base, "Without a mount", """
         await "$KEELFS" --endpoints 127.0.0.1:2379 put /timeout 30s
@@ -125,15 +128,42 @@ def podman_runs_a_member_without_a_mount(base):
     expect_equal(printed, ["/timeout", "30s"], "the key at the published port")
 
 
-@test(limit=180, needs=("ip", "unshare", "podman"), soak="starts containers")
+@test(limit=180, needs=("ip", "unshare", "podman", "runc"), soak="starts containers")
 def podman_runs_a_member_whose_mount_the_host_sees(base):
     printed = with_podman(base, "With a mount", """
         await grep -x ok /srv/keelfs/tree/.keelfs/health
         echo 30s >/srv/keelfs/tree/timeout
         podman exec --latest keelfs get /timeout
         podman stop --latest >&2
+        if echo lost >/srv/keelfs/tree/timeout; then echo "written beneath the mount point"; fi
         ls /srv/keelfs/tree""")
     expect_equal(printed, ["/timeout", "30s"], "the host's file in the container's store")
+
+
+@test(limit=600, needs=("ip", "unshare", "podman", "runc", "podman-compose", "/usr/lib/podman/aardvark-dns"),
+      soak="starts containers")
+def the_compose_file_keeps_its_cluster_when_all_containers_are_recreated(base):
+    printed = with_podman(base, "Three members with compose", """
+        at() { podman exec compose_n$1_1 keelfs "${@:2}"; }
+        has_voters() { test "$(at 1 member list | grep -c ', started, .*https://.*false$')" = 3; }
+        await has_voters
+        at 1 put /timeout 30s
+        podman-compose down >&2
+        test -z "$(podman ps --all --quiet)"
+        podman-compose up -d >&2
+        for n in 1 2 3; do await at $n get /timeout; at $n get /timeout --print-value-only; done
+        podman rm --force compose_n1_1 >&2
+        podman volume rm compose_n1 >&2
+        podman-compose down >&2
+        podman-compose up -d >&2
+        podman wait compose_create_1
+        podman logs compose_create_1 | grep -o ^Nothing
+        await at 2 get /timeout
+        at 2 machine replace n1 >&2
+        await has_voters
+        at 1 get /timeout --print-value-only
+        at 1 auth status | grep -o true""")
+    expect_equal(printed, ["OK", "30s", "30s", "30s", "0", "Nothing", "30s", "true"])
 
 
 if __name__ == "__main__":

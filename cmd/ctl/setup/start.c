@@ -1,0 +1,181 @@
+/* `keelfs start` is the image's default command. It does for a container what
+ * the systemd units do for a host: it puts the machine's settings into the
+ * environment, and becomes `keelfs server` or `keelfs mount`. */
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "cmd/common/container.h"
+#include "cmd/ctl/commands.h"
+#include "cmd/ctl/message.h"
+#include "cmd/ctl/setup/waiting.h"
+#include "lib/base/log.h"
+#include "lib/base/text.h"
+
+static const char *variable(const char *name)
+{
+    const char *value = getenv(name);
+    return value != NULL ? value : "";
+}
+
+static void set_variable(const char *name, const char *value)
+{
+    must(setenv(name, value, 1) == 0);
+}
+
+static bool has_data(const char *dir)
+{
+    return pki_exists(dir, "store") || pki_exists(dir, "wal") ||
+           pki_exists(dir, "member");
+}
+
+static _Noreturn void become(const char *const *words)
+{
+    char program[PATH_MAX] = "";
+    (void)log_drain();
+    /* Not the link itself, or the process would be named "exe". */
+    if (readlink("/proc/self/exe", program, sizeof program - 1) > 0) {
+        (void)execv(program, (char *const *)words);
+    }
+    ctl_fail(CTL_ERROR, "cannot run 'keelfs %s': %s", words[1],
+             strerror(errno));
+}
+
+/* The container's own variables override the settings. */
+static void export_settings(const struct buf *settings)
+{
+    for (size_t at = 0; at < settings->size;) {
+        const char *setting = (const char *)settings->data + at;
+        char *name = strndup(setting, strcspn(setting, "="));
+        if (name[0] != '\0' && getenv(name) == NULL) {
+            set_variable(name, fields_get(settings, name));
+        }
+        free(name);
+        at += strlen(setting) + 1;
+    }
+}
+
+/* A new container has a new IP address, and its name may still resolve to the
+ * old one. */
+static void listen_everywhere(struct buf *settings, const char *name)
+{
+    const char *port = strrchr(fields_get(settings, name), ':');
+    struct buf url = {0};
+    if (port != NULL) {
+        buf_printf(&url, "https://0.0.0.0%s", port);
+        fields_set(settings, name, fields_text(&url));
+    }
+    buf_fini(&url);
+}
+
+static void read_settings(const struct machine *m, const char *file,
+                          struct buf *ret)
+{
+    if (!settings_read(m->etc, file, ret)) {
+        ctl_fail(
+            CTL_ERROR,
+            "cannot read '%s/%s': run as the user that set this machine up",
+            m->etc, file);
+    }
+}
+
+static _Noreturn void start_mount(const struct machine *m)
+{
+    struct buf settings = {0};
+    read_settings(m, MOUNT_SETTINGS, &settings);
+    export_settings(&settings);
+    become((const char *[]){program_invocation_name, "mount", "-f", "--pki-dir",
+                            variable("KEELFS_PKI_DIR"), "-o",
+                            variable("KEELFS_MOUNT_OPTIONS"),
+                            variable("KEELFS_MOUNT"), NULL});
+}
+
+static void prepare_member(const struct machine *m)
+{
+    struct buf settings = {0};
+    waiting_finish(m);
+    read_settings(m, MEMBER_SETTINGS, &settings);
+    if (variable(ROSTER_MEMBERS)[0] != '\0') {
+        listen_everywhere(&settings, "ETCD_LISTEN_CLIENT_URLS");
+        listen_everywhere(&settings, "ETCD_LISTEN_PEER_URLS");
+    }
+    (void)settings_read(m->root, "etc/default/keelfs",
+                        &settings); /* optional */
+    export_settings(&settings);
+    buf_fini(&settings);
+}
+
+/* Without settings, etcd's variables configure the server. Images before 0.5.0
+ * ignored ETCD_DATA_DIR, so the data may be in the default directory. */
+static void prepare_plain(const struct machine *m)
+{
+    char usual[PATH_MAX];
+    const char *state = variable(CONTAINER_STATE_DIR);
+    const char *wanted = variable("ETCD_DATA_DIR");
+    if (state[0] == '\0') {
+        ctl_fail(CTL_ERROR,
+                 "this machine has no settings in '%s': run 'keelfs init' or "
+                 "'keelfs join' first",
+                 m->etc);
+    }
+    if (has_data(state) && wanted[0] == '\0' && !pki_exists(state, "data")) {
+        ctl_fail(
+            CTL_ERROR,
+            "'%s' has a member's data, but its settings are missing: mount "
+            "its /etc/keelfs too, or set ETCD_DATA_DIR=%s",
+            state, state);
+    }
+    (void)pki_path(state, "data", usual);
+    if (variable("ETCD_CONFIG_FILE")[0] != '\0') {
+        return;
+    }
+    if (wanted[0] != '\0' && !has_data(wanted) && has_data(usual)) {
+        log_warn("ETCD_DATA_DIR is ignored, because '%s' has no data and '%s' "
+                 "has: stop the container, and move the data to '%s'",
+                 wanted, usual, wanted);
+        wanted = "";
+    }
+    if (wanted[0] == '\0') {
+        set_variable("ETCD_DATA_DIR", usual);
+    }
+}
+
+static void exit_now(int number)
+{
+    (void)number;
+    _exit(0);
+}
+
+int ctl_start(const struct args *a)
+{
+    struct machine m;
+    if (a->words_count > 0) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "'keelfs start' takes no arguments: set the "
+                 "server's flags with variables, such as ETCD_NAME");
+    }
+    /* PID 1 ignores signals that have no handler. */
+    (void)signal(SIGTERM, exit_now);
+    (void)signal(SIGINT, exit_now);
+    (void)signal(SIGPIPE, SIG_IGN);
+    machine_open(&m);
+    if (m.is_mount) {
+        start_mount(&m);
+    }
+    if (!m.is_member && variable(ROSTER_MEMBERS)[0] != '\0') {
+        if (has_data(m.data)) {
+            ctl_fail(CTL_ERROR,
+                     "'%s' has data, but '%s' has no settings for it: "
+                     "unset " ROSTER_MEMBERS
+                     " to serve that data, or empty the volume",
+                     m.data, m.etc);
+        }
+        waiting_run(&m);
+        m.is_member = true;
+    }
+    m.is_member ? prepare_member(&m) : prepare_plain(&m);
+    become((const char *[]){program_invocation_name, "server", NULL});
+}

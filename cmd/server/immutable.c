@@ -1,0 +1,104 @@
+#include "cmd/server/immutable.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <linux/fs.h>
+#include <linux/mount.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "cmd/common/container.h"
+#include "lib/base/log.h"
+#include "lib/base/mount_table.h"
+
+bool immutable_has_mount(const char *path)
+{
+    char point[PATH_MAX];
+    return mount_table_find_path(path, point) && strcmp(point, path) == 0;
+}
+
+/* Opens the directory on the local disk, even if a mount hides it. For that it
+ * clones the parent's mount with open_tree(), because the clone has no
+ * submounts. Returns NULL with errno set on failure. */
+static DIR *open_bare(const char *path)
+{
+    const char *name = strrchr(path, '/') + 1;
+    char parent[PATH_MAX];
+    (void)snprintf(parent, sizeof parent, "%.*s", (int)(name - path), path);
+    const int above = immutable_has_mount(path)
+                          ? (int)syscall(SYS_open_tree, AT_FDCWD, parent,
+                                         OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC)
+                          : open(parent, O_PATH | O_CLOEXEC);
+    if (above < 0) {
+        return NULL;
+    }
+    const int fd =
+        openat(above, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
+    const int error = errno;
+    if (dir == NULL && fd >= 0) {
+        (void)close(fd);
+    }
+    (void)close(above);
+    errno = error;
+    return dir;
+}
+
+static bool is_empty(DIR *dir)
+{
+    const struct dirent *entry;
+    while ((entry = readdir(dir)) != NULL) {
+        if (strcmp(entry->d_name, ".") != 0 &&
+            strcmp(entry->d_name, "..") != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+int immutable_set(const char *path, bool is_wanted)
+{
+    DIR *dir = open_bare(path);
+    if (dir == NULL) {
+        return errno;
+    }
+    int flags = 0;
+    int error = ioctl(dirfd(dir), FS_IOC_GETFLAGS, &flags) == 0 ? 0 : errno;
+    if (error == 0 && ((flags & FS_IMMUTABLE_FL) != 0) != is_wanted) {
+        flags ^= FS_IMMUTABLE_FL;
+        if (is_wanted && !is_empty(dir)) {
+            error = ENOTEMPTY;
+        } else if (ioctl(dirfd(dir), FS_IOC_SETFLAGS, &flags) != 0) {
+            error = errno;
+        }
+    }
+    (void)closedir(dir);
+    return error;
+}
+
+void immutable_protect_in_container(const char *path)
+{
+    if (!container_is_main()) {
+        return;
+    }
+    /* The kubelet could not delete a pod whose emptyDir has such a directory.
+     */
+    const bool is_pod = getenv("KUBERNETES_SERVICE_HOST") != NULL;
+    const int error = is_pod ? 0 : immutable_set(path, true);
+    if (is_pod || error != 0) {
+        log_warn(
+            "while this container is stopped, writes to '%s' go to the "
+            "local disk, because the directory cannot be made immutable: %s",
+            path,
+            is_pod ? "in Kubernetes, use a volume of 'keelfs csi'"
+            : error == EPERM
+                ? "give the container the capability LINUX_IMMUTABLE"
+                : strerror(error));
+    }
+}

@@ -1,0 +1,20 @@
+/* Makes a mount point immutable, so that writes fail while nothing is mounted
+ * there. Paths are canonical. Nothing here sends a request to a mount. */
+#ifndef CMD_SERVER_IMMUTABLE_H
+#define CMD_SERVER_IMMUTABLE_H
+
+#include <stdbool.h>
+
+/* Returns true if keelfs is mounted at the path. */
+bool immutable_has_mount(const char *path);
+
+/* Returns 0 or an errno.  A directory with files is not made immutable, because
+ * a mistyped mount point such as /etc would break the machine. */
+int immutable_set(const char *path, bool is_wanted);
+
+/* In a container's main process, does what `keelfs guard` does for a service.
+ * The directory stays immutable after the process has exited. A failure is
+ * logged. */
+void immutable_protect_in_container(const char *path);
+
+#endif
