@@ -10,6 +10,9 @@
  * empty directory. The interval doubles after each scan. */
 #define LEAST_NS 1000000000LL
 #define MOST_NS  30000000000LL
+/* A scan costs as much as the machine has descriptors and watches. Unless a
+ * call waits, the next one starts only after this many times its CPU time. */
+#define PAUSE_FACTOR 9
 
 static void on_alarm(struct fs *fs, struct fs_timer *timer);
 
@@ -18,16 +21,15 @@ void fs_linger_init(struct fs *fs)
     fs->linger = xcalloc(1, sizeof *fs->linger);
     list_init(&fs->linger->nodes);
     list_init(&fs->linger->kept);
+    list_init(&fs->linger->scanned);
     fs->linger->alarm.fire = on_alarm;
 }
 
 void fs_linger_fini(struct fs *fs)
 {
-    struct fs_look *look = &fs->linger->look;
-    for (size_t i = 0; i < look->count; i++) {
-        fs_node_drop(fs, look->at[i].node);
-    }
+    fs_holders_clear(&fs->linger->look);
     while (list_pop(&fs->linger->nodes) != NULL ||
+           list_pop(&fs->linger->scanned) != NULL ||
            list_pop(&fs->linger->kept) != NULL) {
     }
     fs_timer_stop(fs, &fs->linger->alarm);
@@ -43,6 +45,11 @@ static bool can_scan(const struct fs *fs)
 bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n)
 {
     return n->empty.until_ns > fs->now_ns;
+}
+
+bool fs_linger_is_listed(const struct fs *fs, const struct fs_node *n)
+{
+    return fs_linger_is_sure(fs, n) || n->empty.period_ns > 0;
 }
 
 static bool is_kept(const struct fs_node *n)
@@ -138,10 +145,6 @@ void fs_linger_forgotten(struct fs *fs, struct fs_node *n)
 
 void fs_linger_back(struct fs *fs, struct fs_node *n)
 {
-    struct fs_look *look = &fs->linger->look;
-    for (size_t i = 0; i < look->count; i++) {
-        look->at[i].outdated |= look->at[i].node == n;
-    }
     (void)fs_node_hold(n);
     fs_node_set_empty(fs, n, false, n->empty.until_ns);
     list_remove(&n->state_link);
@@ -160,97 +163,176 @@ static void show(struct fs *fs, struct fs_node *n)
     list_push(&fs->linger->nodes, &n->state_link);
 }
 
-static void apply_scan(struct fs *fs, struct fs_look *look)
+static struct fs_node *take_node(struct list *nodes)
 {
-    bool any = true;
+    struct list *link = list_pop(nodes);
+    return link == NULL ? NULL : container_of(link, struct fs_node, state_link);
+}
+
+static bool is_held(struct fs *fs, struct fs_node *n)
+{
+    if (fs_holders_have(&fs->linger->look, n->id)) {
+        return true;
+    }
     /* The scan of /proc misses hidden processes, which may still use a
      * directory. So do not remove the directory yet, but make the kernel drop
      * its cached name. The kernel then forgets the inode once no process uses
      * it. */
-    for (size_t i = 0; fs->has_hidden_users && i < look->count; i++) {
-        struct fs_looked_at *at = &look->at[i];
-        if (!at->held && at->node->seen && can_scan(fs)) {
-            at->held = true;
-            fs_replay_unlink(fs, at->node);
-        }
+    if (fs->has_hidden_users && n->seen && can_scan(fs)) {
+        fs_replay_unlink(fs, n);
+        return true;
     }
-    while (any) { /* repeat, so that parents follow their subdirectories */
-        any = false;
-        for (size_t i = 0; i < look->count; i++) {
-            struct fs_looked_at *at = &look->at[i];
-            if (at->node->state == FS_NODE_EMPTY && !at->held &&
-                !at->outdated &&
-                deepest_below(fs, fs_node_key(at->node)) == NULL &&
-                !fs_local_needs(fs, fs_node_key(at->node)) &&
-                !fs_has_pending_below(fs, fs_node_key(at->node))) {
-                fs_linger_end(fs, at->node, true);
-                any = true;
-            }
-        }
-    }
-    for (size_t i = 0; i < look->count; i++) {
-        struct fs_node *n = look->at[i].node;
-        if (n->state == FS_NODE_EMPTY && !look->at[i].outdated) {
-            show(fs, n);
-            fs_call_wake(&n->waiters);
-        }
-        fs_node_drop(fs, n);
-    }
-    look->count = 0;
+    return false;
 }
 
-static void add(struct fs *fs, struct fs_look *look, struct fs_node *n)
+static void show_and_wake(struct fs *fs, struct fs_node *n)
 {
-    struct fs_looked_at *at = &look->at[look->count];
-    struct fs_name name;
+    (void)fs_node_hold(n);
+    show(fs, n);
+    fs_call_wake(&n->waiters);
+    fs_node_drop(fs, n);
+}
+
+/* Removes those of the directories that have no entries, and leaves the others
+ * in the list. Returns true if it removed any. */
+static bool end_leaves(struct fs *fs, struct list *unheld)
+{
+    struct list all;
+    struct fs_node *n;
+    bool any = false;
+    list_init(&all);
+    list_splice(&all, unheld);
+    while ((n = take_node(&all)) != NULL) {
+        if (fs_linger_next_below(fs, fs_node_key(n), NULL) == NULL &&
+            !fs_local_needs(fs, fs_node_key(n)) &&
+            !fs_has_pending_below(fs, fs_node_key(n))) {
+            fs_linger_end(fs, n, true);
+            any = true;
+        } else {
+            list_push(unheld, &n->state_link);
+        }
+    }
+    return any;
+}
+
+static void apply_scan(struct fs *fs)
+{
+    struct fs_linger *l = fs->linger;
+    struct list unheld;
+    struct fs_node *n;
+    list_init(&unheld);
+    while ((n = take_node(&l->scanned)) != NULL) {
+        if (is_held(fs, n)) {
+            show_and_wake(fs, n);
+        } else {
+            list_push(&unheld, &n->state_link);
+        }
+    }
+    while (end_leaves(fs, &unheld)) { /* parents follow their subdirectories */
+    }
+    while ((n = take_node(&unheld)) != NULL) {
+        show_and_wake(fs, n);
+    }
+    fs_holders_clear(&l->look);
+}
+
+static bool name_of(const struct fs *fs, const struct fs_node *n,
+                    struct fs_name *ret)
+{
     size_t size;
-    *at = (struct fs_looked_at){.id = n->id};
-    if (fs_path_split(buf_bytes(&fs->prefix), fs_node_key(n), false, &size,
-                      &name)) {
-        memcpy(at->name, name.text, name.size);
-        at->node = fs_node_hold(n);
-        look->count++;
+    return fs_path_split(buf_bytes(&fs->prefix), fs_node_key(n), false, &size,
+                         ret);
+}
+
+/* Returns when the next scan should start; INT64_MAX if none is needed. */
+static int64_t next_scan_ns(const struct fs *fs)
+{
+    const struct fs_linger *l = fs->linger;
+    int64_t next_ns = INT64_MAX;
+    list_each (at, &l->nodes) {
+        const struct fs_node *n = container_of(at, struct fs_node, state_link);
+        struct fs_name name;
+        const int64_t due_ns =
+            n->empty.until_ns < l->pause_end_ns && list_is_empty(&n->waiters)
+                ? l->pause_end_ns
+                : n->empty.until_ns;
+        if (due_ns < next_ns && name_of(fs, n, &name)) {
+            next_ns = due_ns;
+        }
+    }
+    return next_ns;
+}
+
+/* Adds the directories that are due to the scan. It also takes those in the
+ * second half of their interval, so that directories that were emptied at
+ * different times come to share their scans. */
+static void choose(struct fs *fs)
+{
+    struct fs_linger *l = fs->linger;
+    list_each_safe (at, &l->nodes) {
+        struct fs_node *n = container_of(at, struct fs_node, state_link);
+        struct fs_name name;
+        if (l->look.count < FS_LOOK_MAX &&
+            n->empty.until_ns - n->empty.period_ns / 2 <= fs->now_ns &&
+            name_of(fs, n, &name)) {
+            fs_holders_add(&l->look, n->id, fs_name_bytes(&name));
+            list_remove(at);
+            list_push(&l->scanned, at);
+        }
     }
 }
 
-/* Starts a scan of /proc for processes that use empty directories. It covers
- * the directories whose next check is due. */
+/* Starts a scan of /proc for processes that use empty directories, or sets the
+ * timer for it. */
 static void scan(struct fs *fs)
 {
     struct fs_linger *l = fs->linger;
-    int64_t next_ns = INT64_MAX;
     if (l->scanning || fs->stopping) {
         return; /* fs_linger_looked() starts the next scan */
     }
-    list_each (at, &l->nodes) {
-        struct fs_node *n = container_of(at, struct fs_node, state_link);
-        if (fs_linger_is_sure(fs, n)) {
-            next_ns = n->empty.until_ns < next_ns ? n->empty.until_ns : next_ns;
-        } else if (l->look.count < FS_LOOK_MAX) {
-            add(fs, &l->look, n);
-        }
-    }
-    if (l->look.count == 0) {
+    const int64_t next_ns = next_scan_ns(fs);
+    if (next_ns > fs->now_ns) {
         if (next_ns != INT64_MAX) {
             fs_timer_set(fs, &l->alarm, next_ns);
         }
-    } else if (can_scan(fs)) {
+        return;
+    }
+    choose(fs);
+    if (can_scan(fs)) {
         l->scanning = true;
         l->look.device = fs->device;
         fs->replay->crew->look(fs->replay->crew, &l->look);
     } else {
         /* No worker can scan /proc, so assume that no process uses the
          * directories. */
-        apply_scan(fs, &l->look);
+        apply_scan(fs);
         fs_timer_set(fs, &l->alarm, fs->now_ns);
     }
 }
 
 void fs_linger_looked(struct fs *fs)
 {
-    fs->linger->scanning = false;
-    apply_scan(fs, &fs->linger->look);
+    struct fs_linger *l = fs->linger;
+    l->scanning = false;
+    l->pause_end_ns = fs->now_ns + PAUSE_FACTOR * l->look.cpu_ns;
+    apply_scan(fs);
     scan(fs);
+}
+
+void fs_linger_hurry(struct fs *fs)
+{
+    fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
+}
+
+/* Sets the timer for a directory that has become due. */
+static void schedule(struct fs *fs)
+{
+    const struct fs_linger *l = fs->linger;
+    if (!heap_has(&l->alarm.node) || l->alarm.node.at > l->pause_end_ns) {
+        fs_timer_set(fs, &fs->linger->alarm,
+                     l->pause_end_ns > fs->now_ns ? l->pause_end_ns
+                                                  : fs->now_ns);
+    }
 }
 
 static void on_alarm(struct fs *fs, struct fs_timer *timer)
@@ -266,7 +348,7 @@ static void limit_kept(struct fs *fs)
         !list_is_empty(&fs->linger->kept)) {
         show(fs,
              container_of(fs->linger->kept.next, struct fs_node, state_link));
-        fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
+        schedule(fs);
     }
 }
 
@@ -310,6 +392,6 @@ void fs_linger_go_on(struct fs *fs, struct fs_node *n)
         list_push(&fs->linger->kept, &n->state_link);
     } else {
         list_push(&fs->linger->nodes, &n->state_link);
-        fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
+        schedule(fs);
     }
 }

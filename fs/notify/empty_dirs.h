@@ -32,8 +32,12 @@ struct fs_linger {
     struct list kept;
     /* Empty directories that are removed once no process uses them. */
     struct list nodes;
+    /* Those that the running scan covers. A directory that gets a key leaves
+     * this list, so the scan's result does not apply to it. */
+    struct list scanned;
     struct fs_timer alarm;
-    bool scanning; /* a worker is scanning /proc for such processes */
+    int64_t pause_end_ns; /* before this, only a waiting call starts a scan */
+    bool scanning;        /* a worker is scanning /proc for such processes */
     struct fs_look look;
 };
 
@@ -71,6 +75,11 @@ void fs_linger_end(struct fs *fs, struct fs_node *n, bool notifies);
 /* Returns false if it is time to check again whether any process uses the empty
  * directory. That check wakes the calls in n->waiters. */
 bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n);
+/* Whether listings show it. One that was held at the last check stays listed
+ * during the next. */
+bool fs_linger_is_listed(const struct fs *fs, const struct fs_node *n);
+/* Starts that check soon, because a call has begun to wait for it. */
+void fs_linger_hurry(struct fs *fs);
 /* Called when the worker has finished scanning /proc for processes that use
  * empty directories. */
 void fs_linger_looked(struct fs *fs);

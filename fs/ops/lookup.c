@@ -38,6 +38,7 @@ static bool finds_empty(struct fs_call *c)
     }
     fs_call_hold_node(c, n);
     fs_call_locks(c, c->target.parent); /* shared, in the kernel */
+    fs_linger_hurry(c->fs);
     fs_call_wait(c, &n->waiters, fs_call_resend);
     return true;
 }

@@ -79,7 +79,7 @@ static void add_empty(struct fs *fs, struct fs_listing *l)
     const struct bytes below = buf_bytes(&l->below);
     const struct fs_node *n = NULL;
     while ((n = fs_linger_next_below(fs, below, n)) != NULL) {
-        if (fs_linger_is_sure(fs, n)) {
+        if (fs_linger_is_listed(fs, n)) {
             fs_listing_add_empty(l, n);
         }
     }

@@ -5,7 +5,9 @@
 #include "fs/proc/dir_holders.h"
 
 #include <fcntl.h>
+#include <linux/limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
@@ -13,15 +15,76 @@
 #include <unistd.h>
 
 #include "fs/proc/procfs.h"
+#include "lib/base/array.h"
+#include "lib/base/hmap.h"
 
 #define PAUSE_NS   2000000
 #define PAUSES_MAX 250 /* per scan */
 
+void fs_holders_add(struct fs_look *look, uint64_t id, struct bytes name)
+{
+    if (look->count == look->capacity) {
+        array_grow(look->at, look->count, look->capacity);
+        look->names =
+            xrealloc(look->names, look->capacity * sizeof *look->names);
+    }
+    look->at[look->count] = (struct fs_looked_at){.id = id};
+    look->names[look->count++] = hash_bytes(name, 0);
+}
+
+void fs_holders_clear(struct fs_look *look)
+{
+    free(look->at);
+    free(look->names);
+    *look = (struct fs_look){.hung = look->hung, .holder = look->holder};
+}
+
+/* Compares hashes, or directories by the ID with which they begin. */
+static int compare(const void *a, const void *b)
+{
+    const uint64_t x = *(const uint64_t *)a;
+    const uint64_t y = *(const uint64_t *)b;
+    return (x > y) - (x < y);
+}
+
+static struct fs_looked_at *find(const struct fs_look *look, uint64_t id)
+{
+    return bsearch(&id, look->at, look->count, sizeof *look->at, compare);
+}
+
+bool fs_holders_have(const struct fs_look *look, uint64_t id)
+{
+    const struct fs_looked_at *at = find(look, id);
+    return at != NULL && at->held;
+}
+
 static void found(struct fs_look *look, uint64_t id)
 {
-    for (size_t i = 0; i < look->count; i++) {
-        look->at[i].held |= look->at[i].id == id;
+    struct fs_looked_at *at = find(look, id);
+    if (at != NULL && !at->held) {
+        at->held = true;
+        look->held_count++;
     }
+}
+
+static bool has_name(const struct fs_look *look, const char *name, size_t size)
+{
+    const uint64_t hash =
+        hash_bytes((struct bytes){(const uint8_t *)name, size}, 0);
+    return bsearch(&hash, look->names, look->count, sizeof hash, compare) !=
+           NULL;
+}
+
+/* The kernel appends a mark to the name if it has dropped that name. */
+static bool ends_in_name(const struct fs_look *look, const char *path)
+{
+    static const char mark[] = " (deleted)";
+    const size_t mark_size = sizeof mark - 1;
+    const char *name = strrchr(path, '/') + 1;
+    const size_t size = strlen(name);
+    return has_name(look, name, size) ||
+           (size > mark_size && strcmp(name + size - mark_size, mark) == 0 &&
+            has_name(look, name, size - mark_size));
 }
 
 /* Marks the directory that a link in /proc points to as held. The link is
@@ -34,12 +97,7 @@ static bool check_link(struct fs_look *look, dev_t device, int directory,
     struct statx stx;
     const ssize_t size = readlinkat(directory, link, text, sizeof text - 1);
     text[size > 0 ? size : 0] = '\0';
-    const char *name = text[0] == '/' ? strrchr(text, '/') + 1 : NULL;
-    bool named = false;
-    for (size_t i = 0; name != NULL && !named && i < look->count; i++) {
-        named = strncmp(name, look->at[i].name, strlen(look->at[i].name)) == 0;
-    }
-    if (named &&
+    if (text[0] == '/' && ends_in_name(look, text) &&
         statx(directory, link, AT_STATX_DONT_SYNC | AT_NO_AUTOMOUNT, STATX_INO,
               &stx) == 0 &&
         makedev(stx.stx_dev_major, stx.stx_dev_minor) == device) {
@@ -68,15 +126,32 @@ static void check_process(struct fs_look *look, dev_t device, uint32_t process)
     fs_proc_close(&fds);
 }
 
+static int64_t thread_cpu_ns(void)
+{
+    struct timespec t = {0};
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+    return t.tv_sec * INT64_C(1000000000) + t.tv_nsec;
+}
+
+/* Starts with the last scan's main holder, and stops once all directories are
+ * known to be held, so that a lasting watcher causes no search of the rest. */
 void fs_holders_look(struct fs_look *look)
 {
     static const struct timespec pause = {.tv_nsec = PAUSE_NS};
     /* Do not wait again for the process that hung in the last scan. */
     const long hung = look->hung;
+    const int64_t began_ns = thread_cpu_ns();
     struct fs_proc all = fs_proc_open(0, "");
     unsigned pauses = 0;
+    size_t most = 0;
+    qsort(look->at, look->count, sizeof *look->at, compare);
+    qsort(look->names, look->count, sizeof *look->names, compare);
     look->hung = 0;
-    for (uint32_t id; look->hung == 0 && fs_proc_next_id(&all, &id);) {
+    for (uint32_t id = look->holder;
+         look->hung == 0 && look->held_count < look->count &&
+         (id != 0 || fs_proc_next_id(&all, &id));
+         id = 0) {
+        const size_t before = look->held_count;
         while (look->hung == 0 && fs_proc_memory(id) == FS_MEMORY_EXECVE) {
             look->hung = id == hung || pauses++ >= PAUSES_MAX ? id : 0;
             (void)nanosleep(&pause, NULL);
@@ -84,9 +159,14 @@ void fs_holders_look(struct fs_look *look)
         if (look->hung == 0) {
             check_process(look, look->device, id);
         }
+        if (look->held_count - before > most) {
+            most = look->held_count - before;
+            look->holder = id;
+        }
     }
     for (size_t i = 0; look->hung != 0 && i < look->count; i++) {
         look->at[i].held = true;
     }
     fs_proc_close(&all);
+    look->cpu_ns = thread_cpu_ns() - began_ns;
 }

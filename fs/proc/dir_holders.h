@@ -4,32 +4,36 @@
 #ifndef FS_PROC_DIR_HOLDERS_H
 #define FS_PROC_DIR_HOLDERS_H
 
-#include <linux/limits.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
 
-#define FS_LOOK_MAX 128 /* the most directories in one scan */
+#include "lib/base/bytes.h"
 
+#define FS_LOOK_MAX 65536 /* the most directories in one scan */
+
+/* The directories of one scan. Zeroed, it has none. */
 struct fs_look {
     dev_t device;
     long hung; /* the process that hung in execve() in the last scan, or 0 */
-    size_t count;
+    uint32_t holder; /* the process that held most in the last scan, or 0 */
+    int64_t cpu_ns;  /* the CPU time of the last scan */
+    size_t count, capacity, held_count;
     struct fs_looked_at {
-        /* A counted reference to the directory. The scanning thread must not
-         * use it. */
-        struct fs_node *node;
         uint64_t id;
-        char name[NAME_MAX + 1];
-        bool held; /* set by the scan if a process uses the directory */
-        /* Set by the event loop if the directory got a key during the scan. */
-        bool outdated;
-    } at[FS_LOOK_MAX];
+        bool held;
+    } * at;          /* the scan sorts them by ID */
+    uint64_t *names; /* hashes */
 };
 
-/* Sets `held` for the directories in `look`. It scans all processes, so it must
- * not run on the event loop. */
+void fs_holders_add(struct fs_look *look, uint64_t id, struct bytes name);
+/* Finds out which of the directories are held. It scans all processes, so it
+ * must not run on the event loop, which must leave `look` alone meanwhile. */
 void fs_holders_look(struct fs_look *look);
+/* Whether the scan has found a process that holds the directory. */
+bool fs_holders_have(const struct fs_look *look, uint64_t id);
+/* Removes all directories, and frees their memory. */
+void fs_holders_clear(struct fs_look *look);
 
 #endif

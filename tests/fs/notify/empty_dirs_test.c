@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
@@ -55,6 +56,53 @@ TEST(empty_dirs, a_search_is_ignored_if_the_directory_had_a_key_since)
     EXPECT_INT(looks, 2);
     fs_linger_looked(r.fs);
     EXPECT(!is_shown());
+    fs_replay_end(r.fs);
+    rig_end(&r);
+}
+
+static int by_id(const void *a, const void *b)
+{
+    const struct fs_looked_at *x = a, *y = b;
+    return (x->id > y->id) - (x->id < y->id);
+}
+
+static void hold_all(struct fs_look *scan)
+{
+    qsort(scan->at, scan->count, sizeof *scan->at, by_id);
+    for (size_t i = 0; i < scan->count; i++) {
+        scan->at[i].held = true;
+    }
+}
+
+/* A scan reads every watch of the machine, so a scan for each directory, or for
+ * each hundred, would be quadratic. */
+TEST(empty_dirs, directories_share_their_scans)
+{
+    static struct fs_crew crew = {.perform = perform, .look = look};
+    const int count = 300;
+    char key[32];
+    rig_begin(&r, "");
+    for (int i = 0; i < count; i++) {
+        (void)snprintf(key, sizeof key, "/%d/f", i);
+        (void)fake_put(&r.kv, key, "1");
+        (void)rig_walk(&r, key + 1);
+    }
+    fs_replay_begin(r.fs, &crew);
+    /* They are emptied over 30 s. Count the scans of the fourth minute. */
+    for (int tick = 0; tick < 2400; tick++) {
+        looks = tick == 1800 ? 0 : looks;
+        if (tick < count) {
+            (void)snprintf(key, sizeof key, "/%d/f", tick);
+            (void)fake_delete(&r.kv, key);
+        }
+        rig_pass(&r, 100);
+        while (r.fs->linger->scanning) {
+            hold_all(&r.fs->linger->look);
+            fs_linger_looked(r.fs);
+        }
+    }
+    EXPECT(looks >= 2 && looks <= 4);
+    EXPECT_INT(r.fs->empty_dirs[false].count, count);
     fs_replay_end(r.fs);
     rig_end(&r);
 }
