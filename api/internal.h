@@ -83,6 +83,7 @@ struct api {
     struct list pool;  /* calls to be used again */
     size_t pool_count;
     struct api_shares *shares; /* response_share.h; NULL until it is needed */
+    struct api_page_counts *page_counts; /* services/page_counts.h; or NULL */
     struct list watch_streams;
     struct list lease_streams;
     struct list leaderless_calls;   /* writes that wait for a leader */
@@ -162,6 +163,7 @@ struct api_call {
     bool extended;           /* a range's items with extras */
     bool authors;            /* and with authors */
     struct kv_author author; /* of a write: api_author() */
+    int64_t known_count;     /* of a range, from its previous page; or 0 */
     bool is_authorized;      /* already: kv is not to check the caller */
 
     union {

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "api/response_share.h"
+#include "api/services/page_counts.h"
 #include "api/services/watch.h"
 #include "lib/base/capacity.h"
 #include "lib/base/json.h"
@@ -401,6 +402,7 @@ void api_free(struct api *a)
     must(!has_streams(a));
     api_auth_free(a);
     api_shares_free(a);
+    api_page_counts_free(a);
     struct list *node;
     while ((node = list_pop(&a->pool)) != NULL) {
         free(container_of(node, struct api_call, link));

@@ -28,6 +28,7 @@ void message_write_range(struct buf *to, const struct kv_range_spec *spec,
     wire_add_number(to, EXTENSION, 1); /* a foreign store passes over it */
     wire_add_number(to, EXTENSION_GROUP, spec->group_itself);
     wire_add_number(to, EXTENSION_AUTHORS, spec->authors);
+    wire_add_number(to, EXTENSION_BOUNDED, spec->count_bounded);
 }
 
 static void write_put(struct buf *to, const struct kv_put *put,

@@ -54,6 +54,7 @@ static struct kv_range_spec page_of(const struct client_request *r,
     struct kv_range_spec spec = {
         .keys = {buf_bytes(&s->position), s->spec->keys.end},
         .limit = (int64_t)s->page,
+        .count_bounded = true,
         .revision =
             s->spec->revision > 0 ? s->spec->revision : r->scan_revision,
         .keys_only = s->spec->keys_only || !has_room(s),

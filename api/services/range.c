@@ -18,6 +18,7 @@
 #include <stdlib.h>
 
 #include "api/response_share.h"
+#include "api/services/page_counts.h"
 #include "api/services/slices.h"
 #include "api/services/sorted.h"
 #include "lib/proto/extension.h"
@@ -40,6 +41,7 @@ struct part {
     struct list items, extras; /* of the message, encoded: pieces */
     size_t size;               /* of both */
     struct api_sorted *sorted; /* NULL: in key order */
+    struct buf last_key;       /* of a range with a limit */
     bool gathered;             /* there are no more slices */
 };
 
@@ -86,6 +88,7 @@ static void long_free(void *own)
         struct part *p = &l->parts[i];
         api_slices_fini(&p->slices);
         api_sorted_free(p->sorted);
+        buf_fini(&p->last_key);
         free_pieces(&p->items);
         free_pieces(&p->extras);
     }
@@ -155,6 +158,22 @@ static bool hold_response(struct long_answer *l, const struct part *p)
         return false;
     }
     return api_share_hold(l->call, size, l->is_txn);
+}
+
+/* Returns the count of a complete response to KV.Range, and notes how much of
+ * it is left for the next page. */
+static int64_t finish_count(struct api_call *c,
+                            const struct kv_range_spec *spec, int64_t revision,
+                            struct bytes last_key, int64_t counted)
+{
+    if (c->known_count == 0 && spec->count_bounded) {
+        return counted;
+    }
+    const int64_t count = c->known_count > 0 ? c->known_count : counted;
+    api_page_counts_add(c->api, spec,
+                        spec->revision > 0 ? spec->revision : revision,
+                        last_key, count - spec->limit);
+    return count;
 }
 
 /* --- the answer --- */
@@ -255,6 +274,11 @@ static void go_on(struct long_answer *l)
         if (!step(l, p)) {
             return;
         }
+        if (!l->is_txn) {
+            p->slices.count = finish_count(
+                l->call, &p->slices.asked, p->slices.header.revision,
+                buf_bytes(&p->last_key), p->slices.count);
+        }
         add_range(l, p,
                   &(struct kv_range_result){
                       .more = p->slices.more || (p->sorted != NULL &&
@@ -281,6 +305,10 @@ static void take_slice(struct long_answer *l, struct part *p,
         struct buf *b = end_of(&p->items);
         kv_response_header(b, l->is_txn ? &inner : header);
         count_bytes(l, p, b->size);
+    }
+    if (p->slices.asked.limit > 0 && r.items_count > 0) {
+        buf_clear(&p->last_key);
+        buf_append(&p->last_key, r.items[r.items_count - 1].key);
     }
     if (p->sorted != NULL) {
         api_sorted_add(p->sorted, r.items, r.items_count);
@@ -360,7 +388,12 @@ static void range_done(struct kv_call *call)
     if (!api_call_back(c) || !api_share_takes_range(c)) {
         return;
     }
-    if (c->range.result.next.size == 0) {
+    struct kv_range_result *r = &c->range.result;
+    if (r->next.size == 0 && r->items_count > 0) {
+        r->count = finish_count(c, &c->range.spec, call->header.revision,
+                                r->items[r->items_count - 1].key, r->count);
+    }
+    if (r->next.size == 0) {
         struct buf *b = api_begin(c);
         kv_response_range(b, &call->header, &c->range.result);
         add_extensions(c, b, c->range.result.items,
@@ -433,6 +466,8 @@ void api_range(struct api_call *c, struct bytes message)
         return;
     }
     extension_read_group(message, &first.asked);
+    c->known_count = api_page_counts_find(c->api, &first.asked);
+    first.asked.count_bounded |= c->known_count > 0;
     if (first.asked.count_only && keys_single(&first.asked.keys)) {
         c->range = (struct kv_range){.spec = first.asked,
                                      .lease = extension_read_lease(c->message)};

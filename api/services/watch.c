@@ -82,6 +82,7 @@ static struct watcher *watcher_new(struct watch_stream *s,
     w->authors = q->authors;
     w->watch.no_values = q->no_values;
     w->watch.with_locks = q->with_locks;
+    w->watch.last = q->n_filters == 0 ? q->last : 0; /* it counts all kinds */
     s->feed = q->feed ? w : s->feed;
     w->progress = w->progress_due = q->progress_notify;
     for (size_t i = 0; i < q->n_filters; i++) {

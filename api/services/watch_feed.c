@@ -323,6 +323,7 @@ void watch_feed(struct watcher *w)
     w->watch.on_events = on_events;
     w->watch.on_end = on_end;
     kv_watch(api_of(w->stream)->kv, &w->watch);
+    w->watch.last = 0; /* a watcher that was parked must miss nothing */
 }
 
 /* --- progress --- */

@@ -21,7 +21,7 @@ async function serviceNames() {
   const names = new Set();
   for (let { from, end } of readableBelow(ROOT)) {
     for (let steps = 0; steps < SERVICES && from < end; steps++) {
-      const { keys: [first] } = await range(from, end, { keys_only: true, limit: 1 });
+      const { keys: [first] } = await range(from, end, { keys_only: true, limit: 1, count_bounded: true });
       if (!first) {
         break;
       }

@@ -640,6 +640,7 @@ static void request_page(struct mirror *m)
         m,
         (struct kv_range_spec){.keys = keys,
                                .limit = m->page_limit,
+                               .count_bounded = true,
                                .keys_only = !m->plain && !loads_locks(m),
                                .revision = m->load_revision,
                                .lock_scope = mirror_lock_scope(m, keys)},

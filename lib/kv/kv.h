@@ -156,6 +156,9 @@ struct kv_watch {
     /* Extension, not for a single key: also the lock records of files in
      * `keys` (lib/kv/locks.h). */
     bool with_locks;
+    /* Extension: of the changes that precede the watch, only this many of the
+     * newest are needed, so older revisions may be left out. 0: all are. */
+    uint64_t last;
     /* Extension: rule 4, for who shows a state.  Begins now (start_revision is
      * 0), or where a process before this one has ended: what came since is told
      * before anything more is answered.  When another member's state takes the

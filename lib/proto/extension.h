@@ -13,6 +13,9 @@
  *       1 text  2 record (lib/kv/author.h)
  *   WatchCreateRequest                 1011 since_ns: start_revision is raised
  *       to the store's revision at this Unix time, if that is not compacted
+ *                                      1100 last: kv_watch.last; from 0.5.0 on
+ *   RangeRequest                       1100 = 1: kv_range_spec.count_bounded;
+ *                                      from 0.5.0 on
  *   PutRequest                         1001 = 1: set attributes; 1002 attrs;
  *                                      1003 = 1: keep_lease
  *   RequestOp                          1001, a move
@@ -89,6 +92,7 @@
 #define EXTENSION_AUTHORS    1010
 #define EXTENSION_SCAN       1020 /* in RangeRequest and RangeResponse */
 #define EXTENSION_CONTAINS   1021
+#define EXTENSION_BOUNDED    1100 /* a field of RangeRequest */
 
 #define EXTENSION_BEHIND      1004 /* a field of TxnRequest */
 #define EXTENSION_BEHIND_SIZE 1005

@@ -69,6 +69,9 @@ static void range_field(struct kv_range_spec *s, const struct wire_field *f)
     case 13:
         s->max_create_revision = number;
         break;
+    case EXTENSION_BOUNDED:
+        s->count_bounded = f->type == WIRE_VARINT && f->value != 0;
+        break;
     default:
         break; /* not known */
     }

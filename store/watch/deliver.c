@@ -426,6 +426,8 @@ static void catch_up(struct store *s, struct watcher *w,
     } else if (next - (w->with_locks && next <= h->delivered) <
                s->state.numbers.compact_revision) {
         st = ST_COMPACTED; /* lock events depend on the revision before too */
+    } else if (w->tail.missing > 0) {
+        st = watcher_find_tail(s, w, &next);
     } else if (next <= h->delivered) {
         st = watcher_read(s, w, h->delivered, &changes, &next);
     }

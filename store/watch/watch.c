@@ -5,6 +5,7 @@
 #include "lib/base/must.h"
 #include "store/internal.h"
 #include "store/watch/difference.h"
+#include "store/watch/events.h"
 #include "store/watch/resume.h"
 #include "store/watch/watcher.h"
 
@@ -169,6 +170,7 @@ static void watcher_enter(struct store *s, struct watcher *w)
     struct hub *h = &s->hub;
     const bool is_compacted = w->next_revision < store_compact_revision(s);
     resume_reset(w); /* it may come from a store with another horizon */
+    w->tail = (struct tail){0};
     if (is_compacted && !resume_is_possible(s, w)) {
         watcher_enter_ended(h, w, ST_COMPACTED);
     } else if (!is_compacted && w->next_revision > h->delivered) {
@@ -207,6 +209,7 @@ void store_watch(struct store *s, struct kv_watch *watch)
         watcher_enter_ended(h, w, ST_INVALID);
     } else if (!watch->first || w->next_revision < n->compact_revision) {
         watcher_enter(s, w);
+        w->tail.missing = w->with_locks ? 0 : watch->last;
     } else if (h->difference != NULL && w->next_revision <= h->told) {
         watcher_enter_ended(h, w, ST_COMPACTED); /* likewise, not told anew */
     } else {
@@ -225,6 +228,50 @@ enum status watcher_read(struct store *s, const struct watcher *w, int64_t last,
                                           .bytes_max = HUB_SLICE_BYTES};
     return changes_read(s, w->next_revision, last, bounds, &s->hub.arena, ret,
                         ret_next, NULL);
+}
+
+enum status watcher_find_tail(struct store *s, struct watcher *w,
+                              int64_t *ret_next)
+{
+    struct tail *t = &w->tail;
+    const struct changes_bounds bounds = {.keys = &w->keys,
+                                          .lists = true,
+                                          .seen_max =
+                                              s->options.watch_changes_max,
+                                          .bytes_max = HUB_SLICE_BYTES};
+    struct changes found;
+    int64_t next;
+    if (t->until == 0) {
+        t->until = s->hub.delivered;
+        t->span = 1;
+    }
+    *ret_next = w->next_revision;
+    const int64_t from = t->until - t->span + 1;
+    if (from <= w->next_revision) {
+        t->span /= 2;
+        t->missing = t->span == 0 ? 0 : t->missing; /* all is needed */
+        return ST_OK;
+    }
+    const enum status st = changes_read(s, from, t->until, bounds,
+                                        &s->hub.arena, &found, &next, NULL);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (next <= t->until) {
+        t->span /= 2; /* too much for one slice; a single revision never is */
+    } else if (found.count >= t->missing) {
+        *ret_next = found.list[found.count - t->missing].version.mod_revision;
+        t->missing = 0;
+    } else {
+        t->missing -= found.count;
+        t->until = from - 1;
+        t->span *= found.seen <= bounds.seen_max / 2 &&
+                           found.bytes <= bounds.bytes_max / 2 &&
+                           (size_t)t->span < bounds.seen_max
+                       ? 2
+                       : 1;
+    }
+    return ST_OK;
 }
 
 /* The watcher is nobody's any more. */

@@ -26,6 +26,13 @@ struct resume {
     struct buf put_keys; /* each sized */
 };
 
+/* The backward search for the revision at which kv_watch.last starts. */
+struct tail {
+    uint64_t missing; /* changes still to be found; 0: no search */
+    int64_t until;    /* the newest revision not yet searched; 0: not begun */
+    int64_t span;     /* the revisions to search in the next step */
+};
+
 struct watcher {
     struct list link;
     struct hmap_node node;
@@ -38,6 +45,7 @@ struct watcher {
     int64_t next_revision; /* first one wanted */
     enum status why;       /* when ended */
     struct resume resume;
+    struct tail tail;
 
     /* The batch of the delivery under way. */
     struct kv_event *events;
@@ -52,6 +60,11 @@ struct changes;
 struct store;
 enum status watcher_read(struct store *s, const struct watcher *w, int64_t last,
                          struct changes *ret, int64_t *ret_next) MUST_USE;
+
+/* Does one slice of the search for w->tail. When the search ends, *ret_next is
+ * the revision from which to deliver; until then it is w->next_revision. */
+enum status watcher_find_tail(struct store *s, struct watcher *w,
+                              int64_t *ret_next) MUST_USE;
 
 /* Out of its place; it has to be given another, or discarded. */
 void watcher_leave(struct hub *h, struct watcher *w);

@@ -78,6 +78,7 @@ void history_read(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t now,
     create.extended = h->no_values || h->authors || h->since_ns != 0;
     create.authors = h->authors;
     create.since_ns = h->since_ns;
+    create.last = h->last;
     do { /* after a compaction, retry from the oldest remaining revision */
         struct stream s;
         create.start_revision = from;

@@ -15,12 +15,13 @@ struct change {
 };
 
 struct history {
-    /* The caller sets the next four fields. */
+    /* The caller sets the next five fields. */
     /* Asks a keelfs member to send only the size of each value. */
     bool no_values;
     bool authors;     /* request the author of each change */
     int64_t since_ns; /* skip changes up to this Unix time; 0 skips none */
     size_t enough;    /* stop after at least this many changes; 0: read all */
+    size_t last;      /* only this many of the newest are needed; 0: all */
 
     struct change *changes; /* oldest first; never freed */
     size_t count, capacity;

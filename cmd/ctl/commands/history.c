@@ -185,8 +185,10 @@ static int64_t last_revision(const struct history *h)
 
 int ctl_log(const struct args *a)
 {
+    const size_t limit = (size_t)args_int(a, "limit");
     struct history h = {.authors = args_bool(a, "authors"),
-                        .since_ns = since_ns(a)};
+                        .since_ns = since_ns(a),
+                        .last = limit};
     if (a->words_count != 1) {
         ctl_fail(CTL_BAD_ARGS, "log takes one KEY or PATH");
     }
@@ -199,7 +201,8 @@ int ctl_log(const struct args *a)
     Etcdserverpb__RangeRequest request = ETCDSERVERPB__RANGE_REQUEST__INIT;
     request.key = s.from;
     request.range_end = s.end;
-    request.count_only = true;
+    request.limit = 1;
+    request.keys_only = request.count_bounded = true;
     const Etcdserverpb__RangeResponse *response =
         session_request("/etcdserverpb.KV/Range", &request.base,
                         &etcdserverpb__range_response__descriptor);
@@ -215,7 +218,6 @@ int ctl_log(const struct args *a)
     if (count == 0) {
         warn_if_unknown(&s);
     }
-    const size_t limit = (size_t)args_int(a, "limit");
     for (size_t i = 0; i < count && (limit == 0 || i < limit); i++) {
         struct history *next =
             last_revision(&h) >= last_revision(&of_file) ? &h : &of_file;

@@ -211,6 +211,7 @@ int ctl_get(const struct args *a)
         ctl_fail(CTL_BAD_ARGS,
                  "print-value-only is only for `--write-out=simple`");
     }
+    request.count_bounded = print_form(a) == FORM_SIMPLE; /* prints no count */
     session_begin(a);
     const Etcdserverpb__RangeResponse *r =
         session_request("/etcdserverpb.KV/Range", &request.base,

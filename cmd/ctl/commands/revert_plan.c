@@ -103,6 +103,7 @@ static Etcdserverpb__RangeRequest request_for(struct bytes key,
     request.revision = revision;
     request.extended = true;
     request.keys_only = true;
+    request.count_bounded = true;
     return request;
 }
 

@@ -35,6 +35,7 @@ static const Etcdserverpb__RangeResponse *read_first(const struct selection *s,
     request.revision = revision;
     request.keys_only = true;
     request.limit = 1;
+    request.count_bounded = true;
     const Etcdserverpb__RangeResponse *r =
         session_try("/etcdserverpb.KV/Range", &request.base,
                     &etcdserverpb__range_response__descriptor, &why);
