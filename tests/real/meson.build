@@ -137,6 +137,8 @@ real_tests = {
   'ops/compat': [900, []], # may build the released commit
   'ops/authors': [400, []],
   'fs/container': [400, []],
+  'growth/growth': [1800, []],
+  'growth/shortcuts': [150, []],
   'cluster/mixed': [1200, []], # builds the released commit first
 }
 
@@ -148,11 +150,11 @@ foreach name, seconds : {'writing': 300, 'names': 300, 'events': 400, 'saves': 4
 endforeach
 
 # In the soak these compare how long things take, and run alone.
-alone = ['cluster', 'hostile', 'large']
+alone = ['cluster', 'hostile', 'large', 'growth']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units',
-  'page_race on two nodes', 'nfs']
+  'page_race on two nodes', 'nfs', 'growth']
 
 foreach path, how : real_tests
   name = path.split('/')[1]

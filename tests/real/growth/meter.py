@@ -1,0 +1,166 @@
+"""Runs a job at two sizes, and compares the CPU time of its steps."""
+
+import base64
+import contextlib
+import http.client
+import json
+import os
+import resource
+import subprocess
+import time
+
+import remote
+import rig
+import tap
+
+FACTOR = 10
+# The most by which a step's CPU time may grow at FACTOR times the size. A quadratic step grows 100 times.
+CONSTANT, LINEAR = 3, 25
+NOISE_MS = 15  # a smaller cost counts as this much
+BATCH = 2000
+
+
+def cpu_ms(pid):
+    """The CPU time of a running process, including its threads that have ended."""
+    return time.clock_gettime(~pid << 3 | 2) * 1000
+
+
+def commands_ms():
+    """The CPU time of the child processes that have ended."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return (usage.ru_utime + usage.ru_stime) * 1000
+
+
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def prefix_range(prefix):
+    return {"key": encoded(prefix), "range_end": encoded(prefix[:-1] + chr(ord(prefix[-1]) + 1))}
+
+
+class Member(remote.Server):
+    """A single member with a mount at `root`."""
+
+    def __init__(self, base):
+        super().__init__(base=base, arguments=["--max-txn-ops", str(BATCH), "--bcrypt-cost", "4"])
+        self.root = base + "/mount"
+        self.mounts = [self.root]
+        self.arguments += ["--mount-options", "timeout=10m"]
+        os.mkdir(self.root)
+        self.connection = None
+
+    def connect(self):
+        return http.client.HTTPConnection("127.0.0.1", self.port)
+
+    def call(self, method, **request):
+        self.connection = self.connection or self.connect()
+        self.connection.request("POST", "/v3/" + method, json.dumps(request))
+        response = self.connection.getresponse()
+        body = response.read()
+        tap.expect_equal(response.status, 200, "the status of %s: %s" % (method, body[:300]))
+        return json.loads(body)
+
+    def stream(self, method, **request):
+        """Sends a request on a connection of its own, and returns that."""
+        connection = self.connect()
+        connection.request("POST", "/v3/" + method, json.dumps(request))
+        return connection
+
+    def fill(self, form, count, value="x\n", batch=BATCH):
+        """Puts the keys form % 0, form % 1 and so on. Returns the last revision."""
+        value = encoded(value)
+        for at in range(0, count, batch):
+            done = self.call("kv/txn", success=[{"request_put": {"key": encoded(form % i), "value": value}}
+                                                for i in range(at, min(at + batch, count))])
+        return int(done["header"]["revision"])
+
+    def count(self, prefix):
+        return int(self.call("kv/range", count_only=True, **prefix_range(prefix)).get("count", 0))
+
+    def command_line(self, *words):
+        return [rig.keelfs(), "--endpoints", self.endpoint, "--command-timeout", "10m", *map(str, words)]
+
+    def run(self, *words):
+        return run(*self.command_line(*words))
+
+
+def run(*words):
+    done = subprocess.run(words, capture_output=True, text=True)
+    tap.expect_equal(done.returncode, 0, "the exit status of %s: %s" % (" ".join(words), done.stderr[-1000:]))
+    return done.stdout
+
+
+class Meter(contextlib.ExitStack):
+    """The processes and measurements of one job at one size. Leaving it ends the processes."""
+
+    def __init__(self, base):
+        super().__init__()
+        self.base = base
+        self.daemons = []  # functions that return a process ID
+        self.costs = {}
+
+    def start(self, node):
+        self.callback(node.close)
+        node.start(300)
+        self.daemons.append(lambda: node.pid)
+        return node
+
+    def member(self):
+        return self.start(Member(rig.directory(self.base)))
+
+    def remote(self, member):
+        return self.start(remote.Remote(rig.directory(self.base), member.endpoint, mount_options="timeout=10m",
+                                        arguments=["--startup-timeout", "10m"]))
+
+    def spawn(self, words):
+        process = subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
+                                   preexec_fn=rig.die_with_parent)
+        self.callback(process.wait)
+        self.callback(process.kill)
+        return process
+
+    def daemon_costs(self):
+        return {pid(): cpu_ms(pid()) for pid in self.daemons}
+
+    def settle(self):
+        """Waits for background work, such as a flush, that an earlier step has caused."""
+        for _ in range(30):
+            before = sum(self.daemon_costs().values())
+            time.sleep(0.1)
+            if sum(self.daemon_costs().values()) - before < 2:
+                return
+
+    @contextlib.contextmanager
+    def step(self, name, growth=LINEAR):
+        """Measures the members and mounts, and separately the commands that end within the block."""
+        self.settle()
+        daemons, commands = self.daemon_costs(), commands_ms()
+        yield
+        self.costs[name] = growth, sum(ms - daemons.get(pid, 0) for pid, ms in self.daemon_costs().items())
+        self.costs[name + " (command)"] = growth, commands_ms() - commands
+
+
+def job(size):
+    """Registers body(meter, size) as a test."""
+    def register(body):
+        def compare(base):
+            _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+            resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+            usual = int(size * float(os.environ.get("SCALE", "1")))
+            costs, faults = [], []
+            for count in (usual, FACTOR * usual):
+                with Meter(rig.directory(base)) as meter:
+                    body(meter, count)
+                costs.append(meter.costs)
+            for name, (growth, small) in costs[0].items():
+                large = costs[1][name][1]
+                line = "%s: %.0f ms at %d, %.0f ms at %d" % (name, small, usual, large, FACTOR * usual)
+                if large > growth * max(small, NOISE_MS):
+                    faults.append("%s, which is more than %d times as much" % (line, growth))
+                elif large > 0:
+                    tap.note(line)
+            tap.expect(not faults, "\n".join(faults))
+        compare.__name__ = body.__name__
+        return tap.test(limit=600, soak="it compares CPU times")(compare)
+    return register
