@@ -172,6 +172,26 @@ static void diagnose_absence(struct overview *o, const struct machine_row *m)
     }
 }
 
+static void diagnose_storage(struct overview *o, const struct machine_row *m)
+{
+    static const struct storage_fault {
+        const char *code, *part, *state, *remedy, *command;
+    } faults[] = {
+        [MACHINE_STALLED] = {"disk_stalled", "disk",
+                             "has stalled: a write does not complete",
+                             "repair the disk", "journalctl -k"},
+        [MACHINE_DISK_FULL] = {"disk_full", "disk", "is full",
+                               "free some space, but not in the data directory",
+                               "df -h /var/lib/keelfs"},
+        [MACHINE_DAMAGED] = {"damaged", "store", "is damaged",
+                             "it repairs itself if another member is intact; "
+                             "otherwise restore a backup; check the disk",
+                             "journalctl -u keelfs -g damaged"}};
+    const struct storage_fault *f = &faults[m->state];
+    critical(o, f->code, "the %s of %s %s\n%s; on %s: %s", f->part, m->name,
+             f->state, f->remedy, m->name, f->command);
+}
+
 static void diagnose_state(struct overview *o, const struct machine_row *m)
 {
     switch (m->state) {
@@ -198,25 +218,9 @@ static void diagnose_state(struct overview *o, const struct machine_row *m)
                 m->name);
         break;
     case MACHINE_STALLED:
-        critical(
-            o, "disk_stalled",
-            "the disk of %s has stalled: a write does not complete\nrepair "
-            "the disk; on %s: journalctl -k",
-            m->name, m->name);
-        break;
     case MACHINE_DISK_FULL:
-        critical(o, "disk_full",
-                 "the disk of %s is full\nfree some space, but not in the data "
-                 "directory; on %s: df -h /var/lib/keelfs",
-                 m->name, m->name);
-        break;
     case MACHINE_DAMAGED:
-        critical(
-            o, "damaged",
-            "the store of %s is damaged\nit repairs itself if another "
-            "member is intact; otherwise restore a backup; check the disk; "
-            "on %s: journalctl -u keelfs -g damaged",
-            m->name, m->name);
+        diagnose_storage(o, m);
         break;
     case MACHINE_CORRUPT:
         critical(o, "corrupt",
