@@ -154,6 +154,7 @@ def commands_that_write_local_files_follow_no_link_of_another_user(base):
 def a_shared_directory_is_not_bound_through_a_link(base):
     with site_at(base) as site:
         shell("mkdir bin etc etc/web run; echo 1 >etc/web/conf; ln -s etc roots; ln -s /bin/true bin/systemctl;"
+              "cp /bin/true bin/systemd-run;"
               "printf '#!/bin/sh\\n[ $1 != --ready ] || { cat $DIRECTORY/*; kill $PPID; }' >bin/systemd-notify;"
               "chmod +x bin/*", base)
         shell("ln -s %s link; ln -s %s up" % (site.pki, base), site.confined)

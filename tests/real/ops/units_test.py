@@ -133,8 +133,7 @@ def close(ms):
         m.close()
 
 
-def make_machines(base, packages, *names):
-    lower = debian(packages)
+def make_machines(base, lower, *names):
     net = wires.Wires(len(names))
     tap.AT_END.insert(0, net.close)
     ms = []
@@ -207,7 +206,7 @@ def interrupt(ms, command):
 def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
     packages = current_packages(base)
     previous = list(previous_packages(base, packages, "0.3.0"))
-    n1, n2, n3, web = ms = make_machines(base, packages, "n1", "n2", "n3", "web")
+    n1, n2, n3, web = ms = make_machines(base, debian(packages), "n1", "n2", "n3", "web")
     members = ms[:3]
 
     section("a cluster of 0.3.0, under load")
@@ -308,7 +307,7 @@ def is_mounted(m):
 @test(limit=1500, needs=NEEDS, soak="takes minutes")
 def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
     packages = current_packages(base)
-    n1, web = ms = make_machines(base, packages, "n1", "web")
+    n1, web = ms = make_machines(base, debian(packages), "n1", "web")
     for m in ms:
         install(m, packages)
     say(n1, "keelfs init --tokens 0 && echo one >/cluster/conf")
@@ -432,7 +431,7 @@ def in_network(m, command):
 @test(limit=1500, needs=NEEDS, soak="takes minutes")
 def a_shared_configuration_reloads_and_boots_in_any_order(base):
     packages = current_packages(base)
-    n1, n2, n3, web = ms = make_machines(base, packages, "n1", "n2", "n3", "web")
+    n1, n2, n3, web = ms = make_machines(base, debian(packages), "n1", "n2", "n3", "web")
     for m in ms:
         install(m, packages)
     steps = operations_test.steps_between(pathlib.Path(TOP, "docs/guides/SERVICES.md").read_text(), stop="Recipes")
@@ -500,6 +499,95 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
     for m in ms:
         serves(m, "newer")
     follow(steps[-2:], ms, [])
+
+
+# It has to start before keelfs.
+EARLY = """[Unit]
+DefaultDependencies=no
+Before=sysinit.target
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=cp /etc/early/conf /run/early
+ExecReload=cp /etc/early/conf /run/early
+[Install]
+WantedBy=sysinit.target
+"""
+
+# It reads its configuration while it stops.
+LATE = """[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=cp /etc/late/conf /run/late
+ExecStop=sh -c 'sleep 5; cat /etc/late/conf >/root/at-stop 2>&1'
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+@test(limit=900, needs=NEEDS, soak="takes minutes")
+def sharing_and_discovery_start_and_stop_in_order(base):
+    packages = current_packages(base)
+    n1, web = ms = make_machines(base, debian(packages), "n1", "web")
+    for m in ms:
+        install(m, packages)
+    say(n1, "keelfs init --tokens 0")
+    join_to_mount(web, n1)
+
+    section("the sandbox allows the private mount, which has the path that fanotify reports")
+    for m in ms:
+        eventually(m, "for pid in $(</sys/fs/cgroup/system.slice/%s.service/cgroup.procs); do "
+                      "readlink /proc/$pid/task/*/fd/*; done | grep -x /cluster" % unit_of(m))
+
+    section("shared services boot without a cycle, and stop before the mount")
+    for m in ms:
+        for name, unit in (("early", EARLY), ("late", LATE)):
+            m.put("/etc/systemd/system/%s.service" % name, unit)
+            m.put("/etc/%s/conf" % name, "local\n")
+            say(m, "systemctl -q enable --now {0} keelfs-share@{0}".format(name))
+    say(n1, "echo shared | tee /etc/early/conf /etc/late/conf")
+    for m in (web, web, n1, n1):
+        reboot(m)
+        booted(m)
+        say(m, "! journalctl -b | grep -i 'ordering cycle'")
+        expect_equal(say(m, "cat /root/at-stop /run/late && rm /root/at-stop"), "shared\n" * 2, "what the service read")
+        eventually(m, "grep -x shared /run/early")
+    say(n1, "systemctl restart keelfs-share@late keelfs")
+    eventually(n1, "systemctl is-active keelfs-order@late")
+    say(n1, "systemctl -q disable --now keelfs-share@late")
+    eventually(n1, "! systemctl is-active keelfs-order@late")
+
+    section("a registration follows its service, and a rendered file follows the registrations")
+    for n, m in enumerate(ms, 1):
+        m.put("/etc/keelfs/register/nginx.env", "KEY=/services/web/%s\nVALUE=%s:80\n%s" % (
+            m.name, wires.Wires.address(n), "HEALTH=curl -fs http://localhost/\n" * (m is web)))
+        say(m, "systemctl -q enable --now keelfs-register@nginx")
+    web.put("/etc/keelfs/render/web.env", "PREFIX=/services/web/\nTO=/etc/nginx/servers\nEACH=server {value};\n"
+                                          "CHECK=nginx -t\nRELOAD=systemctl reload nginx\n")
+    web.put("/etc/nginx/conf.d/proxy.conf", "upstream all { include servers; }\n"
+            "server { listen 8080; location / { proxy_pass http://all; add_header Backend $upstream_addr always; } }\n")
+    say(web, "systemctl -q enable --now keelfs-render@web")
+
+    def balances(*numbers):
+        wanted = " ".join("%s:80" % wires.Wires.address(n) for n in numbers)
+        eventually(web, "test \"$(curl -sI localhost:8080/{,,,} | grep -oP 'Backend: \\K[^\\r]*' | sort -u | xargs)\" = '%s'"
+                   % wanted)
+    balances(1, 2)
+    say(n1, "systemctl stop nginx && ! test -e /cluster/services/web/n1 && ! systemctl is-failed keelfs-register@nginx")
+    balances(2)
+    say(n1, "systemctl start nginx")
+    balances(1, 2)
+    say(n1, "systemctl restart nginx keelfs")
+    eventually(n1, "systemctl is-active keelfs-register@nginx && cat /cluster/services/web/n1")
+    web.put("/etc/systemd/system/keelfs-register@nginx.service.d/long.conf", "[Service]\nEnvironment=TTL=10m\n")
+    say(web, "systemctl daemon-reload && systemctl restart keelfs-register@nginx")
+    eventually(n1, "cat /cluster/services/web/web")
+    shut_down(web)
+    say(n1, "! test -e /cluster/services/web/web")
+    boot(web)
+    booted(web)
+    eventually(n1, "cat /cluster/services/web/web")
+    balances(1, 2)
 
 
 if __name__ == "__main__":
