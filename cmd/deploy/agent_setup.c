@@ -210,6 +210,7 @@ int ctl_agent_add(const struct args *a)
     agent_settings_write(a, &text);
     machine_write(dir, strrchr(draft, '/') + 1, 0600, fields_text(&text));
     buf_fini(&text);
+    const bool is_new = access(args_text(a, "directory"), F_OK) != 0;
     const enum status st = add(&c, draft, path, &why);
     (void)unlink(draft);
     service_close(&c);
@@ -222,6 +223,11 @@ int ctl_agent_add(const struct args *a)
                  "recommended instead: it keeps the real directory, "
                  "so that bind mounts, AppArmor and package upgrades keep "
                  "working. Repeat this command with it to convert the agent.",
+                 args_text(a, "directory"));
+    } else if (is_new) {
+        ctl_note("Note: %s did not exist, and is now a directory. To deploy a "
+                 "single file instead, replace it with that file, and repeat "
+                 "this command.",
                  args_text(a, "directory"));
     }
     if (!m.has_systemd || args_bool(a, "no-start")) {

@@ -71,6 +71,10 @@ static void check_flags(const struct args *a)
                      conflicts[i][0], conflicts[i][1]);
         }
     }
+    if (args_bool(a, "follow") && source_is_file(a->words[1])) {
+        ctl_fail(CTL_BAD_ARGS, "--follow needs a directory: move the file into "
+                               "one of its own");
+    }
     ctl_warn_ignored(a, "status",
                      "first,wait,confirm,skip-offline,all-at-once,offline-"
                      "after,timeout,message,owner,replace-keys,show-private");
@@ -121,11 +125,17 @@ static enum status announce(struct service *c, const struct release *files,
     struct release old = {0};
     struct bytes archive;
     char stable[RELEASE_ID_SIZE];
-    const enum status st = read_stable(c, stable, reterr);
+    enum status st = read_stable(c, stable, reterr);
     if (stable[0] != '\0' &&
         (service_download(c, stable, &arena, &archive, NULL) != ST_OK ||
          release_unpack(archive, &old, NULL) != ST_OK)) {
         release_fini(&old);
+    }
+    if (old.count > 2 && a->words_count == 2 && source_is_file(a->words[1])) {
+        st = fault_set(reterr, ST_INVALID,
+                       "'%.200s' is one file, so this would remove the other "
+                       "files of the stable release: give the whole directory",
+                       a->words[1]);
     }
     if (st == ST_OK) {
         const size_t count =

@@ -246,6 +246,8 @@ enum status journal_prepare(struct journal *j, enum journal_action action,
 {
     struct step step = {.action = action, .new = {f->mode, f->uid, f->gid}};
     struct stat s = {0};
+    /* Without root, the agent could not fill or empty a read-only directory. */
+    step.new.mode |= S_ISDIR(f->mode) && geteuid() != 0 ? S_IRWXU : 0;
     (void)snprintf(step.path, sizeof step.path, "%s", f->path);
     const struct place p = open_place(j, &step, j->count++);
     int error =

@@ -63,7 +63,8 @@ void origin_print_owners(const struct release *old, const struct release *new)
     if (first == NULL) {
         return;
     }
-    (void)snprintf(owner, sizeof owner, "%s:%s", first->user, first->group);
+    (void)snprintf(owner, sizeof owner, "%s%s%s", first->user,
+                   first->group[0] != '\0' ? ":" : "", first->group);
     record_printable(bytes_of(owner), shown, sizeof shown);
     (void)printf("%zu file%s a new owner, %s%s%s\n", count,
                  count == 1 ? " has" : "s have", count == 1 ? "" : "such as ",

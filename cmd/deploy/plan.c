@@ -60,7 +60,8 @@ static struct release_file with_owner(const struct plan *p,
         at = release_parent(&p->next, at->path);
         model = release_find(&p->found, at->path);
     }
-    const bool is_chosen = p->next.has_owners || !p->settings->installs_files;
+    const bool is_chosen = !p->settings->installs_files ||
+                           (p->next.has_owners && f.path[0] != '\0');
     const struct passwd *user = is_chosen ? getpwnam(f.user) : NULL;
     const struct group *group = is_chosen ? getgrnam(f.group) : NULL;
     if (model != NULL) {
@@ -93,11 +94,18 @@ static bool is_replaced(const struct plan *p, const struct release_file *f)
     return next != NULL && !is_same(f, next) && !is_kept(p, f);
 }
 
+/* git stores no modes, so a checkout makes every file readable. */
+static bool is_exposed(const struct plan *p, const struct release_file *f)
+{
+    const struct release_file *next = release_find(&p->next, f->path);
+    return S_ISREG(f->mode) && is_replaced(p, f) && S_ISREG(next->mode) &&
+           (next->mode & ~f->mode & S_IROTH) != 0;
+}
+
 static bool changes_owner(const struct plan *p, const struct release_file *f)
 {
     const struct release_file *next = release_find(&p->next, f->path);
-    if (next == NULL || is_kept(p, f) ||
-        (p->settings->installs_files && f->path[0] == '\0')) {
+    if (next == NULL || is_kept(p, f)) {
         return false;
     }
     const struct release_file new = with_owner(p, next);
@@ -188,6 +196,7 @@ void plan_describe(const struct plan *p, char *ret, size_t size)
         {"saves a copy of the local changes in",
          p->base.count > 0 ? &p->found : &none, is_lost},
         {"removes", &p->found, is_removed_file},
+        {"lets all users read", &p->found, is_exposed},
         {"replaces", &p->found, is_replaced},
         {"changes the owner of", &p->found, changes_owner},
         {"does not install", &p->next, is_kept}};

@@ -357,7 +357,6 @@ static size_t name_unhealthy(const struct rollout *r, size_t count,
 static void read_findings(struct rollout *r)
 {
     struct kv_status facts;
-    size_t witnesses = 0;
     kv_status(r->service->kv, &facts);
     for (size_t i = 0; i < 2 * r->count; i++) {
         struct participant *p = &r->machines[i % r->count];
@@ -368,10 +367,8 @@ static void read_findings(struct rollout *r)
         for (size_t n = 0; n < facts.members_count; n++) {
             p->is_member |= strcmp(facts.members[n].name, p->name) == 0;
         }
-        if (p->is_member == (i < r->count) && report->install[0] != '\0' &&
-            witnesses++ < WITNESSES_MAX) {
-            p->is_witness = true;
-            witnesses_add(&r->witnesses, p->name);
+        if (p->is_member == (i < r->count) && report->install[0] != '\0') {
+            p->is_witness = witnesses_add(&r->witnesses, p->name);
         }
     }
 }

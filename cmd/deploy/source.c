@@ -135,11 +135,16 @@ static enum status read_single(const char *path, struct release *ret,
     return st == ST_OK ? release_require_files(ret, reterr) : st;
 }
 
+bool source_is_file(const char *path)
+{
+    struct stat s;
+    return lstat(path, &s) == 0 && S_ISREG(s.st_mode);
+}
+
 enum status source_read(const struct service *c, const char *path,
                         struct release *ret, struct fault *reterr)
 {
-    struct stat s;
-    return lstat(path, &s) == 0 && S_ISREG(s.st_mode)
+    return source_is_file(path)
                ? read_single(path, ret, reterr)
                : read_pinned(c, path, &(struct stat){0}, ret, reterr);
 }

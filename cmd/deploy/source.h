@@ -6,6 +6,7 @@
 #include "cmd/deploy/release.h"
 #include "cmd/deploy/service.h"
 
+bool source_is_file(const char *path);
 /* Reads the directory, or a single file, into *ret. On a keelfs mount, all
  * files are read at one revision. A link in `path` that another user could have
  * placed is an error. Call release_fini() on *ret even after a failure. */

@@ -11,12 +11,14 @@ void witnesses_fini(struct witnesses *w)
     buf_fini(&w->ports);
 }
 
-void witnesses_add(struct witnesses *w, const char *machine)
+bool witnesses_add(struct witnesses *w, const char *machine)
 {
-    if (w->count < WITNESSES_MAX) {
-        w->agents[w->count++] = machine;
-        buf_printf(&w->names, " %s", machine);
+    if (w->count == WITNESSES_MAX) {
+        return false;
     }
+    w->agents[w->count++] = machine;
+    buf_printf(&w->names, " %s", machine);
+    return true;
 }
 
 void witnesses_clear_ports(struct witnesses *w)

@@ -22,8 +22,8 @@ struct witnesses {
 };
 void witnesses_fini(struct witnesses *w);
 
-/* Adds a witness, unless there are enough. */
-void witnesses_add(struct witnesses *w, const char *machine);
+/* Adds a witness. Returns false if there are enough already. */
+bool witnesses_add(struct witnesses *w, const char *machine);
 void witnesses_clear_ports(struct witnesses *w);
 /* Adds a machine's ports. Returns false, and adds none, if they do not fit. */
 bool witnesses_add_ports(struct witnesses *w, const char *machine,

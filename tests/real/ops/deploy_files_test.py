@@ -120,6 +120,41 @@ def owners_stay_unless_the_deployer_chooses_them(base):
 
 
 @test(limit=60)
+def a_file_that_becomes_public_is_named(base):
+    with Site(base) as s:
+        a, = s.start("a", install="files")
+        write(a.directory, {"password": "hidden"})
+        (a.directory / "password").chmod(0o640)
+        source = write(s.source("one"), {"password": "hidden"})
+        (source / "password").chmod(0o644)  # as git checks it out
+        s.launch(source, "--dry-run").ends(0, "a: lets all users read password; replaces password, version\n")
+
+
+@test(limit=60)
+def an_agent_without_root_installs_read_only_directories(base):
+    rig.need_root("running as another user")
+    with Site(base) as s:
+        a = s.agent("a", report=False, commands=(), install="files")
+        a.binary = shutil.copy(rig.keelfs(), base)
+        os.chmod(base, 0o755)
+        subprocess.run(["chown", "-R", "nobody:", a.home], check=True)
+        for version in ("one", "two"):
+            source = write(s.source(version), {"d/f": version, version + "/f": ""})
+            subprocess.run(["chmod", "-R", "a-w", source], check=True)
+            s.launch(source, "--skip-offline").ends(0)
+            done = a.once(wrap=["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups"])
+            expect_equal((done.returncode, tree(a.directory)), (0, tree(source)), done.stdout)
+
+
+@test(limit=60)
+def the_check_sees_the_owner_that_the_directory_keeps(base):
+    rig.need_root("changing owners")
+    with Site(base) as s:
+        s.start("a", commands=(), install="files", check="test $(stat -c %U . version | xargs | tr ' ' ,) = root,nobody")
+        s.deploy("one", "--owner", "nobody")
+
+
+@test(limit=60)
 def the_target_can_be_one_file_and_the_check_sees_the_result(base):
     rig.need_root("the check's mount namespace")
     with Site(base) as s:
@@ -135,6 +170,17 @@ def the_target_can_be_one_file_and_the_check_sees_the_result(base):
         s.launch(s.source("good") / "version", "-m", "Größe\x1b\nmore").ends(0)
         expect_equal((s.versions(), os.listdir(a.directory)), (["good"] * 2, ["version"]))
         s.launch("--status").ends(0, "  Größe?\n")
+
+
+@test(limit=60)
+def one_file_does_not_replace_a_whole_directory(base):
+    with Site(base) as s:
+        a, = s.start("a", install="files")
+        source = s.source("one", "other")
+        s.launch(source).ends(0)
+        s.launch(source / "version").ends(1, "would remove the other files")
+        s.launch(source / "version", "--follow").ends(128, "--follow needs a directory")
+        expect_equal(tree(a.directory), tree(source))
 
 
 @test(limit=60, needs=("git",))

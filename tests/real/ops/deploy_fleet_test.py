@@ -96,8 +96,9 @@ def status_names_the_machines_that_need_attention(base):
     (source / "file").write_text("one")
     deploy = ("deploy", "app", str(source), "--wait", "0", *PATIENT)
     for m in (member, web):
-        m.run("agent", "add", "app", "--directory", m.root + "/conf", "--install", "files", "--keep", "a,b", "--keep", "c",
-              "--health", "! test -e %s/dead" % m.root)
+        done = m.attempt("agent", "add", "app", "--directory", m.root + "/conf", "--install", "files", "--keep", "a,b",
+                         "--keep", "c", "--health", "! test -e %s/dead" % m.root)
+        expect(done.returncode == 0 and "is now a directory" in done.stderr, done.stderr)
     expect("overlaps" in member.run("agent", "add", "site", "--directory", str(conf / "d"), status=1), "a nested link")
     expect("--install files" in member.run("agent", "add", "app", "--directory", str(conf), status=1), "a conversion")
     agent = start_agent(member)
