@@ -1,6 +1,5 @@
 #include "cmd/common/container.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,27 +20,36 @@ static bool is_child_of_container_init(void)
            own.st_ino != HOST_PID_NAMESPACE;
 }
 
-/* Returns true if an argument of PID 1 names this program. */
+/* Appends the arguments, each followed by a NUL. They may be incomplete. */
+static void read_command(const char *path, struct buf *to)
+{
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)file_read_rest(fd, to, COMMAND_SIZE_MAX);
+        (void)close(fd);
+    }
+    buf_append(to, (struct bytes){(const uint8_t *)"\0", 2});
+}
+
+/* Returns true if PID 1's arguments include this program and its command, or
+ * `start`, which becomes another command. */
 static bool is_wrapped(void)
 {
-    struct buf command = {0};
+    struct buf own = {0}, first = {0};
     bool found = false;
-    const int fd = open("/proc/1/cmdline", O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return false;
+    read_command("/proc/self/cmdline", &own);
+    read_command("/proc/1/cmdline", &first);
+    const char *program = (const char *)own.data;
+    const char *command = program + strlen(program) + 1;
+    for (const char *word = (const char *)first.data; word[0] != '\0';) {
+        const char *next = word + strlen(word) + 1;
+        found |= word != (const char *)first.data &&
+                 strcmp(word, program) == 0 &&
+                 (strcmp(next, command) == 0 || strcmp(next, "start") == 0);
+        word = next;
     }
-    /* After a failure, fewer arguments are compared. */
-    (void)file_read_rest(fd, &command, COMMAND_SIZE_MAX);
-    (void)close(fd);
-    buf_append_byte(&command, 0);
-    for (size_t at = 0; at < command.size;) {
-        const char *word = (const char *)command.data + at;
-        const char *slash = strrchr(word, '/');
-        found |= at > 0 && strcmp(slash != NULL ? slash + 1 : word,
-                                  program_invocation_short_name) == 0;
-        at += strlen(word) + 1;
-    }
-    buf_fini(&command);
+    buf_fini(&own);
+    buf_fini(&first);
     return found;
 }
 

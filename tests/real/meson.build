@@ -134,6 +134,7 @@ real_tests = {
   'ops/units': [5400, []], # builds the packages and a Debian first
   'ops/image': [600, []],
   'ops/roster': [1100, []],
+  'kubernetes/chart': [5400, []],
   'ops/compat': [900, []], # may build the released commit
   'ops/authors': [400, []],
   'fs/container': [400, []],
@@ -154,7 +155,7 @@ alone = ['cluster', 'hostile', 'large', 'growth']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units',
-  'page_race on two nodes', 'nfs', 'growth']
+  'page_race on two nodes', 'nfs', 'growth', 'chart']
 
 foreach path, how : real_tests
   name = path.split('/')[1]

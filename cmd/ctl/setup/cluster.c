@@ -117,7 +117,12 @@ int ctl_cluster_restore(const struct args *a)
                  "volumes first",
                  why.text);
     }
-    return waiting_restore(&m, &r, args_int(a, "bump-revision"));
+    const int exit_status =
+        waiting_restore(&m, &r, args_int(a, "bump-revision"));
+    if (exit_status == 0) {
+        (void)printf("The waiting members need no command: they join now.\n");
+    }
+    return exit_status;
 }
 
 /* --- replacing a member --- */
@@ -196,9 +201,9 @@ int ctl_machine_replace(const struct args *a)
         ctl_fail(CTL_BAD_ARGS, "usage: keelfs machine replace NAME");
     }
     roster_read(&r);
-    (void)roster_self(&r); /* must not fail after the removal */
     machine_open(&own);
-    const struct roster_member *m = roster_find(&r, a->words[0]);
+    const struct roster_member found = roster_find(&r, a->words[0]),
+                               *m = &found;
     if (!own.is_member) {
         ctl_fail(CTL_ERROR, "this container is not a member: run this command "
                             "on a member that has its data");

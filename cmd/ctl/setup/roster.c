@@ -113,15 +113,24 @@ void roster_read(struct roster *r)
     read_secret(r);
 }
 
-const struct roster_member *roster_find(const struct roster *r,
-                                        const char *name)
+struct roster_member roster_find(const struct roster *r, const char *name)
 {
-    const struct roster_member *m = find(r, name);
-    if (m == NULL) {
+    const struct roster_member *listed = find(r, name), *self = roster_self(r);
+    const size_t label = strcspn(self->host, ".");
+    struct roster_member m;
+    struct buf text = {0};
+    if (listed != NULL) {
+        return *listed;
+    }
+    buf_printf(&text, "%s%s:%d", name, self->host + label, (int)self->port);
+    if (label != strlen(self->name) ||
+        strncmp(self->host, self->name, label) != 0 ||
+        !parse_member(fields_text(&text), &m) || strcmp(m.name, name) != 0) {
         ctl_fail(CTL_BAD_ARGS,
                  ROSTER_MEMBERS " has no member named '%s': it is %s", name,
                  getenv(ROSTER_MEMBERS));
     }
+    buf_fini(&text);
     return m;
 }
 

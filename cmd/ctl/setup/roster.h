@@ -29,8 +29,10 @@ struct roster {
 };
 
 void roster_read(struct roster *r);
-const struct roster_member *roster_find(const struct roster *r,
-                                        const char *name);
+/* Finds a member. One that is not listed is assumed to have this member's
+ * domain and port, because a running container keeps its old list when a
+ * StatefulSet grows. */
+struct roster_member roster_find(const struct roster *r, const char *name);
 /* Finds the member that $ETCD_NAME or the host name names. */
 const struct roster_member *roster_self(const struct roster *r);
 /* Replaces the contents of `ret` with "host:port", and returns them. */

@@ -93,6 +93,22 @@ static _Noreturn void start_mount(const struct machine *m)
                             variable("KEELFS_MOUNT"), NULL});
 }
 
+/* Images before 0.5.0 ignored ETCD_DATA_DIR, so the data may be in the usual
+ * directory although the variable names another. */
+static void choose_data_dir(const char *usual)
+{
+    const char *wanted = variable("ETCD_DATA_DIR");
+    if (wanted[0] != '\0' && !has_data(wanted) && has_data(usual)) {
+        log_warn("ETCD_DATA_DIR is ignored, because '%s' has no data and '%s' "
+                 "has: stop the container, and move the data to '%s'",
+                 wanted, usual, wanted);
+        wanted = "";
+    }
+    if (wanted[0] == '\0') {
+        set_variable("ETCD_DATA_DIR", usual);
+    }
+}
+
 static void prepare_member(const struct machine *m)
 {
     struct buf settings = {0};
@@ -104,12 +120,12 @@ static void prepare_member(const struct machine *m)
     }
     (void)settings_read(m->root, "etc/default/keelfs",
                         &settings); /* optional */
+    choose_data_dir(fields_get(&settings, "ETCD_DATA_DIR"));
     export_settings(&settings);
     buf_fini(&settings);
 }
 
-/* Without settings, etcd's variables configure the server. Images before 0.5.0
- * ignored ETCD_DATA_DIR, so the data may be in the default directory. */
+/* Without settings, etcd's variables configure the server. */
 static void prepare_plain(const struct machine *m)
 {
     char usual[PATH_MAX];
@@ -129,17 +145,8 @@ static void prepare_plain(const struct machine *m)
             state, state);
     }
     (void)pki_path(state, "data", usual);
-    if (variable("ETCD_CONFIG_FILE")[0] != '\0') {
-        return;
-    }
-    if (wanted[0] != '\0' && !has_data(wanted) && has_data(usual)) {
-        log_warn("ETCD_DATA_DIR is ignored, because '%s' has no data and '%s' "
-                 "has: stop the container, and move the data to '%s'",
-                 wanted, usual, wanted);
-        wanted = "";
-    }
-    if (wanted[0] == '\0') {
-        set_variable("ETCD_DATA_DIR", usual);
+    if (variable("ETCD_CONFIG_FILE")[0] == '\0') {
+        choose_data_dir(usual);
     }
 }
 

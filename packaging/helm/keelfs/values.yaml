@@ -17,7 +17,7 @@ members:
   # instead, or if a tool applies the output of 'helm template' repeatedly.
   create: true
   # The name of a Secret whose key "secret" has at least 24 random characters.
-  # Default: the chart generates one.
+  # Default: the chart generates one, which 'helm template' changes each time.
   existingSecret: ""
   storage:
     size: 10Gi  # for the data, and up to 4 GiB of hourly backups
