@@ -76,6 +76,7 @@ real_tests = {
   'ops/deploy_files': [900, []],
   'ops/deploy_fleet': [900, []],
   'ops/deploy_input': [600, []],
+  'ops/deploy_services': [2400, []],
   'ops/deploy_systemd': [900, []], # needs the Debian of packaging/try
   'ops/move': [600, []], # builds the released commit first
   'ops/login': [300, []],
@@ -155,7 +156,7 @@ alone = ['cluster', 'hostile', 'large', 'growth']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units',
-  'page_race on two nodes', 'nfs', 'growth', 'chart']
+  'page_race on two nodes', 'deploy_services', 'nfs', 'growth', 'chart']
 
 foreach path, how : real_tests
   name = path.split('/')[1]
