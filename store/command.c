@@ -85,11 +85,13 @@ static void write_put(struct buf *to, struct bytes *last,
                       const struct kv_put *p)
 {
     must(p->behind == 0 || p->splice != NULL); /* it is not the whole value */
+    const bool is_patch = p->splice != NULL && p->splice->ranges.size > 0;
     write_key(to, last, p->key);
     write_sized(to, p->value);
     write_u8(to, (uint8_t)(bit(p->prev_kv, 0) | bit(p->ignore_value, 1) |
                            bit(p->ignore_lease, 2) | bit(p->keep_lease, 3) |
-                           bit(p->set_attrs, 4) | bit(p->splice != NULL, 5)));
+                           bit(p->set_attrs, 4) | bit(p->splice != NULL, 5) |
+                           bit(is_patch, 6)));
     write_svarint(to, p->lease);
     if (p->set_attrs) {
         write_sized(to, p->attrs);
@@ -102,6 +104,10 @@ static void write_put(struct buf *to, struct bytes *last,
         write_varint(to, s->member);
         write_varint(to, s->staged);
         write_varint(to, s->staged_size);
+    }
+    if (is_patch) {
+        write_u8(to, p->splice->sets_times_sum);
+        write_sized(to, p->splice->ranges);
     }
 }
 
@@ -175,7 +181,9 @@ static unsigned format_of_op(const struct kv_op *op)
 {
     switch (op->type) {
     case KV_OP_PUT:
-        return op->put.splice != NULL ? FORMAT_PIECES : COMMAND_FORMAT;
+        return op->put.splice == NULL            ? COMMAND_FORMAT
+               : op->put.splice->ranges.size > 0 ? STORE_PATCH_FORMAT
+                                                 : FORMAT_PIECES;
     case KV_OP_MOVE:
         return op->move.link         ? FORMAT_LINKS
                : op->move.along != 0 ? FORMAT_ALONG
@@ -430,15 +438,20 @@ static void read_range(struct decoding *d, struct kv_range_spec *r)
     r->group_from = (uint32_t)group_from;
 }
 
-static const struct store_splice *read_splice(struct decoding *d)
+static const struct store_splice *read_splice(struct decoding *d, bool is_patch)
 {
-    struct store_splice *s = arena_get(d->arena, sizeof *s);
+    struct store_splice *s = arena_get_zeroed(d->arena, sizeof *s);
     s->base = read_svarint(&d->r);
     s->head = read_varint(&d->r);
     s->tail = read_varint(&d->r);
     s->member = read_varint(&d->r);
     s->staged = read_varint(&d->r);
     s->staged_size = read_varint(&d->r);
+    if (is_patch) {
+        s->sets_times_sum = read_flags(d, 1) != 0;
+        s->ranges = read_sized(&d->r);
+        d->odd = d->odd || s->ranges.size == 0;
+    }
     return s;
 }
 
@@ -446,7 +459,9 @@ static void read_put(struct decoding *d, struct kv_put *p)
 {
     p->key = read_key(d);
     p->value = read_sized(&d->r);
-    const unsigned flags = read_flags(d, d->format >= FORMAT_PIECES ? 6 : 5);
+    const unsigned flags = read_flags(d, d->format >= STORE_PATCH_FORMAT ? 7
+                                         : d->format >= FORMAT_PIECES    ? 6
+                                                                         : 5);
     p->prev_kv = (flags & 1) != 0;
     p->ignore_value = (flags & 2) != 0;
     p->ignore_lease = (flags & 4) != 0;
@@ -457,9 +472,10 @@ static void read_put(struct decoding *d, struct kv_put *p)
         p->attrs = read_sized(&d->r);
     }
     if ((flags & 32) != 0) {
-        p->splice = read_splice(d);
-        d->odd = d->odd || p->ignore_value;
+        p->splice = read_splice(d, (flags & 64) != 0);
     }
+    d->odd =
+        d->odd || (p->splice != NULL ? p->ignore_value : (flags & 64) != 0);
 }
 
 static void read_move(struct decoding *d, struct kv_move *m)

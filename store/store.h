@@ -122,16 +122,24 @@ struct store_splice {
     uint64_t head, tail;
     uint64_t member, staged; /* the latter 0: nothing */
     uint64_t staged_size;
+    /* From STORE_PATCH_FORMAT on, the ranges of a patch (lib/kv/patch.h), whose
+     * new bytes are the staged ones and the put's. `head` is then the sum of
+     * their sizes, and `tail` is 0. ST_INVALID if they do not fit. */
+    struct bytes ranges;
+    bool sets_times_sum; /* with ranges: see kv_put.ranges */
 };
+#define STORE_PATCH_FORMAT 5
 /* Values from here on are worth it. */
 #define STORE_LARGE_MIN ((size_t)64 << 10)
 /* One entry brings at most so much of what is staged. */
 #define STORE_PIECE_MAX (((size_t)128 << 10) - 64)
 
 /* What the put's value has in common with the one that is there: base, head and
- * tail. */
+ * tail. If `patch` is an empty patch instead of NULL, and the store's format
+ * allows, it may be filled. The splice then borrows its ranges. */
+struct kv_patch;
 enum status store_find_splice(const struct store *s, const struct kv_put *put,
-                              struct store_splice *ret,
+                              struct kv_patch *patch, struct store_splice *ret,
                               struct fault *reterr) MUST_USE;
 
 /* Whether the first operation of the success branch is a put that only appends

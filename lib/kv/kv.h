@@ -287,6 +287,7 @@ struct kv_status {
                                    value */
     uint64_t behind_min; /* values from here on are worth kv_put.behind; 0: it
                             is not known, now */
+    bool patches;        /* kv_put.ranges is supported */
 
     int64_t leaderless_ms; /* while not writable: time since the last contact
                               with a leader; 0: not known */

@@ -179,6 +179,11 @@ struct kv_put {
      * other such put; ST_OLD_MEMBER where a member does not know this. */
     int64_t behind; /* 0: `value` is all */
     uint64_t behind_size;
+    /* With `behind`, where kv_status.patches is set: `value` has the new bytes
+     * of a patch (patch.h) with these ranges, which keep `behind_size` bytes.
+     * The caller need not know the resulting value, so the store writes its
+     * checksum into the times of `attrs`. */
+    struct bytes ranges;
 
     /* Private to the implementation: what the value has before and behind what
      * is in `value`. */

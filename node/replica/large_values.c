@@ -20,6 +20,7 @@
 #include "lib/base/arena.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "lib/kv/patch.h"
 #include "node/replica/replica_internal.h"
 #include "store/guards.h"
 #include "store/quota/quota.h"
@@ -58,7 +59,14 @@ struct large {
     bool halves; /* use chunks of half the size */
     bool known;  /* `splice` has been computed */
     struct store_splice splice;
+    struct kv_patch patch; /* that the comparison has found, if any */
 };
+
+static void large_free(struct large *l)
+{
+    kv_patch_fini(&l->patch);
+    free(l);
+}
 
 static bool is_wanted(const struct large *l)
 {
@@ -138,6 +146,9 @@ static struct bytes fresh_of(const struct large *l, const struct kv_put *put)
     if (put->behind != 0) {
         return put->value;
     }
+    if (l->splice.ranges.size > 0) {
+        return buf_bytes(&l->patch.fresh);
+    }
     return (struct bytes){put->value.data + l->splice.head,
                           put->value.size - (size_t)l->splice.head -
                               (size_t)l->splice.tail};
@@ -165,10 +176,14 @@ static enum status compute_splice(struct replica *r, struct large *l,
     }
     enum status st = ST_OK;
     if (put->behind != 0) {
-        l->splice = (struct store_splice){.base = put->behind,
-                                          .head = put->behind_size};
+        l->splice =
+            (struct store_splice){.base = put->behind,
+                                  .head = put->behind_size,
+                                  .ranges = put->ranges,
+                                  .sets_times_sum = put->ranges.size > 0};
     } else {
-        st = store_find_splice(r->store, put, &l->splice, &fault);
+        kv_patch_fini(&l->patch);
+        st = store_find_splice(r->store, put, &l->patch, &l->splice, &fault);
     }
     l->splice.member = r->options.member_id;
     l->known = st == ST_OK;
@@ -470,7 +485,7 @@ void replica_watch_staged(struct replica *r)
         }
         if (!is_wanted(l)) {
             list_remove(&l->link);
-            free(l);
+            large_free(l);
         } else if (waits_for_its_turn(l) &&
                    (others_write ? l->due_ns : l->latest_ns) <=
                        r->clock.now_ns) {
@@ -502,6 +517,6 @@ void replica_forget_larges(struct replica *r)
 {
     struct list *at;
     while ((at = list_pop(&r->larges)) != NULL) {
-        free(container_of(at, struct large, link));
+        large_free(container_of(at, struct large, link));
     }
 }

@@ -33,9 +33,10 @@ static uint64_t list_bytes(const struct lmdb_env *e, struct bytes list)
     struct piece p;
     uint64_t sum = 0;
     /* Each chunk takes two rows: one for its data, and one for its reference
-     * count. */
+     * count. Its slices share those rows. */
     while (pieces_read(&r, &p)) {
-        sum += row_bytes(e, p.size) + row_bytes(e, 0);
+        sum += piece_is_slice(&p) ? p.size
+                                  : row_bytes(e, p.size) + row_bytes(e, 0);
     }
     return sum;
 }

@@ -504,6 +504,15 @@ static enum status on_setting(void *arg, const struct bolt_item *row,
                : ST_OK;
 }
 
+static enum status on_patches(void *arg, const struct bolt_item *row,
+                              struct fault *reterr)
+{
+    struct store_load_start *start = arg;
+    (void)reterr;
+    start->patches |= bytes_equal(row->key, bytes_of(ETCD_META_PATCHES));
+    return ST_OK;
+}
+
 enum status etcd_db_load(const struct etcd_db *db, struct store *s,
                          const struct etcd_db_how *how, struct fault *reterr)
 {
@@ -511,11 +520,13 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
     struct store_load_end end;
     bool ours;
     enum status st = read_header(&db->file, &ours, &l.head, reterr);
-    const struct store_load_start start = {.ino_next = l.head.ino_next,
-                                           .lease_clock_ms =
-                                               l.head.lease_clock_ms,
-                                           .time_ns = how->time_ns,
-                                           .shares = how->shares};
+    struct store_load_start start = {.ino_next = l.head.ino_next,
+                                     .lease_clock_ms = l.head.lease_clock_ms,
+                                     .time_ns = how->time_ns,
+                                     .shares = how->shares};
+    if (st == ST_OK && how->shares) {
+        st = for_each_row(&db->file, "meta", on_patches, &start, reterr);
+    }
     if (st == ST_OK) {
         st = store_load_begin(s, &start, &l.load, reterr);
     }

@@ -48,6 +48,8 @@ static inline bool etcd_revision_read(struct bytes from,
 #define ETCD_META_BUDGET      "keelfsBudget"
 #define ETCD_META_QUOTAS      "keelfsQuotas"
 #define ETCD_META_READ_LEASES "keelfsReadLeases"
+/* Present if the saved store could apply patches (store_load_start). */
+#define ETCD_META_PATCHES "keelfsPatches"
 
 /* --- rows of "keelfs", which etcd leaves alone --- */
 

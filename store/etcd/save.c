@@ -290,6 +290,9 @@ static void fill_meta(const struct etcd_save *s, struct rows *r)
     add_number(r, "term", s->info.term);
     add_row(r, "storageVersion", bytes_of("3.6.0"));
     add_setting(s, r, ETCD_META_BUDGET, STORE_BUDGET_RECORD);
+    if (store_format(store_scan_store(s->scan)) >= STORE_PATCH_FORMAT) {
+        add_row(r, ETCD_META_PATCHES, bytes_of("1"));
+    }
     add_setting(s, r, ETCD_META_QUOTAS, STORE_QUOTAS_RECORD);
     add_setting(s, r, ETCD_META_READ_LEASES, STORE_READ_LEASES_RECORD);
     if (compacted > 0) {

@@ -46,13 +46,14 @@ static void add_entries(struct appender *m, struct bytes list, uint64_t size,
     m->size += size;
 }
 
-/* Whether the value's last chunk can grow. It cannot if it is full, or if
- * another value that shares it has already extended it. */
+/* Whether the value's last chunk can grow. It cannot if it is full or split, or
+ * if another value that shares it has already extended it. */
 static enum status can_grow(const struct appender *m, bool *ret)
 {
     size_t length = 0;
     *ret = false;
-    if (m->last.size == 0 || m->last.size >= GROWING_SIZE_MAX) {
+    if (m->last.size == 0 || m->last.size >= GROWING_SIZE_MAX ||
+        piece_is_slice(&m->last)) {
         return ST_OK;
     }
     const enum status st =

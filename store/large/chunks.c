@@ -5,18 +5,25 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
+#include "lib/kv/patch.h"
 #include "store/apply.h"
 
 #define LISTED_SIZE_MAX (UINT64_C(1) << 40)
 
 void pieces_write(struct buf *to, const struct piece *p)
 {
-    if (p->is_list) {
+    if (piece_is_slice(p)) {
+        write_u16(to, 0);
+    } else if (p->is_list) {
         write_u8(to, 0);
     }
     write_varint(to, p->id);
     write_varint(to, p->size);
     write_u32(to, p->crc);
+    if (piece_is_slice(p)) {
+        write_varint(to, p->offset);
+        write_varint(to, p->chunk_size);
+    }
 }
 
 bool pieces_read(struct reader *r, struct piece *ret)
@@ -24,11 +31,23 @@ bool pieces_read(struct reader *r, struct piece *ret)
     if (r->left.size == 0) {
         return false;
     }
-    const uint64_t first = read_varint(r);
-    const bool is_list = first == 0;
-    const uint64_t id = is_list ? read_varint(r) : first;
+    unsigned zeros = 0; /* one before a nested list, two before a slice */
+    uint64_t id;
+    while ((id = read_varint(r)) == 0 && zeros < 2) {
+        zeros++;
+    }
+    const bool is_list = zeros == 1;
     const uint64_t size = read_varint(r);
-    *ret = (struct piece){id, size, read_u32(r), is_list};
+    *ret = (struct piece){
+        .id = id, .size = size, .crc = read_u32(r), .is_list = is_list};
+    if (zeros == 2) {
+        const uint64_t offset = read_varint(r);
+        const uint64_t chunk_size = read_varint(r);
+        r->failed = r->failed || chunk_size > PIECE_SIZE_MAX ||
+                    size > chunk_size || offset > chunk_size - size;
+        ret->offset = (uint32_t)offset;
+        ret->chunk_size = (uint32_t)chunk_size;
+    }
     r->failed = r->failed || id == 0 || size == 0 ||
                 size > (is_list ? LISTED_SIZE_MAX : PIECE_SIZE_MAX);
     return reader_ok(r);
@@ -114,19 +133,26 @@ enum status piece_length(const struct store *s, uint64_t id, size_t *ret,
     return st;
 }
 
-static enum status find_in_file(const struct tree *t, uint64_t id,
+/* A slice is verified by its own checksum alone, so that reading a value does
+ * not read a chunk once for each of its slices. */
+static enum status find_in_file(const struct tree *t, const struct piece *p,
                                 struct bytes *ret, uint32_t *ret_crc,
                                 struct fault *reterr)
 {
     struct row row;
-    const enum status st = piece_row_find(t, id, &row, reterr);
+    const enum status st = piece_row_find(t, p->id, &row, reterr);
     if (st != ST_OK) {
         return st;
     }
     *ret = row.value;
     *ret_crc = row.value_crc;
-    return file_map_has(t->map, row.value) ? row_check_value(&row, reterr)
-                                           : ST_BUSY;
+    struct bytes needed = row.value;
+    if (piece_is_slice(p) && p->offset + p->size <= needed.size) {
+        needed = (struct bytes){needed.data + p->offset, (size_t)p->size};
+    }
+    return !file_map_has(t->map, needed) ? ST_BUSY
+           : piece_is_slice(p)           ? ST_OK
+                                         : row_check_value(&row, reterr);
 }
 
 enum status piece_find(const struct store *s, struct arena *a,
@@ -141,28 +167,31 @@ enum status piece_find(const struct store *s, struct arena *a,
     struct bytes all = BYTES_NONE;
     uint32_t crc = 0;
     if (in_file) {
-        const enum status st = find_in_file(t, p->id, &all, &crc, reterr);
+        const enum status st = find_in_file(t, p, &all, &crc, reterr);
         if (st != ST_OK) {
             return st;
         }
     }
-    const size_t stored = all.size;
+    const size_t stored =
+        piece_is_slice(p) ? 0 : all.size; /* that `crc` covers */
+    const uint64_t end = p->offset + p->size;
     const struct mem_piece *const parts[] = {older, newer};
     for (size_t i = 0; i < count_of(parts); i++) {
         const struct mem_piece *m = parts[i];
         if (m != NULL && all.size == 0) {
             all = (struct bytes){m->data, m->size};
-        } else if (m != NULL && all.size < p->size) {
+        } else if (m != NULL && all.size < end) {
             uint8_t *both = arena_get(a, all.size + m->size);
             memcpy(both, all.data, all.size);
             memcpy(both + all.size, m->data, m->size);
             all = (struct bytes){both, all.size + m->size};
         }
     }
-    if (!p->is_list && all.size < p->size) {
+    if (!p->is_list && all.size < end) {
         return bad_piece(t, p->id, reterr);
     }
-    *ret = (struct bytes){all.data, p->is_list ? all.size : (size_t)p->size};
+    *ret = (struct bytes){all.data + p->offset,
+                          p->is_list ? all.size : (size_t)p->size};
     if (in_file && (ret->size == stored ? crc : crc32c(0, *ret)) != p->crc) {
         return bad_piece(t, p->id, reterr);
     }
@@ -498,6 +527,15 @@ static enum status edit(struct apply *a, const struct kv_put *put,
     return st;
 }
 
+static bool only_appends(const struct store_splice *splice, uint64_t old_size)
+{
+    struct reader r = reader_of(splice->ranges);
+    struct kv_patch_range first = {0};
+    return splice->head == old_size &&
+           (!kv_patch_next(&r, &first) ||
+            (first.fresh == 0 && first.size == old_size));
+}
+
 enum status value_splice(struct apply *a, const struct kv_put *put,
                          const struct version *prev, struct version *ret)
 {
@@ -513,8 +551,10 @@ enum status value_splice(struct apply *a, const struct kv_put *put,
             "replace this member, or restore a backup if no member is intact");
     }
     prev = splice->base != 0 ? prev : &empty;
-    const enum status st = a->appends && splice->head == prev->value_size
+    const enum status st = a->appends && only_appends(splice, prev->value_size)
                                ? value_append(a, prev, staged, put->value, ret)
+                           : splice->ranges.size > 0
+                               ? value_patch(a, put, *prev, staged, ret)
                                : edit(a, put, prev, staged, ret);
     if (staged != NULL) {
         staged_remove(a->s, splice->member, splice->staged);

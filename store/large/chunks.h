@@ -8,7 +8,8 @@
  *
  * From format 3 on, an append extends the last chunk, and older versions refer
  * to a prefix of that chunk. A list may also begin with a nested list
- * (append.c).
+ * (append.c). From format 5 on, an entry may be any slice of a chunk
+ * (slices.c).
  *
  * Each chunk in the file has a count of the references from versions, nested
  * lists and staged values. A flush updates the counts, and deletes a chunk with
@@ -30,7 +31,20 @@ struct piece {
      * list. */
     uint32_t crc;
     bool is_list;
+    /* For a slice: where the covered bytes begin in the chunk, and the chunk's
+     * size when it was first split. Both are 0 in other entries. */
+    uint32_t offset, chunk_size;
 };
+
+static inline bool piece_is_slice(const struct piece *p)
+{
+    return p->chunk_size != 0;
+}
+
+static inline uint32_t piece_chunk_size(const struct piece *p)
+{
+    return piece_is_slice(p) ? p->chunk_size : (uint32_t)p->size;
+}
 
 /* --- encoding lists of chunks --- */
 
@@ -130,13 +144,23 @@ enum status value_append(struct apply *a, const struct version *prev,
                          const struct staged *staged, struct bytes more,
                          struct version *ret) MUST_USE;
 
+/* --- slices.c (format 5) --- */
+
+/* Sets the value of `ret` to that of `prev` with the put's patch applied. */
+enum status value_patch(struct apply *a, const struct kv_put *put,
+                        struct version prev, const struct staged *staged,
+                        struct version *ret) MUST_USE;
+/* Writes the checksum of a chunked value into the times of its attributes. */
+void version_set_times_sum(struct apply *a, struct version *v);
+
 /* --- delta.c --- */
 
 /* Finds the longest prefix and suffix that `value` shares with the version's
- * value, and sets them as the splice's head and tail. */
+ * value, and sets them as the splice's head and tail. Unless `patch` is NULL,
+ * a change other than an append may become a patch (store_find_splice()). */
 enum status value_compare(const struct store *s, struct bytes key,
                           struct version v, struct bytes value,
-                          struct store_splice *ret,
+                          struct kv_patch *patch, struct store_splice *ret,
                           struct fault *reterr) MUST_USE;
 
 /* --- staged.c: values that are being uploaded through the log --- */

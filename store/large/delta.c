@@ -2,6 +2,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "lib/kv/patch.h"
 #include "store/command.h"
 #include "store/large/chunks.h"
 
@@ -100,9 +101,25 @@ static void compare(const struct parts *stored, struct bytes value,
     }
 }
 
+/* Replaces the splice's head and tail by a patch, if one is found. */
+static void find_patch(const struct parts *stored, struct bytes value,
+                       struct kv_patch *patch, struct store_splice *splice)
+{
+    struct buf old = {0};
+    for (size_t i = 0; i < stored->count; i++) {
+        buf_append(&old, stored->list[i]);
+    }
+    if (kv_patch_find(buf_bytes(&old), value, patch)) {
+        *splice = (struct store_splice){.head = patch->kept,
+                                        .ranges = buf_bytes(&patch->ranges)};
+    }
+    buf_fini(&old);
+}
+
 enum status value_compare(const struct store *s, struct bytes key,
                           struct version v, struct bytes value,
-                          struct store_splice *ret, struct fault *reterr)
+                          struct kv_patch *patch, struct store_splice *ret,
+                          struct fault *reterr)
 {
     struct arena arena = {0};
     struct parts stored = {.count = 0};
@@ -116,6 +133,9 @@ enum status value_compare(const struct store *s, struct bytes key,
     }
     if (st == ST_OK) {
         compare(&stored, value, ret);
+        if (patch != NULL && ret->head < v.value_size) {
+            find_patch(&stored, value, patch, ret);
+        }
         ret->base = ret->head + ret->tail > 0 ? v.mod_revision : 0;
     }
     arena_fini(&arena);
@@ -123,7 +143,8 @@ enum status value_compare(const struct store *s, struct bytes key,
 }
 
 enum status store_find_splice(const struct store *s, const struct kv_put *put,
-                              struct store_splice *ret, struct fault *reterr)
+                              struct kv_patch *patch, struct store_splice *ret,
+                              struct fault *reterr)
 {
     struct version v;
     bool found;
@@ -134,7 +155,9 @@ enum status store_find_splice(const struct store *s, const struct kv_put *put,
         (!v.pieced && v.value_size < STORE_LARGE_MIN)) {
         return st;
     }
-    return value_compare(s, put->key, v, put->value, ret, reterr);
+    return value_compare(s, put->key, v, put->value,
+                         store_format(s) >= STORE_PATCH_FORMAT ? patch : NULL,
+                         ret, reterr);
 }
 
 /* Returns the mod revision that the transaction's compares require `key` to
@@ -169,6 +192,7 @@ bool store_find_append(const struct store *s, const struct store_stamp *stamp,
            find_live(s, put->key, base, &found, &v, &fault) == ST_OK && found &&
            v.mod_revision == base && v.value_size > 0 &&
            v.value_size < put->value.size &&
-           value_compare(s, put->key, v, put->value, ret, &fault) == ST_OK &&
+           value_compare(s, put->key, v, put->value, NULL, ret, &fault) ==
+               ST_OK &&
            ret->head == v.value_size;
 }

@@ -15,13 +15,15 @@ static enum status open_list(const struct store *s, struct arena *a,
 }
 
 /* Returns the number of leading bytes that two chunk lists share. A chunk grows
- * only at its end, so entries with equal IDs start with the same bytes. */
+ * only at its end, so entries with equal IDs and offsets start with the same
+ * bytes. */
 static uint64_t shared_size(struct bytes one, struct bytes other)
 {
     struct reader r = reader_of(one), q = reader_of(other);
     struct piece x, y;
     uint64_t size = 0;
-    while (pieces_read(&r, &x) && pieces_read(&q, &y) && x.id == y.id) {
+    while (pieces_read(&r, &x) && pieces_read(&q, &y) && x.id == y.id &&
+           x.offset == y.offset) {
         size += x.size < y.size ? x.size : y.size;
         if (x.size != y.size) {
             break;

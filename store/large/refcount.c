@@ -45,19 +45,31 @@ struct counted_piece *counted_get(struct counted *c, uint64_t id)
     return p;
 }
 
+/* Returns false if the reference contradicts an earlier one. */
+static bool add_reference(struct counted_piece *p, const struct piece *piece)
+{
+    if (piece_is_slice(piece)) {
+        const uint64_t end = piece->offset + piece->size;
+        p->slices_end = end > p->slices_end ? end : p->slices_end;
+        return !p->piece.is_list;
+    }
+    if (p->piece.size == 0 ||
+        (!piece->is_list && !p->piece.is_list && piece->size > p->piece.size)) {
+        p->piece = *piece;
+    }
+    return p->piece.is_list == piece->is_list &&
+           !(piece->is_list && p->slices_end > 0) &&
+           (p->piece.size == piece->size ? p->piece.crc == piece->crc
+                                         : !piece->is_list);
+}
+
 bool counted_add(struct counted *c, struct bytes list, int count)
 {
     struct reader r = reader_of(list);
     struct piece piece;
     while (pieces_read(&r, &piece)) {
         struct counted_piece *p = counted_get(c, piece.id);
-        if (p->piece.size == 0 || (!piece.is_list && !p->piece.is_list &&
-                                   piece.size > p->piece.size)) {
-            p->piece = piece;
-        }
-        if (p->piece.is_list != piece.is_list ||
-            (p->piece.size == piece.size ? p->piece.crc != piece.crc
-                                         : piece.is_list)) {
+        if (!add_reference(p, &piece)) {
             return false;
         }
         p->count += count;

@@ -10,6 +10,7 @@ struct counted_piece {
     struct hmap_node node;
     struct counted_piece *next; /* the next entry in the list counted.all */
     struct piece piece;         /* the chunk's longest referenced prefix */
+    uint64_t slices_end;        /* the largest end of a referenced slice */
     struct piece row; /* in an import: what the chunk's row contains */
     /* True if this chunk holds a list of other chunks, and its references to
      * them have already been subtracted from their counts. */

@@ -88,6 +88,9 @@ enum status change_put(struct apply *a, const struct kv_put *put,
     struct version v = put_version(a, put, found ? &prev : NULL);
     if (st == ST_OK && put->splice != NULL) {
         st = value_splice(a, put, found ? &prev : NULL, &v);
+        if (put->splice->sets_times_sum && put->set_attrs && v.attrs.size > 0) {
+            version_set_times_sum(a, &v);
+        }
     } else if (st == ST_OK && a->appends && put->keep_lease &&
                put->value.size >= FILE_PIECED_MIN) {
         /* Only mounts set keep_lease. */

@@ -4,6 +4,7 @@
  */
 
 #include "lib/base/must.h"
+#include "lib/kv/patch.h"
 #include "store/apply.h"
 #include "store/lease.h"
 
@@ -51,8 +52,19 @@ static enum status validate_splice(const struct store *s,
             return st;
         }
     }
-    if ((splice->base != 0 && (!found || v.mod_revision != splice->base)) ||
-        splice->head > v.value_size ||
+    if (splice->base != 0 && (!found || v.mod_revision != splice->base)) {
+        return ST_BUSY;
+    }
+    const struct kv_patch_sizes sizes = {
+        .old = v.value_size,
+        .fresh =
+            put->value.size + (splice->staged != 0 ? splice->staged_size : 0),
+        .kept = splice->head};
+    if (splice->ranges.size > 0 &&
+        (splice->tail != 0 || !kv_patch_fits(splice->ranges, sizes))) {
+        return ST_INVALID;
+    }
+    if (splice->head > v.value_size ||
         splice->tail > v.value_size - splice->head) {
         return ST_BUSY;
     }

@@ -10,6 +10,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 #include "store/internal.h"
+#include "store/large/coverage.h"
 #include "store/snapshot/stream.h"
 
 #define BLOCK_BYTES_MAX ((size_t)64 << 20)
@@ -41,6 +42,7 @@ struct store_export {
     struct state state;
     struct stream_counts counts;
     size_t block_bytes;
+    struct coverage coverage; /* by the versions so far */
 
     struct mark at;
     struct tree_cursor cursor;
@@ -137,6 +139,7 @@ void store_export_free(struct store_export *e)
         buf_fini(&e->marks[i].key);
     }
     free(e->marks);
+    coverage_fini(&e->coverage);
     buf_fini(&e->at.key);
     buf_fini(&e->cut);
     state_fini(&e->state);
@@ -279,11 +282,21 @@ static enum status put_row(struct store_export *e, struct buf *to, size_t begin,
                          "has %llu bytes, which exceeds the limit of %zu",
                          (unsigned long long)more, STREAM_BODY_MAX);
     }
-    const enum status st = row_check_value(&e->cursor.row, reterr);
+    const struct row *row = &e->cursor.row;
+    enum status st = row_check_value(row, reterr);
+    if (st == ST_OK &&
+        (e->at.tree == TREE_CURRENT || e->at.tree == TREE_HISTORY) &&
+        state_command_format(&e->state.records) >= STORE_PATCH_FORMAT) {
+        st = coverage_add(&e->coverage, &e->trees[TREE_LEASES], row, reterr);
+    }
     if (st == ST_OK) {
         write_sized(to, (struct bytes){key.mv_data, key.mv_size});
         write_sized(to, (struct bytes){data.mv_data, data.mv_size});
         e->at.rows[e->at.tree]++;
+    }
+    if (st == ST_OK && e->at.tree == TREE_LEASES) {
+        coverage_clear_unused(&e->coverage, row,
+                              to->data + to->size - data.mv_size);
     }
     return st;
 }

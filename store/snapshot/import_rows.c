@@ -141,8 +141,10 @@ static bool is_piece(struct import_rows *r, const struct row *row,
     struct counted_piece *p = counted_get(&r->counted, id);
     p->rows |= kind;
     if (kind == PIECE_DATA) {
-        p->row = (struct piece){id, row->value.size, row->value_crc,
-                                row->head.size > 0};
+        p->row = (struct piece){.id = id,
+                                .size = row->value.size,
+                                .crc = row->value_crc,
+                                .is_list = row->head.size > 0};
         return bytes_equal(row->head, piece_head(p->row.is_list)) &&
                (!p->row.is_list || is_list(r, row->value, &p->row));
     }
@@ -150,7 +152,8 @@ static bool is_piece(struct import_rows *r, const struct row *row,
     const bool fits = p->row.size == p->piece.size
                           ? p->row.crc == p->piece.crc
                           : p->row.size > p->piece.size && !p->row.is_list;
-    return fits && p->row.is_list == p->piece.is_list && p->count > 0 &&
+    return fits && p->row.size >= p->slices_end &&
+           p->row.is_list == p->piece.is_list && p->count > 0 &&
            (int64_t)read_varint(&head) == p->count && reader_done(&head) &&
            row->value.size == 0;
 }

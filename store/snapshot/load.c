@@ -10,6 +10,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
+#include "lib/kv/patch.h"
 #include "store/alarms.h"
 #include "store/auth.h"
 #include "store/backend/deletion_summary.h"
@@ -302,9 +303,10 @@ static enum status find_linked_value(struct apply *a, const struct version *v,
 
 /* Stores the value in shared chunks, as a running member would have. The chunks
  * may come from the key's previous value, from the source key of a move, or
- * from another hard link to the same file. */
+ * from another hard link to the same file. `patch` is empty or NULL. */
 static enum status share_value(struct apply *a, struct bytes key,
-                               const struct version *prev, struct version *v)
+                               const struct version *prev,
+                               struct kv_patch *patch, struct version *v)
 {
     static const struct version empty;
     struct store_splice splice = {.base = 0};
@@ -326,7 +328,9 @@ static enum status share_value(struct apply *a, struct bytes key,
     }
     prev = found ? &source : prev != NULL ? prev : &empty;
     if (st == ST_OK && prev->value_size > 0) {
-        st = value_compare(a->s, key, *prev, v->value, &splice, a->reterr);
+        st = value_compare(a->s, key, *prev, v->value,
+                           size >= STORE_LARGE_MIN ? patch : NULL, &splice,
+                           a->reterr);
     }
     const bool appended = splice.head > 0 && splice.head == prev->value_size &&
                           (prev->pieced || splice.head < size);
@@ -336,9 +340,13 @@ static enum status share_value(struct apply *a, struct bytes key,
     if (st != ST_OK || (!appended && !is_large)) {
         return st;
     }
-    put.value = (struct bytes){v->value.data + splice.head,
-                               size - (size_t)(splice.head + splice.tail)};
-    st = format_seen(a->s, FORMAT_APPENDS, a->reterr);
+    const bool is_patch = patch != NULL && patch->kept > 0;
+    put.value =
+        is_patch ? buf_bytes(&patch->fresh)
+                 : (struct bytes){v->value.data + splice.head,
+                                  size - (size_t)(splice.head + splice.tail)};
+    st = format_seen(a->s, is_patch ? STORE_PATCH_FORMAT : FORMAT_APPENDS,
+                     a->reterr);
     return st == ST_OK ? value_splice(a, &put, prev, v) : st;
 }
 
@@ -389,7 +397,10 @@ enum status store_load_version(struct store_load *l,
     }
     st = st == ST_OK ? index_link(&a, from->key, before, &v) : st;
     if (st == ST_OK && l->start.shares && !from->tombstone) {
-        st = share_value(&a, from->key, before, &v);
+        struct kv_patch patch = {0};
+        st = share_value(&a, from->key, before,
+                         l->start.patches ? &patch : NULL, &v);
+        kv_patch_fini(&patch);
     }
     if (st != ST_OK) {
         arena_fini(&arena);

@@ -23,6 +23,9 @@ struct store_load_start {
     /* If set, the versions of a large value share chunks. This may need data
      * format 3, and may raise the applied index above store_load_end.index. */
     bool shares;
+    /* With `shares`: they may also share slices of chunks, which needs data
+     * format 5. Without that, a history of small edits may not fit again. */
+    bool patches;
 };
 /* The store must be empty, and must have no other user until store_load_end().
  * If the load does not finish, the store is unusable. */

@@ -326,3 +326,32 @@ TEST(large, what_is_appended_is_all_that_is_sent)
     free(whole);
     rig_end(&r);
 }
+
+/* Danger: two distant changes cost all the bytes between them. The second time,
+ * the new bytes are too many for one entry. */
+TEST(large, distant_changes_are_all_that_is_sent)
+{
+    struct rig r;
+    struct rig_put put;
+    char *value = text_of(SIZE, 'A');
+    start(&r);
+    rig_put(&r, &put, "/k", value);
+    rig_settle(&r);
+    value[5] = value[SIZE / 2] = value[SIZE - 5] = '!';
+    rig_put(&r, &put, "/k", value);
+    rig_settle(&r);
+    EXPECT(r.disk.list[r.disk.count - 1].payload->size < 150);
+    expect_stored(&r, "/k", value);
+    memset(value + 1000, '?', 21000);
+    memset(value + SIZE / 2, '?', 21000);
+    const size_t entries = r.disk.count;
+    rig_put(&r, &put, "/k", value);
+    rig_settle(&r);
+    EXPECT_INT(r.disk.count - entries, 5 + 1);
+    rig_crash(&r);
+    rig_start(&r);
+    rig_settle(&r);
+    expect_stored(&r, "/k", value);
+    free(value);
+    rig_end(&r);
+}

@@ -56,8 +56,8 @@ def health(m):
 
 
 def value(number, size=MB):
-    """Versions share no bytes at either end."""
-    return DATA[number * 101:][:size]
+    """Versions share no bytes."""
+    return random.Random("%d %d" % (tap.SEED, number)).randbytes(size)
 
 
 def rewrite(m, count, size=MB):

@@ -39,7 +39,7 @@ def log_bytes(m):
 
 def value(number):
     """Versions of a file share what they have in common: these have nothing."""
-    return VALUE[number:] + VALUE[:number]
+    return random.Random("%d %d" % (tap.SEED, number)).randbytes(len(VALUE))
 
 
 def write(root, megabytes, prefix="r"):

@@ -18,7 +18,8 @@ static void write_large(struct rig *r, unsigned key, struct prng *prng)
     struct kv_op op = {
         .type = KV_OP_PUT,
         .put = {.key = bytes_of(name), .value = {value, sizeof value}}};
-    EXPECT_INT(store_find_splice(r->store, &op.put, &splice, &r->fault), ST_OK);
+    EXPECT_INT(store_find_splice(r->store, &op.put, NULL, &splice, &r->fault),
+               ST_OK);
     op.put.value.data += splice.head;
     op.put.value.size -= splice.head + splice.tail;
     op.put.splice = &splice;

@@ -221,7 +221,8 @@ static void edit(struct rig *r, const char *key, struct bytes value)
 {
     struct store_splice splice;
     struct kv_op op = put_of(key, value);
-    EXPECT_INT(store_find_splice(r->store, &op.put, &splice, &r->fault), ST_OK);
+    EXPECT_INT(store_find_splice(r->store, &op.put, NULL, &splice, &r->fault),
+               ST_OK);
     op.put.value.data += splice.head;
     op.put.value.size -= splice.head + splice.tail;
     op.put.splice = &splice;
