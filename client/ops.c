@@ -77,7 +77,10 @@ static void write_large_txn(struct client_request *r, struct buf *to)
     write_txn(r, to);
     r->client->facts.used_bytes += to->size; /* until the next status */
     if (append != NULL) {
-        wire_add_number(to, EXTENSION_BEHIND, (uint64_t)append->behind);
+        const int64_t base =
+            append->ranges.size > 0 ? -append->behind : append->behind;
+        wire_add_number(to, EXTENSION_BEHIND, (uint64_t)base);
+        wire_add_bytes(to, EXTENSION_PATCH, append->ranges);
         wire_add_number(to, EXTENSION_BEHIND_SIZE, append->behind_size);
     }
 }

@@ -3,6 +3,7 @@
 #include "api/response_share.h"
 #include "api/services/slices.h"
 #include "lib/kv/locks.h"
+#include "lib/kv/patch.h"
 #include "lib/proto/extension.h"
 #include "lib/proto/kv_response.h"
 #include "lib/proto/wire.h"
@@ -153,7 +154,7 @@ static bool compares_revision(const struct kv_txn_spec *t, struct bytes key,
     return false;
 }
 
-/* Makes the first put an append, if the request says so. */
+/* Makes the first put an append or a patch, if the request says so. */
 static enum status take_append(struct api_call *c)
 {
     const struct kv_txn_spec *t = &c->txn.spec;
@@ -162,17 +163,21 @@ static enum status take_append(struct api_call *c)
     struct kv_item now;
     int64_t base = 0;
     uint64_t size = 0;
+    struct bytes ranges = BYTES_NONE;
     while (wire_next(&r, &f)) {
         if (f.type == WIRE_VARINT && f.number == EXTENSION_BEHIND) {
             base = (int64_t)f.value;
         } else if (f.type == WIRE_VARINT && f.number == EXTENSION_BEHIND_SIZE) {
             size = f.value;
+        } else if (f.type == WIRE_BYTES && f.number == EXTENSION_PATCH) {
+            ranges = f.bytes;
         }
     }
-    if (base == 0) {
+    if (base == 0 && ranges.size == 0) {
         return ST_OK;
     }
-    if (base < 0 || t->success_count == 0 || t->success[0].type != KV_OP_PUT) {
+    base = ranges.size > 0 ? (int64_t)(0 - (uint64_t)base) : base;
+    if (base <= 0 || t->success_count == 0 || t->success[0].type != KV_OP_PUT) {
         return ST_INVALID;
     }
     /* The array is ours: kv_request_txn() made it. */
@@ -181,7 +186,10 @@ static enum status take_append(struct api_call *c)
     const bool may_peek =
         api_auth_may_read(c->api, &c->identity,
                           &(struct kv_keys){.key = put->key}) == ST_OK;
+    const struct kv_patch_sizes sizes = {
+        .old = UINT64_MAX, .fresh = put->value.size, .kept = size};
     if (put->ignore_value || !compares_revision(t, put->key, base) ||
+        (ranges.size > 0 && !kv_patch_fits(ranges, sizes)) ||
         (may_peek && kv_peek(c->api->kv, put->key, &now) &&
          now.mod_revision == base && now.value_size < size)) {
         return ST_INVALID;
@@ -189,7 +197,10 @@ static enum status take_append(struct api_call *c)
     const uint64_t max = api_status(c->api)->value_bytes_max;
     put->behind = base;
     put->behind_size = size;
-    return api_status(c->api)->behind_min == 0          ? ST_OLD_MEMBER
+    put->ranges = ranges;
+    const bool is_known = ranges.size > 0 ? api_status(c->api)->patches
+                                          : api_status(c->api)->behind_min > 0;
+    return !is_known                                    ? ST_OLD_MEMBER
            : size > max || put->value.size > max - size ? ST_TOO_LARGE
                                                         : ST_OK;
 }

@@ -19,7 +19,7 @@
  * user may not do that, only the copy's keys are watched (progress.c).
  */
 
-#include "client/mirror/internal.h"
+#include "client/mirror/requests.h"
 
 #include "client/client.h"
 #include "lib/base/hash/crc32c.h"
@@ -146,6 +146,8 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
         if (ops[i].type == KV_OP_TXN && (ops[i].txn->failure_count == 0 ||
                                          ops[i].txn->success_count == 0)) {
             keep_written(m, ops[i].txn);
+        } else if (e != NULL && p->ranges.size > 0) {
+            mirror_keep_patched(&m->keys, e, p);
         } else if (e != NULL && !mirror_has_value(e) && !p->ignore_value &&
                    p->behind == 0 && e->mod_revision == m->revision &&
                    e->size == p->value.size && e->sum == crc32c(0, p->value)) {

@@ -130,6 +130,7 @@ static void status(struct kv *kv, struct kv_status *ret)
     ret->denied = loop_now_ns() < m->denied_until_ns;
     if (!m->is_native) {
         ret->value_bytes_max = ret->behind_min = 0;
+        ret->patches = false;
     }
     ret->keys_count = m->keys.entries.count;
     if (m->gate != NULL) {

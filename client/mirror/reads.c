@@ -10,6 +10,7 @@
  * a failed fetch, such reads use the estimated times for TIMES_PAUSE_MS. */
 #define TIMES_MS       1000
 #define TIMES_PAUSE_MS 5000
+#define LARGE_MIN      (UINT64_C(64) << 10)
 
 /* --- fetching data for reads --- */
 
@@ -348,6 +349,17 @@ static void load_locks(struct mirror_request *req)
     }
 }
 
+/* Whether the range asks for a large value by the revision that wrote it, and
+ * the key still has it. A mount does that at the first read of a handle. */
+static bool names_current_value(const struct mirror *m,
+                                const struct kv_range_spec *spec)
+{
+    const struct mirror_entry *e =
+        keys_single(&spec->keys) ? mirror_find(&m->keys, spec->keys.key) : NULL;
+    return e != NULL && e->mod_revision == spec->revision &&
+           e->size >= LARGE_MIN && !spec->keys_only && !spec->grouped;
+}
+
 void mirror_read_range(struct mirror_request *req)
 {
     struct mirror *m = req->mirror;
@@ -359,7 +371,8 @@ void mirror_read_range(struct mirror_request *req)
         m->is_native ? forward_range(req) : mirror_respond(req, ST_UNSUPPORTED);
     } else if (revision > mirror_current_revision(m)) {
         mirror_respond(req, ST_FUTURE_REVISION);
-    } else if ((revision > 0 && revision != m->revision) ||
+    } else if ((revision > 0 && revision != m->revision &&
+                !names_current_value(m, &range->spec)) ||
                (range->spec.authors &&
                 !m->plain)) { /* the copy has no authors */
         forward_range(req);

@@ -32,6 +32,18 @@ bool mirror_run_requests(void *arg);
 void mirror_abort_request(struct mirror_request *req, enum status st);
 void mirror_on_time(void *arg);
 
+/* --- patches.c --- */
+
+/* Returns the planned transaction. A large value in its first put is replaced
+ * by a patch if the key's current value is cached. */
+struct kv_txn_spec mirror_shorten(struct mirror_request *req);
+/* Applies the committed patch to the entry's outdated value, if it has one. */
+void mirror_keep_patched(struct mirror_keys *k, struct mirror_entry *e,
+                         const struct kv_put *put);
+/* Whether the transaction has a put that the server would not understand. */
+bool mirror_lacks_support(const struct mirror *m,
+                          const struct kv_txn_spec *spec);
+
 /* --- reads.c --- */
 
 void mirror_fetch(struct mirror_request *req, struct kv_keys keys,

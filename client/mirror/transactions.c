@@ -114,7 +114,7 @@ static void send(struct mirror_request *req)
                                               .timeout_ms = mirror_left_ms(req),
                                               .author = mirror_author_of(req)},
                                      .large = txn_of(req)->large,
-                                     .spec = req->plan.sent};
+                                     .spec = mirror_shorten(req)};
     req->stage = REQUEST_SENT;
     kv_txn(req->mirror->remote, &req->inner.txn);
 }
@@ -155,7 +155,7 @@ void mirror_run_txn(struct mirror_request *req)
         mirror_respond(req, ST_DENIED);
         return;
     }
-    if (!m->is_native && message_txn_append(&txn->spec) != NULL) {
+    if (mirror_lacks_support(m, &txn->spec)) {
         mirror_respond(req, ST_OLD_MEMBER);
         return;
     }

@@ -72,6 +72,14 @@
  *       RangeRequest     1050 = 1: kv_range_spec.quota
  *       RangeResponse    1051 limit  1052 bytes in use
  *
+ * For remote mounts, from 0.5.0 on, patches (lib/kv/patch.h):
+ *
+ *   StatusResponse       1090 = 1: kv_status.patches
+ *   /keelfspb.Mount/Txn
+ *       TxnRequest       1090 kv_put.ranges. Field 1004 is then negated, so
+ *                        that an older server refuses the request instead of
+ *                        taking it for an append.
+ *
  * A lock record is sent without its file's name and its author if the name is
  * outside the mount's scope.  A moved_from or moved_to that the user may not
  * read is replaced by "\0keelfs/hidden" followed by the event's own key.
@@ -118,6 +126,8 @@
 #define EXTENSION_QUOTA       1050 /* in StatusResponse and RangeRequest */
 #define EXTENSION_QUOTA_LIMIT 1051
 #define EXTENSION_QUOTA_USED  1052
+
+#define EXTENSION_PATCH 1090 /* in StatusResponse and TxnRequest */
 
 /* The most bytes of a value in one response of Mount.Range. */
 #define EXTENSION_PART_MAX (256u << 10)

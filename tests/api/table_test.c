@@ -161,14 +161,22 @@ TEST(table, an_append_is_checked_before_the_store_gets_it)
         int64_t base;
         uint64_t size, value_max;
         enum status st;
+        const char *ranges;
     } cases[] = {
-        {COMPARE PUT, 5, 10, 11, ST_OK},
-        {COMPARE PUT, 5, 10, 10, ST_TOO_LARGE},
-        {COMPARE PUT, 5, 11, 99, ST_INVALID},
-        {COMPARE PUT, 4, 10, 99, ST_INVALID},
-        {COMPARE PUT, -1, 10, 99, ST_INVALID},
-        {COMPARE, 5, 10, 99, ST_INVALID},
-        {PUT, 5, 10, 99, ST_INVALID},
+        {COMPARE PUT, -5, 10, 11, ST_OK, "\1\1\12"},
+        {COMPARE PUT, -5, 10, 10, ST_TOO_LARGE, "\1\1\12"},
+        {COMPARE PUT, 5, 10, 99, ST_INVALID, "\1\1\12"},
+        {COMPARE PUT, 0, 10, 99, ST_INVALID, "\1\1\12"},
+        {COMPARE PUT, -5, 1, 99, ST_INVALID, "\1\1\12"},
+        {COMPARE PUT, -5, 10, 99, ST_INVALID, "\2\1\12"},
+        {PUT, -5, 10, 99, ST_INVALID, "\1\1\12"},
+        {COMPARE PUT, 5, 10, 11, ST_OK, ""},
+        {COMPARE PUT, 5, 10, 10, ST_TOO_LARGE, ""},
+        {COMPARE PUT, 5, 11, 99, ST_INVALID, ""},
+        {COMPARE PUT, 4, 10, 99, ST_INVALID, ""},
+        {COMPARE PUT, -1, 10, 99, ST_INVALID, ""},
+        {COMPARE, 5, 10, 99, ST_INVALID, ""},
+        {PUT, 5, 10, 99, ST_INVALID, ""},
     };
     for (size_t i = 0; i < count_of(cases); i++) {
         struct rig r;
@@ -179,10 +187,12 @@ TEST(table, an_append_is_checked_before_the_store_gets_it)
         ops.peek = peek_ten_bytes;
         r.kv.ops = &ops;
         r.status.behind_min = 1;
+        r.status.patches = true;
         r.status.value_bytes_max = cases[i].value_max;
         buf_append(&request, bytes_of(cases[i].txn));
         wire_add_number(&request, EXTENSION_BEHIND, (uint64_t)cases[i].base);
         wire_add_number(&request, EXTENSION_BEHIND_SIZE, cases[i].size);
+        wire_add_bytes(&request, EXTENSION_PATCH, bytes_of(cases[i].ranges));
         call_begin(&c, "/keelfspb.Mount/Txn");
         call_bytes(&c, buf_bytes(&request));
         struct kv_call *call = rig_take(&r);
@@ -191,6 +201,8 @@ TEST(table, an_append_is_checked_before_the_store_gets_it)
             const struct kv_txn *txn = container_of(call, struct kv_txn, call);
             EXPECT_INT(txn->spec.success[0].put.behind, 5);
             EXPECT_INT(txn->spec.success[0].put.behind_size, 10);
+            EXPECT_BYTES(txn->spec.success[0].put.ranges,
+                         bytes_of(cases[i].ranges));
             rig_done(&r, call, ST_DENIED);
         } else {
             EXPECT_TEXT(c.text, status_text(cases[i].st));
