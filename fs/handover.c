@@ -182,6 +182,8 @@ static void save(struct fs *fs, bool is_whole, struct buf *ret)
         .fs = fs, .to = ret, .version = FS_CARRY_VERSION_USUAL};
     if (is_whole && fs_control_shares_values(fs)) {
         c.version = FS_CARRY_PAST_VALUES;
+    } else if (is_whole && fs_has_sparse_buffers(fs)) {
+        c.version = FS_CARRY_SPARSE;
     } else if (is_whole && fs->linked.count == 0 && !fs->maps_shared) {
         c.version = FS_CARRY_NAME_IDS - 1;
     }

@@ -35,6 +35,8 @@
 /* The version that writes a value once, however many open files in .keelfs/at
  * share it. Release 0.4.0 reads up to version 5. */
 #define FS_CARRY_PAST_VALUES 6
+/* The version whose write buffers may be sparse (fs/file/sparse.h). */
+#define FS_CARRY_SPARSE      6
 #define FS_CARRY_VERSION_MAX 6
 /* The version that is written unless a mount needs another, and always for the
  * journal. */
@@ -101,6 +103,8 @@ void fs_carry_held(struct fs_carry *c, struct fs_node **n);
  * first, because the other modules refer to them. */
 void fs_nodes_carry(struct fs_carry *c);
 void fs_handles_carry(struct fs_carry *c);
+/* Whether fs_handles_carry() needs FS_CARRY_SPARSE. */
+bool fs_has_sparse_buffers(const struct fs *fs);
 void fs_listings_carry(struct fs_carry *c);
 void fs_inheritance_carry(struct fs_carry *c);
 void fs_coherence_carry(struct fs_carry *c);

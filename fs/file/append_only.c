@@ -6,10 +6,13 @@
  * published (kv_put.behind). The value is fetched later if it is needed, for
  * example when the process reads its own log or truncates it. */
 
+#include <errno.h>
 #include <fcntl.h>
 
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/file/memory.h"
+#include "fs/file/reading_private.h"
 #include "lib/base/hash/crc32c.h"
 
 bool fs_value_is_large(const struct fs *fs, uint64_t size)
@@ -31,11 +34,15 @@ bool fs_starts_with(struct bytes value, const struct fs_before *before,
 
 void fs_writing_fill(struct fs_writing *w, const struct kv_item *item)
 {
+    if (fs_writing_is_sparse(w)) {
+        fs_draft_rebase(&w->draft, item->value);
+    } else {
+        fs_draft_put_before(&w->draft, item->value);
+    }
     payload_drop(w->base);
     w->base = item->value.size > 0 ? payload_copy_of(item->value) : NULL;
     w->base_revision = item->mod_revision;
     w->before = (struct fs_before){0};
-    fs_draft_put_before(&w->draft, item->value);
 }
 
 static void take(struct fs_handle *h, const struct kv_item *item)
@@ -60,6 +67,12 @@ static int64_t next_revision(const struct fs_call *c, int64_t tried,
     const int64_t compacted = fs_status(c->fs).compact_revision;
     const int64_t next = compacted > tried ? compacted : c->node->renamed_in;
     return next > tried && (newest == 0 || next < newest) ? next : newest;
+}
+
+/* Whether the handle is a writer's that has shown no bytes of the file. */
+static bool is_unread_writer(const struct fs_handle *h)
+{
+    return fs_handle_writes(h) && h->reading->read_ns == 0;
 }
 
 /* Handles the response to a fetch of the value that a handle appends to. So far
@@ -102,11 +115,16 @@ static void fetched(struct fs_call *c)
         item.value.size = item.value_size = (size_t)before->size;
         item.mod_revision = revision_of(h);
     }
-    if (has ||
-        (is_newest && item.mod_revision != 0 && h->access == FS_ACCESS_APPEND &&
-         fs_ino_of(&item) == c->node->ino)) {
-        take(h, &item);
-        c->after(c);
+    if (has || (is_newest && item.mod_revision != 0 && is_unread_writer(h) &&
+                fs_ino_of(&item) == c->node->ino)) {
+        /* The open has not counted the value. */
+        const bool fits =
+            h->writing != NULL || !is_unread_writer(h) ||
+            fs_memory_take_open(c->fs, h->opener.uid, c->node, &item);
+        if (!fs_call_fails(c, fits ? 0 : ENOMEM)) {
+            take(h, &item);
+            c->after(c);
+        }
     } else if (!is_newest && answered) {
         const int64_t next = next_revision(c, range->revision, newest);
         range = fs_call_read(c, c->node);
@@ -125,6 +143,15 @@ void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
     fs_call_set_handle(c, h);
     c->after = again;
     if (fs_publish_waits(c, NULL, h->writing, again)) {
+        return;
+    }
+    struct kv_item last; /* of a removed file, whose key may be compacted */
+    if (fs_node_last_item(h->node, &last) && fs_handle_before(h)->size > 0 &&
+        (last.mod_revision == revision_of(h) ||
+         (h->writing != NULL && fs_writing_is_sparse(h->writing)))) {
+        last.value_sum = crc32c(0, last.value);
+        take(h, &last);
+        again(c);
         return;
     }
     struct kv_range_spec *range = fs_call_read(c, h->node);

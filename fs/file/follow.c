@@ -404,6 +404,12 @@ static void got(struct fs_call *c)
     finish_move(c, fs_call_status(c), found ? &r->items[0] : NULL);
 }
 
+bool fs_handle_defers_fetch(const struct fs_handle *h)
+{
+    return fs_handle_writes(h) && h->before.size > 0 &&
+           h->reading->read_ns == 0 && !is_mapped(h);
+}
+
 void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
                     void (*next)(struct fs_call *c))
 {
@@ -417,9 +423,9 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
         return;
     }
     struct kv_range_spec *range = fs_call_read(c, h->node);
-    range->keys_only =
-        is_written(h) ? !fs_writing_needs_value(h->writing)
-                      : h->access == FS_ACCESS_APPEND && h->before.size > 0;
+    range->keys_only = is_written(h)
+                           ? !fs_writing_needs_value(h->writing)
+                           : use != FS_USE_READ && fs_handle_defers_fetch(h);
     /* Who follows a log asks often, and it may be large. */
     range->min_mod_revision = shown_revision(h) + 1;
     /* A stat by name has just been confirmed. */

@@ -139,7 +139,7 @@ void fs_handle_pin(struct fs_handle *h, const struct kv_item *item)
     }
     payload_drop(h->pinned);
     h->pinned = value;
-    h->before = h->access == FS_ACCESS_APPEND && value == NULL
+    h->before = fs_handle_writes(h) && value == NULL
                     ? (struct fs_before){item->value_size, item->value_sum}
                     : (struct fs_before){0};
     h->pinned_revision = item->mod_revision;

@@ -18,6 +18,7 @@
 #include "fs/core/fh_table.h"
 #include "fs/file/draft.h"
 #include "lib/base/payload.h"
+#include "lib/kv/patch.h"
 
 #define FS_OPEN_EXEC 0x20 /* the kernel's FMODE_EXEC, among an open's flags */
 #define FS_USERS_MAX 8
@@ -86,6 +87,7 @@ struct fs_publication {
     struct fs_leasing leasing;
     struct kv_op success[3], failure[1];
     struct buf key, merged, attrs, author;
+    struct kv_patch patch; /* of the attempt, unless it sends the value */
     /* What an attempt of unknown outcome would have made of the file. */
     struct payload *doubt;
     struct fs_before doubt_before;
@@ -102,7 +104,7 @@ struct fs_writing {
     struct fs_record given;  /* attributes that go out with it */
     struct buf xattrs;       /* changes of fs/core/xattr_codec.h that do */
     struct payload *base;    /* what the draft was laid over */
-    struct fs_before before; /* its content, to which it has only appended */
+    struct fs_before before; /* the unfetched value; then `base` is NULL */
     int64_t base_revision;
     bool rebased; /* that is another one than it began with */
     uint64_t had; /* bytes, when it was begun */
@@ -289,6 +291,23 @@ static inline struct fs_handle *fs_handle_of(const struct fs *fs,
     return fs_opened(fs, file->fh);
 }
 
+/* A buffer that lacks its old value has either only appended to it, or is
+ * sparse (fs/file/sparse.h). */
+static inline bool fs_writing_is_sparse(const struct fs_writing *w)
+{
+    return w->before.size > 0 && !w->draft.appended &&
+           w->draft.content.size > 0;
+}
+/* Where in the file the draft's content begins. */
+static inline uint64_t fs_writing_offset(const struct fs_writing *w)
+{
+    return fs_writing_is_sparse(w) ? 0 : w->before.size;
+}
+static inline uint64_t fs_writing_size(const struct fs_writing *w)
+{
+    return fs_writing_offset(w) + w->draft.content.size;
+}
+
 /* What it shows now: all of it, unless something stands before it. */
 static inline struct bytes fs_handle_content(const struct fs_handle *h)
 {
@@ -302,7 +321,8 @@ fs_handle_before(const struct fs_handle *h)
 }
 static inline uint64_t fs_handle_size(const struct fs_handle *h)
 {
-    return fs_handle_before(h)->size + fs_handle_content(h).size;
+    return h->writing != NULL ? fs_writing_size(h->writing)
+                              : h->before.size + payload_bytes(h->pinned).size;
 }
 
 /* It shows that version of the file from now on, unless it has a writing.
@@ -350,6 +370,8 @@ bool fs_handle_moves(struct fs_handle *h, enum fs_use use, uint64_t offset);
  * NULL when it was closed meanwhile. */
 void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
                     void (*next)(struct fs_call *c));
+/* Whether it is a writer's, and has neither fetched nor read its value. */
+bool fs_handle_defers_fetch(const struct fs_handle *h);
 /* A view of the thread's process that a stat by name moves; NULL: none. */
 struct fs_handle *fs_handle_outdated(const struct fs_node *n, uint32_t thread);
 /* Makes it move to the newest revision at its next use. */
@@ -448,10 +470,6 @@ void fs_writing_wrote_pages(struct fs_writing *w, int64_t delay_ns);
 void fs_writing_refuse(struct fs_writing *w, uint64_t offset, enum status why);
 /* Whether there is something to publish. */
 bool fs_writing_is_dirty(const struct fs_writing *w);
-static inline uint64_t fs_writing_size(const struct fs_writing *w)
-{
-    return w->before.size + w->draft.content.size;
-}
 /* Whether it takes setuid and setgid off the file: a process without CAP_FSETID
  * has written to it. */
 bool fs_writing_takes_bits(const struct fs_writing *w);
@@ -488,7 +506,7 @@ bool fs_starts_with(struct bytes value, const struct fs_before *before,
  * called again with c->handle: perhaps they are there. */
 void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
                      void (*again)(struct fs_call *c));
-/* This is what stands before what was appended.  Nothing is on its way. */
+/* This is the value that the buffer lacks.  Nothing is on its way. */
 void fs_writing_fill(struct fs_writing *w, const struct kv_item *item);
 
 /* --- publishing (fs/file/publish.c) --- */

@@ -122,9 +122,11 @@ bool fs_memory_take_edit(const struct fs_handle *h, uint64_t end)
 {
     const uint64_t held =
         h->writing != NULL ? h->writing->draft.content.size : 0;
-    /* The first edit copies the value, except what was never fetched. */
-    const uint64_t absent =
-        h->writing != NULL ? h->writing->before.size : h->before.size;
+    /* The first edit copies the value, except what an appender never fetched.
+     */
+    const uint64_t absent = h->access != FS_ACCESS_APPEND ? 0
+                            : h->writing != NULL ? fs_writing_offset(h->writing)
+                                                 : h->before.size;
     const uint64_t size = fs_handle_size(h) > end ? fs_handle_size(h) : end;
     return size <= held + absent ||
            fs_memory_take(h->fs, h->opener.uid, size - held - absent);

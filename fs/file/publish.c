@@ -27,6 +27,7 @@
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/pages.h"
+#include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
@@ -82,6 +83,7 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     must(w->state == FS_WRITING_PUBLISHING);
     w->draft.written = w->draft.written && !stays; /* it is done with */
     fs_request_stop(&p->request);
+    kv_patch_fini(&p->patch);
     fs_pages_check(w->node);
     p->closer = NULL;
     p->lost_races = 0;
@@ -150,13 +152,15 @@ static void over(struct fs_writing *w, enum status st)
     finish(w, st, st == ST_DENIED && (w->sources & FS_FROM_PAGES) != 0);
 }
 
-/* The checksum of what the file becomes, and its size. */
+/* The checksum of what the file becomes, and its size. For a sparse buffer only
+ * the store knows that checksum (kv_put.ranges). */
 static struct fs_before whole_of(const struct fs_writing *w)
 {
     const struct bytes value = value_of(w);
+    const uint32_t first = fs_writing_offset(w) > 0 ? w->before.sum : 0;
     return (struct fs_before){
-        .size = w->before.size + value.size,
-        .sum = crc32c_join(w->before.sum, crc32c(0, value), value.size)};
+        .size = fs_writing_offset(w) + value.size,
+        .sum = crc32c_join(first, crc32c(0, value), value.size)};
 }
 
 /* What a publication has made of the file. */
@@ -232,6 +236,10 @@ static void publish_to_inode(struct fs_writing *w)
     fs_xattrs_change(n->record.xattrs, buf_bytes(&w->xattrs), &xattrs);
     fs_node_give_xattrs(n, buf_bytes(&xattrs));
     buf_fini(&xattrs);
+    struct kv_item last;
+    if (fs_writing_is_sparse(w) && fs_node_last_item(n, &last)) {
+        fs_writing_fill(w, &last);
+    }
     if (!has_only_copy(w)) {
         w->rebased = (n->state == FS_NODE_REWRITTEN || fs_node_is_unnamed(n)) &&
                      w->base_revision != n->mod_revision;
@@ -392,6 +400,9 @@ static void set_base(struct fs_writing *w, const struct kv_item *item)
     } else if (item->value.size == item->value_size) {
         fs_writing_fill(w, item);
     } else {
+        if (fs_writing_is_sparse(w)) {
+            fs_sparse_rebase(w, item->value_size);
+        }
         w->before = (struct fs_before){item->value_size, item->value_sum};
     }
     w->base_revision = item->mod_revision;
@@ -657,6 +668,42 @@ static size_t unchanged_size(const struct fs_writing *w)
                : 0;
 }
 
+/* Returns the put of the file's new value. It leaves out what the key has at
+ * the base revision, if that is known and worth it. */
+static struct kv_put put_of(struct fs_writing *w)
+{
+    const struct fs_node *n = w->node;
+    struct kv_patch *patch = &w->publication.patch;
+    const struct bytes base = payload_bytes(w->base), value = value_of(w);
+    const size_t unchanged = n->local == NULL ? unchanged_size(w) : 0;
+    struct kv_put put = {.value = bytes_after(value, unchanged),
+                         .behind_size = fs_writing_offset(w) + unchanged};
+    kv_patch_fini(patch);
+    if (fs_writing_is_sparse(w)) {
+        fs_sparse_patch(w, patch);
+    } else if (put.behind_size == 0 && n->state == FS_NODE_STORED &&
+               n->local == NULL && !fs_draft_replaces(&w->draft) &&
+               fs_value_is_large(w->fs, base.size) &&
+               fs_status(w->fs).patches) {
+        (void)kv_patch_find(base, value, patch); /* or it stays empty */
+    }
+    if (patch->kept > 0) {
+        put.value = buf_bytes(&patch->fresh);
+        put.ranges = buf_bytes(&patch->ranges);
+        put.behind_size = patch->kept;
+    }
+    put.behind = put.behind_size > 0 ? w->base_revision : 0;
+    return put;
+}
+
+/* Whether the store can build the value without the bytes that we lack. */
+static bool store_knows_rest(const struct fs_writing *w)
+{
+    return w->before.size == 0 ||
+           (fs_writing_is_sparse(w) ? fs_status(w->fs).patches
+                                    : fs_status(w->fs).behind_min > 0);
+}
+
 static void publish_locally(struct fs_writing *w)
 {
     struct fs_node *n = w->node;
@@ -722,7 +769,7 @@ static void attempt(struct fs_writing *w)
         }
     }
     const struct bytes value = value_of(w);
-    if (w->before.size + value.size >
+    if (fs_writing_offset(w) + value.size >
         fs_value_size_max(fs, buf_bytes(&p->key))) {
         over(w, ST_TOO_LARGE);
         return;
@@ -738,7 +785,7 @@ static void attempt(struct fs_writing *w)
     }
     const bool replaces = fs_draft_replaces(&w->draft);
     /* Else the value is asked for, since nothing is equal to -1. */
-    const bool knows = w->before.size == 0 || fs_status(fs).behind_min > 0;
+    const bool knows = store_knows_rest(w);
     const struct kv_keys key = {.key = buf_bytes(&p->key)};
     p->compares[0] = (struct kv_compare){.keys = key,
                                          .target = KV_COMPARE_CREATE,
@@ -754,18 +801,11 @@ static void attempt(struct fs_writing *w)
         p->compares[0].number = 0;
         fs_hold_translate(fs, &p->compares[0]);
     }
-    const size_t unchanged = n->local == NULL ? unchanged_size(w) : 0;
-    p->success[0] =
-        (struct kv_op){.type = KV_OP_PUT,
-                       .put = {.key = key.key,
-                               .value = bytes_after(value, unchanged),
-                               .keep_lease = true,
-                               .set_attrs = set_attrs,
-                               .attrs = buf_bytes(&p->attrs)}};
-    if (w->before.size + unchanged > 0) {
-        p->success[0].put.behind = w->base_revision;
-        p->success[0].put.behind_size = w->before.size + unchanged;
-    }
+    p->success[0] = (struct kv_op){.type = KV_OP_PUT, .put = put_of(w)};
+    p->success[0].put.key = key.key;
+    p->success[0].put.keep_lease = true;
+    p->success[0].put.set_attrs = set_attrs;
+    p->success[0].put.attrs = buf_bytes(&p->attrs);
     p->success[1] = fs_op_key(key);
     fs_default_lease_give(w, &p->success[0].put);
     const size_t changes =

@@ -172,6 +172,7 @@ static void buffer_free(struct fs_writing *w)
     payload_drop(w->publication.doubt);
     buf_fini(&w->publication.key);
     buf_fini(&w->publication.merged);
+    kv_patch_fini(&w->publication.patch);
     buf_fini(&w->publication.attrs);
     fs_fence_fini(&w->publication.fence);
     buf_fini(&w->publication.author);
@@ -429,7 +430,9 @@ bool fs_writing_is_dirty(const struct fs_writing *w)
 {
     const struct fs_node *n = w->node;
     if (fs_draft_is_dirty(&w->draft)) {
-        return true;
+        /* A buffer that lacks its old value outlives its publication if the
+         * file is removed, and a sparse one must then remember its cut. */
+        return w->draft.written || w->before.size == 0;
     }
     /* `fresh` means that the buffer replaces the whole value. Such a buffer is
      * dirty even without edits: another client may have created the file
@@ -610,7 +613,7 @@ void fs_writing_write(struct fs_writing *w, struct fs_handle *h,
                       uint64_t offset, struct bytes more, bool append)
 {
     const uint64_t size = fs_writing_size(w);
-    must(append || w->before.size == 0);
+    must(append ? !fs_writing_is_sparse(w) : fs_writing_offset(w) == 0);
     if (append) {
         fs_replacement_add_appends(w);
         offset = size;
@@ -690,8 +693,9 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
         edited(w);
         return;
     }
-    must(size == 0 || w->before.size == 0);
-    w->before = (struct fs_before){0};
+    must(size == 0 || fs_writing_offset(w) == 0);
+    w->before = size > 0 ? w->before : (struct fs_before){0};
+    w->draft.written |= w->before.size > 0; /* see fs_writing_is_dirty() */
     w->edits = empties || emptied ? FS_EDITS_EMPTY : FS_EDITS_ANY;
     if (size <= w->refused_at) {
         w->refused = ST_OK;

@@ -13,6 +13,7 @@
 #include "fs/file/memory.h"
 #include "fs/file/orphans.h"
 #include "fs/file/pages.h"
+#include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
@@ -261,8 +262,9 @@ static void write_step(struct fs_call *c)
         return;
     }
     w = fs_writing_begin(h, &c->who);
-    if (w->before.size > 0 &&
-        !(append && fs_value_is_large(fs, w->before.size))) {
+    if (append ? w->before.size > 0 && (fs_writing_is_sparse(w) ||
+                                        !fs_value_is_large(fs, w->before.size))
+               : !fs_writing_takes_edit(w)) {
         fs_handle_fetch(c, h, write_step);
         return;
     }
@@ -325,7 +327,7 @@ static void fallocate_step(struct fs_call *c)
     }
     const uint64_t offset = (uint64_t)c->offset;
     struct fs_writing *w = fs_writing_begin(c->handle, &c->who);
-    if (w->before.size > 0) {
+    if (!fs_writing_takes_edit(w)) {
         fs_handle_fetch(c, c->handle, fallocate_step);
         return;
     }

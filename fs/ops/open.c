@@ -26,6 +26,7 @@
 #include "fs/file/memory.h"
 #include "fs/file/orphans.h"
 #include "fs/file/pages.h"
+#include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
 #include "fs/notify/replay.h"
@@ -64,13 +65,26 @@ static bool must_be_current(const struct fs_writing *w)
                container_of(w->views.next, struct fs_handle, shown));
 }
 
+/* Returns the sparse buffer that the open needs the value of, or NULL. */
+static struct fs_writing *buffer_to_fill(const struct fs_call *c,
+                                         const struct fs_node *n)
+{
+    return (c->flags & O_ACCMODE) != O_WRONLY ? fs_sparse_buffer(n) : NULL;
+}
+
 /* A view of the file, which has this value (NULL: none yet); or of what its own
  * process has written to it. */
 static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
                                      const struct kv_item *item)
 {
     struct fs_writing *w = writing_for(c, n);
+    struct fs_writing *sparse = buffer_to_fill(c, n);
     struct fs_handle *h = fs_handle_new(c, n);
+    if (sparse != NULL && !fs_writing_is_publishing(sparse) && item != NULL &&
+        item->value.size == item->value_size &&
+        item->mod_revision >= sparse->base_revision) {
+        fs_writing_rebase(sparse, item);
+    }
     if (item != NULL) {
         fs_handle_pin(h, item);
     }
@@ -95,6 +109,8 @@ static struct fs_handle *open_handle(struct fs_call *c, struct fs_node *n,
 static bool waits(struct fs_call *c, struct fs_node *n, fs_step *next)
 {
     return fs_publish_waits(c, n, writing_for(c, n), next) ||
+           (is_for_writing(c->flags) &&
+            fs_publish_waits(c, NULL, buffer_to_fill(c, n), next)) ||
            (is_for_writing(c->flags) && fs_cache_waits(c, n, next));
 }
 
@@ -248,10 +264,8 @@ static void ask_for_value(struct fs_call *c)
     struct kv_range_spec *range = fs_call_read(c, c->node);
     range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
     /* A value that is cut off at once need not be fetched. */
-    range->keys_only =
-        (c->flags & O_TRUNC) != 0 ||
-        ((c->flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND) &&
-         fs_value_is_large(c->fs, c->node->size));
+    range->keys_only = (c->flags & O_TRUNC) != 0 ||
+                       fs_open_needs_no_value(c->fs, c->node, c->flags);
     fs_call_ask_or_fail(c, opened);
 }
 

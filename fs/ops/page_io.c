@@ -148,9 +148,9 @@ static struct bytes with_tail(struct fs_call *c, struct bytes data)
         }
         if (w->edits != FS_EDITS_EMPTY && from >= w->had &&
             from >= w->before.size) {
-            buf_append(&c->data,
-                       fs_slice(buf_bytes(&w->draft.content),
-                                from - w->before.size, c->size - c->data.size));
+            buf_append(&c->data, fs_slice(buf_bytes(&w->draft.content),
+                                          from - fs_writing_offset(w),
+                                          c->size - c->data.size));
         } else {
             fs_page_cache_mark_stale(c->handle->node);
         }
@@ -180,8 +180,10 @@ static void reply_pages(struct fs_call *c, struct bytes value)
     struct bytes data = fs_slice(value, offset, c->size);
     /* Record how far the handle has read. Limit that to the size of the
      * handle's own copy of the file, which may be older than `value`. */
-    fs_handle_pages_were_read(
-        h, offset, fs_slice(fs_handle_content(h), offset, c->size).size);
+    const uint64_t left =
+        fs_handle_size(h) > offset ? fs_handle_size(h) - offset : 0;
+    fs_handle_pages_were_read(h, offset,
+                              left < c->size ? (size_t)left : c->size);
     if (data.size < c->size) {
         data = with_tail(c, data);
     }

@@ -20,6 +20,7 @@
 #include "fs/file/orphans.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
@@ -63,7 +64,7 @@ static void truncate_handle(struct fs_call *c)
         return;
     }
     w = fs_writing_begin(h, &c->who);
-    if (w->before.size > 0 && c->size > 0) {
+    if (c->size > 0 && !fs_writing_takes_edit(w)) {
         fs_handle_fetch(c, h, truncate_handle);
         return;
     }
@@ -124,10 +125,17 @@ static void truncate_item(struct fs_call *c, const struct kv_item *item)
     }
     struct fs_handle *h = fs_handle_inner(fs, n);
     h->access = FS_ACCESS_WRITE;
+    h->flags = O_WRONLY;
     if (item != NULL) {
         fs_handle_pin(h, item);
     }
     struct fs_writing *w = fs_writing_begin(h, &c->who);
+    if (c->size > 0 && !fs_writing_takes_edit(w)) {
+        fs_writing_discard(w);
+        fs_handle_free(h);
+        truncate_path(c); /* a reader has opened it since the request */
+        return;
+    }
     fs_writing_truncate(w, c->size);
     const bool publishes = fs_writing_is_ready(w);
     if (publishes) {
@@ -167,7 +175,7 @@ static void truncate_path(struct fs_call *c)
         if (may_not_write(c)) {
             return;
         }
-        if (w->before.size > 0 && c->size > 0) {
+        if (c->size > 0 && !fs_writing_takes_edit(w)) {
             fs_handle_fetch(
                 c, container_of(w->views.next, struct fs_handle, shown),
                 truncate_fetched);
@@ -192,7 +200,7 @@ static void truncate_path(struct fs_call *c)
         }
         return;
     }
-    (void)fs_call_read(c, n);
+    fs_call_read(c, n)->keys_only = fs_open_needs_no_value(c->fs, n, O_WRONLY);
     fs_call_ask_or_fail(c, truncate_got);
 }
 

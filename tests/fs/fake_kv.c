@@ -213,7 +213,11 @@ static bool prepare(const struct fake_kv *f, struct arena *a,
             must(f->status.behind_min > 0);
             struct store_splice *splice = arena_new(a, 1, sizeof *splice);
             *splice = (struct store_splice){.base = op->put.behind,
-                                            .head = op->put.behind_size};
+                                            .head = op->put.behind_size,
+                                            .ranges = op->put.ranges,
+                                            .sets_times_sum =
+                                                op->put.ranges.size > 0};
+            must(f->status.patches || splice->ranges.size == 0);
             op->put.splice = splice;
         }
     }
@@ -402,6 +406,7 @@ static void status(struct kv *kv, struct kv_status *ret)
     *ret = f->status;
     ret->plain = f->server != FAKE_MEMBER;
     ret->behind_min = ret->plain ? 0 : ret->behind_min;
+    ret->patches = ret->patches && ret->behind_min > 0;
 }
 
 static enum status authorize(struct fake_kv *f, const struct kv_call *call,
@@ -541,7 +546,8 @@ void fake_kv_init(struct fake_kv *f)
                                    .log_entries = 5077,
                                    .keys_count = 3,
                                    .request_bytes_max = 1536 * 1024,
-                                   .behind_min = 1};
+                                   .behind_min = 1,
+                                   .patches = true};
     list_init(&f->requests);
     list_init(&f->watches);
 }

@@ -1,5 +1,5 @@
 fs_test = executable('fs_test',
-  'file/append_only_test.c', 'control/control_test.c', 'file/draft_test.c', 'fake_kv.c', 'ops/user_xattr_test.c', 'handover_test.c', 'core/attr_cache_test.c', 'ops/lag_test.c', 'control/lease_test.c', 'notify/empty_dirs_test.c', 'lock/lock_table_test.c', 'lock/lock_test.c', 'ops/lookup_test.c',
+  'file/append_only_test.c', 'file/sparse_test.c', 'control/control_test.c', 'file/draft_test.c', 'fake_kv.c', 'ops/user_xattr_test.c', 'handover_test.c', 'core/attr_cache_test.c', 'ops/lag_test.c', 'control/lease_test.c', 'notify/empty_dirs_test.c', 'lock/lock_table_test.c', 'lock/lock_test.c', 'ops/lookup_test.c',
   'lock/fence_test.c', 'lock/limits_test.c',
   'file/close_notice_test.c',
   'core/links_test.c', '../lib/kv/link_model.c',

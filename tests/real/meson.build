@@ -96,6 +96,7 @@ real_tests = {
   'cluster/cluster': [300, []],
   'cluster/cluster_restart': [300, []],
   'ops/etcdctl': [300, []],
+  'fs/edits': [400, []],
   'fs/large': [400, []],
   'fs/lease': [400, []],
   'fs/lease_rights': [200, []],
