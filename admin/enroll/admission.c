@@ -128,6 +128,14 @@ static enum status replace_abandoned(struct agent *a, struct operation *op,
     return machine_remove(a, id);
 }
 
+static bool may_collide(const struct buf *other, const void *arg)
+{
+    const struct operation *op = arg;
+    return fields_has(other, "kind", "member") ||
+           fields_has(other, "key", op->key) ||
+           fields_has(other, "name", fields_get(&op->machine, "name"));
+}
+
 /* Checks the joining machine against the registered machines. If it left a
  * record in an earlier attempt with another token, that record is removed. A
  * new member is refused if another member has its name or address. A machine
@@ -139,7 +147,8 @@ static enum status check_unique(struct agent *a, struct operation *op)
     struct registry_member member;
     const bool is_member = fields_has(&op->machine, "kind", "member");
     bool is_taken = false, is_ambiguous = false;
-    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    enum status st =
+        registry_select(a->registry, RECORD_MACHINE, may_collide, op, &ids);
     registry_each (id, &ids) {
         if (st != ST_OK || registry_get(a->registry, RECORD_MACHINE, id, &other,
                                         NULL) != ST_OK) {

@@ -52,7 +52,7 @@ enum status machine_own_member(struct agent *a, const char *id,
         return st;
     }
     struct buf ids = {0}, other = {0};
-    st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    st = registry_list_members(a->registry, &ids);
     /* Skip the machine itself. It may have added the member ID to its record
      * since the caller read it, and would then look like another owner. */
     registry_each (other_id, &ids) {

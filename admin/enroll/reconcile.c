@@ -373,7 +373,7 @@ static enum status purge_removed(struct agent *a)
 {
     struct buf ids = {0}, record = {0};
     int64_t oldest = pki_ca_oldest(a->ca);
-    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    enum status st = registry_list_members(a->registry, &ids);
     registry_each (id, &ids) {
         if (st == ST_OK) {
             st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
@@ -401,20 +401,27 @@ static enum status purge_removed(struct agent *a)
     return st == ST_NOT_FOUND ? ST_OK : st;
 }
 
+static bool has_expired(const struct buf *token, const void *arg)
+{
+    (void)arg;
+    return fields_number(token, "expires") <= pki_now_s();
+}
+
 enum status reconcile_cluster(struct agent *a)
 {
     struct buf ids = {0}, record = {0};
-    enum status st = registry_list(a->registry, RECORD_TOKEN, &ids);
+    enum status st =
+        registry_select(a->registry, RECORD_TOKEN, has_expired, NULL, &ids);
     registry_each (id, &ids) {
         if (st == ST_OK &&
             registry_get(a->registry, RECORD_TOKEN, id, &record, NULL) ==
                 ST_OK &&
-            fields_number(&record, "expires") <= pki_now_s()) {
+            has_expired(&record, NULL)) {
             st = machine_remove(a, id);
         }
     }
     if (st == ST_OK) {
-        st = registry_list(a->registry, RECORD_MACHINE, &ids);
+        st = registry_list_members(a->registry, &ids);
     }
     registry_each (id, &ids) {
         if (st == ST_OK && is_gone(a, id, &record)) {

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "lib/base/arena.h"
+#include "lib/base/codec.h"
 #include "lib/base/hmap.h"
 #include "lib/base/text.h"
 
@@ -317,8 +318,10 @@ static void auth_done(struct kv_call *call)
     for (size_t i = 0; lists && i < r->auth.result.names_count; i++) {
         const struct bytes name = r->auth.result.names[i];
         if (bytes_starts_with(name, prefix)) {
-            buf_append(&r->bytes, bytes_after(name, prefix.size));
-            buf_append_byte(&r->bytes, 0);
+            struct auth_facts facts;
+            auth_facts(node_auth(r->node), name, &facts);
+            write_sized(&r->bytes, bytes_after(name, prefix.size));
+            write_sized(&r->bytes, facts.secret);
         }
     }
     finish(r, call->status);
@@ -399,27 +402,45 @@ enum status registry_barrier(struct registry *r)
 }
 
 static enum status list_names(struct registry *r, enum auth_op op,
-                              const char *user, struct buf *ret)
+                              const char *user, registry_filter *is_wanted,
+                              const void *arg, struct buf *ret)
 {
     const enum status st =
         auth_request(r, &(struct auth_spec){.op = op, .user = bytes_of(user)});
+    struct reader all =
+        reader_of(st == ST_OK ? buf_bytes(&r->bytes) : BYTES_NONE);
+    struct buf record = {0};
     buf_clear(ret);
-    if (st == ST_OK) {
-        buf_append(ret, buf_bytes(&r->bytes));
+    while (all.left.size > 0) {
+        const struct bytes id = read_sized(&all);
+        buf_clear(&record);
+        buf_append(&record, read_sized(&all));
+        if (is_wanted == NULL || is_wanted(&record, arg)) {
+            buf_append(ret, id);
+            buf_append_byte(ret, 0);
+        }
     }
+    buf_fini(&record);
     return st;
+}
+
+enum status registry_select(struct registry *r, const char *prefix,
+                            registry_filter *is_wanted, const void *arg,
+                            struct buf *ret)
+{
+    return list_names(r, AUTH_USER_LIST, prefix, is_wanted, arg, ret);
 }
 
 enum status registry_list(struct registry *r, const char *prefix,
                           struct buf *ret)
 {
-    return list_names(r, AUTH_USER_LIST, prefix, ret);
+    return registry_select(r, prefix, NULL, NULL, ret);
 }
 
 enum status registry_roles(struct registry *r, const char *user,
                            struct buf *ret)
 {
-    return list_names(r, AUTH_USER_GET, user, ret);
+    return list_names(r, AUTH_USER_GET, user, NULL, NULL, ret);
 }
 
 enum status registry_permissions(struct registry *r, const char *role,
@@ -434,6 +455,17 @@ enum status registry_permissions(struct registry *r, const char *role,
         *ret_count = r->permissions_count;
     }
     return st;
+}
+
+static bool is_member(const struct buf *record, const void *arg)
+{
+    (void)arg;
+    return fields_has(record, "kind", "member");
+}
+
+enum status registry_list_members(struct registry *r, struct buf *ret)
+{
+    return registry_select(r, RECORD_MACHINE, is_member, NULL, ret);
 }
 
 static enum status store(struct registry *r, enum auth_op op,

@@ -71,6 +71,14 @@ enum status registry_barrier(struct registry *r) MUST_USE;
  * registry_barrier(), it waits for all earlier changes. */
 enum status registry_list(struct registry *r, const char *prefix,
                           struct buf *ret) MUST_USE;
+/* Like registry_list(), but lists only the records for which `is_wanted`
+ * returns true. That is far cheaper than a registry_get() for each. */
+typedef bool registry_filter(const struct buf *record, const void *arg);
+enum status registry_select(struct registry *r, const char *prefix,
+                            registry_filter *is_wanted, const void *arg,
+                            struct buf *ret) MUST_USE;
+/* Lists the machines that are members. */
+enum status registry_list_members(struct registry *r, struct buf *ret) MUST_USE;
 
 /* Lists the user's roles, each terminated by a NUL, or returns
  * ST_USER_NOT_FOUND. */
