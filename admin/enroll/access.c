@@ -140,6 +140,34 @@ enum status access_apply(struct agent *a, const char *user, const char *role,
     return st == ST_OK ? registry_ensure(a->registry, &step) : st;
 }
 
+enum status access_sync(struct agent *a, const char *id, struct buf *ret_record)
+{
+    char name[RECORD_NAME_SIZE];
+    struct buf applied = {0};
+    enum status st;
+    (void)record_name(RECORD_MACHINE, id, name);
+    /* Another member may change the record and the role at the same time. The
+     * last one to finish has applied the record that remains. */
+    while ((st = registry_get(a->registry, RECORD_MACHINE, id, ret_record,
+                              NULL)) == ST_OK &&
+           !bytes_equal(buf_bytes(ret_record), buf_bytes(&applied))) {
+        buf_clear(&applied);
+        buf_append(&applied, buf_bytes(ret_record));
+        st = access_apply(a, name, name, &applied);
+        if (st != ST_OK) {
+            break;
+        }
+    }
+    buf_fini(&applied);
+    if (st == ST_USER_NOT_FOUND) { /* do not leave the role behind */
+        st = registry_ensure(a->registry,
+                             &(struct auth_spec){.op = AUTH_ROLE_DELETE,
+                                                 .role = bytes_of(name)});
+        return st == ST_OK ? ST_NOT_FOUND : st;
+    }
+    return st;
+}
+
 enum status operation_grant(struct agent *a, struct operation *op)
 {
     const char *user = fields_get(&op->request, "user");

@@ -1,9 +1,12 @@
-/* Join tokens, and the admission of the machines that use them.
+/* The admission of the machines that use join tokens.
  *
  * A machine claims a token by creating its machine record (registry.h), which
  * holds its public key. The record is named after the token's ID, so only one
  * machine can create it. The join is complete once the machine has its role, a
  * new member is added as a learner, and the token is deleted.
+ *
+ * A counted token stays, and each of its machines reserves a use (uses.c)
+ * before it creates its record.
  *
  * The machine that has claimed the token can retry its request after any
  * step. */
@@ -11,13 +14,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "admin/enroll/agent.h"
 #include "lib/base/text.h"
 #include "lib/pki/request.h"
 
-#define TOKENS_MAX 1000
 #define STARTING_S 10 /* the time that a new member has to start */
 
 static enum status refuse_token(struct operation *op)
@@ -141,17 +142,19 @@ static bool may_collide(const struct buf *other, const void *arg)
  * new member is refused if another member has its name or address. A machine
  * that runs deployment agents needs a name that no other machine has, because
  * its agents write to keys that contain the name. */
-static enum status check_unique(struct agent *a, struct operation *op)
+static enum status check_unique(struct agent *a, struct operation *op,
+                                const char *own)
 {
     struct buf ids = {0}, other = {0};
     struct registry_member member;
     const bool is_member = fields_has(&op->machine, "kind", "member");
-    bool is_taken = false, is_ambiguous = false;
+    bool is_taken = false, is_ambiguous = false, may_vanish = true;
     enum status st =
         registry_select(a->registry, RECORD_MACHINE, may_collide, op, &ids);
     registry_each (id, &ids) {
-        if (st != ST_OK || registry_get(a->registry, RECORD_MACHINE, id, &other,
-                                        NULL) != ST_OK) {
+        if (st != ST_OK || strcmp(id, own) == 0 ||
+            registry_get(a->registry, RECORD_MACHINE, id, &other, NULL) !=
+                ST_OK) {
             continue;
         }
         if (fields_has(&other, "key", op->key) && strcmp(id, a->id) != 0) {
@@ -164,14 +167,23 @@ static enum status check_unique(struct agent *a, struct operation *op)
             st = replace_abandoned(a, op, id, &other);
             is_taken |= st == ST_EXISTS;
             st = st == ST_EXISTS ? ST_OK : st;
-        } else if (!fields_has(&other, "agents", "") ||
-                   !fields_has(&op->machine, "agents", "")) {
-            is_ambiguous |=
-                fields_has(&other, "name", fields_get(&op->machine, "name"));
+        } else if (fields_has(&other, "name",
+                              fields_get(&op->machine, "name")) &&
+                   (!fields_has(&other, "agents", "") ||
+                    !fields_has(&op->machine, "agents", ""))) {
+            is_ambiguous = true;
+            may_vanish &= !fields_has(&other, "ephemeral", "");
         }
     }
     buf_fini(&ids);
     buf_fini(&other);
+    if (st == ST_OK && is_ambiguous && may_vanish) {
+        return fault_set(&op->why, ST_BUSY,
+                         "an ephemeral machine has the name '%s' until it is "
+                         "removed for its silence; if it is still running, "
+                         "join with a different --name",
+                         fields_get(&op->machine, "name"));
+    }
     if (st == ST_OK && is_ambiguous) {
         return fault_set(
             &op->why, ST_INVALID,
@@ -195,20 +207,39 @@ static enum status check_unique(struct agent *a, struct operation *op)
     return st == ST_NOT_FOUND ? ST_OK : st;
 }
 
-static enum status claim(struct agent *a, struct operation *op, const char *id,
-                         struct buf *token)
+static enum status prepare(struct agent *a, struct operation *op,
+                           const char *id, const struct buf *token)
 {
     enum status st = describe(op, token);
     fields_set_number(&op->machine, "generation", pki_ca_generation(a->ca));
-    if (st == ST_OK) {
-        st = reconcile_cluster(a);
+    st = st == ST_OK ? reconcile_cluster(a) : st;
+    return st == ST_OK ? check_unique(a, op, id) : st;
+}
+
+/* Creates the machine's record. Another member may have admitted the same name
+ * since check_unique(). At least one of the two notices that, and retries. */
+static enum status create_record(struct agent *a, struct operation *op,
+                                 const char *id)
+{
+    enum status st =
+        registry_create(a->registry, RECORD_MACHINE, id, &op->machine);
+    st = st == ST_OK ? machine_check_name(a, id, &op->machine) : st;
+    if (st == ST_EXISTS) {
+        st = registry_delete(a->registry, RECORD_MACHINE, id);
+        return st != ST_OK ? st
+                           : fault_set(&op->why, ST_BUSY,
+                                       "another machine is joining with the "
+                                       "name '%s'",
+                                       fields_get(&op->machine, "name"));
     }
-    if (st == ST_OK) {
-        st = check_unique(a, op);
-    }
-    if (st == ST_OK) {
-        st = registry_create(a->registry, RECORD_MACHINE, id, &op->machine);
-    }
+    return st;
+}
+
+static enum status claim(struct agent *a, struct operation *op, const char *id,
+                         struct buf *token)
+{
+    enum status st = prepare(a, op, id, token);
+    st = st == ST_OK ? create_record(a, op, id) : st;
     if (st != ST_OK) {
         return st == ST_USER_EXISTS ? refuse_token(op) : st;
     }
@@ -254,13 +285,26 @@ static enum status add_member(struct agent *a, struct operation *op,
                : st;
 }
 
+static bool admits(const struct operation *op, const struct buf *token,
+                   const char *hash_field)
+{
+    return pki_secret_matches(fields_get(&op->request, "secret"),
+                              fields_get(token, hash_field)) &&
+           fields_number(token, "expires") > pki_now_s();
+}
+
+static void log_join(const struct operation *op, const char *id)
+{
+    log_info("machine '%s' (%s) joined as a %s",
+             fields_get(&op->machine, "name"), id,
+             fields_get(&op->machine, "kind"));
+}
+
 static enum status use_token(struct agent *a, struct operation *op,
                              const char *id, struct buf *token)
 {
     char name[RECORD_NAME_SIZE];
-    if (!pki_secret_matches(fields_get(&op->request, "secret"),
-                            fields_get(token, "hash")) ||
-        fields_number(token, "expires") <= pki_now_s()) {
+    if (!admits(op, token, "hash")) {
         return refuse_token(op);
     }
     enum status st = op->machine.size == 0 ? claim(a, op, id, token) : ST_OK;
@@ -274,11 +318,72 @@ static enum status use_token(struct agent *a, struct operation *op,
         st = registry_delete(a->registry, RECORD_TOKEN, id);
     }
     if (st == ST_OK) {
-        log_info("machine '%s' (%s) joined as a %s",
-                 fields_get(&op->machine, "name"), id,
-                 fields_get(&op->machine, "kind"));
+        log_join(op, id);
     }
     return st;
+}
+
+static enum status claim_use(struct agent *a, struct operation *op,
+                             const char *id, const struct buf *token)
+{
+    const char *token_id = fields_get(&op->request, "id");
+    const char *silence = fields_get(token, "ephemeral");
+    if (!admits(op, token, "counted-hash") ||
+        fields_has(token, "kind", "member")) {
+        return refuse_token(op);
+    }
+    if (silence[0] != '\0' && fields_has(&op->request, "heartbeats", "")) {
+        return fault_set(&op->why, ST_INVALID,
+                         "the join token is for ephemeral machines, which need "
+                         "keelfs 0.5.0 or later: upgrade this machine");
+    }
+    enum status st = prepare(a, op, id, token);
+    fields_set(&op->machine, "token", token_id);
+    fields_set(&op->machine, "ephemeral", silence);
+    if (st == ST_OK &&
+        (st = uses_begin(a, token_id, fields_number(token, "count"), id)) ==
+            ST_DENIED) {
+        return fault_set(&op->why, ST_DENIED,
+                         "the join token has admitted all of its %s machines, "
+                         "or was revoked: run 'keelfs token create' on a "
+                         "member to get a new one",
+                         fields_get(token, "count"));
+    }
+    st = st == ST_OK ? create_record(a, op, id) : st;
+    if (st == ST_OK) {
+        log_join(op, id);
+    }
+    /* ST_USER_EXISTS: an earlier request of the machine has overtaken this. */
+    return st == ST_USER_EXISTS ? ST_BUSY : st;
+}
+
+/* Admits a machine with a counted token, or completes such an admission.
+ * Returns ST_NOT_FOUND if the request is neither. */
+static enum status join_counted(struct agent *a, struct operation *op)
+{
+    const char *token_id = fields_get(&op->request, "id");
+    char id[PKI_ID_SIZE];
+    struct buf token = {0};
+    pki_machine_id(token_id, op->key, id);
+    enum status st =
+        registry_get(a->registry, RECORD_MACHINE, id, &op->machine, NULL);
+    if (st == ST_OK && !fields_has(&op->machine, "key", op->key)) {
+        return refuse_token(op);
+    }
+    if (st == ST_NOT_FOUND &&
+        (st = registry_get(a->registry, RECORD_TOKEN, token_id, &token,
+                           NULL)) == ST_OK) {
+        st = fields_has(&token, "count", "") ? ST_NOT_FOUND
+                                             : claim_use(a, op, id, &token);
+    }
+    buf_fini(&token);
+    if (st == ST_OK &&
+        (st = access_sync(a, id, &op->machine)) == ST_NOT_FOUND) {
+        return ST_BUSY; /* the machine has just been removed */
+    }
+    st = st == ST_OK ? uses_end(a, token_id, id) : st;
+    fields_set(&op->response, "id", id);
+    return st == ST_OK ? issuance_equip(a, op, id) : st;
 }
 
 static enum status add_initial_cluster(struct agent *a, struct operation *op)
@@ -316,8 +421,12 @@ enum status operation_join(struct agent *a, struct operation *op)
     if (!pki_is_id(id) || op->key[0] == '\0') {
         return refuse_token(op);
     }
-    enum status st =
-        registry_get(a->registry, RECORD_MACHINE, id, &op->machine, NULL);
+    enum status st = join_counted(a, op);
+    if (st != ST_NOT_FOUND) {
+        return st;
+    }
+    fields_set(&op->response, "id", id);
+    st = registry_get(a->registry, RECORD_MACHINE, id, &op->machine, NULL);
     const bool is_known = st == ST_OK;
     if (is_known && !fields_has(&op->machine, "key", op->key)) {
         return refuse_token(op);
@@ -340,86 +449,4 @@ enum status operation_join(struct agent *a, struct operation *op)
         st = st == ST_OK ? add_initial_cluster(a, op) : st;
     }
     return st == ST_OK ? issuance_equip(a, op, id) : st;
-}
-
-/* --- creating, listing and revoking join tokens --- */
-
-enum status operation_token_create(struct agent *a, struct operation *op)
-{
-    static const char *const copied[] = {"hash", "expires", "kind", "prefix",
-                                         "agents"};
-    const char *id = fields_get(&op->request, "token");
-    struct buf ids = {0}, record = {0};
-    enum status st = pki_is_id(id)
-                         ? registry_list(a->registry, RECORD_TOKEN, &ids)
-                         : ST_INVALID;
-    if (ids.size >= (size_t)TOKENS_MAX * PKI_ID_SIZE) {
-        st = fault_set(&op->why, ST_INVALID,
-                       "cannot create a token: there are %d unused tokens "
-                       "already; revoke some with 'keelfs token revoke'",
-                       TOKENS_MAX);
-    }
-    for (size_t i = 0; i < count_of(copied); i++) {
-        fields_set(&record, copied[i], fields_get(&op->request, copied[i]));
-    }
-    if (st == ST_OK) {
-        st = registry_create(a->registry, RECORD_TOKEN, id, &record);
-    }
-    struct buf address = {0};
-    (void)pki_write_enrollment(a->options->advertise_peer_urls, &address);
-    fields_set(&op->response, "address", fields_text(&address));
-    fields_set(&op->response, "hash", pki_ca_hash(a->ca));
-    buf_fini(&address);
-    buf_fini(&ids);
-    buf_fini(&record);
-    /* ST_USER_EXISTS is no error: an earlier attempt of this request has
-     * created the record. */
-    return st == ST_USER_EXISTS ? ST_OK : st;
-}
-
-/* cmd/ctl/setup/admin.c parses the columns of the response. */
-enum status operation_token_list(struct agent *a, struct operation *op)
-{
-    struct buf ids = {0}, record = {0}, text = {0};
-    const enum status st = registry_list(a->registry, RECORD_TOKEN, &ids);
-    registry_each (id, &ids) {
-        char until[64] = "";
-        struct tm t;
-        if (registry_get(a->registry, RECORD_TOKEN, id, &record, NULL) !=
-            ST_OK) {
-            continue;
-        }
-        const time_t expires = (time_t)fields_number(&record, "expires");
-        if (expires > pki_now_s() && gmtime_r(&expires, &t) != NULL) {
-            (void)strftime(until, sizeof until, "%Y-%m-%d %H:%M:%S UTC", &t);
-            buf_printf(&text, "%s, %s%s%s%s%s, expires %s\n", id,
-                       fields_get(&record, "kind"),
-                       fields_has(&record, "prefix", "") ? "" : " of ",
-                       fields_get(&record, "prefix"),
-                       fields_has(&record, "agents", "") ? "" : ", agent for ",
-                       fields_get(&record, "agents"), until);
-        }
-    }
-    fields_set(&op->response, "text", fields_text(&text));
-    buf_fini(&ids);
-    buf_fini(&record);
-    buf_fini(&text);
-    return st;
-}
-
-enum status operation_token_revoke(struct agent *a, struct operation *op)
-{
-    const char *id = fields_get(&op->request, "token");
-    struct buf record = {0};
-    const enum status st =
-        registry_get(a->registry, RECORD_TOKEN, id, &record, NULL);
-    buf_fini(&record);
-    if (st == ST_NOT_FOUND) {
-        return fault_set(&op->why, ST_INVALID,
-                         "no unused token has the ID %s: 'keelfs token list' "
-                         "shows the unused join tokens, and 'keelfs machine "
-                         "list' shows the machines that have already joined",
-                         id);
-    }
-    return st == ST_OK ? machine_remove(a, id) : st;
 }

@@ -24,6 +24,7 @@ struct agent {
     /* The remote mounts that have contacted this member recently
      * (presence.c). */
     struct buf mounts;
+    struct ephemerals *ephemerals;
 
     /* The state of relocation.c, which handles changes of address. */
     char url[NODE_HINT_SIZE]; /* the first advertised peer URL */
@@ -55,7 +56,32 @@ enum status identity_replace_ca(struct agent *a, struct pki_ca *ca,
  * grants it to `user`. It can be repeated after any step. */
 enum status access_apply(struct agent *a, const char *user, const char *role,
                          const struct buf *access) MUST_USE;
+/* Makes the role of the mount-only machine `id` match its record, which is left
+ * in *ret_record. Returns ST_NOT_FOUND if the machine has been removed. */
+enum status access_sync(struct agent *a, const char *id,
+                        struct buf *ret_record) MUST_USE;
 bool access_allows_writing(const struct buf *access, struct bytes key);
+
+/* --- uses.c: the uses of a counted token --- */
+
+/* Reserves one of the token's `count` uses for the machine, or finds the one
+ * that it has reserved. ST_DENIED: none is left, or the token is gone. */
+enum status uses_begin(struct agent *a, const char *token, int64_t count,
+                       const char *machine) MUST_USE;
+/* Ends the reservation: another join of the machine takes another use. */
+enum status uses_end(struct agent *a, const char *token,
+                     const char *machine) MUST_USE;
+enum status uses_count(struct agent *a, const char *token,
+                       int64_t *ret) MUST_USE;
+/* Deletes the records of the uses of tokens that no longer exist. */
+enum status uses_purge(struct agent *a) MUST_USE;
+
+/* --- ephemeral.c: removing silent machines --- */
+
+struct ephemerals *ephemerals_new(void);
+void ephemerals_free(struct ephemerals *e);
+/* Call it at least once a second, with or without a leader. */
+void ephemerals_check(struct agent *a, const struct registry_status *now);
 
 /* --- machines.c: finding and removing machines --- */
 
@@ -71,6 +97,10 @@ enum status machine_own_member(struct agent *a, const char *id,
 /* Sets the fields "members" and "endpoints" to the members' enrollment
  * addresses and client URLs. */
 enum status machine_addresses(struct agent *a, struct buf *to) MUST_USE;
+/* Returns ST_EXISTS if another machine than `id` has the name in `record`, and
+ * one of the two runs agents. */
+enum status machine_check_name(struct agent *a, const char *id,
+                               const struct buf *record) MUST_USE;
 /* Removes a machine's record, its join token and, if it is a member, its
  * membership. The machine need not exist. */
 enum status machine_remove(struct agent *a, const char *id) MUST_USE;
@@ -158,6 +188,7 @@ enum status operation_run(struct agent *a, struct operation *op) MUST_USE;
 OPERATION(grant);
 /* Defined in admission.c. */
 OPERATION(join);
+/* Defined in tokens.c. */
 OPERATION(token_create);
 OPERATION(token_list);
 OPERATION(token_revoke);
@@ -165,6 +196,7 @@ OPERATION(token_revoke);
 OPERATION(leave);
 OPERATION(machine_list);
 OPERATION(machine_remove);
+OPERATION(machine_set);
 /* Defined in relocation.c. */
 OPERATION(locate);
 /* Defined in issuance.c. */
@@ -188,6 +220,8 @@ enum status presence_ask(struct agent *a, const char *peer_url, const char *id,
  * (presence.c). */
 enum status presence_check(struct agent *a, struct operation *op) MUST_USE;
 
+/* Adds to the response what the calling machine may mount (issuance.c). */
+void issuance_describe(struct operation *op);
 /* Adds to the response the files for the PKI directory of machine `id`. A
  * certificate is issued unless the request has a current one (issuance.c). */
 enum status issuance_equip(struct agent *a, struct operation *op,

@@ -159,6 +159,7 @@ static void maintain(struct enroll *e)
         const enum status swept = now.is_leader ? reconcile_cluster(a) : ST_OK;
         e->version = st == ST_OK && swept == ST_OK ? now.version : 0;
     }
+    ephemerals_check(a, &now);
     const bool fetches =
         now.is_unlisted || (!now.has_leader && loop_now_ns() >= e->fetch_ns);
     if (fetches) {
@@ -218,6 +219,16 @@ static void finish(struct enroll *e, struct job *j)
         buf_clear(&op->response);
         fields_set(&op->response, "error",
                    has_text ? op->why.text : status_text(j->status));
+        /* Tells `keelfs join` that this member knows counted tokens. */
+        fields_set(&op->response, "counts", "true");
+    }
+    if (j->status == ST_OK && strcmp(op->name, "join") == 0) {
+        /* A machine that joins again has been silent under the same ID. The
+         * result is ignored, because the machine sends further heartbeats. */
+        struct fault unused;
+        const enum status st = reporter_note_heartbeat(
+            e->reporter, fields_get(&op->response, "id"), op->key, &unused);
+        (void)st;
     }
     if (j->status == ST_OK && strcmp(op->name, "renew") == 0) {
         reporter_note_call(e->reporter, &op->request, &op->response);
@@ -301,17 +312,24 @@ static void on_request(void *arg, struct grpc_http_request *r,
         report_site(e, j);
         return;
     }
-    if (is_over_share(e, j)) {
-        j->status = ST_TOO_MANY;
-        finish(e, j);
-        return;
-    }
     if (bytes_equal(method, bytes_of("POST")) && target.size > 1 &&
         target.size <= sizeof j->op.name) {
         memcpy(j->op.name, target.data + 1, target.size - 1);
     }
     (void)snprintf(j->op.key, sizeof j->op.key, "%s", grpc_http_peer_name(r));
     buf_append(&j->op.request, body);
+    if (strcmp(j->op.name, "heartbeat") == 0) {
+        j->status = reporter_note_heartbeat(e->reporter,
+                                            fields_get(&j->op.request, "id"),
+                                            j->op.key, &j->op.why);
+        finish(e, j);
+        return;
+    }
+    if (is_over_share(e, j)) {
+        j->status = ST_TOO_MANY;
+        finish(e, j);
+        return;
+    }
     if (strcmp(j->op.name, "report") == 0) {
         j->status =
             reporter_write(e->reporter, fields_get(&j->op.request, "id"),
@@ -513,6 +531,7 @@ enum status enroll_start(struct loop *loop, struct node *node,
     e->agent = (struct agent){.options = &e->options,
                               .dir = o->pki_dir,
                               .registry = registry_new(loop, node),
+                              .ephemerals = ephemerals_new(),
                               .tls = &e->server_tls,
                               .started_ns = loop_now_ns()};
     (void)snprintf(e->agent.url, sizeof e->agent.url, "%.*s",
@@ -573,6 +592,7 @@ void enroll_free(struct enroll *e)
     e->agent.tls->peers_gate->admits = NULL;
     registry_free(e->agent.registry);
     pki_ca_free(e->agent.ca);
+    ephemerals_free(e->agent.ephemerals);
     buf_fini(&e->agent.mounts);
     buf_fini(&e->agent.contacts);
     tls_free(e->tls);

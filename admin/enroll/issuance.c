@@ -29,12 +29,23 @@ static enum status add_cert(const struct agent *a, const struct pki_subject *s,
     return st;
 }
 
+void issuance_describe(struct operation *op)
+{
+    static const char *const copied[] = {"kind", "name", "url", "prefix",
+                                         "ephemeral"};
+    for (size_t i = 0; i < count_of(copied); i++) {
+        fields_set(&op->response, copied[i],
+                   fields_get(&op->machine, copied[i]));
+    }
+    fields_set_number(&op->response, "access",
+                      fields_number(&op->machine, "access"));
+}
+
 /* The certificate's contents come from the machine's record, never from the
  * request. */
 enum status issuance_equip(struct agent *a, struct operation *op,
                            const char *id)
 {
-    static const char *const copied[] = {"kind", "name", "url", "prefix"};
     char name[RECORD_NAME_SIZE];
     struct peer_address url = {.host = ""};
     struct pki_subject subject = {.name = record_name(RECORD_MACHINE, id, name),
@@ -49,10 +60,7 @@ enum status issuance_equip(struct agent *a, struct operation *op,
     }
     add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
     fields_set_number(&op->response, "lifetime", subject.lifetime_s);
-    for (size_t i = 0; i < count_of(copied); i++) {
-        fields_set(&op->response, copied[i],
-                   fields_get(&op->machine, copied[i]));
-    }
+    issuance_describe(op);
     return st != ST_OK ||
                    pki_is_current(a->ca, &subject,
                                   bytes_of(fields_get(&op->request, PKI_CERT)))
@@ -81,8 +89,15 @@ enum status operation_renew(struct agent *a, struct operation *op)
     /* No certificate was issued, so the machine already has one from the
      * current CA. Store that CA's generation (sequence number) in the machine's
      * record. */
+    /* This member may lag, and must not undo a `keelfs machine set`. */
+    st = registry_barrier(a->registry);
+    if (st == ST_OK) {
+        st = registry_get(a->registry, RECORD_MACHINE, id, &op->machine, NULL);
+    }
     fields_set_number(&op->machine, "generation", generation);
-    return registry_update(a->registry, RECORD_MACHINE, id, &op->machine);
+    return st == ST_OK
+               ? registry_update(a->registry, RECORD_MACHINE, id, &op->machine)
+               : st;
 }
 
 enum status operation_issue(struct agent *a, struct operation *op)

@@ -1,9 +1,10 @@
-/* Maps machine records to members, and lists and removes machines. */
+/* Maps machine records to members, and lists, changes and removes machines. */
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "admin/enroll/agent.h"
+#include "lib/base/comma_list.h"
 #include "lib/base/text.h"
 #include "lib/pki/request.h"
 
@@ -113,8 +114,9 @@ static enum status mark_removed(struct agent *a, const char *id)
 
 /* Deletes the reports of the machine's deployment agents, so that deployments
  * no longer wait for it. A machine chooses its own name, so this deletes only
- * keys that it could have written. */
-static void delete_reports(struct agent *a, const struct buf *record)
+ * keys that `record` let it write, and that `remaining` does not. */
+static enum status delete_reports(struct agent *a, const struct buf *record,
+                                  const struct buf *remaining)
 {
     static const char root[] = "/deploy/";
     struct buf key = {0}, found = {0};
@@ -133,7 +135,8 @@ static void delete_reports(struct agent *a, const struct buf *record)
         buf_printf(&key, "%s%.*s/machines/%s", root, size, service,
                    fields_get(record, "name"));
         if (fields_has(record, "kind", "member") ||
-            access_allows_writing(record, buf_bytes(&key))) {
+            (access_allows_writing(record, buf_bytes(&key)) &&
+             !access_allows_writing(remaining, buf_bytes(&key)))) {
             st = registry_delete_key(a->registry, buf_bytes(&key));
         }
         buf_resize(&key,
@@ -149,25 +152,37 @@ static void delete_reports(struct agent *a, const struct buf *record)
     }
     buf_fini(&key);
     buf_fini(&found);
+    /* Only a failure that a retry can overcome stops the caller. */
+    return st == ST_TIMEOUT || st == ST_NO_LEADER || st == ST_STOPPED ? st
+                                                                      : ST_OK;
 }
 
 static enum status remove_record(struct agent *a, const char *id,
                                  const struct buf *record)
 {
+    static const struct buf nothing = {0};
+    const bool is_member = fields_has(record, "kind", "member");
     char name[RECORD_NAME_SIZE];
     enum status st =
-        fields_has(record, "kind", "member")
+        is_member
             ? mark_removed(a, id)
             : registry_ensure(
                   a->registry,
                   &(struct auth_spec){
                       .op = AUTH_ROLE_DELETE,
                       .role = bytes_of(record_name(RECORD_MACHINE, id, name))});
+    /* Delete the reports once the machine cannot write them. For a mount-only
+     * machine, that is before its record goes and frees its name. */
+    if (st == ST_OK && !is_member) {
+        st = delete_reports(a, record, &nothing);
+    }
     if (st == ST_OK) {
         st = registry_delete(a->registry, RECORD_MACHINE, id);
     }
+    if (st == ST_OK && is_member) {
+        (void)delete_reports(a, record, &nothing); /* it logs a failure */
+    }
     if (st == ST_OK) {
-        delete_reports(a, record);
         log_info("machine '%s' (%s) was removed from the cluster, which no "
                  "longer accepts that machine's certificate",
                  fields_get(record, "name"), id);
@@ -216,7 +231,7 @@ enum status operation_leave(struct agent *a, struct operation *op)
 /* cmd/ctl/setup/admin.c parses the columns of the response. */
 enum status operation_machine_list(struct agent *a, struct operation *op)
 {
-    struct buf ids = {0}, record = {0}, text = {0};
+    struct buf ids = {0}, record = {0}, text = {0}, details = {0};
     const enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
     registry_each (id, &ids) {
         if (registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) !=
@@ -228,7 +243,13 @@ enum status operation_machine_list(struct agent *a, struct operation *op)
                    fields_get(&record, "name"), fields_get(&record, "kind"),
                    fields_get(&record, is_member ? "url" : "prefix"),
                    fields_number(&record, "generation"));
+        buf_printf(&details, "%s, %s, %s, %s\n", fields_get(&record, "token"),
+                   fields_get(&record, "ephemeral"),
+                   fields_get(&record, "agents"),
+                   fields_get(&record, "prefixes"));
     }
+    fields_set(&op->response, "details", fields_text(&details));
+    buf_fini(&details);
     fields_set(&op->response, "text", fields_text(&text));
     buf_fini(&ids);
     buf_fini(&record);
@@ -261,7 +282,7 @@ static enum status find_wanted(struct agent *a, struct operation *op,
     }
     if (st == ST_OK && count == 0 && named.size > 0) {
         st = fault_set(&op->why, ST_INVALID,
-                       "no machine has the ID %s: to remove a machine that has "
+                       "no machine has the ID %s: for a machine that has "
                        "this name, give its own ID:%s",
                        wanted, fields_text(&named));
     } else if (st == ST_OK && count == 0) {
@@ -293,4 +314,124 @@ enum status operation_machine_remove(struct agent *a, struct operation *op)
                          "'%s' is this machine: run 'keelfs leave'", wanted);
     }
     return st == ST_OK ? machine_remove(a, id) : st;
+}
+
+/* --- changing a machine's access --- */
+
+static bool has_same_name(const struct buf *other, const void *record)
+{
+    return fields_has(other, "name", fields_get(record, "name")) &&
+           (!fields_has(other, "agents", "") ||
+            !fields_has(record, "agents", ""));
+}
+
+enum status machine_check_name(struct agent *a, const char *id,
+                               const struct buf *record)
+{
+    struct buf ids = {0};
+    enum status st = registry_select(a->registry, RECORD_MACHINE, has_same_name,
+                                     record, &ids);
+    registry_each (other, &ids) {
+        st = strcmp(other, id) != 0 ? ST_EXISTS : st;
+    }
+    buf_fini(&ids);
+    return st;
+}
+
+/* Writes the prefix that a machine mounts if it only runs these agents. */
+static const char *agents_prefix(const char *agents, struct buf *ret)
+{
+    buf_clear(ret);
+    buf_printf(ret, "/deploy/%.*s/", (int)strcspn(agents, ","), agents);
+    return fields_text(ret);
+}
+
+/* Applies the fields that the request's "sets" names to `record`. */
+static enum status change_record(struct operation *op, const struct buf *old,
+                                 struct buf *record)
+{
+    static const char *const settable[] = {"kind", "prefix", "prefixes",
+                                           "agents"};
+    const char *sets = fields_get(&op->request, "sets");
+    struct buf prefix = {0};
+    buf_append(record, buf_bytes(old));
+    for (size_t i = 0; i < count_of(settable); i++) {
+        const char *value = fields_get(&op->request, settable[i]);
+        if (comma_list_has(sets, settable[i], strlen(settable[i])) &&
+            !fields_has(record, settable[i], value)) {
+            fields_set(record, settable[i], value);
+        }
+    }
+    /* The mount of a machine that only runs agents follows its services, or
+     * else the machine could still read the service that it has lost. */
+    const char *had = fields_get(old, "agents");
+    const bool follows =
+        !comma_list_has(sets, "prefix", 6) && had[0] != '\0' &&
+        fields_has(old, "kind", "read-only mount") &&
+        fields_has(old, "prefix", agents_prefix(had, &prefix)) &&
+        !fields_has(record, "agents", had);
+    if (follows) {
+        fields_set(record, "prefix",
+                   agents_prefix(fields_get(record, "agents"), &prefix));
+    }
+    buf_fini(&prefix);
+    if (follows && fields_has(record, "agents", "")) {
+        return fault_set(&op->why, ST_INVALID,
+                         "the machine would have nothing left to mount: add "
+                         "--prefix, or run 'keelfs machine remove'");
+    }
+    if (!pki_is_prefix(fields_get(record, "prefix")) ||
+        !(fields_has(record, "kind", "mount") ||
+          fields_has(record, "kind", "read-only mount"))) {
+        return fault_set(&op->why, ST_INVALID, "the access is not valid");
+    }
+    /* cmd/ctl/setup/mount_access.c describes this number. */
+    if (!fields_has(record, "prefix", fields_get(old, "prefix")) ||
+        !fields_has(record, "kind", fields_get(old, "kind"))) {
+        fields_set_number(record, "access", fields_number(old, "access") + 1);
+    }
+    return ST_OK;
+}
+
+enum status operation_machine_set(struct agent *a, struct operation *op)
+{
+    static const char *const shown[] = {"name", "kind", "prefix", "prefixes",
+                                        "agents"};
+    const char *wanted = fields_get(&op->request, "machine");
+    char id[PKI_ID_SIZE] = "";
+    struct buf old = {0}, record = {0};
+    enum status st = find_wanted(a, op, wanted, id);
+    if (st == ST_OK) {
+        st = registry_get(a->registry, RECORD_MACHINE, id, &old, NULL);
+    }
+    if (st == ST_OK && fields_has(&old, "kind", "member")) {
+        st = fault_set(&op->why, ST_INVALID,
+                       "'%s' is a member, and members have access to all keys",
+                       wanted);
+    }
+    st = st == ST_OK ? change_record(op, &old, &record) : st;
+    if (st == ST_OK && !fields_has(&record, "agents", "") &&
+        (st = machine_check_name(a, id, &record)) == ST_EXISTS) {
+        st = fault_set(&op->why, ST_INVALID,
+                       "another machine has the name '%s', and agents need "
+                       "unique names: remove one of the two machines",
+                       fields_get(&record, "name"));
+    }
+    const bool changes = !bytes_equal(buf_bytes(&old), buf_bytes(&record));
+    if (st == ST_OK && changes) {
+        st = registry_update(a->registry, RECORD_MACHINE, id, &record);
+    }
+    st = st == ST_OK ? access_sync(a, id, &record) : st;
+    st = st == ST_OK && changes ? delete_reports(a, &old, &record) : st;
+    for (size_t i = 0; i < count_of(shown); i++) {
+        fields_set(&op->response, shown[i], fields_get(&record, shown[i]));
+    }
+    fields_set(&op->response, "id", id);
+    fields_set_number(&op->response, "changed", changes);
+    fields_set_number(&op->response, "remounts",
+                      fields_number(&record, "access") >
+                          fields_number(&old, "access"));
+    buf_fini(&old);
+    buf_fini(&record);
+    return st;
 }

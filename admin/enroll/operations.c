@@ -31,6 +31,7 @@ static enum status status(struct agent *a, struct operation *op)
             registry_get(a->registry, RECORD_MACHINE, a->id, &record, &is_root);
     }
     buf_fini(&record);
+    issuance_describe(op);
     fields_set_number(&op->response, "applied", (int64_t)now.applied);
     fields_set_number(&op->response, "ready",
                       is_root && now.has_leader && !now.is_learner);
@@ -54,10 +55,13 @@ static const struct row {
     {"locate", MACHINE, false, operation_locate},
     {"leave", MACHINE, true, operation_leave},
     {"token-create", LOCAL, true, operation_token_create},
+    /* Members of 0.4.0 refuse this name, instead of ignoring the count. */
+    {"token-create-counted", LOCAL, true, operation_token_create},
     {"token-list", LOCAL, true, operation_token_list},
     {"token-revoke", LOCAL, true, operation_token_revoke},
     {"machine-list", LOCAL, true, operation_machine_list},
     {"machine-remove", LOCAL, true, operation_machine_remove},
+    {"machine-set", LOCAL, true, operation_machine_set},
     {"grant", LOCAL, true, operation_grant},
     {"issue", LOCAL, true, operation_issue},
     {"rotate-begin", LOCAL, true, operation_rotate_begin},
@@ -127,8 +131,14 @@ enum status operation_run(struct agent *a, struct operation *op)
 {
     for (size_t i = 0; i < count_of(rows); i++) {
         if (strcmp(rows[i].name, op->name) == 0) {
-            const enum status st = admit(a, op, &rows[i]);
-            return st == ST_OK ? rows[i].run(a, op) : st;
+            enum status st = admit(a, op, &rows[i]);
+            st = st == ST_OK ? rows[i].run(a, op) : st;
+            return st == ST_TOO_LARGE
+                       ? fault_set(&op->why, ST_INVALID,
+                                   "the cluster's users, roles and machines "
+                                   "have reached their limit of 1 MiB: remove "
+                                   "some with 'keelfs machine remove'")
+                       : st;
         }
     }
     return fault_set(&op->why, ST_INVALID,

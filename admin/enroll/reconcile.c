@@ -430,5 +430,6 @@ enum status reconcile_cluster(struct agent *a)
     }
     buf_fini(&ids);
     buf_fini(&record);
+    st = st == ST_OK ? uses_purge(a) : st;
     return st == ST_OK ? purge_removed(a) : st;
 }

@@ -444,7 +444,8 @@ static void diagnose_mounts(struct overview *o)
     const char *id = "";
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];
-        if (!m->is_member && !m->is_self && m->state == MACHINE_DOWN) {
+        if (!m->is_member && !m->is_self && !m->is_ephemeral &&
+            m->state == MACHINE_DOWN) {
             add_name(&down, m->name);
             id = down.count == 1 ? m->id : "ID";
         }

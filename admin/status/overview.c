@@ -203,11 +203,14 @@ static int64_t clock_error_s(const struct buf *fields)
            fields_number(fields, "clock_behind");
 }
 
-/* Returns the machine's row from the report of the member that had contact with
- * it most recently, or NULL. `hint` is the row's likely position. */
-static const struct buf *latest_contact(const struct collection *c,
-                                        const char *id, size_t hint)
+/* Returns the machine's row from the report in which that field is smallest, or
+ * an empty row if no report has the field. `hint` is the row's likely
+ * position. */
+static const struct buf *row_with_least(const struct collection *c,
+                                        const char *id, size_t hint,
+                                        const char *field)
 {
+    static const struct buf none = {0};
     const struct buf *best = NULL;
     for (const struct reply *r = c->replies; r < c->replies + c->count; r++) {
         for (size_t i = 0; i < r->rows_count; i++) {
@@ -215,15 +218,15 @@ static const struct buf *latest_contact(const struct collection *c,
             if (!fields_has(row, "id", id)) {
                 continue;
             }
-            if (!fields_has(row, "contact", "") &&
-                (best == NULL || fields_number(row, "contact") <
-                                     fields_number(best, "contact"))) {
+            if (!fields_has(row, field, "") &&
+                (best == NULL ||
+                 fields_number(row, field) < fields_number(best, field))) {
                 best = row;
             }
             break;
         }
     }
-    return best;
+    return best != NULL ? best : &none;
 }
 
 static const struct reply *reply_of(const struct collection *c,
@@ -337,6 +340,7 @@ static struct machine_row *add_machine(struct overview *o,
                               .is_member = fields_has(row, "kind", "member"),
                               .is_self = fields_has(row, "id", o->id),
                               .contact_s = OVERVIEW_UNKNOWN,
+                              .heartbeat_s = OVERVIEW_UNKNOWN,
                               .used_bytes = OVERVIEW_UNKNOWN,
                               .backup_age_s = OVERVIEW_UNKNOWN,
                               .expires_s = OVERVIEW_UNKNOWN,
@@ -348,7 +352,6 @@ static struct machine_row *add_machine(struct overview *o,
 static void add_machines(const struct collection *c, const struct reply *from,
                          bool adds_members)
 {
-    static const struct buf none = {0};
     for (size_t i = 0; i < from->rows_count; i++) {
         const struct buf *row = &from->rows[i];
         if (fields_has(row, "kind", "client") ||
@@ -356,13 +359,16 @@ static void add_machines(const struct collection *c, const struct reply *from,
             continue;
         }
         struct machine_row *m = add_machine(c->o, row);
-        const struct buf *contact = latest_contact(c, m->id, i);
-        contact = contact != NULL ? contact : &none;
+        const struct buf *contact = row_with_least(c, m->id, i, "contact");
         m->contact_s = number_or_unknown(contact, "contact");
         m->name = m->name[0] != '\0' ? m->name : m->id;
         if (adds_members) {
             assess_member(c, row, contact, m);
         } else {
+            m->is_ephemeral =
+                row_with_least(c, m->id, i, "ephemeral")->size > 0;
+            m->heartbeat_s = number_or_unknown(
+                row_with_least(c, m->id, i, "heartbeat"), "heartbeat");
             assess_mount(c->o, contact, m);
         }
     }

@@ -32,9 +32,10 @@ const char *machine_state_text(enum machine_state state);
 
 struct machine_row {
     const char *id, *name, *role, *version, *address; /* "" if unknown */
-    bool is_member, is_voter, is_self;
+    bool is_member, is_voter, is_self, is_ephemeral;
     enum machine_state state;
     int64_t contact_s, used_bytes, backup_age_s, expires_s;
+    int64_t heartbeat_s; /* the age of a mount-only machine's last heartbeat */
     int64_t clock_error_s; /* > 0: its clock is ahead; 0: no error is known */
     /* For a member, `report` has the fields in which it describes itself. If it
      * sent no report, `report` is empty and `failure` gives the reason. */

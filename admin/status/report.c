@@ -27,6 +27,7 @@ struct member_contact {
 struct mount_contact {
     char id[PKI_ID_SIZE], version[24];
     int64_t seen_ns, silence_s, expires_s, clock_error_s;
+    int64_t heartbeat_ns; /* 0 if none has come */
 };
 
 struct reporter {
@@ -288,6 +289,7 @@ static void describe_mount(const struct mount_contact *m, struct buf *to)
     if (m != NULL) {
         fields_set(to, "version", m->version);
         set_age(to, "contact", m->seen_ns);
+        set_age(to, "heartbeat", m->heartbeat_ns);
         fields_set_number(to, "silence", m->silence_s);
         fields_set_number(to, "expires", m->expires_s);
         set_clock_error(to, m->clock_error_s);
@@ -298,7 +300,8 @@ static void describe_mount(const struct mount_contact *m, struct buf *to)
 static void write_machines(const struct reporter *r, const struct kv_status *s,
                            const char *only_mount, struct buf *to)
 {
-    static const char *const copied[] = {"kind", "name", "version"};
+    static const char *const copied[] = {"kind", "name", "version",
+                                         "ephemeral"};
     struct buf ids = {0}, record = {0}, row = {0}, address = {0};
     bool *is_claimed = xcalloc(s->members_count + 1, sizeof *is_claimed);
     node_list_users(r->node, RECORD_MACHINE, &ids);
@@ -385,6 +388,18 @@ static enum status identify(const struct reporter *r, const char *id,
     }
     *ret_is_member = fields_has(&record, "kind", "member");
     buf_fini(&record);
+    return st;
+}
+
+enum status reporter_note_heartbeat(struct reporter *r, const char *id,
+                                    const char *key, struct fault *reterr)
+{
+    bool is_member;
+    const enum status st = identify(r, id, key, &is_member, reterr);
+    if (st == ST_OK && !is_member) {
+        struct mount_contact *m = find_mount(r, id);
+        (m != NULL ? m : add_mount(r, id))->heartbeat_ns = loop_now_ns();
+    }
     return st;
 }
 

@@ -33,6 +33,12 @@ void reporter_free(struct reporter *r); /* accepts NULL */
 void reporter_note_call(struct reporter *r, const struct buf *request,
                         const struct buf *response);
 
+/* Records that machine `id` is alive, if `key` is its public key. Fails like
+ * reporter_write(). */
+enum status reporter_note_heartbeat(struct reporter *r, const char *id,
+                                    const char *key,
+                                    struct fault *reterr) MUST_USE;
+
 /* Writes this member's report in response to machine `id`, which authenticated
  * over TLS with the public key `key`. Fails with ST_DENIED, ST_MEMBER_NOT_FOUND
  * or ST_BUSY. */

@@ -29,6 +29,8 @@ CTL_COMMAND(start);
 CTL_COMMAND(cluster_create);
 CTL_COMMAND(cluster_restore);
 CTL_FLAGS(cluster_restore);
+CTL_COMMAND(machine_set);
+CTL_FLAGS(machine_set);
 CTL_COMMAND(cert_issue);
 CTL_FLAGS(cert_issue);
 CTL_COMMAND(ca_rotate);

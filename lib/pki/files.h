@@ -19,6 +19,8 @@
 #define PKI_ENDPOINTS "endpoints"
 /* While this file exists, the member is a learner that must promote itself. */
 #define PKI_JOINING "joining"
+/* On an ephemeral machine: the seconds of silence after which it is removed. */
+#define PKI_EPHEMERAL "ephemeral"
 /* A join token that is not yet registered in the cluster is kept in a file
  * whose name is this prefix followed by the token's ID. */
 #define PKI_TOKEN "token."

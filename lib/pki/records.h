@@ -10,6 +10,7 @@
 #define RECORD_ANY     "keelfs."
 #define RECORD_MACHINE PKI_MACHINE_USER
 #define RECORD_TOKEN   "keelfs.token."
+#define RECORD_USE     "keelfs.use."
 #define RECORD_REMOVED "keelfs.removed."
 #define RECORD_CA      "keelfs.ca."
 #define RECORD_CLIENT  "keelfs.client."

@@ -84,7 +84,7 @@ static enum status open_tls(const struct pki_request *q, struct tls **ret,
         o.key_file = pki_path(q->dir, PKI_KEY, key);
         o.ca_file = pki_path(
             q->dir, q->trusted != NULL ? q->trusted : PKI_TRUSTED, trusted);
-        o.verify = true;
+        o.verify = !q->trusts_anyone;
         o.server_name = PKI_MEMBER_HOST;
     }
     return tls_new(&o, ret, reterr) == ST_OK ? ST_OK : ST_INVALID;

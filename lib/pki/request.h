@@ -13,6 +13,7 @@ struct pki_request {
     const char *dir;
     /* File names in `dir`; NULL means PKI_CERT and PKI_TRUSTED. */
     const char *cert, *trusted;
+    bool trusts_anyone; /* present the certificate, but verify none */
     const char *operation;
     struct bytes body;
     int64_t timeout_ms;

@@ -46,9 +46,13 @@ class Machine:
 
     def set_up(self, *words, status=0, **more):
         output = self.run(*words, "--name", self.name, "--port", str(self.port), status=status, **more)
+        self.note_command(output)
+        return output
+
+    def note_command(self, output):
+        """Keeps the command with which `init` or `join` says to start the service."""
         found = re.search(r"^  (\(set -a.*)$", output, re.M)
         self.command = found[1] if found else self.command
-        return output
 
     def init(self, *flags):
         """Returns the tokens."""

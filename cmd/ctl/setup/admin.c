@@ -1,11 +1,10 @@
-/* The administrator's commands for tokens, machines and the CA. */
+/* The administrator's commands for machines and the CA. */
 
 #include "cmd/ctl/setup/admin.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/print.h"
@@ -87,17 +86,7 @@ const char *admin_read_prefixes(const struct args *a, struct buf *to)
     return fields_text(to);
 }
 
-/* Returns a copy of the list, whose lines have columns separated by ", ". No
- * column contains that separator or a newline. */
-static char *fetch_list(const struct args *a, const char *operation)
-{
-    admin_expect_arguments(a, 0);
-    return strdup(
-        fields_get(admin_request(operation, &(struct buf){0}), "text"));
-}
-
-/* Removes and returns the text up to the separator, or all of it. */
-static char *take(char **text, const char *separator)
+char *admin_take(char **text, const char *separator)
 {
     char *part = *text, *end = strstr(part, separator);
     *text = end != NULL ? end + strlen(separator) : part + strlen(part);
@@ -107,145 +96,20 @@ static char *take(char **text, const char *separator)
     return part;
 }
 
-/* --- the `token` commands --- */
+/* --- the `machine` commands --- */
 
-const struct ctl_flag ctl_token_create_flags[] = {
-    {"ttl", 0, CTL_TIME, "24h",
-     "Make the join token expire after this duration"},
-    {"mount-only", 0, CTL_BOOL, "false",
-     "Create a join token for a mount-only machine, which mounts the cluster's "
-     "keys without becoming a member"},
-    {"prefix", 0, CTL_TEXT, "",
-     "Allow the machine that joins with this token to mount only the keys with "
-     "this prefix; requires --mount-only"},
-    {"read-only", 0, CTL_BOOL, "false",
-     "Allow the machine that joins with this token to read keys but not to "
-     "write them; requires --mount-only"},
-    {"agent", 0, CTL_LIST, "",
-     "Allow the machine that joins with this token to read this service's "
-     "releases and to write its own report, for 'keelfs agent'; may be "
-     "repeated. Without --mount-only, the token allows nothing else"},
-    {0},
-};
-
-/* Adds the services named by --agent to a request for a join token. A machine
- * that runs agents needs a mount, because keelfs-mount.service renews its
- * certificate. So without --mount-only, the request also asks for a read-only
- * mount of the first service's keys. */
-static void describe_agents(const struct args *a, struct buf *request)
+static void add_prefixes(char *list)
 {
-    struct buf list = {0}, prefix = {0};
-    fields_set(request, "agents", admin_read_services(a, "agent", &list));
-    if (list.size > 0 && !args_bool(a, "mount-only")) {
-        buf_printf(&prefix, "/deploy/%s/", args_item(a, "agent", 0));
-        fields_set(request, "kind", "read-only mount");
-        fields_set(request, "prefix", fields_text(&prefix));
-    }
-    buf_fini(&list);
-    buf_fini(&prefix);
-}
-
-int ctl_token_create(const struct args *a)
-{
-    const char *prefix = args_text(a, "prefix");
-    const bool is_read_only = args_bool(a, "read-only");
-    const bool mounts = args_bool(a, "mount-only");
-    struct pki_token token = pki_token_new(!mounts && !args_given(a, "agent"));
-    struct buf request = {0}, text = {0};
-    char hash[PKI_HASH_SIZE];
-    admin_expect_arguments(a, 0);
-    if (!mounts && (args_given(a, "prefix") || is_read_only)) {
-        ctl_fail(CTL_BAD_ARGS, "--prefix and --read-only need --mount-only");
-    }
-    if (args_ms(a, "ttl") < 1000) {
-        ctl_fail(CTL_BAD_ARGS, "--ttl must be at least 1s");
-    }
-    machine_check_prefix(a);
-    pki_hash(bytes_of(token.secret), hash);
-    fields_set(&request, "token", token.id);
-    fields_set(&request, "hash", hash);
-    fields_set_number(&request, "expires",
-                      pki_now_s() + args_ms(a, "ttl") / 1000);
-    fields_set(&request, "kind",
-               token.is_member ? "member"
-               : is_read_only  ? "read-only mount"
-                               : "mount");
-    fields_set(&request, "prefix",
-               token.is_member || prefix[0] != '\0' ? prefix : "/");
-    describe_agents(a, &request);
-    const struct buf *r = admin_request("token-create", &request);
-    (void)snprintf(token.ca_hash, sizeof token.ca_hash, "%s",
-                   fields_get(r, "hash"));
-    pki_token_write(&token, &text);
-    (void)fprintf(stderr, "On the new machine, run: keelfs join %s%s TOKEN\n",
-                  token.is_member ? "" : "--mount-only ",
-                  fields_get(r, "address"));
-    result_text("token", fields_text(&text));
-    result_text("id", token.id);
-    result_text("address", fields_get(r, "address"));
-    result_number("expires", fields_number(&request, "expires"));
-    if (!result_is_wanted()) {
-        (void)puts(fields_text(&text));
-    }
-    buf_fini(&request);
-    buf_fini(&text);
-    return 0;
-}
-
-/* The line is "ID, KIND[ of PREFIX][, agent for LIST], expires TIME". */
-static void add_token(char *line)
-{
-    struct tm expires = {0};
-    char *token = take(&line, ", expires ");
-    result_open_object(NULL);
-    result_text("id", take(&token, ", "));
-    char *kind = take(&token, ", agent for ");
-    result_text("kind", take(&kind, " of "));
-    result_text("prefix", kind);
-    result_words("agents", token);
-    if (strptime(line, "%Y-%m-%d %H:%M:%S", &expires) != NULL) {
-        result_number("expires", timegm(&expires));
+    result_open_array("other_prefixes");
+    while (list[0] != '\0') {
+        result_text(NULL, admin_take(&list, ","));
     }
     result_close();
 }
 
-int ctl_token_list(const struct args *a)
-{
-    char *list = fetch_list(a, "token-list");
-    if (!result_is_wanted()) {
-        print_text(bytes_of(list));
-    }
-    result_open_array("tokens");
-    for (char *rest = list; *rest != '\0';) {
-        add_token(take(&rest, "\n"));
-    }
-    free(list);
-    return 0;
-}
-
-int ctl_token_revoke(const struct args *a)
-{
-    struct buf request = {0};
-    struct pki_token token;
-    admin_expect_arguments(a, 1);
-    const char *id =
-        pki_token_parse(bytes_of(a->words[0]), &token) ? token.id : a->words[0];
-    if (!pki_is_id(id)) {
-        ctl_fail(CTL_BAD_ARGS, "the argument must be a join token or a token's "
-                               "ID; 'keelfs token list' shows the IDs");
-    }
-    fields_set(&request, "token", id);
-    (void)admin_request("token-revoke", &request);
-    (void)printf("Token %s revoked\n", id);
-    result_text("revoked", id);
-    buf_fini(&request);
-    return 0;
-}
-
-/* --- the `machine` commands --- */
-
-/* The line is "ID, NAME, KIND, PEER-URL or PREFIX, CA NUMBER". */
-static void show_machine(char *line, const struct overview *o)
+/* The line is "ID, NAME, KIND, PEER-URL or PREFIX, CA NUMBER". The details are
+ * "TOKEN, SILENCE, AGENTS, FURTHER-PREFIXES". */
+static void show_machine(char *line, char *details, const struct overview *o)
 {
     const enum machine_state state = status_of_machine(o, line);
     if (!result_is_wanted()) {
@@ -257,27 +121,38 @@ static void show_machine(char *line, const struct overview *o)
         return;
     }
     result_open_object(NULL);
-    result_text("id", take(&line, ", "));
-    result_text("name", take(&line, ", "));
-    const char *kind = take(&line, ", ");
+    result_text("id", admin_take(&line, ", "));
+    result_text("name", admin_take(&line, ", "));
+    const char *kind = admin_take(&line, ", ");
     result_text("kind", kind);
     result_text(strcmp(kind, "member") == 0 ? "peer_url" : "prefix",
-                take(&line, ", CA "));
+                admin_take(&line, ", CA "));
     result_number("ca", strtoll(line, NULL, 10));
     result_text("state", machine_state_text(state));
+    result_text("token", admin_take(&details, ", "));
+    const char *silence = admin_take(&details, ", ");
+    if (silence[0] != '\0') {
+        result_number("remove_after", strtoll(silence, NULL, 10));
+    }
+    result_words("agents", admin_take(&details, ", "));
+    add_prefixes(details);
     result_close();
 }
 
 int ctl_machine_list(const struct args *a)
 {
-    char *list = fetch_list(a, "machine-list");
+    admin_expect_arguments(a, 0);
+    const struct buf *r = admin_request("machine-list", &(struct buf){0});
+    char *list = strdup(fields_get(r, "text"));
+    char *details = strdup(fields_get(r, "details")), *more = details;
     struct overview o;
     status_collect(a, &o);
     result_open_array("machines");
     for (char *rest = list; *rest != '\0';) {
-        show_machine(take(&rest, "\n"), &o);
+        show_machine(admin_take(&rest, "\n"), admin_take(&more, "\n"), &o);
     }
     overview_fini(&o);
+    free(details);
     free(list);
     return 0;
 }
@@ -296,6 +171,74 @@ int ctl_machine_remove(const struct args *a)
                        "cluster's CA. If you no longer trust the machine, "
                        "replace the CA with 'keelfs ca rotate'.\n"
                      : "");
+    buf_fini(&request);
+    return 0;
+}
+
+const struct ctl_flag ctl_machine_set_flags[] = {
+    {"prefix", 0, CTL_LIST, "",
+     "Give the machine the keys with this prefix instead of its present ones; "
+     "may be repeated, and the machine mounts the first"},
+    {"read-only", 0, CTL_BOOL, "false",
+     "Allow the machine only to read its prefixes; --read-only=false allows "
+     "writing"},
+    {"agent", 0, CTL_LIST, "",
+     "Allow 'keelfs agent' for this service instead of the present ones; may "
+     "be repeated"},
+    {"no-agents", 0, CTL_BOOL, "false", "Allow 'keelfs agent' for no service"},
+    {0},
+};
+
+/* The field "sets" lists the fields of the machine's record to replace. */
+static void describe_change(const struct args *a, struct buf *request)
+{
+    struct buf sets = {0}, prefixes = {0}, agents = {0};
+    if (admin_read_prefixes(a, &prefixes)[0] != '\0') {
+        char *rest = (char *)prefixes.data;
+        fields_set(request, "prefix", admin_take(&rest, ","));
+        fields_set(request, "prefixes", rest);
+        buf_puts(&sets, "prefix,prefixes,");
+    }
+    fields_set(request, "kind",
+               args_bool(a, "read-only") ? "read-only mount" : "mount");
+    buf_puts(&sets, args_given(a, "read-only") ? "kind," : "");
+    fields_set(request, "agents", admin_read_services(a, "agent", &agents));
+    if (agents.size > 0 && args_bool(a, "no-agents")) {
+        ctl_fail(CTL_BAD_ARGS, "give either --agent or --no-agents");
+    }
+    buf_puts(&sets,
+             agents.size > 0 || args_bool(a, "no-agents") ? "agents" : "");
+    fields_set(request, "sets", fields_text(&sets));
+    buf_fini(&sets);
+    buf_fini(&prefixes);
+    buf_fini(&agents);
+}
+
+int ctl_machine_set(const struct args *a)
+{
+    struct buf request = {0};
+    admin_expect_arguments(a, 1);
+    fields_set(&request, "machine", a->words[0]);
+    describe_change(a, &request);
+    const struct buf *r = admin_request("machine-set", &request);
+    char *others = strdup(fields_get(r, "prefixes"));
+    (void)printf("Machine %s: %s of %s%s%s%s%s\n%s", fields_get(r, "name"),
+                 fields_get(r, "kind"), fields_get(r, "prefix"),
+                 others[0] != '\0' ? ", with access to " : "", others,
+                 fields_has(r, "agents", "") ? "" : ", agent for ",
+                 fields_get(r, "agents"),
+                 fields_number(r, "remounts")
+                     ? "Under systemd, the machine remounts by itself. "
+                       "Otherwise, restart its mount once its log asks for "
+                       "that.\n"
+                     : "");
+    result_bool("changed", fields_number(r, "changed") != 0);
+    result_text("id", fields_get(r, "id"));
+    result_text("kind", fields_get(r, "kind"));
+    result_text("prefix", fields_get(r, "prefix"));
+    result_words("agents", fields_get(r, "agents"));
+    add_prefixes(others);
+    free(others);
     buf_fini(&request);
     return 0;
 }
@@ -353,8 +296,8 @@ static void add_pending(int64_t generation, const struct buf *r)
     result_number("ca", generation);
     result_open_array("pending_machines");
     for (char *rest = list; *rest != '\0';) {
-        (void)take(&rest, "(");
-        result_text(NULL, take(&rest, ")"));
+        (void)admin_take(&rest, "(");
+        result_text(NULL, admin_take(&rest, ")"));
     }
     result_close();
     result_words("pending_users", fields_get(r, "clients"));

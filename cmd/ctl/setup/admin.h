@@ -19,4 +19,8 @@ const char *admin_read_services(const struct args *a, const char *flag,
                                 struct buf *to);
 const char *admin_read_prefixes(const struct args *a, struct buf *to);
 
+/* Removes and returns the text up to the separator, or all of it. A list has
+ * lines whose columns are separated by ", ", which no column contains. */
+char *admin_take(char **text, const char *separator);
+
 #endif

@@ -15,6 +15,7 @@
 #include "cmd/common/container.h"
 #include "cmd/common/progress.h"
 #include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/mount_access.h"
 #include "cmd/ctl/setup/mount_options.h"
 #include "cmd/ctl/setup/roster.h"
 #include "fs/fs.h"
@@ -365,8 +366,7 @@ static void mount_settings(const struct install *i, const struct buf *grant,
                            struct buf *text)
 {
     struct buf options = {0};
-    buf_printf(&options, "prefix=%s%s", fields_get(grant, "prefix"),
-               fields_has(grant, "kind", "mount") ? "" : ",ro");
+    mount_access_write(grant, &options);
     if (i->mount_options[0] != '\0') {
         buf_printf(&options, ",%s", i->mount_options);
     }
@@ -401,6 +401,12 @@ void install_finish(const struct install *i, const struct buf *grant,
         machine_delete(m->pki, PKI_CA);
         machine_write(m->pki, PKI_ENDPOINTS, 0644,
                       fields_get(grant, PKI_ENDPOINTS));
+        if (fields_has(grant, "ephemeral", "")) {
+            machine_delete(m->pki, PKI_EPHEMERAL);
+        } else {
+            machine_write(m->pki, PKI_EPHEMERAL, 0644,
+                          fields_get(grant, "ephemeral"));
+        }
         mount_settings(i, grant, &text);
     }
     write_client_settings(i);

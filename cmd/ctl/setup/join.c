@@ -13,11 +13,15 @@
 #include "cmd/ctl/setup/install.h"
 #include "cmd/ctl/setup/original.h"
 #include "cmd/ctl/setup/repetition.h"
+#include "lib/base/comma_list.h"
 #include "lib/base/file.h"
 #include "lib/base/text.h"
+#include "lib/pki/records.h"
+#include "lib/pki/survey.h"
 
 #define REQUEST_MS     30000
-#define ABSENT_MS      15000 /* how long to retry while no member responds */
+#define PROBE_MS       5000 /* the first request to one of several addresses */
+#define PAUSE_MS_MAX   2000
 #define TOKEN_SIZE_MAX 4096
 
 const struct ctl_flag ctl_join_flags[] = {
@@ -32,8 +36,8 @@ const struct ctl_flag ctl_join_flags[] = {
     {"read-only", 0, CTL_BOOL, "false",
      "Mount the cluster's keys read-only; requires --mount-only"},
     {"timeout", 0, CTL_TIME, "2m",
-     "Retry for at most this long if the cluster is not ready to add this "
-     "machine"},
+     "Wait at most this long for a member that responds and is ready to add "
+     "this machine"},
     {0},
 };
 
@@ -75,60 +79,22 @@ static struct pki_token read_token(const struct args *a)
     return token;
 }
 
-static void request_with_retries(const struct args *a, const char *address,
-                                 struct pki_request *q, struct buf *response)
+/* Returns the addresses in the first argument, each ended by a NUL. */
+static struct buf read_addresses(const struct args *a)
 {
-    const int64_t began_ns = loop_now_ns(), busy_ms = args_ms(a, "timeout");
-    struct fault why, shown = {""};
-    /* When the member stopped responding; 0 while it responds. */
-    int64_t absent_ns = 0;
-    enum status st;
-    q->timeout_ms = REQUEST_MS;
-    while ((st = pki_ask(address, q, response, &why)) == ST_BUSY ||
-           st == ST_IO) {
-        const int64_t now_ns = loop_now_ns();
-        if (st == ST_BUSY) {
-            absent_ns = 0;
-        } else if (absent_ns == 0) {
-            absent_ns = now_ns;
-        }
-        if ((now_ns - began_ns) / 1000000 >= busy_ms ||
-            (st == ST_IO && (now_ns - absent_ns) / 1000000 >= ABSENT_MS)) {
-            break;
-        }
-        if (strcmp(why.text, shown.text) != 0) {
-            (void)fprintf(stderr, "Waiting for the cluster: %s\n", why.text);
-            shown = why;
-        }
-        machine_sleep_ms(RETRY_MS);
+    const char *rest = a->words[0], *part;
+    struct buf list = {0};
+    size_t size;
+    while ((part = comma_list_next(&rest, &size)) != NULL) {
+        char *word = strndup(part, size);
+        machine_read_address(word, &list);
+        buf_append_byte(&list, 0);
+        free(word);
     }
-    if (st == ST_IO) {
-        ctl_fail(CTL_ERROR,
-                 "%s; check that the member is running, and that you gave the "
-                 "port on which it accepts 'keelfs join' (%d by default)",
-                 why.text, ENROLLMENT_PORT);
+    if (list.size == 0) {
+        ctl_fail(CTL_BAD_ARGS, "the address is empty: give that of a member");
     }
-    machine_check(st, &why);
-}
-
-/* Fetches the cluster's CAs, and keeps only the one whose hash is in the token.
- * The server is not trusted yet, so nothing secret is sent. */
-static void pin_ca(const struct args *a, const char *address,
-                   const struct pki_token *token, struct pki_request *q,
-                   struct buf *ret)
-{
-    struct buf response = {0};
-    request_with_retries(a, address, q, &response);
-    if (!pki_trusted_select(bytes_of(fields_get(&response, PKI_TRUSTED)),
-                            token->ca_hash, ret)) {
-        ctl_fail(
-            CTL_ERROR,
-            "cannot join: the server at %s has a different CA than the cluster "
-            "that issued the join token; check the address, or create a new "
-            "token. The token's secret was not sent to that server",
-            address);
-    }
-    buf_fini(&response);
+    return list;
 }
 
 static void describe(const struct install *i, const struct args *a,
@@ -142,6 +108,7 @@ static void describe(const struct install *i, const struct args *a,
                : args_bool(a, "read-only") ? "read-only mount"
                                            : "mount");
     fields_set(to, "prefix", args_text(a, "prefix"));
+    fields_set(to, "heartbeats", "true");
     fields_set(to, "host", i->host);
     fields_set_number(to, "peer-port", i->port + 1);
 }
@@ -163,32 +130,170 @@ static void check_grant(const struct install *i, const struct buf *grant)
     buf_fini(&url);
 }
 
-static void enroll(struct install i, const struct args *a, const char *address,
-                   const struct pki_token *token)
+/* --- finding a member that admits the machine --- */
+
+struct attempt {
+    struct install install;
+    const struct args *args;
+    const struct pki_token *token;
+    int64_t probe_ms;
+    char host[64];      /* the detected address of this machine */
+    struct buf request; /* empty until a member has been verified */
+    struct buf response;
+};
+
+/* Fetches the member's CAs, and keeps only the one whose hash is in the token.
+ * The server is not trusted yet, so nothing secret is sent. */
+static enum status pin_ca(struct attempt *t, const char *address,
+                          struct fault *reterr)
 {
-    const char *dir = i.machine.pki;
-    struct buf key = {0}, pem = {0}, request = {0}, grant = {0};
-    struct pki_request first = {.operation = "ca"};
-    install_begin(&i, &key);
-    pin_ca(a, address, token, &first, &pem);
-    machine_write(dir, PKI_PINNED, 0644, fields_text(&pem));
-    buf_clear(&pem);
-    if (!pki_key_self_sign(buf_bytes(&key), &pem)) {
+    struct pki_request q = {.operation = "ca", .timeout_ms = t->probe_ms};
+    struct buf pem = {0};
+    enum status st = pki_ask(address, &q, &t->response, reterr);
+    if (st == ST_OK &&
+        !pki_trusted_select(bytes_of(fields_get(&t->response, PKI_TRUSTED)),
+                            t->token->ca_hash, &pem)) {
+        st = fault_set(
+            reterr, ST_INVALID,
+            "cannot join: the server at %s has a different CA than the cluster "
+            "that issued the join token; check the address, or create a new "
+            "token. The token's secret was not sent to that server",
+            address);
+    }
+    if (st == ST_OK) {
+        machine_write(t->install.machine.pki, PKI_PINNED, 0644,
+                      fields_text(&pem));
+    }
+    if (st == ST_OK && t->install.host[0] == '\0') {
+        memcpy(t->host, q.local_host, sizeof t->host);
+        t->install.host = t->host;
+    }
+    buf_fini(&pem);
+    return st;
+}
+
+static enum status ask_member(struct attempt *t, const char *address,
+                              struct fault *reterr)
+{
+    const enum status st = pin_ca(t, address, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (t->request.size == 0) {
+        if (t->install.is_member) {
+            install_check_ports(&t->install);
+        }
+        describe(&t->install, t->args, t->token, &t->request);
+    }
+    return pki_ask(address,
+                   &(struct pki_request){.dir = t->install.machine.pki,
+                                         .cert = PKI_SELF_SIGNED,
+                                         .trusted = PKI_PINNED,
+                                         .operation = "join",
+                                         .body = buf_bytes(&t->request),
+                                         .timeout_ms = REQUEST_MS},
+                   &t->response, reterr);
+}
+
+/* The ways in which a member can fail to admit the machine. Of several members,
+ * the one that is last in this list decides. */
+enum failure {
+    /* The address has another cluster, or a member of 0.4.0, which knows no
+     * counted tokens. It is worth waiting for the other addresses. */
+    FAILURE_UNSUITABLE,
+    FAILURE_ABSENT,
+    FAILURE_REFUSED,
+    FAILURE_BUSY
+};
+
+/* Asks the members in turn. Returns the address of the one that has admitted
+ * the machine, or NULL. */
+static const char *ask_members(struct attempt *t, const struct buf *addresses,
+                               enum failure *reterr_failure,
+                               struct fault *reterr)
+{
+    *reterr_failure = FAILURE_UNSUITABLE;
+    registry_each (address, addresses) {
+        struct fault why;
+        const enum status st = ask_member(t, address, &why);
+        if (st == ST_OK) {
+            return address;
+        }
+        const bool is_old = fields_has(&t->response, "counts", "");
+        const enum failure failure = st == ST_BUSY ? FAILURE_BUSY
+                                     : st == ST_IO ? FAILURE_ABSENT
+                                     : is_old      ? FAILURE_UNSUITABLE
+                                                   : FAILURE_REFUSED;
+        if (failure >= *reterr_failure) {
+            *reterr_failure = failure;
+            *reterr = why;
+        }
+        if (failure == *reterr_failure && st == ST_DENIED && is_old &&
+            !t->token->is_member) {
+            const size_t size = strlen(reterr->text);
+            (void)snprintf(reterr->text + size, sizeof reterr->text - size,
+                           "%s",
+                           ". If the token has --count or --ephemeral, give a "
+                           "member of 0.5.0 or later");
+        }
+    }
+    return NULL;
+}
+
+static const char *wait_for_admission(struct attempt *t,
+                                      const struct buf *addresses)
+{
+    const int64_t began_ns = loop_now_ns();
+    struct fault why = {""}, shown = {""};
+    enum failure failure;
+    const char *address;
+    while ((address = ask_members(t, addresses, &failure, &why)) == NULL) {
+        const int64_t waited_ms = (loop_now_ns() - began_ns) / 1000000;
+        const bool is_late = waited_ms >= args_ms(t->args, "timeout");
+        if (failure == FAILURE_ABSENT && is_late) {
+            ctl_fail(CTL_ERROR,
+                     "%s; check that the member is running, and that you gave "
+                     "the port on which it accepts 'keelfs join' (%d by "
+                     "default)",
+                     why.text, ENROLLMENT_PORT);
+        }
+        if (is_late || (failure != FAILURE_ABSENT && failure != FAILURE_BUSY)) {
+            ctl_fail(CTL_ERROR, "%s", why.text);
+        }
+        if (strcmp(why.text, shown.text) != 0) {
+            (void)fprintf(stderr, "Waiting for the cluster: %s\n", why.text);
+            shown = why;
+        }
+        /* Back off, with jitter: many machines may have started at once. */
+        const int64_t backoff_ms = waited_ms / 10;
+        machine_sleep_ms(
+            (backoff_ms < PAUSE_MS_MAX ? backoff_ms : PAUSE_MS_MAX) +
+            RETRY_MS / 2 + loop_now_ns() / 1000 % RETRY_MS);
+    }
+    return address;
+}
+
+/* Joins with the machine's key. Returns the address of the member that has
+ * admitted the machine. */
+static const char *enroll(const struct install *install, const struct args *a,
+                          const struct buf *addresses,
+                          const struct pki_token *token, struct buf *key)
+{
+    const char *dir = install->machine.pki;
+    const bool has_several =
+        strlen((const char *)addresses->data) + 1 < addresses->size;
+    struct attempt t = {.install = *install,
+                        .args = a,
+                        .token = token,
+                        .probe_ms = has_several ? PROBE_MS : REQUEST_MS};
+    struct buf pem = {0};
+    if (!pki_key_self_sign(buf_bytes(key), &pem)) {
         ctl_fail(CTL_ERROR, "'%s/%s' is damaged: delete it", dir, PKI_KEY);
     }
     machine_write(dir, PKI_SELF_SIGNED, 0644, fields_text(&pem));
-    i.host = i.host[0] != '\0' ? i.host : first.local_host;
-    if (i.is_member) {
-        install_check_ports(&i);
-    }
-    describe(&i, a, token, &request);
-    request_with_retries(a, address,
-                         &(struct pki_request){.dir = dir,
-                                               .cert = PKI_SELF_SIGNED,
-                                               .trusted = PKI_PINNED,
-                                               .operation = "join",
-                                               .body = buf_bytes(&request)},
-                         &grant);
+    const char *address = wait_for_admission(&t, addresses);
+    const struct install i = t.install;
+    struct buf grant = t.response;
     check_grant(&i, &grant);
     machine_delete(dir, PKI_PINNED);
     machine_delete(dir, PKI_SELF_SIGNED);
@@ -206,10 +311,49 @@ static void enroll(struct install i, const struct args *a, const char *address,
                                                          : "read-only",
                      fields_get(&grant, "prefix"), i.mount);
     }
-    buf_fini(&key);
     buf_fini(&pem);
-    buf_fini(&request);
+    buf_fini(&t.request);
     buf_fini(&grant);
+    return address;
+}
+
+/* --- a machine that has joined before --- */
+
+/* Returns true if this machine is ephemeral, and a member says that it has been
+ * removed. */
+static bool was_removed(const struct machine *m, const char *id)
+{
+    struct buf members = {0}, request = {0};
+    struct pki_survey s;
+    bool is_removed = false;
+    if (m->is_mount && pki_exists(m->pki, PKI_EPHEMERAL) &&
+        pki_read(m->pki, PKI_MEMBERS, &members, NULL) == ST_OK) {
+        fields_set(&request, "id", id);
+        pki_survey(fields_text(&members),
+                   &(struct pki_request){.dir = m->pki,
+                                         .operation = "status",
+                                         .body = buf_bytes(&request),
+                                         .timeout_ms = PROBE_MS},
+                   &s);
+        for (size_t k = 0; k < s.count; k++) {
+            is_removed |= s.replies[k].status == ST_DENIED;
+        }
+        pki_survey_fini(&s);
+    }
+    buf_fini(&members);
+    buf_fini(&request);
+    return is_removed;
+}
+
+static bool has_used(const struct pki_token *token, const char *id,
+                     struct bytes key)
+{
+    char public_key[PKI_KEY_SIZE], counted[PKI_ID_SIZE] = "";
+    if (pki_key_public(key, public_key)) {
+        pki_machine_id(token->id, public_key, counted);
+    }
+    return id[0] != '\0' &&
+           (strcmp(id, token->id) == 0 || strcmp(id, counted) == 0);
 }
 
 static void check_kind(const struct args *a, const struct pki_token *token)
@@ -236,16 +380,23 @@ int ctl_join(const struct args *a)
     const struct pki_token token = read_token(a);
     char id[PKI_ID_SIZE];
     struct install i;
-    struct buf address = {0};
+    struct buf addresses = read_addresses(a), key = {0};
+    const char *contact = (const char *)addresses.data;
     check_kind(a, &token);
     ctl_warn_ignored(a, "mount-only", "address,port");
     install_open(&i, a, token.is_member);
     original_check(&i.machine);
-    machine_read_address(a->words[0], &address);
     machine_id(i.machine.pki, id);
-    if (!i.machine.is_member && !i.machine.is_mount) {
-        enroll(i, a, fields_text(&address), &token);
-    } else if (strcmp(id, token.id) == 0) {
+    const bool is_new = !i.machine.is_member && !i.machine.is_mount;
+    const bool rejoins = !token.is_member && was_removed(&i.machine, id);
+    if (is_new) {
+        install_begin(&i, &key);
+    } else if (pki_read(i.machine.pki, PKI_KEY, &key, NULL) != ST_OK) {
+        buf_clear(&key);
+    }
+    if (is_new || rejoins) {
+        contact = enroll(&i, a, &addresses, &token, &key);
+    } else if (has_used(&token, id, buf_bytes(&key))) {
         repetition_warn(&i, a);
         (void)printf("This machine has already joined the cluster with this "
                      "token; the settings in %s/%s are unchanged.\n",
@@ -256,9 +407,14 @@ int ctl_join(const struct args *a)
                             "nothing was changed; only if you mean to take it "
                             "out of that cluster, run 'keelfs leave' first");
     }
-    result_bool("changed", !i.machine.is_member && !i.machine.is_mount);
-    result_text("id", token.id);
-    install_start(&i, fields_text(&address));
-    buf_fini(&address);
+    if (rejoins && i.starts) { /* install_start() reports a failure */
+        (void)machine_systemctl("stop", NULL, machine_unit(false));
+    }
+    machine_id(i.machine.pki, id);
+    result_bool("changed", is_new || rejoins);
+    result_text("id", id);
+    install_start(&i, contact);
+    buf_fini(&addresses);
+    buf_fini(&key);
     return 0;
 }

@@ -149,9 +149,9 @@ static void delete_files(const struct machine *m)
     static const char *const settings[] = {MEMBER_SETTINGS, MOUNT_SETTINGS,
                                            CLIENT_SETTINGS};
     static const char *const ours[] = {
-        PKI_CA,      PKI_KEY,         PKI_CERT,     PKI_TRUSTED,
-        PKI_MEMBERS, PKI_ENDPOINTS,   PKI_JOINING,  PKI_TOKEN,
-        PKI_PINNED,  PKI_SELF_SIGNED, PKI_RECOVERY, ".new-"};
+        PKI_CA,        PKI_KEY,       PKI_CERT,  PKI_TRUSTED, PKI_MEMBERS,
+        PKI_ENDPOINTS, PKI_JOINING,   PKI_TOKEN, PKI_PINNED,  PKI_SELF_SIGNED,
+        PKI_RECOVERY,  PKI_EPHEMERAL, ".new-"};
     machine_make_directory(m->pki, 0755);
     machine_write(m->pki, UNFINISHED, 0644, "");
     for (size_t i = 0; i < count_of(settings); i++) {

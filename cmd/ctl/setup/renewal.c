@@ -6,7 +6,9 @@
 
 #include "cmd/common/version.h"
 #include "cmd/ctl/session.h"
+#include "cmd/ctl/setup/heartbeat.h"
 #include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/mount_access.h"
 #include "lib/base/log.h"
 #include "lib/pki/copy.h"
 
@@ -22,6 +24,10 @@
  * the check. */
 #define UNDECIDED_NS (10 * SECOND_NS)
 
+#define ACCESS_CHANGED                                                         \
+    "'keelfs machine set' has changed what this machine mounts, "              \
+    "and " MOUNT_SETTINGS " now has the new options"
+
 /* When this process began to mount; 0 in any other command. */
 static int64_t started_ns;
 
@@ -32,10 +38,10 @@ struct renewal {
     void (*on_copy)(void *arg);
     void *arg;
     struct loop_post post, copy;
-    pthread_t thread;
+    pthread_t thread, heartbeat_thread;
 
     pthread_mutex_t lock; /* protects the fields below */
-    pthread_cond_t wake;
+    pthread_cond_t wake, heartbeat_wake;
     struct buf endpoints;
     bool is_stopped;
     bool is_denied; /* the cluster denied the last attempt */
@@ -141,6 +147,9 @@ char *renewal_prepare(const char *dir, bool renews)
     }
     if (st != ST_OK) {
         log_warn("cannot renew the certificate: %s", why.text);
+    } else if (renews && mount_access_follow(dir, &text, &why) == ST_OK) {
+        log_error(ACCESS_CHANGED ": start the mount again");
+        exit(1); /* systemd then reads the new settings */
     }
     machine_check(pki_read(dir, PKI_ENDPOINTS, &text, &why), &why);
     char *endpoints = (char *)text.data;
@@ -166,6 +175,27 @@ static void report_copy(struct loop_post *p)
 {
     const struct renewal *r = container_of(p, struct renewal, copy);
     r->on_copy(r->arg);
+}
+
+static void follow_access(const char *dir, const struct buf *response,
+                          struct fault *logged)
+{
+    struct fault why = {""};
+    struct machine m;
+    const enum status st = mount_access_follow(dir, response, &why);
+    if (st == ST_OK) {
+        machine_open(&m);
+        log_warn(ACCESS_CHANGED ": %s",
+                 m.has_systemd ? "restarting the mount" : "restart the mount");
+        if (m.has_systemd &&
+            !machine_systemctl("restart", "--no-block", machine_unit(false))) {
+            log_warn("cannot restart the mount: run 'systemctl restart %s'",
+                     machine_unit(false));
+        }
+    } else if (st != ST_NOT_FOUND && strcmp(why.text, logged->text) != 0) {
+        log_warn("cannot apply 'keelfs machine set': %s", why.text);
+    }
+    *logged = why;
 }
 
 /* Returns the seconds until the next attempt. */
@@ -199,7 +229,7 @@ static int64_t attempt(struct renewal *r, struct fault *logged,
                    bytes_of(fields_get(&response, PKI_ENDPOINTS)));
         must(pthread_mutex_unlock(&r->lock) == 0);
         loop_post(r->loop, &r->post);
-        logged->text[0] = '\0';
+        follow_access(r->dir, &response, logged);
     } else if (st == ST_EXISTS) {
         log_error("%s", why.text);
         loop_post(r->loop, &r->copy);
@@ -213,24 +243,38 @@ static int64_t attempt(struct renewal *r, struct fault *logged,
     return wait_s;
 }
 
+/* Returns false if the thread must end. */
+static bool sleep_s(struct renewal *r, pthread_cond_t *wake, int64_t seconds)
+{
+    const int64_t at_ns = loop_now_ns() + seconds * SECOND_NS;
+    const struct timespec at = {at_ns / SECOND_NS, at_ns % SECOND_NS};
+    must(pthread_mutex_lock(&r->lock) == 0);
+    if (!r->is_stopped) {
+        (void)pthread_cond_clockwait(wake, &r->lock, CLOCK_MONOTONIC, &at);
+    }
+    must(pthread_mutex_unlock(&r->lock) == 0);
+    return !is_stopped(r);
+}
+
 static void *work(void *arg)
 {
     struct renewal *r = arg;
     struct fault logged = {""};
     int64_t interval_s = 1;
-    for (int64_t wait_s = 1;; wait_s = attempt(r, &logged, &interval_s)) {
-        const int64_t at_ns = loop_now_ns() + wait_s * SECOND_NS;
-        const struct timespec at = {at_ns / SECOND_NS, at_ns % SECOND_NS};
-        must(pthread_mutex_lock(&r->lock) == 0);
-        if (!r->is_stopped) {
-            (void)pthread_cond_clockwait(&r->wake, &r->lock, CLOCK_MONOTONIC,
-                                         &at);
-        }
-        must(pthread_mutex_unlock(&r->lock) == 0);
-        if (is_stopped(r)) {
-            return NULL;
-        }
+    for (int64_t wait_s = 1; sleep_s(r, &r->wake, wait_s);) {
+        wait_s = attempt(r, &logged, &interval_s);
     }
+    return NULL;
+}
+
+/* Heartbeats have a thread of their own, because a renewal waits for one
+ * unresponsive member after another. */
+static void *send_heartbeats(void *arg)
+{
+    struct renewal *r = arg;
+    while (sleep_s(r, &r->heartbeat_wake, heartbeat_send(r->dir))) {
+    }
+    return NULL;
 }
 
 struct renewal *renewal_start(const char *dir, struct loop *loop,
@@ -248,9 +292,13 @@ struct renewal *renewal_start(const char *dir, struct loop *loop,
     r->copy.run = report_copy;
     must(pthread_mutex_init(&r->lock, NULL) == 0);
     must(pthread_cond_init(&r->wake, NULL) == 0);
+    must(pthread_cond_init(&r->heartbeat_wake, NULL) == 0);
     (void)sigfillset(&all);
     must(pthread_sigmask(SIG_SETMASK, &all, &old) == 0);
-    const int error = pthread_create(&r->thread, NULL, work, r);
+    int error = pthread_create(&r->thread, NULL, work, r);
+    if (error == 0) {
+        error = pthread_create(&r->heartbeat_thread, NULL, send_heartbeats, r);
+    }
     must(pthread_sigmask(SIG_SETMASK, &old, NULL) == 0);
     if (error != 0) {
         ctl_fail(CTL_ERROR, "cannot start a thread: %s", strerror(error));
@@ -279,8 +327,11 @@ void renewal_stop(struct renewal *r)
     must(pthread_mutex_lock(&r->lock) == 0);
     r->is_stopped = true;
     must(pthread_cond_signal(&r->wake) == 0);
+    must(pthread_cond_signal(&r->heartbeat_wake) == 0);
     must(pthread_mutex_unlock(&r->lock) == 0);
     must(pthread_join(r->thread, NULL) == 0);
+    must(pthread_join(r->heartbeat_thread, NULL) == 0);
+    must(pthread_cond_destroy(&r->heartbeat_wake) == 0);
     loop_post_cancel(r->loop, &r->post);
     loop_post_cancel(r->loop, &r->copy);
     must(pthread_cond_destroy(&r->wake) == 0);

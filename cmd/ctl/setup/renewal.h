@@ -17,9 +17,10 @@ char *renewal_prepare(const char *dir, bool renews);
 enum status renewal_run_once(const char *dir, struct fault *reterr) MUST_USE;
 
 struct renewal;
-/* Starts a thread that renews periodically, and adds the endpoints of new
- * members to the client. If this machine turns out to be a copy of a running
- * one, the thread logs that, and on_copy() is called on the loop. */
+/* Starts the heartbeats of an ephemeral machine, and a thread that renews
+ * periodically and adds the endpoints of new members to the client. If this
+ * machine turns out to be a copy of a running one, the thread logs that, and
+ * on_copy() is called on the loop. */
 struct renewal *renewal_start(const char *dir, struct loop *loop,
                               struct client *client, void (*on_copy)(void *arg),
                               void *arg);

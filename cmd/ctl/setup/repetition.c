@@ -8,6 +8,7 @@
 #include "lib/net/peer/peer_address.h"
 
 #define EDIT   "edit the settings file, and restart the service"
+#define SET    "run 'keelfs machine set' on a member"
 #define REJOIN "run 'keelfs leave', and set this machine up again"
 
 static void compare(const struct args *a, const char *flag, const char *wanted,
@@ -59,9 +60,9 @@ static void compare_mount(const struct install *i, const struct args *a,
     }
     compare(a, "name", i->name, fields_get(settings, "KEELFS_MACHINE"), REJOIN);
     compare(a, "mount-options", i->mount_options, rest, EDIT);
-    compare(a, "prefix", args_text(a, "prefix"), fields_text(&prefix), REJOIN);
+    compare(a, "prefix", args_text(a, "prefix"), fields_text(&prefix), SET);
     compare(a, "read-only", args_bool(a, "read-only") ? "true" : "false",
-            is_read_only ? "true" : "false", REJOIN);
+            is_read_only ? "true" : "false", SET);
     buf_fini(&prefix);
 }
 

@@ -1,14 +1,25 @@
 #!/usr/bin/env python3
 """Machines that join and leave without a person, and credentials for jobs (docs/operations/CLUSTER.md)."""
 
+import glob
+import json
 import os
+import signal
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import harness  # noqa: F401
 import joined
+import release
 import rig
 import tap
 from joined import machines
 from tap import expect, expect_equal, test
+
+SILENCE = 10 * tap.SLOW
+EPHEMERAL = ("--ephemeral", "--remove-after", "%ds" % SILENCE)
+WAITS = "it waits for several periods of silence"
 
 
 def contains(text, part):
@@ -19,6 +30,293 @@ def is_denied(machine, *words):
     done = machine.attempt(*words)
     expect(done.returncode == 0 or "permission denied" in done.stderr, "%s: %s" % (words, done))
     return done.returncode != 0
+
+
+def eventually(condition, what, limit=60):
+    return tap.wait_until(condition, limit, what, pause=0.5)
+
+
+def listed(member, what):
+    return json.loads(member.run(what, "list", "-w", "json"))[what + "s"]
+
+
+def mount_names(member):
+    return sorted(m["name"] for m in listed(member, "machine") if m["kind"] != "member")
+
+
+def previous_release():
+    try:
+        return release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+    except release.Unavailable as reason:
+        raise tap.Skip(str(reason))
+
+
+def form(first, *others):
+    for member, token in zip(others, first.init("--tokens", str(len(others)))):
+        member.join(first, token)
+
+
+def join_at_once(fleet, members, token):
+    """Each machine tries the members in another order. Returns the machines that were admitted, and the errors."""
+    def join(index):
+        addresses = [members[(index + i) % len(members)].address for i in range(len(members))]
+        machine = fleet[index]
+        done = machine.attempt("join", "--mount-only", ",".join(addresses), token, "--name", machine.name,
+                               "--timeout", "%ds" % (120 * tap.SLOW))
+        machine.note_command(done.stdout)
+        return done
+    with ThreadPoolExecutor(len(fleet)) as pool:
+        results = list(pool.map(join, range(len(fleet))))
+    return ([machine for machine, done in zip(fleet, results) if done.returncode == 0],
+            [done.stderr for done in results if done.returncode != 0])
+
+
+def expect_clean(member):
+    """No trace of mount-only machines or tokens is left."""
+    eventually(lambda: not [name for name in member.run("user", "list").split()
+                            if name.startswith(("keelfs.use.", "keelfs.token."))], "the end of the token's records")
+    expect_equal((mount_names(member), member.run("role", "list").split()), ([], ["root"]), "machines and roles")
+    expect_equal(member.run("get", "/deploy/app/machines/", "--prefix", "--keys-only").split(), [], "reports")
+
+
+@test(limit=120)
+def a_token_admits_its_count_of_racing_machines(_):
+    n1, n2, late, *fleet = machines("n1", "n2", "late", *["web%d" % i for i in range(8)])
+    form(n1, n2)
+    for flags in (["--count", "2"], ["--ephemeral"]):
+        contains(n1.run("token", "create", *flags, status=128), "need --mount-only or --agent")
+    for flags in (["--count", "0"], ["--remove-after", "1m"], ["--ephemeral", "--remove-after", "9s"]):
+        n1.run("token", "create", "--mount-only", *flags, status=128)
+    token = n1.token("--mount-only", "--prefix", "/app/", "--count", "5")
+    admitted, errors = join_at_once(fleet, [n1, n2], token)
+    expect_equal((len(admitted), mount_names(n1)), (5, [m.name for m in admitted]), "machines, with %s" % errors)
+    for error in errors:
+        contains(error, "has admitted all of its 5 machines")
+    expect_equal([(t["count"], t["used"]) for t in listed(n2, "token")], [(5, 5)])
+    web = admitted[0]
+    expect_equal([is_denied(web, "put", key, "1") for key in ("/app/a", "/a")], [False, True])
+    expect_equal(json.loads(web.set_up("join", "--mount-only", n1.address, token, "-w", "json"))["changed"], False)
+    os.remove(web.root + "/etc/keelfs/mount.env")  # as if the response had been lost
+    web.write(web.pki + "/unfinished", "")
+    web.set_up("join", "--mount-only", n2.address, token)
+    n1.run("machine", "remove", web.name)
+    os.remove(web.root + "/etc/keelfs/mount.env")
+    web.write(web.pki + "/unfinished", "")
+    contains(web.set_up("join", "--mount-only", n2.address, token, status=1), "has admitted all")
+
+    expired, revoked = (n1.token("--mount-only", "--count", "9", "--ttl", ttl) for ttl in ("1s", "1h"))
+    web.set_up("join", "--mount-only", n1.address, revoked)
+    contains(late.set_up("join", n1.address, revoked.replace("-mount-", "-member-"), status=1), "admits a mount only")
+    parts = revoked.split("-")
+    wrong = "-".join(parts[:3] + ["0" * 32, parts[4]])
+    contains(late.set_up("join", "--mount-only", n1.address, wrong, status=1), "unknown, expired, revoked")
+    contains(n2.run("token", "revoke", revoked), "stay in the cluster")
+    eventually(lambda: len(listed(n1, "token")) == 1, "the token's expiry")
+    for refused in (expired, revoked):
+        contains(late.set_up("join", "--mount-only", n1.address, refused, status=1), "unknown, expired, revoked")
+    expect(not is_denied(web, "get", "/a"), "a revocation removed a machine")
+
+
+@test(limit=120)
+def join_waits_for_one_of_several_addresses(_):
+    n1, absent, web = machines("n1", "absent", "web")
+    n1.init()
+    token = n1.token("--mount-only")
+    n1.stop()
+    addresses = absent.address + "," + n1.address
+    contains(web.set_up("join", "--mount-only", addresses, token, "--timeout", "1s", status=1), "member is running")
+    contains(web.set_up("join", "--mount-only", ",", token, status=128), "address is empty")
+    with subprocess.Popen([web.binary, "join", "--mount-only", addresses, token, "--name", "web", "--timeout", "1h"],
+                          env=web.environment, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
+                          preexec_fn=rig.die_with_parent) as join:
+        contains(join.stderr.readline(), "Waiting for the cluster")
+        if tap.SOAK:
+            time.sleep(20)
+        n1.start()
+        errors = join.stderr.read()
+        expect_equal(join.wait(), 0, "the exit status, with " + errors)
+    expect_equal(mount_names(n1), ["web"])
+
+
+@test(limit=180)
+def a_silent_ephemeral_machine_is_removed_and_frees_its_name(_):
+    n1, running, gone, successor, lasting = machines("n1", "running", "gone", "successor", "lasting")
+    n1.init("--tokens", "0")
+    token = n1.token("--agent", "app", "--count", "9", *EPHEMERAL)
+    running.join(n1, token, "--mount-only")
+    lasting.set_up("join", "--mount-only", n1.address, n1.token("--agent", "app", "--count", "2"))
+    began = time.monotonic()
+    gone.set_up("join", "--mount-only", n1.address, token)
+    gone.run("put", "/deploy/app/machines/gone", "state: idle\n")
+    successor.name = "gone"
+    successor.set_up("join", "--mount-only", n1.address, token, "--timeout", "%ds" % (9 * SILENCE))
+    expect(time.monotonic() - began >= SILENCE, "the name was free before the silence had ended")
+    expect_equal(n1.run("get", "/deploy/app/machines/gone"), "", "the removed machine's report")
+    expect_equal({m["id"] for m in listed(n1, "machine")}, {m.id() for m in (n1, running, successor, lasting)})
+    n1.run("machine", "remove", "gone")
+    expect_equal(json.loads(gone.set_up("join", "--mount-only", n1.address, token, "-w", "json"))["changed"], True)
+    gone.run("put", "/deploy/app/machines/gone", "state: idle\n")
+    expect_equal(sorted(t["used"] for t in listed(n1, "token")), [1, 4])
+
+
+@test(limit=400, soak="it starts 50 mounts")
+def fifty_machines_join_at_once_and_vanish_under_a_leader_of_the_previous_release(_):
+    old, n2, n3, *fleet = machines("old", "n2", "n3", *["web%02d" % i for i in range(60)])
+    old.binary = previous_release()
+    form(old, n2, n3)
+    token = n2.token("--agent", "app", "--count", "50", "--ephemeral", "--remove-after", "%ds" % (3 * SILENCE))
+    contains(fleet[0].set_up("join", "--mount-only", old.address, token, status=1), "give a member of 0.5.0")
+    fleet[0].binary = old.binary
+    contains(fleet[0].set_up("join", "--mount-only", n2.address, token, status=1), "upgrade this machine")
+    fleet[0].binary = n2.binary
+    began = time.monotonic()
+    admitted, errors = join_at_once(fleet, [old, n2, n3], token)
+    print("# 60 joins took %.1f s" % (time.monotonic() - began))
+    expect_equal((len(admitted), mount_names(n2)), (50, [m.name for m in admitted]), "machines, with %s" % errors)
+    expect(all("has admitted all of its 50" in error for error in errors), str(errors))
+    for machine in admitted:
+        machine.launch()
+    for machine in admitted:
+        machine.wait_until_ready()
+        machine.run("put", "/deploy/app/machines/" + machine.name, "state: idle\n")
+    time.sleep(4 * SILENCE)
+    expect_equal(len(mount_names(n2)), 50, "running machines")
+    for machine in admitted:
+        machine.stop(signal.SIGKILL)
+    began = time.monotonic()
+    eventually(lambda: not mount_names(n2), "the removals", 120)
+    print("# all were removed %.1f s after they had vanished" % (time.monotonic() - began))
+    n2.run("token", "revoke", token)
+    expect_clean(n2)
+    status = json.loads(n2.attempt("status", "-w", "json").stdout)
+    print("# problems: %s" % status["problems"])
+    expect_equal([m["role"] for m in status["machines"] if m["name"] == "old"], ["leader"])
+    expect_equal([p for p in status["problems"] if p["severity"] != "note" and "version" not in p["code"]], [])
+
+
+@test(limit=120, soak="it starts three members")
+def racing_machines_of_one_name_admit_one_agent(_):
+    n1, n2, n3, *fleet = machines("n1", "n2", "n3", *["web%d" % i for i in range(6)])
+    form(n1, n2, n3)
+    for machine in fleet:
+        machine.name = "clone"
+    admitted, errors = join_at_once(fleet, [n1, n2, n3], n1.token("--agent", "app", "--count", "9"))
+    expect_equal((len(admitted), mount_names(n1)), (1, ["clone"]), "machines, with %s" % errors)
+
+
+@test(limit=400, soak=WAITS)
+def an_outage_of_the_cluster_removes_no_machine(_):
+    n1, n2, n3, web, off = machines("n1", "n2", "n3", "web", "off")
+    form(n1, n2, n3)
+    token = n1.token("--mount-only", "--count", "9", *EPHEMERAL)
+    web.join(n1, token, "--mount-only")
+    off.join(n1, token, "--mount-only")
+
+    def pause(processes, how):
+        for machine in processes:
+            machine.process.send_signal(how)
+
+    # The machine `off` is silent during each outage, and for half a period after it.
+    for members, kills in (([n1, n2, n3], False), ([n2, n3], False), ([n1, n2, n3], True), ([n1, n2], True)):
+        pause([off], signal.SIGSTOP)
+        if kills:
+            for member in members:
+                member.stop(signal.SIGKILL)
+        else:
+            pause(members, signal.SIGSTOP)
+        time.sleep(1.5 * SILENCE)
+        if kills:
+            for member in members:
+                member.launch()
+        else:
+            pause(members, signal.SIGCONT)
+        time.sleep(0.5 * SILENCE)
+        pause([off], signal.SIGCONT)
+        time.sleep(0.5 * SILENCE)
+        expect_equal(mount_names(n3), ["off", "web"], "machines after an outage of %d members" % len(members))
+    n1.stop(signal.SIGKILL)
+    off.stop(signal.SIGKILL)
+    eventually(lambda: mount_names(n2) == ["web"], "a removal while one member is down")
+
+
+@test(limit=200, soak=WAITS)
+def a_wrong_clock_removes_no_machine(_):
+    found = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+    if not found:
+        raise tap.Skip("libfaketime is missing")
+    n1, web = machines("n1", "web")
+
+    def set_clock(machine, error):
+        machine.write("clock.new", error + "\n")
+        os.rename(machine.root + "/clock.new", machine.root + "/clock")
+
+    for machine in (n1, web):
+        set_clock(machine, "+0")
+        machine.environment.update(LD_PRELOAD=found[0], FAKETIME_TIMESTAMP_FILE=machine.root + "/clock",
+                                   FAKETIME_NO_CACHE="1", FAKETIME_DONT_FAKE_MONOTONIC="1", NO_FAKE_STAT="1")
+    n1.init()
+    web.join(n1, n1.token("--mount-only", *EPHEMERAL), "--mount-only")
+    for machine, error in ((n1, "+400d"), (web, "-400d")):
+        set_clock(machine, error)
+        time.sleep(2 * SILENCE)
+        set_clock(machine, "+0")
+        eventually(lambda: n1.attempt("machine", "list").returncode == 0, "a valid certificate")
+        expect_equal(mount_names(n1), ["web"], "machines after a clock error of %s on %s" % (error, machine.name))
+    contains(web.log(), "cannot renew the certificate")
+
+
+def change_access(member, web):
+    def change(*flags):
+        return json.loads(member.run("machine", "set", "web", "-w", "json", *flags))["changed"]
+
+    def remount(options):
+        eventually(lambda: "KEELFS_MOUNT_OPTIONS='%s'" % options in web.read("etc/keelfs/mount.env"), options)
+        web.stop()
+        web.start()
+
+    def denials(*keys):
+        return [is_denied(web, "get", key) for key in keys]
+
+    web.run("put", "/deploy/a/machines/web", "state: idle\n")
+    expect_equal([change("--agent", "b", "--agent", "c") for _ in range(2)], [True, False])
+    expect_equal(denials("/deploy/a/stable", "/deploy/b/stable", "/deploy/c/stable"), [True, False, False])
+    expect_equal(member.run("get", "/deploy/a/machines/web"), "", "the report for a lost service")
+    remount("prefix=/deploy/b/,ro,consistency=available")
+    web.run("put", "/deploy/c/machines/web", "state: idle\n")
+    contains(member.run("machine", "set", "web", "--no-agents", status=1), "nothing left to mount")
+    change("--prefix", "/app/", "--prefix", "/shared/", "--read-only=false", "--agent", "c")
+    expect_equal(denials("/deploy/b/stable", "/deploy/c/stable", "/shared/a", "/a"), [True, False, False, True])
+    remount("prefix=/app/,consistency=available")
+    web.write("cluster/a", "1")
+    expect_equal(member.read("cluster/app/a"), "1")
+    contains(member.run("get", "/deploy/c/machines/web"), "idle")
+    change("--read-only")
+    expect(is_denied(web, "put", "/app/a", "2"), "a read-only machine can write")
+    contains(member.run("machine", "set", member.name, "--read-only", status=1), "is a member")
+    expect_equal([(m["id"], m["prefix"], m["other_prefixes"], m["agents"]) for m in listed(member, "machine")
+                  if m["name"] == "web"], [(web.id(), "/app/", ["/shared/"], ["c"])])
+
+
+@test(limit=120)
+def a_machines_prefixes_and_services_change_without_leaving(_):
+    n1, web = machines("n1", "web")
+    n1.init()
+    web.join(n1, n1.token("--agent", "a"), "--mount-only", "--mount-options", "consistency=available")
+    change_access(n1, web)
+
+
+@test(limit=120, soak="the same changes are tested without the previous release")
+def a_machine_that_calls_a_member_of_the_previous_release_follows_changes(_):
+    # A mount calls the first member of the list, whose order depends on random IDs.
+    n1, n2, n3, web = machines("n1", "n2", "n3", "web")
+    n1.binary = n2.binary = n3.binary = previous_release()
+    form(n1, n2, n3)
+    new = max((n1, n2, n3), key=lambda member: n3.read(n3.pki + "/members").index(member.address))
+    new.stop()
+    new.command, new.binary = new.command.replace(new.binary, rig.keelfs()), rig.keelfs()
+    new.start()
+    web.join(new, new.token("--agent", "a", "--count", "2"), "--mount-only", "--mount-options", "consistency=available")
+    change_access(new, web)
 
 
 @test(limit=90)
