@@ -171,8 +171,10 @@ static void add_token(char *line)
     result_text("kind", admin_take(&kind, " of "));
     result_text("prefix", kind);
     result_words("agents", token);
-    result_number("count", count[0] != '\0' ? strtoll(count, NULL, 10) : 1);
-    result_number("used", strtoll(used, NULL, 10));
+    if (count[0] != '\0') {
+        result_number("count", strtoll(count, NULL, 10));
+        result_number("used", strtoll(used, NULL, 10));
+    }
     if (silence[0] != '\0') {
         result_number("remove_after", strtoll(silence, NULL, 10));
     }
