@@ -43,6 +43,8 @@ network_backend = "netavark"
 CANNOT_RUN = 77
 PODMAN_HOST = """
 ip link set lo up
+ip link add lan up type bridge
+ip address add 10.0.0.1/24 dev lan
 for folder in /run /srv /dev/shm /var/lib /var/cache; do mount -t tmpfs host $folder; done
 mount --make-rshared /
 trap 'podman logs --latest >&2' ERR
@@ -140,6 +142,14 @@ def podman_runs_a_member_whose_mount_the_host_sees(base):
     expect_equal(printed, ["/timeout", "30s"], "the host's file in the container's store")
 
 
+@test(limit=180, needs=("ip", "unshare", "podman", "runc"), soak="starts containers")
+def podman_runs_the_member_of_init(base):
+    printed = with_podman(base, "With init and join", """
+        await podman exec --latest keelfs machine list
+        podman exec --latest etcdctl member list | grep -o https://10.0.0.1:2379""")
+    expect_equal(printed, ["https://10.0.0.1:2379"], "the member's client URL")
+
+
 @test(limit=600, needs=("ip", "unshare", "podman", "runc", "podman-compose", "/usr/lib/podman/aardvark-dns"),
       soak="starts containers")
 def the_compose_file_keeps_its_cluster_when_all_containers_are_recreated(base):
@@ -162,8 +172,16 @@ def the_compose_file_keeps_its_cluster_when_all_containers_are_recreated(base):
         at 2 machine replace n1 >&2
         await has_voters
         at 1 get /timeout --print-value-only
-        at 1 auth status | grep -o true""")
-    expect_equal(printed, ["OK", "30s", "30s", "30s", "0", "Nothing", "30s", "true"])
+        at 1 auth status | grep -o true
+        {
+        %s
+        %s
+        } >&2
+        await has_voters
+        at 3 get /timeout --print-value-only""" % (
+        commands_under("guides/CONTAINERS.md", "Use the cluster"),
+        commands_under("guides/CONTAINERS.md", "Backup and restore")))
+    expect_equal(printed, ["OK", "30s", "30s", "30s", "0", "Nothing", "30s", "true", "30s"])
 
 
 if __name__ == "__main__":
