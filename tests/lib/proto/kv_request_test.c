@@ -54,6 +54,7 @@ static Etcdserverpb__RangeRequest *some_range(struct prng *p)
     r->serializable = prng_below(p, 2) == 1;
     r->keys_only = prng_below(p, 2) == 1;
     r->count_only = prng_below(p, 2) == 1;
+    r->count_bounded = prng_below(p, 2) == 1;
     r->min_mod_revision = some_number(p);
     r->max_mod_revision = some_number(p);
     r->min_create_revision = some_number(p);
@@ -188,7 +189,8 @@ static void expect_range(const struct kv_range_spec *s,
     EXPECT_INT(s->max_mod_revision, r->max_mod_revision);
     EXPECT_INT(s->min_create_revision, r->min_create_revision);
     EXPECT_INT(s->max_create_revision, r->max_create_revision);
-    EXPECT(!s->grouped && !s->count_bounded);
+    EXPECT_INT(s->count_bounded, r->count_bounded);
+    EXPECT(!s->grouped);
 }
 
 static void expect_put(const struct kv_put *s,

@@ -8,6 +8,7 @@ import multiprocessing
 import os
 import pathlib
 import select
+import threading
 import time
 
 import harness  # noqa: F401
@@ -142,6 +143,20 @@ def one_name_in_a_large_directory(m, n):
                 path.rename(path.with_name("renamed")).unlink()
 
 
+# --- one file ---
+
+@job(300)
+def many_appends(m, n):
+    member = m.member()
+    for name, root in (("member", member.root), ("remote mount", m.remote(member).root)):
+        with m.step("appending on a " + name):
+            for _ in range(n):
+                with open(root + "/" + name, "a") as file:
+                    file.write("x" * 199 + "\n")
+    with m.step("log"):
+        tap.expect(lines(member.run("log", "/member")) >= n, "the log lacks changes")
+
+
 # --- watches ---
 
 @job(500)
@@ -240,7 +255,28 @@ def many_file_locks_on_a_remote_mount(m, n):
     lock_files(m, member, m.remote(member).root, n)
 
 
-@job(100)
+@job(40)
+def many_waiters_for_a_file_lock(m, n):
+    def wait(fd):
+        fcntl.flock(fd, fcntl.LOCK_EX)
+        os.close(fd)
+
+    member = m.member()
+    path = member.root + "/lock"
+    holder = os.open(path, os.O_RDWR | os.O_CREAT)
+    fcntl.flock(holder, fcntl.LOCK_EX)
+    threads = [threading.Thread(target=wait, args=(os.open(path, os.O_RDWR),)) for _ in range(n)]
+    with m.step("queueing"):
+        for thread in threads:
+            thread.start()
+        m.settle()
+    with m.step("passing the lock on"):
+        os.close(holder)
+        for thread in threads:
+            thread.join()
+
+
+@job(50)
 def many_waiters_for_a_lock(m, n):
     member = m.member()
     with m.step("queueing"):
@@ -274,6 +310,15 @@ def many_leases(m, n):
     with m.step("revoking"):
         for lease in leases:
             member.call("lease/revoke", ID=lease)
+
+
+@job(300)
+def many_expiring_leases(m, n):
+    member = m.member()
+    with m.step("granting and expiring"):
+        for i in range(n):
+            member.call("kv/put", key=encoded("/leased/%d" % i), lease=member.call("lease/grant", TTL=5)["ID"])
+        tap.wait_until(lambda: member.count("/leased/") == 0, 300, "the expiry", pause=0.5)
 
 
 @job(30)
@@ -340,6 +385,17 @@ def deploying_many_files(m, n):
         source = site.source(version, *map(str, range(n)))
         with m.step("the %s release" % version):
             site.launch(source).ends(0)
+
+
+@job(6)
+def deploying_to_many_machines(m, n):
+    site = m.enter_context(deployed.Site(m.base))
+    agents = site.start(*("web%d" % i for i in range(n)), commands=())
+    m.daemons += [lambda: site.members[0].pid, *(lambda agent=agent: agent.process.pid for agent in agents)]
+    with m.step("deploy"):
+        site.deploy("first")
+    with m.step("deploy --status"):
+        site.launch("--status").ends(0)
 
 
 if __name__ == "__main__":

@@ -97,21 +97,22 @@ class Meter(contextlib.ExitStack):
     def __init__(self, base):
         super().__init__()
         self.base = base
-        self.daemons = []  # functions that return a process ID
+        self.daemons = []  # members and agents, as functions that return a process ID
+        self.remotes = []  # the same for remote mounts
         self.costs = {}
 
-    def start(self, node):
+    def start(self, node, group):
         self.callback(node.close)
         node.start(300)
-        self.daemons.append(lambda: node.pid)
+        group.append(lambda: node.pid)
         return node
 
     def member(self):
-        return self.start(Member(rig.directory(self.base)))
+        return self.start(Member(rig.directory(self.base)), self.daemons)
 
     def remote(self, member):
         return self.start(remote.Remote(rig.directory(self.base), member.endpoint, mount_options="timeout=10m",
-                                        arguments=["--startup-timeout", "10m"]))
+                                        arguments=["--startup-timeout", "10m"]), self.remotes)
 
     def spawn(self, words):
         process = subprocess.Popen(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
@@ -120,25 +121,27 @@ class Meter(contextlib.ExitStack):
         self.callback(process.kill)
         return process
 
-    def daemon_costs(self):
-        return {pid(): cpu_ms(pid()) for pid in self.daemons}
+    def totals(self):
+        return {"": sum(cpu_ms(pid()) for pid in self.daemons),
+                " (remote mount)": sum(cpu_ms(pid()) for pid in self.remotes),
+                " (command)": commands_ms()}
 
     def settle(self):
         """Waits for background work, such as a flush, that an earlier step has caused."""
         for _ in range(30):
-            before = sum(self.daemon_costs().values())
+            before = sum(self.totals().values())
             time.sleep(0.1)
-            if sum(self.daemon_costs().values()) - before < 2:
+            if sum(self.totals().values()) - before < 2:
                 return
 
     @contextlib.contextmanager
     def step(self, name, growth=LINEAR):
-        """Measures the members and mounts, and separately the commands that end within the block."""
+        """Measures separately the members, the remote mounts, and the commands that end within the block."""
         self.settle()
-        daemons, commands = self.daemon_costs(), commands_ms()
+        before = self.totals()
         yield
-        self.costs[name] = growth, sum(ms - daemons.get(pid, 0) for pid, ms in self.daemon_costs().items())
-        self.costs[name + " (command)"] = growth, commands_ms() - commands
+        for kind, ms in self.totals().items():
+            self.costs[name + kind] = growth, ms - before[kind]
 
 
 def job(size):
