@@ -257,6 +257,11 @@ enum status operation_machine_list(struct agent *a, struct operation *op)
     return st;
 }
 
+static bool has_name(const struct buf *record, const void *name)
+{
+    return fields_has(record, "name", name);
+}
+
 /* Finds a machine by ID or name. A machine chooses its own name, so an argument
  * in the form of an ID is never matched as a name. */
 static enum status find_wanted(struct agent *a, struct operation *op,
@@ -264,17 +269,21 @@ static enum status find_wanted(struct agent *a, struct operation *op,
 {
     struct buf ids = {0}, record = {0}, named = {0};
     size_t count = 0;
-    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
+    enum status st =
+        registry_select(a->registry, RECORD_MACHINE, has_name, wanted, &ids);
+    if (st == ST_OK && pki_is_id(wanted)) {
+        registry_each (id, &ids) {
+            if (named.size < 100) {
+                buf_printf(&named, " %s", id);
+            }
+        }
+        buf_clear(&ids);
+        buf_puts(&ids, wanted);
+        buf_append_byte(&ids, 0);
+    }
     registry_each (id, &ids) {
-        if (registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) !=
+        if (registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) ==
             ST_OK) {
-            continue;
-        }
-        const bool has_name = fields_has(&record, "name", wanted);
-        if (has_name && named.size < 100) {
-            buf_printf(&named, " %s", id);
-        }
-        if (pki_is_id(wanted) ? strcmp(id, wanted) == 0 : has_name) {
             fields_set(&op->response, "kind", fields_get(&record, "kind"));
             (void)snprintf(ret, PKI_ID_SIZE, "%s", id);
             count++;
