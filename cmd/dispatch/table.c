@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/csi/commands.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/setup/status.h"
 #include "cmd/deploy/commands.h"
@@ -59,6 +60,22 @@ static const struct ctl_command serving[] = {
      .example = "prepare keelfs.service",
      .connection = CTL_NO_CLUSTER,
      .run = ctl_guard,
+     .is_exact = true},
+    {.name = "csi",
+     .words = "ENDPOINTS",
+     .help = "Give Kubernetes pods volumes with a cluster's keys",
+     .example = "https://10.0.0.1:2379,https://10.0.0.2:2379",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_csi,
+     .flags = ctl_csi_flags,
+     .is_exact = true},
+    {.name = "keep",
+     .words = "DIR [NAME -- COMMAND]",
+     .help = "Keep mounts alive across restarts without systemd",
+     .example = "/run/keelfs-keep web -- mount -f 10.0.0.1:2379 /cluster",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_keep,
+     .flags = ctl_keep_flags,
      .is_exact = true},
 };
 
@@ -189,6 +206,14 @@ static const struct ctl_command setup[] = {
      .output = CTL_RESULT,
      .run = ctl_cert_issue,
      .flags = ctl_cert_issue_flags,
+     .is_exact = true},
+    {.name = "secret",
+     .words = "NAMESPACE/NAME",
+     .help = "Print a Kubernetes Secret with which pods can mount a prefix",
+     .example = "shop/config --prefix /shop/ --read-only",
+     .connection = CTL_MACHINE,
+     .run = ctl_secret,
+     .flags = ctl_secret_flags,
      .is_exact = true},
     {.name = "ca rotate",
      .words = "",

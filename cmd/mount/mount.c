@@ -248,7 +248,8 @@ static void on_refused(void *arg, const char *why)
         cache_refuse(m->cache);
     }
     if (m->mounts == NULL && !m->stopping) {
-        log_error("access to the cluster was refused: %s; check the user name, "
+        log_error(MOUNT_REFUSED
+                  ": %s; check the user name, "
                   "the password, the user's roles, and the certificates given "
                   "with --cert and --cacert",
                   why);

@@ -30,6 +30,7 @@ fuzz_targets = {
   'member': ['directory.c', [node_dep]],
   'kv_request': [[], [proto_dep, client_dep]],
   'deploy': [files('../../admin/deploy/records.c', '../../cmd/deploy/release.c'), [pki_dep, libarchive]],
+  'csi': [files('../../cmd/csi/request.c'), [fs_dep, pki_dep, proto_dep]],
   'cache_record': [[], [client_dep]],
   'client_answer': [[], [proto_dep, client_dep]],
 }

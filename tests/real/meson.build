@@ -50,6 +50,7 @@ real_tests = {
   'ops/start': [180, []],
   'ops/late_network': [400, []],
   'ops/guard': [160, []],
+  'ops/csi': [600, []],
   'ops/certificates': [330, []],
   'ops/erase': [400, []],
   'ops/input': [360, []],
@@ -137,6 +138,7 @@ real_tests = {
   'ops/image': [600, []],
   'ops/roster': [1100, []],
   'kubernetes/chart': [5400, []],
+  'kubernetes/volumes': [5400, []],
   'ops/compat': [900, []], # may build the released commit
   'ops/authors': [400, []],
   'fs/container': [400, []],
@@ -157,7 +159,7 @@ alone = ['cluster', 'hostile', 'large', 'growth']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units',
-  'page_race on two nodes', 'deploy_services', 'nfs', 'growth', 'chart']
+  'page_race on two nodes', 'deploy_services', 'nfs', 'growth', 'chart', 'volumes']
 
 foreach path, how : real_tests
   name = path.split('/')[1]

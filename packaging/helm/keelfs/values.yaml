@@ -38,3 +38,24 @@ members:
     seccompProfile: {type: RuntimeDefault}
   nodeSelector: {}
   tolerations: []
+
+driver:
+  enabled: true
+  # Pods give this name in their volumes. A second keelfs cluster needs another.
+  name: csi.keelfs
+  # The cluster's client URLs, separated by commas. Default: this release's members.
+  endpoints: ""
+  kubeletDir: /var/lib/kubelet
+  # How long a mount may take to restart. It must load its keys in half of this.
+  timeout: 1m
+  # How long calls on a volume wait while no driver runs. This is longer than the
+  # five minutes for which the kubelet may delay the restart of a container.
+  keeperTimeout: 6m
+  # For all volumes of a node together. With a memory limit, one pod's unpublished
+  # writes could get the mounts of all pods killed.
+  resources:
+    requests: {cpu: 10m, memory: 64Mi}
+  priorityClassName: system-node-critical
+  podAnnotations: {}
+  nodeSelector: {kubernetes.io/os: linux}
+  tolerations: [{operator: Exists}]

@@ -150,6 +150,30 @@ def podman_runs_the_member_of_init(base):
     expect_equal(printed, ["https://10.0.0.1:2379"], "the member's client URL")
 
 
+@test(limit=180, needs=("ip", "unshare", "podman", "runc"), soak="starts containers")
+def podman_keeps_a_mount_while_its_container_restarts(base):
+    printed = with_podman(base, "Keep the mount across restarts", """
+        await grep -x ok /srv/keelfs/tree/.keelfs/health
+        # A second shell uses the mount, because podman would wait for its own working directory.
+        coproc sh -e
+        user() { echo "$1; echo" >&"${COPROC[1]}"; read -r line <&"${COPROC[0]}"; echo "$line"; }
+        user 'cd /srv/keelfs/tree; exec 3>open; echo before >&3'
+        podman restart member >&2
+        await sh -c 'podman logs member 2>&1 | grep -c "ready to serve" | grep -x 2'
+        podman kill --signal USR2 member >&2
+        await sh -c 'podman logs member 2>&1 | grep -c "ready to serve" | grep -x 3'
+        user 'echo after >&3; exec 3>&-'
+        podman restart keeper >&2
+        await sh -c "ls -l /proc/$(podman inspect --format '{{.State.Pid}}' keeper)/fd | grep /fuse"
+        podman kill member >&2
+        podman wait member >&2
+        podman start member >&2
+        user 'xargs <open'
+        podman kill --signal INT member >&2
+        podman wait member""")
+    expect_equal(printed, ["before", "after", "0"], "the file in the shell's working directory, and the exit status")
+
+
 @test(limit=600, needs=("ip", "unshare", "podman", "runc", "podman-compose", "/usr/lib/podman/aardvark-dns"),
       soak="starts containers")
 def the_compose_file_keeps_its_cluster_when_all_containers_are_recreated(base):

@@ -1,0 +1,63 @@
+#include "cmd/csi/target.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cmd/server/immutable.h"
+
+/* The mount table has canonical paths. Only the parent is resolved, because the
+ * last component may be the mount. */
+static const char *canonical(const char *path, char ret[PATH_MAX])
+{
+    char parent[PATH_MAX];
+    const char *name = strrchr(path, '/');
+    char *given = strndup(path, (size_t)(name - path));
+    const bool is_resolved =
+        realpath(given, parent) != NULL &&
+        snprintf(ret, PATH_MAX, "%s%s", parent, name) < PATH_MAX;
+    free(given);
+    return is_resolved ? ret : path;
+}
+
+/* MNT_FORCE aborts the connection, which fails the calls that wait in it. */
+static void unmount(const char *path)
+{
+    while (immutable_has_mount(path) &&
+           umount2(path, MNT_FORCE | MNT_DETACH | UMOUNT_NOFOLLOW) == 0) {
+    }
+}
+
+void csi_target_prepare(const char *path)
+{
+    char space[PATH_MAX];
+    path = canonical(path, space);
+    unmount(path);
+    (void)mkdir(path, 0755); /* the mount reports a missing directory */
+    /* Not every filesystem has the attribute. */
+    (void)immutable_set(path, true);
+}
+
+void csi_target_mounted(const char *path)
+{
+    char space[PATH_MAX];
+    (void)immutable_set(canonical(path, space), false);
+}
+
+enum status csi_target_remove(const char *path, struct fault *reterr)
+{
+    char space[PATH_MAX];
+    path = canonical(path, space);
+    unmount(path);
+    (void)immutable_set(path, false); /* or rmdir() reports it */
+    if (rmdir(path) != 0 && errno != ENOENT) {
+        return fault_set(reterr, ST_IO, "cannot remove '%s': %s", path,
+                         strerror(errno));
+    }
+    return ST_OK;
+}

@@ -1,0 +1,360 @@
+#!/usr/bin/env python3
+"""`keelfs csi` through its socket, with `keelfs keep` and `keelfs secret`. Field numbers and status codes are those
+of the CSI specification. tests/real/kubernetes has the tests with a real kubelet."""
+
+import contextlib
+import errno
+import fcntl
+import os
+import re
+import signal
+import stat
+import subprocess
+import textwrap
+import time
+
+import harness  # noqa: F401
+import calls
+import inotify
+import joined
+import rig
+import tap
+from h2 import bytes_field as field
+from tap import expect, expect_equal, test
+
+try:
+    import grpc
+except ImportError:
+    tap.skip_all("python3-grpcio is not installed")
+
+WRITER = field(2, b"") + field(3, b"\x08\x01")
+
+
+def entries(number, values):
+    return b"".join(field(number, field(1, k.encode()) + field(2, v.encode())) for k, v in values.items())
+
+
+def read(path):
+    with open(path) as f:
+        return f.read()
+
+
+def error_of(call, *arguments):
+    try:
+        call(*arguments)
+    except OSError as error:
+        return errno.errorcode[error.errno]
+    return None
+
+
+def children(process):
+    return [int(pid) for pid in read("/proc/%d/task/%d/children" % (process.pid, process.pid)).split()]
+
+
+class Node:
+    """A secure cluster of one member, a keeper and a driver."""
+
+    def __init__(self, base):
+        rig.need_root("the driver")
+        os.chmod(base, 0o755)
+        self.base, self.socket, self.processes = base, base + "/csi.sock", []
+        self.member = joined.Machine(base, "member")
+        self.member.init("--tokens", "0")
+        self.flags = []
+
+    def start(self, *words, until=None):
+        log = "%s/log-%d" % (self.base, len(self.processes))
+        with open(log, "w") as f:
+            process = subprocess.Popen([rig.keelfs(), *words], stderr=f, stdout=f, preexec_fn=rig.die_with_parent)
+        process.logs = lambda text, count=1: tap.wait_until(
+            lambda: read(log).count(text) >= count, 30, "'%s' in the log of %s" % (text, words[0]))
+        self.processes.append((process, log))
+        if until:
+            process.logs(until)
+        return process
+
+    def start_keeper(self, *flags, until="keeping descriptors"):
+        self.keeper = self.start("keep", self.base + "/keeper", *flags, until=until)
+
+    def start_driver(self, until="serving the kubelet"):
+        self.driver = self.start("csi", self.member.url, "--socket", self.socket, "--state-dir", self.base + "/state",
+                                 "--keeper", self.base + "/keeper", "--node", "n1", *self.flags, until=until)
+
+    def await_keeper(self):
+        """Waits until the keeper holds a mount."""
+        def holds():
+            fds = "/proc/%d/fd/" % self.keeper.pid
+            with contextlib.suppress(FileNotFoundError):
+                return any(os.readlink(fds + fd) == "/dev/fuse" for fd in os.listdir(fds))
+        tap.wait_until(holds, 20, "the keeper getting the descriptors")
+
+    def call(self, method, request=b""):
+        """Returns the name of the status code, and the response or the error's text."""
+        with grpc.insecure_channel("unix:" + self.socket, [("grpc.use_local_subchannel_pool", 1)]) as channel:
+            try:
+                return "OK", channel.unary_unary(method)(request)
+            except grpc.RpcError as error:
+                return error.code().name, error.details()
+
+    def secret(self, name, *flags):
+        text = self.member.run("secret", name, *flags)
+        return {key: textwrap.dedent(value) for key, value in re.findall(r"^  (\S+): \|\n((?:    .*\n)+)", text, re.M)}
+
+    def publish(self, name, secret, capability=WRITER, readonly=False, volume=None, **attributes):
+        request = field(1, (volume or name).encode()) + field(4, ("%s/%s" % (self.base, name)).encode())
+        attributes.update({"csi.storage.k8s.io/pod.name": name, "csi.storage.k8s.io/pod.namespace": "shop"})
+        request += field(5, capability) + b"\x30\x01" * readonly + entries(7, secret) + entries(8, attributes)
+        return self.call("/csi.v1.Node/NodePublishVolume", request)
+
+    def mount(self, name, secret, **more):
+        expect_equal(self.publish(name, secret, **more), ("OK", b""), "publishing " + name)
+        return "%s/%s" % (self.base, name)
+
+    def unpublish(self, name):
+        target = "%s/%s" % (self.base, name)
+        result = self.call("/csi.v1.Node/NodeUnpublishVolume", field(1, name.encode()) + field(2, target.encode()))
+        expect_equal(result, ("OK", b""), "unpublishing " + name)
+        expect(not os.path.lexists(target) and not rig.mounts_at(target), "the target is left")
+
+    def put(self, key, value):
+        self.member.run("put", key, value)
+
+
+@contextlib.contextmanager
+def node(base, *flags, driver=True):
+    n = Node(base)
+    n.flags = flags
+    try:
+        n.start_keeper()
+        if driver:
+            n.start_driver()
+        yield n
+    except BaseException:
+        for _, log in n.processes:
+            tap.note(read(log)[-2500:])
+        raise
+    finally:
+        for process, _ in n.processes:
+            process.kill()
+            process.wait()
+        n.member.stop(signal.SIGKILL)
+        for point in rig.mounts_below(base):
+            rig.unmount(point)
+
+
+def stop(process, how=signal.SIGTERM):
+    process.send_signal(how)
+    expect_equal(tap.ended(process, 30), -how if how == signal.SIGKILL else 0, "exit status")
+
+
+def expect_refusal(result, code, *texts):
+    expect_equal(result[0], code, "the code of '%s'" % (result[1],))
+    expect(all(text in result[1] for text in texts), result[1])
+
+
+def expect_event(n, watcher, path, value):
+    """Changes /app/f elsewhere. The watcher and a reader of `path` must see that."""
+    watcher.seen = []
+    n.put("/app/f", value)
+    expect(watcher.until(lambda e: e.name == "f" and "CLOSE_WRITE" in e.kind, 30), "no event for " + value)
+    expect_equal(read(path + "/f"), value)
+
+
+@test(60)
+def the_driver_registers_and_its_calls_are_idempotent(base):
+    with node(base) as n:
+        expect_equal(stat.S_IMODE(os.stat(n.socket).st_mode), 0o600)
+        expect_equal(stat.S_IMODE(os.stat(base + "/keeper/keeper.sock").st_mode), 0o600)
+        for method, request, response in (
+                ("pluginregistration.Registration/GetInfo", b"",
+                 field(1, b"CSIPlugin") + field(2, b"csi.keelfs") + field(4, b"1.0.0")),
+                ("pluginregistration.Registration/NotifyRegistrationStatus", b"\x08\x01", b""),
+                ("csi.v1.Identity/GetPluginCapabilities", b"", b""), ("csi.v1.Identity/Probe", b"", b""),
+                ("csi.v1.Node/NodeGetInfo", b"", field(1, b"n1")),
+                ("csi.v1.Node/NodeGetCapabilities", b"", field(1, field(1, b"\x08\x06")))):
+            expect_equal(n.call("/" + method, request), ("OK", response), method)
+        expect(n.call("/csi.v1.Identity/GetPluginInfo")[1].startswith(field(1, b"csi.keelfs") + b"\x12"), "no version")
+        expect_refusal(n.call("/csi.v1.Node/NodeStageVolume"), "UNIMPLEMENTED")
+        for method in "NodePublishVolume", "NodeUnpublishVolume":
+            for request in b"", b"\xff", field(1, b"id"), field(1, b"id") + field(2, b"here") + field(4, b"here"):
+                expect_refusal(n.call("/csi.v1.Node/" + method, request), "INVALID_ARGUMENT")
+
+        secret = n.secret("shop/app", "--prefix", "/app/")
+        n.put("/app/f", "one")
+        with_group = field(2, field(3, b"2000")) + field(3, b"\x08\x01")
+        for _ in range(2):
+            a = n.mount("a", secret, prefix="/app/", capability=with_group)
+        expect_equal(len(rig.mounts_at(a)), 1, "mounts")
+        subprocess.run(["sh", "-ec", "echo two >f; echo new >g"], cwd=a, user=1000, group=1000, extra_groups=[2000],
+                       check=True)
+        expect_equal(n.member.read("cluster/app/f"), "two\n")
+        expect_refusal(n.publish("a", secret, prefix="/app/", readonly=True), "ALREADY_EXISTS")
+        expect_refusal(n.publish("b", secret, prefix="/app/", volume="a"), "FAILED_PRECONDITION")
+        expect_refusal(n.publish("b", secret, prefix="/app/", capability=field(1, b"")), "FAILED_PRECONDITION")
+        b = n.mount("b", secret, prefix="/app/", readonly=True)
+        expect_equal((read(b + "/g"), error_of(calls.put, b + "/g", b"x")), ("new\n", "EROFS"))
+        for name in "a", "a", "b", "never":
+            n.unpublish(name)
+        expect_equal((os.listdir(base + "/state"), children(n.driver)), ([".lock"], []), "what is left")
+
+
+@test(60)
+def a_volume_has_only_the_rights_of_its_secret(base):
+    with node(base) as n:
+        secret, other = n.secret("shop/app", "--prefix", "/app/", "--read-only"), n.secret("bank/app", "--prefix", "/bank/")
+        for attributes, text in (({}, "no prefix"), ({"prefix": "/app"}, "prefix"),
+                                 ({"prefix": "/app/", "uid": "nobody-at-all"}, "uid"),
+                                 ({"prefix": "/app/", "cache_dir": base + "/cache"}, "'cache_dir' is not supported"),
+                                 ({"prefix": "/app/", "endpoints": n.member.url}, "'endpoints' is not supported"),
+                                 ({"prefix": "/app/,cache_dir=%s/cache" % base}, "comma"),
+                                 ({"prefix": "/app/\0options=x"}, "control character")):
+            expect_refusal(n.publish("a", secret, **attributes), "INVALID_ARGUMENT", text)
+        expect_refusal(n.publish("a", {}, prefix="/app/"), "INVALID_ARGUMENT", "nodePublishSecretRef", "keelfs secret")
+        mismatched = {**secret, "client.key": other["client.key"]}
+        expect_refusal(n.publish("a", mismatched, prefix="/app/"), "INVALID_ARGUMENT", "do not match")
+        for prefix in "/bank/", "/":
+            expect_refusal(n.publish("a", secret, prefix=prefix), "PERMISSION_DENIED", "'%s'" % prefix, "keelfs secret")
+        expect_equal((os.listdir(base + "/state"), os.path.exists(base + "/a")), ([".lock"], False), "what is left")
+
+        n.put("/app/f", "one")
+        a = n.mount("a", secret, prefix="/app/")
+        expect_equal(error_of(calls.put, a + "/f", b"x"), "EACCES")
+        expect_refusal(n.publish("a", mismatched, prefix="/app/"), "UNAVAILABLE", "do not match")
+        expect_equal(read(a + "/f"), "one")
+        # The same process must connect with the new Secret once the old one is revoked.
+        mounts = children(n.driver)
+        n.mount("a", n.secret("shop/new", "--prefix", "/app/"), prefix="/app/")
+        n.member.run("user", "delete", "k8s.shop.app")
+        tap.wait_until(lambda: error_of(calls.put, a + "/f", b"two") is None, 30, "a write with the new Secret")
+        expect_equal(children(n.driver), mounts, "processes")
+        n.unpublish("a")
+        for name in "app", "shop/a.b", "shop/A", "shop/" + "a" * 60:
+            n.member.run("secret", name, "--prefix", "/app/", status=128)
+        n.member.run("secret", "shop/app", status=128)
+
+
+@test(120)
+def a_volume_survives_its_mount_its_driver_and_its_keeper(base):
+    with node(base) as n:
+        a = n.mount("a", n.secret("shop/app", "--prefix", "/app/"), prefix="/app/")
+        watcher = inotify.Watcher()
+        watcher.add(a, mask=inotify.MASKS["CLOSE_WRITE"])
+        expect_event(n, watcher, a, "first")
+        os.kill(children(n.driver)[0], signal.SIGKILL)
+        n.driver.logs("recovered the mount")
+        expect_event(n, watcher, a, "after the mount's crash")
+
+        stop(n.keeper, signal.SIGKILL)
+        n.start_keeper()
+        n.await_keeper()
+        stop(n.driver, signal.SIGKILL)
+        n.start_driver()
+        expect_event(n, watcher, a, "after the keeper's and the driver's crash")
+
+        # An upgrade starts both successors, and then stops both processes, in any order.
+        for order in (0, 1), (1, 0):
+            old = n.driver, n.keeper
+            n.start_keeper(until="waiting for the process")
+            n.start_driver(until="waiting for the process")
+            with open(a + "/open", "w") as f:
+                fcntl.flock(f, fcntl.LOCK_EX)
+                f.write("before, ")
+                f.flush()
+                for i in order:
+                    old[i].terminate()
+                expect_equal([tap.ended(p, 30) for p in old], [0, 0], "exit statuses")
+                f.write("after")
+            expect_equal(n.member.read("cluster/app/open"), "before, after")
+            expect_event(n, watcher, a, "after the upgrade %d" % order[0])
+
+        # A keeper that has the only copy waits for the next driver.
+        n.await_keeper()
+        stop(n.driver)
+        n.keeper.terminate()
+        n.keeper.logs("stopping once")
+        n.start_driver()
+        expect_equal(tap.ended(n.keeper, 30), 0, "the keeper's exit status")
+        expect_event(n, watcher, a, "without a keeper")
+        n.unpublish("a")
+
+
+@test(120, needs=["lsattr"])
+def calls_fail_without_a_driver_and_a_volume_can_always_be_removed(base):
+    with node(base) as n:
+        stop(n.keeper)
+        n.start_keeper("--timeout", "1s")
+        secret = n.secret("shop/app", "--prefix", "/app/")
+        n.put("/app/f", "one")
+        a, b = (n.mount(name, secret, prefix="/app/") for name in "ab")
+        stop(n.driver, signal.SIGKILL)
+        for path in a, b:
+            expect(error_of(read, path + "/missing") in ("ENOTCONN", "ECONNABORTED"), "the call did not fail")
+        n.keeper.logs("now fail", 2)
+        n.start_driver()
+        expect_equal(read(n.mount("a", secret, prefix="/app/") + "/f"), "one", "the new mount")
+        busy = os.open(a + "/f", os.O_RDONLY)
+        n.member.process.send_signal(signal.SIGSTOP)
+        n.unpublish("a")
+        expect_equal(error_of(os.read, busy, 1), "ENOTCONN")
+        stop(n.driver, signal.SIGKILL)
+        n.flags = ["--timeout", "2s"]
+        n.start_driver()
+        expect_refusal(n.publish("c", secret, prefix="/app/"), "UNAVAILABLE")
+        expect(not os.path.exists(base + "/c"), "the target is left")
+        # The dead mount is gone, and nothing may land on the node's disk in its place.
+        if subprocess.run(["lsattr", "-d", base], capture_output=True).returncode == 0:
+            tap.wait_until(lambda: error_of(calls.put, b + "/f", b"x") == "EPERM", 30, "an immutable target")
+        n.unpublish("b")
+
+
+@test(120, soak="it waits for time limits")
+def a_mount_that_hangs_is_replaced_or_removed(base):
+    with node(base, "--timeout", "10s") as n:
+        a = n.mount("a", n.secret("shop/app", "--prefix", "/app/"), prefix="/app/")
+        os.kill(children(n.driver)[0], signal.SIGSTOP)
+        n.driver.logs("recovered the mount")
+        calls.put(a + "/f", b"one")
+        os.kill(children(n.driver)[0], signal.SIGSTOP)
+        n.unpublish("a")
+
+
+@test(120, soak="it waits for a certificate to expire")
+def an_expired_secret_is_reported_and_its_renewal_needs_no_restart(base):
+    with node(base) as n:
+        short = n.secret("shop/app", "--prefix", "/app/", "--lifetime", "10s")
+        a = n.mount("a", short, prefix="/app/")
+        calls.put(a + "/f", b"one")
+        time.sleep(12)
+        expect_refusal(n.publish("a", short, prefix="/app/"), "UNAVAILABLE", "expired")
+        n.member.stop()
+        n.member.start()
+        expect(error_of(calls.put, a + "/f", b"two"), "an expired certificate could write")
+        n.mount("a", n.secret("shop/app", "--prefix", "/app/"), prefix="/app/")
+        tap.wait_until(lambda: error_of(calls.put, a + "/f", b"two") is None, 30, "a write with the new Secret")
+        n.unpublish("a")
+
+
+@test(120)
+def keep_holds_the_mount_of_any_command(base):
+    with node(base, driver=False) as n:
+        a = base + "/a"
+        os.mkdir(a)
+        words = ["keep", base + "/keeper", "web", "--", "mount", "-f", n.member.url, a, "-o", "prefix=/app/",
+                 *n.member.credentials()]
+        kept = n.start(*words, until="mounted at")
+        watcher = inotify.Watcher()
+        watcher.add(a, mask=inotify.MASKS["CLOSE_WRITE"])
+        os.kill(children(kept)[0], signal.SIGKILL)
+        kept.logs("recovered the mount")
+        for how in signal.SIGTERM, signal.SIGKILL:
+            n.await_keeper()
+            stop(kept, how)
+            kept = n.start(*words, until="mounted at")
+            expect_event(n, watcher, a, how.name)
+        stop(kept, signal.SIGINT)
+        expect_equal(rig.mounts_at(a), [], "mounts after SIGINT")
+        expect_equal(tap.ended(n.start(*words[:5], "-f"), 30), 2, "the command's exit status")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
