@@ -259,7 +259,8 @@ enum status value_patch(struct apply *a, const struct kv_put *put,
     divide(&b, put->splice->ranges, old, fresh);
     const uint64_t dropped =
         prev.value_size - put->splice->head + join_small_parts(&b);
-    leave_sparse_chunks(&b, PIECE_SIZE_MAX / 2 + dropped);
+    const uint64_t one_chunk = PIECE_SIZE_MAX / 2;
+    leave_sparse_chunks(&b, dropped > one_chunk ? dropped : one_chunk);
     st = write_parts(&b);
     ret->pieced = true;
     ret->value = arena_copy(a->arena, buf_bytes(&b.list));
