@@ -226,7 +226,8 @@ static void run_txn(struct api_call *c, struct bytes message, bool large)
 {
     struct fault fault;
     const uint32_t ops_max = c->api->options.txn_ops_max;
-    c->txn = (struct kv_txn){.large = large};
+    c->txn = (struct kv_txn){.large = large,
+                             .holder = extension_read_holder(message)};
     const enum status st = kv_request_txn(api_keep(c, message), ops_max,
                                           &c->txn.spec, &c->memory, &fault);
     if (st != ST_OK) {

@@ -398,8 +398,7 @@ static void range_done(struct kv_call *call)
         kv_response_range(b, &call->header, &c->range.result);
         add_extensions(c, b, c->range.result.items,
                        c->range.result.items_count);
-        wire_add_number(b, EXTENSION_LEASE_NS,
-                        (uint64_t)c->range.lease.granted_ns);
+        extension_add_grant(b, &c->range.lease);
         api_send_end(c);
         return;
     }

@@ -92,6 +92,9 @@ struct kv_txn {
     /* Its compares never hold. It only asks whether its writes would be
      * accepted, so a copy of the keys cannot answer it. */
     bool is_probe;
+    /* Extension: the write need not wait for the range leases of this holder
+     * (range_lease.h). 0: it waits for all. */
+    uint64_t holder;
     struct kv_txn_result result; /* when status is ST_OK */
 };
 

@@ -2,11 +2,13 @@
  * change for a few milliseconds, so that a remote mount can serve linearizable
  * reads from its own copy. node/replica/reads/README.md has the protocol.
  *
- * The promise has one exception: a hard-linked key can still change through a
- * write to another name of the same file. */
+ * The promise has two exceptions: a hard-linked key can still change through a
+ * write to another name of the same file, and any key through a write of the
+ * lease's own holder (kv_txn.holder). */
 #ifndef LIB_KV_RANGE_LEASE_H
 #define LIB_KV_RANGE_LEASE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/bytes.h"
@@ -16,7 +18,8 @@
  * of timers. */
 #define KV_RANGE_LEASE_NS (42 * INT64_C(1000000))
 /* After a write, no range lease that covers the written key is granted for this
- * long. Only the first write of a burst then waits for a lease to expire. */
+ * long, except to the writer. Only the first write of a burst then waits for a
+ * lease to expire. */
 #define KV_RANGE_QUIET_NS      (250 * INT64_C(1000000))
 #define KV_RANGE_DIRECTORY_MAX 1024 /* bytes */
 
@@ -30,6 +33,9 @@ enum kv_range_scope {
      * also depends on: "/a/b" and the parent's marker "/a/". It needs
      * permission to read the prefix "/a/". */
     KV_RANGE_TREE = 1,
+    /* What a look-up of the directory's name depends on: its existence and
+     * marker, and the same two keys, with the same permission. */
+    KV_RANGE_NAME = 2,
     KV_RANGE_SCOPES
 };
 
@@ -43,6 +49,11 @@ struct kv_range_lease {
      * have at the response's revision. The caller must use a clock that runs
      * during suspend. */
     int64_t granted_ns;
+    /* A random and secret ID of the client, or 0. */
+    uint64_t holder;
+    /* Set in the response, even to a refused request, if all members support
+     * holders and KV_RANGE_NAME. */
+    bool knows_holder;
 };
 
 #endif

@@ -44,6 +44,16 @@ static inline bool keys_contain(const struct kv_keys *k, struct bytes key)
     return bytes_compare(key, k->key) >= 0 &&
            (keys_unbounded(k) || bytes_compare(key, k->end) < 0);
 }
+static inline bool keys_overlap(const struct kv_keys *a,
+                                const struct kv_keys *b)
+{
+    return keys_contain(a, b->key) || keys_contain(b, a->key);
+}
+/* Whether any of the keys begins with `prefix`. */
+static inline bool keys_reach_into(const struct kv_keys *k, struct bytes prefix)
+{
+    return bytes_starts_with(k->key, prefix) || keys_contain(k, prefix);
+}
 
 /* One version of one key. */
 struct kv_item {

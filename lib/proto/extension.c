@@ -147,6 +147,7 @@ void extension_add_lease(struct buf *b, const struct kv_range_lease *lease)
     wire_add_number(b, EXTENSION_LEASE_NS, (uint64_t)lease->wanted_ns);
     wire_add_bytes(b, EXTENSION_LEASE_DIRECTORY, lease->directory);
     wire_add_number(b, EXTENSION_LEASE_SCOPE, lease->scope);
+    wire_add_number(b, EXTENSION_LEASE_HOLDER, lease->holder);
 }
 
 struct kv_range_lease extension_read_lease(struct bytes message)
@@ -164,18 +165,32 @@ struct kv_range_lease extension_read_lease(struct bytes message)
         } else if (f.type == WIRE_BYTES &&
                    f.number == EXTENSION_LEASE_DIRECTORY) {
             lease.directory = f.bytes;
+        } else if (f.type == WIRE_VARINT &&
+                   f.number == EXTENSION_LEASE_HOLDER) {
+            lease.holder = f.value;
         }
     }
     return lease;
 }
 
+uint64_t extension_read_holder(struct bytes message)
+{
+    return extension_read_lease(message).holder;
+}
+
+void extension_add_grant(struct buf *b, const struct kv_range_lease *lease)
+{
+    wire_add_number(b, EXTENSION_LEASE_NS, (uint64_t)lease->granted_ns);
+    wire_add_number(b, EXTENSION_LEASE_HOLDER, lease->knows_holder);
+}
+
 void extension_read_grant(struct bytes message, struct kv_range_lease *lease)
 {
-    /* The response has the granted duration in the same field that holds the
-     * wanted duration in a request. */
-    const int64_t ns =
-        lease->wanted_ns > 0 ? extension_read_lease(message).wanted_ns : 0;
-    lease->granted_ns = ns <= lease->wanted_ns ? ns : 0;
+    /* A response uses the same field numbers as a request. */
+    const struct kv_range_lease got =
+        extension_read_lease(lease->wanted_ns > 0 ? message : BYTES_NONE);
+    lease->granted_ns = got.wanted_ns <= lease->wanted_ns ? got.wanted_ns : 0;
+    lease->knows_holder = got.holder != 0;
 }
 
 bool extension_read(struct bytes message, struct kv_event *ret)

@@ -80,6 +80,11 @@
  *                        that an older server refuses the request instead of
  *                        taking it for an append.
  *
+ * Likewise from 0.5.0 on, the holders of range leases:
+ *
+ *   RangeRequest, TxnRequest   1080 holder
+ *   RangeResponse              1080 = 1: knows_holder
+ *
  * A lock record is sent without its file's name and its author if the name is
  * outside the mount's scope.  A moved_from or moved_to that the user may not
  * read is replaced by "\0keelfs/hidden" followed by the event's own key.
@@ -122,6 +127,7 @@
 #define EXTENSION_LEASE_NS        1030 /* in RangeRequest and RangeResponse */
 #define EXTENSION_LEASE_DIRECTORY 1031
 #define EXTENSION_LEASE_SCOPE     1032
+#define EXTENSION_LEASE_HOLDER    1080 /* in TxnRequest too */
 
 #define EXTENSION_QUOTA       1050 /* in StatusResponse and RangeRequest */
 #define EXTENSION_QUOTA_LIMIT 1051
@@ -163,7 +169,11 @@ void extension_read_mount(struct bytes message, struct kv_range_spec *spec);
  * scope is read as KV_RANGE_SCOPES. */
 void extension_add_lease(struct buf *b, const struct kv_range_lease *lease);
 struct kv_range_lease extension_read_lease(struct bytes message);
-/* Sets lease->granted_ns from a RangeResponse; to 0 if it is invalid. */
+/* Returns kv_txn.holder of a TxnRequest. */
+uint64_t extension_read_holder(struct bytes message);
+/* These write and read the decision in a RangeResponse. An invalid granted_ns
+ * is read as 0. */
+void extension_add_grant(struct buf *b, const struct kv_range_lease *lease);
 void extension_read_grant(struct bytes message, struct kv_range_lease *lease);
 /* Decodes one element of field 1001 into *ret, overriding the values from
  * etcd's fields.  For a range response, only ret->item is meaningful.  Returns

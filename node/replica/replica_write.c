@@ -107,6 +107,7 @@ static enum status encode(struct replica *r, struct pending *p)
         return ST_TOO_LARGE;
     }
     replica_encode_author(r, &stamp, p->call);
+    replica_announce_holder(r, p);
     return ST_OK;
 }
 

@@ -426,8 +426,8 @@ static void hear_frame(void)
         buf_append(&frame, fuzz_bytes(&in, 1 + what % 8 / 4));
     } else if (what < 80) {
         buf_append_byte(&frame, TOPIC_RANGE_LEASES);
-        buf_append_byte(&frame, 1 + what % 2);
-        buf_append(&frame, fuzz_bytes(&in, 9 + what % 16 / 2));
+        buf_append_byte(&frame, 1 + what % 3);
+        buf_append(&frame, fuzz_bytes(&in, 9 + what % 16));
     } else if (what < 192) {
         /* Questions or answers, the numbers in the input. */
         buf_append_byte(&frame, TOPIC_LEASES);

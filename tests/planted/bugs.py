@@ -15,7 +15,8 @@ RARE = {"second-change", "joint-by-new-half",
         "first-entry-again", "one-answer-is-enough", "removed-never-leads",
         "lost-and-leads", "renewal-before-the-log",
         "difference-of-an-older-state", "difference-before-the-past",
-        "lost-lock-writes-on", "range-forgotten-in-a-crash", "range-beyond-the-read-lease"}
+        "lost-lock-writes-on", "range-forgotten-in-a-crash", "range-beyond-the-read-lease",
+        "range-loses-its-first-key"}
 
 BUGS = [
     # --- a machine that is quietly wrong ---
@@ -228,7 +229,17 @@ BUGS = [
      "node/replica/reads/range_grantor.c", "READ_LEASE_HOLD_NS(lease->wanted_ns);",
      "(BUG ? lease->wanted_ns : READ_LEASE_HOLD_NS(lease->wanted_ns));"),
     ("range-of-a-pending-key", "a range is leased although an uncommitted entry changes it",
-     "node/replica/reads/range_grantor.c", "|| may_change(r, range)", "|| (!BUG && may_change(r, range))"),
+     "node/replica/reads/range_grantor.c", "may_change(r, range, lease->holder)",
+     "(!BUG && may_change(r, range, lease->holder))"),
+    ("range-of-an-earlier-holder", "the last holder's write does not wait for the other holders' leases",
+     "node/replica/reads/range_table.c", "        d->others_ns = d->all_ns;", "        d->others_ns = BUG ? 0 : d->all_ns;"),
+    ("range-of-any-holder", "a write with a holder ID waits for no holder",
+     "node/replica/reads/range_table.c", "holder != 0 && holder == d->holder", "holder != 0 && (BUG || holder == d->holder)"),
+    ("range-of-another-holders-key", "a range is leased although another holder's uncommitted entry changes it",
+     "node/replica/reads/range_grantor.c", "s->wanted_by != exempt_holder(s, range)",
+     "(BUG ? s->holder == 0 : s->wanted_by != exempt_holder(s, range))"),
+    ("range-loses-its-first-key", "a holder deletes a subdirectory's first key without waiting",
+     "node/replica/reads/range_grantor.c", "range_relies_on(range, s->change)", "(!BUG && range_relies_on(range, s->change))"),
     ("range-of-an-earlier-term", "a former leader acknowledges its successor during its range leases",
      "node/replica/reads/range_grantor.c", "    r->ranges.term = term;\n",
      "    r->ranges.term = term;\n    if (!BUG)\n    "),

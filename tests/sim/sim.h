@@ -41,7 +41,8 @@ struct sim_report {
     uint64_t leased_reads; /* answered by a follower itself */
     uint64_t cache_leases, leader_cache_leases; /* all; of these */
     uint64_t range_leases;
-    uint64_t unknown; /* writes whose outcome nobody was told */
+    uint64_t range_own_writes; /* applied during their holder's lease */
+    uint64_t unknown;          /* writes whose outcome nobody was told */
     uint64_t leaders, flushes;
     uint64_t rests;              /* of members in the middle of a large entry */
     uint64_t faults[SIM_FAULTS]; /* how often each kind struck */

@@ -188,6 +188,7 @@ int main(int argc, char **argv)
         sum.reads += r.reads;
         sum.leased_reads += r.leased_reads;
         sum.range_leases += r.range_leases;
+        sum.range_own_writes += r.range_own_writes;
         sum.cache_leases += r.cache_leases;
         sum.leader_cache_leases += r.leader_cache_leases;
         sum.unknown += r.unknown;
@@ -226,8 +227,9 @@ int main(int argc, char **argv)
         (unsigned long long)sum.fenced_writes, (unsigned long long)sum.stories,
         (unsigned long long)sum.trace_hash);
     if (sum.range_leases > 0) {
-        (void)printf("%llu range leases\n",
-                     (unsigned long long)sum.range_leases);
+        (void)printf("%llu range leases, %llu writes of their holders\n",
+                     (unsigned long long)sum.range_leases,
+                     (unsigned long long)sum.range_own_writes);
     }
     if (sum.cache_leases > 0) {
         (void)printf("%llu cache leases, %llu of them at leaders\n",

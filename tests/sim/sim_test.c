@@ -234,7 +234,7 @@ TEST(sim, followers_that_answer_reads_miss_nothing)
 /* The same, where it is likeliest. */
 TEST(sim, reads_miss_nothing_in_squalls)
 {
-    uint64_t reads = 0, cached = 0, ranges = 0;
+    uint64_t reads = 0, cached = 0, ranges = 0, own = 0;
     for (uint64_t i = 0; i < share_of(200); i++) {
         const struct sim_options o = sim_squall(test_seed() * 1000 + i);
         struct sim_report r;
@@ -242,10 +242,12 @@ TEST(sim, reads_miss_nothing_in_squalls)
         reads += r.leased_reads;
         cached += r.cache_leases;
         ranges += r.range_leases;
+        own += r.range_own_writes;
     }
     EXPECT(reads > share_of(20000));
     EXPECT(cached > share_of(20000));
     EXPECT(ranges > share_of(1000));
+    EXPECT(own > share_of(50));
 }
 
 TEST(sim, five_members_keep_their_promises)

@@ -47,25 +47,17 @@ bool replica_footprint(const struct replica *r, const struct raft_entry *e,
             store_footprint(r->store, command, each, arg));
 }
 
-bool replica_unapplied_changes(const struct replica *r,
-                               void (*each)(void *arg,
-                                            const struct kv_change *change),
-                               void *arg)
+bool replica_unapplied_entries(const struct replica *r,
+                               struct raft_entries *ret)
 {
     const uint64_t applied = store_applied_index(r->store);
     const uint64_t count = raft_last_index(r->raft) - applied;
     if (count == 0 || count > PENDING_MAX) {
         return count == 0;
     }
-    struct raft_entries entries = {0};
-    bool is_known = raft_entries_after(r->raft, applied, PENDING_BYTES_MAX,
-                                       &entries) == ST_OK &&
-                    entries.count == count;
-    for (size_t i = 0; i < entries.count && is_known; i++) {
-        is_known = replica_footprint(r, &entries.list[i], each, arg);
-    }
-    raft_entries_fini(&entries);
-    return is_known;
+    return raft_entries_after(r->raft, applied, PENDING_BYTES_MAX, ret) ==
+               ST_OK &&
+           ret->count == count;
 }
 
 /* --- saving the leases' end time for a restart (node/cache_record.h) --- */
@@ -97,20 +89,6 @@ void replica_begin_caches(struct replica *r)
 
 /* --- granting cache leases --- */
 
-static bool starts_before_end(struct bytes key, const struct kv_keys *range)
-{
-    return keys_unbounded(range) || bytes_compare(key, range->end) < 0;
-}
-
-static bool keys_overlap(const struct kv_keys *a, const struct kv_keys *b)
-{
-    if (keys_single(a) || keys_single(b)) {
-        return keys_single(a) ? keys_contain(b, a->key)
-                              : keys_contain(a, b->key);
-    }
-    return starts_before_end(a->key, b) && starts_before_end(b->key, a);
-}
-
 struct conflict {
     const struct kv_change *unless;
     bool found;
@@ -132,7 +110,13 @@ static bool may_be_pending(const struct replica *r,
                            const struct kv_change *unless)
 {
     struct conflict c = {.unless = unless};
-    return !replica_unapplied_changes(r, find_conflict, &c) || c.found;
+    struct raft_entries entries = {0};
+    bool is_known = replica_unapplied_entries(r, &entries);
+    for (size_t i = 0; i < entries.count && is_known; i++) {
+        is_known = replica_footprint(r, &entries.list[i], find_conflict, &c);
+    }
+    raft_entries_fini(&entries);
+    return !is_known || c.found;
 }
 
 static bool is_only_voter(const struct replica *r)

@@ -59,12 +59,10 @@ void replica_tick_caches(struct replica *r);
 bool replica_footprint(const struct replica *r, const struct raft_entry *e,
                        void (*each)(void *arg, const struct kv_change *change),
                        void *arg);
-/* Like replica_footprint(), for all unapplied entries. It also returns false if
- * there are too many to examine. */
-bool replica_unapplied_changes(const struct replica *r,
-                               void (*each)(void *arg,
-                                            const struct kv_change *change),
-                               void *arg);
+/* Adds all unapplied entries to *ret, which starts empty and which the caller
+ * frees in any case. Returns false if there are too many to examine. */
+bool replica_unapplied_entries(const struct replica *r,
+                               struct raft_entries *ret);
 /* Delays writes for leases that cannot be revoked, and so must expire. Until
  * until_ns, this member acknowledges no entry, and commits no new entry that
  * may change a key. */

@@ -23,6 +23,7 @@
 struct held_write {
     struct list link;
     struct payload *command;
+    uint64_t holder;
     int64_t until_ns;
     /* The ID of the etcd lease that `command` grants or revokes, or 0. */
     int64_t lease;
@@ -50,8 +51,12 @@ static struct held_write *held_of(struct list *link)
 struct search {
     struct replica *replica;
     void (*each)(void *search, struct leased_range *range);
+    uint64_t holder;                /* of the command */
+    const struct kv_change *change; /* the command's current change, or NULL */
     int64_t now_ns, until_ns;
+    /* For match_range(): a range, and the holder that wants to lease it. */
     const struct leased_range *wanted;
+    uint64_t wanted_by;
     bool found;
 };
 
@@ -60,35 +65,55 @@ static void search_change(void *search, const struct kv_change *change)
     struct search *s = search;
     const struct replica *r = s->replica;
     const struct range_visitor v = {r->store, r->results, s->each, s};
+    s->change = change;
     range_table_visit(&r->ranges.table, change, &v);
+}
+
+static void search_entry(struct search *s, const struct raft_entry *e)
+{
+    if (!replica_footprint(s->replica, e, search_change, s)) {
+        search_change(s, NULL);
+    }
 }
 
 static void search_command(struct search *s, struct payload *command)
 {
-    const struct raft_entry e = {.type = RAFT_ENTRY_NORMAL, .payload = command};
-    if (!replica_footprint(s->replica, &e, search_change, s)) {
-        search_change(s, NULL);
-    }
+    search_entry(
+        s, &(struct raft_entry){.type = RAFT_ENTRY_NORMAL, .payload = command});
+}
+
+/* Returns the holder whose leases on the range do not delay the current change,
+ * or 0. */
+static uint64_t exempt_holder(const struct search *s,
+                              const struct leased_range *range)
+{
+    return s->change == NULL || range_relies_on(range, s->change) ? 0
+                                                                  : s->holder;
 }
 
 static void find_lease_end(void *search, struct leased_range *range)
 {
     struct search *s = search;
-    s->until_ns = later(s->until_ns, range->until_ns);
+    const uint64_t holder = exempt_holder(s, range);
+    s->until_ns =
+        later(s->until_ns, range_deadline_for(&range->leased, holder));
 }
 
-static int64_t lease_end_ns(struct replica *r, struct payload *command)
+static int64_t lease_end_ns(struct replica *r, const struct held_write *w)
 {
-    struct search s = {.replica = r, .each = find_lease_end};
-    search_command(&s, command);
+    struct search s = {
+        .replica = r, .each = find_lease_end, .holder = w->holder};
+    search_command(&s, w->command);
     return s.until_ns;
 }
 
 static void note_write(void *search, struct leased_range *range)
 {
     struct search *s = search;
-    s->until_ns = later(s->until_ns, later(range->until_ns, range->held_ns));
-    range->quiet_ns = s->now_ns + s->replica->options.range_quiet_ns;
+    find_lease_end(s, range);
+    s->until_ns = later(s->until_ns, range->held_ns);
+    range_deadline_add(&range->quiet, exempt_holder(s, range),
+                       s->now_ns + s->replica->options.range_quiet_ns);
 }
 
 /* A write to several leased ranges waits until the last of those leases
@@ -97,7 +122,7 @@ static void note_write(void *search, struct leased_range *range)
 static void note_held(void *search, struct leased_range *range)
 {
     const struct search *s = search;
-    if (range->until_ns > s->now_ns) {
+    if (range->leased.all_ns > s->now_ns) {
         range->held_ns = s->until_ns;
     }
 }
@@ -107,7 +132,10 @@ static void note_held(void *search, struct leased_range *range)
 static int64_t due_ns(struct replica *r, struct payload *command,
                       int64_t now_ns)
 {
-    struct search s = {.replica = r, .each = note_write, .now_ns = now_ns};
+    struct search s = {.replica = r,
+                       .each = note_write,
+                       .holder = replica_holder_of(r, command),
+                       .now_ns = now_ns};
     search_command(&s, command);
     if (s.until_ns > now_ns) {
         s.each = note_held;
@@ -188,22 +216,32 @@ void replica_begin_ranges(struct replica *r)
 static void match_range(void *search, struct leased_range *range)
 {
     struct search *s = search;
-    s->found |= range == s->wanted;
+    s->found |= range == s->wanted &&
+                (s->wanted_by == 0 || s->wanted_by != exempt_holder(s, range));
 }
 
 /* Returns true if the range may be changed by an unapplied entry, or by a write
- * that is waiting for a range lease to expire. */
-static bool may_change(struct replica *r, const struct leased_range *range)
+ * that is waiting for a range lease to expire, other than those of `holder`. */
+static bool may_change(struct replica *r, const struct leased_range *range,
+                       uint64_t holder)
 {
-    struct search s = {.replica = r, .each = match_range, .wanted = range};
+    struct search s = {.replica = r,
+                       .each = match_range,
+                       .wanted = range,
+                       .wanted_by = holder};
+    struct raft_entries entries = {0};
     size_t count = 0;
-    if (!replica_unapplied_changes(r, search_change, &s)) {
-        return true;
+    s.found = !replica_unapplied_entries(r, &entries);
+    for (size_t i = 0; i < entries.count && !s.found; i++) {
+        s.holder = replica_holder_of(r, entries.list[i].payload);
+        search_entry(&s, &entries.list[i]);
     }
+    raft_entries_fini(&entries);
     list_each (link, &r->ranges.held) {
         if (s.found || count++ == EXAMINED_MAX) {
             return true;
         }
+        s.holder = held_of(link)->holder;
         search_command(&s, held_of(link)->command);
     }
     return s.found;
@@ -219,12 +257,13 @@ bool replica_grant_range(struct replica *r, const struct kv_range_lease *lease)
         return false;
     }
     range->requested_ns = now_ns;
-    if (now_ns < range->quiet_ns || store_is_applying(r->store) ||
-        replica_may_serve(r) != ST_OK || may_change(r, range)) {
+    if (now_ns < range_deadline_for(&range->quiet, lease->holder) ||
+        store_is_applying(r->store) || replica_may_serve(r) != ST_OK ||
+        may_change(r, range, lease->holder)) {
         return false;
     }
     const int64_t until_ns = now_ns + READ_LEASE_HOLD_NS(lease->wanted_ns);
-    range->until_ns = later(range->until_ns, until_ns);
+    range_deadline_add(&range->leased, lease->holder, until_ns);
     l->until_ns = later(l->until_ns, until_ns);
     l->granted++;
     return true;
@@ -247,7 +286,7 @@ static void release(struct replica *r, int64_t now_ns)
     list_each (link, &l->held) {
         struct held_write *w = held_of(link);
         if (w->until_ns <= now_ns) {
-            w->until_ns = lease_end_ns(r, w->command);
+            w->until_ns = lease_end_ns(r, w);
         }
         if (w->until_ns <= now_ns) {
             due = array_reserve(due, &capacity, count + 1,
@@ -307,6 +346,7 @@ static void hold(struct replica *r, struct payload *command, int64_t until_ns,
     struct range_leases *l = &r->ranges;
     struct held_write *w = xmalloc(sizeof *w);
     *w = (struct held_write){.command = payload_hold(command),
+                             .holder = replica_holder_of(r, command),
                              .until_ns = until_ns,
                              .lease = store_lease_of(payload_bytes(command)),
                              .is_reserved = is_reserved};

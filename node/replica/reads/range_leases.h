@@ -9,6 +9,7 @@
 #include "node/replica/reads/range_table.h"
 #include "raft/raft.h"
 
+struct range_writer;
 struct replica;
 
 struct range_leases {
@@ -19,6 +20,7 @@ struct range_leases {
     /* The remaining fields are used only by the leader. */
     struct list requests; /* undecided requests of all members */
     size_t requests_count;
+    struct range_writer *writers; /* the holders of recent writes, or NULL */
     struct range_table table;
     uint64_t term;    /* the Raft term in which the table was filled */
     int64_t until_ns; /* when the last granted range lease expires */
@@ -37,6 +39,11 @@ void replica_request_range(struct replica *r, struct pending *p);
 /* Called before a read is answered. Removes the granted range lease from the
  * response if the caller may no longer read the leased keys. */
 void replica_recheck_range(const struct replica *r, struct kv_range *read);
+/* Reports the holder of a transaction to the leader. Call it before each
+ * proposal of the transaction. */
+void replica_announce_holder(struct replica *r, const struct pending *p);
+/* Returns the holder that was reported for the command, or 0. */
+uint64_t replica_holder_of(const struct replica *r, struct payload *command);
 void replica_hear_about_ranges(struct replica *r, uint64_t from,
                                struct reader *in);
 /* Grants or refuses the pending requests for range leases. Call it after

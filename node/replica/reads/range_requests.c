@@ -1,8 +1,10 @@
 /* Carries requests for range leases to the leader, and its decisions back:
  *
  *   TOPIC_RANGE_LEASES
- *     u8 1, u64 request ID, varint wanted ns, u8 scope, sized directory
+ *     u8 1, u64 request ID, varint wanted ns, u8 scope, sized directory,
+ *           and from format 5 on perhaps u64 holder
  *     u8 2, u64 request ID, varint granted ns
+ *     u8 3, u64 request ID of a write, varint holder
  *
  * The read that carries a request runs after the decision, so it sees every
  * change from before the lease. Nothing is retried: if no decision arrives in
@@ -16,10 +18,17 @@
 #include "node/replica/replica_internal.h"
 #include "store/auth.h"
 
-#define FORMAT_MIN   4 /* older members do not know range leases */
-#define REQUESTS_MAX 4096
+#define FORMAT_MIN     4 /* older members do not know range leases */
+#define FORMAT_HOLDERS 5
+#define REQUESTS_MAX   4096
+/* The number of writes whose holders the leader can remember. */
+#define WRITERS_MAX 1024
 
-enum { REQUEST = 1, DECISION = 2 };
+enum { REQUEST = 1, DECISION = 2, WRITER = 3 };
+
+struct range_writer {
+    uint64_t member, id, holder;
+};
 
 struct request {
     struct list link;
@@ -38,13 +47,18 @@ static bool is_enabled(const struct replica *r)
            replica_format(r) >= FORMAT_MIN;
 }
 
-static struct buf begin_frame(uint8_t type, uint64_t id, int64_t ns)
+static bool knows_holders(const struct replica *r)
+{
+    return is_enabled(r) && replica_format(r) >= FORMAT_HOLDERS;
+}
+
+static struct buf begin_frame(uint8_t type, uint64_t id, uint64_t number)
 {
     struct buf frame = {0};
     write_u8(&frame, TOPIC_RANGE_LEASES);
     write_u8(&frame, type);
     write_u64(&frame, id);
-    write_varint(&frame, (uint64_t)ns);
+    write_varint(&frame, number);
     return frame;
 }
 
@@ -72,7 +86,7 @@ static void respond(struct replica *r, uint64_t to, uint64_t id,
     if (to == r->options.member_id) {
         resume_read(r, id, granted_ns);
     } else {
-        struct buf frame = begin_frame(DECISION, id, granted_ns);
+        struct buf frame = begin_frame(DECISION, id, (uint64_t)granted_ns);
         r->options.say(r->options.host, to, &frame);
     }
 }
@@ -148,6 +162,52 @@ void replica_drop_range_requests(struct replica *r)
     list_each_safe (link, &r->ranges.requests) {
         free_request(r, container_of(link, struct request, link));
     }
+    free(r->ranges.writers);
+    r->ranges.writers = NULL;
+}
+
+/* --- the holders of writes --- */
+
+/* A member numbers its requests consecutively, so its recent writes do not
+ * displace each other. */
+static struct range_writer *writer_at(const struct replica *r, uint64_t member,
+                                      uint64_t id)
+{
+    return &r->ranges.writers[(member + id) % WRITERS_MAX];
+}
+
+static void add_writer(struct replica *r, struct range_writer w)
+{
+    if (r->ranges.writers == NULL) {
+        r->ranges.writers = xcalloc(WRITERS_MAX, sizeof w);
+    }
+    *writer_at(r, w.member, w.id) = w;
+}
+
+void replica_announce_holder(struct replica *r, const struct pending *p)
+{
+    const uint64_t holder = container_of(p->call, struct kv_txn, call)->holder;
+    if (holder == 0 || !knows_holders(r)) {
+        return;
+    }
+    if (replica_leads(r)) {
+        add_writer(
+            r, (struct range_writer){r->options.member_id, p->ticket, holder});
+    } else {
+        struct buf frame = begin_frame(WRITER, p->ticket, holder);
+        r->options.say(r->options.host, raft_leader(r->raft), &frame);
+    }
+}
+
+uint64_t replica_holder_of(const struct replica *r, struct payload *command)
+{
+    struct store_stamp stamp;
+    if (r->ranges.writers == NULL ||
+        !store_read_stamp(payload_bytes(command), &stamp)) {
+        return 0;
+    }
+    const struct range_writer *w = writer_at(r, stamp.member, stamp.ticket);
+    return w->member == stamp.member && w->id == stamp.ticket ? w->holder : 0;
 }
 
 /* --- on the member that serves the read: requesting a lease --- */
@@ -168,6 +228,7 @@ void replica_request_range(struct replica *r, struct pending *p)
     struct kv_range *read = read_of(p);
     const struct kv_range_lease *lease = &read->lease;
     read->lease.granted_ns = 0;
+    read->lease.knows_holder = lease->holder != 0 && knows_holders(r);
     if (lease->wanted_ns <= 0 || p->place != PENDING_QUEUED ||
         read->spec.serializable || read->call.last_known || !is_enabled(r) ||
         !replica_has_state(r) || !replica_has_way(r) || !is_allowed(r, read)) {
@@ -180,9 +241,13 @@ void replica_request_range(struct replica *r, struct pending *p)
         queue_request(r, r->options.member_id, p->ticket, lease);
         return;
     }
-    struct buf frame = begin_frame(REQUEST, p->ticket, lease->wanted_ns);
+    struct buf frame =
+        begin_frame(REQUEST, p->ticket, (uint64_t)lease->wanted_ns);
     write_u8(&frame, (uint8_t)lease->scope);
     write_sized(&frame, lease->directory);
+    if (lease->knows_holder) {
+        write_u64(&frame, lease->holder);
+    }
     r->options.say(r->options.host, raft_leader(r->raft), &frame);
 }
 
@@ -215,13 +280,17 @@ void replica_hear_about_ranges(struct replica *r, uint64_t from,
 {
     const uint8_t type = read_u8(in);
     const uint64_t id = read_u64(in);
-    const int64_t ns = (int64_t)read_varint(in);
-    if (type == DECISION && ns >= 0 && reader_done(in)) {
+    const uint64_t number = read_varint(in);
+    const int64_t ns = (int64_t)number;
+    if (type == WRITER && reader_done(in)) {
+        add_writer(r, (struct range_writer){from, id, number});
+    } else if (type == DECISION && ns >= 0 && reader_done(in)) {
         resume_read(r, id, ns);
     } else if (type == REQUEST && ns > 0) {
         struct kv_range_lease lease = {.wanted_ns = ns};
         lease.scope = (enum kv_range_scope)read_u8(in);
         lease.directory = read_sized(in);
+        lease.holder = reader_done(in) ? 0 : read_u64(in);
         if (reader_done(in)) {
             queue_request(r, from, id, &lease);
         }

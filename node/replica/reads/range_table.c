@@ -43,8 +43,22 @@ struct bytes range_prefix(const struct kv_range_lease *lease)
         lease->directory.size > KV_RANGE_DIRECTORY_MAX) {
         return BYTES_NONE;
     }
-    return lease->scope == KV_RANGE_TREE ? parent_of(lease->directory)
-                                         : lease->directory;
+    return lease->scope == KV_RANGE_ENTRIES ? lease->directory
+                                            : parent_of(lease->directory);
+}
+
+void range_deadline_add(struct range_deadline *d, uint64_t holder, int64_t ns)
+{
+    if (holder != d->holder) {
+        d->holder = holder;
+        d->others_ns = d->all_ns;
+    }
+    d->all_ns = ns > d->all_ns ? ns : d->all_ns;
+}
+
+int64_t range_deadline_for(const struct range_deadline *d, uint64_t holder)
+{
+    return holder != 0 && holder == d->holder ? d->others_ns : d->all_ns;
 }
 
 /* --- adding, finding and expiring ranges --- */
@@ -52,7 +66,7 @@ struct bytes range_prefix(const struct kv_range_lease *lease)
 size_t range_table_count(const struct range_table *t)
 {
     return t->by_scope[KV_RANGE_ENTRIES].count +
-           t->by_scope[KV_RANGE_TREE].count;
+           t->by_scope[KV_RANGE_TREE].count + t->by_scope[KV_RANGE_NAME].count;
 }
 
 struct leased_range *range_table_get(struct range_table *t,
@@ -82,9 +96,9 @@ void range_table_expire(struct range_table *t, int64_t now_ns)
         while (next != NULL) {
             struct leased_range *range = range_of(next);
             const int64_t idle_ns =
-                now_ns < range->quiet_ns ? IDLE_WRITTEN_NS : IDLE_NS;
+                now_ns < range->quiet.all_ns ? IDLE_WRITTEN_NS : IDLE_NS;
             next = omap_next(next);
-            if (now_ns >= range->until_ns &&
+            if (now_ns >= range->leased.all_ns &&
                 now_ns >= range->requested_ns + idle_ns) {
                 omap_remove(&t->by_scope[scope], &range->node);
                 free(range);
@@ -95,10 +109,16 @@ void range_table_expire(struct range_table *t, int64_t now_ns)
 
 /* --- whether a change affects a range --- */
 
-static bool reaches_into(const struct kv_keys *keys, struct bytes directory)
+/* Returns the direct subdirectory of `directory` that contains the key, or an
+ * empty name if there is none. The key begins with `directory`. */
+static struct bytes subdirectory_of(struct bytes directory, struct bytes key)
 {
-    return bytes_starts_with(keys->key, directory) ||
-           keys_contain(keys, directory);
+    for (size_t i = directory.size; i < key.size; i++) {
+        if (key.data[i] == '/') {
+            return (struct bytes){key.data, i + 1};
+        }
+    }
+    return BYTES_NONE;
 }
 
 /* Returns true if a change that begins in the subdirectory may create or remove
@@ -138,21 +158,33 @@ static bool affects(const struct range_visitor *v,
 {
     const struct bytes directory = range->node.key;
     const struct kv_keys *keys = &change->keys;
-    if (range->scope == KV_RANGE_TREE) {
-        return reaches_into(keys, directory) ||
-               keys_contain(keys, without_slash(directory)) ||
-               keys_contain(keys, parent_of(directory));
+    if (range->scope != KV_RANGE_ENTRIES &&
+        (keys_contain(keys, without_slash(directory)) ||
+         keys_contain(keys, parent_of(directory)))) {
+        return true;
     }
-    if (!bytes_starts_with(keys->key, directory)) {
-        return reaches_into(keys, directory);
+    if (range->scope == KV_RANGE_TREE ||
+        !bytes_starts_with(keys->key, directory)) {
+        return keys_reach_into(keys, directory);
     }
-    for (size_t i = directory.size; i < keys->key.size; i++) {
-        if (keys->key.data[i] == '/') {
-            return affects_subdirectory(v, change,
-                                        (struct bytes){keys->key.data, i + 1});
-        }
+    const struct bytes subdirectory =
+        range->scope == KV_RANGE_NAME ? directory
+                                      : subdirectory_of(directory, keys->key);
+    return subdirectory.size == 0 ||
+           affects_subdirectory(v, change, subdirectory);
+}
+
+bool range_relies_on(const struct leased_range *range,
+                     const struct kv_change *change)
+{
+    const struct bytes directory = range->node.key;
+    const struct kv_keys *keys = &change->keys;
+    if (range->scope == KV_RANGE_TREE || !change->deletes ||
+        !keys_reach_into(keys, directory)) {
+        return false;
     }
-    return true;
+    return range->scope == KV_RANGE_NAME || !keys_single(keys) ||
+           subdirectory_of(directory, keys->key).size > 0;
 }
 
 /* --- finding the ranges that a change affects --- */

@@ -8,15 +8,27 @@
 
 #define RANGE_TABLE_MAX 8192
 
+/* The latest of several times, each of which belongs to a holder and does not
+ * bind that holder. Holder 0 stands for unknown clients, which all times
+ * bind. */
+struct range_deadline {
+    uint64_t holder;   /* of the time that was added last */
+    int64_t all_ns;    /* the latest time */
+    int64_t others_ns; /* at least the latest time of any other holder */
+};
+
+void range_deadline_add(struct range_deadline *d, uint64_t holder, int64_t ns);
+int64_t range_deadline_for(const struct range_deadline *d, uint64_t holder);
+
 /* All mounts that read a range share this record. */
 struct leased_range {
     struct omap_node node; /* the key is the directory */
     enum kv_range_scope scope;
     int64_t requested_ns;
-    int64_t until_ns; /* when the range's last lease expires */
+    struct range_deadline leased; /* when the range's leases expire */
     /* When the last delayed write to the range may be proposed. */
     int64_t held_ns;
-    int64_t quiet_ns; /* no lease is granted before this time */
+    struct range_deadline quiet; /* no lease is granted before this time */
     uint8_t directory[];
 };
 
@@ -49,5 +61,10 @@ struct range_visitor {
 void range_table_visit(const struct range_table *t,
                        const struct kv_change *change,
                        const struct range_visitor *v);
+/* For a change that affects the range, returns true if it may delete the first
+ * key of a subdirectory. range_table_visit() relies on that key when it decides
+ * that other changes do not affect the range. */
+bool range_relies_on(const struct leased_range *range,
+                     const struct kv_change *change);
 
 #endif

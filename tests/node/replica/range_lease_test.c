@@ -10,10 +10,14 @@
 #define MS      INT64_C(1000000)
 #define WAIT_NS (47 * MS) /* the lease plus 10% */
 
+/* The holder of the following requests and writes. */
+static uint64_t holder;
+
 static void begin(struct rig *r)
 {
     *r = (struct rig){.read_lease_ns = 300 * MS,
                       .range_lease_ns = KV_RANGE_LEASE_NS};
+    holder = 0;
     rig_start(r);
     rig_settle(r);
 }
@@ -40,7 +44,10 @@ static bool leases_as(struct rig *r, const struct kv_caller *caller,
     struct kv_range read = {
         .call = {.done = expect_ok, .caller = caller},
         .spec = {.keys = {.key = bytes_of("/a/")}, .count_only = true},
-        .lease = {bytes_of(directory), scope, INT64_MAX, 0}};
+        .lease = {.directory = bytes_of(directory),
+                  .scope = scope,
+                  .wanted_ns = INT64_MAX,
+                  .holder = holder}};
     kv_range(r->kv, &read);
     rig_turn(r);
     EXPECT(is_done(&read.call));
@@ -78,6 +85,7 @@ static void submit(struct rig *r, struct kv_txn *txn, const struct kv_op *ops,
 {
     *txn = (struct kv_txn){.call = {.done = expect_ok},
                            .large = true,
+                           .holder = holder,
                            .spec = {.success = ops, .success_count = count}};
     kv_txn(r->kv, txn);
     rig_settle(r);
@@ -104,41 +112,44 @@ TEST(range_lease, only_writes_to_the_range_wait)
                                 "/a/b/n/1", "/a/b/n/2", "/x/1"};
     const struct {
         struct kv_op op;
-        bool waits[KV_RANGE_SCOPES]; /* for the entries, for the tree */
-    } cases[] = {{put("/a/b/f"), {true, true}},
-                 {put("/a/b/"), {true, true}},
-                 {put("/a/b/m/"), {true, true}},
-                 {put("/a/b/n/"), {true, true}},
-                 {put("/a/b/new/1"), {true, true}},
-                 {put("/a/b/n/0"), {false, true}},
-                 {put("/a/b"), {false, true}},
-                 {put("/a/"), {false, true}},
-                 {put("/"), {false, false}},
-                 {put("/a/bb"), {false, false}},
-                 {put("/a/c/"), {false, false}},
-                 {del("/a/b/m/1", ""), {false, true}},
-                 {del("/a/b/n/2", ""), {false, true}},
-                 {del("/a/b/n/1", ""), {true, true}},
-                 {del("/a/b/m/1", "/a/b/z"), {true, true}},
-                 {del("/a/a", "/a/b/"), {false, true}},
-                 {del("/a/b0", "/z"), {false, false}},
-                 {del("!", "z"), {true, true}},
-                 {move("/a/", "/y/"), {true, true}},
-                 {move("/x/", "/a/b/x/"), {true, true}},
-                 {move("/x/", "/a/b/m/x/"), {false, true}},
-                 {move("/x/", "/a/c/"), {false, false}}};
+        bool waits[KV_RANGE_SCOPES]; /* for the entries, tree and name */
+    } cases[] = {{put("/a/b/f"), {true, true, false}},
+                 {put("/a/b/"), {true, true, true}},
+                 {put("/a/b/m/"), {true, true, false}},
+                 {put("/a/b/n/"), {true, true, false}},
+                 {put("/a/b/new/1"), {true, true, false}},
+                 {put("/a/b/n/0"), {false, true, false}},
+                 {put("/a/b"), {false, true, true}},
+                 {put("/a/"), {false, true, true}},
+                 {put("/"), {false, false, false}},
+                 {put("/a/bb"), {false, false, false}},
+                 {put("/a/c/"), {false, false, false}},
+                 {del("/a/b/m/1", ""), {false, true, false}},
+                 {del("/a/b/n/2", ""), {false, true, false}},
+                 {del("/a/b/n/1", ""), {true, true, false}},
+                 {del("/a/b/m/1", "/a/b/z"), {true, true, false}},
+                 {del("/a/a", "/a/b/"), {false, true, true}},
+                 {del("/a/b0", "/z"), {false, false, false}},
+                 {del("!", "z"), {true, true, true}},
+                 {move("/a/", "/y/"), {true, true, true}},
+                 {move("/x/", "/a/b/x/"), {true, true, false}},
+                 {move("/x/", "/a/b/m/x/"), {false, true, false}},
+                 {move("/x/", "/a/c/"), {false, false, false}}};
     struct rig r;
     begin(&r);
-    for (size_t i = 0; i < 2 * count_of(cases); i++) {
+    for (size_t i = 0; i < KV_RANGE_SCOPES * count_of(cases); i++) {
         rig_pass(&r, 1);
         EXPECT(!waits(&r, del("!", "z")));
         for (size_t k = 0; k < count_of(keys); k++) {
             EXPECT(!waits(&r, put(keys[k])));
         }
         rig_pass(&r, 3);
-        EXPECT(leases_as(&r, NULL, "/a/b/", (enum kv_range_scope)(i % 2)));
-        if (waits(&r, cases[i / 2].op) != cases[i / 2].waits[i % 2]) {
-            rig_say(&r, "case %zu, scope %zu", i / 2, i % 2);
+        EXPECT(leases_as(&r, NULL, "/a/b/",
+                         (enum kv_range_scope)(i % KV_RANGE_SCOPES)));
+        if (waits(&r, cases[i / KV_RANGE_SCOPES].op) !=
+            cases[i / KV_RANGE_SCOPES].waits[i % KV_RANGE_SCOPES]) {
+            rig_say(&r, "case %zu, scope %zu", i / KV_RANGE_SCOPES,
+                    i % KV_RANGE_SCOPES);
         }
     }
     EXPECT_TEXT(rig_trace(&r), "");
@@ -200,6 +211,68 @@ TEST(range_lease, an_uncommitted_write_prevents_a_lease)
     rig_turn(&r);
     EXPECT(!leases(&r, "/a/"));
     EXPECT(leases(&r, "/b/"));
+    rig_end(&r);
+}
+
+TEST(range_lease, a_write_waits_only_for_other_holders)
+{
+    struct rig r;
+    begin(&r);
+    holder = 1;
+    for (int i = 0; i < 3; i++) {
+        EXPECT(leases(&r, "/a/"));
+        EXPECT(!waits(&r, put("/a/1")));
+    }
+    holder = 2;
+    EXPECT(!leases(&r, "/a/"));
+    EXPECT(waits(&r, put("/a/1")));
+    holder = 1;
+    EXPECT(!leases(&r, "/a/"));
+    for (uint64_t other = 0; other <= 2; other += 2) {
+        rig_pass(&r, 3);
+        holder = other;
+        EXPECT(leases(&r, "/a/"));
+        holder = 1;
+        EXPECT(leases(&r, "/a/"));
+        EXPECT(waits(&r, put("/a/1")));
+    }
+    rig_end(&r);
+}
+
+TEST(range_lease, a_holder_renews_during_its_own_write)
+{
+    const struct kv_op op = put("/a/1");
+    struct kv_txn txn = {.call = {.done = expect_ok},
+                         .spec = {.success = &op, .success_count = 1},
+                         .holder = 1};
+    struct rig r;
+    begin(&r);
+    kv_txn(r.kv, &txn);
+    rig_turn(&r);
+    holder = 2;
+    EXPECT(!leases(&r, "/a/"));
+    holder = 1;
+    EXPECT(leases(&r, "/a/"));
+    EXPECT(!is_done(&txn.call));
+    rig_settle(&r);
+    rig_end(&r);
+}
+
+/* Another client's deletion of "/a/b/2" does not wait, because "/a/b/1" keeps
+ * the directory in existence. */
+TEST(range_lease, a_holder_waits_to_delete_the_first_key_of_a_subdirectory)
+{
+    struct rig r;
+    begin(&r);
+    holder = 1;
+    EXPECT(!waits(&r, put("/a/b/1")) && !waits(&r, put("/a/b/2")) &&
+           !waits(&r, put("/a/b/3")) && !waits(&r, put("/a/f")));
+    EXPECT(leases_as(&r, NULL, "/a/", KV_RANGE_ENTRIES));
+    EXPECT(!waits(&r, del("/a/f", "")) && !waits(&r, del("/a/b/3", "")) &&
+           !waits(&r, put("/a/c/")));
+    EXPECT(waits(&r, del("/a/b/1", "")));
+    EXPECT(leases_as(&r, NULL, "/a/b/", KV_RANGE_NAME));
+    EXPECT(waits(&r, del("/a/b/2", "")));
     rig_end(&r);
 }
 
