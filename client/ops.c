@@ -59,6 +59,7 @@ static void write_txn(struct client_request *r, struct buf *to)
     const struct kv_txn_spec *spec = &txn_of(r)->spec;
     message_write_txn(to, spec, message_txn_is_read(spec),
                       r->client->facts.plain);
+    wire_add_number(to, EXTENSION_LEASE_HOLDER, txn_of(r)->holder);
 }
 
 static enum status read_txn(struct client_request *r)

@@ -25,11 +25,12 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/kv/locks.h"
 
-#define PAGE_KEYS_MIN 16
-#define PAGE_KEYS_MAX 4096
-#define PAGE_BYTES    (UINT64_C(2) << 20)
-#define RETRY_MS      300
-#define RETRY_MAX_MS  1200
+#define PAGE_KEYS_MIN    16
+#define PAGE_KEYS_MAX    4096
+#define PAGE_BYTES       (UINT64_C(2) << 20)
+#define RETRY_MS         300
+#define RETRY_MAX_MS     1200
+#define REUSED_BYTES_MAX (UINT64_C(64) << 10)
 
 static const uint8_t zero[1];
 
@@ -156,6 +157,32 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
     }
 }
 
+/* Like mirror_put(), for this mirror's own write to a native member. If that
+ * has only moved a small value or changed its attributes, it stays cached. */
+static struct kv_event put_own(struct mirror *m, const struct kv_event *e,
+                               int64_t now_ns)
+{
+    const struct kv_item *item = &e->item;
+    const struct mirror_entry *old =
+        e->attrs_only            ? mirror_find(&m->keys, item->key)
+        : e->moved_from.size > 0 ? mirror_find(&m->keys, e->moved_from)
+                                 : NULL;
+    struct payload *value =
+        old != NULL && old->value != NULL && mirror_has_value(old) &&
+                old->mod_revision < item->mod_revision &&
+                old->size == item->value_size && old->sum == item->value_sum &&
+                old->size <= REUSED_BYTES_MAX
+            ? payload_hold(old->value)
+            : NULL;
+    const struct kv_event applied = mirror_put(m, item, NULL, now_ns);
+    if (value != NULL) {
+        mirror_keep_value(&m->keys, mirror_find(&m->keys, item->key),
+                          payload_bytes(value));
+        payload_drop(value);
+    }
+    return applied;
+}
+
 /* A directory that may have moved, with the mtime and inode number that it
  * keeps under its new name. This mtime is an estimate, which is reported if the
  * directory is removed before a stat has fetched its real times. */
@@ -267,11 +294,19 @@ static void apply_revision(struct mirror *m, const struct kv_event *events,
                 : mirror_plan_change(&own->plan, e.item.key);
         struct mirror_entry *exists = mirror_find(&m->keys, e.item.key);
         struct kv_event *to = &applied[applied_count];
+        if (own == NULL) {
+            mirror_note_busy(m, e.item.key);
+        } else if (e.item.lease != 0 &&
+                   (exists == NULL || exists->lease != e.item.lease)) {
+            mirror_leases_reset(m); /* client-C12 */
+        }
         if (e.moved_from.size > 0 || e.moved_to.size > 0) {
             mirror_invalidate_times(&m->keys, e.item.key);
         }
         if (e.type == KV_EVENT_PUT) {
-            *to = mirror_put(m, &e.item, c, now_ns);
+            *to = own != NULL && m->is_native
+                      ? put_own(m, &e, now_ns)
+                      : mirror_put(m, &e.item, c, now_ns);
             to->moved_from = e.moved_from;
             to->along = e.along;
             if (m->plain) {

@@ -61,6 +61,9 @@ struct mirror_group {
     /* The inode number that number_groups() assigned, or 0 if the directory
      * uses that of its marker key. */
     uint64_t ino;
+    /* Until this time, the directory's tree is not worth a range lease, because
+     * another client has changed it. */
+    int64_t busy_until_ns;
     size_t size;
     uint8_t name[];
 };

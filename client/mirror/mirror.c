@@ -173,6 +173,7 @@ struct mirror *mirror_new(struct loop *l, struct kv *remote,
     list_init(&m->finished);
     list_init(&m->watches);
     mirror_keys_init(&m->keys);
+    mirror_leases_reset(m);
     m->hook = (struct loop_hook){.run = mirror_run_requests, .arg = m};
     loop_hook_add(l, &m->hook);
     m->timer = loop_timer_new(l, mirror_on_time, m);

@@ -93,6 +93,7 @@ static void send_range(struct mirror_request *req, struct kv_range_spec spec,
     req->inner.range = (struct kv_range){
         .call = {.done = done, .timeout_ms = ms}, .spec = spec};
     req->stage = REQUEST_FETCHING;
+    mirror_renew_leases(req->mirror, spec.keys.key);
     kv_range(req->mirror->remote, &req->inner.range);
 }
 

@@ -28,6 +28,7 @@ int64_t mirror_left_ms(const struct mirror_request *req);
 void mirror_wait_for(struct mirror_request *req, int64_t revision);
 void mirror_distrust(struct mirror *m);
 void mirror_sync_request(struct mirror_request *req);
+void mirror_renew_leases(struct mirror *m, struct bytes key);
 bool mirror_run_requests(void *arg);
 void mirror_abort_request(struct mirror_request *req, enum status st);
 void mirror_on_time(void *arg);
@@ -57,6 +58,8 @@ void mirror_read_range(struct mirror_request *req);
 /* --- transactions.c --- */
 
 void mirror_write_done(struct kv_call *call);
+/* Whether the request is a write that was sent, and has not yet ended. */
+bool mirror_is_writing(const struct mirror_request *req);
 struct bytes mirror_author_of(struct mirror_request *req);
 bool mirror_compares_locks(const struct kv_txn_spec *spec);
 void mirror_run_txn(struct mirror_request *req);

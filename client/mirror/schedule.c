@@ -258,11 +258,51 @@ static void sync_done(struct kv_call *call)
     free(s);
 }
 
+static struct sync *sync_new(struct mirror *m)
+{
+    static uint64_t numbers;
+    struct sync *s = xcalloc(1, sizeof *s);
+    s->mirror = m;
+    s->number = ++numbers;
+    s->epoch = m->epoch;
+    s->known = m->is_loaded ? m->revision : 0;
+    s->range = (struct kv_range){
+        .call = {.done = sync_done, .timeout_ms = m->options.request_ms},
+        .spec = {.keys = {.key = m->options.keys[0].key}, .count_only = true}};
+    return s;
+}
+
+static void sync_send(struct sync *s)
+{
+    struct mirror *m = s->mirror;
+    kv_range(m->remote, &s->range);
+    /* The mirror must reach the cluster's revision before it can use a range
+     * lease, but writes to unwatched keys raise that revision without sending
+     * it an event. Request a progress notification now. Requesting it after the
+     * response would waste a round trip of the lease's short duration. */
+    if (s->range.lease.wanted_ns > 0 && m->feeds) {
+        client_ask_progress(m->options.client);
+    }
+}
+
+/* Call this when a request about `key` takes a round trip anyway. No request
+ * waits for the renewals. */
+void mirror_renew_leases(struct mirror *m, struct bytes key)
+{
+    struct mirror_lease *lease;
+    for (size_t i = 0;
+         i < MIRROR_LEASES_MAX && (lease = mirror_lease_due(m, key)) != NULL;
+         i++) {
+        struct sync *s = sync_new(m);
+        mirror_lease_renew(m, lease, &s->lease, &s->range);
+        sync_send(s);
+    }
+}
+
 /* Sends one read of the cluster's revision, shared by all requests in
  * REQUEST_SYNCING that have no such read in flight. */
 static void send_syncs(struct mirror *m)
 {
-    static uint64_t numbers;
     struct sync *s = NULL;
     list_each (at, &m->requests) {
         struct mirror_request *req =
@@ -271,29 +311,14 @@ static void send_syncs(struct mirror *m)
             continue;
         }
         if (s == NULL) {
-            s = xcalloc(1, sizeof *s);
-            s->mirror = m;
-            s->number = ++numbers;
-            s->epoch = m->epoch;
-            s->known = m->is_loaded ? m->revision : 0;
-            s->range = (struct kv_range){
-                .call = {.done = sync_done,
-                         .timeout_ms = m->options.request_ms},
-                .spec = {.keys = {.key = m->options.keys[0].key},
-                         .count_only = true}};
+            s = sync_new(m);
             mirror_lease_begin(req, &s->lease, &s->range);
+            mirror_renew_leases(m, mirror_leasable_key(req));
         }
         req->needs = (int64_t)s->number;
     }
     if (s != NULL) {
-        kv_range(m->remote, &s->range);
-    }
-    /* The mirror must reach the cluster's revision before it can use a range
-     * lease, but writes to unwatched keys raise that revision without sending
-     * it an event. Request a progress notification now. Requesting it after the
-     * response would waste a round trip of the lease's short duration. */
-    if (s != NULL && s->range.lease.wanted_ns > 0 && m->feeds) {
-        client_ask_progress(m->options.client);
+        sync_send(s);
     }
 }
 

@@ -31,7 +31,12 @@ void mirror_write_done(struct kv_call *call)
              : mirror_plan_was_done(&req->plan, &req->arena, r, &changed));
     const bool withdrawn =
         st == ST_NO_LEADER && req->epoch != req->mirror->epoch;
-    if (taken && changed && call->header.revision <= req->mirror->revision) {
+    const bool is_missed =
+        taken && changed && call->header.revision <= req->mirror->revision;
+    if (st != ST_OK || is_missed) {
+        mirror_leases_reset(req->mirror); /* client-C12 */
+    }
+    if (is_missed) {
         /* The write was committed, but its events will never arrive, because
          * the mirror has meanwhile loaded all keys at that revision or a later
          * one. */
@@ -60,6 +65,13 @@ void mirror_write_done(struct kv_call *call)
     }
 }
 
+bool mirror_is_writing(const struct mirror_request *req)
+{
+    return req->stage == REQUEST_WRITTEN ||
+           (req->stage == REQUEST_SENT &&
+            req->inner.txn.call.done == mirror_write_done);
+}
+
 struct mirror_request *mirror_written(struct mirror *m, int64_t revision)
 {
     list_each (at, &m->requests) {
@@ -78,6 +90,7 @@ void mirror_end_lost_writes(struct mirror *m)
         struct mirror_request *req =
             container_of(at, struct mirror_request, link);
         if (req->stage == REQUEST_WRITTEN && !m->is_intact) {
+            mirror_leases_reset(m);
             if (req->call != NULL) {
                 mirror_end_soon(req, ST_TIMEOUT);
             }
@@ -108,15 +121,30 @@ struct bytes mirror_author_of(struct mirror_request *req)
     return arena_copy(&req->arena, req->call->author);
 }
 
+/* Returns a key that the transaction is about, or an empty key. */
+static struct bytes first_key(const struct kv_txn_spec *spec)
+{
+    const struct kv_op *op = spec->success;
+    if (spec->compares_count > 0) {
+        return spec->compares[0].keys.key;
+    }
+    return spec->success_count > 0 && op->type == KV_OP_PUT ? op->put.key
+                                                            : BYTES_NONE;
+}
+
 static void send(struct mirror_request *req)
 {
-    req->inner.txn = (struct kv_txn){.call = {.done = mirror_write_done,
-                                              .timeout_ms = mirror_left_ms(req),
-                                              .author = mirror_author_of(req)},
-                                     .large = txn_of(req)->large,
-                                     .spec = mirror_shorten(req)};
+    struct mirror *m = req->mirror;
+    mirror_renew_leases(m, first_key(&req->plan.sent));
+    req->inner.txn =
+        (struct kv_txn){.call = {.done = mirror_write_done,
+                                 .timeout_ms = mirror_left_ms(req),
+                                 .author = mirror_author_of(req)},
+                        .large = txn_of(req)->large,
+                        .holder = m->is_native ? m->leases.holder : 0,
+                        .spec = mirror_shorten(req)};
     req->stage = REQUEST_SENT;
-    kv_txn(req->mirror->remote, &req->inner.txn);
+    kv_txn(m->remote, &req->inner.txn);
 }
 
 bool mirror_compares_locks(const struct kv_txn_spec *spec)

@@ -319,7 +319,9 @@ static void prepare(struct fs_call *c, enum fs_request_type type)
         c->fs->options.available && c->kind == FS_CALL_READS;
     /* Calls in .keelfs have no inode, and need the store's newest revision. */
     c->request.call.any_revision =
-        c->kind == FS_CALL_READS &&
+        (c->kind == FS_CALL_READS ||
+         (c->kind == FS_CALL_WRITES &&
+          c->fs->options.consistency != FS_SERIALIZABLE)) &&
         (c->node != NULL || c->target.parent != NULL);
 }
 

@@ -826,6 +826,8 @@ static void attempt(struct fs_writing *w)
     struct kv_txn *txn = &p->request.txn;
     fs_request_prepare(&p->request, FS_REQUEST_TXN);
     txn->call.maker = fs_maker(fs, has_stray_view(w));
+    /* If its compares fail, the transaction is a read. */
+    txn->call.any_revision = fs->options.consistency != FS_SERIALIZABLE;
     txn->call.author = buf_bytes(&w->author);
     txn->call.caller = fs_users_caller(fs, w->uid, &p->request.caller);
     txn->spec = (struct kv_txn_spec){.compares = p->compares,

@@ -89,6 +89,13 @@ int64_t loop_now_ns(void)
     return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
 }
 
+int64_t loop_boot_ns(void)
+{
+    struct timespec now;
+    must(clock_gettime(CLOCK_BOOTTIME, &now) == 0);
+    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
+}
+
 /* --- what turns do --- */
 
 void loop_does_since(struct loop *l, enum loop_work what, int64_t now_ns)

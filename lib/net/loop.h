@@ -75,6 +75,8 @@ void loop_ask_for_short_turns(void);
 
 /* CLOCK_MONOTONIC, read afresh. */
 int64_t loop_now_ns(void);
+/* CLOCK_BOOTTIME, which also runs during suspend. */
+int64_t loop_boot_ns(void);
 
 /* --- a descriptor that is readable, or writable --- */
 struct loop_poll;

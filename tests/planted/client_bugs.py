@@ -91,4 +91,10 @@ CLIENT_BUGS = [
     ("client-connection-outlives", "the client's end leaves its connection open",
      "client/channel.c", "    while (!list_is_empty(&ch->draining)) {",
      "    while (!BUG && !list_is_empty(&ch->draining)) {"),
+
+    # --- range leases ---
+    ("client-lease-during-own-write", "a lease serves a read of a key that the mirror is writing",
+     "client/mirror/leases.c", "mirror_meets_own_write(req)", "!BUG && mirror_meets_own_write(req)"),
+    ("client-holder-after-failed-write", "a write that failed may still commit during the mirror's later leases",
+     "client/mirror/transactions.c", "if (st != ST_OK || is_missed) {", "if (!BUG && (st != ST_OK || is_missed)) {"),
 ]

@@ -109,6 +109,12 @@ struct sim {
     bool has_faults;     /* faults are being injected now */
     size_t endpoints_count;
 
+    /* Range leases, all of which cover every key. */
+    bool has_leases;
+    uint64_t holder;   /* of the last lease */
+    int64_t leased_ns; /* when the leases of `holder` end */
+    int64_t others_ns; /* when all other leases end */
+
     struct sim_endpoint endpoints[SIM_ENDPOINTS_MAX];
     struct list conns, streams;
     struct grpc_conn *newest; /* the most recently opened connection */
@@ -164,6 +170,9 @@ enum status sim_store_range(const struct kv_range_spec *spec,
 void sim_store_txn(const struct kv_txn_spec *spec, bool is_checked,
                    struct kv_txn_result *ret);
 size_t sim_store_events(int64_t revision, struct kv_event events[SIM_KEYS]);
+/* Returns the time until which a write of this holder, or of none, waits. */
+int64_t sim_store_leased_ns(uint64_t holder);
+void sim_store_lease(struct kv_range_lease *lease);
 /* A put or a deletion by another client. */
 void sim_store_change(void);
 /* `bump` acts like --bump-revision with --mark-compacted, unless it is 0. */

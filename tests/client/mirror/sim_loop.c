@@ -1,5 +1,7 @@
 /* Timers and hooks of lib/net/loop.h on virtual time. */
 
+#include <sys/random.h>
+
 #include "lib/base/heap.h"
 #include "sim.h"
 
@@ -36,6 +38,21 @@ void sim_loop_begin(void)
 void sim_loop_end(void)
 {
     heap_fini(&loop.timers);
+}
+
+int64_t loop_boot_ns(void)
+{
+    return sim.now_ns;
+}
+
+/* The mirror's holder IDs must repeat with the seed. */
+ssize_t getrandom(void *buffer, size_t length, unsigned int flags)
+{
+    (void)flags;
+    for (size_t i = 0; i < length; i++) {
+        ((uint8_t *)buffer)[i] = (uint8_t)sim_below(256);
+    }
+    return (ssize_t)length;
 }
 
 int64_t loop_now_ns(void)

@@ -154,6 +154,11 @@ static enum status serve_range(struct bytes request, bool in_parts,
         }
         kv_response_range(to, &header, &result);
         extension_add_items(to, items, sim.is_etcd ? 0 : result.items_count);
+        struct kv_range_lease lease = extension_read_lease(request);
+        if (lease.wanted_ns > 0) {
+            sim_store_lease(&lease);
+            extension_add_grant(to, &lease);
+        }
     }
     return st;
 }
@@ -343,6 +348,22 @@ static void serve_input(struct sim_stream *s)
     }
 }
 
+/* Returns true if the stream has a write that must wait. Some writes are slow
+ * to commit, so that they outlive a cancellation. */
+static bool delays_write(struct sim_stream *s)
+{
+    if (!sim.has_leases || s->method != SIM_TXN || s->in.size <= PREFIX_SIZE) {
+        return false;
+    }
+    const int64_t until_ns = sim_store_leased_ns(
+        extension_read_holder(bytes_after(buf_bytes(&s->in), PREFIX_SIZE)));
+    if (until_ns <= sim.now_ns && sim_one_in(2)) {
+        return false;
+    }
+    sim_wake(s->timer, sim_below(10 * MS));
+    return true;
+}
+
 /* A request is served even if the client has cancelled it meanwhile. */
 static void step(void *arg)
 {
@@ -353,6 +374,9 @@ static void step(void *arg)
     }
     if (e->stalls_ns > sim.now_ns || e->hangs_ns > sim.now_ns) {
         sim_wake(s->timer, 200 * MS);
+        return;
+    }
+    if (delays_write(s)) {
         return;
     }
     serve_input(s);

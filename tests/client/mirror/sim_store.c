@@ -127,6 +127,26 @@ void sim_store_restore(int64_t revision, int64_t bump)
     }
 }
 
+/* --- range leases --- */
+
+int64_t sim_store_leased_ns(uint64_t holder)
+{
+    return holder == sim.holder || sim.others_ns > sim.leased_ns
+               ? sim.others_ns
+               : sim.leased_ns;
+}
+
+void sim_store_lease(struct kv_range_lease *lease)
+{
+    lease->knows_holder = true;
+    lease->granted_ns = sim_one_in(10) ? 0 : lease->wanted_ns;
+    sim.others_ns = sim_store_leased_ns(lease->holder);
+    sim.holder = lease->holder;
+    if (sim.leased_ns < sim.now_ns + lease->granted_ns) {
+        sim.leased_ns = sim.now_ns + lease->granted_ns;
+    }
+}
+
 /* --- requests --- */
 
 enum status sim_store_range(const struct kv_range_spec *spec,

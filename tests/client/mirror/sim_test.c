@@ -110,8 +110,9 @@ static bool is_result_of(const struct kv_range *r, const struct sim_state *s)
     size_t count = 0;
     /* Without progress notifications, the header has the last event's
      * revision. */
-    if (sim.denies_all ? s->revision < r->call.header.revision
-                       : s->revision != r->call.header.revision) {
+    if (sim.denies_all || r->call.any_revision
+            ? s->revision < r->call.header.revision
+            : s->revision != r->call.header.revision) {
         return false;
     }
     for (size_t i = 0; i < SIM_KEYS; i++) {
@@ -310,8 +311,9 @@ static void done(struct kv_call *call)
     if (!sim.has_garbage) {
         check_result(c);
     }
-    loop_timer_at(c->timer,
-                  sim.now_ns + sim_below(sim_one_in(2) ? 600 * MS : 5 * MS));
+    /* Longer bursts make calls meet within one lease. */
+    const bool pauses = sim_one_in(sim.has_leases ? 6 : 2);
+    loop_timer_at(c->timer, sim.now_ns + sim_below(pauses ? 600 * MS : 5 * MS));
 }
 
 static size_t some_key(void)
@@ -326,8 +328,9 @@ static void submit_read(struct caller *c)
         .spec = {.keys = w.mirrored,
                  .keys_only = !w.reads_all && sim_one_in(2),
                  .serializable = c->operation == READ_SERIALIZABLE}};
-    if (!w.reads_all && sim_one_in(3)) {
+    if (!w.reads_all && (sim_one_in(3) || (sim.has_leases && !sim_one_in(4)))) {
         c->range.spec.keys = (struct kv_keys){.key = sim_key(some_key())};
+        c->range.call.any_revision = sim.has_leases;
     }
     kv_range(store_of(c), &c->range);
 }
@@ -382,8 +385,10 @@ static void act(void *arg)
         kv_cancel(store_of(c), &c->call);
         c->is_submitting = false;
     } else if (w.is_running) {
-        submit(c, (enum operation)sim_below(OPERATIONS));
-        if (sim_one_in(20)) {
+        submit(c, sim.has_leases && sim_one_in(2)
+                      ? READ
+                      : (enum operation)sim_below(OPERATIONS));
+        if (sim_one_in(sim.has_leases ? 8 : 20)) {
             sim_wake(c->timer, sim_latency());
         }
     }
@@ -393,7 +398,9 @@ static void others_write(void *arg)
 {
     (void)arg;
     if (w.is_running) {
-        sim_store_change();
+        if (sim_store_leased_ns(0) <= sim.now_ns) {
+            sim_store_change();
+        }
         sim_wake(w.others, sim_below(600 * MS));
     }
 }
@@ -423,6 +430,8 @@ static void begin_cluster(uint64_t seed)
     sim.has_faults = true;
     sim.endpoints_count = 1 + (size_t)sim_below(SIM_ENDPOINTS_MAX);
     sim.native_count = sim.is_etcd ? 0 : (size_t)sim_below(5);
+    sim.has_leases =
+        sim.native_count > 0 && !sim.has_restores && !sim.has_garbage;
     list_init(&sim.conns);
     list_init(&sim.streams);
     sim_loop_begin();
@@ -451,11 +460,13 @@ static void begin_mount(void)
                                           .seed = sim.seed,
                                           .on_connection = on_connection};
     must(client_new(sim_loop(), &client, &w.client, &fault) == ST_OK);
-    const struct mirror_options mirror = {.keys = &w.mirrored,
-                                          .keys_count = 1,
-                                          .client = w.client,
-                                          .request_ms = w.request_ms,
-                                          .on_state = on_state};
+    const struct mirror_options mirror = {
+        .keys = &w.mirrored,
+        .keys_count = 1,
+        .client = w.client,
+        .lease_root = sim.has_leases ? bytes_of("/") : BYTES_NONE,
+        .request_ms = w.request_ms,
+        .on_state = on_state};
     w.mirror = mirror_new(sim_loop(), client_kv(w.client), &mirror);
     w.mount = (struct kv_watch){
         .keys = everything, .first = true, .on_events = on_mount_events};
@@ -486,6 +497,9 @@ static void check_recovery(void)
 {
     struct caller *c = &w.callers[0];
     w.is_running = false;
+    if (sim.has_leases) { /* sim_heal() writes without waiting */
+        sim_run_for((w.request_ms + LATE_MS) * MS);
+    }
     sim_heal();
     sim_run_for(RECOVERY_MS * MS);
     for (size_t i = 0; i < CALLERS; i++) {

@@ -3,6 +3,7 @@
 
 import contextlib
 import errno
+import itertools
 import os
 import subprocess
 import sys
@@ -41,7 +42,7 @@ def requests_for_stats(members, path):
 
 
 @contextlib.contextmanager
-def mounted(base, member, name, options="", delay_ms=0):
+def mounted(base, member, name, options="", delay_ms=0, binary=None):
     with contextlib.ExitStack() as stack:
         port = int(member.url.rsplit(":", 1)[1])
         if delay_ms:
@@ -51,6 +52,7 @@ def mounted(base, member, name, options="", delay_ms=0):
             stack.callback(proxy.kill)
             proxy.stdout.readline()
         mount = remote.Remote(base, "127.0.0.1:%d" % port, name, (rig.PATIENT + "," + options).rstrip(","))
+        mount.binary = binary or mount.binary
         stack.callback(mount.close)
         mount.start()
         yield mount.root
@@ -122,12 +124,107 @@ def only_writes_to_the_directory_that_is_read_wait(base):
             return total(members, DELAYED)
         put(members[0], "/read/file")
         put(members[0], "/other/file")
-        tap.settle(0.1)  # mounting has read the root
+        tap.settle(0.2)  # mounting has read the root
         before = total(members, DELAYED)
         for change in ((calls.put, w + "/other/file", b""), (calls.put, w + "/top", b""), (os.mkdir, w + "/new"),
                        (os.rename, w + "/top", w + "/moved"), (os.unlink, w + "/moved"), (os.rmdir, w + "/new")):
             expect_equal(delays(*change), before, "delayed writes after %r" % (change,))
         tap.wait_until(lambda: delays(calls.put, w + "/read/file", b"") > before, 60, "a delayed write")
+
+
+@test(limit=180)
+def a_mount_does_not_wait_for_its_own_leases(base):
+    with served.Running(served.members_of(base, 3)) as members:
+        put(members[0], "/etc/file")  # activates the newest format
+        for member in members:
+            with mounted(base, member, "m" + member.name, "prefix=/%s/" % member.name) as root:
+                os.makedirs(root + "/app/conf")
+                before = total(members, DELAYED)
+                for number in range(5):
+                    lease(members, lambda: os.stat(root + "/app/conf"))
+                    calls.put(root + "/app/conf/new", b"%d" % number)
+                    os.rename(root + "/app/conf/new", root + "/app/conf/file")
+                    expect_equal(calls.read(root + "/app/conf/file"), b"%d" % number)
+                expect_equal(total(members, DELAYED), before, "delayed writes")
+
+
+@test(limit=180)
+def a_mount_waits_after_it_has_attached_an_etcd_lease(base):
+    """The revocation of that lease may not yet know the key, so the write must count as another client's."""
+    def delays():
+        name = "%s/app/%d" % (root, next(numbers))
+        calls.put(name, b"")
+        lease(members, lambda: os.stat(name))
+        before = total(members, DELAYED)
+        os.setxattr(name, "user.keelfs.ttl", b"600")
+        calls.put(root + "/app/next", b"")
+        return total(members, DELAYED) > before
+
+    numbers = itertools.count()
+    with served.Running(served.members_of(base, 1)) as members, mounted(base, members[0], "m", "", 2) as root:
+        os.mkdir(root + "/app")
+        tap.wait_until(delays, 60, "a delayed write")
+
+
+@test(limit=600)
+def mounts_and_members_of_the_previous_release_miss_no_change(base):
+    """Each mount in turn writes while all hold leases, under an old leader, a new one, and without old members."""
+    def check(members):
+        with contextlib.ExitStack() as stack:
+            roots = [stack.enter_context(mounted(base, member, "m%d" % next(numbers), "", 1, binary))
+                     for member in members for binary in (None, old)]
+            for leader in members:
+                own = "%x" % served.status(leader)["header"]["member_id"]
+                remote.run("--endpoints", ",".join(m.url for m in members), "move-leader", own)
+                tap.wait_until(lambda: "%x" % served.status(leader)["leader"] == own, 60, "the new leader")
+                for writer in roots:
+                    value = b"%d" % next(numbers)
+                    for root in roots:
+                        lease(members, lambda: calls.read(root + "/app/file"))
+                    calls.put(writer + "/app/file", value)
+                    expect_equal([calls.read(root + "/app/file") for root in roots], [value] * len(roots))
+
+    try:
+        old = release.build(os.path.dirname(os.path.dirname(rig.keelfs())))
+    except release.Unavailable as reason:
+        raise tap.Skip(str(reason))
+    numbers = itertools.count()
+    members = served.members_of(base, 2)
+    for members[1].binary in (old, members[0].binary):
+        with served.Running(members):
+            put(members[0], "/app/file")
+            check(members)
+
+
+@test(limit=180)
+def a_busy_file_slows_only_its_own_directory(base):
+    """The busy directory is first a sibling, and then the parent."""
+    def requests_beside(busy):
+        words = ("grpc_server_started_total", '"Range"')
+        before = total(members, *words)
+        for number in range(5):
+            calls.put(w + busy, b"%d" % number)
+            for _ in range(10):
+                os.stat(r + "/app/conf/file")
+        return total(members, *words) - before
+
+    with served.Running(served.members_of(base, 1)) as members, \
+            mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "", 2) as r:
+        for name in ("conf", "state"):
+            os.makedirs(w + "/app/" + name)
+        calls.put(w + "/app/conf/file", b"old")
+        for busy in ("/app/state/alive", "/app/alive"):
+            tap.wait_until(lambda: requests_beside(busy) < 50, 60, "reads under leases beside " + busy)
+        for path, change, *arguments in (("/app/conf/file", os.chmod, w + "/app/conf/file", 0o600),
+                                         ("/app", os.chmod, w + "/app", 0o700),
+                                         ("/app/conf", os.rename, w + "/app/state", w + "/app/conf/state")):
+            requests_beside("/app/alive")
+            change(*arguments)
+            ours, theirs = os.stat(r + path), os.stat(w + path)
+            expect_equal((ours.st_mode, ours.st_ctime_ns), (theirs.st_mode, theirs.st_ctime_ns), path)
+        requests_beside("/app/alive")
+        os.rename(w + "/app", w + "/moved")
+        expect(not os.path.exists(r + "/app"), "the old name of a renamed directory")
 
 
 @test(limit=180)
