@@ -1,4 +1,4 @@
-"""A TCP relay that delays a gRPC client's connection, and counts the client's round trips."""
+"""A TCP relay that delays a client's connection, and counts the client's round trips."""
 
 import contextlib
 import queue
@@ -14,10 +14,12 @@ class Relay:
     """Forwards the connections to `endpoint` to a port on loopback.
 
     A message from the client begins a round trip, unless the previous round trip cannot have ended yet. So requests
-    that overlap count once, and the client's background requests count too."""
+    that overlap count once, and the client's background requests count too. Unless `is_grpc`, all bytes are messages."""
 
-    def __init__(self, port: int, round_trip_s: float) -> None:
-        self.port, self.round_trip_s = port, round_trip_s
+    def __init__(self, port: int, round_trip_s: float, is_grpc: bool = True) -> None:
+        self.port, self.round_trip_s, self.is_grpc = port, round_trip_s, is_grpc
+        # For each connection, the client's address and the one that the server sees.
+        self.clients: queue.SimpleQueue[tuple[object, object]] = queue.SimpleQueue()
         self.round_trips, self.began = 0, 0.0
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.endpoint = "127.0.0.1:%d" % self.listener.getsockname()[1]
@@ -31,6 +33,7 @@ class Relay:
         with contextlib.suppress(OSError):
             while True:
                 client, server = self.listener.accept()[0], socket.create_connection(("127.0.0.1", self.port))
+                self.clients.put((client.getpeername(), server.getsockname()))
                 for source, target in ((client, server), (server, client)):
                     target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                     chunks: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
@@ -42,12 +45,14 @@ class Relay:
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 18):
                 now = time.monotonic()
-                unparsed += data if counts else b""
+                has_message = counts and not self.is_grpc
+                unparsed += data if counts and self.is_grpc else b""
                 while len(unparsed) >= frame_at + FRAME_HEADER_SIZE:
                     unparsed = unparsed[frame_at:]
                     frame_at = FRAME_HEADER_SIZE + int.from_bytes(unparsed[:3], "big")
-                    if unparsed[3] == DATA and now >= self.began + self.round_trip_s:
-                        self.round_trips, self.began = self.round_trips + 1, now
+                    has_message |= unparsed[3] == DATA
+                if has_message and now >= self.began + self.round_trip_s:
+                    self.round_trips, self.began = self.round_trips + 1, now
                 chunks.put((now + self.round_trip_s / 2, data))
         chunks.put((0, b""))
 

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import time
 
+from relay import Relay
 from sides import rig
 
 SERVER = "/usr/lib/openssh/sftp-server"
@@ -19,26 +20,28 @@ def is_installed() -> bool:
     return shutil.which("sshfs") is not None and os.access(SERVER, os.X_OK)
 
 
-def connection() -> tuple[socket.socket, socket.socket]:
+def connection(round_trip_s: float) -> tuple[socket.socket, socket.socket, Relay | None]:
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        client = socket.create_connection(listener.getsockname())
+        relay = Relay(listener.getsockname()[1], round_trip_s, is_grpc=False) if round_trip_s else None
+        client = socket.create_connection((relay.listener if relay else listener).getsockname())
         server, address = listener.accept()
-    if address != client.getsockname():
+    if (relay.clients.get(timeout=20) if relay else (address, address)) != (client.getsockname(), address):
         raise RuntimeError("another program connected to the SFTP server's port; retry")
     for end in (client, server):
         end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return client, server
+    return client, server, relay
 
 
 class Mount:
-    """`path` shows the directory `source`."""
+    """`path` shows the directory `source`. With a round-trip time, the connection passes through `relay`."""
 
-    def __init__(self, base: str) -> None:
+    def __init__(self, base: str, round_trip_s: float = 0) -> None:
         self.path, self.source = base + "/mount", base + "/source"
         os.makedirs(self.path)
         os.makedirs(self.source)
         self.processes = []
-        for end, command in zip(connection(), (["sshfs", "-o", "passive", ":" + self.source, self.path], [SERVER])):
+        client, server, self.relay = connection(round_trip_s)
+        for end, command in zip((client, server), (["sshfs", "-o", "passive", ":" + self.source, self.path], [SERVER])):
             with end:
                 self.processes.append(subprocess.Popen(command, stdin=end.fileno(), stdout=end.fileno(),
                                                        preexec_fn=rig.die_with_parent))
@@ -54,3 +57,5 @@ class Mount:
         for process in self.processes:
             process.kill()
             process.wait()
+        if self.relay:
+            self.relay.close()
