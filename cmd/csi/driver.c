@@ -250,7 +250,7 @@ static bool uses_tls(const char *endpoints)
     struct peer_address unused;
     for (const char *one; (one = strsep(&rest, ",")) != NULL;) {
         if (!bytes_starts_with(bytes_of(one), scheme) ||
-            peer_address_parse(one, &unused, NULL) != ST_OK) {
+            peer_address_parse(one + scheme.size, &unused, NULL) != ST_OK) {
             ctl_fail(CTL_BAD_ARGS,
                      "the endpoint '%s' is invalid: give a list of "
                      "https://HOST:PORT, or a list of http://HOST:PORT",

@@ -60,14 +60,18 @@ class Node:
         self.base, self.socket, self.processes = base, base + "/csi.sock", []
         self.member = joined.Machine(base, "member")
         self.member.init("--tokens", "0")
-        self.flags = []
+        self.endpoints, self.flags = self.member.url, []
 
     def start(self, *words, until=None):
         log = "%s/log-%d" % (self.base, len(self.processes))
         with open(log, "w") as f:
             process = subprocess.Popen([rig.keelfs(), *words], stderr=f, stdout=f, preexec_fn=rig.die_with_parent)
-        process.logs = lambda text, count=1: tap.wait_until(
-            lambda: read(log).count(text) >= count, 30, "'%s' in the log of %s" % (text, words[0]))
+
+        def logs(text, count=1):
+            what = "'%s' in the log of %s" % (text, words[0])
+            tap.wait_until(lambda: process.poll() is not None or read(log).count(text) >= count, 30, what)
+            expect(read(log).count(text) >= count, "there is no " + what)
+        process.logs = logs
         self.processes.append((process, log))
         if until:
             process.logs(until)
@@ -77,7 +81,7 @@ class Node:
         self.keeper = self.start("keep", self.base + "/keeper", *flags, until=until)
 
     def start_driver(self, until="serving the kubelet"):
-        self.driver = self.start("csi", self.member.url, "--socket", self.socket, "--state-dir", self.base + "/state",
+        self.driver = self.start("csi", self.endpoints, "--socket", self.socket, "--state-dir", self.base + "/state",
                                  "--keeper", self.base + "/keeper", "--node", "n1", *self.flags, until=until)
 
     def await_keeper(self):
@@ -228,9 +232,25 @@ def a_volume_has_only_the_rights_of_its_secret(base):
         tap.wait_until(lambda: error_of(calls.put, a + "/f", b"two") is None, 30, "a write with the new Secret")
         expect_equal(children(n.driver), mounts, "processes")
         n.unpublish("a")
+        expect_refusal(n.publish("a", secret, prefix="/app/"), "PERMISSION_DENIED")
         for name in "app", "shop/a.b", "shop/A", "shop/" + "a" * 60:
             n.member.run("secret", name, "--prefix", "/app/", status=128)
         n.member.run("secret", "shop/app", status=128)
+
+
+@test(60)
+def a_cluster_without_tls_needs_no_secret(base):
+    with node(base, driver=False) as n:
+        n.endpoints = "http://127.0.0.1:%d" % joined.three_ports()
+        n.start("server", "--data-dir", base + "/data", "--listen-client-urls", n.endpoints, "--advertise-client-urls",
+                n.endpoints, until="ready to serve")
+        n.start_driver()
+        calls.put(n.mount("a", {}, prefix="/app/") + "/f", b"one")
+        expect_equal(n.member.run("--endpoints", n.endpoints, "get", "/app/f"), "/app/f\none\n")
+        n.unpublish("a")
+        n.endpoints += "," + n.member.url
+        n.start_driver(until="is invalid")
+        expect_equal(tap.ended(n.driver), 128, "the exit status with both kinds of endpoints")
 
 
 @test(120)
