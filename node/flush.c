@@ -25,16 +25,16 @@ static void finish(struct node *n)
     struct flush_job *j = &n->flush;
     if (j->status == ST_NO_SPACE) {
         if (n->flush_retry_ns == 0) {
-            log_warn("the disk is full, writes will be refused soon: %s",
-                     j->fault.text);
+            log_warn(
+                "the store is out of space, writes will be refused soon: %s",
+                j->fault.text);
         }
         replica_set_disk_full(n->replica, true);
         upkeep_disk_is_full(n->upkeep);
         node_report_blocked_joins(n);
         n->flush_retry_ns = loop_now_ns() + RETRY_NS;
-        return;
-    }
-    if (j->status == ST_OK) {
+        j->status = store_flush_grow_map(n->store, &j->fault);
+    } else if (j->status == ST_OK) {
         times_note(&n->store_commits, j->took_ns);
         j->status = store_flush_end(n->store, j->flush, &j->fault);
         j->flush = NULL;

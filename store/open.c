@@ -22,7 +22,7 @@
 void store_options_default(struct store_options *ret)
 {
     *ret = (struct store_options){
-        .map_size = UINT64_C(1) << 40,
+        .map_size = UINT64_MAX,
         .quota_bytes = UINT64_C(2) << 30,
         .memtable_bytes_max = UINT64_C(5) << 20,
         .sweep_rows_max = 8192,
@@ -186,10 +186,10 @@ enum status store_open(const char *path, const struct store_options *options,
     state_init(&s->state);
     enum status st = lock_directory(s, path, reterr);
     if (st == ST_OK) {
-        st = lmdb_env_make(path, options->map_size, reterr);
+        st = lmdb_env_make(path, &s->options, reterr);
     }
     if (st == ST_OK) {
-        st = lmdb_env_open(&s->env, path, options->map_size, reterr);
+        st = lmdb_env_open(&s->env, path, &s->options, reterr);
     }
     if (st == ST_OK) {
         st = first_state(s, reterr);

@@ -29,7 +29,9 @@
 struct store;
 
 struct store_options {
-    uint64_t map_size;    /* LMDB's, sparse; 1 TiB by default */
+    uint64_t map_size; /* LMDB's map grows up to this; no limit by default */
+    /* The map's space beyond the file; 0: it follows the quota and the file. */
+    uint64_t map_reserve_bytes;
     uint64_t quota_bytes; /* 2 GiB by default; 0: that default */
     uint64_t
         memtable_bytes_max;     /* the active one wants to be flushed at this
@@ -409,6 +411,11 @@ void store_flush_may_rest(struct store_flush *f, bool may);
  * memtable goes. */
 enum status store_flush_end(struct store *s, struct store_flush *f,
                             struct fault *reterr) MUST_USE;
+/* Loop thread, while the flush is not running, as after ST_NO_SPACE: enlarges
+ * the map for the next run, if that is needed and possible. It invalidates
+ * results as store_flush_end() does, and its failure is as final. */
+enum status store_flush_grow_map(struct store *s,
+                                 struct fault *reterr) MUST_USE;
 /* From store_flush_begin() until the frozen memtable goes. */
 bool store_is_flushing(const struct store *s);
 /* The active memtable's size, in parts per million of the size at which a flush

@@ -138,8 +138,8 @@ enum status store_defragment_copy(struct store_defragment *d,
     store_export_free(d->export);
     d->export = NULL;
     if (st == ST_OK) {
-        st = lmdb_env_open(&d->env, store_import_path(d->import),
-                           s->options.map_size, reterr);
+        st = lmdb_env_open(&d->env, store_import_path(d->import), &s->options,
+                           reterr);
     }
     if (st == ST_OK) {
         st = meta_check(&d->env, reterr);
@@ -179,7 +179,12 @@ enum status store_defragment_follow(struct store_defragment *d,
                                 .records = k->records,
                                 .garbage_revision = k->garbage_revision,
                                 .sweep_rows_max = d->s->options.sweep_rows_max};
-        st = store_flush_run(&f, reterr);
+        const uint64_t size = lmdb_map_wanted(
+            &d->env, &d->s->options, flush_write_bytes(&d->env, k->frozen));
+        st = lmdb_map_resize(&d->env, size, reterr);
+        if (st == ST_OK) {
+            st = store_flush_run(&f, reterr);
+        }
         d->local = f.local;
         kept_free(k);
     }

@@ -484,6 +484,37 @@ void store_flush_may_rest(struct store_flush *f, bool may)
     atomic_store(&f->may_rest, may);
 }
 
+uint64_t flush_write_bytes(const struct lmdb_env *e, const struct memtable *m)
+{
+    return 4 * (memtable_keys(m) * e->page_size + memtable_bytes(m));
+}
+
+/* Enlarges the map for the flush of a memtable, if the loop's view is the only
+ * transaction (store-S31). */
+static enum status grow_map(struct store *s, const struct memtable *next,
+                            struct fault *reterr)
+{
+    if (atomic_load(&s->views) > 0) {
+        return ST_OK;
+    }
+    const uint64_t size =
+        lmdb_map_wanted(&s->env, &s->options, flush_write_bytes(&s->env, next));
+    if (size == 0) {
+        return ST_OK;
+    }
+    ready_free(s); /* it may point into the map */
+    view_close(s);
+    const enum status st = lmdb_map_resize(&s->env, size, reterr);
+    return st == ST_OK ? view_open(s, reterr) : st;
+}
+
+enum status store_flush_grow_map(struct store *s, struct fault *reterr)
+{
+    must(s->flush != NULL);
+    must(!s->flush->done);
+    return store_is_applying(s) ? ST_OK : grow_map(s, s->frozen, reterr);
+}
+
 enum status store_flush_end(struct store *s, struct store_flush *f,
                             struct fault *reterr)
 {
@@ -517,7 +548,7 @@ enum status store_flush_end(struct store *s, struct store_flush *f,
     s->frozen = NULL;
     s->flush = NULL;
     flush_free(f);
-    return ST_OK;
+    return grow_map(s, s->active, reterr);
 }
 
 void flush_free(struct store_flush *f)

@@ -35,6 +35,9 @@ struct store_flush {
 enum status flush_forget(struct store_flush *f, const struct tree *t,
                          const struct row *row, struct fault *reterr) MUST_USE;
 
+/* A generous estimate of how much the flush of a memtable adds to the file. */
+uint64_t flush_write_bytes(const struct lmdb_env *e, const struct memtable *m);
+
 /* All but its memtable. */
 void flush_free(struct store_flush *f);
 

@@ -33,8 +33,15 @@ static const char *const tree_names[TREES_COUNT] = {
 enum status lmdb_fault(struct fault *reterr, int error, const char *failure)
 {
     must(error != MDB_SUCCESS);
+    if (error == MDB_MAP_FULL) {
+        return fault_set(reterr, ST_NO_SPACE,
+                         "%s: its memory map is full; the map grows once no "
+                         "snapshot or backup is being read, if the process has "
+                         "address space left (ulimit -v)",
+                         failure);
+    }
     enum status st = ST_IO;
-    if (error == MDB_MAP_FULL || error == ENOSPC || error == EDQUOT) {
+    if (error == ENOSPC || error == EDQUOT) {
         st = ST_NO_SPACE;
     } else if (error == MDB_CORRUPTED || error == MDB_PAGE_NOTFOUND ||
                error == MDB_INVALID || error == MDB_VERSION_MISMATCH ||
@@ -256,13 +263,31 @@ static enum status allocate_lock_file(const char *path, unsigned flags,
                       : fault_sys(reterr, error, "cannot allocate '%s'", name);
 }
 
+/* Returns 0 if the file does not exist yet. */
+static uint64_t size_on_disk(const char *path, unsigned flags)
+{
+    char name[4096];
+    struct stat file;
+    const int size = snprintf(name, sizeof name, "%s%s", path,
+                              (flags & MDB_NOSUBDIR) != 0 ? "" : "/data.mdb");
+    return (size_t)size < sizeof name && stat(name, &file) == 0
+               ? (uint64_t)file.st_size
+               : 0;
+}
+
 static enum status open_at(struct lmdb_env *e, const char *path, unsigned flags,
-                           uint64_t map_size, struct fault *reterr)
+                           const struct store_options *options,
+                           struct fault *reterr)
 {
     *e = (struct lmdb_env){0};
     enum status st = allocate_lock_file(path, flags, reterr);
     if (st != ST_OK) {
         return st;
+    }
+    const uint64_t file_bytes = size_on_disk(path, flags);
+    const uint64_t map_size = lmdb_map_size(options, file_bytes);
+    if (map_size == 0) {
+        return lmdb_map_fault(reterr, file_bytes);
     }
     int rc = mdb_env_create(&e->env);
     if (rc != MDB_SUCCESS) {
@@ -304,15 +329,17 @@ static enum status open_at(struct lmdb_env *e, const char *path, unsigned flags,
 }
 
 enum status lmdb_env_open(struct lmdb_env *e, const char *path,
-                          uint64_t map_size, struct fault *reterr)
+                          const struct store_options *options,
+                          struct fault *reterr)
 {
-    return open_at(e, path, 0, map_size, reterr);
+    return open_at(e, path, 0, options, reterr);
 }
 
 enum status lmdb_env_open_file(struct lmdb_env *e, const char *path,
-                               uint64_t map_size, struct fault *reterr)
+                               const struct store_options *options,
+                               struct fault *reterr)
 {
-    return open_at(e, path, MDB_NOSUBDIR, map_size, reterr);
+    return open_at(e, path, MDB_NOSUBDIR, options, reterr);
 }
 
 void lmdb_env_close(struct lmdb_env *e)

@@ -20,6 +20,8 @@ enum tree_id {
     TREES_COUNT
 };
 
+struct store_options;
+
 struct lmdb_env {
     MDB_env *env;
     MDB_dbi trees[TREES_COUNT];
@@ -32,15 +34,17 @@ struct lmdb_env {
 /* Opens or makes the environment in the directory.  After a failure the
  * struct is empty again. */
 enum status lmdb_env_open(struct lmdb_env *e, const char *path,
-                          uint64_t map_size, struct fault *reterr) MUST_USE;
+                          const struct store_options *options,
+                          struct fault *reterr) MUST_USE;
 /* The same with the path of the file; its lock file is PATH-lock. */
 enum status lmdb_env_open_file(struct lmdb_env *e, const char *path,
-                               uint64_t map_size,
+                               const struct store_options *options,
                                struct fault *reterr) MUST_USE;
 /* Makes the file data.mdb with its databases in the directory, whole or not at
  * all also when power is lost; one that is there is left alone. The directory
  * is the caller's alone (lmdb_make.c). */
-enum status lmdb_env_make(const char *directory, uint64_t map_size,
+enum status lmdb_env_make(const char *directory,
+                          const struct store_options *options,
                           struct fault *reterr) MUST_USE;
 void lmdb_env_close(struct lmdb_env *e); /* an empty one is fine */
 
@@ -57,6 +61,22 @@ enum status lmdb_env_defer_sync(const struct lmdb_env *e, bool defer,
  * transaction is gone either way. */
 enum status lmdb_env_commit(const struct lmdb_env *e, MDB_txn *txn,
                             struct fault *reterr) MUST_USE;
+
+/* --- the size of the map (lmdb_map.c) --- */
+
+/* Returns the size of a map for so many bytes, with a reserve, or 0 if the
+ * process lacks the address space. */
+uint64_t lmdb_map_size(const struct store_options *o, uint64_t needed_bytes);
+/* Returns the size to which the map should grow before a transaction writes so
+ * many bytes, or 0 if it need not or cannot grow. */
+uint64_t lmdb_map_wanted(const struct lmdb_env *e,
+                         const struct store_options *o, uint64_t write_bytes);
+/* Does nothing for size 0. Otherwise the map moves, so no thread may have a
+ * transaction open. After a failure, the environment can only be closed. */
+enum status lmdb_map_resize(const struct lmdb_env *e, uint64_t size,
+                            struct fault *reterr) MUST_USE;
+/* Reports that a map of this size does not fit into the address space. */
+enum status lmdb_map_fault(struct fault *reterr, uint64_t size) MUST_USE;
 
 /* Bytes of the file in use by the databases, as of the transaction. */
 uint64_t lmdb_env_used_bytes(const struct lmdb_env *e, MDB_txn *txn);

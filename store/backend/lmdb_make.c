@@ -57,7 +57,8 @@ static enum status give_name(const struct names *n, const char *directory,
     return disk_sync_directory(directory, reterr);
 }
 
-enum status lmdb_env_make(const char *directory, uint64_t map_size,
+enum status lmdb_env_make(const char *directory,
+                          const struct store_options *options,
                           struct fault *reterr)
 {
     struct names n;
@@ -74,7 +75,7 @@ enum status lmdb_env_make(const char *directory, uint64_t map_size,
     }
     st = clear_both(&n, reterr);
     if (st == ST_OK) {
-        st = lmdb_env_open_file(&e, n.making, map_size, reterr);
+        st = lmdb_env_open_file(&e, n.making, options, reterr);
     }
     if (st == ST_OK) {
         lmdb_env_close(&e); /* its databases are committed, and synced */

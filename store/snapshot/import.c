@@ -31,7 +31,7 @@ struct store_import {
     struct incoming incoming;
     bool made;  /* the directory is there */
     int old_fd; /* of the file whose place was taken; -1: none */
-    uint64_t map_size;
+    struct store_options options;
     uint64_t cluster_id; /* wanted; 0: any */
 
     enum phase phase;
@@ -100,7 +100,7 @@ enum status import_begin_in(const char *path, const char *name,
 {
     struct store_import *i = xcalloc(1, sizeof *i);
     i->old_fd = -1;
-    i->map_size = options->map_size;
+    i->options = *options;
     i->cluster_id = cluster_id;
     state_init(&i->state);
     enum status st = incoming_of(path, name, &i->incoming, reterr);
@@ -193,7 +193,7 @@ static enum status open_env(struct store_import *i, struct fault *reterr)
         return ST_OK;
     }
     const enum status st =
-        lmdb_env_open(&i->env, i->incoming.path, i->map_size, reterr);
+        lmdb_env_open(&i->env, i->incoming.path, &i->options, reterr);
     i->env_open = st == ST_OK;
     return st;
 }
@@ -222,6 +222,12 @@ static enum status apply_batch(struct store_import *i, struct fault *reterr)
     MDB_txn *txn = NULL;
     enum status st = open_env(i, reterr);
     if (st != ST_OK || i->whole == 0) {
+        return st;
+    }
+    /* Rows take more space in LMDB's pages than in the stream. */
+    const uint64_t size = lmdb_map_wanted(&i->env, &i->options, 4 * i->whole);
+    st = lmdb_map_resize(&i->env, size, reterr);
+    if (st != ST_OK) {
         return st;
     }
     int rc = mdb_txn_begin(i->env.env, NULL, 0, &txn);

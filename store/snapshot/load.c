@@ -67,7 +67,10 @@ enum status store_flush_all(struct store *s, struct fault *reterr)
     s->dirty = true;
     struct store_flush *f = store_flush_begin(s);
     must(f != NULL); /* the store is dirty, and no other flush is running */
-    const enum status st = store_flush_run(f, reterr);
+    enum status st = store_flush_grow_map(s, reterr);
+    if (st == ST_OK) {
+        st = store_flush_run(f, reterr);
+    }
     return st == ST_OK ? store_flush_end(s, f, reterr) : st;
 }
 

@@ -97,7 +97,7 @@ enum status store_import_discard(const char *path,
 /* `path` is the directory of the store whose state is to be replaced; it is
  * made when missing and may be in use.  The new state is built below it, in
  * "incoming"; what was there before is removed.  One import for a store at a
- * time.  Of the options map_size counts, of the quota nothing.  With a
+ * time.  The options only size the map: the quota is no limit.  With a
  * cluster_id that is not 0, another cluster's state is refused.
  *   ST_NO_SPACE, ST_DENIED, ST_IO, ST_INVALID (the path is too long) */
 enum status store_import_begin(const char *path,

@@ -25,7 +25,8 @@ static void hide(struct hidden *h, unsigned row)
     struct fault fault;
     struct tree_writer w;
     (void)snprintf(path, sizeof path, "%s", test_directory());
-    EXPECT_INT(lmdb_env_open(&h->env, path, 1 << 24, &fault), ST_OK);
+    const struct store_options options = {.map_size = 1 << 24};
+    EXPECT_INT(lmdb_env_open(&h->env, path, &options, &fault), ST_OK);
     MDB_txn *txn;
     EXPECT_INT(mdb_txn_begin(h->env.env, NULL, 0, &txn), 0);
     h->tree = (struct tree){
