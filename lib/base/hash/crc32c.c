@@ -4,6 +4,9 @@
 
 #if defined(__x86_64__)
 #include <immintrin.h>
+#elif defined(__aarch64__)
+#include <arm_acle.h>
+#include <sys/auxv.h>
 #endif
 
 #include "lib/base/codec.h"
@@ -203,6 +206,35 @@ uint32_t crc32c(uint32_t before, struct bytes more)
         return by_instruction(before, more);
     }
     return crc32c_by_table(before, more);
+}
+
+#elif defined(__aarch64__)
+
+#if defined(__clang__)
+#define WITH_CRC __attribute__((target("crc")))
+#else
+#define WITH_CRC __attribute__((target("+crc")))
+#endif
+
+WITH_CRC static uint32_t by_instruction(uint32_t before, struct bytes more)
+{
+    uint32_t crc = ~before;
+    size_t at = 0;
+    for (; more.size - at >= 8; at += 8) {
+        crc = __crc32cd(crc, get_u64(more.data + at));
+    }
+    for (; at < more.size; at++) {
+        crc = __crc32cb(crc, more.data[at]);
+    }
+    return ~crc;
+}
+
+/* The instruction is optional in ARMv8.0. */
+uint32_t crc32c(uint32_t before, struct bytes more)
+{
+    return (getauxval(AT_HWCAP) & HWCAP_CRC32) != 0
+               ? by_instruction(before, more)
+               : crc32c_by_table(before, more);
 }
 
 #else

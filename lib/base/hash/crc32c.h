@@ -1,5 +1,6 @@
 /* CRC-32C (Castagnoli, RFC 3720 appendix B.4), by the processor's instruction
- * where it has one (SSE 4.2), by table elsewhere; both give the same. */
+ * where it has one (SSE 4.2, or arm64's CRC32), by table elsewhere; both give
+ * the same. */
 #ifndef LIB_BASE_HASH_CRC32C_H
 #define LIB_BASE_HASH_CRC32C_H
 
