@@ -9,6 +9,7 @@
 
 #include "cmd/common/bus_error.h"
 #include "cmd/common/core_dump.h"
+#include "cmd/common/static_link.h"
 #include "cmd/dispatch/contract.h"
 #include "cmd/dispatch/help.h"
 #include "cmd/dispatch/table.h"
@@ -144,6 +145,7 @@ int main(int argc, char **argv)
     if (!standard_descriptors_open()) {
         return 1; /* and there is no way to say so */
     }
+    static_link_prepare();
     bus_error_catch(mounts_detach);
     int exit_status = 0;
     if (mount_helper_is(argv[0])) {

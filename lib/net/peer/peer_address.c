@@ -293,7 +293,14 @@ enum status peer_address_lookup(struct loop *l,
     const size_t count =
         peer_lookup_result(address->host, error, uv.addrinfo, list, reterr);
     if (count == 0) {
-        return ST_IO;
+        /* Some systems leave "localhost" to an NSS module, which a static
+         * program cannot load. */
+        struct peer_address loopback = *address;
+        (void)snprintf(loopback.host, sizeof loopback.host, "127.0.0.1");
+        return strcmp(address->host, "localhost") == 0 &&
+                       peer_address_is_numeric(&loopback, ret)
+                   ? ST_OK
+                   : ST_IO;
     }
     size_t chosen = 0;
     while (chosen < count && list[chosen].any.sa_family != AF_INET) {

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "lib/base/must.h"
 #include "lib/net/tls/tls_file.h"
@@ -99,6 +100,29 @@ static int accept_any(X509_STORE_CTX *store, void *unused)
     return 1;
 }
 
+/* The system may have no trust store, so failures are ignored. A static program
+ * has Debian's path for it, which other distributions lack. */
+static void trust_system(SSL_CTX *ssl)
+{
+    static const char *const bundles[] = {
+        "/etc/ssl/certs/ca-certificates.crt", /* Alpine, Arch */
+        "/etc/pki/tls/certs/ca-bundle.crt",   /* RHEL, Fedora */
+        "/etc/ssl/ca-bundle.pem",             /* SUSE */
+    };
+    (void)SSL_CTX_set_default_verify_paths(ssl);
+    if (access(X509_get_default_cert_dir(), F_OK) == 0 ||
+        getenv(X509_get_default_cert_file_env()) != NULL ||
+        getenv(X509_get_default_cert_dir_env()) != NULL) {
+        return;
+    }
+    for (size_t i = 0; i < count_of(bundles); i++) {
+        if (SSL_CTX_load_verify_file(ssl, bundles[i]) == 1) {
+            break;
+        }
+    }
+    ERR_clear_error();
+}
+
 static enum status load_cas(struct tls_context *c, const struct tls_options *o,
                             struct fault *reterr)
 {
@@ -113,8 +137,7 @@ static enum status load_cas(struct tls_context *c, const struct tls_options *o,
                        SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
     SSL_CTX_set_cert_verify_callback(c->ssl, tls_verify, NULL);
     if (!is_given(o->ca_file)) {
-        /* The system may have no trust store, so ignore a failure. */
-        (void)SSL_CTX_set_default_verify_paths(c->ssl);
+        trust_system(c->ssl);
         return ST_OK;
     }
     STACK_OF(X509) *all = NULL;
