@@ -4,6 +4,10 @@ project('keelfs', 'c',
   default_options: ['c_std=gnu17', 'warning_level=3',
                     'buildtype=debugoptimized', 'b_ndebug=false'])
 
+if meson.get_compiler('c').sizeof('void *') < 8
+  error('keelfs needs a 64-bit system, such as amd64 or arm64, because it maps its whole store into memory')
+endif
+
 add_project_arguments('-D_GNU_SOURCE', '-Wshadow', '-Wstrict-prototypes',
   '-Wmissing-prototypes', '-Wpointer-arith', '-Wcast-qual', '-Wvla',
   '-Wwrite-strings', '-fno-strict-aliasing', '-fno-common', language: 'c')
@@ -30,7 +34,7 @@ math = meson.get_compiler('c').find_library('m')
 # Other people's headers ('system') are not ours to warn about.
 fuse = dependency('fuse3', version: '>=3.14', include_type: 'system')
 lmdb = dependency('lmdb', include_type: 'system')
-uv = dependency('libuv', include_type: 'system')
+uv = dependency(get_option('prefer_static') ? 'libuv-static' : 'libuv', include_type: 'system')
 nghttp2 = dependency('libnghttp2', include_type: 'system')
 libcrypto = dependency('libcrypto', version: '>=3.0', include_type: 'system')
 openssl = dependency('openssl', version: '>=3.0', include_type: 'system')
@@ -38,6 +42,19 @@ openssl = dependency('openssl', version: '>=3.0', include_type: 'system')
 # into every member, and add 40 MB to the container image.
 libarchive = declare_dependency(link_args: '-Wl,--gc-sections', # drops its other formats
   dependencies: meson.get_compiler('c').find_library('archive', static: true, has_headers: 'archive.h'))
+
+# The units in packaging/. 'meson install' installs them, and so does the program itself ('keelfs install').
+systemd_units = ['keelfs.service.in', 'keelfs-mount.service.in', 'keelfs-guard@.service.in',
+  'keelfs-share@.service.in', 'keelfs-agent@.service.in', 'keelfs-register@.service.in',
+  'keelfs-render@.service.in', 'keelfs-reload@.path', 'keelfs-reload@.service']
+embedded = []
+foreach name : systemd_units + ['share', 'keelfs.sysusers', 'keelfs.default', 'without-mount.conf', 'alerts.yaml']
+  embedded += files('packaging' / name)
+endforeach
+packaged_lib = static_library('packaged',
+  custom_target('packaged_files', input: embedded, output: 'packaged_files.c',
+    command: [find_program('packaging/embed.py'), '@OUTPUT@', '@INPUT@']),
+  include_directories: root)
 
 # Each folder is one static library and names the folders it may use; the test
 # in tests/tidy holds the #include lines against the same table.

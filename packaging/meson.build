@@ -1,14 +1,14 @@
 # The files that 'meson install' adds to the program. The program generates some of them.
 keelfs_paths = {'bindir': get_option('prefix') / get_option('bindir'),
   'helperdir': get_option('prefix') / 'lib/keelfs'}
-foreach unit : ['keelfs.service', 'keelfs-mount.service', 'keelfs-guard@.service',
-    'keelfs-share@.service', 'keelfs-agent@.service', 'keelfs-register@.service',
-    'keelfs-render@.service']
-  configure_file(input: unit + '.in', output: unit, configuration: keelfs_paths,
-    install_dir: get_option('prefix') / 'lib/systemd/system')
+foreach unit : systemd_units
+  units_dir = get_option('prefix') / 'lib/systemd/system'
+  if unit.endswith('.in')
+    configure_file(input: unit, output: '@BASENAME@', configuration: keelfs_paths, install_dir: units_dir)
+  else
+    install_data(unit, install_dir: units_dir)
+  endif
 endforeach
-install_data('keelfs-reload@.path', 'keelfs-reload@.service',
-  install_dir: get_option('prefix') / 'lib/systemd/system')
 install_data('share', install_dir: keelfs_paths['helperdir'], install_mode: 'rwxr-xr-x')
 install_data('keelfs.sysusers', rename: 'keelfs.conf',
   install_dir: get_option('prefix') / 'lib/sysusers.d')

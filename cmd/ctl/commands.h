@@ -16,6 +16,7 @@ CTL_COMMAND(move);
 CTL_FLAGS(move);
 CTL_COMMAND(leave);
 CTL_FLAGS(leave);
+CTL_COMMAND(install);
 CTL_COMMAND(guard);
 CTL_COMMAND(token_create);
 CTL_FLAGS(token_create);

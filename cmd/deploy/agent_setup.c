@@ -6,6 +6,7 @@
 
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/units.h"
 #include "cmd/deploy/commands.h"
 #include "cmd/deploy/installation.h"
 #include "cmd/deploy/service.h"
@@ -217,7 +218,7 @@ int ctl_agent_add(const struct args *a)
     machine_check(st, &why);
     save_connection(a, dir);
     machine_check(disk_sync_parent(path, &why), &why);
-    (void)unit_of(service, unit);
+    units_provide(&m, unit_of(service, unit));
     if (!args_given(a, "install")) {
         ctl_note("Note: %s is now a symbolic link. '--install files' is "
                  "recommended instead: it keeps the real directory, "

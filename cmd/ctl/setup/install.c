@@ -18,6 +18,7 @@
 #include "cmd/ctl/setup/mount_access.h"
 #include "cmd/ctl/setup/mount_options.h"
 #include "cmd/ctl/setup/roster.h"
+#include "cmd/ctl/setup/units.h"
 #include "fs/fs.h"
 #include "lib/base/text.h"
 
@@ -203,6 +204,7 @@ void install_check(const struct install *i)
     if (i->is_member) {
         check_overrides(m);
     }
+    units_provide(m, machine_unit(i->is_member));
     if (i->starts &&
         !machine_systemctl("cat", "--no-pager", machine_unit(i->is_member))) {
         ctl_fail(CTL_ERROR,

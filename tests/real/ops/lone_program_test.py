@@ -1,0 +1,106 @@
+#!/usr/bin/env python3
+"""A program without a package installs itself, and starts on a small machine. dist_test.py does so under systemd."""
+
+import json
+import os
+import pathlib
+import subprocess
+
+import harness  # noqa: F401
+import rig
+import tap
+from joined import machines
+from tap import expect, expect_equal, test
+
+# Knows the units that are installed, and records its other calls.
+SYSTEMCTL = """#!/bin/sh
+[ "$2" != cat ] || exec test -e "$KEELFS_ROOT/etc/systemd/system/$3"
+echo "$2" >>"$KEELFS_ROOT/calls"
+"""
+
+
+def machine_with_systemd():
+    m, = machines("n1")
+    for folder in "run/systemd/system", "sbin", "etc":
+        os.makedirs(os.path.join(m.root, folder))
+    m.write("systemctl", SYSTEMCTL)
+    os.chmod(m.root + "/systemctl", 0o755)
+    m.environment["PATH"] = m.root + ":" + os.environ["PATH"]
+    return m, pathlib.Path(m.root)
+
+
+def files_below(root):
+    return {path: (path.lstat().st_ino, path.lstat().st_mtime_ns) for path in root.rglob("*keelfs*") if not path.is_dir()}
+
+
+@test()
+def init_installs_the_units_that_meson_installs(_):
+    m, root = machine_with_systemd()
+    expect("Installed" in m.set_up("init", "--address", "127.0.0.1", "--mount=", "--no-start"), "init installs nothing")
+    expect_equal(m.read("calls"), "daemon-reload\n")
+    build = pathlib.Path(rig.keelfs()).parent.parent
+    compared = 0
+    for source, place in json.loads((build / "meson-info/intro-installed.json").read_text()).items():
+        if "/systemd/" in place or "/lib/keelfs/" in place:
+            installed = root / place.replace("/usr/local/lib/systemd", "/etc/systemd")[1:]
+            expect(installed.read_text().endswith(pathlib.Path(source).read_text()), "%s differs" % installed)
+            compared += 1
+    expect(compared >= 10, "meson installs only %d units and helpers" % compared)
+    expect((root / "usr/local/bin/keelfs").read_bytes() == pathlib.Path(rig.keelfs()).read_bytes(), "the program differs")
+    expect(os.access(root / "usr/local/lib/keelfs/share", os.X_OK), "the helper is not executable")
+    expect_equal(os.readlink(root / "sbin/mount.fuse.keelfs"), "/usr/local/bin/keelfs")
+    expect("u keelfs" in m.read("etc/sysusers.d/keelfs.conf"), "the user is not declared")
+
+
+@test()
+def an_upgrade_replaces_only_what_keelfs_wrote(_):
+    m, root = machine_with_systemd()
+    (root / "opt/bin").mkdir(parents=True)
+    m.write("opt/bin/keelfs", "an earlier release")
+    m.run("install")
+    expect(not (root / "usr/local").exists(), "there is a second copy of the program")
+    expect((root / "opt/bin/keelfs").stat().st_size > 1 << 20, "the program is not replaced")
+    unit = m.read("etc/systemd/system/keelfs.service")
+    expect("ExecStart=/opt/bin/keelfs server" in unit, unit)
+    before = files_below(root)
+    expect("up to date" in m.run("install"), "the second run reports a change")
+    expect_equal(files_below(root), before, "the files after a second run")
+
+    m.write("etc/systemd/system/keelfs.service", unit.replace("ExecStart=", "Outdated="))
+    m.write("etc/systemd/system/keelfs-mount.service", "[Service]\n")
+    m.write("etc/default/keelfs", "KEELFS_MOUNT=\n")
+    masked = root / "etc/systemd/system/keelfs-agent@.service"
+    masked.unlink()
+    masked.symlink_to("/dev/null")
+    m.run("install")
+    expect_equal(m.read("etc/systemd/system/keelfs.service"), unit)
+    expect_equal(m.read("etc/systemd/system/keelfs-mount.service"), "[Service]\n", "the administrator's unit")
+    expect_equal(m.read("etc/default/keelfs"), "KEELFS_MOUNT=\n", "the administrator's settings")
+    expect(masked.is_symlink(), "a masked unit is unmasked")
+
+
+@test()
+def a_machine_with_a_package_is_left_to_it(_):
+    m, root = machine_with_systemd()
+    (root / "usr/lib/systemd/system").mkdir(parents=True)
+    m.write("usr/lib/systemd/system/keelfs-mount.service", "")
+    expect("a package" in m.run("install", status=1), "the refusal does not name the package")
+    expect("keelfs-server" in m.set_up("init", "--address", "127.0.0.1", status=1), "the missing package is not named")
+    expect(not (root / "etc/systemd").exists(), "units hide those of the package")
+
+
+@test(limit=60, needs=("prlimit",))
+def a_member_fits_into_a_small_address_space(_):
+    m, = machines("n1")
+    m.set_up("init", "--address", "127.0.0.1")
+    m.command = m.command.replace("exec ", "exec prlimit --as=%d " % (8 << 30))
+    m.start()
+    m.run("put", "/a", "1")
+    m.stop()
+    os.truncate(m.root + "/var/lib/keelfs/store/data.mdb", 9 << 30)
+    done = subprocess.run(["sh", "-c", m.command], env=m.environment, capture_output=True, text=True)
+    expect(done.returncode != 0 and "out of address space" in done.stderr, done.stderr)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
