@@ -135,6 +135,8 @@ real_tests = {
   'ops/install': [1100, []], # builds the packages first
   'ops/install_commands': [2200, []], # compiles the program again
   'ops/units': [5400, []], # builds the packages and a Debian first
+  'ops/lone_program': [180, []],
+  'ops/dist': [7200, []], # builds the archives and two Debians first
   'ops/image': [600, []],
   'ops/roster': [1100, []],
   'kubernetes/chart': [5400, []],
@@ -159,7 +161,7 @@ alone = ['cluster', 'hostile', 'large', 'growth']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units',
-  'page_race on two nodes', 'deploy_services', 'nfs', 'growth', 'chart', 'volumes']
+  'page_race on two nodes', 'deploy_services', 'nfs', 'growth', 'chart', 'volumes', 'dist']
 
 foreach path, how : real_tests
   name = path.split('/')[1]
