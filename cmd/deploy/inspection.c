@@ -62,6 +62,18 @@ enum status inspection_store(const struct installation *i, const char *release,
     return pki_write(i->archives, release, 0600, archive, reterr);
 }
 
+/* Some CI systems check out with umask 0. Such modes would let every user edit
+ * a service's configuration, and cron and logrotate ignore such files. */
+static void restrict_modes(struct release *r)
+{
+    for (size_t n = 0; n < r->count; n++) {
+        struct release_file *f = &r->files[n];
+        if (!S_ISLNK(f->mode) && (f->mode & S_IWOTH) != 0) {
+            f->mode &= ~(mode_t)(S_IWGRP | S_IWOTH);
+        }
+    }
+}
+
 /* If the target is a single file, the release's only file gets its name. */
 static enum status load(const struct installation *i, const char *release,
                         struct release *ret, struct fault *reterr)
@@ -73,6 +85,9 @@ static enum status load(const struct installation *i, const char *release,
             : fault_set(reterr, ST_IO, "cannot read release %.8s from '%s'",
                         release, i->archives);
     buf_fini(&archive);
+    if (st == ST_OK && i->settings->installs_files) {
+        restrict_modes(ret);
+    }
     if (st == ST_OK && i->is_file) {
         ret->files[1].path = safe_path_last(i->settings->directory);
         if (ret->count != 2 || !S_ISREG(ret->files[1].mode)) {

@@ -137,6 +137,14 @@ static bool is_missing(const struct plan *p, const struct release_file *f)
            (found == NULL || (S_ISDIR(found->mode) && !S_ISDIR(f->mode)));
 }
 
+/* Takes a file of p->next. */
+static bool becomes_writable(const struct plan *p, const struct release_file *f)
+{
+    const struct release_file *found = release_find(&p->found, f->path);
+    return S_ISREG(f->mode) && !is_kept(p, f) &&
+           (f->mode & ~(found != NULL ? found->mode : 0) & 022) != 0;
+}
+
 /* --- descriptions --- */
 
 struct list_of_files {
@@ -197,6 +205,7 @@ void plan_describe(const struct plan *p, char *ret, size_t size)
          p->base.count > 0 ? &p->found : &none, is_lost},
         {"removes", &p->found, is_removed_file},
         {"lets all users read", &p->found, is_exposed},
+        {"lets more users write to", &p->next, becomes_writable},
         {"replaces", &p->found, is_replaced},
         {"changes the owner of", &p->found, changes_owner},
         {"does not install", &p->next, is_kept}};

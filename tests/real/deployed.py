@@ -6,6 +6,7 @@ own directory has the file hold-COMMAND."""
 
 import contextlib
 import json
+import os
 import pathlib
 import select
 import socket
@@ -133,6 +134,7 @@ class Site:
     """A cluster, and agents for the service `app`."""
 
     def __init__(self, base, members=1, arguments=()):
+        os.umask(0o022)  # the deployer names files that a group may write to
         self.base, self.agents, self.count = pathlib.Path(base), [], 0
         self.members = [group.Member(base, "n%d" % n, arguments=arguments) for n in range(1, members + 1)]
         self.endpoints = ",".join(m.client_url for m in self.members)

@@ -255,6 +255,22 @@ def going_back_needs_no_free_space(base):
         expect_equal(tree(a.directory), tree(one))
 
 
+@test(limit=60)
+def a_checkout_with_umask_0_lets_nobody_else_write(base):
+    with Site(base) as s:
+        a, = s.start("a", install="files")
+        s.start("b")
+        source = write(s.source("one"), {"d/f": "", "shared": ""})
+        modes = {"d": (0o777, 0o755), "d/f": (0o777, 0o755), "shared": (0o664, 0o664), "version": (0o666, 0o644)}
+        for name, (mode, _) in modes.items():
+            (source / name).chmod(mode)
+        s.launch(source).ends(0, "a: lets more users write to shared; ",
+                              "b: lets more users write to d/f, shared, version; ")
+        for name, (_, mode) in modes.items():
+            expect_equal(oct((a.directory / name).stat().st_mode & 0o777), oct(mode), name)
+        expect("a:" not in s.launch(source, "--dry-run").ends(0), "the same release would change a file")
+
+
 if __name__ == "__main__":
     rig.need_fuse()
     tap.main(__doc__, lambda options: rig.NoNode())
