@@ -221,7 +221,7 @@ static int open_work(const struct journal *j)
     struct stat s, top;
     const uid_t mapped =
         geteuid() != 0 && fstat(j->top, &top) == 0 ? top.st_uid : geteuid();
-    const int fd = openat(j->top, j->name, OPEN_FLAGS | O_DIRECTORY);
+    const int fd = openat(j->home, j->name, OPEN_FLAGS | O_DIRECTORY);
     if (fd >= 0 &&
         (fstat(fd, &s) != 0 || (s.st_uid != geteuid() && s.st_uid != mapped) ||
          (s.st_mode & 022) != 0)) {
@@ -234,8 +234,8 @@ static int open_work(const struct journal *j)
 
 enum status journal_begin(struct journal *j, struct fault *reterr)
 {
-    *j = (struct journal){.top = j->top, .name = j->name};
-    j->work = mkdirat(j->top, j->name, 0700) == 0 ? open_work(j) : -1;
+    *j = (struct journal){.top = j->top, .home = j->home, .name = j->name};
+    j->work = mkdirat(j->home, j->name, 0700) == 0 ? open_work(j) : -1;
     return j->work >= 0
                ? ST_OK
                : fault_sys(reterr, errno, "cannot create '%s'", j->name);
@@ -286,7 +286,7 @@ enum status journal_apply(struct journal *j, struct fault *reterr)
                        fsync(j->work) != 0)) {
         error = errno;
     }
-    if (error != 0 || (error = tree_sync(j->top)) != 0) {
+    if (error != 0 || (error = tree_sync(j->home)) != 0) {
         return fault_sys(reterr, error, "cannot write to '%s'", j->name);
     }
     const enum status st = each_step(j, perform, reterr);
@@ -333,6 +333,6 @@ enum status journal_discard(const struct journal *j, struct fault *reterr)
     if (error != 0 && error != ENOENT) {
         return fault_sys(reterr, error, "cannot delete '%s'", j->name);
     }
-    tree_remove(j->top, j->name);
+    tree_remove(j->home, j->name);
     return ST_OK;
 }

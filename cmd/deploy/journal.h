@@ -2,9 +2,9 @@
  * a crash or on a full disk.
  *
  * The new files, the replaced files and the list of steps lie in a private
- * directory `name` inside the directory `top`. Each file is replaced by rename,
- * and gets a new mtime, also when it is restored. No path below `top` is
- * resolved through a symbolic link. */
+ * directory `name` inside the directory `home`, on the mount of `top`. Each
+ * file is replaced by rename, and gets a new mtime, also when it is restored.
+ * No path below `top` is resolved through a symbolic link. */
 #ifndef CMD_DEPLOY_JOURNAL_H
 #define CMD_DEPLOY_JOURNAL_H
 
@@ -18,7 +18,7 @@ enum journal_action {
 };
 
 struct journal {
-    int top; /* borrowed; may be open with O_PATH */
+    int top, home; /* borrowed; may be open with O_PATH */
     const char *name;
 
     /* The fields below are private to journal.c. */
@@ -39,7 +39,8 @@ enum status journal_apply(struct journal *j, struct fault *reterr) MUST_USE;
 /* Frees memory. The journal stays on disk until one of the next two calls. */
 void journal_end(struct journal *j);
 
-/* These need only `top` and `name`, and succeed if there is no journal. */
+/* These need only `top`, `home` and `name`, and succeed if there is no journal.
+ */
 enum status journal_undo(const struct journal *j,
                          struct fault *reterr) MUST_USE;
 enum status journal_discard(const struct journal *j,

@@ -11,7 +11,8 @@
 #include "lib/pki/files.h"
 #include "lib/pki/token.h"
 
-#define DRAFT "draft"
+#define DRAFT   "draft"
+#define JOURNAL "journal" /* its name in the state directory */
 
 /* --- copies in the state directory --- */
 
@@ -120,6 +121,30 @@ static void touch_changes(const struct installation *i, const struct plan *p)
 
 /* --- changing files in place --- */
 
+static enum status open_state(const struct installation *i, int *ret,
+                              struct fault *reterr)
+{
+    return safe_path_open(i->settings->state, O_PATH | O_DIRECTORY, 0, ret,
+                          reterr);
+}
+
+/* A journal begins inside the service's directory, whose default ACL and
+ * SELinux label the new files inherit. But some services load every file below
+ * their directory, so it moves out before the reload. It stays if the state
+ * directory is on another mount. */
+static void move_journal(const struct installation *i, const struct journal *j)
+{
+    int state;
+    if (open_state(i, &state, NULL) == ST_OK) {
+        if (renameat(j->home, j->name, state, JOURNAL) == 0) {
+            (void)tree_sync(state);
+            (void)tree_sync(j->home);
+        }
+        (void)close(state);
+    }
+}
+
+/* Calls `use` for both places in which the journal can be. */
 static enum status with_journal(const struct installation *i,
                                 enum status (*use)(const struct journal *j,
                                                    struct fault *reterr),
@@ -128,7 +153,14 @@ static enum status with_journal(const struct installation *i,
     struct journal j = {.name = i->journal};
     enum status st = inspection_open(i, &j.top, reterr);
     if (st == ST_OK) {
+        j.home = j.top;
         st = use(&j, reterr);
+        st = st == ST_OK ? open_state(i, &j.home, reterr) : st;
+        if (st == ST_OK) {
+            j.name = JOURNAL;
+            st = use(&j, reterr);
+            (void)close(j.home);
+        }
         (void)close(j.top);
     }
     return st == ST_NOT_FOUND ? ST_OK : st;
@@ -143,6 +175,7 @@ static enum status install(struct installation *i, const struct plan *p,
     if (st != ST_OK) {
         return st;
     }
+    j.home = j.top;
     st = journal_begin(&j, reterr);
     st = st == ST_OK ? plan_prepare(p, &j, reterr) : st;
     *ret_has_switched |= j.count > 0;
@@ -152,6 +185,9 @@ static enum status install(struct installation *i, const struct plan *p,
         i->record.needs_reload = true;
         (void)snprintf(i->linked, sizeof i->linked, "%s", release);
         st = journal_apply(&j, reterr);
+    }
+    if (st == ST_OK) {
+        move_journal(i, &j);
     }
     journal_end(&j);
     (void)close(j.top);

@@ -29,6 +29,12 @@ def tree(top):
             if ".keelfs" not in p.parts}
 
 
+def mount_tmpfs(path, options="size=1m"):
+    os.mkdir(path)
+    tap.AT_END.append(lambda: rig.unmount(path))
+    subprocess.run(["mount", "-t", "tmpfs", "-o", options, "small", path], check=True)
+
+
 def saved(agent):
     return sorted((p.name, p.read_text()) for p in (agent.home / "state/saved").rglob("*") if p.is_file())
 
@@ -237,9 +243,7 @@ def a_crash_at_any_step_is_undone_at_the_next_start(base):
 @test(limit=90)
 def going_back_needs_no_free_space(base):
     rig.need_root("mounting a tmpfs")
-    os.mkdir(base + "/a")
-    tap.AT_END.append(lambda: rig.unmount(base + "/a"))
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m,nr_inodes=64", "small", base + "/a"], check=True)
+    mount_tmpfs(base + "/a", "size=1m,nr_inodes=64")
     with Site(base) as s:
         a, b = s.start("a", "b", commands=(), install="files")
         one = write(s.source("one"), {"old/f": "1"})
@@ -269,6 +273,32 @@ def a_checkout_with_umask_0_lets_nobody_else_write(base):
         for name, (_, mode) in modes.items():
             expect_equal(oct((a.directory / name).stat().st_mode & 0o777), oct(mode), name)
         expect("a:" not in s.launch(source, "--dry-run").ends(0), "the same release would change a file")
+
+
+@test(limit=60)
+def the_service_sees_no_files_of_the_agent(base):
+    """Apache's `Include DIRECTORY/` loads even hidden subdirectories."""
+    with Site(base) as s:
+        a, = s.start("a", install="files", commands=(), reload="ls -A %s/a/conf >>%s/seen" % (base, base))
+        s.start("b", commands=())
+        s.paused(s.source("one"))
+        a.kill()
+        a.start()
+        a.runs("original")
+        tap.wait_until(lambda: (s.base / "seen").read_text().count("version") == 2, 30, "the second reload")
+        expect_equal((s.base / "seen").read_text(), "version\nversion\n")
+        expect(not (a.home / "state/journal").exists(), "the journal is left")
+
+
+@test(limit=60)
+def the_state_can_be_on_another_mount(base):
+    rig.need_root("mounting a tmpfs")
+    mount_tmpfs(base + "/state")
+    with Site(base) as s:
+        a, = s.start("a", install="files", state=base + "/state")
+        s.deploy("one")
+        s.launch(s.source("two", "fail-reload")).ends(1, "stopped; all machines run")
+        expect_equal((a.events("reload"), os.listdir(a.directory)), (["one", "two", "one"], ["version"]))
 
 
 if __name__ == "__main__":
