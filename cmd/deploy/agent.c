@@ -423,6 +423,7 @@ static enum status prepare(struct agent *a, char ret[PATH_MAX],
         (void)installation_path(i, a->job.release, ret);
     } else if (st == ST_OK) {
         st = plan_check(&plan, replaces_keys(a), reterr);
+        st = st == ST_OK ? switchover_verify(i, &plan, reterr) : st;
         if (st == ST_OK && a->settings.check[0] != '\0') {
             st = switchover_preview(i, &plan, ret, reterr);
         }

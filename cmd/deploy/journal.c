@@ -232,6 +232,46 @@ static int open_work(const struct journal *j)
     return fd;
 }
 
+/* Returns why a rename between `top` and the file cannot work, or NULL. */
+static const char *find_obstacle(int top, int parent, const char *name)
+{
+    const int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW;
+    struct statx t, p, f = {0};
+    if (statx(top, "", flags, STATX_MNT_ID, &t) != 0 ||
+        statx(parent, "", flags, STATX_MNT_ID, &p) != 0) {
+        return NULL;
+    }
+    (void)statx(parent, name, flags, 0, &f);
+    if (p.stx_mnt_id != t.stx_mnt_id ||
+        (f.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
+        return "it is on a mount of its own; leave it out with 'agent add "
+               "--keep', or give the mount's source another agent";
+    }
+    if (((p.stx_attributes | f.stx_attributes) & STATX_ATTR_IMMUTABLE) != 0) {
+        return "it or its directory is immutable; see chattr(1)";
+    }
+    return faccessat(top, ".", W_OK, 0) != 0 ||
+                   faccessat(parent, ".", W_OK, 0) != 0
+               ? strerror(errno)
+               : NULL;
+}
+
+enum status journal_verify(struct journal *j, enum journal_action action,
+                           const struct release_file *f, struct fault *reterr)
+{
+    /* A directory that is still missing is verified as a step of its own. */
+    const int parent =
+        action != JOURNAL_PROTECT ? tree_open_parent(j->top, f->path) : -1;
+    if (parent < 0) {
+        return ST_OK;
+    }
+    const char *why = find_obstacle(j->top, parent, safe_path_last(f->path));
+    (void)close(parent);
+    return why == NULL ? ST_OK
+                       : fault_set(reterr, ST_INVALID,
+                                   "cannot change '%.200s': %s", f->path, why);
+}
+
 enum status journal_begin(struct journal *j, struct fault *reterr)
 {
     *j = (struct journal){.top = j->top, .home = j->home, .name = j->name};

@@ -27,6 +27,12 @@ struct journal {
     size_t count;
 };
 
+/* Fails if the step is bound to fail, because of a mount or a file's
+ * attributes. It needs only `top`, and changes nothing. */
+enum status journal_verify(struct journal *j, enum journal_action action,
+                           const struct release_file *f,
+                           struct fault *reterr) MUST_USE;
+
 /* Call journal_end() even after a failure. Fails if a journal exists. */
 enum status journal_begin(struct journal *j, struct fault *reterr) MUST_USE;
 /* Prepares a step, and changes nothing yet. It uses the file's uid and gid. */

@@ -319,15 +319,16 @@ enum status plan_result(const struct plan *p, struct release *ret,
 
 /* An existing directory keeps its mode, as with dpkg, unless the release has
  * changed it since the previous release. */
-static enum status prepare_file(const struct plan *p,
+static enum status install_file(const struct plan *p,
                                 const struct release_file *next,
-                                struct journal *j, struct fault *reterr)
+                                plan_step *step, struct journal *j,
+                                struct fault *reterr)
 {
     const struct release_file *found = release_find(&p->found, next->path);
     const struct release_file *base = release_find(&p->base, next->path);
     struct release_file f = with_owner(p, next);
     if (found == NULL || S_ISDIR(found->mode) != S_ISDIR(f.mode)) {
-        return journal_prepare(j, JOURNAL_ADD, &f, reterr);
+        return step(j, JOURNAL_ADD, &f, reterr);
     }
     if (S_ISDIR(f.mode) && (base == NULL || base->mode == f.mode)) {
         f.mode = found->mode;
@@ -336,12 +337,12 @@ static enum status prepare_file(const struct plan *p,
         !changes_owner(p, found)) {
         return ST_OK;
     }
-    return journal_prepare(
-        j, S_ISDIR(f.mode) ? JOURNAL_PROTECT : JOURNAL_REPLACE, &f, reterr);
+    return step(j, S_ISDIR(f.mode) ? JOURNAL_PROTECT : JOURNAL_REPLACE, &f,
+                reterr);
 }
 
-enum status plan_prepare(const struct plan *p, struct journal *j,
-                         struct fault *reterr)
+enum status plan_each_step(const struct plan *p, plan_step *step,
+                           struct journal *j, struct fault *reterr)
 {
     enum status st = ST_OK;
     for (size_t i = p->found.count; st == ST_OK && i-- > 1;) {
@@ -349,12 +350,12 @@ enum status plan_prepare(const struct plan *p, struct journal *j,
         const struct release_file *next = release_find(&p->next, f->path);
         if (is_removed(p, f) ||
             (is_replaced(p, f) && S_ISDIR(f->mode) != S_ISDIR(next->mode))) {
-            st = journal_prepare(j, JOURNAL_REMOVE, f, reterr);
+            st = step(j, JOURNAL_REMOVE, f, reterr);
         }
     }
     for (size_t i = 1; st == ST_OK && i < p->next.count; i++) {
         const struct release_file *f = &p->next.files[i];
-        st = is_kept(p, f) ? ST_OK : prepare_file(p, f, j, reterr);
+        st = is_kept(p, f) ? ST_OK : install_file(p, f, step, j, reterr);
     }
     return st;
 }

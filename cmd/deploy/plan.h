@@ -35,8 +35,11 @@ enum status plan_losses(const struct plan *p, struct release *ret,
 enum status plan_result(const struct plan *p, struct release *ret,
                         struct fault *reterr) MUST_USE;
 
-/* Prepares the steps that turn `found` into that tree. */
-enum status plan_prepare(const struct plan *p, struct journal *j,
-                         struct fault *reterr) MUST_USE;
+/* Calls `step` for each step that turns `found` into that tree. */
+typedef enum status plan_step(struct journal *j, enum journal_action action,
+                              const struct release_file *f,
+                              struct fault *reterr);
+enum status plan_each_step(const struct plan *p, plan_step *step,
+                           struct journal *j, struct fault *reterr) MUST_USE;
 
 #endif

@@ -166,6 +166,18 @@ static enum status with_journal(const struct installation *i,
     return st == ST_NOT_FOUND ? ST_OK : st;
 }
 
+enum status switchover_verify(const struct installation *i,
+                              const struct plan *p, struct fault *reterr)
+{
+    struct journal j = {0};
+    enum status st = inspection_open(i, &j.top, reterr);
+    if (st == ST_OK) {
+        st = plan_each_step(p, journal_verify, &j, reterr);
+        (void)close(j.top);
+    }
+    return st;
+}
+
 static enum status install(struct installation *i, const struct plan *p,
                            const char *release, struct local_record after_crash,
                            bool *ret_has_switched, struct fault *reterr)
@@ -177,7 +189,7 @@ static enum status install(struct installation *i, const struct plan *p,
     }
     j.home = j.top;
     st = journal_begin(&j, reterr);
-    st = st == ST_OK ? plan_prepare(p, &j, reterr) : st;
+    st = st == ST_OK ? plan_each_step(p, journal_prepare, &j, reterr) : st;
     *ret_has_switched |= j.count > 0;
     after_crash.needs_reload |= *ret_has_switched;
     st = st == ST_OK ? installation_save(i, &after_crash, reterr) : st;

@@ -29,4 +29,9 @@ enum status switchover_back(struct installation *i,
 enum status switchover_finish(struct installation *i,
                               struct fault *reterr) MUST_USE;
 
+/* For `install: files`. Fails if one of the plan's files cannot be changed. */
+enum status switchover_verify(const struct installation *i,
+                              const struct plan *p,
+                              struct fault *reterr) MUST_USE;
+
 #endif

@@ -301,6 +301,25 @@ def the_state_can_be_on_another_mount(base):
         expect_equal((a.events("reload"), os.listdir(a.directory)), (["one", "two", "one"], ["version"]))
 
 
+@test(limit=60)
+def a_file_that_cannot_be_replaced_fails_the_check(base):
+    rig.need_root("mounting")
+    with Site(base) as s:
+        s.start("a", install="files")
+        b, = s.start("b", install="files")
+        sub, bound = str(b.directory / "sub"), str(b.directory / "version")
+        mount_tmpfs(sub)
+        s.launch(write(s.source("one"), {"sub/f": ""})).ends(
+            1, "b: cannot change 'sub/f': it is on a mount", "no machine was changed")
+        s.deploy("two")
+        for path, options, why in ((bound, "bind", "it is on a mount"), (str(b.directory), "bind,ro", "Read-only")):
+            subprocess.run(["mount", "-o", options, path, path], check=True)
+            try:
+                s.launch(s.source("three"), "--dry-run").ends(1, "b: cannot change 'version': " + why)
+            finally:
+                rig.unmount(path)
+
+
 if __name__ == "__main__":
     rig.need_fuse()
     tap.main(__doc__, lambda options: rig.NoNode())
