@@ -148,7 +148,7 @@ void trial_write(const struct trial *t, struct buf *to)
     buf_printf(to, "attempt: %s\nrelease: %s\nstep: %" PRIu64 "\nmachines:",
                t->attempt, t->release, t->step);
     buf_append(to, t->machines);
-    if (t->ports.size > 0) {
+    if (t->witnesses.size > 0 || t->ports.size > 0) {
         buf_puts(to, "\nwitnesses:");
         buf_append(to, t->witnesses);
         buf_puts(to, "\nports:");

@@ -22,9 +22,15 @@
 /* How long a port may stay closed while its service restarts. */
 #define PORT_GRACE_NS (10 * SECOND_NS)
 
-/* The state that the deployer waits for the machines to report. GOAL_BACK is a
- * finished rollback. */
-enum goal { GOAL_CHECKED, GOAL_HEALTHY, GOAL_CONFIRMED, GOAL_BACK };
+/* The state that the deployer waits for the machines to report. GOAL_PRESENT is
+ * a response to drop_vanished(), and GOAL_BACK is a finished rollback. */
+enum goal {
+    GOAL_CHECKED,
+    GOAL_PRESENT,
+    GOAL_HEALTHY,
+    GOAL_CONFIRMED,
+    GOAL_BACK
+};
 
 /* A machine's progress toward the goal. SILENT means that it has not
  * responded. */
@@ -37,6 +43,7 @@ struct participant {
     /* From its report at the end of the check. */
     const char *ports;
     bool is_member, is_witness;
+    bool may_vanish; /* it is no member, and its agent is newer than 0.4.0 */
 };
 
 struct rollout {
@@ -123,8 +130,9 @@ static enum progress progress_of(const struct rollout *r, size_t i,
     const struct fleet_machine *m =
         inventory_find(&r->fleet, r->machines[i].name);
     const struct trial *trial = &r->attempt.trial;
+    const bool is_called = i >= r->named && r->machines[i].may_vanish;
     if (m == NULL || m->report.state == REPORT_MALFORMED) {
-        return SILENT;
+        return goal == GOAL_PRESENT && !is_called ? DONE : SILENT;
     }
     const struct report *report = &m->report;
     const bool is_ours = strcmp(report->attempt, trial->attempt) == 0;
@@ -138,6 +146,11 @@ static enum progress progress_of(const struct rollout *r, size_t i,
                : has_failed                      ? FAILED
                : report->state == REPORT_CHECKED ? DONE
                                                  : WORKING;
+    case GOAL_PRESENT:
+        return is_ours && has_failed ? FAILED
+               : !is_called || (is_ours && report->tested == trial->step)
+                   ? DONE
+                   : SILENT;
     case GOAL_HEALTHY:
         return is_ours && has_failed ? FAILED
                : is_testing          ? WORKING
@@ -193,10 +206,10 @@ static enum status check_trial(const struct rollout *r, size_t failed,
                                 : ST_OK;
 }
 
-/* Waits until every machine has reached `goal` or failed. For GOAL_CHECKED and
- * GOAL_HEALTHY, the first failure ends the wait. The time limit is --timeout
- * while any machine is still working, and --offline-after once all unfinished
- * machines are unresponsive. */
+/* Waits until every machine has reached `goal` or failed. During the trial, the
+ * first failure ends the wait. The time limit is --timeout while any machine is
+ * still working, and --offline-after once all unfinished machines are
+ * unresponsive. */
 static enum status await(struct rollout *r, enum goal goal,
                          struct fault *reterr)
 {
@@ -205,7 +218,7 @@ static enum status await(struct rollout *r, enum goal goal,
     while (st == ST_OK) {
         size_t counts[FAILED + 1];
         tally(r, goal, counts);
-        if (goal == GOAL_CHECKED || goal == GOAL_HEALTHY) {
+        if (goal != GOAL_CONFIRMED && goal != GOAL_BACK) {
             st = check_trial(r, counts[FAILED], reterr);
         }
         const int64_t until_ns =
@@ -367,6 +380,7 @@ static void read_findings(struct rollout *r)
         for (size_t n = 0; n < facts.members_count; n++) {
             p->is_member |= strcmp(facts.members[n].name, p->name) == 0;
         }
+        p->may_vanish = !p->is_member && report->install[0] != '\0';
         if (p->is_member == (i < r->count) && report->install[0] != '\0') {
             p->is_witness = witnesses_add(&r->witnesses, p->name);
         }
@@ -416,11 +430,12 @@ static enum status verify(struct rollout *r, struct fault *reterr)
 static enum status test_ports(struct rollout *r, struct fault *reterr)
 {
     struct witnesses *w = &r->witnesses;
-    r->attempt.trial.witnesses = buf_bytes(&w->names);
+    r->attempt.trial.witnesses =
+        w->ports.size > 0 ? buf_bytes(&w->names) : BYTES_NONE;
     r->attempt.trial.ports = buf_bytes(&w->ports);
     ports_test(&w->own, r->service->loop, buf_bytes(&w->ports));
     const enum status st = verify(r, reterr);
-    r->attempt.trial.ports = BYTES_NONE;
+    r->attempt.trial.witnesses = r->attempt.trial.ports = BYTES_NONE;
     while (st == ST_OK && w->own.pending > 0) {
         service_wait(r->service, NEVER_NS);
     }
@@ -445,6 +460,23 @@ static enum status verify_ports(struct rollout *r, struct fault *reterr)
         }
     }
     return st;
+}
+
+/* Skips the machines that have gone away while they waited for their stage. The
+ * others show that they are present by testing an empty list of ports. A
+ * machine on trial is never skipped: the release may have cut it off. */
+static enum status drop_vanished(struct rollout *r, struct fault *reterr)
+{
+    struct buf waiting = {0};
+    for (size_t i = r->named; i < r->count; i++) {
+        buf_printf(&waiting, " %s", r->machines[i].name);
+    }
+    r->attempt.trial.witnesses = buf_bytes(&waiting);
+    enum status st = attempt_advance(&r->attempt, buf_bytes(&r->names), reterr);
+    st = st == ST_OK ? await(r, GOAL_PRESENT, reterr) : st;
+    r->attempt.trial.witnesses = BYTES_NONE;
+    buf_fini(&waiting);
+    return st == ST_OK ? skip_offline(r, reterr) : st;
 }
 
 struct prompt {
@@ -573,6 +605,10 @@ static enum status run_trial(struct rollout *r, struct bytes archive,
            !args_bool(r->args, "dry-run")) {
         st = run_stage(r, choose_stage(r, size), reterr);
         size = r->named * STAGE_GROWTH;
+        if (st == ST_OK && r->named < r->count &&
+            args_bool(r->args, "skip-offline")) {
+            st = drop_vanished(r, reterr);
+        }
     }
     return st;
 }

@@ -130,6 +130,18 @@ def status_names_the_machines_that_need_attention(base):
     expect("  - app: release %s\n" % release in member.run("restore", base + "/backup"), "restore does not name it")
 
 
+@test(limit=120)
+def a_machine_that_goes_away_before_its_stage_is_skipped(base):
+    with Site(base) as s:
+        a, b, c = s.start("a", "b", "c", commands=())
+        flags = ("--skip-offline", "--offline-after", "%ds" % (10 * tap.SLOW))
+        deployer = s.paused(s.source("one"), *flags)
+        b.kill()
+        deployer.answer("y")
+        deployer.ends(0, "running on c\n", "to 2 machines; skipped: b\n")
+        expect_equal(s.versions(), ["one", "original", "one"])
+
+
 if __name__ == "__main__":
     rig.need_fuse()
     tap.main(__doc__, lambda options: rig.NoNode())
