@@ -103,6 +103,8 @@ static void on_watch_end(struct kv_watch *watch, enum status why,
     (void)why, (void)compact_revision;
     c->is_watching = false;
     c->is_stale = true;
+    /* A machine that loses its access also loses its report. */
+    c->is_unsent = c->report.size > 0;
     retry_later(c);
 }
 

@@ -142,6 +142,23 @@ def a_machine_that_goes_away_before_its_stage_is_skipped(base):
         expect_equal(s.versions(), ["one", "original", "one"])
 
 
+@test(limit=120)
+def an_agent_reports_again_when_its_access_returns(base):
+    member, web = joined.machines("n1", "web")
+    member.init("--tokens", "0")
+    web.join(member, member.token("--agent", "app"), "--mount-only")
+    web.attempt("agent", "add", "app", "--directory", web.root + "/conf", "--install", "files")
+    start_agent(web)
+
+    def is_listed():
+        return "install: files" in member.run("get", "/deploy/app/machines/web")
+    tap.wait_until(is_listed, 60, "the first report", pause=0.2)
+    member.run("machine", "set", "web", "--agent", "other")
+    tap.wait_until(lambda: not is_listed(), 30, "the removal of the report", pause=0.2)
+    member.run("machine", "set", "web", "--agent", "app")
+    tap.wait_until(is_listed, 15, "the second report", pause=0.2)
+
+
 if __name__ == "__main__":
     rig.need_fuse()
     tap.main(__doc__, lambda options: rig.NoNode())
