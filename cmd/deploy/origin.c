@@ -68,7 +68,7 @@ void origin_print_owners(const struct release *old, const struct release *new)
     record_printable(bytes_of(owner), shown, sizeof shown);
     (void)printf("%zu file%s a new owner, %s%s%s\n", count,
                  count == 1 ? " has" : "s have", count == 1 ? "" : "such as ",
-                 shown,
+                 shown[0] != '\0' ? shown : "a user without a name",
                  new->has_owners ? ""
                                  : ", which only agents with 'install: link' "
                                    "apply; choose one with --owner");

@@ -120,6 +120,8 @@ def owners_stay_unless_the_deployer_chooses_them(base):
             return [(p.stat().st_uid, p.stat().st_gid) for p in (a.directory / n for n in (".", "version", "sub", "sub/new"))]
         s.launch(source).ends(0, "nobody:root", "--owner")
         expect_equal(owners(), [(0, 4242), (daemon, 0), (0, 4242), (0, 4242)])
+        os.chown(source, 54321, 54321)  # as in a CI job's container
+        s.launch(source, "--dry-run").ends(0, "a new owner, a user without a name, ")
         s.launch(source, "--owner", "no-such-user").ends(1, "does not exist on this machine")
         s.launch(source, "--owner", "nobody:daemon").ends(0, "changes the owner of sub to nobody:daemon, ")
         expect_equal(owners(), [(0, 4242)] + [(nobody, grp.getgrnam("daemon").gr_gid)] * 3)
