@@ -156,7 +156,9 @@ static void maintain(struct enroll *e)
     }
     if (st == ST_OK && now.has_leader && now.version != e->version) {
         st = reconcile_self(a, &why);
-        const enum status swept = now.is_leader ? reconcile_cluster(a) : ST_OK;
+        /* A leader of 0.4.0 does not know the records of uses. */
+        const enum status swept =
+            now.is_leader ? reconcile_cluster(a) : uses_purge(a);
         e->version = st == ST_OK && swept == ST_OK ? now.version : 0;
     }
     ephemerals_check(a, &now);

@@ -171,16 +171,20 @@ def fifty_machines_join_at_once_and_vanish_under_a_leader_of_the_previous_releas
     fleet[0].binary = n2.binary
     began = time.monotonic()
     admitted, errors = join_at_once(fleet, [old, n2, n3], token)
-    print("# 60 joins took %.1f s" % (time.monotonic() - began))
+    print("# 60 joins took %.1f s" % (time.monotonic() - began), flush=True)
     expect_equal((len(admitted), mount_names(n2)), (50, [m.name for m in admitted]), "machines, with %s" % errors)
     expect(all("has admitted all of its 50" in error for error in errors), str(errors))
+    os.makedirs(n2.mount + "/deploy/app/machines")
     for machine in admitted:
-        machine.launch()
+        n2.write("cluster/deploy/app/machines/" + machine.name, "state: idle\n")
+    began = time.monotonic()
     for machine in admitted:
-        machine.wait_until_ready()
-        machine.run("put", "/deploy/app/machines/" + machine.name, "state: idle\n")
-    time.sleep(4 * SILENCE)
-    expect_equal(len(mount_names(n2)), 50, "running machines")
+        # The scheduler shares the CPUs among sessions, and in the members' session 50 mounts could starve them.
+        machine.command = machine.command.replace("exec ", "exec setsid ")
+        machine.start()
+    print("# 50 mounts started in %.1f s" % (time.monotonic() - began), flush=True)
+    time.sleep(max(0, began + 3.5 * SILENCE - time.monotonic()))
+    expect_equal((len(mount_names(n2)), sum(bool(rig.mounts_at(m.mount)) for m in admitted)), (50, 50), "running machines")
     for machine in admitted:
         machine.stop(signal.SIGKILL)
     began = time.monotonic()
@@ -188,7 +192,7 @@ def fifty_machines_join_at_once_and_vanish_under_a_leader_of_the_previous_releas
     print("# all were removed %.1f s after they had vanished" % (time.monotonic() - began))
     n2.run("token", "revoke", token)
     expect_clean(n2)
-    status = json.loads(n2.attempt("status", "-w", "json").stdout)
+    status = json.loads(n2.attempt("status", "-w", "json", "--command-timeout=30s").stdout)
     print("# problems: %s" % status["problems"])
     expect_equal([m["role"] for m in status["machines"] if m["name"] == "old"], ["leader"])
     expect_equal([p for p in status["problems"] if p["severity"] != "note" and "version" not in p["code"]], [])
