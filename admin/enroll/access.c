@@ -168,6 +168,32 @@ enum status access_sync(struct agent *a, const char *id, struct buf *ret_record)
     return st;
 }
 
+/* A certificate names only its user. So creating a deleted user again would
+ * revive the certificates that the deletion has revoked. */
+static enum status create_user(struct agent *a, const char *user,
+                               struct fault *reterr)
+{
+    struct buf record = {0};
+    const enum status st =
+        registry_get(a->registry, RECORD_CLIENT, user, &record, NULL);
+    const bool revives =
+        st == ST_OK && fields_number(&record, "expires") > pki_now_s();
+    buf_fini(&record);
+    if (revives) {
+        return fault_set(reterr, ST_INVALID,
+                         "the user '%s' was deleted, and its old certificates "
+                         "would work again: choose a new user name, or allow "
+                         "that with 'keelfs user add %s --no-password'",
+                         user, user);
+    }
+    return st == ST_OK || st == ST_NOT_FOUND
+               ? registry_ensure(a->registry,
+                                 &(struct auth_spec){.op = AUTH_USER_ADD,
+                                                     .user = bytes_of(user),
+                                                     .no_password = true})
+               : st;
+}
+
 enum status operation_grant(struct agent *a, struct operation *op)
 {
     const char *user = fields_get(&op->request, "user");
@@ -183,10 +209,7 @@ enum status operation_grant(struct agent *a, struct operation *op)
     (void)record_name(RECORD_CLIENT, user, role);
     enum status st = registry_roles(a->registry, user, &roles);
     if (st == ST_USER_NOT_FOUND) {
-        st = registry_ensure(a->registry,
-                             &(struct auth_spec){.op = AUTH_USER_ADD,
-                                                 .user = bytes_of(user),
-                                                 .no_password = true});
+        st = create_user(a, user, &op->why);
     }
     registry_each (other, &roles) {
         if (st == ST_OK && strcmp(other, role) != 0) {

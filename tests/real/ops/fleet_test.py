@@ -354,6 +354,10 @@ def a_credential_deploys_one_service_and_nothing_else(_):
     expect("x" not in n1.run("user", "list").split(), "a refused command created its user")
     n1.run("user", "delete", "ci")
     expect(job.attempt("get", "/a/1", "--dial-timeout", "1s", *ci).returncode != 0, "a revoked credential works")
+    contains(n1.run("cert", "issue", "ci", job.root + "/again", "--deploy", "app", status=1), "would work again")
+    expect("ci" not in n1.run("user", "list").split(), "a revoked credential's user is back")
+    n1.run("user", "add", "ci", "--no-password")
+    expect(not is_denied(job, "get", "/deploy/app/stable", *issue("ci", "--deploy", "app")), "the way out fails")
 
 
 if __name__ == "__main__":
