@@ -86,7 +86,8 @@ enum status flags_read_environment(struct flags *f, char *const *environment,
         (void)snprintf(variable, sizeof variable, "%.*s", (int)size,
                        *environment);
         if (f->file != NULL &&
-            strcmp(f->table[row].group, FLAG_GROUP_OWN) != 0) {
+            strcmp(f->table[row].group, FLAG_GROUP_OWN) != 0 &&
+            strcmp(f->table[row].name, "config-file") != 0) {
             flags_note(f,
                        "%s: this environment variable is ignored, because the "
                        "configuration file '%s' is used",
