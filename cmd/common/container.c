@@ -77,3 +77,51 @@ bool container_may_wait(void)
                                    (is_child_of_container_init() ||
                                     getenv(CONTAINER_STATE_DIR) != NULL));
 }
+
+/* --- the data directory --- */
+
+static bool exists(const char *dir, const char *name)
+{
+    char path[PATH_MAX];
+    return snprintf(path, sizeof path, "%s/%s", dir, name) < PATH_MAX &&
+           access(path, F_OK) == 0;
+}
+
+static bool works_in_volume(void)
+{
+    const char *state = getenv(CONTAINER_STATE_DIR);
+    struct stat volume, here;
+    return state != NULL && stat(state, &volume) == 0 &&
+           stat(".", &here) == 0 && here.st_dev == volume.st_dev &&
+           here.st_ino == volume.st_ino;
+}
+
+bool container_has_data(const char *dir)
+{
+    return exists(dir, "store") || exists(dir, "wal") || exists(dir, "member");
+}
+
+bool container_has_own_data(void)
+{
+    return works_in_volume() && container_has_data("data");
+}
+
+const char *container_data_dir(const char *dir, char room[PATH_MAX])
+{
+    const char *root = getenv("KEELFS_ROOT");
+    char newer[PATH_MAX];
+    root = root != NULL ? root : "";
+    if (dir[0] == '/' || !works_in_volume() || container_has_data(dir) ||
+        snprintf(room, PATH_MAX, "%s/%s", root, dir) >= PATH_MAX ||
+        snprintf(newer, PATH_MAX, "%s/var/lib/etcd/%s", root, dir) >=
+            PATH_MAX) {
+        return dir;
+    }
+    /* The image has neither directory, so one that exists was mounted. The
+     * exception is a path such as ".", which exists everywhere. */
+    if (container_has_data(room) || (exists(root, dir) && !exists(".", dir) &&
+                                     !container_has_data(newer))) {
+        return room;
+    }
+    return exists(root, "var/lib/etcd") ? memcpy(room, newer, PATH_MAX) : dir;
+}

@@ -1,8 +1,10 @@
 /* Tells whether the container ends when this process exits. A mount would then
- * stay on the host without a process that serves it. */
+ * stay on the host without a process that serves it. Also finds the data
+ * directory in the image. */
 #ifndef CMD_COMMON_CONTAINER_H
 #define CMD_COMMON_CONTAINER_H
 
+#include <limits.h>
 #include <stdbool.h>
 
 /* The image sets this variable to its volume. */
@@ -17,5 +19,18 @@ bool container_is_main(void);
  * such as a script, unless that is a service manager. Call it at the start,
  * because PID 1 adopts orphans. */
 bool container_may_wait(void);
+
+/* Returns true if `dir` has the data of a keelfs or etcd member. */
+bool container_has_data(const char *dir);
+
+/* A relative data directory is in the image's volume, but etcd's images have
+ * the working directory / or /var/lib/etcd. If the container was given the
+ * directory there and the volume has no such data, returns that path in `room`.
+ * Otherwise, and outside the image, returns `dir`. */
+const char *container_data_dir(const char *dir, char room[PATH_MAX]);
+
+/* Returns true if this is the image, and `keelfs start` has data in its
+ * volume. */
+bool container_has_own_data(void);
 
 #endif

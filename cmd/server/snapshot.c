@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/common/container.h"
 #include "cmd/common/progress.h"
 #include "cmd/flags/flag_value.h"
 #include "cmd/flags/flags.h"
@@ -280,14 +281,15 @@ static int run_restore(const struct flags *f, const char *file)
     struct fault fault;
     struct restore_result result;
     const char *name = flags_text(f, "name");
-    char own[512];
+    char own[512], room[PATH_MAX];
     (void)snprintf(own, sizeof own, "%s.etcd", name);
     const char *data_dir = flags_text(f, "data-dir");
     const char *cluster = flags_text(f, "initial-cluster");
     struct restoring restoring = {.options = NULL};
     const struct restore_options o = {
         .file = file,
-        .data_dir = data_dir[0] != '\0' ? data_dir : own,
+        .data_dir =
+            container_data_dir(data_dir[0] != '\0' ? data_dir : own, room),
         .name = member_flag(f, "name"),
         .initial_cluster = cluster[0] != '\0' ? cluster : NULL,
         .peer_urls = member_flag(f, "initial-advertise-peer-urls"),

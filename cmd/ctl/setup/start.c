@@ -26,12 +26,6 @@ static void set_variable(const char *name, const char *value)
     must(setenv(name, value, 1) == 0);
 }
 
-static bool has_data(const char *dir)
-{
-    return pki_exists(dir, "store") || pki_exists(dir, "wal") ||
-           pki_exists(dir, "member");
-}
-
 static _Noreturn void become(const char *const *words)
 {
     char program[PATH_MAX] = "";
@@ -97,8 +91,11 @@ static _Noreturn void start_mount(const struct machine *m)
  * directory although the variable names another. */
 static void choose_data_dir(const char *usual)
 {
+    char room[PATH_MAX];
     const char *wanted = variable("ETCD_DATA_DIR");
-    if (wanted[0] != '\0' && !has_data(wanted) && has_data(usual)) {
+    if (wanted[0] != '\0' &&
+        !container_has_data(container_data_dir(wanted, room)) &&
+        container_has_data(usual)) {
         log_warn("ETCD_DATA_DIR is ignored, because '%s' has no data and '%s' "
                  "has: stop the container, and move the data to '%s'",
                  wanted, usual, wanted);
@@ -125,6 +122,16 @@ static void prepare_member(const struct machine *m)
     buf_fini(&settings);
 }
 
+/* Returns true if etcd's default, NAME.etcd, has data or was mounted. */
+static bool has_etcds_default(void)
+{
+    char dir[PATH_MAX], room[PATH_MAX];
+    const char *name = variable("ETCD_NAME");
+    return snprintf(dir, sizeof dir, "%s.etcd",
+                    name[0] != '\0' ? name : "default") < PATH_MAX &&
+           (container_has_data(dir) || container_data_dir(dir, room) != dir);
+}
+
 /* Without settings, etcd's variables configure the server. */
 static void prepare_plain(const struct machine *m)
 {
@@ -137,7 +144,8 @@ static void prepare_plain(const struct machine *m)
                  "'keelfs join' first",
                  m->etc);
     }
-    if (has_data(state) && wanted[0] == '\0' && !pki_exists(state, "data")) {
+    if (container_has_data(state) && wanted[0] == '\0' &&
+        !pki_exists(state, "data")) {
         ctl_fail(
             CTL_ERROR,
             "'%s' has a member's data, but its settings are missing: mount "
@@ -145,7 +153,16 @@ static void prepare_plain(const struct machine *m)
             state, state);
     }
     (void)pki_path(state, "data", usual);
-    if (variable("ETCD_CONFIG_FILE")[0] == '\0') {
+    /* An empty store would pass for the cluster that the user expects. */
+    if (!container_has_data(wanted[0] != '\0' ? wanted : usual) &&
+        !container_has_data(usual) && pki_exists(state, "etc") &&
+        (machine_is_empty(m->etc) || pki_exists(m->pki, UNFINISHED))) {
+        ctl_fail(CTL_ERROR,
+                 "this machine has left its cluster, or its setup has failed: "
+                 "run 'keelfs init' or 'keelfs join', or use an empty volume");
+    }
+    if (variable("ETCD_CONFIG_FILE")[0] == '\0' &&
+        (container_has_data(usual) || !has_etcds_default())) {
         choose_data_dir(usual);
     }
 }
@@ -173,7 +190,7 @@ int ctl_start(const struct args *a)
         start_mount(&m);
     }
     if (!m.is_member && variable(ROSTER_MEMBERS)[0] != '\0') {
-        if (has_data(m.data)) {
+        if (container_has_data(m.data)) {
             ctl_fail(CTL_ERROR,
                      "'%s' has data, but '%s' has no settings for it: "
                      "unset " ROSTER_MEMBERS

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/common/container.h"
 #include "cmd/common/version.h"
 #include "cmd/flags/flag_value.h"
 
@@ -337,11 +338,22 @@ static enum status cluster_from(const struct flags *f, struct server_options *o,
             o->name);
     }
     o->data_dir = flags_text(f, "data-dir");
-    if (o->data_dir[0] == '\0') {
+    const bool is_default = o->data_dir[0] == '\0';
+    if (is_default) {
         const size_t size = strlen(o->name) + sizeof ".etcd";
         char *data_dir = server_options_own(o, xmalloc(size));
         (void)snprintf(data_dir, size, "%s.etcd", o->name);
         o->data_dir = data_dir;
+    }
+    o->data_dir = container_data_dir(o->data_dir,
+                                     server_options_own(o, xmalloc(PATH_MAX)));
+    if (is_default && !container_has_data(o->data_dir) &&
+        container_has_own_data()) {
+        return fault_set(reterr, ST_INVALID,
+                         "the volume has a member's data in 'data', and this "
+                         "command would start an empty member in '%s': run "
+                         "'keelfs start' instead, or give --data-dir",
+                         o->data_dir);
     }
     const struct flag_setting *given = flags_setting(f, "initial-cluster");
     o->named_cluster = given->source != FLAG_FROM_DEFAULT;

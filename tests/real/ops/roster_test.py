@@ -33,10 +33,11 @@ class Container:
                                 **joined.FAST, **variables)
         self.process = None
         os.makedirs(self.volume, exist_ok=True)
+        open(self.log_path, "wb").close()
 
-    def start(self, awaited=None):
+    def start(self, awaited=None, command=("start",)):
         with open(self.log_path, "wb") as log:
-            self.process = subprocess.Popen([rig.keelfs(), "start"], env=self.environment, stdout=log, stderr=log,
+            self.process = subprocess.Popen([rig.keelfs(), *command], env=self.environment, stdout=log, stderr=log,
                                             cwd=self.volume, preexec_fn=rig.die_with_parent)
         if awaited:
             self.await_line(awaited)
@@ -204,6 +205,69 @@ def etcd_data_dir_is_used_unless_only_the_old_directory_has_data(base):
             expect_equal(c.stop(signal.SIGTERM), 0, "exit status")
             expect("with its data in '%s'" % used in c.log(), c.log())
             expect_equal("ETCD_DATA_DIR is ignored" in c.log(), wanted not in ("", used), "the warning")
+
+
+def plain_container(base, **variables):
+    client, peer = ("http://127.0.0.1:%d" % port for port in free_ports(2))
+    return Container(base, "n1", ETCD_LISTEN_CLIENT_URLS=client, ETCD_ADVERTISE_CLIENT_URLS=client,
+                     ETCD_LISTEN_PEER_URLS=peer, **variables)
+
+
+def data_dir_of(container, *command):
+    container.start("ready to serve", command)
+    expect_equal(container.stop(signal.SIGTERM), 0, "exit status")
+    return os.path.join(container.volume, container.log().split("with its data in '")[1].split("'")[0])
+
+
+def expect_refusal(container, text, *command):
+    container.start(None, command)
+    tap.wait_until(lambda: container.process.poll() is not None or "ready to serve" in container.log(), 60, "the start")
+    expect(container.stop() > 0 and text in container.log(), container.log())
+
+
+@test()
+def a_relative_data_directory_is_where_etcds_image_has_it(base):
+    for i, (mounted, command, used) in enumerate((
+            ("n1.etcd", ["start"], "n1.etcd"),
+            ("var/lib/etcd", ["start"], "var/lib/etcd/n1.etcd"),
+            ("etcd-data", ["etcd", "--data-dir=etcd-data"], "etcd-data"),
+            ("other", ["etcd", "--data-dir=."], "n1/."))):
+        root = "%s/%d" % (base, i)
+        os.makedirs(root + "/" + mounted)
+        expect_equal(data_dir_of(plain_container(root), *command), root + "/" + used, "with /" + mounted)
+
+
+@test()
+def another_command_does_not_start_an_empty_member_beside_the_data(base):
+    c = plain_container(base + "/a")
+    first = data_dir_of(c, "etcd")
+    os.makedirs(base + "/a/var/lib/etcd")
+    expect_equal(data_dir_of(c, "start"), first, "the data directory")
+    c = plain_container(base + "/b")
+    data_dir_of(c, "start")
+    expect_refusal(c, "would start an empty member", "etcd")
+
+
+@test()
+def no_new_cluster_starts_after_leave_or_a_failed_join(base):
+    c = plain_container(base)
+    c.run("init", "--address", "127.0.0.1", "--port", str(four_ports()), "--mount", "", "--name", "n1")
+    c.run("leave", "--force")
+    expect_refusal(c, "has left its cluster", "start")
+    c = plain_container(base + "/failed")
+    os.makedirs(c.volume + "/etc/pki")
+    open(c.volume + "/etc/pki/unfinished", "w").close()
+    expect_refusal(c, "its setup has failed", "start")
+
+
+@test()
+def the_variable_that_names_the_configuration_file_is_not_reported_as_ignored(base):
+    c = plain_container(base, ETCD_CONFIG_FILE=base + "/etcd.yml")
+    with open(base + "/etcd.yml", "w") as file:
+        file.write("listen-client-urls: {0}\nadvertise-client-urls: {0}\nlisten-peer-urls: {1}\n".format(
+            c.environment["ETCD_LISTEN_CLIENT_URLS"], c.environment["ETCD_LISTEN_PEER_URLS"]))
+    data_dir_of(c, "start")
+    expect("ETCD_NAME: this" in c.log() and "ETCD_CONFIG_FILE" not in c.log(), c.log())
 
 
 if __name__ == "__main__":
