@@ -35,7 +35,8 @@ static const struct {
 
 static const char *const own_keys[] = {"/own/a/1", "/own/a/2", "/own/a/1",
                                        "/own/a/2", "/own/a/",  "/own/f"};
-/* Each write first puts its holder here, for the check. */
+/* For the check, each write first puts its holder plus one here. The value 0
+ * would mean a deletion in the history. */
 #define WRITER_KEY "/writers/last"
 
 struct range_reader {
@@ -139,7 +140,7 @@ void range_readers_check(struct sim *s, const struct kv_event *e)
     if (revision > all->writer_revision &&
         bytes_equal(e->item.key, bytes_of(WRITER_KEY))) {
         all->writer_revision = revision;
-        all->writer = value_number(e->item.value);
+        all->writer = value_number(e->item.value) - 1;
     }
     for (size_t i = 0; i < count_of(ranges); i++) {
         if (revision > all->changed[i] && changes(e, i)) {
@@ -271,9 +272,10 @@ static void send_write(struct sim *s, struct event *e)
     }
     const struct bytes key =
         bytes_of(own_keys[prng_below(prng, count_of(own_keys))]);
-    r->ops[0] = (struct kv_op){.type = KV_OP_PUT,
-                               .put = {.key = bytes_of(WRITER_KEY),
-                                       .value = value_of(r->holder, r->value)}};
+    r->ops[0] =
+        (struct kv_op){.type = KV_OP_PUT,
+                       .put = {.key = bytes_of(WRITER_KEY),
+                               .value = value_of(r->holder + 1, r->value)}};
     r->ops[1] = prng_chance(prng, 2, 5)
                     ? (struct kv_op){.type = KV_OP_PUT, .put = {.key = key}}
                     : (struct kv_op){.type = KV_OP_DELETE_RANGE,
