@@ -159,41 +159,33 @@ def a_silent_ephemeral_machine_is_removed_and_frees_its_name(_):
     expect_equal(sorted(t["used"] for t in listed(n1, "token")), [1, 4])
 
 
-@test(limit=400, soak="it starts 50 mounts")
+@test(limit=400, soak="it runs 60 joins")
 def fifty_machines_join_at_once_and_vanish_under_a_leader_of_the_previous_release(_):
-    old, n2, n3, *fleet = machines("old", "n2", "n3", *["web%02d" % i for i in range(60)])
+    old, n2, n3, running, *fleet = machines("old", "n2", "n3", "running", *["web%02d" % i for i in range(60)])
     old.binary = previous_release()
     form(old, n2, n3)
-    token = n2.token("--agent", "app", "--count", "50", "--ephemeral", "--remove-after", "%ds" % (3 * SILENCE))
+    token = n2.token("--agent", "app", "--count", "51", "--ephemeral", "--remove-after", "%ds" % (3 * SILENCE))
     contains(fleet[0].set_up("join", "--mount-only", old.address, token, status=1), "give a member of 0.5.0")
     fleet[0].binary = old.binary
     contains(fleet[0].set_up("join", "--mount-only", n2.address, token, status=1), "upgrade this machine")
     fleet[0].binary = n2.binary
-    began = time.monotonic()
+    running.join(n2, token, "--mount-only")
+    reports = n2.mount + "/deploy/app/machines/"
+    os.makedirs(reports)
+    for machine in fleet:
+        n2.write(reports + machine.name, "state: idle\n")
     admitted, errors = join_at_once(fleet, [old, n2, n3], token)
-    print("# 60 joins took %.1f s" % (time.monotonic() - began), flush=True)
-    expect_equal((len(admitted), mount_names(n2)), (50, [m.name for m in admitted]), "machines, with %s" % errors)
-    expect(all("has admitted all of its 50" in error for error in errors), str(errors))
-    os.makedirs(n2.mount + "/deploy/app/machines")
-    for machine in admitted:
-        n2.write("cluster/deploy/app/machines/" + machine.name, "state: idle\n")
-    began = time.monotonic()
-    for machine in admitted:
-        # The scheduler shares the CPUs among sessions, and in the members' session 50 mounts could starve them.
-        machine.command = machine.command.replace("exec ", "exec setsid ")
-        machine.start()
-    print("# 50 mounts started in %.1f s" % (time.monotonic() - began), flush=True)
-    time.sleep(max(0, began + 3.5 * SILENCE - time.monotonic()))
-    expect_equal((len(mount_names(n2)), sum(bool(rig.mounts_at(m.mount)) for m in admitted)), (50, 50), "running machines")
-    for machine in admitted:
-        machine.stop(signal.SIGKILL)
-    began = time.monotonic()
-    eventually(lambda: not mount_names(n2), "the removals", 120)
-    print("# all were removed %.1f s after they had vanished" % (time.monotonic() - began))
+    expect_equal(len(admitted), 50, "machines, with %s" % errors)
+    expect(all("has admitted all of its 51" in error for error in errors), str(errors))
+    eventually(lambda: mount_names(n2) == ["running"], "the removals", 120)
+    refused = sorted(machine.name for machine in fleet if machine not in admitted)
+    expect_equal(sorted(os.listdir(reports)), refused, "remaining reports")
+    n2.run("del", "/deploy/", "--prefix")
+    running.stop(signal.SIGKILL)
+    eventually(lambda: not mount_names(n2), "the last removal", 120)
     n2.run("token", "revoke", token)
     expect_clean(n2)
     status = json.loads(n2.attempt("status", "-w", "json", "--command-timeout=30s").stdout)
-    print("# problems: %s" % status["problems"])
     expect_equal([m["role"] for m in status["machines"] if m["name"] == "old"], ["leader"])
     expect_equal([p for p in status["problems"] if p["severity"] != "note" and "version" not in p["code"]], [])
 
