@@ -147,7 +147,8 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
         if (ops[i].type == KV_OP_TXN && (ops[i].txn->failure_count == 0 ||
                                          ops[i].txn->success_count == 0)) {
             keep_written(m, ops[i].txn);
-        } else if (e != NULL && p->ranges.size > 0) {
+        } else if (e != NULL && p->ranges.size > 0 &&
+                   e->mod_revision == m->revision) {
             mirror_keep_patched(&m->keys, e, p);
         } else if (e != NULL && !mirror_has_value(e) && !p->ignore_value &&
                    p->behind == 0 && e->mod_revision == m->revision &&
@@ -304,9 +305,17 @@ static void apply_revision(struct mirror *m, const struct kv_event *events,
             mirror_invalidate_times(&m->keys, e.item.key);
         }
         if (e.type == KV_EVENT_PUT) {
+            /* Only the event can tell that a cached value stays current. Two
+             * values that embed their CRC-32C have equal checksums. */
+            const bool stays_current = e.attrs_only && m->is_native &&
+                                       exists != NULL &&
+                                       mirror_has_value(exists);
             *to = own != NULL && m->is_native
                       ? put_own(m, &e, now_ns)
                       : mirror_put(m, &e.item, c, now_ns);
+            if (stays_current) {
+                exists->value_base = 0;
+            }
             to->moved_from = e.moved_from;
             to->along = e.along;
             if (m->plain) {

@@ -21,14 +21,6 @@ static bool compares_revision(const struct kv_txn_spec *spec,
     return false;
 }
 
-/* A change of attributes makes a cached value outdated too. */
-static bool has_current_bytes(const struct mirror_entry *e)
-{
-    const struct bytes value = payload_bytes(e->value);
-    return mirror_has_value(e) ||
-           (value.size == e->size && crc32c(0, value) == e->sum);
-}
-
 bool mirror_lacks_support(const struct mirror *m,
                           const struct kv_txn_spec *spec)
 {
@@ -55,7 +47,7 @@ struct kv_txn_spec mirror_shorten(struct mirror_request *req)
     kv_status(m->remote, &status);
     if (!status.patches || put->behind != 0 ||
         put->value.size < status.behind_min || e == NULL ||
-        !compares_revision(&spec, e) || !has_current_bytes(e) ||
+        !compares_revision(&spec, e) || !mirror_has_value(e) ||
         !kv_patch_find(payload_bytes(e->value), put->value, &patch)) {
         return spec;
     }

@@ -148,6 +148,33 @@ def each_kind_of_edit_costs_about_its_size(base):
                 expect(calls.read(b + name) == calls.read(local), "other bytes after " + edit.__name__)
 
 
+def with_crc32c(data):
+    crc = 0xffffffff
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
+    return data + (crc ^ 0xffffffff).to_bytes(4, "little")
+
+
+@test(limit=200)
+def a_rewrite_is_not_a_patch_of_an_older_value_with_the_same_checksum(base):
+    """A record that ends in its CRC-32C, such as ext4's superblock, can change without changing the file's."""
+    rest = random.Random(tap.SEED).randbytes(256 * KB)
+    old, new = (with_crc32c(label) + rest for label in (b"old", b"new"))
+    with mounts(base) as (_, meter, a, b):
+        calls.put(a + "/f", old)
+        expect(calls.read(a + "/f") == old, "the first value")
+        calls.put(b + "/f", new)
+        calls.put(a + "/f", old)
+        expect(calls.read(b + "/f") == old, "the other mount's edit has survived the rewrite")
+        os.chmod(b + "/f", 0o600)
+        up = meter.bytes[0]
+        calls.put(a + "/f", new)
+        expect(meter.bytes[0] - up < 64 * KB, "a change of attributes has made the cached value useless")
+        expect(calls.read(b + "/f") == new, "the last value")
+
+
 @test(limit=200)
 def rows_of_a_database_cost_little_also_after_a_restore(base):
     rows = 10
