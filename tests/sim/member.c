@@ -257,7 +257,8 @@ static enum status open_member(struct member *m, struct fault *reterr)
         .value_bytes_max = 64 * 1024,
         /* In half of all runs most values are large. */
         .large_bytes_min =
-            m->sim->options.seed % 4 < 2 && !m->sim->options.squalls
+            (m->sim->options.seed % 4 < 2 || m->sim->options.edits) &&
+                    !m->sim->options.squalls
                 ? 16
                 : 64 * 1024,
         .entry_bytes_max = 28,

@@ -366,6 +366,7 @@ void sim_vary(struct sim_options *o)
     o->read_leases |= hash_u64(o->seed) % 4 != 0;
     o->lasting_stall |= o->seed % 11 == 5 && !o->changes;
     o->handovers |= o->seed % 7 == 6;
+    o->edits |= o->seed % 8 == 1;
     o->bad_machines =
         (o->bad_machines || o->seed % 5 == 2) && !o->lasting_stall;
 }
@@ -380,12 +381,13 @@ void sim_name_replay(const struct sim_options *o, char ret[200])
     }
     (void)snprintf(ret, 200,
                    "./dev sim --seed %llu --members %u --lessees %u "
-                   "--stories %u --changes %d --exact%s%s%s%s%s --trace",
+                   "--stories %u --changes %d --exact%s%s%s%s%s%s --trace",
                    (unsigned long long)o->seed, o->members, o->lessees,
                    o->stories, o->changes, o->handovers ? " --handovers" : "",
                    o->read_leases ? " --read-leases" : "",
                    o->lasting_stall ? " --lasting-stall" : "",
-                   o->bad_machines ? " --bad-machines" : "", basic);
+                   o->bad_machines ? " --bad-machines" : "",
+                   o->edits ? " --edits" : "", basic);
 }
 
 void sim_run(const struct sim_options *options, struct sim_report *ret)

@@ -28,6 +28,7 @@ struct sim_options {
                            that were kept before there were any */
     bool lasting_stall; /* a disk stalls for good, instead of other faults */
     bool bad_machines;  /* stores are damaged, and disks emptied */
+    bool edits;         /* stories also edit files, which makes patches */
     int64_t faults_ms;  /* length of the safety phase, virtual */
     int64_t healed_ms;  /* and of the phase that must make progress */
     FILE *trace;        /* NULL: none; else one line an event */
@@ -49,6 +50,7 @@ struct sim_report {
     uint64_t renewals, leases_ended;
     uint64_t locks_held, fenced_writes;
     uint64_t stories; /* told to their end, without trouble */
+    uint64_t edits;   /* whose result was read back */
     int64_t virtual_ms;
     char failure[512]; /* empty: all promises held */
 };
@@ -58,8 +60,8 @@ struct sim_report {
 struct sim_options sim_squall(uint64_t seed);
 
 /* Lets the seed choose: three of four have read leases, as clusters have by
- * default, one of five has bad machines, one of seven handovers, and one of
- * eleven a lasting stall. */
+ * default, one of five has bad machines, one of seven handovers, one of eight
+ * edits, and one of eleven a lasting stall. */
 void sim_vary(struct sim_options *o);
 
 /* Runs in a new temporary directory, which it removes. */

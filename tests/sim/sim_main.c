@@ -73,6 +73,7 @@ int main(int argc, char **argv)
         {"read-leases", no_argument, NULL, 'r'},
         {"lasting-stall", no_argument, NULL, 'd'},
         {"bad-machines", no_argument, NULL, 'a'},
+        {"edits", no_argument, NULL, 'e'},
         {"exact", no_argument, NULL, 'x'},
         {"squalls", no_argument, NULL, 'q'},
         {"basic-faults", no_argument, NULL, 'b'},
@@ -85,7 +86,7 @@ int main(int argc, char **argv)
     int changes = -1; /* of the members: every third seed has them */
     bool trace = false, handovers = false, read_leases = false, squalls = false;
     bool basic_faults = false, lasting_stall = false, exact = false;
-    bool bad_machines = false;
+    bool bad_machines = false, edits = false;
     const char *kept = NULL;
     int flag;
     while ((flag = getopt_long(argc, argv, "", flags, NULL)) != -1) {
@@ -123,6 +124,9 @@ int main(int argc, char **argv)
             break;
         case 'a':
             bad_machines = true;
+            break;
+        case 'e':
+            edits = true;
             break;
         case 'x':
             exact = true;
@@ -165,6 +169,7 @@ int main(int argc, char **argv)
             .read_leases = read_leases,
             .lasting_stall = lasting_stall,
             .bad_machines = bad_machines,
+            .edits = edits,
             .faults_ms = 30000,
             .healed_ms = 10000};
         struct sim_report r;

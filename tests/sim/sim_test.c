@@ -55,6 +55,16 @@ TEST(sim, mounts_go_on_in_other_processes)
     }
 }
 
+TEST(sim, edited_files_keep_their_bytes)
+{
+    struct sim_options o = options_of(17, 3);
+    struct sim_report r;
+    o.edits = true;
+    o.stories = 3;
+    run_options(&o, &r);
+    EXPECT(r.edits > 0);
+}
+
 TEST(sim, promises_hold_while_the_history_budget_compacts)
 {
     struct sim_report r;

@@ -525,6 +525,95 @@ static void meets_others(struct story *t)
     }
 }
 
+/* Large enough for kv_patch_find() to keep bytes on both sides of a change. */
+#define EDITED_SIZE     1200
+#define EDITED_SIZE_MAX 2048
+#define EDITS           6
+#define EDIT_SIZE_MAX   20
+
+struct edited {
+    uint8_t data[EDITED_SIZE_MAX];
+    size_t size;
+};
+
+static bool writes_at(struct story *t, struct program *p, int fd,
+                      struct edited *file, size_t at, size_t size)
+{
+    must(at + size <= sizeof file->data);
+    for (size_t i = at; i < at + size; i++) {
+        file->data[i] = (uint8_t)(0x80 | below(t, 0x80));
+    }
+    file->size = at + size > file->size ? at + size : file->size;
+    program_seek(p, fd, at);
+    return succeeded(
+        t, "edits",
+        program_write(p, fd, (struct bytes){file->data + at, size}));
+}
+
+/* Changes a few bytes, sometimes after a truncation or beyond the end. */
+static bool edits_once(struct story *t, struct program *p, int fd,
+                       struct edited *file)
+{
+    if (below(t, 4) == 0) {
+        const size_t cut = below(t, EDIT_SIZE_MAX);
+        file->size -= cut;
+        memset(file->data + file->size, 0, cut);
+        if (!succeeded(t, "truncates", program_truncate(p, fd, file->size))) {
+            return false;
+        }
+    }
+    const size_t at = below(t, file->size + EDIT_SIZE_MAX);
+    return writes_at(t, p, fd, file, at, 1 + below(t, EDIT_SIZE_MAX));
+}
+
+static bool shows(struct story *t, struct program *p, const char *path,
+                  const struct edited *file)
+{
+    uint8_t got[EDITED_SIZE_MAX];
+    const int fd = program_open(p, path, O_RDONLY);
+    const int size = fd < 0 ? fd : program_read(p, fd, got, sizeof got);
+    if (!succeeded(t, "reads an edited file", size)) {
+        return false;
+    }
+    if (!bytes_equal((struct bytes){got, (size_t)size},
+                     (struct bytes){file->data, file->size})) {
+        fail(t, path, "does not have the bytes that were written");
+        return false;
+    }
+    t->all->sim->report->edits++;
+    return succeeded(t, "closes what it read", program_close(p, fd));
+}
+
+/* Two programs take turns to edit a file, whose versions are then patches. Both
+ * open it first, so the second one publishes over a value that it has not seen.
+ */
+static void edits(struct story *t)
+{
+    char path[PATH_SIZE];
+    struct edited file = {.size = 0};
+    struct program *first = enters(t, true), *second = enters(t, true);
+    path_of(path, t->place, 'e', 0);
+    int fd = program_open(first, path, O_WRONLY | O_CREAT);
+    bool ok = succeeded(t, "opens to write", fd) &&
+              writes_at(t, first, fd, &file, 0, EDITED_SIZE) &&
+              succeeded(t, "closes what it wrote", program_close(first, fd));
+    for (int i = 0; ok && i < EDITS; i++) {
+        const int late =
+            program_open(second, path, below(t, 2) == 0 ? O_WRONLY : O_RDWR);
+        fd = late < 0 ? late
+                      : program_open(first, path,
+                                     below(t, 2) == 0 ? O_WRONLY : O_RDWR);
+        ok = succeeded(t, "opens to edit", fd) &&
+             edits_once(t, first, fd, &file) &&
+             edits_once(t, first, fd, &file) &&
+             succeeded(t, "closes what it edited", program_close(first, fd)) &&
+             writes_at(t, second, late, &file, below(t, file.size), 1) &&
+             succeeded(t, "closes what it edited",
+                       program_close(second, late)) &&
+             shows(t, first, path, &file);
+    }
+}
+
 /* --- the run --- */
 
 static void tell(struct story *t)
@@ -539,8 +628,11 @@ static void tell(struct story *t)
                {"meets others", meets_others},
                {"meets others", meets_others},
                {"counts", counts},
-               {"counts", counts}};
-    const size_t which = below(t, count_of(all));
+               {"counts", counts},
+               {"edits", edits},
+               {"edits", edits}};
+    const size_t which =
+        below(t, count_of(all) - (t->all->sim->options.edits ? 0 : 2));
     struct program *first = enters(t, true);
     (void)snprintf(t->place, sizeof t->place, "tree/%llu",
                    (unsigned long long)++t->all->told);
