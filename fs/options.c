@@ -161,7 +161,8 @@ static bool set_number(struct fs_options *o, const char *name,
     if (strcmp(name, "fmode") == 0 && parse_number(value, 8, 0777, &number)) {
         o->file_mode = (uint32_t)number;
     } else if (strcmp(name, "dmode") == 0 &&
-               parse_number(value, 8, 0777, &number)) {
+               parse_number(value, 8, 02777, &number) &&
+               (number & S_ISVTX) == 0) {
         o->directory_mode = (uint32_t)number;
     } else if (strcmp(name, "uid") == 0 &&
                parse_number(value, 10, UINT32_MAX - 1, &number)) {

@@ -184,12 +184,13 @@ static enum status write_options(struct bytes message, struct buf *to,
     const bool is_read_only =
         find(message, PUBLISH_READONLY, WIRE_VARINT).value != 0 ||
         mode == SINGLE_NODE_READER_ONLY || mode == MULTI_NODE_READER_ONLY;
-    /* The pod's fsGroup only sets defaults: no stored file changes. */
+    /* The pod's fsGroup only sets defaults: no stored file changes. As in other
+     * volumes, new files and the kubelet's subPath directories inherit it. */
     const struct bytes group =
         csi_field(csi_field(capability, CAPABILITY_MOUNT), MOUNT_GROUP);
     enum status st = add_option(to, "gid", group, reterr);
     if (group.size > 0 && !is_read_only) {
-        buf_puts(to, "fmode=0664,dmode=0775,");
+        buf_puts(to, "fmode=0664,dmode=2775,");
     }
     for (size_t i = 0; st == ST_OK && i < count_of(attributes); i++) {
         st = add_option(to, attributes[i],

@@ -192,6 +192,11 @@ def the_driver_registers_and_its_calls_are_idempotent(base):
         subprocess.run(["sh", "-ec", "echo two >f; echo new >g"], cwd=a, user=1000, group=1000, extra_groups=[2000],
                        check=True)
         expect_equal(n.member.read("cluster/app/f"), "two\n")
+        # The kubelet creates a missing subPath as root, with the mode of the volume.
+        os.mkdir(a + "/sub")
+        os.chmod(a + "/sub", stat.S_IMODE(os.stat(a).st_mode))
+        subprocess.run(["mkdir", a + "/sub/d"], user=1000, group=1000, extra_groups=[2000], check=True)
+        expect_equal([os.stat(a + name).st_gid for name in ("/g", "/sub", "/sub/d")], [2000] * 3, "groups")
         expect_refusal(n.publish("a", secret, prefix="/app/", readonly=True), "ALREADY_EXISTS")
         expect_refusal(n.publish("b", secret, prefix="/app/", volume="a"), "FAILED_PRECONDITION")
         expect_refusal(n.publish("b", secret, prefix="/app/", capability=field(1, b"")), "FAILED_PRECONDITION")
