@@ -269,6 +269,10 @@ enum status csi_read_publish(struct bytes message, struct csi_request *ret,
         buf_append_byte(&text, '/');
         show(&text, look_up(message, PUBLISH_CONTEXT, KUBELET_KEYS "pod.name"));
         set_field(&ret->volume, "pod", buf_bytes(&text));
+        if (bytes_equal(look_up(message, PUBLISH_SECRETS, SECRET_READ_ONLY),
+                        bytes_of("true"))) {
+            set_field(&ret->volume, SECRET_READ_ONLY, bytes_of("true"));
+        }
         ret->secret =
             (struct csi_secret){look_up(message, PUBLISH_SECRETS, SECRET_CA),
                                 look_up(message, PUBLISH_SECRETS, SECRET_CERT),

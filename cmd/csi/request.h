@@ -11,6 +11,9 @@
 #define SECRET_CA   "ca.crt"
 #define SECRET_CERT "client.crt"
 #define SECRET_KEY  "client.key"
+/* "true" if the certificate cannot write. It limits no rights, but lets `open`
+ * fail instead of `close`, whose result many programs ignore. */
+#define SECRET_READ_ONLY "read-only"
 
 /* All parts are borrowed from the message. */
 struct csi_secret {
@@ -19,8 +22,8 @@ struct csi_secret {
 
 struct csi_request {
     /* Fields (lib/pki/fields.h): the volume's "id" and its absolute "target".
-     * A publish request also has the mount's "options", and the "pod" for the
-     * log. */
+     * A publish request also has the mount's "options", the "pod" for the log,
+     * and SECRET_READ_ONLY if the Secret sets it. */
     struct buf volume;
     struct csi_secret secret;
 };

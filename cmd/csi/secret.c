@@ -80,6 +80,9 @@ int ctl_secret(const struct args *a)
     print_file(SECRET_CA, &c.trusted);
     print_file(SECRET_CERT, &c.cert);
     print_file(SECRET_KEY, &c.key);
+    /* Always present, so that applying this replaces an earlier value. */
+    (void)printf("  " SECRET_READ_ONLY ": \"%s\"\n",
+                 q.is_read_only ? "true" : "false");
     credential_fini(&c);
     buf_fini(&prefixes);
     free(namespace);

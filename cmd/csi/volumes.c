@@ -14,6 +14,7 @@
 #include "cmd/csi/target.h"
 #include "cmd/mount/commands.h"
 #include "lib/base/log.h"
+#include "lib/base/text.h"
 #include "lib/pki/fields.h"
 #include "lib/pki/files.h"
 #include "lib/pki/token.h"
@@ -43,6 +44,7 @@ struct volume {
     enum status failure; /* why it is abandoned, with `why` */
     struct fault why;
     struct buf record;
+    struct buf options; /* the record's, and "ro" for a read-only Secret */
     char name[NAME_SIZE];
     char dir[PATH_MAX], ca[PATH_MAX], pair[PATH_MAX];
     const char *arguments[16];
@@ -95,6 +97,7 @@ static void volume_free(struct volume *v)
     struct volumes *all = v->all;
     mount_log_close(&v->log);
     buf_fini(&v->record);
+    buf_fini(&v->options);
     list_remove(&v->link);
     free(v);
     if (--all->count == 0 && all->is_leaving) {
@@ -196,12 +199,14 @@ static void on_stopped(void *arg)
 static enum status supervise(struct volume *v, struct fault *reterr)
 {
     const struct volumes *all = v->all;
+    buf_printf(&v->options, "%s%s", field(v, "options"),
+               field(v, SECRET_READ_ONLY)[0] != '\0' ? ",ro" : "");
     const char *const arguments[] = {"mount",
                                      "--foreground",
                                      "--startup-timeout",
                                      all->startup_timeout,
                                      "--options",
-                                     field(v, "options"),
+                                     fields_text(&v->options),
                                      all->o.endpoints,
                                      field(v, "target"),
                                      all->o.needs_secret ? "--cacert" : NULL,

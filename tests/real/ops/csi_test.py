@@ -102,7 +102,8 @@ class Node:
 
     def secret(self, name, *flags):
         text = self.member.run("secret", name, *flags)
-        return {key: textwrap.dedent(value) for key, value in re.findall(r"^  (\S+): \|\n((?:    .*\n)+)", text, re.M)}
+        files = {key: textwrap.dedent(value) for key, value in re.findall(r"^  (\S+): \|\n((?:    .*\n)+)", text, re.M)}
+        return {**files, **dict(re.findall(r'^  (\S+): "(.*)"$', text.partition("stringData:")[2], re.M))}
 
     def publish(self, name, secret, capability=WRITER, readonly=False, volume=None, **attributes):
         request = field(1, (volume or name).encode()) + field(4, ("%s/%s" % (self.base, name)).encode())
@@ -226,7 +227,13 @@ def a_volume_has_only_the_rights_of_its_secret(base):
         expect_equal((os.listdir(base + "/state"), os.path.exists(base + "/a")), ([".lock"], False), "what is left")
 
         n.put("/app/f", "one")
-        a = n.mount("a", secret, prefix="/app/")
+        # A shell ignores the result of close, so open must fail. A later Secret does not change the running volume.
+        b = n.mount("b", secret, prefix="/app/")
+        expect_equal(error_of(os.open, b + "/f", os.O_WRONLY), "EROFS")
+        edited = {**secret, "read-only": "false"}
+        n.mount("b", edited, prefix="/app/")
+        n.unpublish("b")
+        a = n.mount("a", edited, prefix="/app/")
         expect_equal(error_of(calls.put, a + "/f", b"x"), "EACCES")
         expect_refusal(n.publish("a", mismatched, prefix="/app/"), "UNAVAILABLE", "do not match")
         expect_equal(read(a + "/f"), "one")
