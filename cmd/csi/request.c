@@ -31,6 +31,10 @@ enum { ENTRY_KEY = 1, ENTRY_VALUE = 2 };
  * endpoint or a user of the store. */
 static const char *const attributes[] = {
     "prefix", "consistency", "events", "uid", "gid", "fmode", "dmode"};
+#define VALUES                                                                 \
+    "prefix ends with a slash, consistency is linearizable, available or "     \
+    "serializable, events is auto, write, rename or off, uid and gid are "     \
+    "numbers, and fmode and dmode are octal permissions"
 
 /* Returns a field with the number 0 if there is none. */
 static struct wire_field find(struct bytes message, uint32_t number,
@@ -203,8 +207,13 @@ static enum status write_options(struct bytes message, struct buf *to,
     fs_options_default(&parsed);
     if (st == ST_OK &&
         fs_options_parse(fields_text(to), &parsed, &why) != ST_OK) {
-        st = fault_set(reterr, ST_INVALID, "a volume attribute is invalid: %s",
-                       why.text);
+        /* Its list of options has many that a volume cannot set. */
+        char *list = strstr(why.text, "; the options are");
+        if (list != NULL) {
+            *list = '\0';
+        }
+        st = fault_set(reterr, ST_INVALID,
+                       "a volume attribute is invalid: %s; " VALUES, why.text);
     }
     return st;
 }

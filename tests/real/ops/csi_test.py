@@ -212,7 +212,7 @@ def the_driver_registers_and_its_calls_are_idempotent(base):
 def a_volume_has_only_the_rights_of_its_secret(base):
     with node(base) as n:
         secret, other = n.secret("shop/app", "--prefix", "/app/", "--read-only"), n.secret("bank/app", "--prefix", "/bank/")
-        for attributes, text in (({}, "no prefix"), ({"prefix": "/app"}, "prefix"),
+        for attributes, text in (({}, "no prefix"), ({"prefix": "/app"}, "ends with a slash"),
                                  ({"prefix": "/app/", "uid": "nobody-at-all"}, "uid"),
                                  ({"prefix": "/app/", "cache_dir": base + "/cache"}, "'cache_dir' is not supported"),
                                  ({"prefix": "/app/", "endpoints": n.member.url}, "'endpoints' is not supported"),
