@@ -43,8 +43,8 @@ driver:
   enabled: true
   # Pods give this name in their volumes. A second keelfs cluster needs another.
   name: csi.keelfs
-  # The cluster's client URLs, separated by commas. Default: this release's members.
-  endpoints: ""
+  # The cluster's client URLs, as a list. Default: this release's members.
+  endpoints: []
   kubeletDir: /var/lib/kubelet
   # How long a mount may take to restart. It must load its keys in half of this.
   timeout: 1m

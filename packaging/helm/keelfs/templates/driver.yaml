@@ -68,7 +68,7 @@ spec:
         {{- else }}
         args:
         - csi
-        - {{ $driver.endpoints | default (include "keelfs.endpoints" $) | quote }}
+        - {{ join "," $driver.endpoints | default (include "keelfs.endpoints" $) | quote }}
         - --name={{ $driver.name }}
         - --node=$(NODE)
         - --socket=/run/registry/{{ $driver.name }}.sock
