@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cmd/server/immutable.h"
+#include "lib/base/mount_table.h"
 
 /* The mount table has canonical paths. Only the parent is resolved, because the
  * last component may be the mount. */
@@ -35,8 +36,13 @@ static void unmount(const char *path)
 
 void csi_target_prepare(const char *path)
 {
-    char space[PATH_MAX];
+    char space[PATH_MAX], bind[PATH_MAX];
     path = canonical(path, space);
+    /* The kubelet makes a bind mount for each subPath. It replaces a missing
+     * one when the container restarts, but fails for ever on a dead one. */
+    while (mount_table_find_bind(path, bind) &&
+           umount2(bind, MNT_FORCE | MNT_DETACH | UMOUNT_NOFOLLOW) == 0) {
+    }
     unmount(path);
     (void)mkdir(path, 0755); /* the mount reports a missing directory */
     /* Not every filesystem has the attribute. */

@@ -5,9 +5,10 @@
 
 #include "lib/base/fault.h"
 
-/* Removes any keelfs mount there, and creates the directory. It is immutable
- * until csi_target_mounted(), so that a container that restarts meanwhile
- * cannot write to the node's disk in the volume's place. */
+/* Removes any keelfs mount there, with its bind mounts, and creates the
+ * directory. It is immutable until csi_target_mounted(), so that a container
+ * that restarts meanwhile cannot write to the node's disk in the volume's
+ * place. */
 void csi_target_prepare(const char *path);
 void csi_target_mounted(const char *path);
 /* Unmounts and removes the directory. A missing one is not an error. */

@@ -113,3 +113,24 @@ bool mount_table_find_keelfs(dev_t device, char ret_mount[PATH_MAX])
     table_close(&t);
     return found;
 }
+
+bool mount_table_find_bind(const char *point, char ret_mount[PATH_MAX])
+{
+    struct table t = table_open();
+    struct mount_entry e;
+    dev_t device = 0; /* no filesystem has this number */
+    bool found = false;
+    while (table_next(&t, &e)) {
+        if (strcmp(e.point, point) == 0) {
+            device = e.is_keelfs ? e.device : 0;
+        }
+    }
+    table_close(&t);
+    t = table_open();
+    while (!found && device != 0 && table_next(&t, &e)) {
+        found = e.device == device && strcmp(e.point, point) != 0 &&
+                snprintf(ret_mount, PATH_MAX, "%s", e.point) < PATH_MAX;
+    }
+    table_close(&t);
+    return found;
+}

@@ -32,4 +32,8 @@ bool mount_table_find_path(const char *path, char ret_mount[PATH_MAX]);
  * point, or "" if only subdirectories of that mount are bind-mounted here. */
 bool mount_table_find_keelfs(dev_t device, char ret_mount[PATH_MAX]);
 
+/* Returns true if the keelfs mount at `point`, or a part of it, is also mounted
+ * elsewhere, and sets ret_mount to one such mount point. */
+bool mount_table_find_bind(const char *point, char ret_mount[PATH_MAX]);
+
 #endif
