@@ -133,6 +133,21 @@ static void request(const struct mirror_leases *l, struct mirror_lease *lease,
                                 .holder = l->holder};
 }
 
+/* A path through busy directories takes a round trip for each of their names.
+ * If the first leases became idle before the last one arrived, every system
+ * call would start over. */
+static void keep_path(struct mirror_leases *l, struct bytes directory,
+                      int64_t now_ns)
+{
+    for (size_t i = 0; i < MIRROR_LEASES_MAX; i++) {
+        struct mirror_lease *lease = &l->slots[i];
+        if (now_ns < lease->needed_ns + IDLE_NS &&
+            bytes_starts_with(directory, buf_bytes(&lease->directory))) {
+            lease->needed_ns = now_ns;
+        }
+    }
+}
+
 void mirror_lease_begin(const struct mirror_request *req,
                         struct mirror_lease_request *q, struct kv_range *read)
 {
@@ -149,6 +164,7 @@ void mirror_lease_begin(const struct mirror_request *req,
     struct mirror_lease *lease = find(l, range);
     lease = lease != NULL ? lease : add(l, range);
     lease->needed_ns = q->sent_ns;
+    keep_path(l, range.directory, q->sent_ns);
     if (may_request(l, lease, q->sent_ns)) {
         request(l, lease, q, read);
     }

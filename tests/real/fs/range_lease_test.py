@@ -7,6 +7,8 @@ import itertools
 import os
 import subprocess
 import sys
+import threading
+import time
 import urllib.request
 
 import harness  # noqa: F401
@@ -225,6 +227,34 @@ def a_busy_file_slows_only_its_own_directory(base):
         requests_beside("/app/alive")
         os.rename(w + "/app", w + "/moved")
         expect(not os.path.exists(r + "/app"), "the old name of a renamed directory")
+
+
+@test(limit=180)
+def a_long_path_beside_a_busy_file_stays_leased(base):
+    """Each of the 20 names needs a lease of its own, and obtaining them all takes longer than a lease may be idle."""
+    def beat():
+        while not stop.wait(0.05):
+            calls.put(w + path + "/alive", b"%f" % time.time())
+
+    def is_quick():
+        calls.put(w + path + "/now", b"%f" % time.time())  # keeps the path busy, even if the thread is late
+        began = time.monotonic()
+        for _ in range(3):
+            os.stat(r + path + "/conf/file")
+        return time.monotonic() - began < 20 * 0.01
+
+    path, stop = "/d" * 20, threading.Event()
+    with served.Running(served.members_of(base, 1)) as members, \
+            mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "", 5) as r:
+        os.makedirs(w + path + "/conf")
+        calls.put(w + path + "/conf/file", b"")
+        writer = threading.Thread(target=beat)
+        writer.start()
+        try:
+            tap.wait_until(is_quick, 60, "three stats in fewer round trips than the path has names")
+        finally:
+            stop.set()
+            writer.join()
 
 
 @test(limit=180)
