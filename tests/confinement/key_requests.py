@@ -12,7 +12,7 @@ def _flags(a, probability, names):
 def _range(a, **fields):
     bounds = {name + "_revision": a.maybe(0.1, a.revision()) for name in ("min_mod", "max_mod", "min_create", "max_create")}
     return Message("RangeRequest", **{
-        **a.keys(), **bounds, **_flags(a, 0.2, "serializable keys_only count_only group_itself"),
+        **a.keys(), **bounds, **_flags(a, 0.2, "serializable keys_only count_only count_bounded group_itself"),
         **_flags(a, 0.6, "extended authors"), "limit": a.maybe(0.3, a.pick([1, 3, 4096])),
         "revision": a.maybe(0.3, a.revision()), "sort_order": a.maybe(0.2, a.pick([1, 2])),
         "sort_target": a.maybe(0.2, a.pick([1, 2, 3, 4])), **fields})
@@ -111,12 +111,16 @@ def put(a):
 
 
 def append(a):
-    """A put that continues an earlier value."""
+    """A put that continues an earlier value, or a patch that keeps its first byte."""
     key = a.key()
     base = a.state.items.get(key if a.chance(0.6) else a.pick(layout.API_FILES))
     operation = Message("RequestOp", request_put=Message("PutRequest", key=key, value=a.value()))
-    return [Request("Mount/Txn", Message("TxnRequest", success=[operation], behind=base.mod_revision if base else a.revision(),
-                                         behind_size=len(base.value) if base else 1))]
+    revision = base.mod_revision if base else a.revision()
+    kept = a.pick([{"behind": revision, "behind_size": len(base.value) if base else 1},
+                   {"behind": -revision, "behind_size": 1, "ranges": b"\0\0\1"}])
+    unchanged = [Message("Compare", target=2, key=key, mod_revision=revision)]
+    return [Request("Mount/Txn", Message("TxnRequest", compare=a.maybe(0.7, unchanged), success=[operation],
+                                         holder=a.maybe(0.5, 7), **kept))]
 
 
 def delete(a):
@@ -152,7 +156,7 @@ def watch(a):
     keys = a.keys() if a.chance(0.6) else {"key": layout.PREFIX, "range_end": layout.PREFIX_END}
     number = a.maybe(0.3, 7)
     create = Message("WatchCreateRequest", **keys, start_revision=a.pick([None, 1, 1, a.revision()]), watch_id=number,
-                     filters=a.maybe(0.2, [a.pick([0, 1])]), since_ns=a.maybe(0.2, a.time_ns()),
+                     filters=a.maybe(0.2, [a.pick([0, 1])]), since_ns=a.maybe(0.2, a.time_ns()), last=a.maybe(0.2, 2),
                      **_flags(a, 0.3, "progress_notify fragment no_values"),
                      **_flags(a, 0.6, "prev_kv extended authors feed with_locks"))
     later = [a.maybe(0.5, {"progress_request": Message("WatchProgressRequest")}),

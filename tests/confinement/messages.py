@@ -13,7 +13,7 @@ message PutRequest { bool keep_lease = 1003; }
 message RequestOp { Move move = 1001; }
 message Move { bytes source = 1; bytes target = 2; bool prefix = 3; bool keep_target = 4; bool exchange = 5;
   bool whole = 6; uint32 along = 7; bytes link_source = 8; }
-message TxnRequest { int64 behind = 1004; uint64 behind_size = 1005; }
+message TxnRequest { int64 behind = 1004; uint64 behind_size = 1005; uint64 holder = 1080; bytes ranges = 1090; }
 message LeaseGrantRequest { bool for_locks = 1001; }
 message MemberChangeRequest { repeated Change changes = 1; }
 message Change { uint32 op = 1; uint64 ID = 2; repeated string peerURLs = 3; bool isLearner = 4; }
