@@ -646,6 +646,12 @@ static void keep_some_memory(void)
     (void)mallopt(M_TOP_PAD, 4 << 20);
     (void)mallopt(M_MMAP_THRESHOLD, 4 << 20);
     (void)mallopt(M_TRIM_THRESHOLD, 32 << 20);
+    /* Each thread's own arena takes 64 MiB of address space, which the store's
+     * map needs under `ulimit -v`. */
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY) {
+        (void)mallopt(M_ARENA_MAX, 1);
+    }
 #endif
 }
 

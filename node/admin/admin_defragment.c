@@ -218,7 +218,7 @@ static void leave(struct upkeep *u, struct upkeep_op *op)
 static void disk_full(struct upkeep *u, struct upkeep_op *op)
 {
     if (!defragment_of(op)->switched) {
-        log_warn("defragmentation failed: the disk is full");
+        log_warn("defragmentation failed: the store is out of space");
         upkeep_give_up(u, op, ST_NO_SPACE);
     }
 }

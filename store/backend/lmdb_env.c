@@ -40,6 +40,12 @@ enum status lmdb_fault(struct fault *reterr, int error, const char *failure)
                          "address space left (ulimit -v)",
                          failure);
     }
+    if (error == ENOMEM) {
+        return fault_set(reterr, ST_IO,
+                         "%s: the process is out of memory, or out of address "
+                         "space (ulimit -v)",
+                         failure);
+    }
     enum status st = ST_IO;
     if (error == ENOSPC || error == EDQUOT) {
         st = ST_NO_SPACE;

@@ -96,6 +96,10 @@ def a_member_fits_into_a_small_address_space(_):
     m.command = m.command.replace("exec ", "exec prlimit --as=%d " % (8 << 30))
     m.start()
     m.run("put", "/a", "1")
+    m.run("defrag")
+    for line in pathlib.Path("/proc/%d/maps" % m.process.pid).read_text().splitlines():
+        start, end = (int(address, 16) for address in line.split()[0].split("-"))
+        expect("---p" not in line or end - start < 32 << 20, "unused address space is reserved: " + line)
     m.stop()
     os.truncate(m.root + "/var/lib/keelfs/store/data.mdb", 9 << 30)
     done = subprocess.run(["sh", "-c", m.command], env=m.environment, capture_output=True, text=True)
