@@ -18,6 +18,8 @@ static struct {
 #define FAKE(name) __typeof__(name) fake_##name __asm__("__wrap_" #name)
 FAKE(registry_get);
 FAKE(registry_list);
+FAKE(registry_select);
+FAKE(registry_list_members);
 FAKE(registry_members);
 FAKE(registry_delete);
 
@@ -50,6 +52,21 @@ enum status fake_registry_list(struct registry *r, const char *prefix,
         buf_append_byte(ret, 0);
     }
     return ST_OK;
+}
+
+/* Callers read each listed record again, so a longer list changes nothing. */
+enum status fake_registry_select(struct registry *r, const char *prefix,
+                                 registry_filter *is_wanted, const void *arg,
+                                 struct buf *ret)
+{
+    (void)is_wanted;
+    (void)arg;
+    return fake_registry_list(r, prefix, ret);
+}
+
+enum status fake_registry_list_members(struct registry *r, struct buf *ret)
+{
+    return fake_registry_list(r, RECORD_MACHINE, ret);
 }
 
 enum status fake_registry_members(struct registry *r,
