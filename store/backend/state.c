@@ -49,11 +49,14 @@ static size_t records_place(const struct state_records *r, const char *name)
 const struct buf *state_records_find(const struct state_records *r,
                                      const char *name)
 {
-    const size_t i = records_place(r, name);
-    if (i == r->count || strcmp(r->list[i].name, name) != 0) {
-        return NULL;
+    /* Each put looks up several records, most of which do not exist. */
+    for (size_t i = 0; i < r->count; i++) {
+        if (r->list[i].name[0] == name[0] &&
+            strcmp(r->list[i].name, name) == 0) {
+            return &r->list[i].value;
+        }
     }
-    return &r->list[i].value;
+    return NULL;
 }
 
 enum status state_records_set(struct state_records *r, const char *name,
