@@ -28,6 +28,9 @@ struct save_job {
     bool trim;                      /* after the sync, forget up to: */
     uint64_t trim_index, trim_term;
     bool tends; /* nothing to save: goes on making the next segment */
+    /* Whether the loop will sleep during the next job. If so, it first lets the
+     * other hooks send what they have. */
+    enum { SAVE_CONCURRENT, SAVE_YIELDS, SAVE_SLEEPS } pacing;
     /* The loop's state of an erasure, and the copy that a job advances. */
     struct wal_erasure erasure, erasure_step;
     enum status erasure_status, erasure_step_status;

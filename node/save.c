@@ -3,6 +3,10 @@
  * The WAL thread does both, because any write may stall and the loop must go
  * on. A leader's messages to its followers leave meanwhile, so all members sync
  * at once (dissertation section 10.2.1).
+ *
+ * Under a load of writes on a machine without a free core, the loop sleeps
+ * during a quick sync. Otherwise it would be woken for each request, and
+ * compete with the WAL thread and the peers for a core.
  */
 
 #include <stdlib.h>
@@ -16,6 +20,11 @@
 #define TEND_BYTES (256 * 1024)              /* saves wait for that */
 #define IDLE_NS    (10 * INT64_C(1000000))   /* without a sync */
 #define RETRY_NS   (1000 * INT64_C(1000000)) /* when the disk was full */
+
+/* The loop sleeps for at most this long, and only after a batch of at least so
+ * many entries whose sync took less. */
+#define SLEEP_NS          (2 * INT64_C(1000000))
+#define SLEEP_ENTRIES_MIN 4
 
 static bool is_vote_written(const struct save_job *j, uint64_t term,
                             uint64_t vote)
@@ -145,6 +154,18 @@ static void end_erasure_step(struct save_job *j)
     }
 }
 
+/* A single member gains nothing, because its loop has no peer to wait for. */
+static bool sleeping_pays(struct node *n)
+{
+    const struct save_job *j = &n->save;
+    size_t entries = 0;
+    for (size_t i = 0; i < j->count; i++) {
+        entries += j->messages[i].entries.count;
+    }
+    return entries >= SLEEP_ENTRIES_MIN && j->synced_ns < SLEEP_NS &&
+           n->peers != NULL && loop_is_crowded(n->loop);
+}
+
 static void saved(struct worker_job *job)
 {
     struct save_job *j = container_of(job, struct save_job, job);
@@ -161,6 +182,7 @@ static void saved(struct worker_job *job)
     if (j->synced_ns > 0) {
         times_note(&n->log_syncs, j->synced_ns);
         n->idle_ns = loop_now_ns() + IDLE_NS;
+        j->pacing = sleeping_pays(n) ? SAVE_YIELDS : SAVE_CONCURRENT;
     }
     for (size_t i = 0; i < j->count; i++) {
         if (j->status == ST_OK && !n->broken) {
@@ -261,6 +283,10 @@ bool node_save(struct node *n)
     if (j->count == 0 && replica_next_save_is_snapshot(n->replica)) {
         return node_install(n);
     }
+    if (j->pacing == SAVE_YIELDS && replica_has_save(n->replica)) {
+        j->pacing = SAVE_SLEEPS;
+        return true;
+    }
     const bool erases = prepare_erasure(n);
     gather(n);
     j->job = (struct worker_job){.run = carry_out, .done = saved};
@@ -276,9 +302,14 @@ bool node_save(struct node *n)
     if (!j->trim && !may_write(j) && j->erasure.phase == WAL_ERASURE_DONE) {
         carry_out(&j->job);
         saved(&j->job);
+        j->pacing = j->pacing == SAVE_SLEEPS ? SAVE_YIELDS : j->pacing;
         return true;
     }
     worker_run(n->wal_worker, &j->job);
+    if (j->pacing == SAVE_SLEEPS) {
+        worker_wait(n->wal_worker, loop_now_ns() + SLEEP_NS);
+    }
+    j->pacing = SAVE_CONCURRENT;
     return false;
 }
 

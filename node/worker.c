@@ -15,7 +15,7 @@ struct worker {
     struct timespec ran; /* the loop's: the thread's CPU time, as last seen */
 
     pthread_mutex_t mutex;
-    pthread_cond_t changed;
+    pthread_cond_t changed, finished;
     struct worker_job *job; /* under the mutex: NULL when idle */
     bool stop;              /* under the mutex */
 };
@@ -49,6 +49,7 @@ static void *worker_main(void *arg)
         /* The loop wants it for its next job. */
         (void)pthread_mutex_unlock(&w->mutex);
         loop_post(w->loop, &job->post);
+        (void)pthread_cond_signal(&w->finished);
         (void)pthread_mutex_lock(&w->mutex);
     }
     (void)pthread_mutex_unlock(&w->mutex);
@@ -62,9 +63,11 @@ enum status worker_new(struct loop *loop, const char *name, struct worker **ret,
     w->loop = loop;
     must(pthread_mutex_init(&w->mutex, NULL) == 0);
     must(pthread_cond_init(&w->changed, NULL) == 0);
+    must(pthread_cond_init(&w->finished, NULL) == 0);
     const int error = pthread_create(&w->thread, NULL, worker_main, w);
     if (error != 0) {
         (void)pthread_cond_destroy(&w->changed);
+        (void)pthread_cond_destroy(&w->finished);
         (void)pthread_mutex_destroy(&w->mutex);
         free(w);
         return fault_sys(reterr, error, "cannot start the %s thread", name);
@@ -88,6 +91,7 @@ void worker_free(struct worker *w)
         loop_post_cancel(w->loop, &w->out->post);
     }
     (void)pthread_cond_destroy(&w->changed);
+    (void)pthread_cond_destroy(&w->finished);
     (void)pthread_mutex_destroy(&w->mutex);
     free(w);
 }
@@ -105,6 +109,18 @@ void worker_run(struct worker *w, struct worker_job *job)
     (void)pthread_mutex_unlock(&w->mutex);
     /* Behind the unlock: who is woken wants the mutex at once. */
     (void)pthread_cond_signal(&w->changed);
+}
+
+void worker_wait(struct worker *w, int64_t until_ns)
+{
+    const struct timespec until = {.tv_sec = until_ns / 1000000000,
+                                   .tv_nsec = until_ns % 1000000000};
+    (void)pthread_mutex_lock(&w->mutex);
+    while (w->job != NULL &&
+           pthread_cond_clockwait(&w->finished, &w->mutex, CLOCK_MONOTONIC,
+                                  &until) == 0) {
+    }
+    (void)pthread_mutex_unlock(&w->mutex);
 }
 
 bool worker_is_busy(const struct worker *w)

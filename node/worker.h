@@ -29,6 +29,9 @@ void worker_free(struct worker *w);
 
 /* No job may be under way. */
 void worker_run(struct worker *w, struct worker_job *job);
+/* Sleeps until the job has run, but at most until that loop_now_ns(). Its
+ * done() is called from the loop as usual. */
+void worker_wait(struct worker *w, int64_t until_ns);
 /* True from worker_run() until the job's done() is called. */
 bool worker_is_busy(const struct worker *w);
 /* Returns true if the thread has a job, and has not run since the last call.

@@ -162,6 +162,11 @@ static void end_turn(struct loop *l)
 
 /* --- turns --- */
 
+bool loop_is_crowded(struct loop *l)
+{
+    return !loop_spin_pays(&l->spin, loop_now_ns());
+}
+
 /* Waits for descriptors, timers or posts, and serves the first two. */
 static void gather(struct loop *l, bool may_sleep)
 {

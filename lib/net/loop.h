@@ -73,6 +73,9 @@ bool loop_turns(const struct loop *l, size_t n, const char **ret_what,
  * afterwards inherit that.  loop_run() does so itself. */
 void loop_ask_for_short_turns(void);
 
+/* Whether the loop's thread has lately had to wait for a core. */
+bool loop_is_crowded(struct loop *l);
+
 /* CLOCK_MONOTONIC, read afresh. */
 int64_t loop_now_ns(void);
 /* CLOCK_BOOTTIME, which also runs during suspend. */

@@ -31,7 +31,7 @@ except ImportError:
     certs = None
 
 # These calls never sleep, except for the loop's own wait and futex. futex is used only for mutexes that are held
-# briefly, and for the bounded wait of lib/base/offload.h.
+# briefly, and for the bounded waits of lib/base/offload.h and node/save.c.
 HARMLESS = set("""epoll_wait epoll_pwait epoll_pwait2 epoll_ctl restart_syscall futex sched_yield timerfd_settime
     brk mmap munmap mremap mprotect madvise mincore clone clone3 rt_sigprocmask rt_sigaction rt_sigreturn sigaltstack
     clock_gettime gettimeofday time getrusage getrandom getpid gettid getuid geteuid getgid getegid prlimit64 prctl
