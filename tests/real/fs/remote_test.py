@@ -116,6 +116,7 @@ def calls_time_out_without_the_server_and_work_again_afterwards(base):
         server, mount = mounted(base, kind, mount_options="timeout=2s")
         cluster.retry(calls.put, mount.root + "/f", b"before")
         server.kill()
+        tap.settle(0.1)  # the write has renewed a range lease, which serves reads for up to 42 ms
         for call in (lambda: calls.read(mount.root + "/f"), lambda: os.listdir(mount.root),
                      lambda: calls.put(mount.root + "/g", b"v")):
             started = tap.clock()
