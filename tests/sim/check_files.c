@@ -96,8 +96,9 @@ static void check_read(struct sim *s, struct record *r, int64_t since,
         return;
     }
     /* A new file was still empty at the open. A read at its end then gets the
-     * bytes that were published since, as on a local disk. */
-    if (c != NULL && c->revision > until && is_being_made(s, r, r->key) &&
+     * bytes that were published since, as on a local disk. The call that
+     * committed `until` may itself have begun after the open. */
+    if (c != NULL && c->revision >= until && is_being_made(s, r, r->key) &&
         was_absent(all, r->key, since, until)) {
         r->listed[r->key] = VALUE_EMPTY;
         return;

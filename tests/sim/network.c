@@ -67,6 +67,13 @@ static bool is_broken(const struct sim *s, const struct flight *f,
     return f->sent_ns < s->linked_ns[f->from - s->members][to - s->members];
 }
 
+/* A connection ends with its process, so an emptied disk never gets a message
+ * that was sent to the real one. */
+static bool predates_disk(const struct flight *f, const struct member *to)
+{
+    return to->real_disk != NULL && f->sent_ns < to->up_since_ns;
+}
+
 static void arrive(struct sim *s, struct event *e)
 {
     struct flight *f = container_of(e, struct flight, event);
@@ -78,7 +85,7 @@ static void arrive(struct sim *s, struct event *e)
     bool waits = false;
     bool arrives =
         to != NULL && !to->gone && !f->is_lost && !from->muted &&
-        !s->cut[from - s->members][to - s->members] &&
+        !s->cut[from - s->members][to - s->members] && !predates_disk(f, to) &&
         (is_state || !topic_is_urgent(f->topic) || !is_broken(s, f, to));
     if (!arrives) {
         sim_count(s, SIM_FAULT_DROP);

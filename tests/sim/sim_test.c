@@ -124,6 +124,25 @@ TEST(sim, seeds_that_failed_once_stay_mended)
     EXPECT(runs > 0);
 }
 
+/* Seeds that failed with flags that kept.txt cannot express. */
+TEST(sim, an_open_of_a_new_file_may_precede_the_write_that_it_reads)
+{
+    struct sim_options o = options_of(1798535472165, 1);
+    struct sim_report r;
+    o.lessees = 3;
+    o.read_leases = true;
+    run_options(&o, &r);
+}
+
+TEST(sim, an_emptied_disk_gets_no_heartbeat_of_an_earlier_connection)
+{
+    struct sim_options o = options_of(122, 5);
+    struct sim_report r;
+    o.lessees = 3;
+    o.bad_machines = o.edits = true;
+    run_options(&o, &r);
+}
+
 /* ./dev test runs a quarter of the soak's seeds, from the SEED in meson.build.
  */
 static uint64_t share_of(uint64_t count)
