@@ -1,11 +1,15 @@
 """Simulated machines made of namespaces. Each has systemd, its own Debian (an overlay on shared folders) and an
 address on the test network, and can reach nothing else."""
 
+import fcntl
 import os
+import secrets
+import shutil
 import signal
 import subprocess
 import time
 
+import rig
 import tap
 
 # The host is protected: /proc/sys and /sys are read-only, and root has limited capabilities.
@@ -50,6 +54,19 @@ def cgroups():
     raise tap.Skip("there is no cgroup2 here")
 
 
+def debian(root, release, packages):
+    """Returns `root`, after installing a minimal Debian there unless an earlier or concurrent test has done so."""
+    with open(root + ".lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not os.path.exists(root):
+            rig.need_program("debootstrap")
+            shutil.rmtree(root + ".new", ignore_errors=True)
+            subprocess.run(["debootstrap", "--variant=minbase", "--include=" + packages, release, root + ".new"],
+                           check=True, stdout=subprocess.DEVNULL)
+            os.rename(root + ".new", root)
+    return root
+
+
 def copy_disk(machine, to):
     """Copies the files of a machine that is shut down."""
     subprocess.run(["cp", "-a", os.path.join(machine.place, "upper"), to], check=True)
@@ -67,7 +84,7 @@ class Machine:
             os.makedirs(os.path.join(self.place, part))
         if disk is not None:
             os.rename(disk, os.path.join(self.place, "upper"))
-        self.group = os.path.join(cgroups(), "keelfs-%d-%s" % (os.getpid(), name))
+        self.group = os.path.join(cgroups(), "keelfs-%s-%s" % (secrets.token_hex(4), name))
         self.boot()
         self.put("/etc/hosts", HOSTS)
 

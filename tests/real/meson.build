@@ -160,14 +160,16 @@ endforeach
 alone = ['cluster', 'hostile', 'large', 'growth']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
-  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs', 'units',
-  'page_race on two nodes', 'deploy_services', 'nfs', 'growth', 'chart', 'volumes', 'dist']
+  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs',
+  'page_race on two nodes', 'nfs', 'growth']
+# So do these, which download a Debian.
+online = ['units', 'deploy_services', 'chart', 'volumes', 'dist']
 
 foreach path, how : real_tests
   name = path.split('/')[1]
   test('real ' + name, python3, args: [files(path.split(' ')[0] + '_test.py'), how[1]],
     env: real_env, depends: real_needs, protocol: 'tap',
-    suite: name in soak ? ['real', 'soak'] : 'real',
+    suite: ['real'] + (name in soak + online ? ['soak'] : []) + (name in online ? ['online'] : []),
     timeout: how[0], is_parallel: name not in alone,
     priority: how[0])
 endforeach

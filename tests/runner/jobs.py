@@ -14,8 +14,8 @@ import time
 # Tests of real processes mostly wait; the others compute.
 LANES = {"real": 3 * len(os.sched_getaffinity(0)), "compute": len(os.sched_getaffinity(0))}
 # A server looks at all processes in /proc, so tests must not see each other's. The shell stays as process 1.
-ISOLATION = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc",
-             "sh", "-c", 'ip link set lo up && "$@"; exit $?', "sh"]
+OWN_PROCESSES = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh"]
+OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 GRACE_SECONDS = 10  # between SIGINT and SIGKILL
 
 
@@ -29,14 +29,16 @@ class Job:
     real: bool = False   # it starts servers or mounts
     alone: bool = False  # nothing else may run meanwhile
     after: "Job" = None  # a build that it needs
+    online: bool = False  # it downloads packages, and makes the networks of its servers itself
 
 
 @functools.lru_cache(maxsize=None)
-def isolation():
+def isolation(online):
     """Returns the command prefix that isolates a test. Without permission for that, tests share the machine's ports
     and /proc."""
+    prefix = OWN_PROCESSES if online else OWN_NETWORK + OWN_PROCESSES
     try:
-        return ISOLATION if subprocess.run([*ISOLATION, "true"], stderr=subprocess.DEVNULL).returncode == 0 else []
+        return prefix if subprocess.run([*prefix, "true"], stderr=subprocess.DEVNULL).returncode == 0 else []
     except FileNotFoundError:
         return []
 
@@ -66,7 +68,7 @@ def execute(job, stop):
     entry = {"name": job.name, "result": "ERROR", "returncode": -1, "stdout": "", "stderr": "", "seconds": 0, "cpu": 0}
     with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
         try:
-            process = subprocess.Popen((isolation() if job.real else []) + job.command, cwd=job.directory,
+            process = subprocess.Popen((isolation(job.online) if job.real else []) + job.command, cwd=job.directory,
                                        env={**os.environ, **job.env}, stdin=subprocess.DEVNULL, stdout=out, stderr=err,
                                        start_new_session=True)
         except OSError as error:

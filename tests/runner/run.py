@@ -64,7 +64,8 @@ def test_job(test, build, after, soak):
     # Freed memory is overwritten, except where that would mostly slow down compilers, linters and browsers.
     perturb = {"MALLOC_PERTURB_": "165"} if soak or test["cmd"][0].startswith(build + "/") else {}
     return jobs.Job(test["name"], test["cmd"], test["workdir"] or build, test["timeout"] * HANG_FACTOR,
-                    {**COMMON_ENV, **perturb, **test["env"]}, "real" in suites(test), soak and not test["is_parallel"], after)
+                    {**COMMON_ENV, **perturb, **test["env"]}, "real" in suites(test), soak and not test["is_parallel"], after,
+                    "online" in suites(test))
 
 
 def plan(options, soak):

@@ -6,7 +6,7 @@ that it reaches every node; mounts stay where they are.
 """
 
 import ctypes
-import os
+import secrets
 import subprocess
 
 import tap
@@ -23,7 +23,7 @@ def run(*command, text=None):
 
 class Wires:
     def __init__(self, count):
-        self.prefix = "kt%d" % os.getpid()
+        self.prefix = "kt" + secrets.token_hex(4)  # tests in different PID namespaces have the same PIDs
         self.count = count
         self.own = open("/proc/self/ns/net")
         self.made = []

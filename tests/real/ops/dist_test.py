@@ -64,14 +64,7 @@ def unpacked(base, architecture):
 
 
 def debian(release):
-    root = build_directory() / ("plain-" + release)
-    if not root.exists():
-        rig.need_program("debootstrap")
-        shutil.rmtree("%s.new" % root, ignore_errors=True)
-        subprocess.run(["debootstrap", "--variant=minbase", "--include=" + PROGRAMS, release, "%s.new" % root],
-                       check=True, stdout=subprocess.DEVNULL)
-        os.rename("%s.new" % root, root)
-    return str(root)
+    return machines.debian(str(build_directory() / ("plain-" + release)), release, PROGRAMS)
 
 
 def make_network():
@@ -135,6 +128,7 @@ def the_arm64_program_opens_the_data_of_all_releases(base):
     launcher = pathlib.Path(base, "keelfs")
     launcher.write_text('#!/bin/sh\nexec qemu-aarch64 "%s" "$@"\n' % (unpacked(base, "arm64") / "keelfs"))
     launcher.chmod(0o755)
+    ports.own_network()
     names = ["what one node stored opens", "what three members stored opens",
              "a snapshot of an earlier release is restored",
              "attributes large values and users of an earlier release open"]

@@ -10,7 +10,6 @@ import os
 import pathlib
 import platform
 import re
-import shutil
 import subprocess
 import time
 
@@ -95,17 +94,10 @@ WantedBy=multi-user.target
 def debian(packages):
     if package_test.LOWER:
         return package_test.LOWER
-    root = os.path.join(build_directory(), "debian-root")
-    if not os.path.exists(root):
-        rig.need_program("debootstrap")
-        depends = subprocess.check_output(["dpkg-deb", "-f", packages[0], "Depends"], text=True)
-        shutil.rmtree(root + ".new", ignore_errors=True)
-        subprocess.run(["debootstrap", "--variant=minbase",
-                        "--include=" + ",".join([PROGRAMS, *re.findall(r"\blib[\w.-]+", depends)]),
-                        platform.freedesktop_os_release()["VERSION_CODENAME"], root + ".new"],
-                       check=True, stdout=subprocess.DEVNULL)
-        os.rename(root + ".new", root)
-    return root
+    depends = subprocess.check_output(["dpkg-deb", "-f", packages[0], "Depends"], text=True)
+    return machines.debian(os.path.join(build_directory(), "debian-root"),
+                           platform.freedesktop_os_release()["VERSION_CODENAME"],
+                           ",".join([PROGRAMS, *re.findall(r"\blib[\w.-]+", depends)]))
 
 
 def current_packages(base):
