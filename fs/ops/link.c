@@ -151,13 +151,11 @@ static void linked(struct fs_call *c)
     }
 }
 
-/* Whether both names are ordinary keys of a keelfs cluster. */
+/* Whether the file is an ordinary key of a keelfs cluster. */
 static bool store_can_link(const struct fs_call *c)
 {
-    const struct bytes to = buf_bytes(&c->target.key);
     return !c->fs->plain && c->node->state == FS_NODE_STORED &&
-           !fs_key_is_marker(fs_node_key(c->node)) &&
-           !fs_local_hides(c->fs, to) && !fs_local_takes(c->fs, to, 0);
+           !fs_key_is_marker(fs_node_key(c->node));
 }
 
 /* Publishes buffered writes first, so that the new name appears with them. */
@@ -165,6 +163,12 @@ static void attempt(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     if (fs_publish_waits(c, n, fs_writing_published(n), attempt)) {
+        return;
+    }
+    const struct bytes to = buf_bytes(&c->target.key);
+    /* After a delayed rename, the store still has a key of the new name. */
+    if (store_can_link(c) && fs_hold_find(c->fs, to) != NULL &&
+        fs_waits_for_holds(c, to, attempt)) {
         return;
     }
     struct fs_writing *w = fs_writing_waiting(n);
@@ -175,7 +179,7 @@ static void attempt(struct fs_call *c)
         fs_reply_errno(c, fs_call_is_stale(c) || c->by_path ? ESTALE : ENOENT);
     } else if (fs_target_is_pending(c->fs, &c->target)) {
         fs_reply_errno(c, EEXIST);
-    } else if (!store_can_link(c)) {
+    } else if (!store_can_link(c) || fs_local_takes(c->fs, to, 0)) {
         copy_or_refuse(c);
     } else {
         begin_txn(c);

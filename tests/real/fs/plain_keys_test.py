@@ -198,6 +198,13 @@ def a_backup_that_no_save_follows_becomes_a_key(base):
             expect_equal((os.listdir(app.root), calls.read(app.root + "/f~")), (["f~"], b"1\n"))
 
 
+@test(limit=120)
+def a_name_that_was_just_renamed_to_a_backup_can_be_linked(base):
+    with Application(base, "member", None) as app:
+        run("echo new >a; echo old >b; mv b b~; ln a b; test a -ef b", app.root)
+        expect_equal([app.value("/b"), calls.read(app.root + "/b~")], ["new", b"old\n"])
+
+
 def tree_of(root):
     return {os.path.join(folder, name)[len(root):]: (os.stat(os.path.join(folder, name)).st_mode,
                                                      name in files and calls.read(os.path.join(folder, name)))
