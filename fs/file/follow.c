@@ -111,7 +111,7 @@ static bool follows_pages(const struct fs_handle *h, enum fs_use use)
 {
     const struct fs_node *n = h->node;
     return n->mod_revision > h->pinned_revision && !is_written(h) &&
-           fs_node_exists(n) && fs_pages_in(n) != NULL &&
+           fs_node_exists(n) && fs_pages_decide_seeks(n) &&
            (use == FS_USE_SEEK || (use == FS_USE_STAT && is_mapped(h))) &&
            (h->reading->read_ns == 0 ||
             (n->size > pinned_size(h) &&

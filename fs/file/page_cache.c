@@ -103,11 +103,15 @@ bool fs_page_cache_guard_size(const struct fs_handle *h, uint32_t thread,
     const bool cuts_mapping = fs_page_cache_cuts_mapping(n, size);
     if (p == NULL && is_seek && cuts_mapping) {
         p = fs_pages_of(h->fs, n, n->id);
+        p->is_temporary = true;
     }
-    if (p != NULL && size < p->size.given && is_seek && lowers_size(h) &&
-        !fs_kernel_size_exceeds_file(p)) {
+    const bool has_pages = fs_pages_decide_seeks(n);
+    if (p != NULL && is_seek &&
+        (has_pages ? size < p->size.given && lowers_size(h) &&
+                         !fs_kernel_size_exceeds_file(p)
+                   : size != p->size.given)) {
         fs_kernel_size_lower(p, thread, size);
-        if (cuts_mapping) {
+        if (cuts_mapping || !has_pages) {
             fs_pages_discard(p); /* the worker restores the size */
         }
         return true;

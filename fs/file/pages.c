@@ -38,6 +38,12 @@ struct fs_pages *fs_pages_in(const struct fs_node *n)
     return p != NULL && p->fs->helpers != NULL ? p : NULL;
 }
 
+bool fs_pages_decide_seeks(const struct fs_node *n)
+{
+    const struct fs_pages *p = fs_pages_in(n);
+    return p != NULL && !(p->is_temporary && list_is_empty(&p->size.waiters));
+}
+
 struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id)
 {
     struct fs_pages *p = find_in(n, id);
@@ -85,7 +91,8 @@ void fs_pages_fini(struct fs *fs)
 /* Whether a worker is about to give the kernel the file's new size. */
 static bool is_resizing(const struct fs_pages *p)
 {
-    return fs_kernel_size_lags(p->node) && fs_node_exists(p->node) &&
+    return (p->is_temporary || fs_kernel_size_lags(p->node)) &&
+           fs_node_exists(p->node) &&
            (fs_pages_have_worker(p) || p->revision != p->node->mod_revision);
 }
 

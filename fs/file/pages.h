@@ -98,6 +98,9 @@ struct fs_pages *fs_pages_find(struct fs *fs, uint64_t id);
 /* Returns the state for the inode's own ID. Returns NULL if there is none, or
  * if the mount has no workers that could drop the pages. */
 struct fs_pages *fs_pages_in(const struct fs_node *n);
+/* Whether a seek to the end gets the size of the page cache, not that of its
+ * handle. */
+bool fs_pages_decide_seeks(const struct fs_node *n);
 /* Like fs_pages_find(), but creates the state if there is none. */
 struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id);
 /* Frees the state that is no longer needed after a handle was freed or a drop

@@ -214,7 +214,7 @@ void fs_getattr_reply(struct fs_call *c)
         reply_for_handle(c);
         return;
     }
-    if (fs_pages_in(c->node) != NULL && fs_handle_size(h) != c->node->size) {
+    if (fs_pages_decide_seeks(c->node) && fs_handle_size(h) != c->node->size) {
         fs_handle_sought_newer(h);
     }
     fs_seek_prepare(c, reply_for_handle);

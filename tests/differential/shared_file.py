@@ -181,6 +181,8 @@ class Episode:
         self.must_be_stored(len(self.history) - 1)
 
     def closed(self, d):
+        for other in self.held(d.process).values():  # the rewrite goes on through the descriptors that have edited it
+            other.rewrites |= d.rewrites and other.edited
         replacement = self.replacements.get(d.process)
         if replacement is not None:
             replacement.editors.discard(d)

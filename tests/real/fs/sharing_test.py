@@ -158,6 +158,29 @@ def a_close_does_not_undo_a_later_synced_replacement(tree):
         expect_equal(read(other), b"second")
 
 
+@test(plain=True)
+def emptying_an_empty_file_undoes_an_open_replacement(tree):
+    with siblings(tree, "emptied", b"old") as (path, other, a, b):
+        first = a(os.open, path, O_WRONLY | O_TRUNC)
+        b(put, path, b"")
+        a(os.write, first, b"first")
+        second = b(os.open, path, O_WRONLY | O_TRUNC)
+        a(os.close, first)
+        b(os.close, second)
+        expect_equal(read(other), b"")
+
+
+@test()
+def a_readers_seek_to_the_end_keeps_its_version_among_three(tree):
+    with siblings(tree, "three", b"0123456789") as (path, _, a, b):
+        reader = a(os.open, path, O_RDONLY)
+        expect_equal(a(os.read, reader, 2), b"01")
+        b(put, path, b"committed later")
+        b(os.write, b(os.open, path, O_RDWR | O_APPEND), b", and unpublished")
+        for _ in range(3):
+            expect_equal([a(os.lseek, reader, 0, SEEK_END), a(os.pread, reader, 2, 5)], [10, b"56"])
+
+
 @test()
 def overlapping_rewrites_do_not_mix(tree):
     for name, value in (("full", b"old"), ("empty", b""), ("new", None)):
