@@ -223,7 +223,7 @@ def lock_files(m, member, root, n):
             fcntl.flock(fds[-1], fcntl.LOCK_EX)
     with m.step("holding them for 4 seconds"):
         time.sleep(4)
-    with m.step("100 writes beside them", CONSTANT):
+    with m.step("100 writes under them"):  # a write is checked against every lock of the mount (LIMITS.md)
         run("sh", "-c", 'for i in $(seq 100); do echo $i >"$0"; done', root + "/other")
     with m.step("unlocking"):
         for fd in fds:
