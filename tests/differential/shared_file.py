@@ -7,6 +7,7 @@ Every edit is also made on a local disk, which gives the expected contents. The 
   fsync or its last close publishes it.
 - Others' edits during a replacement keep their place, but their appends are never overwritten. A write after a seek to
   the end is an append too. Of two replacements, the one that is published last stays.
+- A writable descriptor that is reading the file from its start may finish that value when another process replaces it.
 - Other descriptors show committed values, never go back, and keep one value until they reach its end.
 - The store holds only contents that the working copy had, and is up to date after an fsync or a last close."""
 
@@ -37,6 +38,8 @@ class Descriptor:
         self.rewrites = False  # it has emptied a file that was empty
         self.unread = not self.writes
         self.sought_end = 0  # where a seek to the end has left it during a replacement
+        self.read_to = 0  # the end of its reads from the start of the file; None after a read elsewhere
+        self.finishes = None  # the replaced value that a writable descriptor may go on reading
         # For a read-only descriptor: indexes into Episode.history.
         self.oldest = oldest
         self.pinned = None  # the versions that fit the reads so far, while it has not reached the end
@@ -167,6 +170,9 @@ class Episode:
         value = self.judge.subject.get(self.key)
         if value not in choices:
             raise Differs("results: a replacement is not published whole", f"{short(value, 200)}, not {short(choices[0], 200)}")
+        for d in self.descriptors.values():
+            if d.writes and d.process != process and d.read_to and d.finishes is None:
+                d.finishes = self.history[-1]
         self.advance(process, value)
         self.must_be_stored(len(self.history) - 1)
         for other in self.held(process).values():
@@ -214,9 +220,16 @@ class Episode:
         """Whether read-only descriptors of the process may show the working copy."""
         return process in self.last_edit or any(d.writes for d in self.held(process).values())
 
+    def continues_pass(self, d, operation, arguments):
+        """The kernel does not say which descriptor an fstat is for, so it may be taken for another's."""
+        return operation == "pread" and int(arguments[1]) == d.read_to or operation == "fsync" or \
+            operation == "fstat" and any(not other.writes for other in self.held(d.process).values())
+
     def check_read(self, process, d, operation, result, size, offset):
         if d.writes or self.shows_own_edits(process):
             choices = [view[offset:offset + size] for view in self.views(process)]
+            if d.finishes is not None:
+                choices.append(d.finishes[offset:offset + size])
             if result not in choices:
                 raise Differs(f"results: {operation} by a writer: wrong answer",
                               f"{short(result, 200)}, not {short(choices[0], 200)}")
@@ -234,6 +247,8 @@ class Episode:
     def check_size(self, process, d, operation, result):
         if d is not None and d.writes or self.shows_own_edits(process):
             who, sizes = "a writer", set(map(len, self.views(process)))
+            if d is not None and d.finishes is not None:
+                sizes.add(len(d.finishes))
         else:
             # A reader may get the size of any version that is open, but not that of a replacement.
             oldest = min([self.published, *(other.oldest for other in self.descriptors.values() if not other.writes)])
@@ -268,6 +283,8 @@ class Episode:
         result = self.judge.actors.run(c.mount, self.path, operation, c.arguments)
         if operation == "close":
             del self.descriptors[c.arguments[0]]
+        elif d is not None and not self.continues_pass(d, operation, arguments):
+            d.finishes = None
         if isinstance(result, Failed) or operation in ("write", "pwrite") and result != int(arguments[0]):
             raise Differs(f"results: {operation} fails", str(result))
         if operation == "open":
@@ -288,7 +305,9 @@ class Episode:
             self.committed.add(self.history[-2])  # another user's writes get a revision of their own first
         if operation == "pread":
             d.unread = False
-            self.check_read(process, d, operation, result, *map(int, arguments))
+            size, offset = map(int, arguments)
+            self.check_read(process, d, operation, result, size, offset)
+            d.read_to = offset + len(result) if offset in (0, d.read_to) else None
         elif operation == "cat":
             self.check_read(process, Descriptor(process, os.O_RDONLY, self.published), operation, result, sys.maxsize, 0)
         elif operation in ("stat", "fstat", "seek_end"):
