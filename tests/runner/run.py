@@ -135,7 +135,7 @@ def test(options, log):
 
 
 def soak(options, log):
-    """Rounds of all tests in random order, each with a new seed: one round, or as many as the time allows."""
+    """One round of all tests with a new seed, or as many rounds in random order as the time allows."""
     builds, tests = plan(options, soak=True)
     jobs.run(builds, log.build_ended)
     jobs.LANES.update(real=len(os.sched_getaffinity(0)) + 1, compute=1)  # elapsed times are checked
@@ -144,7 +144,10 @@ def soak(options, log):
     while tests and time.monotonic() < end:
         print("a round with SEED=%d" % seed, flush=True)
         round_ = [dataclasses.replace(job, after=None, env={**job.env, **SOAK_ENV, "SEED": str(seed)}) for job in tests]
-        random.Random(seed).shuffle(round_)
+        if options.minutes:
+            random.Random(seed).shuffle(round_)
+        else:  # a test that runs alone waits for all others, so those come last
+            round_.sort(key=lambda job: job.alone)
         left = jobs.run(round_, log.test_ended, lambda: time.monotonic() < end)
         if left:
             print("the time is over; not started in this round: " + ", ".join(sorted(job.name for job in left)))
