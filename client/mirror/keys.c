@@ -216,7 +216,8 @@ bool mirror_is_version(const struct mirror_entry *e, const struct kv_item *item)
            e->version == item->version && e->lease == item->lease &&
            e->size == item->value_size && e->sum == item->value_sum &&
            (item->ino == 0 ||
-            bytes_equal(payload_bytes(e->attrs), item->attrs));
+            (e->mtime_ns == item->mtime_ns &&
+             bytes_equal(payload_bytes(e->attrs), item->attrs)));
 }
 
 static struct mirror_entry *entry_new(struct mirror_keys *k, struct bytes key)

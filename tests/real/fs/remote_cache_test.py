@@ -321,6 +321,27 @@ def a_restore_replaces_the_cache(base):
         expect_equal(tree(site.root), {"f": b"anew", "made": b"1"})
 
 
+@test(limit=120)
+def a_restore_is_noticed_although_revision_size_and_checksum_are_equal(base):
+    lost, anew = "vrsvxkqp", "edknxurb"  # with the same CRC-32C
+    with Site(base) as site:
+        site.run("put /app/f old")
+        site.server.stop()
+        shutil.copytree(site.server.data, base + "/backup")
+        site.server.start()
+        site.run("put /app/f " + lost)
+        site.mount.start()
+        site.reboot_offline()
+        shutil.rmtree(site.server.data)
+        os.rename(base + "/backup", site.server.data)
+        os.kill(site.mount.pid, signal.SIGSTOP)
+        site.server.start()
+        site.run("put /app/f " + anew)
+        os.kill(site.mount.pid, signal.SIGCONT)
+        wait_stale(site.mount, False)
+        tap.wait_until(lambda: tree(site.root) == {"f": anew.encode()}, 10, "the value after the restore")
+
+
 @test(limit=180, soak="many restarts")
 def a_crash_leaves_one_revision_that_is_not_older_than_any_shown(base):
     group, endpoints = three_members(base)
