@@ -555,6 +555,7 @@ void fs_node_end(struct fs *fs, struct fs_node *n, enum fs_node_state state)
     n->record.changed_ns = fs->event_ns > fs_ctime_of(n)
                                ? fs->event_ns
                                : fs_clock_next(fs, fs_ctime_of(n));
+    n->ended_in = fs_node_exists(n) ? fs->event_revision : n->ended_in;
     n->state = fs_node_is_gone(n) ? n->state : state;
     if (!n->directory) {
         n->ino = 0; /* it may live on, as what replaced the file */
@@ -568,6 +569,12 @@ void fs_node_rewrite(struct fs_node *n, uint64_t size)
     n->state = fs_node_is_unnamed(n) ? n->state : FS_NODE_REWRITTEN;
     n->size = size;
     n->mod_revision++;
+    n->ended_in = 0;
+}
+
+int64_t fs_node_value_revision(const struct fs_node *n)
+{
+    return n->ended_in > n->mod_revision ? n->ended_in - 1 : n->mod_revision;
 }
 
 void fs_node_invalidate(struct fs *fs, const struct fs_node *n)

@@ -115,7 +115,8 @@ struct fs_node {
 
     /* What is known of the key. */
     int64_t create_revision, mod_revision;
-    int64_t version;              /* 0: not known, as after a handover */
+    int64_t ended_in; /* the revision that removed it; 0: not known */
+    int64_t version;  /* 0: not known, as after a handover */
     int64_t mtime_ns, written_ns; /* as in kv_item */
     uint64_t size;
     uint32_t sum;  /* of the value; of a directory's own time */
@@ -220,6 +221,9 @@ static inline bool fs_node_is_unnamed(const struct fs_node *n)
 
 /* The value of a removed file, if the mount has it. Borrows from the node. */
 bool fs_node_last_item(const struct fs_node *n, struct kv_item *ret);
+/* Returns the revision at which to read the inode's value. For a removed file
+ * it is the one before the removal, which is compacted last. */
+int64_t fs_node_value_revision(const struct fs_node *n);
 /* Takes over the caller's reference; NULL is the empty value. */
 void fs_node_set_last_value(struct fs *fs, struct fs_node *n,
                             struct payload *value);

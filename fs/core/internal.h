@@ -225,7 +225,8 @@ struct fs {
     int64_t wall_offset_ns;
     int64_t newest_ns; /* the latest time seen or given: fs/core/times.h */
     int64_t event_ns;  /* commit time of the revision being applied; else 0 */
-    int64_t seen_revision; /* the inode table has the names of this one */
+    int64_t event_revision; /* that revision; 0 if it summarizes missed ones */
+    int64_t seen_revision;  /* the inode table has the names of this one */
     int64_t started_wall_ns;
     uint32_t write_max;
     bool mounted;

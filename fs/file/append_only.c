@@ -92,7 +92,7 @@ static void fetched(struct fs_call *c)
     /* The revision that has the file's newest value; 0 means the current
      * revision. */
     const int64_t newest =
-        fs_node_is_removed(c->node) ? c->node->mod_revision : 0;
+        fs_node_is_removed(c->node) ? fs_node_value_revision(c->node) : 0;
     const bool is_newest = range->revision == newest;
     if (!fs_call_has_handle(c) || fs_handle_before(h)->size == 0) {
         /* Restart the operation, which fetches again if necessary. */
@@ -116,7 +116,8 @@ static void fetched(struct fs_call *c)
         item.mod_revision = revision_of(h);
     }
     if (has || (is_newest && item.mod_revision != 0 && is_unread_writer(h) &&
-                fs_ino_of(&item) == c->node->ino)) {
+                (newest == 0 ? fs_ino_of(&item) == c->node->ino
+                             : item.mod_revision == c->node->mod_revision))) {
         /* The open has not counted the value. */
         const bool fits =
             h->writing != NULL || !is_unread_writer(h) ||

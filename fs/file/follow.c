@@ -432,7 +432,7 @@ void fs_handle_move(struct fs_call *c, struct fs_handle *h, enum fs_use use,
     range->serializable =
         c->fs->options.consistency == FS_SERIALIZABLE || use == FS_USE_NAME;
     if (lacks_last_value(h)) { /* if that is compacted, the view stays */
-        range->revision = h->node->mod_revision;
+        range->revision = fs_node_value_revision(h->node);
         range->serializable = true;
     }
     fs_call_ask(c, got);

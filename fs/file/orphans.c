@@ -63,7 +63,7 @@ static void fetch_next(struct fs_request *r)
             r->call.timeout_ms = fs->options.timeout_ms;
             r->range.spec =
                 (struct kv_range_spec){.keys = {.key = buf_bytes(&o->key)},
-                                       .revision = n->mod_revision,
+                                       .revision = fs_node_value_revision(n),
                                        .serializable = true};
             fs_request_send(r);
         }
@@ -75,7 +75,10 @@ static void on_value(struct fs_request *r, enum status st)
 {
     struct fs_orphans *o = r->fs->orphans;
     struct fs_node *n = wanted(r->fs, o->fetched);
-    if (st == ST_OK && n != NULL && r->range.result.items_count > 0) {
+    /* A noopen mount may have missed puts before the one that ended the inode.
+     */
+    if (st == ST_OK && n != NULL && r->range.result.items_count > 0 &&
+        r->range.result.items[0].mod_revision <= n->mod_revision) {
         fs_node_set_last_value(r->fs, n,
                                payload_copy_of(r->range.result.items[0].value));
     }
@@ -136,7 +139,7 @@ void fs_orphan_read(struct fs_call *c,
         return;
     }
     struct kv_range_spec *range = fs_call_read(c, c->node);
-    range->revision = c->node->mod_revision;
+    range->revision = fs_node_value_revision(c->node);
     range->serializable = true;
     c->with_item = next;
     fs_call_ask(c, on_read);

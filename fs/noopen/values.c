@@ -70,7 +70,7 @@ static void on_value(struct fs_call *c);
 static void fetch(struct fs_call *c)
 {
     struct kv_range_spec *range = fs_call_read(c, c->node);
-    range->revision = c->flags++ == 0 ? 0 : c->node->mod_revision;
+    range->revision = c->flags++ == 0 ? 0 : fs_node_value_revision(c->node);
     range->serializable = true;
     fs_call_ask(c, on_value);
 }
@@ -97,7 +97,7 @@ static void on_value(struct fs_call *c)
         reply_slice(c);
     } else if (st != ST_OK && st != ST_COMPACTED && st != ST_FUTURE_REVISION) {
         fs_reply_status(c, st);
-    } else if (requested != n->mod_revision) {
+    } else if (requested != fs_node_value_revision(n)) {
         /* Retry at the inode's revision, which a rename or chmod may have
          * changed. */
         fetch(c);

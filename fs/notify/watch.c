@@ -71,7 +71,9 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
                                 .own = fs_is_maker(feed->fs, watch->maker),
                                 .raised =
                                     watch->maker == fs_maker(feed->fs, false)};
+        bool summarizes = false;
         while (i < count && events[i].item.mod_revision == t.revision) {
+            summarizes |= events[i].summary;
             if (feed->fs->plain) { /* stock etcd has no modes */
                 fs_note_lost_mode(feed->fs, &events[i].item);
             }
@@ -79,6 +81,7 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
             i++;
             t.count++;
         }
+        feed->fs->event_revision = summarizes ? 0 : t.revision;
         feed->fs->event_ns = events[i - 1].item.mtime_ns;
         feed->is_taking = true;
         fs_revision_take(&t);
@@ -87,7 +90,7 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
             note_unanswered(feed, &t);
         }
         feed->revision = t.revision;
-        feed->fs->event_ns = 0;
+        feed->fs->event_revision = feed->fs->event_ns = 0;
         feed->fs->seen_revision = t.revision;
     }
 }

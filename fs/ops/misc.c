@@ -138,7 +138,7 @@ static void ask_target(struct fs_call *c)
         return;
     }
     struct kv_range_spec *range = fs_call_read(c, n);
-    range->revision = gone ? n->mod_revision : 0;
+    range->revision = gone ? fs_node_value_revision(n) : 0;
     range->serializable = gone || c->fs->options.consistency == FS_SERIALIZABLE;
     fs_call_ask_or_fail(c, got_target);
 }

@@ -338,7 +338,7 @@ static void read_step(struct fs_call *c)
     } else {
         /* This mount has received the revision, so no quorum is needed. */
         struct kv_range_spec *range = fs_call_read(c, n);
-        range->revision = fs_node_is_gone(n) ? n->mod_revision : 0;
+        range->revision = fs_node_is_gone(n) ? fs_node_value_revision(n) : 0;
         range->serializable = true;
         fs_call_ask(c, fetched);
     }

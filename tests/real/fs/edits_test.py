@@ -176,6 +176,31 @@ def a_rewrite_is_not_a_patch_of_an_older_value_with_the_same_checksum(base):
 
 
 @test(limit=200)
+def a_removed_file_stays_readable_if_it_is_older_than_the_last_compaction(base):
+    value = random.Random(tap.SEED).randbytes(256 * KB)
+    with mounts(base) as (server, _, a, b), contextlib.ExitStack() as files:
+        for name in "removed", "replaced", "appended", "path":
+            calls.put(b + "/" + name, value)
+        os.symlink("target", b + "/link")
+        unread = [files.enter_context(open(a + "/" + name, "r+b")) for name in ("removed", "replaced", "appended")]
+        path, link = (os.open(a + name, os.O_PATH | os.O_NOFOLLOW) for name in ("/path", "/link"))
+        files.callback(os.close, path)
+        files.callback(os.close, link)
+        with open(b + "/appended", "ab") as f:
+            f.write(b"more")
+        calls.put(b + "/new", b"new")
+        keelfs(server, "compaction", "--physical", str(calls.revision(b)))
+        os.unlink(a + "/removed")
+        os.rename(b + "/new", b + "/replaced")
+        for name in "appended", "path", "link":
+            os.unlink(b + "/" + name)
+        expect_equal(os.listdir(a), ["replaced"])
+        expect([f.read(len(value)) for f in unread] == [value] * 3, "the values of the open files")
+        expect(calls.read("/proc/self/fd/%d" % path) == value, "the value of the O_PATH descriptor")
+        expect_equal(os.readlink("", dir_fd=link), "target")
+
+
+@test(limit=200)
 def rows_of_a_database_cost_little_also_after_a_restore(base):
     rows = 10
     with contextlib.closing(sqlite3.connect(base + "/local")) as db:

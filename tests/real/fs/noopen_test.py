@@ -175,6 +175,8 @@ def open_files_and_mappings_keep_their_value(site):
         for read_first in (True, False):
             old, new = chance.randbytes(size), chance.randbytes(new_size)
             site.put("f", old)
+            site.put("later", b"1")
+            site.compact()  # as for most files, the revision that wrote the value is gone
             with open(site.r + "/f", "rb", buffering=0) as f, mmap.mmap(f.fileno(), 0, prot=mmap.PROT_READ) as shared:
                 if read_first:
                     expect(os.pread(f.fileno(), 10, 0) == old[:10], "the first bytes")
