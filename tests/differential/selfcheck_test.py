@@ -66,11 +66,15 @@ def expect_found(operation, fault, kind, longest):
 @test(limit=120)
 def two_local_directories_agree_and_every_operation_succeeds():
     judge, succeeded = Judge(subjects.Directory(), subjects.Directory(), sequence.ASPECTS), set()
-    for episode in differential.random_episodes(judge, tap.SEED, 8000):
+    wanted, calls = {*operations.OPERATIONS, *sequence.SPECIAL}, 0
+    for episode in differential.random_episodes(judge, tap.SEED, 80_000):
         expect_equal(episode.differences, {}, "differences")
         expect(not episode.diverged, "an episode ended early")
         succeeded |= {c.operation for i, c in enumerate(episode.calls) if i not in episode.failed}
-    expect_equal({*operations.OPERATIONS, *sequence.SPECIAL} - succeeded, set(), "operations left out")
+        calls += len(episode.calls)
+        if calls >= 8000 and wanted <= succeeded:  # some seeds need longer for the rarest operation
+            break
+    expect_equal(wanted - succeeded, set(), "operations left out")
 
 
 @test(limit=60)

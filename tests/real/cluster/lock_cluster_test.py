@@ -313,8 +313,9 @@ def holders_are_killed_before_others_can_have_the_lock(base):
         for held in holders:
             held.stdout.read()  # ends with the last process that has it
         tap.note("killed after %.1f s" % took)
-        expect(began + took - before_lease > 8, "killed long before its lease could end")
-        tap.expect_timely(4 < took < 10 + late, "the holder was killed after %.1f s" % took)
+        expect(began + took - before_lease > 10, "killed although a lock outlasts a disconnection of ten seconds")
+        tap.expect_timely(10 < took < 14 + late,  # the lease lasts 14 s
+                          "the holder was killed after %.1f s" % took)
         tap.settle(1)
         expect_equal(bystander.poll(), None, "who only waits lives")
         expect_equal(successor.poll(), None, "status of the process that waits for the killed holder's lock")
