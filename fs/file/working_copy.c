@@ -75,7 +75,8 @@ bool fs_writing_has_stranger(const struct fs_writing *w,
         }
         if (other != h &&
             (thread != 0 ? !fs_handle_may_be_held_by(other, thread)
-                         : fs_writing_found(w->node, 0) != w)) {
+                         : !fs_handle_has_user(other, 0) ||
+                               fs_writing_found(w->node, 0) != w)) {
             return true;
         }
     }

@@ -33,3 +33,7 @@ endforeach
 test('real differential regressions', python3,
   args: [differential, '--tap', '--delay-ms', '2', '--replay', files('regressions.txt')],
   env: real_env, depends: real_needs, protocol: 'tap', suite: 'real', timeout: 300)
+
+test('real differential regressions of processes', python3,
+  args: [differential, '--tap', '--processes', '--replay', files('shared_regressions.txt')],
+  env: real_env, depends: real_needs, protocol: 'tap', suite: 'real', timeout: 120)

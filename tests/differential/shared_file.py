@@ -6,7 +6,7 @@ Every edit is also made on a local disk, which gives the expected contents. The 
 - Emptying a non-empty file by O_TRUNC or a write-only descriptor begins a replacement. Only its process sees it, until an
   fsync or its last close publishes it.
 - Others' edits during a replacement keep their place, but their appends are never overwritten. A write after a seek to
-  the end is an append too. Of two replacements, the one that is published last stays.
+  the end is an append too. Of two replacements, the one that is published last stays, unless it removed and wrote nothing.
 - A writable descriptor that is reading the file from its start may finish that value when another process replaces it.
 - Other descriptors show committed values, never go back, and keep one value until they reach its end.
 - The store holds only contents that the working copy had, and is up to date after an fsync or a last close."""
@@ -49,6 +49,7 @@ class Replacement:
     """The edits of a process since it emptied the file, and those that others have made meanwhile."""
 
     def __init__(self):
+        self.changes_bytes = False
         self.editors = set()
         self.edits = []  # (whether it is the replacing process's, operation, arguments)
 
@@ -141,7 +142,8 @@ class Episode:
             pending = [p for p, i in self.last_edit.items() if i > self.stored and p != process]
             d.rewrites = not (self.history[-1] or self.history[self.stored] or self.replacements or pending)
             if not d.rewrites:
-                self.replacements.setdefault(process, Replacement())
+                contents = [*self.history[self.stored:], *(self.views(p)[0] for p in self.replacements)]
+                self.replacements.setdefault(process, Replacement()).changes_bytes |= any(contents)
         repeated = (False, operation, arguments)
         if operation in ("write", "pwrite"):
             size = self.size(process)
@@ -151,6 +153,7 @@ class Episode:
         if process in self.replacements:
             self.replacements[process].edits.append((True, operation, arguments))
             self.replacements[process].editors.add(d)
+            self.replacements[process].changes_bytes |= (operation, *arguments) != ("ftruncate", "0")
             self.private_sizes.update(map(len, self.views(process)))
         else:
             self.advance(process, self.judge.on_disk(self.history[-1], [(True, operation, arguments)]))
@@ -164,6 +167,8 @@ class Episode:
     def publish_replacement(self, process, at_release=False):
         replacement = self.replacements.pop(process)
         choices = [self.judge.on_disk(b"", sum(replacement.order(), []))]
+        if not replacement.changes_bytes:
+            choices.append(self.history[-1])  # as on a disk
         self.committed.add(self.history[-1])  # the working copy is published first
         if at_release:  # the close did not wait, but the next open does
             self.judge.actors.run("a", self.path, "cat", ())
