@@ -33,6 +33,7 @@ def member(base, memory=1024 * MIB, wrap=()):
     rig.need_root("a mount namespace, and acting as other users")
     if ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
         tap.skip("no mount namespace")
+    os.environ.pop("MALLOC_PERTURB_", None)  # it fills the unused room of large buffers, which otherwise takes no memory
     os.chmod(base, 0o755)
     subprocess.run(["sh", "-ec", "mount --make-rprivate /; mount -t tmpfs none /sys/fs/cgroup; cd /sys/fs/cgroup; mkdir memory;"
                     "echo %d | tee memory.max >memory/memory.limit_in_bytes" % memory], check=True)

@@ -36,6 +36,8 @@ def every_answer_about_users_is_the_one_that_etcd_gives(left: str, right: str) -
         who = world.random.choice(["root"] * 5 + ["ann", "ann", "bob", "cy", users.NOBODY, users.WRONG])
         if kind < 30:
             name, request = users.change(world)
+            if name == "UserChangePassword" and passwords.get(request.name) == request.password:
+                continue  # D45
             answer = both.call(users.AUTH + name, request, who)
             if name in ("UserAdd", "UserChangePassword") and hasattr(answer, "header"):
                 passwords[request.name] = request.password

@@ -428,7 +428,7 @@ def a_holder_that_cannot_be_seen_is_killed_with_its_lock(base):
         with holder, stranger:
             holder.stdout.readline()
             os.kill(node.pid, signal.SIGSTOP)
-            time.sleep(10)
+            time.sleep(14)  # the lease of the locks
             os.kill(node.pid, signal.SIGCONT)
             expect_equal(holder.wait(20 * tap.SLOW), -signal.SIGKILL, "the holder's end")
         expect_equal(stranger.returncode, 0, "the end of another process")

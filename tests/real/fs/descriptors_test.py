@@ -64,6 +64,8 @@ def calls_cost_the_same_with_ten_thousand_descriptors(_tree):
     if most < 11_000:
         raise tap.Skip("the limit on open files is below 11,000")
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
+    # Waking a process on another core doubles the cost of a cheap request.
+    os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     slow = []
     with own_node(mount_options="kernel_cache=off,publish_idle=0", arguments=["--loop-spin", "0"]) as node:
         for kind, flags in (("readers", os.O_RDONLY), ("writers", os.O_RDWR), ("rewriters", os.O_RDWR | os.O_TRUNC)):

@@ -160,7 +160,7 @@ def a_close_does_not_undo_a_later_synced_replacement(tree):
 
 @test(plain=True)
 def emptying_an_empty_file_undoes_an_open_replacement(tree):
-    with siblings(tree, "emptied", b"old") as (path, other, a, b):
+    with siblings(tree, "undone", b"old") as (path, other, a, b):
         first = a(os.open, path, O_WRONLY | O_TRUNC)
         b(put, path, b"")
         a(os.write, first, b"first")

@@ -75,7 +75,9 @@ def no_member_has_a_deleted_value_afterwards(base):
         for member in members:
             expect_equal(holders(member, "SECRET-"), [], member.name)
 
-        run("member", "add", "n4", "--learner", "--peer-urls", urls[3])
+        # As in etcd, a cluster counts as unhealthy for five seconds after a member's restart.
+        tap.wait_until(lambda: remote.run("--endpoints", urls[4], "member", "add", "n4", "--learner", "--peer-urls",
+                                          urls[3]).returncode == 0, 30, "the new member's addition", pause=0.5)
         newcomer.arguments += ["--initial-cluster-state", "existing"]
         newcomer.start(60)
         tap.wait_until(lambda: holders(newcomer, "KEPT"), 60, "the new member's data")
