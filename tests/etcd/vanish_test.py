@@ -113,7 +113,6 @@ def paused_watcher(server) -> tuple[http.client.HTTPResponse, tuple[int, int]]:
     """A JSON watch whose receive buffer is full, and the two ports of its connection."""
     import rpc
     from schema import pb
-    server.start()
     server.wait()
     connection = http.client.HTTPConnection(server.address, timeout=rpc.LIMIT)
     connection.request("POST", "/v3/watch", json.dumps({"create_request": {"key": "dw==", "start_revision": 1}}))
@@ -130,6 +129,8 @@ def paused_watcher(server) -> tuple[http.client.HTTPResponse, tuple[int, int]]:
 @tap.test(limit=120)
 def a_watcher_that_pauses_keeps_its_connection() -> None:
     both = [make(["--grpc-keepalive-timeout=1s"]) for make in (servers.Etcd, servers.Keelfs)]
+    for server in both:  # gRPC can abort if the process forks while a channel is closing
+        server.start()
     watches = [paused_watcher(server) for server in both]
     time.sleep(20 if tap.SOAK else 4)  # several times the timeout
     for server, (response, ports) in zip(both, watches):
@@ -146,6 +147,7 @@ def a_watcher_that_pauses_keeps_its_connection() -> None:
 def a_paused_watcher_that_vanishes_is_disconnected() -> None:
     own_network()
     server = servers.Keelfs(["--grpc-keepalive-timeout=1s"])
+    server.start()
     response, ports = paused_watcher(server)
     vanish(ports[1])
     tap.wait_until(lambda: timer_of(*ports) is None, 60, "the disconnection", pause=0.1)
