@@ -15,6 +15,7 @@
 #define AGAIN_NS   (10 * SECOND_NS)
 #define DEFAULT_NS (300 * SECOND_NS) /* without --corrupt-check-time */
 #define SETTLE_NS  SECOND_NS         /* of a new connection */
+#define RECENT_NS  (30 * SECOND_NS)
 /* Comparisons are this many times as far apart as the last one took. */
 #define SPACING        400
 #define REJOIN_SPACING 20
@@ -128,7 +129,13 @@ static void judge(struct upkeep *u, int64_t now_ns)
     c->asking = false;
     c->ended_ns = now_ns;
     if (c->is_newest) {
-        c->checked_ns = c->began_ns;
+        /* A member shows a revision of its own only while it is at the index
+         * that was asked for. If entries without a revision have followed,
+         * the members that have just connected are compared again. */
+        const bool was_overtaken =
+            store_applied_index(u->node->store) != c->index &&
+            store_revision(u->node->store) == c->revision;
+        c->checked_ns = c->began_ns - (was_overtaken ? RECENT_NS : 0);
         c->checked_revision = c->revision;
     }
     const enum verdict verdict = verdict_of(c->votes, c->votes_count);

@@ -31,7 +31,8 @@
 struct upkeep;
 
 struct check {
-    /* The last comparison of the newest revision, in any role. */
+    /* The last comparison of the newest revision, in any role. Members that
+     * connected after checked_ns are yet to be compared. */
     int64_t checked_ns, checked_revision;
 
     /* As the leader. */
