@@ -15,6 +15,7 @@ import sys
 COMMITS = {"0.1.0": "c4a2cd9", "0.2.0": "6c465ec", "0.3.0": "023310f", "0.4.0": "33dcc94a", "0.5.0": "aec143e7"}
 PREVIOUS = "0.5.0"
 THIRD_IN_SOAK = "needs a build of 0.3.0"  # the test command builds only the previous release and 0.2.0
+FOURTH_IN_SOAK = "needs a build of 0.4.0"
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..")
 GIT = ["git", "-c", "safe.directory=*", "-C", TOP]
 

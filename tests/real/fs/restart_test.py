@@ -643,9 +643,18 @@ def the_mount_of_the_previous_release_is_taken_over_at_a_restart(base):
 
 @test(limit=900)
 def the_unpublished_writes_of_several_processes_are_taken_over_from_the_previous_release(base):
+    take_over_unpublished_writes(base, released())
+
+
+@test(limit=900, soak=release.FOURTH_IN_SOAK)
+def the_unpublished_writes_of_several_processes_are_taken_over_from_the_fourth_release(base):
     """That release has a write buffer for each process."""
+    take_over_unpublished_writes(base, released("0.4.0"))
+
+
+def take_over_unpublished_writes(base, old):
     script = "import os, sys; fd = os.open(sys.argv[1], %d); os.pwrite(fd, b'%s', %d); print(flush=True); input(); os.close(fd)"
-    with member_service(base, "publish_idle=0,publish_max=1h", first=released()) as (service, _):
+    with member_service(base, "publish_idle=0,publish_max=1h", first=old) as (service, _):
         root, writers = service.node.mounts[0], []
         for name in ("edited", "replaced"):
             put(root + "/" + name, b"0123456789")

@@ -26,6 +26,7 @@ import joined
 import release as releases
 import remote
 import rig
+import served
 import tap
 from ports import own_network
 from tap import expect, expect_equal, test
@@ -185,6 +186,9 @@ def rich_record(node: Stored) -> list:
     for name, attribute in (("etc", "user.owner"), ("etc/secret", "user.note")):
         value = os.getxattr(os.path.join(root, name), attribute).decode()
         lines += ["# file: " + name, '%s="%s"' % (attribute, value), ""]
+    if os.path.isdir(root + "/team"):
+        ttl, quota = os.getxattr(root + "/services", "user.keelfs.default_ttl").decode(), os.statvfs(root + "/team")
+        lines += ["# file: services", 'user.keelfs.default_ttl="%s"' % ttl, "", "%d %d" % (quota.f_blocks, quota.f_frsize)]
     lines.append(digest(".keelfs/at/%d/var/log" % int(calls.read(root + "/first-log-revision"))))
     for command in ("user list", "user get web", "role list", "role get app"):
         lines += etcdctl(node, "--user", "root:example", *command.split()).splitlines()
@@ -271,9 +275,10 @@ def built(version: str = releases.PREVIOUS) -> str:
 
 
 def since_the_third_release(**options):
-    """Makes two tests of body(base, version): one for the previous release, and one for 0.3.0 in the soak."""
+    """Makes tests of body(base, version): one for the previous release, and in the soak one each for 0.3.0 and 0.4.0."""
     def register(body):
-        for word, version, soak in (("previous", releases.PREVIOUS, None), ("third", "0.3.0", releases.THIRD_IN_SOAK)):
+        for word, version, soak in (("previous", releases.PREVIOUS, None), ("third", "0.3.0", releases.THIRD_IN_SOAK),
+                                    ("fourth", "0.4.0", releases.FOURTH_IN_SOAK)):
             bound = functools.partial(body, version=version)
             bound.__name__ = body.__name__.replace("an_earlier", "the_" + word)
             test(limit=600, soak=soak, **options)(bound)
@@ -418,6 +423,40 @@ def an_agent_continues_from_the_state_of_the_previous_release(base):
             expect_equal(site.versions(), [version] * 3)
         expect_equal(idle.events("reload"), ["one", "three", "four"], "the reloads of the idle agent")
         expect_equal((idle.home / ".conf.keelfs-original/version").read_text(), "original\n")
+
+
+@test(limit=600)
+def a_standby_of_the_previous_release_continues_and_is_promoted(base):
+    source, standby = sites = [served.members_of(os.path.join(base, name), 1)[0] for name in ("source", "standby")]
+
+    def run(member, *words):
+        status, out, error = served.keelfs("--endpoints", member.url, "--command-timeout=60s", *words)
+        expect_equal(status, 0, "the status of %s (%s)" % (words, error))
+        return out
+
+    def copy(binary, key):
+        def is_current():
+            shown = json.loads(served.keelfs("--endpoints", standby.url, "standby", "status", "-w", "json")[1] or "{}")
+            return shown.get("consistent") and shown["revision"] >= revision
+        revision = json.loads(run(source, "put", key, "1", "-w", "json"))["header"]["revision"]
+        mirror = subprocess.Popen([binary, "--endpoints", source.url, "make-mirror", standby.url, "--standby"],
+                                  stdout=subprocess.DEVNULL)
+        tap.wait_until(is_current, 60, "the copy of " + key, pause=0.1)
+        mirror.kill()
+        mirror.wait()
+
+    source.binary = standby.binary = built()
+    with served.Running(sites):
+        run(source, "put", "/removed", "1")
+        copy(built(), "/old")
+        for member in sites:
+            member.stop()
+            member.binary = None
+            member.start()
+        run(source, "del", "/removed")
+        copy(rig.keelfs(), "/new")
+        run(standby, "standby", "promote")
+        expect_equal(run(standby, "get", "/", "--prefix").split(), ["/new", "1", "/old", "1"])
 
 
 if __name__ == "__main__":

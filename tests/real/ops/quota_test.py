@@ -170,7 +170,7 @@ def quotas_and_shared_values_survive_a_restart_and_a_restore(base):
             expect(stored(m) < 2 * MIB, "5,000 versions of one value take %s bytes" % facts(m)["store_used_bytes"])
 
 
-@test(limit=300)
+@test(limit=300, soak=release.FOURTH_IN_SOAK)
 def quotas_begin_with_the_last_upgrade(base):
     try:
         old = release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.4.0")
