@@ -103,9 +103,14 @@ programs_lib = static_library('programs',
   include_directories: root,
   dependencies: [client_dep, fs_dep, net_dep, pki_dep, proto_dep, libarchive, math])
 
+# With shared runtimes, gcc's undefined-behavior sanitizer ignores log_path, and LD_PRELOAD is refused.
+static_runtimes = []
+if get_option('b_sanitize') != 'none' and meson.get_compiler('c').get_id() == 'gcc'
+  static_runtimes = ['-static-libasan', '-static-libubsan']
+endif
 keelfs_exe = executable('keelfs', 'main.c', link_whole: [programs_lib, ctl_lib],
   dependencies: [cmd_dep, node_dep, fs_dep, api_dep, client_dep, libarchive, math], install: true,
-  pie: true, link_args: ['-Wl,-z,relro,-z,now'])
+  pie: true, link_args: ['-Wl,-z,relro,-z,now', static_runtimes])
 # mount -t fuse.keelfs, and lines of /etc/fstab: cmd/mount/mount_helper.h.
 foreach name : ['mount.keelfs', 'mount.fuse.keelfs']
   install_symlink(name, pointing_to: '..' / get_option('bindir') / 'keelfs',

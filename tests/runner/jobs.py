@@ -5,6 +5,8 @@ import concurrent.futures
 import dataclasses
 import functools
 import os
+import pathlib
+import re
 import signal
 import subprocess
 import tempfile
@@ -17,6 +19,10 @@ LANES = {"real": 3 * len(os.sched_getaffinity(0)), "compute": len(os.sched_getaf
 OWN_PROCESSES = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh"]
 OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 GRACE_SECONDS = 10  # between SIGINT and SIGKILL
+# Commands exit without freeing their memory, so only the unit tests are checked for leaks.
+SANITIZERS = {"ASAN_OPTIONS": "detect_leaks=0:quarantine_size_mb=16", "UBSAN_OPTIONS": "print_stacktrace=1",
+              "TSAN_OPTIONS": "atexit_sleep_ms=0:report_thread_leaks=0"}
+FINDING = re.compile(r"Sanitizer|runtime error")
 
 
 @dataclasses.dataclass
@@ -30,6 +36,7 @@ class Job:
     alone: bool = False  # nothing else may run meanwhile
     after: "Job" = None  # a build that it needs
     online: bool = False  # it downloads packages, and makes the networks of its servers itself
+    sanitized: bool = False  # a report of a sanitizer in any of its processes fails it
 
 
 @functools.lru_cache(maxsize=None)
@@ -91,6 +98,16 @@ def execute(job, stop):
     return entry
 
 
+def execute_sanitized(job, stop):
+    """Reports go to files, because a test may discard a process's output or expect it to die."""
+    with tempfile.TemporaryDirectory(prefix="keelfs-reports-") as folder:
+        os.chmod(folder, 0o1777)  # tests also run the program as other users
+        env = {name: "%s:log_path=%s/report" % (value, folder) for name, value in SANITIZERS.items()}
+        entry = execute(dataclasses.replace(job, env={**job.env, **env}), stop)
+        texts = [path.read_text(errors="replace") for path in sorted(pathlib.Path(folder).iterdir())]
+    return {**entry, "reports": "".join(filter(FINDING.search, texts))}
+
+
 def run(jobs, finished, may_start=lambda: True):
     """Runs the jobs in their order, as far as lanes and builds allow, and calls
     finished(job, entry) for each. Returns those that may_start() held back."""
@@ -112,7 +129,7 @@ def run(jobs, finished, may_start=lambda: True):
                 for job in list(waiting):
                     if can_start(job) and may_start():
                         waiting.remove(job)
-                        running[pool.submit(execute, job, stop)] = job
+                        running[pool.submit(execute_sanitized if job.sanitized else execute, job, stop)] = job
                     elif job.alone:
                         break  # otherwise it would wait until all the others end
                 if not running:

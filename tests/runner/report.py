@@ -94,6 +94,9 @@ def read_entry(entry):
         problem = "its exit status is %d" % entry["returncode"]
     if problem is not None:
         count.failed.append(Failure(name, [problem]))
+    if entry.get("reports"):
+        why = sorted(set(re.findall(r"^(?:SUMMARY: |.*runtime error: ).*", entry["reports"], re.M)))
+        count.failed.append(Failure(name + ": a sanitizer's report", why[:WHY_LINES]))
     return count
 
 
@@ -117,8 +120,8 @@ def read_both_runs(entry):
 
 def show_output(entry):
     print("\n==== %s%s ====" % (entry["name"], " (SEED=%s)" % entry["seed"] if "seed" in entry else ""))
-    for stream in ("stdout", "stderr"):
-        lines = entry[stream].rstrip().splitlines()
+    for stream in ("stdout", "stderr", "reports"):
+        lines = entry.get(stream, "").rstrip().splitlines()
         if len(lines) > 400:
             lines = lines[:200] + ["... %d lines ..." % (len(lines) - 400)] + lines[-200:]
         if lines:

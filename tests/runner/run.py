@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Builds and runs the tests that the meson.build files declare: ./dev test and ./dev soak.
 
-    run.py RELEASE-BUILD SANITIZED-BUILD [--soak [--minutes M]] [--seed N] [NAME...]
+    run.py RELEASE-BUILD SANITIZED-BUILD [--soak [--minutes M] | --unit | --sanitize | --coverage] [--seed N] [NAME...]
 
 README.md describes the suites."""
 
@@ -16,6 +16,7 @@ import sys
 import time
 
 import jobs
+import mentions
 import report
 
 FIXED_SEED = 1
@@ -24,7 +25,12 @@ BUILD_SECONDS = 3600
 COMMON_ENV = {"PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1",
               "UBSAN_OPTIONS": "halt_on_error=1:print_stacktrace=1"}
 TEST_ENV = {"KEELFS_SOAK": "0", "KEELFS_SLOW": "4"}
+# The suites that each mode runs.
+SUITES = {"test": {"real", "slow", "tree", "fast"}, "soak": {"real", "slow", "fast"}, "unit": {"fast"},
+          "sanitize": {"real"}, "coverage": {"real", "slow", "fast"}}
 SOAK_ENV = {"KEELFS_SOAK": "1", "KEELFS_SLOW": "1"}
+# Most tests of real processes use these, often through a shell script or the manual.
+REAL_PROGRAMS = {"etcd", "ip", "ps", "git", "getfattr", "inotifywait"}
 
 
 def introspect(build, what):
@@ -60,27 +66,40 @@ def build_job(name, build, needed, after):
                     build, BUILD_SECONDS, after=after)
 
 
-def test_job(test, build, after, soak):
+def test_job(test, build, after, mode):
+    soak = mode == "soak"
     # Freed memory is overwritten, except where that would mostly slow down compilers, linters and browsers.
     perturb = {"MALLOC_PERTURB_": "165"} if soak or test["cmd"][0].startswith(build + "/") else {}
     return jobs.Job(test["name"], test["cmd"], test["workdir"] or build, test["timeout"] * HANG_FACTOR,
                     {**COMMON_ENV, **perturb, **test["env"]}, "real" in suites(test), soak and not test["is_parallel"], after,
-                    "online" in suites(test))
+                    "online" in suites(test), mode == "sanitize")
 
 
-def plan(options, soak):
+def chosen(options, build, kinds):
+    return declared(build, options.names, lambda found: bool(found & set(kinds) & SUITES[options.mode])
+                    and (options.mode == "soak" or "soak" not in found))
+
+
+def used_words(options):
+    """The words that can name a program or module which the chosen tests use. "*" stands for all words."""
+    tests = chosen(options, options.release, SUITES["test"])
+    if (not options.names and options.mode != "unit") or any("online" in suites(t) for t in tests):
+        return {"*"}
+    words = mentions.words(argument for t in tests for argument in t["cmd"])
+    return words | (REAL_PROGRAMS if any("real" in suites(t) for t in tests) else set())
+
+
+def plan(options):
     """(builds, tests). The servers are built first, so that the other builds run beside their tests."""
-    def chosen(*kinds):
-        return lambda found: bool(found & set(kinds)) and (soak or "soak" not in found) and not (soak and "tree" in found)
-
+    is_whole = options.mode in ("test", "soak") and not options.names
     builds, tests = [], []
     for name, build, kinds in (("build of the programs", options.release, ["real"]),
                                ("build of the slow tests", options.release, ["slow", "tree"]),
                                ("build with sanitizers", options.sanitized, ["fast"])):
-        found = declared(build, options.names, chosen(*kinds))
-        needed = targets_of(found) | (untested_targets(build) if "tree" in kinds and not options.names else set())
+        found = chosen(options, build, kinds)
+        needed = targets_of(found) | (untested_targets(build) if "tree" in kinds and is_whole else set())
         builds.append(build_job(name, build, needed, builds[-1] if builds else None))
-        tests += [test_job(t, build, builds[-1], soak) for t in found]
+        tests += [test_job(t, build, builds[-1], options.mode) for t in found]
     return builds, tests
 
 
@@ -120,14 +139,14 @@ def run_again(log, job, entry):
         log.show(again, "FAILED" if report.read_entry(again).failed else "ok")
 
     failed = report.read_entry(entry).failed
-    if job.real and failed:
+    if job.real and failed and not entry.get("reports"):
         only = [] if any(f.test is None for f in failed) else [f.test for f in failed]
         env = {**job.env, "KEELFS_ONLY": "\n".join(only)}
         jobs.run([dataclasses.replace(job, name=job.name + ", second run", env=env, after=None)], ended)
 
 
 def test(options, log):
-    builds, tests = plan(options, soak=False)
+    builds, tests = plan(options)
     tests = [with_env(job, {**TEST_ENV, "SEED": str(options.seed or FIXED_SEED)}) for job in tests]
     jobs.run(builds + tests, lambda job, entry: (log.build_ended if job in builds else log.test_ended)(job, entry))
     for job, entry in log.entries:
@@ -136,7 +155,7 @@ def test(options, log):
 
 def soak(options, log):
     """One round of all tests with a new seed, or as many rounds in random order as the time allows."""
-    builds, tests = plan(options, soak=True)
+    builds, tests = plan(options)
     jobs.run(builds, log.build_ended)
     jobs.LANES.update(real=len(os.sched_getaffinity(0)) + 1, compute=1)  # elapsed times are checked
     end = time.monotonic() + 60 * (options.minutes or math.inf)
@@ -161,17 +180,23 @@ def main():
     parser.add_argument("release", type=os.path.abspath)
     parser.add_argument("sanitized", type=os.path.abspath)
     parser.add_argument("names", nargs="*", help="run only the test programs whose name contains one of these")
-    parser.add_argument("--soak", action="store_true")
+    modes = parser.add_mutually_exclusive_group()
+    for mode in sorted(SUITES.keys() - {"test"}):
+        modes.add_argument("--" + mode, dest="mode", action="store_const", const=mode, default="test")
+    parser.add_argument("--words", action="store_true", help="run nothing, and print the words that the tests mention")
     parser.add_argument("--minutes", type=float, help="of the soak: no test starts later")
     parser.add_argument("--seed", type=int)
     options = parser.parse_intermixed_args()
+    if options.words:
+        print("\n".join(sorted(used_words(options))))
+        return 0
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     os.environ.pop("KEELFS_ONLY", None)
-    log = Log(os.path.join(options.release, "soak-log.json" if options.soak else "test-log.json"))
+    log = Log(os.path.join(options.release, "soak-log.json" if options.mode == "soak" else "test-log.json"))
     interruption = []
     try:
-        (soak if options.soak else test)(options, log)
+        (soak if options.mode == "soak" else test)(options, log)
     except KeyboardInterrupt:
         interruption = [{"name": "the run", "result": "FAIL", "returncode": 130, "stdout": "", "stderr": "interrupted"}]
     return report.summarize([entry for _, entry in log.entries] + interruption)

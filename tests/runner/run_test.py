@@ -13,6 +13,8 @@ script = find_program('fails_once')
 test('server', script, args: 'server', suite: 'real')
 test('unit', script, args: 'unit', suite: 'slow')
 test('long', script, args: 'long', suite: ['real', 'soak'])
+test('hidden', find_program('sh'), suite: 'real',
+  args: ['-c', 'echo "SUMMARY: AddressSanitizer: overflow" >"${ASAN_OPTIONS##*log_path=}.1"'])
 test('hang', find_program('sleep'), args: '1000', suite: 'slow', timeout: 1)
 test('unbuilt', script, args: 'unbuilt', suite: 'fast',
   depends: custom_target(output: 'nothing', command: find_program('false')))
@@ -54,6 +56,13 @@ def checks(build):
     status, output, runs = run(build, "--soak", "--seed", "7", "server", "long")
     yield "the soak runs soak tests too, and a flaky test fails it", \
         status == 1 and runs == {"server": [["7", "1"]], "long": [["7", "1"]]}, output
+    status, output, runs = run(build, "--sanitize", "hidden", "unit")
+    yield "a sanitizer's report fails a test that passes, without a second run", \
+        status == 1 and output.endswith("overflow\n1 passed, 1 failed\n") and "second run" not in output, output
+    for arguments, wanted in ((["--unit"], set()), (["unit"], set()), (["server"], {"etcd"}), ([], {"*"})):
+        status, output, runs = run(build, "--words", *arguments)
+        yield "the programs that are installed for %s" % arguments, \
+            status == 0 and not runs and set(output.split()) & {"etcd", "*"} == wanted, output
     status, output, runs = run(build, "unbuilt")
     yield "a failed build fails the command", status == 1 and not runs and output.endswith("0 passed, 1 failed\n"), output
 

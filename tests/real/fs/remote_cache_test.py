@@ -28,7 +28,8 @@ from tap import expect, expect_equal, test
 
 LONG = "/".join(["x" * 200] * 3)  # longer than a key of LMDB
 NGINX_CONF = """daemon off; pid {0}/nginx.pid; error_log {0}/nginx.log; events {{}}
-http {{ access_log off; server {{ listen 127.0.0.1:{1}; return 200 "{2}"; }} }}
+http {{ client_body_temp_path {0}/temp; proxy_temp_path {0}/temp; fastcgi_temp_path {0}/temp; uwsgi_temp_path {0}/temp;
+scgi_temp_path {0}/temp; access_log off; server {{ listen 127.0.0.1:{1}; return 200 "{2}"; }} }}
 """
 
 
