@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/common/bus_error.h"
+#include "cmd/common/child.h"
 #include "cmd/common/core_dump.h"
 #include "cmd/common/static_link.h"
 #include "cmd/dispatch/contract.h"
@@ -145,6 +146,7 @@ int main(int argc, char **argv)
     if (!standard_descriptors_open()) {
         return 1; /* and there is no way to say so */
     }
+    child_init();
     static_link_prepare();
     bus_error_catch(mounts_detach);
     int exit_status = 0;

@@ -1,6 +1,7 @@
 yaml = dependency('yaml-0.1')
 cmd_lib = static_library('cmd',
   'common/bus_error.c',
+  'common/child.c',
   'common/container.c',
   'common/descendants.c',
   'common/core_dump.c',

@@ -107,10 +107,10 @@ static bool has_ended(pid_t command, int *ret_status)
     return pid == command;
 }
 
-void descendants_supervise(pid_t parent)
+void descendants_supervise(void)
 {
     sigset_t all;
-    const pid_t command = become_supervisor(parent, SIGTERM, &all);
+    const pid_t command = become_supervisor(getppid(), SIGTERM, &all);
     (void)setpgid(0, 0);
     (void)setpgid(command, command);
     if (command == 0) {

@@ -9,7 +9,7 @@
  * second child. The calling process stays as its supervisor, and ends with its
  * status. At SIGTERM, or when `parent` dies, the supervisor first kills all its
  * descendants. Processes that a finished command leaves behind keep running. */
-void descendants_supervise(pid_t parent);
+void descendants_supervise(void);
 /* Like descendants_supervise(), for a command that must not outlive a deadline.
  * When the timerfd expires, the command gets SIGTERM, and `grace_ms` later all
  * descendants are killed. They are also killed when the command ends. SIGUSR1

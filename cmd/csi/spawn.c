@@ -1,29 +1,16 @@
 #include "cmd/csi/spawn.h"
 
-#include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/prctl.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
 
 #define FIRST_FD 3
-
-/* The path is read once, because an upgrade may replace the file. */
-static const char *program(void)
-{
-    static char path[PATH_MAX];
-    if (path[0] == '\0') {
-        /* If this fails, so does execve(). */
-        (void)!readlink("/proc/self/exe", path, sizeof path - 1);
-    }
-    return path;
-}
 
 static void set_number(const char *name, long long number)
 {
@@ -61,10 +48,16 @@ static bool place_descriptors(const struct descriptors *d)
     return true;
 }
 
-/* glibc allows allocation after fork(), and no other thread of the parent
- * touches the environment. */
-static _Noreturn void run_child(const struct spawn_options *o, pid_t parent,
-                                const sigset_t *mask)
+static bool prepare(const void *arg)
+{
+    const struct spawn_options *o = arg;
+    /* A terminal's signals reach the child only through its supervisor. */
+    (void)setpgid(0, 0);
+    set_environment(o);
+    return place_descriptors(o->stored);
+}
+
+pid_t spawn_keelfs(const struct spawn_options *o)
 {
     size_t count = 0;
     while (o->arguments[count] != NULL) {
@@ -74,36 +67,12 @@ static _Noreturn void run_child(const struct spawn_options *o, pid_t parent,
     argv[0] = "keelfs";
     memcpy((void *)(argv + 1), (const void *)o->arguments,
            count * sizeof *argv);
-    for (int number = 1; number < NSIG; number++) {
-        (void)signal(number, SIG_DFL); /* fails for SIGKILL and SIGSTOP */
-    }
-    /* A terminal's signals reach the child only through its supervisor. */
-    (void)setpgid(0, 0);
-    set_environment(o);
-    if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() == parent &&
-        dup2(o->log, STDERR_FILENO) >= 0 && place_descriptors(o->stored) &&
-        sigprocmask(SIG_SETMASK, mask, NULL) == 0) {
-        (void)execv(program(), (char *const *)(uintptr_t)argv);
-    }
-    (void)dprintf(STDERR_FILENO, "cannot run '%s': %s\n", program(),
-                  strerror(errno));
-    _exit(127);
-}
-
-pid_t spawn_keelfs(const struct spawn_options *o)
-{
-    sigset_t all, before;
-    const pid_t parent = getpid();
-    (void)program();
-    /* The child must not run this process's signal handlers. */
-    (void)sigfillset(&all);
-    must(sigprocmask(SIG_SETMASK, &all, &before) == 0);
-    const pid_t pid = fork();
-    if (pid == 0) {
-        run_child(o, parent, &before);
-    }
-    const int error = errno;
-    must(sigprocmask(SIG_SETMASK, &before, NULL) == 0);
-    errno = error;
+    const pid_t pid = child_start(&(struct child){.words = argv,
+                                                  .program = child_self(),
+                                                  .error = o->log,
+                                                  .orphan_signal = SIGKILL,
+                                                  .prepare = prepare,
+                                                  .arg = o});
+    free((void *)argv);
     return pid;
 }

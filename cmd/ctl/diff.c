@@ -2,14 +2,13 @@
 
 #include "cmd/ctl/diff.h"
 
-#include <errno.h>
 #include <fcntl.h>
-#include <spawn.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/mman.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/ctl/message.h"
 #include "cmd/ctl/print.h"
 #include "lib/base/buf.h"
@@ -87,31 +86,24 @@ static int memory_file(struct bytes contents)
     return fd;
 }
 
+static bool use_c_locale(const void *arg)
+{
+    (void)arg;
+    return setenv("LC_ALL", "C", 1) == 0;
+}
+
 /* Returns true if diff has written a difference to the descriptor `output`. */
 static bool run_diff(int from, int to, int output, bool is_minimal)
 {
     char from_path[32], to_path[32];
-    char name[] = "diff", minimal[] = "-aud", fast[] = "-au";
-    char locale[] = "LC_ALL=C";
-    char *const arguments[] = {name, is_minimal ? minimal : fast, from_path,
-                               to_path, NULL};
-    char *const environment[] = {locale, NULL};
-    posix_spawn_file_actions_t actions;
-    pid_t pid = 0;
-    int status = 0;
+    const char *const words[] = {"diff", is_minimal ? "-aud" : "-au", from_path,
+                                 to_path, NULL};
     (void)snprintf(from_path, sizeof from_path, "/proc/self/fd/%d", from);
     (void)snprintf(to_path, sizeof to_path, "/proc/self/fd/%d", to);
-    if (posix_spawn_file_actions_init(&actions) != 0) {
-        return false;
-    }
-    const bool runs =
-        posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO) ==
-            0 &&
-        posix_spawnp(&pid, name, &actions, NULL, arguments, environment) == 0;
-    (void)posix_spawn_file_actions_destroy(&actions);
-    while (runs && waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-    }
-    return runs && WIFEXITED(status) && WEXITSTATUS(status) == 1;
+    return child_run(&(struct child){.words = words,
+                                     .output = output,
+                                     .error = CHILD_NULL,
+                                     .prepare = use_c_locale}) == 1;
 }
 
 /* Prints diff's output without its two header lines. */

@@ -14,30 +14,24 @@
 #include <unistd.h>
 
 #include "admin/deploy/records.h"
+#include "cmd/common/child.h"
 #include "cmd/common/descendants.h"
 
 #define PIPE_BYTES 65536
 
-/* Returns the command's environment: `release`, and the agent's variables
- * except ETCDCTL_* (its credentials) and NOTIFY_SOCKET. */
-static char **make_environment(char *release)
+/* Hides this process's credentials and service manager from the command. */
+static bool set_environment(const char *release)
 {
-    size_t count = 0, kept = 0;
-    while (environ[count] != NULL) {
-        count++;
-    }
-    char **all = (char **)xcalloc(count + 2, sizeof all[0]);
-    if (release != NULL) {
-        all[kept++] = release;
-    }
-    for (size_t i = 0; i < count; i++) {
+    size_t kept = 0;
+    for (size_t i = 0; environ[i] != NULL; i++) {
         if (strncmp(environ[i], "ETCDCTL_", 8) != 0 &&
             strncmp(environ[i], "KEELFS_RELEASE=", 15) != 0 &&
             strncmp(environ[i], "NOTIFY_SOCKET=", 14) != 0) {
-            all[kept++] = environ[i];
+            environ[kept++] = environ[i];
         }
     }
-    return all;
+    environ[kept] = NULL;
+    return release == NULL || setenv("KEELFS_RELEASE", release, 1) == 0;
 }
 
 static bool enter_mount_namespace(void)
@@ -46,16 +40,16 @@ static bool enter_mount_namespace(void)
            mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) == 0;
 }
 
+static bool try_mount_namespace(const void *arg)
+{
+    (void)arg;
+    _exit(enter_mount_namespace() ? 0 : 1);
+}
+
 bool command_may_mount(void)
 {
-    int status = -1;
-    const pid_t pid = fork();
-    if (pid == 0) {
-        _exit(enter_mount_namespace() ? 0 : 1);
-    }
-    while (pid > 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-    }
-    return status == 0;
+    return child_run(&(struct child){.program = "",
+                                     .prepare = try_mount_namespace}) == 0;
 }
 
 /* Runs in the child. Bind-mounts the new release over the service's directory,
@@ -76,34 +70,12 @@ static const char *enter_candidate(const struct command *c)
                                                      : path;
 }
 
-void command_reset_signals(void)
+static bool prepare(const void *arg)
 {
-    sigset_t none;
-    for (int number = 1; number < NSIG; number++) {
-        (void)signal(number, SIG_DFL);
-    }
-    (void)sigemptyset(&none);
-    (void)sigprocmask(SIG_SETMASK, &none, NULL);
-}
-
-static _Noreturn void run_child(const struct command *c, int output,
-                                char *const *environment)
-{
-    static const char failed[] = "cannot start /bin/sh";
-    const char *const words[] = {"sh", "-c", c->text, NULL};
-    const int input = c->files != NULL
-                          ? c->files[0]
-                          : open("/dev/null", O_RDONLY | O_CLOEXEC);
-    (void)setpgid(0, 0);
-    command_reset_signals();
-    if (chdir(c->candidate != NULL ? enter_candidate(c) : "/") == 0 &&
-        dup2(input, STDIN_FILENO) >= 0 &&
-        dup2(c->files != NULL ? c->files[1] : output, STDOUT_FILENO) >= 0 &&
-        dup2(output, STDERR_FILENO) >= 0) {
-        (void)execve("/bin/sh", (char *const *)words, environment);
-    }
-    (void)!write(output, failed, sizeof failed - 1);
-    _exit(127);
+    const struct command *c = arg;
+    descendants_supervise();
+    return set_environment(c->release) &&
+           chdir(c->candidate != NULL ? enter_candidate(c) : "/") == 0;
 }
 
 static void read_output(void *arg, int fd)
@@ -125,27 +97,20 @@ static void read_output(void *arg, int fd)
 enum status command_start(struct command *c, struct loop *loop,
                           struct fault *reterr)
 {
-    char release[RELEASE_ID_SIZE + 16];
-    sigset_t all, before;
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {
         return fault_sys(reterr, errno, "cannot run %s", c->name);
     }
-    (void)snprintf(release, sizeof release, "KEELFS_RELEASE=%s",
-                   c->release != NULL ? c->release : "");
-    char **environment = make_environment(c->release != NULL ? release : NULL);
-    const pid_t self = getpid();
-    /* A signal must not run this process's handlers in the child. */
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    c->pid = fork();
-    if (c->pid == 0) {
-        descendants_supervise(self);
-        run_child(c, ends[1], environment);
-    }
+    c->pid = child_start(
+        &(struct child){.words = (const char *[]){"sh", "-c", c->text, NULL},
+                        .program = "/bin/sh",
+                        .input = c->files != NULL ? c->files[0] : CHILD_NULL,
+                        .output = c->files != NULL ? c->files[1] : ends[1],
+                        .error = ends[1],
+                        .orphan_signal = SIGTERM,
+                        .prepare = prepare,
+                        .arg = c});
     const int error = errno;
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    free((void *)environment);
     (void)close(ends[1]);
     if (c->pid < 0) {
         (void)close(ends[0]);
@@ -180,6 +145,12 @@ static void describe_output(struct command *c, char ret[COMMAND_OUTPUT_MAX + 1])
                      COMMAND_OUTPUT_MAX + 1);
 }
 
+static bool detach(const void *arg)
+{
+    (void)arg;
+    return setpgid(0, 0) == 0 && chdir("/") == 0 && clearenv() == 0;
+}
+
 /* Discards the output of processes that the command has left running, which
  * would otherwise die of SIGPIPE when they print. A separate process reads the
  * pipe, because they may outlive the agent. */
@@ -187,9 +158,13 @@ static void discard_later_output(int fd)
 {
     struct pollfd end = {.fd = fd, .events = POLLIN};
     if (poll(&end, 1, 0) >= 0 && (end.revents & POLLHUP) == 0 &&
-        fcntl(fd, F_SETFL, 0) == 0 && fork() == 0) {
-        run_child(&(struct command){.text = "exec cat <&1 >/dev/null 2>&1"}, fd,
-                  (char *const[]){NULL});
+        fcntl(fd, F_SETFL, 0) == 0) {
+        (void)child_start(&(struct child){
+            .words = (const char *[]){"/bin/sh", "-c", "exec cat", NULL},
+            .input = fd,
+            .output = CHILD_NULL,
+            .error = CHILD_NULL,
+            .prepare = detach});
     }
 }
 

@@ -44,7 +44,5 @@ enum status command_finish(struct command *c, struct fault *reterr) MUST_USE;
 
 /* Whether a command can see its `candidate` in place of its `directory`. */
 bool command_may_mount(void);
-/* In a new child, restores the default handling of all signals. */
-void command_reset_signals(void);
 
 #endif

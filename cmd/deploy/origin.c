@@ -2,12 +2,11 @@
 
 #include <fcntl.h>
 #include <fnmatch.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/ctl/message.h"
 #include "cmd/deploy/tree.h"
 #include "lib/base/file.h"
@@ -96,10 +95,8 @@ static void read_commit(const char *source, struct buf *to)
     const char *const words[] = {
         "git", "-C", real, "log", "-1", "--no-show-signature", "--format=%h %s",
         NULL};
-    posix_spawn_file_actions_t actions;
     struct stat s;
-    int ends[2], status = -1;
-    pid_t pid;
+    int ends[2];
     if (realpath(source, real) == NULL || tree_is_on_keelfs(real, mount) ||
         stat(real, &s) != 0 || pipe2(ends, O_CLOEXEC) != 0) {
         return;
@@ -107,17 +104,12 @@ static void read_commit(const char *source, struct buf *to)
     if (!S_ISDIR(s.st_mode)) {
         strrchr(real, '/')[1] = '\0';
     }
-    must(posix_spawn_file_actions_init(&actions) == 0);
-    (void)posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO);
-    (void)posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null",
-                                           O_WRONLY, 0);
-    const int error = posix_spawnp(&pid, "git", &actions, NULL,
-                                   (char *const *)words, environ);
-    (void)posix_spawn_file_actions_destroy(&actions);
+    const pid_t pid = child_start(&(struct child){
+        .words = words, .output = ends[1], .error = CHILD_NULL});
     (void)close(ends[1]);
     (void)file_read_rest(ends[0], to, PIPE_BUF);
     (void)close(ends[0]);
-    if (error != 0 || waitpid(pid, &status, 0) != pid || status != 0) {
+    if (child_wait(pid) != 0) {
         buf_clear(to);
     }
 }

@@ -14,6 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/common/descendants.h"
 #include "cmd/common/signals.h"
 #include "cmd/ctl/message.h"
@@ -168,34 +169,26 @@ static void acquire(struct fence *f)
 
 /* --- the command --- */
 
+static bool prepare(const void *arg)
+{
+    const struct fence *f = arg;
+    char token[32];
+    (void)snprintf(token, sizeof token, "%" PRId64, f->token);
+    descendants_fence(getppid(), f->timer, (int)(f->tenth_ns / MS_NS));
+    return setenv("ETCD_LOCK_KEY", f->key, 1) == 0 &&
+           setenv("ETCD_LOCK_REV", token, 1) == 0;
+}
+
 static void start(struct fence *f, const struct args *a)
 {
-    char **words = (char **)xcalloc(a->words_count, sizeof words[0]);
-    char token[32];
-    sigset_t all, before;
-    for (size_t i = 1; i < a->words_count; i++) {
-        words[i - 1] = (char *)(uintptr_t)a->words[i];
-    }
-    (void)snprintf(token, sizeof token, "%" PRId64, f->token);
-    const pid_t self = getpid();
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    f->supervisor = fork();
-    if (f->supervisor == 0) {
-        descendants_fence(self, f->timer, (int)(f->tenth_ns / MS_NS));
-        command_reset_signals();
-        (void)setenv("ETCD_LOCK_KEY", f->key, 1);
-        (void)setenv("ETCD_LOCK_REV", token, 1);
-        (void)execvp(words[0], words);
-        (void)fprintf(stderr, "Error: %s: %s\n", words[0], strerror(errno));
-        _exit(127);
-    }
+    f->supervisor = child_start(&(struct child){.words = a->words + 1,
+                                                .orphan_signal = SIGUSR2,
+                                                .prepare = prepare,
+                                                .arg = f});
     if (f->supervisor < 0) {
-        ctl_fail(CTL_ERROR, "%s: %s", words[0], strerror(errno));
+        ctl_fail(CTL_ERROR, "%s: %s", a->words[1], strerror(errno));
     }
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    free((void *)words);
 }
 
 /* Keeps the lock until the command has ended, and returns the exit status. */

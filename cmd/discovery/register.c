@@ -10,6 +10,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/ctl/message.h"
 #include "cmd/deploy/command.h"
 #include "cmd/discovery/commands.h"
@@ -81,30 +82,12 @@ static void pass_on_signals(pid_t child)
 
 static void start_child(struct registration *r, const struct args *a)
 {
-    char **words = (char **)xcalloc(a->words_count, sizeof words[0]);
-    sigset_t all, before;
-    for (size_t i = 2; i < a->words_count; i++) {
-        words[i - 2] = (char *)(uintptr_t)a->words[i];
-    }
-    const pid_t self = getpid();
-    (void)sigfillset(&all);
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    r->child = fork();
-    if (r->child == 0) {
-        command_reset_signals();
-        (void)prctl(PR_SET_PDEATHSIG, SIGTERM);
-        if (getppid() == self) {
-            (void)execvp(words[0], words);
-            (void)fprintf(stderr, "Error: %s: %s\n", words[0], strerror(errno));
-        }
-        _exit(127);
-    }
+    r->child = child_start(
+        &(struct child){.words = a->words + 2, .orphan_signal = SIGTERM});
     if (r->child < 0) {
-        ctl_fail(CTL_ERROR, "%s: %s", words[0], strerror(errno));
+        ctl_fail(CTL_ERROR, "%s: %s", a->words[2], strerror(errno));
     }
     pass_on_signals(r->child);
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
-    free((void *)words);
 }
 
 /* Returns true if the child has just ended. */

@@ -16,6 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/common/container.h"
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
@@ -190,8 +191,8 @@ static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
     }
     const pid_t intermediate = fork();
     if (intermediate == 0) {
-        result.error = posix_spawnp(&result.pid, arguments[0], actions, NULL,
-                                    arguments, environment);
+        result.error = posix_spawn(&result.pid, child_self(), actions, NULL,
+                                   arguments, environment);
         _exit(write(ends[1], &result, sizeof result) < 0);
     }
     if (intermediate < 0) {
@@ -264,8 +265,7 @@ enum status handover_begin(const char *others, const char *own_urls,
     enum status st = ST_OK;
     if (error != 0) {
         (void)close(pair[0]);
-        st = fault_sys(reterr, error, "cannot start '%s'",
-                       arguments[0] == NULL ? "" : arguments[0]);
+        st = fault_sys(reterr, error, "cannot start '%s'", child_self());
     }
     buf_fini(&text);
     free(variables[0]);

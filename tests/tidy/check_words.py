@@ -24,6 +24,17 @@ def calls(root, table, files):
     return problems
 
 
+def callers(root, table):
+    call = re.compile(r"(?<![\w.>])(\w+)\s*\(")
+    problems = []
+    for path in tidy.sources(root, table.folders):
+        code = tidy.without_comments_and_strings(tidy.text_of(root, path))
+        for name in sorted(table.callers.keys() & call.findall(code)):
+            if path not in table.callers[name]:
+                problems.append(f"{path}: {name}(): use {table.callers[name][0]}")
+    return problems
+
+
 def notes(root, files):
     problems = []
     for path in files:
@@ -39,6 +50,7 @@ def main():
     files = tidy.sources(root, folders)
     tap = tidy.Tap()
     tap.rule("banned functions are not called", calls(root, table, files))
+    tap.rule("reserved functions are called only by their files", callers(root, table))
     tap.rule("no notes of unfinished work", notes(root, files))
     tap.end()
 

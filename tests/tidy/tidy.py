@@ -22,6 +22,7 @@ class Table:
         self.pure_only = {}  # library -> the sources that are; else all
         self.banned = {}  # name -> why
         self.exempt = set()  # (file, name)
+        self.callers = {}  # name -> the only files of the product that may call it
         with open(path) as lines:
             for number, line in enumerate(lines, 1):
                 line = line.split("#")[0].strip()
@@ -52,6 +53,9 @@ class Table:
             self.pure.setdefault(names[0], []).extend(words)
         elif kind == "banned" and len(names) == 1:
             self.banned[names[0]] = rest.strip()
+        elif kind == "callers" and names and words:
+            for name in names:
+                self.callers.setdefault(name, []).extend(words)
         elif kind == "exempt" and len(names) == 2 and words:
             self.exempt.add((names[0], names[1]))
         else:

@@ -11,6 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/print.h"
@@ -246,7 +247,7 @@ static const Etcdserverpb__RangeResponse *wait_until_first(const char *name)
 
 /* --- running a command under the lock --- */
 
-struct child {
+struct job {
     pid_t pid;
     int status;
     bool has_exited;
@@ -255,7 +256,7 @@ struct child {
 
 static void reap(void *arg)
 {
-    struct child *c = arg;
+    struct job *c = arg;
     c->has_exited = c->has_exited || waitpid(c->pid, &c->status, WNOHANG) != 0;
     loop_timer_at(c->timer, loop_now_ns() + RETRY_MS * INT64_C(1000000));
 }
@@ -266,33 +267,18 @@ static void on_child_exit(void *arg, int fd)
     reap(arg);
 }
 
-static void report_start_failure(const char *program)
-{
-    (void)fprintf(stderr, "Error: %s: %s\n", program, strerror(errno));
-}
-
 static int run_command(const struct args *a)
 {
-    char **words = (char **)xcalloc(a->words_count, sizeof(char *));
     char revision[32];
     bool is_lost = false;
-    for (size_t i = 1; i < a->words_count; i++) {
-        words[i - 1] = (char *)(uintptr_t)a->words[i];
-    }
-    (void)fflush(stdout);
-    struct child child = {.pid = fork()};
+    (void)snprintf(revision, sizeof revision, "%" PRId64, own.created);
+    (void)setenv("ETCD_LOCK_KEY", own.key, 1);
+    (void)setenv("ETCD_LOCK_REV", revision, 1);
+    struct job child = {
+        .pid = child_start(&(struct child){.words = a->words + 1})};
     if (child.pid < 0) {
-        report_start_failure(words[0]);
-        free((void *)words);
+        ctl_note("Error: %s: %s", a->words[1], strerror(errno));
         return CTL_ERROR;
-    }
-    if (child.pid == 0) {
-        (void)snprintf(revision, sizeof revision, "%" PRId64, own.created);
-        (void)setenv("ETCD_LOCK_KEY", own.key, 1);
-        (void)setenv("ETCD_LOCK_REV", revision, 1);
-        (void)execvp(words[0], words);
-        report_start_failure(words[0]);
-        _exit(127);
     }
     const int fd = (int)syscall(SYS_pidfd_open, child.pid, 0);
     struct loop_poll *poll = NULL;
@@ -318,9 +304,7 @@ static int run_command(const struct args *a)
     if (fd >= 0) {
         (void)close(fd);
     }
-    free((void *)words);
-    return WIFEXITED(child.status) ? WEXITSTATUS(child.status)
-                                   : 128 + WTERMSIG(child.status);
+    return child_exit_status(child.status);
 }
 
 int ctl_lock(const struct args *a)

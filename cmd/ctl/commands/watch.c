@@ -7,9 +7,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/print.h"
@@ -122,40 +122,38 @@ static void set_quoted(const char *name, ProtobufCBinaryData data)
     (void)setenv(name, text, 1);
 }
 
-static void report_start_failure(const struct watcher *w)
+struct occurrence {
+    int64_t revision;
+    const Mvccpb__Event *event;
+};
+
+static bool export_event(const void *arg)
 {
-    (void)fprintf(stderr, "command \"%s\" error (%s)\n", w->command[0],
-                  strerror(errno));
+    const struct occurrence *o = arg;
+    char number[32];
+    const bool put = o->event->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
+    (void)snprintf(number, sizeof number, "%" PRId64, o->revision);
+    (void)setenv("ETCD_WATCH_REVISION", number, 1);
+    (void)setenv("ETCD_WATCH_EVENT_TYPE", put ? "\"PUT\"" : "\"DELETE\"", 1);
+    set_quoted("ETCD_WATCH_KEY", o->event->kv->key);
+    set_quoted("ETCD_WATCH_VALUE", o->event->kv->value);
+    return true;
 }
 
 static void run_command(const struct watcher *w, int64_t revision,
                         const Mvccpb__Event *e)
 {
-    char number[32];
-    const bool put = e->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
     (void)fflush(stdout);
-    const pid_t child = fork();
-    if (child < 0) {
-        report_start_failure(w);
-        return;
-    }
-    if (child == 0) {
-        (void)snprintf(number, sizeof number, "%" PRId64, revision);
-        (void)setenv("ETCD_WATCH_REVISION", number, 1);
-        (void)setenv("ETCD_WATCH_EVENT_TYPE", put ? "\"PUT\"" : "\"DELETE\"",
-                     1);
-        set_quoted("ETCD_WATCH_KEY", e->kv->key);
-        set_quoted("ETCD_WATCH_VALUE", e->kv->value);
-        (void)execvp(w->command[0], w->command);
-        report_start_failure(w);
-        _exit(127);
-    }
-    int status = 0;
-    (void)waitpid(child, &status, 0);
-    if (status != 0) {
-        (void)fprintf(stderr, "command \"%s\" error (exit status %d)\n",
-                      w->command[0],
-                      WIFEXITED(status) ? WEXITSTATUS(status) : -1);
+    const pid_t pid =
+        child_start(&(struct child){.words = (const char *const *)w->command,
+                                    .prepare = export_event,
+                                    .arg = &(struct occurrence){revision, e}});
+    const int status = child_wait(pid);
+    if (pid < 0) {
+        ctl_note("command \"%s\" error (%s)", w->command[0], strerror(errno));
+    } else if (status != 0) {
+        ctl_note("command \"%s\" error (exit status %d)", w->command[0],
+                 status);
     }
 }
 

@@ -12,6 +12,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/common/container.h"
 #include "cmd/common/progress.h"
 #include "cmd/ctl/session.h"
@@ -423,7 +424,6 @@ void install_finish(const struct install *i, const struct buf *grant,
 
 static void print_start(const struct install *i)
 {
-    char program[PATH_MAX] = "";
     if (i->machine.has_systemd) {
         (void)printf("Start the service with:\n  systemctl enable --now %s\n",
                      machine_unit(i->is_member));
@@ -437,13 +437,10 @@ static void print_start(const struct install *i)
                      "'keelfs start', on the same volumes.\n");
         return;
     }
-    const bool is_known =
-        readlink("/proc/self/exe", program, sizeof program - 1) > 0;
     (void)printf("This machine does not run systemd. Start the %s with:\n  "
                  "(set -a; . '%s/%s'; exec '%s' %s)\n",
                  i->is_member ? "server" : "mount", i->machine.etc,
-                 i->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
-                 is_known ? program : "keelfs",
+                 i->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS, child_self(),
                  i->is_member ? "server"
                               : "mount -f --pki-dir \"$KEELFS_PKI_DIR\" -o "
                                 "\"$KEELFS_MOUNT_OPTIONS\" \"$KEELFS_MOUNT\"");

@@ -3,14 +3,13 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/common/container.h"
 #include "cmd/ctl/session.h"
 #include "lib/base/text.h"
@@ -231,25 +230,15 @@ pid_t machine_spawn_systemctl(const char *verb, const char *option,
 {
     const char *const words[] = {"systemctl", "--quiet", verb,
                                  unit,        option,    NULL};
-    posix_spawn_file_actions_t actions;
-    pid_t pid;
-    must(posix_spawn_file_actions_init(&actions) == 0);
-    must(posix_spawn_file_actions_addopen(&actions, STDOUT_FILENO, "/dev/null",
-                                          O_WRONLY, 0) == 0);
-    const int error = posix_spawnp(&pid, words[0], &actions, NULL,
-                                   (char *const *)words, environ);
-    (void)posix_spawn_file_actions_destroy(&actions);
-    if (error != 0) {
-        ctl_fail(CTL_ERROR, "cannot run systemctl: %s", strerror(error));
+    const pid_t pid =
+        child_start(&(struct child){.words = words, .output = CHILD_NULL});
+    if (pid < 0) {
+        ctl_fail(CTL_ERROR, "cannot run systemctl: %s", strerror(errno));
     }
     return pid;
 }
 
 bool machine_systemctl(const char *verb, const char *option, const char *unit)
 {
-    const pid_t pid = machine_spawn_systemctl(verb, option, unit);
-    int status = -1;
-    while (waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-    }
-    return status == 0;
+    return child_wait(machine_spawn_systemctl(verb, option, unit)) == 0;
 }

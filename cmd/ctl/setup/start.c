@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/common/container.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/message.h"
@@ -28,12 +29,8 @@ static void set_variable(const char *name, const char *value)
 
 static _Noreturn void become(const char *const *words)
 {
-    char program[PATH_MAX] = "";
     (void)log_drain();
-    /* Not the link itself, or the process would be named "exe". */
-    if (readlink("/proc/self/exe", program, sizeof program - 1) > 0) {
-        (void)execv(program, (char *const *)words);
-    }
+    (void)execv(child_self(), (char *const *)words);
     ctl_fail(CTL_ERROR, "cannot run 'keelfs %s': %s", words[1],
              strerror(errno));
 }

@@ -5,12 +5,11 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
 #include "lib/base/file.h"
@@ -204,20 +203,8 @@ static void link_mount_helper(struct installer *in, const char *name)
 /* Runs a program without its output, and returns whether it succeeded. */
 static bool succeeds(const char *const *words)
 {
-    posix_spawn_file_actions_t actions;
-    pid_t pid;
-    int status = -1;
-    must(posix_spawn_file_actions_init(&actions) == 0);
-    for (int fd = STDOUT_FILENO; fd <= STDERR_FILENO; fd++) {
-        must(posix_spawn_file_actions_addopen(&actions, fd, "/dev/null",
-                                              O_WRONLY, 0) == 0);
-    }
-    const int error = posix_spawnp(&pid, words[0], &actions, NULL,
-                                   (char *const *)words, environ);
-    (void)posix_spawn_file_actions_destroy(&actions);
-    while (error == 0 && waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-    }
-    return status == 0;
+    return child_run(&(struct child){
+               .words = words, .output = CHILD_NULL, .error = CHILD_NULL}) == 0;
 }
 
 static void create_user(const struct installer *in)

@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
-#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/ctl/message.h"
 #include "cmd/ctl/setup/init.h"
 #include "lib/base/file.h"
@@ -90,28 +90,16 @@ static pid_t spawn(const struct roster_member *self, const char *const *command,
     }
     must(count + count_of(flags) < WORDS_MAX);
     memcpy((void *)&words[count], (const void *)flags, sizeof flags);
-    const pid_t pid = fork();
-    if (pid == 0) {
-        if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 &&
-            (!is_quiet || dup2(open("/dev/null", O_WRONLY | O_CLOEXEC),
-                               STDOUT_FILENO) >= 0)) {
-            (void)execv("/proc/self/exe", (char *const *)words);
-        }
-        _exit(CTL_ERROR);
-    }
+    const pid_t pid =
+        child_start(&(struct child){.words = words,
+                                    .program = child_self(),
+                                    .output = is_quiet ? CHILD_NULL : 0,
+                                    .orphan_signal = SIGKILL});
     if (pid < 0) {
         ctl_fail(CTL_ERROR, "cannot start 'keelfs %s': %s", words[1],
                  strerror(errno));
     }
     return pid;
-}
-
-static int wait_for(pid_t child)
-{
-    int status = -1;
-    while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
-    }
-    return WIFEXITED(status) ? WEXITSTATUS(status) : CTL_ERROR;
 }
 
 /* --- waiting --- */
@@ -164,7 +152,7 @@ static enum status obey(struct waiting *w, const struct buf *request,
     }
     if (w->child != 0 && pki_exists(w->dir, TOKEN)) {
         (void)kill(w->child, SIGKILL);
-        (void)wait_for(w->child);
+        (void)child_wait(w->child);
         w->child = 0;
     }
     if (w->child != 0 || flock(w->lock, LOCK_EX | LOCK_NB) != 0 ||
@@ -389,7 +377,7 @@ int waiting_restore(const struct machine *m, const struct roster *r,
     machine_write(dir, RESTORED, 0600, "");
     (void)snprintf(bump, sizeof bump, "--bump-revision=%" PRId64,
                    bump_revision);
-    const int exit_status = wait_for(
+    const int exit_status = child_wait(
         spawn(roster_self(r),
               (const char *[]){
                   "restore", backup, "--tokens=0", bump,

@@ -1,0 +1,40 @@
+/* Starts other programs. A child gets the signal settings that this process was
+ * given, except that SIGPIPE is never ignored: systemd ignores it by default,
+ * which breaks a script's pipelines. */
+#ifndef CMD_COMMON_CHILD_H
+#define CMD_COMMON_CHILD_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+#define CHILD_NULL (-1) /* stands for /dev/null */
+
+struct child {
+    const char *const *words; /* they end with NULL */
+    const char *program;      /* by default, words[0] is looked up in PATH */
+    int input, output, error; /* 0 keeps this process's descriptor */
+    int orphan_signal;        /* the child gets it when this process dies */
+    /* If set, runs in the child just before the program, with all signals
+     * blocked. On failure, it returns false with errno set. */
+    bool (*prepare)(const void *arg);
+    const void *arg;
+};
+
+/* Call this before any signal setting or the working directory changes. */
+void child_init(void);
+/* Returns the absolute path by which this program was called. Links are not
+ * resolved, so the path leads to the new version after an upgrade. */
+const char *child_self(void);
+/* Whether children start with this signal ignored. */
+bool child_ignores(int number);
+
+/* Returns -1 with errno set if there is no new process. A child that cannot run
+ * its program prints the reason, and exits with status 127. */
+pid_t child_start(const struct child *c);
+/* Converts a status of waitpid() to an exit status, as a shell does. */
+int child_exit_status(int status);
+/* Waits for a result of child_start(), and returns its exit status. */
+int child_wait(pid_t pid);
+int child_run(const struct child *c);
+
+#endif
