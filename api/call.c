@@ -13,7 +13,6 @@
 #include <stdlib.h>
 
 #include "api/auth/internal.h"
-#include "api/response_share.h"
 
 #define POOL_MAX 1024
 
@@ -43,7 +42,6 @@ void api_release(struct api_call *c)
     struct api *a = c->api;
     must(c->grpc == NULL);
     must(c->waiting == NULL);
-    (void)api_share_hold(c, 0, false); /* which cannot fail */
     if (c->free_own != NULL) {
         c->free_own(c->own);
     }
@@ -149,6 +147,7 @@ static void note_time(const struct api_call *c)
 static void on_cancel(struct grpc_call *grpc)
 {
     struct api_call *c = grpc_call_state(grpc);
+    grpc_claim_release(&c->claim);
     c->grpc = NULL;
     c->method->handled[GRPC_CANCELLED]++;
     note_time(c);
@@ -446,8 +445,12 @@ bool api_send(struct api_call *c)
 static void finish(struct api_call *c, struct api_error how)
 {
     struct grpc_call *grpc = c->grpc;
+    grpc_claim_release(&c->claim);
     c->grpc = NULL;
     note_time(c);
+    if (how.code != GRPC_OK) {
+        grpc_call_set_user(grpc, c->identity.caller.user);
+    }
     api_finish(c->method, grpc, how);
     api_release(c);
 }

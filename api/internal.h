@@ -7,6 +7,7 @@
 #include "api/errors.h"
 #include "lib/base/list.h"
 #include "lib/kv/author.h"
+#include "lib/net/grpc/grpc_memory.h"
 #include "lib/proto/budget.h"
 #include "lib/proto/kv_request.h"
 
@@ -70,9 +71,8 @@ struct api {
     struct admin *admin;   /* NULL: none */
     struct api_auth *auth; /* NULL: there are no users (internal.h) */
     struct api_options options;
-    struct grpc_server *server; /* NULL once closed */
-    struct grpc_server
-        *pages[2]; /* of API_PORT_HTTP and _METRICS; NULL: none */
+    struct grpc_server *server;         /* NULL once closed */
+    struct grpc_server *metrics_server; /* of API_PORT_METRICS; NULL: none */
     struct grpc_http http, metrics_http;
     struct grpc_method *grpc_methods;
     struct api_method *methods; /* one for each of api_rpcs */
@@ -82,7 +82,6 @@ struct api {
     struct list calls; /* of one request, in progress */
     struct list pool;  /* calls to be used again */
     size_t pool_count;
-    struct api_shares *shares; /* response_share.h; NULL until it is needed */
     struct api_page_counts *page_counts; /* services/page_counts.h; or NULL */
     struct list watch_streams;
     struct list lease_streams;
@@ -150,7 +149,8 @@ struct api_call {
     /* The client has gone while something is under way: ends it and releases
      * the call when it may. NULL: cancelling what is waited for does that. */
     void (*gone)(struct api_call *c);
-    struct api_claim *claim; /* response_share.h; or NULL */
+    struct grpc_claim claim; /* response_share.h */
+    bool is_write;           /* likewise: `txn` is never repeated */
     void *own;
     void (*free_own)(void *own);
 

@@ -1,59 +1,23 @@
 #include "api/response_share.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "api/auth/internal.h"
-#include "lib/base/hmap.h"
+#include "api/services/slices.h"
 
 #define MIB (UINT64_C(1) << 20)
-/* A response of at most this size is never delayed or refused. */
-#define SMALL_BYTES 4096
 /* What an item takes in a response besides its key, value and attributes. */
 #define ITEM_BYTES 48
-#define CHECK_NS   (5 * NS_PER_MS)
-/* Waiting reads fail if their client's memory does not change for so long. */
-#define STALL_NS (10000 * NS_PER_MS)
-
-/* A client that has calls which hold memory or wait. */
-struct account {
-    struct hmap_node node; /* its hash is grpc_call_client() */
-    struct list link;
-    struct list claims;  /* oldest first */
-    uint64_t bytes;      /* of the claims */
-    uint64_t last_bytes; /* with its unsent bytes, at the last check */
-    int64_t changed_ns;
-};
-
-struct api_claim {
-    struct list link;
-    struct account *account;
-    struct api_call *call;
-    uint64_t bytes;
-    uint64_t wanted;   /* the size of the dropped result; 0 unless it waits */
-    uint64_t reserved; /* the part of `bytes` that is for a repeated read */
-    bool is_txn;
-};
-
-struct api_shares {
-    struct hmap by_client;
-    struct list accounts;
-    uint64_t bytes; /* of all claims */
-    struct loop_timer *timer;
-    bool is_timed;
-};
+/* What a waiting call retains besides its request. */
+#define CALL_BYTES 4096
+/* The least that a write reserves for each of its results. */
+#define RESULT_BYTES 1024
 
 /* --- the limits --- */
 
 static uint64_t lower(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
-}
-
-/* Above this, a client's other responses make its reads wait. */
-static uint64_t window_of(const struct api *a)
-{
-    return lower(128 * MIB, a->options.memory_bytes / 16);
 }
 
 /* A transaction can read one key many times, so its response is also limited to
@@ -76,197 +40,61 @@ static bool is_root(const struct api_call *c)
     return facts.is_root;
 }
 
-/* Once all clients together hold half of the memory, only root and clients that
- * hold little get more. */
-static bool is_exhausted_for(const struct api_claim *claim)
+/* Returns false, and fails the call, if the response is too large. */
+static bool check_size(struct api_call *c, uint64_t bytes, bool is_txn)
 {
-    const struct api *a = claim->call->api;
-    return a->shares->bytes > a->options.memory_bytes / 2 &&
-           claim->account->bytes > window_of(a) / 8 && !is_root(claim->call);
-}
-
-/* `account` is NULL if the client has no claims. */
-static bool has_window(const struct api_call *c, const struct account *account,
-                       uint64_t unsent)
-{
-    uint64_t others = 0;
-    if (account != NULL) {
-        const struct api_claim *oldest =
-            container_of(account->claims.next, struct api_claim, link);
-        others = oldest == c->claim ? 0 : account->bytes - oldest->bytes;
-    }
-    return unsent + others <= window_of(c->api);
-}
-
-static uint64_t unsent_of(const struct api_call *c)
-{
-    return c->grpc != NULL
-               ? grpc_call_client_unsent(c->grpc, window_of(c->api) / 2)
-               : 0;
-}
-
-static void refuse(struct api_call *c)
-{
-    const struct api_options *o = &c->api->options;
-    const struct bytes who = c->identity.caller.user.size > 0
-                                 ? c->identity.caller.user
-                                 : grpc_call_address(c->grpc);
-    char text[256];
-    if (o->limited != NULL) {
-        (void)snprintf(text, sizeof text,
-                       "refused a response that exceeds its client's share of "
-                       "this member's memory: the client is %.*s",
-                       (int)lower(who.size, 100), (const char *)who.data);
-        o->limited(o->slow_arg, text);
-    }
-    api_fail_status(c, ST_RESPONSE_LIMIT);
-}
-
-/* --- claims --- */
-
-static void check_waiting(void *arg);
-
-static struct account *find_account(const struct api *a, uint64_t client)
-{
-    struct hmap_node *node =
-        a->shares != NULL ? hmap_first(&a->shares->by_client, client) : NULL;
-    return node != NULL ? container_of(node, struct account, node) : NULL;
-}
-
-static struct api_claim *claim_of(struct api_call *c)
-{
-    struct api *a = c->api;
-    if (c->claim != NULL) {
-        return c->claim;
-    }
-    if (a->shares == NULL) {
-        a->shares = xcalloc(1, sizeof *a->shares);
-        a->shares->timer = loop_timer_new(a->loop, check_waiting, a->shares);
-        list_init(&a->shares->accounts);
-    }
-    const uint64_t client = grpc_call_client(c->grpc, c->identity.caller.user);
-    struct account *account = find_account(a, client);
-    if (account == NULL) {
-        account = xcalloc(1, sizeof *account);
-        account->changed_ns = loop_now_ns();
-        list_init(&account->claims);
-        list_push(&a->shares->accounts, &account->link);
-        hmap_insert(&a->shares->by_client, &account->node, client);
-    }
-    c->claim = xcalloc(1, sizeof *c->claim);
-    c->claim->account = account;
-    c->claim->call = c;
-    list_push(&account->claims, &c->claim->link);
-    return c->claim;
-}
-
-static void set_bytes(struct api_claim *claim, uint64_t bytes)
-{
-    claim->account->bytes += bytes - claim->bytes;
-    claim->call->api->shares->bytes += bytes - claim->bytes;
-    claim->bytes = bytes;
-}
-
-static void release(struct api_claim *claim)
-{
-    struct account *account = claim->account;
-    set_bytes(claim, 0);
-    list_remove(&claim->link);
-    if (list_is_empty(&account->claims)) {
-        hmap_remove(&claim->call->api->shares->by_client, &account->node);
-        list_remove(&account->link);
-        free(account);
-    }
-    claim->call->claim = NULL;
-    free(claim);
-}
-
-bool api_share_hold(struct api_call *c, size_t bytes, bool is_txn)
-{
-    if (bytes == 0) {
-        if (c->claim != NULL) {
-            release(c->claim);
-        }
-        return true;
-    }
-    set_bytes(claim_of(c), bytes);
-    if (bytes > response_max(c->api, is_txn) || is_exhausted_for(c->claim)) {
-        refuse(c);
+    if (bytes > MIB && bytes > response_max(c->api, is_txn)) {
+        api_fail_status(c, ST_RESPONSE_LIMIT);
         return false;
     }
     return true;
 }
 
-void api_shares_free(struct api *a)
+bool api_share_hold(struct api_call *c, size_t bytes, bool is_txn)
 {
-    if (a->shares != NULL) {
-        must(list_is_empty(&a->shares->accounts));
-        loop_timer_free(a->shares->timer);
-        hmap_fini(&a->shares->by_client);
-        free(a->shares);
-    }
+    grpc_claim_gather(&c->claim, bytes);
+    return check_size(c, bytes, is_txn);
 }
 
 /* --- waiting --- */
 
-static void check_later(struct api_shares *s)
+static void submit_range(struct grpc_claim *claim)
 {
-    if (!s->is_timed) {
-        s->is_timed = true;
-        loop_timer_at(s->timer, loop_now_ns() + CHECK_NS);
-    }
+    struct api_call *c = container_of(claim, struct api_call, claim);
+    api_submit_range(c, c->range.call.done);
 }
 
-/* The space is set aside, so that no more reads are repeated than fit. */
-static void resubmit(struct api_claim *claim)
+static void submit_txn(struct grpc_claim *claim)
 {
-    struct api_call *c = claim->call;
-    set_bytes(claim, claim->bytes + claim->wanted);
-    claim->reserved = claim->wanted;
-    claim->wanted = 0;
-    claim->account->changed_ns = loop_now_ns();
-    if (claim->is_txn) {
-        api_submit_txn(c, c->txn.call.done);
-    } else {
-        api_submit_range(c, c->range.call.done);
-    }
+    struct api_call *c = container_of(claim, struct api_call, claim);
+    api_submit_txn(c, c->txn.call.done);
 }
 
-/* This may free the account. */
-static void check_account(struct api_shares *s, struct account *account)
+static void submit_lease(struct grpc_claim *claim)
 {
-    const struct api_claim *first =
-        container_of(account->claims.next, struct api_claim, link);
-    const uint64_t unsent = unsent_of(first->call);
-    if (unsent + account->bytes != account->last_bytes) {
-        account->last_bytes = unsent + account->bytes;
-        account->changed_ns = loop_now_ns();
-    }
-    const bool is_stalled = loop_now_ns() - account->changed_ns > STALL_NS;
-    for (struct list *at = account->claims.next, *next; at != NULL; at = next) {
-        struct api_claim *claim = container_of(at, struct api_claim, link);
-        next = at->next != &account->claims ? at->next : NULL;
-        if (claim->wanted == 0) {
-            continue;
-        }
-        if (has_window(claim->call, account, unsent)) {
-            resubmit(claim);
-        } else if (is_stalled) {
-            refuse(claim->call);
-        } else {
-            check_later(s);
-            return;
-        }
-    }
+    struct api_call *c = container_of(claim, struct api_call, claim);
+    api_submit_lease(c, c->lease.call.done);
 }
 
-static void check_waiting(void *arg)
+/* Returns false if the call now waits for `submit`, or has failed. */
+static bool has_memory(struct api_call *c, uint64_t bytes, bool is_part,
+                       void (*submit)(struct grpc_claim *))
 {
-    struct api_shares *s = arg;
-    s->is_timed = false;
-    list_each_safe (link, &s->accounts) {
-        check_account(s, container_of(link, struct account, link));
+    struct grpc_need need = {
+        .kind = is_part ? GRPC_NEED_PART : GRPC_NEED_RESPONSE, .bytes = bytes};
+    grpc_call_set_user(c->grpc, c->identity.caller.user);
+    if (grpc_claim_try(&c->claim, c->grpc, need)) {
+        return true;
     }
+    need.is_root = is_root(c);
+    if (need.is_root && grpc_claim_try(&c->claim, c->grpc, need)) {
+        return true;
+    }
+    c->claim.on_room = submit;
+    if (!grpc_claim_wait(&c->claim, CALL_BYTES + c->message.size)) {
+        api_fail_status(c, ST_TOO_MANY);
+    }
+    return false;
 }
 
 /* --- results --- */
@@ -281,14 +109,12 @@ static uint64_t items_bytes(const struct kv_item *items, size_t count)
     return bytes;
 }
 
-/* Clears *is_read if the transaction has an operation that is not a read. */
 /* NOLINTNEXTLINE(misc-no-recursion): KV_TXN_DEPTH_MAX limits the depth */
-static uint64_t txn_bytes(const struct kv_txn_result *t, bool *is_read)
+static uint64_t txn_bytes(const struct kv_txn_result *t)
 {
     uint64_t bytes = 0;
     for (size_t i = 0; i < t->results_count; i++) {
         const struct kv_op_result *r = &t->results[i];
-        *is_read &= r->type == KV_OP_RANGE || r->type == KV_OP_TXN;
         if (r->type == KV_OP_RANGE) {
             bytes += items_bytes(r->range.items, r->range.items_count);
         } else if (r->type == KV_OP_PUT) {
@@ -297,48 +123,220 @@ static uint64_t txn_bytes(const struct kv_txn_result *t, bool *is_read)
             bytes += items_bytes(r->delete_range.prevs,
                                  (size_t)r->delete_range.deleted);
         } else if (r->type == KV_OP_TXN) {
-            bytes += txn_bytes(r->txn, is_read);
+            bytes += txn_bytes(r->txn);
         }
     }
     return bytes;
 }
 
-/* A write is never repeated, so its response is refused only if the client's
- * others exceed the largest response that it may have. */
-static bool takes(struct api_call *c, uint64_t bytes, bool is_txn, bool is_read)
+static bool takes_range(struct api_call *c, bool is_part)
 {
-    if (c->claim != NULL) {
-        set_bytes(c->claim, c->claim->bytes - c->claim->reserved);
-        c->claim->reserved = 0;
-    }
-    if (bytes <= SMALL_BYTES) {
-        return true;
-    }
-    const uint64_t client = grpc_call_client(c->grpc, c->identity.caller.user);
-    const uint64_t unsent = unsent_of(c);
-    const uint64_t max = response_max(c->api, is_txn);
-    if (bytes > max || (!is_read && unsent > max)) {
-        refuse(c);
-        return false;
-    }
-    if (!is_read || has_window(c, find_account(c->api, client), unsent)) {
-        return true;
-    }
-    claim_of(c)->wanted = bytes;
-    c->claim->is_txn = is_txn;
-    check_later(c->api->shares);
-    return false;
+    const struct kv_range_result *r = &c->range.result;
+    const uint64_t bytes = items_bytes(r->items, r->items_count);
+    return check_size(c, bytes, false) &&
+           has_memory(c, bytes, is_part, submit_range);
 }
 
 bool api_share_takes_range(struct api_call *c)
 {
+    return takes_range(c, false);
+}
+
+/* A page that is complete in its first slice is no long response, although
+ * further slices count the rest of its range. */
+bool api_share_takes_slice(struct api_call *c)
+{
+    const struct kv_range_spec *spec = &c->range.spec;
     const struct kv_range_result *r = &c->range.result;
-    return takes(c, items_bytes(r->items, r->items_count), false, true);
+    const bool is_full =
+        spec->count_only ||
+        (spec->limit > 0 && (int64_t)r->items_count == spec->limit);
+    const bool is_counting =
+        spec->count_only || (spec->limit == 1 && spec->keys_only);
+    const bool is_first = c->claim.gathered == 0;
+    if (!is_first && is_counting && c->claim.need.kind != GRPC_NEED_PART) {
+        return true; /* the first slice has reserved the memory */
+    }
+    const bool is_part = !is_first || (r->next.size > 0 && !is_full);
+    if (!takes_range(c, is_part)) {
+        return false;
+    }
+    if (!is_part && r->next.size > 0) {
+        grpc_claim_reserve(&c->claim);
+    }
+    return true;
+}
+
+bool api_share_takes_lease(struct api_call *c)
+{
+    const struct kv_lease_result *r = &c->lease.result;
+    uint64_t bytes = 2 * sizeof *r->ids * r->ids_count;
+    for (size_t i = 0; i < r->keys_count; i++) {
+        bytes += r->keys[i].size + sizeof(uint32_t);
+    }
+    return has_memory(c, bytes, false, submit_lease);
+}
+
+static bool is_incomplete(const struct kv_txn_result *t)
+{
+    for (size_t i = 0; i < t->results_count; i++) {
+        if (t->results[i].type == KV_OP_RANGE &&
+            t->results[i].range.next.size > 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool api_share_takes_txn(struct api_call *c)
 {
-    bool is_read = true;
-    const uint64_t bytes = txn_bytes(&c->txn.result, &is_read);
-    return takes(c, bytes, true, is_read);
+    const uint64_t bytes = txn_bytes(&c->txn.result);
+    if (!check_size(c, bytes, true)) {
+        return false;
+    }
+    if (!c->is_write) {
+        return has_memory(c, bytes, is_incomplete(&c->txn.result), submit_txn);
+    }
+    grpc_call_set_user(c->grpc, c->identity.caller.user);
+    if (grpc_call_force(c->grpc, bytes)) {
+        return true;
+    }
+    /* The data has grown far beyond the reservations, and the member is about
+     * to run out of memory. A timeout says that the write may be committed. */
+    grpc_call_report(c->grpc, GRPC_LIMIT_RESPONSE_MEMORY,
+                     "dropped the response to a committed write: unsent "
+                     "responses are about to exceed " GRPC_MEMORY_SETTING);
+    api_fail_status(c, ST_TIMEOUT);
+    return false;
+}
+
+bool api_share_takes_events(struct grpc_claim *claim, struct grpc_call *grpc,
+                            const struct kv_event *events, size_t count)
+{
+    struct grpc_need need = {.kind = GRPC_NEED_EVENTS};
+    for (size_t i = 0; i < count; i++) {
+        need.bytes +=
+            items_bytes(&events[i].item, 1) + items_bytes(events[i].prev, 1);
+    }
+    if (count == 0 || grpc_claim_try(claim, grpc, need)) {
+        grpc_claim_release(claim);
+        return true;
+    }
+    (void)grpc_claim_wait(claim, 0); /* which cannot fail */
+    return false;
+}
+
+/* --- the size of a write's response, before it is proposed --- */
+
+struct estimate {
+    uint64_t bytes;
+    struct buf ranges;   /* of struct kv_op: they must be read to be measured */
+    struct kv_txn write; /* while c->txn reads them */
+};
+
+static void add_result(struct api *a, struct estimate *e,
+                       struct kv_range_spec range)
+{
+    struct kv_item item;
+    const struct bytes key = range.keys.key;
+    e->bytes += RESULT_BYTES;
+    if (range.count_only ||
+        (range.keys_only && (keys_single(&range.keys) || range.limit == 1))) {
+        return;
+    }
+    if (keys_single(&range.keys) && range.revision <= 0 && key.size > 0 &&
+        key.data[key.size - 1] != '/') {
+        e->bytes += kv_peek(a->kv, key, &item) ? item.value_size : 0;
+        return;
+    }
+    struct kv_op op = {.type = KV_OP_RANGE, .range = range};
+    op.range.serializable = op.range.count_bounded = true;
+    op.range.sort_order = KV_SORT_NONE;
+    op.range.sort_target = KV_SORT_KEY;
+    api_slices_bound(&op.range, !range.grouped);
+    buf_append(&e->ranges, (struct bytes){(const uint8_t *)&op, sizeof op});
+}
+
+/* Adds the results of both branches, unless `e` is NULL. Returns whether either
+ * branch writes. */
+/* NOLINTNEXTLINE(misc-no-recursion): KV_TXN_DEPTH_MAX limits the depth */
+static bool add_results(struct api *a, struct estimate *e,
+                        const struct kv_txn_spec *t)
+{
+    bool writes = false;
+    for (size_t i = 0; i < t->success_count + t->failure_count; i++) {
+        const struct kv_op *op = i < t->success_count
+                                     ? &t->success[i]
+                                     : &t->failure[i - t->success_count];
+        writes |= op->type == KV_OP_TXN ? add_results(a, e, op->txn)
+                                        : op->type != KV_OP_RANGE;
+        if (e == NULL) {
+            continue;
+        }
+        if (op->type == KV_OP_RANGE) {
+            add_result(a, e, op->range);
+        } else if (op->type == KV_OP_PUT && op->put.prev_kv) {
+            add_result(a, e, (struct kv_range_spec){.keys.key = op->put.key});
+        } else if (op->type == KV_OP_DELETE_RANGE && op->delete_range.prev_kv) {
+            add_result(a, e,
+                       (struct kv_range_spec){.keys = op->delete_range.keys});
+        }
+    }
+    return writes;
+}
+
+static void reserve_and_submit(struct api_call *c, uint64_t bytes)
+{
+    bytes = lower(bytes, c->api->options.memory_bytes / 8);
+    if (has_memory(c, bytes, false, submit_txn)) {
+        grpc_claim_reserve(&c->claim);
+        submit_txn(&c->claim);
+    }
+}
+
+static void free_estimate(void *own)
+{
+    struct estimate *e = own;
+    buf_fini(&e->ranges);
+    free(e);
+}
+
+/* Ranges of more than one slice may hold the whole store. */
+static void ranges_measured(struct kv_call *call)
+{
+    struct api_call *c = container_of(call, struct api_call, txn.call);
+    if (!api_call_returned(c)) {
+        return;
+    }
+    const struct estimate *e = c->own;
+    const uint64_t bytes =
+        call->status == ST_OK && !is_incomplete(&c->txn.result)
+            ? txn_bytes(&c->txn.result)
+            : lower(api_status(c->api)->used_bytes * c->txn.spec.success_count,
+                    c->api->options.memory_bytes / 32);
+    c->txn = e->write;
+    reserve_and_submit(c, e->bytes + bytes);
+}
+
+void api_share_submit_txn(struct api_call *c, void (*done)(struct kv_call *))
+{
+    struct estimate e = {.bytes = 0};
+    c->txn.call.done = done;
+    c->is_write = add_results(c->api, NULL, &c->txn.spec);
+    if (c->is_write) {
+        (void)add_results(c->api, &e, &c->txn.spec);
+    }
+    if (e.ranges.size > 0) {
+        e.write = c->txn;
+        c->own = memcpy(xmalloc(sizeof e), &e, sizeof e);
+        c->free_own = free_estimate;
+        c->txn = (struct kv_txn){
+            .spec = {.success = (const void *)e.ranges.data,
+                     .success_count = e.ranges.size / sizeof(struct kv_op)}};
+        api_submit_txn(c, ranges_measured);
+    } else if (e.bytes > 0) {
+        reserve_and_submit(c, e.bytes);
+    } else {
+        api_submit_txn(c, done);
+    }
 }

@@ -4,13 +4,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "api/response_share.h"
 #include "api/services/page_counts.h"
 #include "api/services/watch.h"
 #include "lib/base/capacity.h"
 #include "lib/base/json.h"
 
 #define CONNECTION_BYTES     (128 << 10) /* of the memory, for each connection */
+#define SHARE_MAX            ((uint64_t)1 << 30)
 #define CONNECTIONS_RESERVED 32
 #define REQUEST_OVERHEAD                                                       \
     ((size_t)512 << 10) /* etcd's, over --max-request-bytes                    \
@@ -143,25 +143,44 @@ bool api_wants_leader(const struct grpc_call *c)
 
 /* --- calls --- */
 
+/* Does nothing unless the error is the refusal of a limit. */
+static void report_limit(const struct grpc_call *c, struct api_error why)
+{
+    static const struct {
+        enum status status;
+        enum grpc_limit limit;
+        const char *advice;
+    } rows[] = {{ST_TOO_LARGE, GRPC_LIMIT_REQUEST_SIZE,
+                 "; send less data, or raise --max-request-bytes"},
+                {ST_TOO_MANY_OPS, GRPC_LIMIT_REQUEST_SIZE, " (--max-txn-ops)"},
+                {ST_LOCK_LIMIT, GRPC_LIMIT_QUOTA, ""},
+                {ST_RESPONSE_LIMIT, GRPC_LIMIT_RESPONSE_SIZE,
+                 "; the share depends on " GRPC_MEMORY_SETTING},
+                {ST_NO_SPACE, GRPC_LIMIT_QUOTA,
+                 " (--quota-backend-bytes, or the disk)"},
+                {ST_QUOTA, GRPC_LIMIT_QUOTA, " ('keelfs quota set')"}};
+    size_t i = 0;
+    while (i < count_of(rows) &&
+           strcmp(why.text, status_text(rows[i].status)) != 0) {
+        i++;
+    }
+    const bool is_known = i < count_of(rows);
+    if (is_known || why.code == GRPC_RESOURCE_EXHAUSTED) {
+        char text[320];
+        (void)snprintf(text, sizeof text, "refused a request: %s%s", why.text,
+                       is_known ? rows[i].advice : "");
+        grpc_call_report(c, is_known ? rows[i].limit : GRPC_LIMIT_REQUESTS,
+                         text);
+    }
+}
+
 void api_finish(struct api_method *m, struct grpc_call *c, struct api_error why)
 {
     must(why.code >= 0);
     must(why.code < GRPC_CODES_COUNT);
     m->handled[why.code]++;
-    /* These limits have no code of their own; grpc_finish() reports the rest.
-     */
-    const struct api_options *o = &m->api->options;
-    if (why.code == GRPC_INVALID_ARGUMENT && why.text != NULL &&
-        o->limited != NULL) {
-        if (strcmp(why.text, status_text(ST_TOO_LARGE)) == 0) {
-            o->limited(o->slow_arg,
-                       "refused a request: request is too large; send less "
-                       "data, or raise --max-request-bytes");
-        } else if (strcmp(why.text, status_text(ST_TOO_MANY_OPS)) == 0) {
-            o->limited(
-                o->slow_arg,
-                "refused a request: too many operations (--max-txn-ops)");
-        }
+    if (why.text != NULL) {
+        report_limit(c, why);
     }
     grpc_finish(c, why.code, why.text);
 }
@@ -236,7 +255,8 @@ static uint64_t at_most(uint64_t value, uint64_t max)
     return value < max ? value : max;
 }
 
-/* The ports leave descriptors for each other, the peers and the disk. */
+/* The client ports leave descriptors for the metrics, the peers and the disk.
+ */
 static struct grpc_limits limits_of(const struct api_options *o,
                                     enum api_port what)
 {
@@ -247,9 +267,12 @@ static struct grpc_limits limits_of(const struct api_options *o,
     const uint64_t sixteenth = capacity_descriptors() / 16;
     l.connections_max = (uint32_t)at_most(
         at_most(l.connections_max, o->memory_bytes / CONNECTION_BYTES),
-        what == API_PORT_CLIENTS ? 10 * sixteenth : sixteenth);
+        what == API_PORT_CLIENTS ? (o->http_apart ? 11 : 10) * sixteenth
+                                 : sixteenth);
     l.connections_reserved = CONNECTIONS_RESERVED;
-    l.sending_max = at_most(l.sending_max, o->memory_bytes / 4 + largest);
+    l.client_send_max = at_most(o->memory_bytes / 8, SHARE_MAX) /
+                        (what == API_PORT_CLIENTS ? 1 : 4);
+    l.sending_max = o->memory_bytes / 4 * 3;
     l.receiving_max = at_most(l.receiving_max, o->memory_bytes / 8);
     if (l.receiving_max < 2 * largest) {
         l.receiving_max = 2 * largest;
@@ -326,17 +349,15 @@ static enum status address_of(const char *url, char *ret, size_t size,
 
 static struct grpc_server *server_of(struct api *a, enum api_port what)
 {
-    if (what == API_PORT_CLIENTS) {
+    if (what != API_PORT_METRICS) {
         return a->server;
     }
-    struct grpc_server **pages = &a->pages[what == API_PORT_METRICS];
-    if (*pages == NULL) {
+    if (a->metrics_server == NULL) {
         const struct grpc_limits limits = limits_of(&a->options, what);
-        *pages = grpc_server_new(a->loop, &limits, NULL, 0,
-                                 what == API_PORT_METRICS ? &a->metrics_http
-                                                          : &a->http);
+        a->metrics_server =
+            grpc_server_new(a->loop, &limits, NULL, 0, &a->metrics_http);
     }
-    return *pages;
+    return a->metrics_server;
 }
 
 enum status api_listen(struct api *a, const char *url, enum api_port what,
@@ -355,8 +376,9 @@ enum status api_listen(struct api *a, const char *url, enum api_port what,
                          "--cert-file and --key-file, or --auto-tls",
                          url);
     }
-    return grpc_server_listen(server_of(a, what), address,
-                              secure ? a->options.tls : NULL, ret_port, reterr);
+    return grpc_server_listen_http(
+        server_of(a, what), address, secure ? a->options.tls : NULL,
+        what == API_PORT_HTTP ? &a->http : NULL, ret_port, reterr);
 }
 
 void api_drain(struct api *a)
@@ -364,10 +386,8 @@ void api_drain(struct api *a)
     if (a->server != NULL) {
         grpc_server_drain(a->server);
     }
-    for (size_t i = 0; i < count_of(a->pages); i++) {
-        if (a->pages[i] != NULL) {
-            grpc_server_drain(a->pages[i]);
-        }
+    if (a->metrics_server != NULL) {
+        grpc_server_drain(a->metrics_server);
     }
 }
 
@@ -385,10 +405,8 @@ void api_close(struct api *a)
 {
     grpc_server_free(a->server);
     a->server = NULL;
-    for (size_t i = 0; i < count_of(a->pages); i++) {
-        grpc_server_free(a->pages[i]);
-        a->pages[i] = NULL;
-    }
+    grpc_server_free(a->metrics_server);
+    a->metrics_server = NULL;
 }
 
 void api_free(struct api *a)
@@ -401,7 +419,6 @@ void api_free(struct api *a)
     must(list_is_empty(&a->calls));
     must(!has_streams(a));
     api_auth_free(a);
-    api_shares_free(a);
     api_page_counts_free(a);
     struct list *node;
     while ((node = list_pop(&a->pool)) != NULL) {

@@ -207,7 +207,7 @@ static bool send_chunk(struct exchange *x, int status)
         grpc_http_begin(x->request, status, JSON);
     }
     const bool more = grpc_http_add(x->request, buf_bytes(&x->response));
-    buf_clear(&x->response);
+    buf_fini(&x->response);
     return more;
 }
 
@@ -273,6 +273,9 @@ static bool check_first(const struct api *a, struct grpc_http_request *r,
         (void)snprintf(text, sizeof text,
                        "grpc: received message larger than max (%zu vs. %zu)",
                        size, max);
+        grpc_http_report(r, GRPC_LIMIT_REQUEST_SIZE,
+                         "refused a request: the message is too large; send "
+                         "less data, or raise --max-request-bytes");
         respond_error(r, GRPC_RESOURCE_EXHAUSTED, text);
     }
     return size <= max;

@@ -24,6 +24,39 @@ static void number(struct buf *b, const char *name, const char *type,
 #define gauge(b, name, value, help)   number(b, name, "gauge", help, value)
 #define counter(b, name, value, help) number(b, name, "counter", help, value)
 
+static void add_limits(const struct api *a, struct buf *b,
+                       const struct grpc_counts *counts)
+{
+    static const char *const names[GRPC_LIMITS] = {
+        [GRPC_LIMIT_CONNECTIONS] = "connections",
+        [GRPC_LIMIT_PROTOCOL] = "protocol",
+        [GRPC_LIMIT_REQUEST_SIZE] = "request_size",
+        [GRPC_LIMIT_REQUEST_MEMORY] = "request_memory",
+        [GRPC_LIMIT_RESPONSE_SIZE] = "response_size",
+        [GRPC_LIMIT_RESPONSE_MEMORY] = "response_memory",
+        [GRPC_LIMIT_STALLED_RESPONSE] = "stalled_response",
+        [GRPC_LIMIT_QUOTA] = "quota",
+        [GRPC_LIMIT_REQUESTS] = "requests",
+    };
+    struct grpc_counts more = {0};
+    if (a->metrics_server != NULL) {
+        grpc_server_counts(a->metrics_server, &more);
+    }
+    head(b, "keelfs_client_limited_total", "counter",
+         "Times that a limit delayed, refused or ended a request or "
+         "connection.");
+    for (size_t i = 0; i < GRPC_LIMITS; i++) {
+        buf_printf(b, "keelfs_client_limited_total{limit=\"%s\"} %" PRIu64 "\n",
+                   names[i], counts->limits[i] + more.limits[i]);
+    }
+    gauge(b, "keelfs_client_connections", counts->connections,
+          "Open connections on the client ports.");
+    gauge(b, "keelfs_client_response_bytes", counts->response_bytes,
+          "Memory that unsent responses hold or have reserved.");
+    gauge(b, "keelfs_client_waiting_requests", counts->waiting_requests,
+          "Requests and watchers that wait for memory for their responses.");
+}
+
 /* --- the member --- */
 
 static void add_server(struct api *a, struct buf *b)
@@ -483,6 +516,7 @@ static void add_rpcs(struct api *a, struct buf *b)
                 counts.bytes_received, "Bytes received from clients.");
         counter(b, "etcd_network_client_grpc_sent_bytes_total",
                 counts.bytes_sent, "Bytes sent to clients.");
+        add_limits(a, b, &counts);
     }
 }
 

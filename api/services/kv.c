@@ -18,7 +18,7 @@ static void submit_op(struct api_call *c, void (*done)(struct kv_call *))
         api_fail(c, e);
         return;
     }
-    api_submit_txn(c, done);
+    api_share_submit_txn(c, done);
 }
 
 static void put_done(struct kv_call *call)
@@ -109,7 +109,7 @@ static void submit_txn(struct api_call *c, bool sliced)
         bound_ranges(t->success, t->success_count, sliced);
         bound_ranges(t->failure, t->failure_count, sliced);
     }
-    api_submit_txn(c, txn_done);
+    api_share_submit_txn(c, txn_done);
 }
 
 void api_txn_at_once(struct api_call *c, const struct kv_txn_spec *txn)

@@ -1,6 +1,6 @@
 /* etcdserverpb.Lease, all but LeaseKeepAlive. */
 
-#include "api/internal.h"
+#include "api/response_share.h"
 #include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
 #include "lib/proto/kv_response.h"
@@ -56,7 +56,7 @@ void api_lease_revoke(struct api_call *c, struct bytes message)
 static void ttl_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, lease.call);
-    if (!api_call_back(c)) {
+    if (!api_call_back(c) || !api_share_takes_lease(c)) {
         return;
     }
     const struct kv_lease_result *r = &c->lease.result;
@@ -86,7 +86,7 @@ void api_lease_ttl(struct api_call *c, struct bytes message)
 static void leases_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, lease.call);
-    if (!api_call_back(c)) {
+    if (!api_call_back(c) || !api_share_takes_lease(c)) {
         return;
     }
     const struct kv_lease_result *r = &c->lease.result;

@@ -48,7 +48,7 @@ static void watch(struct observer *o);
 static void go_on(struct observer *o)
 {
     if (o->full || o->watching || o->call->waiting != NULL ||
-        o->call->claim != NULL) {
+        o->call->claim.state == GRPC_CLAIM_WAITING) {
         return;
     }
     if (o->look) {
@@ -145,7 +145,6 @@ static void looked(struct kv_call *call)
     if (!api_call_back(c) || !api_share_takes_range(c)) {
         return;
     }
-    (void)api_share_hold(c, 0, false); /* which cannot fail */
     struct observer *o = c->own;
     o->look = false;
     buf_clear(&o->key);

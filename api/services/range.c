@@ -229,7 +229,7 @@ static void long_send(struct long_answer *l)
         api_fail(c, API_MESSAGE_TOO_LARGE);
         return;
     }
-    (void)api_share_hold(c, 0, false); /* the connection counts it from now */
+    grpc_claim_release(&c->claim); /* the connection counts it from now */
     grpc_begin_pieces(c->grpc, l->size);
     c->resume = send_some;
     send_some(c);
@@ -374,7 +374,7 @@ static void long_done(struct kv_call *call)
         ask_again(c, l);
     } else if (call->status != ST_OK) {
         api_fail_status(c, call->status);
-    } else if (api_share_takes_range(c)) {
+    } else if (api_share_takes_slice(c)) {
         take_slice(l, p, c->range.result, &call->header);
         if (hold_response(l, p)) {
             go_on(l);
@@ -385,7 +385,7 @@ static void long_done(struct kv_call *call)
 static void range_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, range.call);
-    if (!api_call_back(c) || !api_share_takes_range(c)) {
+    if (!api_call_back(c) || !api_share_takes_slice(c)) {
         return;
     }
     struct kv_range_result *r = &c->range.result;

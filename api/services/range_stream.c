@@ -40,7 +40,6 @@ static void slice_done(struct kv_call *call)
         kv_response_range_stream(api_begin(c), NULL, &piece);
         room = api_send(c);
     }
-    (void)api_share_hold(c, 0, false); /* it holds no slice */
     if (room) {
         api_slices_ask(c, s, slice_done);
     }
@@ -48,7 +47,7 @@ static void slice_done(struct kv_call *call)
 
 static void resume(struct api_call *c)
 {
-    if (c->waiting == NULL && c->claim == NULL) {
+    if (c->waiting == NULL && c->claim.state != GRPC_CLAIM_WAITING) {
         api_slices_ask(c, c->own, slice_done);
     }
 }

@@ -11,6 +11,12 @@ static const struct api_error too_large_for_etcd = {
     "more than 32768 bytes, or there are more than 65534 users or roles; use "
     "'keelfs snapshot save --compact', or delete such users and roles"};
 
+static const struct api_error too_slow = {
+    GRPC_RESOURCE_EXHAUSTED,
+    "the snapshot was read too slowly: the store cannot reuse space meanwhile, "
+    "and its file has outgrown --quota-backend-bytes; save the snapshot on the "
+    "member's machine, and copy it from there"};
+
 static void on_chunk(struct admin_snapshot *s, struct bytes chunk,
                      uint64_t remaining)
 {
@@ -37,9 +43,11 @@ static void resume(struct api_call *c)
 static void done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, snapshot.call);
-    if (call->status == ST_TOO_LARGE && !c->snapshot.compact) {
+    if (call->status == ST_QUOTA ||
+        (call->status == ST_TOO_LARGE && !c->snapshot.compact)) {
         if (api_call_returned(c)) {
-            api_fail(c, too_large_for_etcd);
+            api_fail(c,
+                     call->status == ST_QUOTA ? too_slow : too_large_for_etcd);
         }
     } else if (api_call_back_from_disk(c)) {
         times_note(&c->api->snapshots, loop_now_ns() - c->began_ns);

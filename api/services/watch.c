@@ -43,6 +43,7 @@ void watch_drop(struct watcher *w)
     } else {
         kv_unwatch(a->kv, &w->watch);
     }
+    grpc_claim_release(&w->claim);
     hmap_remove(&s->watchers, &w->node);
     s->feed = s->feed == w ? NULL : s->feed;
     a->counts.watchers--;

@@ -39,7 +39,8 @@ struct watch_stream {
 struct watcher {
     struct kv_watch watch;
     struct hmap_node node;
-    struct list parked_link;
+    struct list parked_link; /* alone while it waits for `claim` */
+    struct grpc_claim claim;
     struct watch_stream *stream;
     struct api_identity identity; /* who asked for it */
     int64_t id;

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "api/response_share.h"
 #include "api/services/watch.h"
 #include "lib/base/arena.h"
 #include "lib/kv/locks.h"
@@ -101,8 +102,12 @@ static void park(struct watcher *w)
     struct watch_stream *s = w->stream;
     must(!w->parked);
     w->parked = true;
-    list_push(&s->parked, &w->parked_link);
     api_of(s)->counts.watchers_parked++;
+    if (w->claim.state == GRPC_CLAIM_WAITING) {
+        return;
+    }
+    grpc_claim_release(&w->claim);
+    list_push(&s->parked, &w->parked_link);
     if (!s->full) {
         watch_make_busy(s);
     }
@@ -115,6 +120,11 @@ static void unpark(struct watcher *w)
     list_remove(&w->parked_link);
     api_of(w->stream)->counts.watchers_parked--;
     watch_feed(w);
+}
+
+static void on_room(struct grpc_claim *claim)
+{
+    unpark(container_of(claim, struct watcher, claim));
 }
 
 /* --- events --- */
@@ -272,11 +282,20 @@ static void on_events(struct kv_watch *watch, const struct kv_event *events,
         park(w);
         return;
     }
+    const int64_t first = events[0].item.mod_revision;
     w->next_revision = events[count - 1].item.mod_revision + 1;
     struct arena arena = {0};
     if (w->no_put || w->no_delete || w->watch.no_values ||
         w->watch.with_locks || w->extended) {
         events = filtered(w, events, count, &arena, &count);
+    }
+    grpc_call_set_user(s->grpc, w->identity.caller.user);
+    if (!api_share_takes_events(&w->claim, s->grpc, events, count)) {
+        arena_fini(&arena);
+        kv_unwatch(a->kv, watch);
+        w->next_revision = first;
+        park(w);
+        return;
     }
     if (watch_backlog_is_needed(events, count)) {
         s->backlog = watch_backlog_new(s->grpc);
@@ -322,6 +341,7 @@ void watch_feed(struct watcher *w)
     w->watch.start_revision = w->next_revision;
     w->watch.on_events = on_events;
     w->watch.on_end = on_end;
+    w->claim.on_room = on_room;
     kv_watch(api_of(w->stream)->kv, &w->watch);
     w->watch.last = 0; /* a watcher that was parked must miss nothing */
 }

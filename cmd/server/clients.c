@@ -130,8 +130,9 @@ static void limited(void *arg, const char *text)
     struct clients *c = arg;
     struct limit *l = c->limits;
     char kind[sizeof l->kind] = "", untold[64];
-    for (size_t i = 0, size = 0; text[i] != '\0' && size + 1 < sizeof kind;
-         i++) {
+    const char *client = strstr(text, GRPC_CLIENT_TEXT);
+    for (size_t i = 0, size = 0;
+         text[i] != '\0' && text + i != client && size + 1 < sizeof kind; i++) {
         if (text[i] < '0' || text[i] > '9') {
             kind[size++] = text[i];
         }

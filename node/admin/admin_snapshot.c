@@ -1,8 +1,9 @@
 /* lib/kv/admin.h: the state as a file's bytes, piece by piece.
  *
  * A piece is read while the caller uses the one before: two buffers.  The
- * caller sets the pace; one that stands still is given up, since LMDB cannot
- * use freed pages again while the view is held. */
+ * caller sets the pace; one that stands still or lets the file outgrow the
+ * quota is given up, since LMDB cannot use freed pages again while the view is
+ * held. */
 
 #include <stdlib.h>
 #include <time.h>
@@ -16,6 +17,7 @@
 
 #define CHUNK_BYTES   ((size_t)32 << 10)
 #define IDLE_NS       (INT64_C(60) * 1000000000)
+#define SLOW_NS       (INT64_C(5) * 1000000000)
 #define SNAPSHOTS_MAX 8
 
 struct snapshot_op {
@@ -35,7 +37,8 @@ struct snapshot_op {
     struct buf next;
     bool next_is_there, next_is_last;
     bool wanted; /* the caller is ready for a chunk */
-    int64_t moved_ns;
+    int64_t began_ns, moved_ns;
+    uint64_t file_bytes_max; /* of the store, while the caller is slow */
     enum status status;
     struct fault fault;
 };
@@ -144,7 +147,13 @@ static void begin(struct upkeep *u, struct upkeep_op *op)
         upkeep_end(u, op, st);
         return;
     }
-    s->moved_ns = loop_now_ns();
+    struct store_stats stats;
+    store_stats(u->node->store, &stats);
+    s->file_bytes_max =
+        stats.quota_bytes / 2 + (stats.size_bytes > stats.quota_bytes
+                                     ? stats.size_bytes
+                                     : stats.quota_bytes);
+    s->began_ns = s->moved_ns = loop_now_ns();
     s->wanted = true;
     begin_reading(s);
 }
@@ -222,7 +231,15 @@ static bool give(struct upkeep *u, struct upkeep_op *op)
 static void tick(struct upkeep *u, struct upkeep_op *op, int64_t now_ns)
 {
     struct snapshot_op *s = snapshot_of(op);
-    if (!s->wanted && op->call != NULL && now_ns - s->moved_ns > IDLE_NS) {
+    struct store_stats stats;
+    if (s->wanted || op->call == NULL || now_ns - s->began_ns < SLOW_NS) {
+        return;
+    }
+    store_stats(u->node->store, &stats);
+    if (stats.quota_bytes > 0 && stats.size_bytes > s->file_bytes_max &&
+        stats.size_bytes > stats.quota_bytes) {
+        upkeep_give_up(u, op, ST_QUOTA); /* the caller logs it */
+    } else if (now_ns - s->moved_ns > IDLE_NS) {
         log_warn("snapshot aborted: the client read nothing for a minute");
         upkeep_give_up(u, op, ST_TIMEOUT);
     }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/base/must.h"
+#include "lib/net/grpc/grpc_memory.h"
 
 /* --- loop --- */
 
@@ -123,13 +124,15 @@ struct grpc_server *grpc_server_new(struct loop *l,
     return &server;
 }
 
-enum status grpc_server_listen(struct grpc_server *s, const char *address,
-                               struct tls *tls, uint16_t *ret_port,
-                               struct fault *reterr)
+enum status grpc_server_listen_http(struct grpc_server *s, const char *address,
+                                    struct tls *tls,
+                                    const struct grpc_http *http,
+                                    uint16_t *ret_port, struct fault *reterr)
 {
     (void)s;
     (void)address;
     (void)tls;
+    (void)http;
     *ret_port = 1;
     return fault_set(reterr, ST_UNSUPPORTED, "no sockets here");
 }
@@ -283,6 +286,68 @@ bool grpc_call_is_local(const struct grpc_call *c)
 {
     (void)c;
     return false;
+}
+
+/* Memory is never short here. */
+bool grpc_claim_try(struct grpc_claim *claim, struct grpc_call *c,
+                    struct grpc_need need)
+{
+    (void)claim;
+    (void)c;
+    (void)need;
+    return true;
+}
+
+void grpc_claim_reserve(struct grpc_claim *claim)
+{
+    (void)claim;
+}
+
+bool grpc_claim_wait(struct grpc_claim *claim, size_t request_bytes)
+{
+    (void)claim;
+    (void)request_bytes;
+    return true;
+}
+
+void grpc_claim_gather(struct grpc_claim *claim, size_t bytes)
+{
+    (void)claim;
+    (void)bytes;
+}
+
+void grpc_claim_release(struct grpc_claim *claim)
+{
+    (void)claim;
+}
+
+bool grpc_call_force(struct grpc_call *c, size_t bytes)
+{
+    (void)c;
+    (void)bytes;
+    return true;
+}
+
+void grpc_call_set_user(struct grpc_call *c, struct bytes user)
+{
+    (void)c;
+    (void)user;
+}
+
+void grpc_call_report(const struct grpc_call *c, enum grpc_limit limit,
+                      const char *text)
+{
+    (void)c;
+    (void)limit;
+    (void)text;
+}
+
+void grpc_http_report(const struct grpc_http_request *r, enum grpc_limit limit,
+                      const char *text)
+{
+    (void)r;
+    (void)limit;
+    (void)text;
 }
 
 void grpc_call_set_held(struct grpc_call *c, size_t size)
@@ -466,6 +531,14 @@ static void unwatch(struct kv *kv, struct kv_watch *w)
     list_remove(&w->link);
 }
 
+static bool peek(struct kv *kv, struct bytes key, struct kv_item *ret)
+{
+    (void)kv;
+    (void)key;
+    (void)ret;
+    return false;
+}
+
 static int64_t watched(struct kv *kv, const struct kv_watch *w)
 {
     const struct rig *r = rig_of(kv);
@@ -535,6 +608,7 @@ void rig_begin(struct rig *r)
                                       .watch = watch,
                                       .unwatch = unwatch,
                                       .watched = watched,
+                                      .peek = peek,
                                       .status = status};
     list_init(&hooks);
     list_init(&timers);

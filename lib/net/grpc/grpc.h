@@ -23,15 +23,32 @@
 struct grpc_server;
 struct grpc_call;
 
+/* The limits that the log and the metrics report. */
+enum grpc_limit {
+    GRPC_LIMIT_CONNECTIONS,
+    GRPC_LIMIT_PROTOCOL, /* streams, pings and header fields */
+    GRPC_LIMIT_REQUEST_SIZE,
+    GRPC_LIMIT_REQUEST_MEMORY,
+    GRPC_LIMIT_RESPONSE_SIZE,
+    GRPC_LIMIT_RESPONSE_MEMORY,
+    GRPC_LIMIT_STALLED_RESPONSE,
+    GRPC_LIMIT_QUOTA,
+    GRPC_LIMIT_REQUESTS,
+    GRPC_LIMITS
+};
+/* In a line for on_limit, the client follows this text. */
+#define GRPC_CLIENT_TEXT "; the client is "
+
 struct grpc_limits {
     size_t message_max;         /* of one request message, decompressed */
     size_t call_send_max;       /* bytes waiting on one call before it is told
                                    to pause */
     size_t connection_send_max; /* bytes waiting on one connection before all
                                    calls are, and its requests wait */
-    size_t receiving_max; /* bytes of half received messages, altogether */
-    size_t sending_max;   /* unsent bytes of all connections: beyond it the
-                             connection that has most is closed */
+    size_t receiving_max;   /* bytes of half received messages, altogether */
+    size_t client_send_max; /* a client's share (grpc_memory.h) */
+    size_t sending_max; /* unsent bytes of all connections: beyond it the client
+                           that has most loses responses */
     uint32_t streams_max; /* at once on one connection */
     uint32_t connections_max;
     uint32_t connections_reserved; /* further ones, for root on this machine */
@@ -152,6 +169,13 @@ struct grpc_server *grpc_server_new(struct loop *l,
 enum status grpc_server_listen(struct grpc_server *s, const char *address,
                                struct tls *tls, uint16_t *ret_port,
                                struct fault *reterr) MUST_USE;
+/* Likewise, for an address that serves `http`, which is borrowed, and no gRPC.
+ */
+enum status grpc_server_listen_http(struct grpc_server *s, const char *address,
+                                    struct tls *tls,
+                                    const struct grpc_http *http,
+                                    uint16_t *ret_port,
+                                    struct fault *reterr) MUST_USE;
 /* Says GOAWAY, takes no new calls; existing calls may end until free. */
 void grpc_server_drain(struct grpc_server *s);
 /* on_cancel for all that is left; closes everything. NULL is fine. */
@@ -171,12 +195,13 @@ struct bytes grpc_call_metadata(const struct grpc_call *c, const char *name);
 const char *grpc_call_peer_name(const struct grpc_call *c);
 /* The client's IP address without the port, or "unix"; empty: not known. */
 struct bytes grpc_call_address(const struct grpc_call *c);
-/* Returns a number that stands for the call's client: the last user of its
- * connection, or else its address. `user` is empty if it is not known. */
-uint64_t grpc_call_client(struct grpc_call *c, struct bytes user);
-/* The bytes that wait to be sent on all of that client's connections. It may
- * return 0 in place of a size up to `small`, which is faster. */
-size_t grpc_call_client_unsent(const struct grpc_call *c, size_t small);
+/* Makes the user, unless it is empty, the client of the call's connection. */
+void grpc_call_set_user(struct grpc_call *c, struct bytes user);
+/* Counts that a limit has acted, and logs the text with the client. */
+void grpc_call_report(const struct grpc_call *c, enum grpc_limit limit,
+                      const char *text);
+void grpc_http_report(const struct grpc_http_request *r, enum grpc_limit limit,
+                      const char *text);
 /* Whether this process made the call itself (struct grpc_local). */
 bool grpc_call_is_local(const struct grpc_call *c);
 /* Monotonic deadline from grpc-timeout; INT64_MAX: none. The server itself ends
@@ -243,6 +268,8 @@ void grpc_local_free(struct grpc_call *c);
 /* --- counts, for /metrics --- */
 struct grpc_counts {
     uint64_t bytes_received, bytes_sent, connections, calls_now;
+    uint64_t response_bytes, waiting_requests; /* grpc_memory.h */
+    uint64_t limits[GRPC_LIMITS];              /* how often each has acted */
 };
 void grpc_server_counts(const struct grpc_server *s, struct grpc_counts *ret);
 

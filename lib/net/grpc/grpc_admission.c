@@ -112,7 +112,7 @@ static struct grpc_socket *find_victim(const struct grpc_server *s,
     return key == ROOT_KEY && weight(s, silent->origin) > 0 ? silent : NULL;
 }
 
-static void report(const struct grpc_server *s, const char *action, int fd)
+static void report(struct grpc_server *s, const char *action, int fd)
 {
     union peer_socket_address at = {0};
     socklen_t size = sizeof at;
@@ -120,9 +120,10 @@ static void report(const struct grpc_server *s, const char *action, int fd)
     (void)getpeername(fd, &at.any, &size); /* the client may be gone */
     peer_address_text(&at.any, from);
     grpc_host_report_limit(
-        &s->host,
-        "%s: this member has reached its limit of %u connections; close unused "
-        "connections at %s, or use another member",
+        &s->host, GRPC_LIMIT_CONNECTIONS,
+        "%s: this member has reached its limit of %u connections, which "
+        "depends on ulimit -n (LimitNOFILE) and its memory; close unused "
+        "connections, or use another member" GRPC_CLIENT_TEXT "%s",
         action, s->host.limits.connections_max, from);
 }
 

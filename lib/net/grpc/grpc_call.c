@@ -35,14 +35,25 @@ void grpc_call_count_waiting(struct grpc_call *c)
 {
     struct grpc_session *s = c->session;
     const bool was_full = grpc_session_is_full(s);
-    const size_t waiting =
-        c->stream.waiting + (c->held > 0 ? c->held : c->pieces_left);
+    grpc_output_count(&c->output, s,
+                      c->stream.waiting +
+                          (c->held > 0 ? c->held : c->pieces_left));
+    /* A large or unread response must not stop the other streams. */
+    const size_t waiting = c->output.idle_ticks > 0 ? 0
+                           : c->stream.waiting < GRPC_SHORT_MAX
+                               ? c->stream.waiting
+                               : GRPC_SHORT_MAX;
     s->waiting = s->waiting - c->waiting_counted + waiting;
-    s->host->waiting = s->host->waiting - c->waiting_counted + waiting;
     c->waiting_counted = waiting;
     if (was_full && !grpc_session_is_full(s)) {
         s->work = true;
     }
+}
+
+void grpc_call_tick(struct http2_stream *stream)
+{
+    grpc_output_tick(&call_of(stream)->output);
+    grpc_call_count_waiting(call_of(stream));
 }
 
 static bool is_writable(const struct grpc_call *c)
@@ -140,9 +151,6 @@ static void say_end(struct grpc_call *c, int http_status, int code,
     if (c->stream.over) {
         return; /* the client has reset it, or broken a rule */
     }
-    if (code == GRPC_RESOURCE_EXHAUSTED && text != NULL) {
-        grpc_host_report_limit(c->session->host, "refused a request: %s", text);
-    }
     char number[GRPC_NUMBER_SIZE];
     const struct bytes code_text = grpc_text_number(code, number);
     struct buf encoded = {0};
@@ -195,6 +203,19 @@ void grpc_call_abort(struct grpc_call *c, int code, const char *text)
         return;
     }
     say_end(c, 200, code, text);
+}
+
+void grpc_call_discard(struct grpc_call *c)
+{
+    if (c->handler != NULL) {
+        cancel(c);
+    }
+    grpc_page_gone(c);
+    /* After this code, etcd's clients resume their watches. */
+    http2_discard(&c->stream, HTTP2_INTERNAL_ERROR);
+    c->pieces_left = 0;
+    grpc_call_count_waiting(c);
+    grpc_session_wake(c->session);
 }
 
 void grpc_call_stop(struct http2_stream *stream)
@@ -308,8 +329,8 @@ static void closed(struct http2_stream *stream, uint32_t code)
 static void limited(void *owner, const char *text)
 {
     const struct grpc_session *s = owner;
-    grpc_host_report_limit(s->host, "a client connection reached a limit: %s",
-                           text);
+    grpc_session_report(s, GRPC_LIMIT_PROTOCOL,
+                        "a client connection reached a limit: %s", text);
 }
 
 const struct http2_ops grpc_call_ops = {

@@ -1,6 +1,8 @@
-/* Adds up the memory that a client holds in all of its connections. A client is
- * a user if the connection's user is known, and otherwise an address. */
+/* Identifies the client of a connection, for the limits and the log. A client
+ * is a user if the connection's user is known, and otherwise an address. */
 
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "lib/base/hmap.h"
@@ -22,39 +24,43 @@ uint64_t grpc_http_origin(const struct grpc_http_request *r)
     return r->session->origin;
 }
 
-static struct grpc_session *session_of(const struct grpc_call *c)
+void grpc_call_set_user(struct grpc_call *c, struct bytes user)
 {
-    return c->session != NULL ? c->session : c->local_session;
-}
-
-uint64_t grpc_call_client(struct grpc_call *c, struct bytes user)
-{
-    struct grpc_session *s = session_of(c);
-    if (s != NULL && user.size > 0) {
+    struct grpc_session *s = grpc_call_session(c);
+    if (user.size > 0) {
+        const size_t size =
+            user.size < sizeof s->user ? user.size : sizeof s->user - 1;
         s->client = hash_bytes(user, 0);
+        memcpy(s->user, user.data, size);
+        s->user[size] = '\0';
     }
-    return s != NULL ? s->client : 0;
 }
 
-static size_t unsent_bytes(const struct grpc_session *s)
+void grpc_session_report(const struct grpc_session *s, enum grpc_limit limit,
+                         const char *format, ...)
 {
-    return s->waiting + (s->h2 == NULL ? s->out.size : 0);
+    char text[320];
+    const char *user =
+        s->user[0] == '\0' && s->peer_name != NULL ? s->peer_name : s->user;
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    grpc_host_report_limit(s->host, limit, "%s" GRPC_CLIENT_TEXT "%.64s%s%.*s",
+                           text, user, user[0] != '\0' ? " at " : "",
+                           (int)s->address.size, s->address.text);
 }
 
-size_t grpc_call_client_unsent(const struct grpc_call *c, size_t small)
+void grpc_call_report(const struct grpc_call *c, enum grpc_limit limit,
+                      const char *text)
 {
-    const struct grpc_session *own = session_of(c);
-    size_t sum = 0;
-    /* host->waiting leaves out HTTP/1, which only local calls respond with. */
-    if (own == NULL || (c->session != NULL && own->host->waiting <= small)) {
-        return 0;
-    }
-    list_each (link, &own->host->sessions) {
-        const struct grpc_session *s =
-            container_of(link, struct grpc_session, link);
-        sum += s->client == own->client ? unsent_bytes(s) : 0;
-    }
-    return sum;
+    grpc_session_report(grpc_call_session(c), limit, "%s", text);
+}
+
+void grpc_http_report(const struct grpc_http_request *r, enum grpc_limit limit,
+                      const char *text)
+{
+    grpc_session_report(r->session, limit, "%s", text);
 }
 
 struct holder {
@@ -71,13 +77,12 @@ static int by_client(const void *x, const void *y)
                   : (a->bytes < b->bytes) - (a->bytes > b->bytes);
 }
 
-struct grpc_session *grpc_session_greediest(const struct grpc_host *h,
-                                            bool waiting)
+struct grpc_session *grpc_session_greediest(const struct grpc_host *h)
 {
     struct buf list = {0};
     list_each (link, &h->sessions) {
         struct grpc_session *s = container_of(link, struct grpc_session, link);
-        const struct holder one = {s, waiting ? s->waiting : s->receiving};
+        const struct holder one = {s, s->receiving};
         if (one.bytes > 0) {
             buf_append(&list, (struct bytes){(const void *)&one, sizeof one});
         }

@@ -21,6 +21,7 @@ void grpc_limits_default(struct grpc_limits *ret)
         .connection_send_max = 16 * MIB,
         .call_send_max = 256 * KIB,
         .receiving_max = 256 * MIB,
+        .client_send_max = 256 * MIB,
         .sending_max = 512 * MIB,
         .streams_max = 16384,
         .connections_max = 16384,
@@ -70,6 +71,10 @@ void grpc_host_init(struct grpc_host *h, const struct grpc_limits *limits,
     }
     list_init(&h->sessions);
     list_init(&h->calls_free);
+    for (size_t i = 0; i < GRPC_CLASSES; i++) {
+        list_init(&h->pools[i].outputs);
+        list_init(&h->pools[i].queues);
+    }
     fill_table(h);
 }
 
@@ -93,7 +98,8 @@ void grpc_host_fini(struct grpc_host *h)
         free(c);
     }
     heap_fini(&h->deadlines);
-    must(h->waiting == 0);
+    must(h->counts.response_bytes == 0);
+    hmap_fini(&h->accounts);
     buf_fini(&h->plain);
     http2_memory_fini(&h->memory);
     free(h->table);
@@ -206,10 +212,12 @@ void grpc_host_expire(struct grpc_host *h, int64_t now_ns)
     }
 }
 
-void grpc_host_report_limit(const struct grpc_host *h, const char *format, ...)
+void grpc_host_report_limit(struct grpc_host *h, enum grpc_limit limit,
+                            const char *format, ...)
 {
+    h->counts.limits[limit]++;
     if (h->limits.on_limit != NULL) {
-        char text[256];
+        char text[512];
         va_list arguments;
         va_start(arguments, format);
         (void)vsnprintf(text, sizeof text, format, arguments);

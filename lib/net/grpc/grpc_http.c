@@ -46,18 +46,16 @@ static void end_body(struct grpc_session *s)
 
 static void report_limit(const struct grpc_session *s, int status)
 {
-    const char *why =
-        status == 413   ? "the request body is too large; send "
-                          "less data, or raise --max-request-bytes"
-        : status == 414 ? "the URL is too long"
-        : status == 429
-            ? "the server has too many requests in progress (retry later), or "
-              "its store is full (check 'keelfs alarm list')"
-        : status == 431 ? "the HTTP request's header fields are too large"
-                        : NULL;
+    const char *why = status == 413   ? "the request body is too large; send "
+                                        "less data, or raise --max-request-bytes"
+                      : status == 414 ? "the URL is too long"
+                      : status == 431
+                          ? "the HTTP request's header fields are too large"
+                          : NULL;
     if (why != NULL) {
-        grpc_host_report_limit(s->host, "refused an HTTP request with %d: %s",
-                               status, why);
+        grpc_session_report(
+            s, status == 413 ? GRPC_LIMIT_REQUEST_SIZE : GRPC_LIMIT_PROTOCOL,
+            "refused an HTTP request with %d: %s", status, why);
     }
 }
 
@@ -81,7 +79,7 @@ static void give(struct grpc_session *s, const struct http1_request *request,
                  bool body_open)
 {
     struct grpc_http_request *r = &s->request;
-    const struct grpc_http *http = &s->host->http;
+    const struct grpc_http *http = s->http;
     struct bytes body = request->body;
     if (request->chunked &&
         !body_open) { /* joined where they lie, which is ours */
@@ -113,7 +111,7 @@ static bool take(struct grpc_session *s, struct bytes in, size_t *ret_used)
     const struct http1_limits limits = limits_of(s);
     struct http1_request request;
     int status;
-    const struct grpc_http *http = &s->host->http;
+    const struct grpc_http *http = s->http;
     const enum http1_outcome outcome =
         http1_parse(in, &limits, &request, ret_used, &status);
     if (outcome == HTTP1_INCOMPLETE && request.expects_continue &&
@@ -162,7 +160,7 @@ static size_t take_body(struct grpc_session *s, struct bytes in)
     }
     r->body_open = outcome == HTTP1_INCOMPLETE;
     if (left.size < in.size) {
-        s->host->http.on_body(s->host->http.arg, r);
+        s->http->on_body(s->http->arg, r);
     }
     return in.size - left.size;
 }
@@ -210,12 +208,21 @@ void grpc_http_shed(struct grpc_session *s)
     drop(s, s->in.size);
 }
 
+void grpc_http_discard(struct grpc_session *s)
+{
+    grpc_http_gone(s);
+    buf_fini(&s->out);
+    s->out_at = 0;
+    s->closing = s->is_discarded = true;
+    grpc_session_wake(s);
+}
+
 void grpc_http_sent(struct grpc_session *s)
 {
     struct grpc_http_request *r = &s->request;
     if (r->active && r->throttled) {
         r->throttled = false;
-        s->host->http.on_writable(s->host->http.arg, r);
+        s->http->on_writable(s->http->arg, r);
     }
 }
 
@@ -224,8 +231,8 @@ void grpc_http_gone(struct grpc_session *s)
     struct grpc_http_request *r = &s->request;
     if (r->active) {
         r->active = false;
-        if (s->host->http.on_gone != NULL) {
-            s->host->http.on_gone(s->host->http.arg, r);
+        if (s->http->on_gone != NULL) {
+            s->http->on_gone(s->http->arg, r);
         }
         buf_fini(&r->added_text);
         end_body(s);
@@ -267,7 +274,9 @@ bool grpc_http_tick(struct grpc_session *s)
     if (r->active || s->closing) {
         return true;
     }
-    if (s->in.size > 0 && idle_ns >= l->handshake_ms * NS_PER_MS) {
+    if (s->out.size > 0 || s->slow_ticks > 0) {
+        s->since_ns = s->now_ns; /* it is not idle during a response */
+    } else if (s->in.size > 0 && idle_ns >= l->handshake_ms * NS_PER_MS) {
         refuse(s, 408);
     } else if (idle_ns >= l->http_idle_ms * NS_PER_MS) {
         return false;

@@ -41,6 +41,22 @@ struct grpc_address {
     uint8_t size;
 };
 
+/* The unsent data of one stream, or of a connection of HTTP/1. */
+struct grpc_output {
+    struct grpc_charge charge;
+    struct list link; /* in pool.outputs, unless `unsent` is 0 */
+    size_t unsent;
+    size_t progress; /* bytes sent since idle_ticks was reset */
+    unsigned idle_ticks;
+};
+
+/* A connection's responses of one class. */
+struct grpc_queue {
+    struct grpc_usage usage;
+    struct list claims; /* that wait, oldest first */
+    struct list link;   /* in pool.queues, while there are some */
+};
+
 struct grpc_call {
     struct http2_stream stream; /* the first */
     struct grpc_session *session;
@@ -73,12 +89,14 @@ struct grpc_call {
     bool encoding_message;
     size_t pieces_left;     /* bytes to come of a message in pieces */
     size_t held;            /* see grpc_call_set_held() */
-    size_t waiting_counted; /* with stream.waiting, in session.waiting */
+    size_t waiting_counted; /* its part of session.waiting */
+    struct grpc_output output;
 
     struct grpc_http_request page; /* when it is no call: grpc_page.c */
     struct grpc_local local;       /* of this process: grpc_local.c */
     struct grpc_address local_address;
     struct grpc_session *local_session; /* of the request that it serves */
+    struct grpc_output *local_output;   /* likewise */
 };
 
 enum grpc_mode {
@@ -102,15 +120,22 @@ struct grpc_session {
     char *peer_name; /* by certificate; NULL: none */
     struct grpc_address address;
     uint64_t origin; /* see grpc_http_origin() */
-    uint64_t client; /* see grpc_call_client() */
+    uint64_t client; /* stands for its last user, or else its address */
+    char user[64];   /* for the log */
+    struct grpc_account *account; /* of `client`, when it was last needed */
+    struct grpc_queue queues[GRPC_CLASSES];
+    struct grpc_output output; /* of `out` */
+    unsigned slow_ticks; /* for so long, none of its responses is stalled */
+    bool is_discarded;   /* it is closed without sending the rest */
+    const struct grpc_http *http; /* &host->http, unless it serves no gRPC */
     bool is_local_root;
 
     struct http2 *h2;
     struct list parked;    /* calls with input that waits for us */
     struct list throttled; /* calls that wait for on_writable */
-    size_t waiting;        /* bytes in the bodies of all calls */
-    size_t receiving;      /* its part of host.receiving */
-    bool work;             /* the lists are to be looked at */
+    size_t waiting;   /* bytes in the bodies of calls that are being read */
+    size_t receiving; /* its part of host.receiving */
+    bool work;        /* the lists are to be looked at */
 
     struct buf in;  /* HTTP/1, and the bytes that tell the mode */
     struct buf out; /* HTTP/1 */
@@ -129,12 +154,22 @@ void grpc_host_call_free(struct grpc_host *h, struct grpc_call *c);
 /* --- grpc_session.c --- */
 void grpc_session_wake(struct grpc_session *s);
 /* The largest connection of the client that has the largest part of
- * host.receiving, or host.waiting (grpc_clients.c). */
-struct grpc_session *grpc_session_greediest(const struct grpc_host *h,
-                                            bool waiting);
+ * host.receiving (grpc_clients.c). */
+struct grpc_session *grpc_session_greediest(const struct grpc_host *h);
+/* Like grpc_host_report_limit(), and names the client. */
+void grpc_session_report(const struct grpc_session *s, enum grpc_limit limit,
+                         const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 /* Ends it, with a GOAWAY, and everything that it holds. Not from inside its own
  * callbacks. */
 void grpc_session_shed(struct grpc_session *s);
+
+/* --- grpc_memory.c --- */
+void grpc_output_count(struct grpc_output *o, struct grpc_session *s,
+                       size_t unsent);
+void grpc_output_tick(struct grpc_output *o);
+/* The session is being freed, and has no calls left. */
+void grpc_memory_leave(struct grpc_session *s);
 
 /* --- grpc_request.c: fields, and the refusals that follow from them --- */
 void grpc_request_field(struct http2_stream *stream, enum http2_name what,
@@ -156,6 +191,10 @@ void grpc_call_refuse(struct grpc_call *c, int http_status, int code,
 /* Tells the service that it is over, and the client why. */
 void grpc_call_abort(struct grpc_call *c, int code, const char *text);
 
+/* Resets the stream, and frees its unsent data at once. */
+void grpc_call_discard(struct grpc_call *c);
+/* For http2_visit(), about once a second. */
+void grpc_call_tick(struct http2_stream *stream);
 /* Of a server that ends: http2_visit()'s. */
 void grpc_call_stop(struct http2_stream *stream);
 
@@ -178,6 +217,10 @@ bool grpc_receive_make_room(struct grpc_session *s);
 static inline bool grpc_local_is(const struct grpc_call *c)
 {
     return c->local.on_end != NULL;
+}
+static inline struct grpc_session *grpc_call_session(const struct grpc_call *c)
+{
+    return grpc_local_is(c) ? c->local_session : c->session;
 }
 bool grpc_local_answer(struct grpc_call *c);
 void grpc_local_end(struct grpc_call *c, int code, const char *text);
@@ -217,6 +260,8 @@ void grpc_http_progress(struct grpc_session *s);
 void grpc_http_sent(struct grpc_session *s);
 /* Refuses what it is asked, or its connection. */
 void grpc_http_shed(struct grpc_session *s);
+/* Ends the connection, and frees its unsent data at once. */
+void grpc_http_discard(struct grpc_session *s);
 /* The time-outs; false: close. */
 bool grpc_http_tick(struct grpc_session *s);
 

@@ -33,6 +33,7 @@ void grpc_local_set_client(struct grpc_call *c,
 {
     c->local_address = r->session->address;
     c->local_session = r->session;
+    c->local_output = r->call != NULL ? &r->call->output : &r->session->output;
 }
 
 void grpc_local_begin(struct grpc_call *c)
@@ -97,7 +98,7 @@ bool grpc_local_answer(struct grpc_call *c)
     const bool more = c->local.on_answer(
         c->local.arg,
         bytes_after(buf_bytes(body), c->message_at + GRPC_PREFIX_SIZE));
-    buf_clear(body);
+    buf_fini(body);
     return more;
 }
 

@@ -28,7 +28,7 @@ static struct bytes method_of(const struct grpc_call *c)
 
 void grpc_page_begin(struct grpc_call *c)
 {
-    const struct grpc_http *http = &c->session->host->http;
+    const struct grpc_http *http = c->session->http;
     c->page = (struct grpc_http_request){.session = c->session,
                                          .call = c,
                                          .active = true,
@@ -49,7 +49,7 @@ static void stream_data(struct grpc_call *c, struct bytes data)
     } else if (!grpc_receive_keep(c, data)) {
         grpc_http_abort(&c->page, 503);
     } else {
-        host->http.on_body(host->http.arg, &c->page);
+        c->session->http->on_body(c->session->http->arg, &c->page);
     }
 }
 
@@ -74,7 +74,7 @@ void grpc_page_data(struct grpc_call *c, struct bytes data)
 
 void grpc_page_give(struct grpc_call *c)
 {
-    const struct grpc_http *http = &c->session->host->http;
+    const struct grpc_http *http = c->session->http;
     if (!c->page.active) {
         return;
     }
@@ -163,13 +163,13 @@ void grpc_page_end(struct grpc_call *c)
 
 void grpc_page_writable(struct grpc_call *c)
 {
-    const struct grpc_http *http = &c->session->host->http;
+    const struct grpc_http *http = c->session->http;
     http->on_writable(http->arg, &c->page);
 }
 
 void grpc_page_gone(struct grpc_call *c)
 {
-    const struct grpc_http *http = &c->session->host->http;
+    const struct grpc_http *http = c->session->http;
     const bool waits = c->page.active && c->page.given;
     list_remove(&c->throttled);
     c->page.active = false;

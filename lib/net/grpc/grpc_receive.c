@@ -20,6 +20,8 @@ static void too_large(struct grpc_call *c, size_t size, size_t max)
     (void)snprintf(text, sizeof text,
                    "grpc: received message larger than max (%zu vs. %zu)", size,
                    max);
+    grpc_session_report(c->session, GRPC_LIMIT_REQUEST_SIZE,
+                        "refused a request: %s (--max-request-bytes)", text);
     grpc_call_abort(c, GRPC_RESOURCE_EXHAUSTED, text);
 }
 
@@ -137,12 +139,13 @@ bool grpc_receive_make_room(struct grpc_session *s)
 {
     struct grpc_host *host = s->host;
     while (host->receiving > host->limits.receiving_max) {
-        grpc_host_report_limit(
-            host,
+        struct grpc_session *most = grpc_session_greediest(host);
+        grpc_session_report(
+            most, GRPC_LIMIT_REQUEST_MEMORY,
             "dropped a partly received request: together, the requests that "
-            "clients are still sending exceed the memory limit of %zu MiB",
+            "clients are still sending exceed %zu MiB, their share "
+            "of " GRPC_MEMORY_SETTING,
             host->limits.receiving_max >> 20);
-        struct grpc_session *most = grpc_session_greediest(host, false);
         if (most == s) {
             return false;
         }

@@ -29,7 +29,8 @@ static void repeat(struct buf *to, struct bytes value)
 
 static void path(struct grpc_call *c, struct bytes value)
 {
-    c->method = grpc_host_find(c->session->host, value);
+    const struct grpc_host *h = c->session->host;
+    c->method = c->session->http == &h->http ? grpc_host_find(h, value) : NULL;
     if (c->method == NULL) {
         repeat(&c->path, value);
     }

@@ -34,7 +34,7 @@ static bool hook_run(void *arg)
     struct grpc_server *s = arg;
     s->shaking_ns = 0;
     (void)loop_hook_serve(&s->hook, flush);
-    grpc_host_shed(&s->host);
+    grpc_host_serve(&s->host);
     arm_deadline(s);
     return false;
 }
@@ -109,9 +109,10 @@ static void accepted(void *arg, int fd, struct tls *unused)
 
 static void exhausted(void *arg, int error)
 {
-    const struct grpc_server *s = ((const struct grpc_port *)arg)->server;
+    struct grpc_server *s = ((const struct grpc_port *)arg)->server;
     grpc_host_report_limit(
-        &s->host, "cannot accept more client connections (%llu are open): %s%s",
+        &s->host, GRPC_LIMIT_CONNECTIONS,
+        "cannot accept more client connections (%llu are open): %s%s",
         (unsigned long long)s->host.counts.connections, strerror(error),
         error == EMFILE ? "; raise ulimit -n or LimitNOFILE" : "");
 }
@@ -157,12 +158,21 @@ enum status grpc_server_listen(struct grpc_server *s, const char *address,
                                struct tls *tls, uint16_t *ret_port,
                                struct fault *reterr)
 {
+    return grpc_server_listen_http(s, address, tls, NULL, ret_port, reterr);
+}
+
+enum status grpc_server_listen_http(struct grpc_server *s, const char *address,
+                                    struct tls *tls,
+                                    const struct grpc_http *http,
+                                    uint16_t *ret_port, struct fault *reterr)
+{
     must(!s->draining);
     struct grpc_port *port = find_port(s, address);
-    if (port == NULL) {
+    if (port == NULL || port->http != http) {
         const size_t size = strlen(address) + 1;
         port = xcalloc(1, sizeof *port + size);
         port->server = s;
+        port->http = http;
         memcpy(port->address, address, size);
         const enum status st = open_port(port, reterr);
         if (st != ST_OK) {

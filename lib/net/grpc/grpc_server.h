@@ -23,8 +23,9 @@
 struct grpc_port {
     struct grpc_server *server;
     struct list link;
-    struct tls *tls;   /* NULL: it serves no TLS */
-    bool serves_plain; /* connections without TLS */
+    struct tls *tls;              /* NULL: it serves no TLS */
+    bool serves_plain;            /* connections without TLS */
+    const struct grpc_http *http; /* instead of gRPC; or NULL */
     uint16_t number;
     char address[]; /* as it was given */
 };
@@ -61,6 +62,8 @@ struct grpc_socket {
     struct liveness liveness;
     struct buf unsent; /* what the socket did not take */
     size_t unsent_at;
+    uint64_t written;                      /* bytes that the socket has taken */
+    uint64_t tick_written, tick_delivered; /* totals at the last tick */
     int64_t linger_ns; /* when our last byte was sent; 0: not yet */
     bool is_stale;     /* the client was asked to reconnect */
     bool closing;      /* nothing more is read */

@@ -12,7 +12,9 @@
 #define FIELDS_COUNT_MAX  256
 /* What a session that is ended by force may still say. */
 #define LAST_WORDS_MAX ((size_t)16 << 10)
-#define NS_PER_MS      1000000
+/* A slow reader opens its TCP window in steps that are seconds apart. */
+#define SLOW_TICKS 6
+#define NS_PER_MS  1000000
 
 /* RFC 9113, 3.4. */
 static const char preface[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -26,6 +28,10 @@ struct grpc_session *grpc_session_new(struct grpc_host *h, void *owner,
     s->now_ns = now_ns;
     s->since_ns = now_ns;
     s->request.session = s;
+    s->http = &h->http;
+    for (size_t i = 0; i < GRPC_CLASSES; i++) {
+        list_init(&s->queues[i].claims);
+    }
     list_init(&s->parked);
     list_init(&s->throttled);
     list_push(&h->sessions, &s->link);
@@ -48,11 +54,22 @@ void grpc_session_free(struct grpc_session *s)
         grpc_http_count(s);
     }
     must(s->receiving == 0);
+    grpc_memory_leave(s);
     list_remove(&s->link);
     buf_fini(&s->in);
     buf_fini(&s->out);
     free(s->peer_name);
     free(s);
+}
+
+void grpc_session_set_http(struct grpc_session *s, const struct grpc_http *http)
+{
+    s->http = http;
+}
+
+void grpc_session_note_slow(struct grpc_session *s)
+{
+    s->slow_ticks = SLOW_TICKS;
 }
 
 void grpc_session_set_address(struct grpc_session *s, const char *text)
@@ -73,6 +90,7 @@ void grpc_session_secure(struct grpc_session *s, const char *name)
 
 void grpc_session_wake(struct grpc_session *s)
 {
+    grpc_output_count(&s->output, s, s->out.size - s->out_at);
     if (!s->woken) {
         s->woken = true;
         s->host->wake(s->owner);
@@ -191,18 +209,6 @@ void grpc_session_receive_end(struct grpc_session *s)
     }
 }
 
-void grpc_host_shed(struct grpc_host *h)
-{
-    while (h->waiting > h->limits.sending_max) {
-        grpc_host_report_limit(
-            h,
-            "closed a slow client's connection: the responses that clients "
-            "have not read yet exceed the memory limit of %zu MiB",
-            h->limits.sending_max >> 20);
-        grpc_session_shed(grpc_session_greediest(h, true));
-    }
-}
-
 void grpc_session_shed(struct grpc_session *s)
 {
     if (s->h2 == NULL) {
@@ -237,6 +243,7 @@ static void pull_http1(struct grpc_session *s, struct buf *to, size_t size_max)
     }
     buf_append(to, left);
     s->out_at += left.size;
+    grpc_output_count(&s->output, s, s->out.size - s->out_at);
     if (s->out_at == s->out.size) {
         buf_fini(&s->out);
         s->out_at = 0;
@@ -284,11 +291,16 @@ bool grpc_session_tick(struct grpc_session *s, int64_t now_ns)
 {
     const int64_t handshake_ns = s->host->limits.handshake_ms * NS_PER_MS;
     s->now_ns = now_ns;
+    grpc_output_tick(&s->output);
+    if (s->h2 != NULL) {
+        http2_visit(s->h2, grpc_call_tick);
+    }
+    s->slow_ticks -= s->slow_ticks > 0;
     switch (s->mode) {
     case GRPC_MODE_UNKNOWN:
         return now_ns - s->since_ns < handshake_ns;
     case GRPC_MODE_HTTP1:
-        return grpc_http_tick(s);
+        return !s->is_discarded && grpc_http_tick(s);
     case GRPC_MODE_HTTP2:
         if (!http2_has_begun(s->h2) && now_ns - s->since_ns >= handshake_ns) {
             return false;

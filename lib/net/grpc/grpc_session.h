@@ -8,9 +8,25 @@
 #define LIB_NET_GRPC_GRPC_SESSION_H
 
 #include "lib/base/heap.h"
+#include "lib/base/hmap.h"
 #include "lib/base/list.h"
-#include "lib/net/grpc/grpc.h"
+#include "lib/net/grpc/grpc_memory.h"
 #include "lib/net/http/http2_memory.h"
+
+struct grpc_usage {
+    size_t bytes;
+    int stalled; /* responses */
+};
+
+/* The responses of one class; private to grpc_memory.c. */
+struct grpc_pool {
+    struct grpc_usage usage;
+    size_t within_shares; /* the bytes, counting at most a share for a client */
+    struct list outputs;  /* of grpc_output.link, least recently read first */
+    struct list queues;   /* of grpc_queue.link */
+    uint64_t grants;
+    bool has_changed; /* a waiting claim may be able to proceed */
+};
 
 /* What all sessions of a server share. */
 struct grpc_host {
@@ -29,7 +45,10 @@ struct grpc_host {
     struct list calls_free;
     size_t calls_free_count;
     size_t receiving; /* bytes of messages that are not yet whole */
-    size_t waiting;   /* bytes of answers that have not left */
+    struct grpc_pool pools[GRPC_CLASSES];
+    struct hmap accounts;
+    size_t gathered;             /* bytes of incomplete responses */
+    struct grpc_claim *gatherer; /* it may exceed their limit; or NULL */
     struct http2_memory memory;
     struct buf plain; /* a message, decompressed */
 };
@@ -44,19 +63,26 @@ int64_t grpc_host_deadline_ns(const struct grpc_host *h);
 /* Ends the calls whose deadline has passed. */
 void grpc_host_expire(struct grpc_host *h, int64_t now_ns);
 
-/* Passes a line to limits.on_limit. */
-void grpc_host_report_limit(const struct grpc_host *h, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+/* Counts that a limit has acted, and passes a line to limits.on_limit. */
+void grpc_host_report_limit(struct grpc_host *h, enum grpc_limit limit,
+                            const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
 
-/* Ends the sessions with most unsent bytes while all together have too many.
+/* Lets waiting claims proceed, and ends the stalled responses in their way.
  * Not from inside a callback. */
-void grpc_host_shed(struct grpc_host *h);
+void grpc_host_serve(struct grpc_host *h);
 
 struct grpc_session;
 struct grpc_session *grpc_session_new(struct grpc_host *h, void *owner,
                                       int64_t now_ns);
 /* Cancels its calls. NULL is fine. */
 void grpc_session_free(struct grpc_session *s);
+
+/* Before the first byte: the session serves this, and no gRPC. */
+void grpc_session_set_http(struct grpc_session *s,
+                           const struct grpc_http *http);
+/* The client receives data, but more slowly than it is sent. */
+void grpc_session_note_slow(struct grpc_session *s);
 
 /* For grpc_call_address(). */
 void grpc_session_set_address(struct grpc_session *s, const char *text);

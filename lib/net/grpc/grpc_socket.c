@@ -5,6 +5,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -72,6 +73,7 @@ static ssize_t put(struct grpc_socket *c, struct bytes bytes)
         }
     }
     c->server->host.counts.bytes_sent += done;
+    c->written += done;
     liveness_note_sent(&c->liveness);
     return (ssize_t)done;
 }
@@ -311,9 +313,32 @@ struct grpc_socket *grpc_socket_new(const struct grpc_port *port, int fd)
     }
     c->session = grpc_session_new(&s->host, c, loop_now_ns());
     set_address(c->session, fd);
+    if (port->http != NULL) {
+        grpc_session_set_http(c->session, port->http);
+    }
     c->poll = loop_poll_start(s->loop, fd, ready, c);
     loop_poll_does(c->poll, LOOP_API);
     return c;
+}
+
+/* The kernel can hold a minute of data for a slow link, so only its queue shows
+ * whether such a client reads. */
+static void check_delivery(struct grpc_socket *c)
+{
+    int queued = 0;
+    if (c->tick_delivered == c->written ||
+        ioctl(c->fd, TIOCOUTQ, &queued) != 0) {
+        return;
+    }
+    /* A unix socket includes its overhead. */
+    const uint64_t delivered =
+        c->written > (uint64_t)queued ? c->written - (uint64_t)queued : 0;
+    if (delivered > c->tick_delivered &&
+        (delivered < c->tick_written || unsent_size(c) > 0)) {
+        grpc_session_note_slow(c->session);
+    }
+    c->tick_written = c->written;
+    c->tick_delivered = delivered;
 }
 
 void grpc_socket_tick(struct grpc_socket *c, int64_t now_ns)
@@ -325,6 +350,7 @@ void grpc_socket_tick(struct grpc_socket *c, int64_t now_ns)
         }
         return;
     }
+    check_delivery(c);
     const enum tls_standing standing =
         c->tls != NULL ? tls_session_standing(c->tls) : TLS_GOOD;
     if (standing == TLS_STALE && !c->is_stale) {

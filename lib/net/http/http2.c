@@ -234,6 +234,15 @@ void http2_reset(struct http2_stream *s, uint32_t code)
                                    code) == 0);
 }
 
+void http2_discard(struct http2_stream *s, uint32_t code)
+{
+    if (!s->over) {
+        http2_reset(s, code);
+    }
+    buf_fini(&s->body);
+    s->waiting = s->body_sent = 0;
+}
+
 void http2_hold_window(struct http2_stream *s, bool hold)
 {
     s->hold = hold;

@@ -138,6 +138,8 @@ void http2_body_ready(struct http2_stream *s);
 void http2_end(struct http2_stream *s, const struct http2_field *trailers,
                size_t count);
 void http2_reset(struct http2_stream *s, uint32_t code);
+/* Like http2_reset(), and frees the unsent body at once. */
+void http2_discard(struct http2_stream *s, uint32_t code);
 /* Holding: what arrives is not given back to the window. */
 void http2_hold_window(struct http2_stream *s, bool hold);
 

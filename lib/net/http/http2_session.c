@@ -7,6 +7,8 @@
 
 /* Sent bytes at the beginning of a body that is never sent whole. */
 #define BODY_GAP_MAX ((size_t)64 << 10)
+/* An empty body keeps at most this much memory, since its stream may last. */
+#define BODY_KEEP ((size_t)8 << 10)
 
 /* "Rapid reset". Clients reset calls whose deadline passes, and under load many
  * do; what is beyond this is an attack. */
@@ -241,16 +243,24 @@ static int send_data(nghttp2_session *session, nghttp2_frame *frame,
         return NGHTTP2_ERR_WOULDBLOCK;
     }
     must(frame->data.padlen == 0);
+    if (s->over && s->waiting == 0) { /* prepared before http2_discard() */
+        return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    }
     must(size <= s->waiting);
     uint8_t *to = buf_extend(h->to, 9 + size);
     memcpy(to, head, 9);
-    memcpy(to + 9, s->body.data + s->body_sent, size);
+    if (size > 0) {
+        memcpy(to + 9, s->body.data + s->body_sent, size);
+    }
     s->body_sent += size;
     s->waiting -= size;
     h->sent_since = true;
     if (s->waiting == 0) {
         s->body_sent = 0;
         buf_clear(&s->body);
+        if (s->body.capacity > BODY_KEEP) {
+            buf_fini(&s->body);
+        }
     } else if (s->body_sent >= BODY_GAP_MAX && s->body_sent > s->waiting) {
         memmove(s->body.data, s->body.data + s->body_sent, s->waiting);
         s->body.size = s->waiting;

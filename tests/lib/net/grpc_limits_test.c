@@ -298,9 +298,9 @@ TEST(grpc_limits, a_message_in_pieces_is_one_message)
     grpc_begin_pieces(r.held[0], 5 * size);
     for (uint8_t i = 0; i < 5; i++) {
         (void)give_piece(r.held[0], i, size);
-        EXPECT(r.host.waiting >= (4 - i) * size);
+        EXPECT(r.host.counts.response_bytes >= (4 - i) * size);
         grpc_rig_pump(&r);
-        EXPECT_INT(r.host.waiting, (4 - i) * size);
+        EXPECT_INT(r.held[0]->output.unsent, (4 - i) * size);
     }
     (void)grpc_send(r.held[0], bytes_of("after"));
     grpc_finish(r.held[0], 0, NULL);
@@ -334,7 +334,7 @@ TEST(grpc_limits, a_message_that_stays_a_piece_resets_its_call)
     EXPECT(a->closed);
     EXPECT_INT(a->grpc_status, -1);
     EXPECT_INT(a->reset_code, HTTP2_CANCEL);
-    EXPECT_INT(r.host.waiting, 0);
+    EXPECT_INT(r.host.counts.response_bytes, 0);
     grpc_rig_end(&r);
 }
 
@@ -387,11 +387,12 @@ TEST(grpc_limits, a_stream_that_never_drains_keeps_its_order)
     size_t sent = 0;
     size_t most = 0;
     for (int round = 0; round < 400; round++) {
-        for (int i = 0; i < 3 || r.host.waiting < 150000; i++, sent++) {
+        for (int i = 0; i < 3 || r.held[0]->output.unsent < 150000;
+             i++, sent++) {
             memset(piece, (int)(sent % 251), sizeof piece);
             (void)grpc_send(r.held[0], (struct bytes){piece, sizeof piece});
         }
-        while (r.host.waiting > 100000) {
+        while (r.held[0]->output.unsent > 100000) {
             pull(&r, 1);
         }
         const size_t held =
@@ -421,23 +422,23 @@ TEST(grpc_limits, unsent_answers_are_bounded_altogether)
     limits.sending_max = 20 * sizeof kib;
     struct grpc_rig r;
     grpc_rig_begin_with(&r, &limits);
-    (void)grpc_rig_call(
+    const struct rig_answer *a = grpc_rig_call(
         &r, &(struct rig_request){.path = "/test.Echo/Hold", .open = true});
     grpc_rig_pump(&r);
     r.reads = false;
     for (int i = 0; i < 19; i++) {
         (void)grpc_send(r.held[0], (struct bytes){kib, sizeof kib});
     }
-    grpc_host_shed(&r.host);
+    grpc_host_serve(&r.host);
     EXPECT_TEXT(r.trace, "");
     (void)grpc_send(r.held[0], (struct bytes){kib, sizeof kib});
-    grpc_host_shed(&r.host);
+    grpc_host_serve(&r.host);
     EXPECT_TEXT(r.trace, "cancel ");
-    EXPECT_INT(r.host.waiting, 0);
+    EXPECT_INT(r.host.counts.response_bytes, 0);
     r.reads = true;
     grpc_rig_pump(&r);
-    EXPECT_INT(r.goaway_code, NGHTTP2_ENHANCE_YOUR_CALM);
-    EXPECT(grpc_session_is_over(r.session));
+    EXPECT_INT(a->reset_code, NGHTTP2_INTERNAL_ERROR);
+    EXPECT(!grpc_session_is_over(r.session));
     grpc_rig_end(&r);
 }
 

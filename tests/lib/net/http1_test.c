@@ -356,6 +356,9 @@ TEST(http1, slow_and_idle_clients_are_closed)
     nghttp2_session_del(r.client);
     r.client = NULL;
     EXPECT(grpc_rig_give(&r, bytes_of("GET / HTTP/1.1\r\nHost: x\r\n\r\n")));
+    r.now_ns += 100 * second; /* an unsent response keeps it open */
+    EXPECT(grpc_session_tick(r.session, r.now_ns));
+    grpc_rig_pump(&r);
     EXPECT(grpc_session_tick(r.session, r.now_ns + 60 * second - 1));
     EXPECT(!grpc_session_tick(r.session, r.now_ns + 60 * second));
     grpc_rig_end(&r);

@@ -1,0 +1,211 @@
+#!/usr/bin/python3
+"""A slow client slows only itself, even if it shares its address and user with the others."""
+
+import concurrent.futures
+import contextlib
+import http.client
+import os
+import re
+import resource
+import shutil
+import socket
+import struct
+import time
+
+import harness  # noqa: F401
+import calls
+import h2
+import remote
+import rig
+import tap
+from messages import Message, decode
+from ports import free_ports
+from rpc import Client
+from shares_test import MIB, expect_peak_below, get, member, responds
+from tap import expect, expect_equal, test
+
+tap.TESTS.clear()  # shares_test's own
+LIST = Message("RangeRequest", key=b"/list/", range_end=b"/list0")
+WATCH = Message("WatchRequest", create_request=Message("WatchCreateRequest", key=b"/policy"))
+
+
+class Call(h2.Connection):
+    """One call on its own connection. The server can send 64 KiB more than receive() has asked for."""
+
+    def __init__(self, server, method, request, metadata=()):
+        super().__init__(server.port)
+        self.data = bytearray()
+        self.send(h2.frame(h2.HEADERS, h2.END_HEADERS, 1, h2.fields("/etcdserverpb." + method, more=metadata))
+                  + h2.frame(h2.DATA, 0 if request is WATCH else h2.END_STREAM, 1, h2.message(request.encode())))
+        self.next = 3
+
+    def __del__(self):
+        self.close()
+
+    def receive(self, size):
+        while len(self.data) < size:
+            kind, flags, _, payload = self.read()
+            expect(kind != h2.RST_STREAM and not (kind == h2.HEADERS and flags & h2.END_STREAM), "the call was ended")
+            if kind == h2.DATA and payload:
+                self.data += payload
+                self.send(h2.frame(h2.WINDOW_UPDATE, 0, 1, struct.pack(">I", len(payload))))
+
+    def response(self):
+        self.receive(5)
+        end = 5 + int.from_bytes(self.data[1:5], "big")
+        self.receive(end)
+        message, self.data = bytes(self.data[5:end]), self.data[end:]
+        return message
+
+
+def metric(server, name):
+    with contextlib.closing(http.client.HTTPConnection(server.endpoint)) as connection:
+        connection.request("GET", "/metrics")
+        return int(re.search(r"^keelfs_client_\S*%s\S* (\d+)" % name, connection.getresponse().read().decode(), re.M)[1])
+
+
+def put(client, key, size):
+    client.ask("KV/Put", "PutRequest", key=key, value=b"v" * size)
+
+
+def fill(client, mib):
+    for n in range(2 * mib):
+        client.ask("KV/Put", "PutRequest", key=b"/list/%d" % n, value=os.urandom(MIB // 2))
+
+
+def take_job(client):
+    put(client, b"/job", 5000)
+    delete = Message("RequestOp", request_delete_range=Message("DeleteRangeRequest", key=b"/job"))
+    expect("v" * 5000 in repr(client.ask("KV/Txn", "TxnRequest", success=[get(b"/job"), delete])), "the job is lost")
+
+
+@test(limit=180)
+def stalled_lists_and_watchers_give_way_to_clients_that_read(base):
+    with member(base, 128 * MIB) as server, contextlib.closing(Client(server.endpoint)) as client:
+        fill(client, 6)
+        watches = [Call(server, "Watch/Watch", WATCH) for _ in range(41)]
+        for watch in watches:
+            watch.response()
+        lists = [Call(server, "KV/Range", LIST) for _ in range(4)]
+        put(client, b"/policy", 600000)
+        with concurrent.futures.ThreadPoolExecutor(3) as pool:
+            events = pool.map(Call.response, watches[::20])
+            tap.wait_until(lambda: metric(server, "response_memory") > 0, 30, "a request that waits")
+            take_job(client)
+            deleted = client.ask("KV/DeleteRange", "DeleteRangeRequest", key=b"/list/", range_end=b"/list0", prev_kv=True)
+            expect_equal(len(deleted["prev_kvs"]), 12)
+            expect(all(len(event) > 600000 for event in events), "an event is incomplete")
+        tap.wait_until(lambda: re.search("ended a response.*MemoryMax.*the client is 127.0.0.1", server.output()), 30, "the log")
+        expect(metric(server, "stalled_response") > 0, "the metric")
+        for call in lists + watches:
+            call.close()
+        tap.wait_until(lambda: metric(server, "response_bytes") + metric(server, "waiting") == 0, 30, "the release of all memory")
+
+
+@test(limit=180)
+def an_unread_stream_does_not_stop_its_connection(base):
+    with member(base) as server, contextlib.closing(Client(server.endpoint)) as client:
+        fill(client, 18)
+        call = Call(server, "KV/Range", LIST)
+        call.receive(1)
+        expect(call.unary(h2.RANGE, h2.bytes_field(1, b"/none")), "no response")
+        expect_equal(metric(server, "stalled_response"), 0)
+
+
+@test(limit=180)
+def concurrent_lists_and_writes_wait_for_memory(base):
+    with member(base, 128 * MIB) as server, contextlib.closing(Client(server.endpoint)) as client:
+        fill(client, 3)
+        write = Message("RequestOp", request_put=Message("PutRequest", key=b"/count"))
+        txn = Message("TxnRequest", success=[write, get(b"/list/", range_end=b"/list0")])
+        waiting = [Call(server, *request) for request in [("KV/Range", LIST), ("KV/Txn", txn)] * 20]
+        with concurrent.futures.ThreadPoolExecutor(len(waiting)) as pool:
+            expect(all(pool.map(lambda call: len(call.response()) > 3 * MIB, waiting)), "a response is incomplete")
+        expect_equal(decode("KeyValue", client.ask("KV/Range", "RangeRequest", key=b"/count")["kvs"][0])["version"], 20)
+        expect_peak_below(server, 110 * MIB)
+
+
+@test(limit=120, needs=("prlimit",))
+def the_client_ports_share_their_connections(base):
+    port, = free_ports(1)
+    with contextlib.ExitStack() as stack:
+        server = remote.Server(base=base, arguments=["--listen-client-http-urls", "http://127.0.0.1:%d" % port])
+        stack.callback(server.close)
+        server.wrap = ["prlimit", "--nofile=320:320"]
+        server.start()
+        stack.callback(h2.Connection(server.port).greet().close)
+        for _ in range(90):
+            expect(responds(stack.enter_context(socket.create_connection(("127.0.0.1", port)))), "a client is refused")
+        server.endpoint = "127.0.0.1:%d" % port
+        expect(metric(server, r"(?<=_)connections") >= 92, "the ports count separately")
+
+
+@test(limit=180)
+def a_slow_snapshot_cannot_grow_the_file_without_limit(base):
+    with contextlib.closing(remote.Server(base=base, arguments=["--quota-backend-bytes=%d" % (16 * MIB)])) as server:
+        server.start()
+        with contextlib.closing(Client(server.endpoint)) as client:
+            fill(client, 3)
+            call = Call(server, "Maintenance/Snapshot", Message("SnapshotRequest"))
+            for _ in range(16):
+                call.response()
+                fill(client, 2)
+                revision = decode("ResponseHeader", client.ask("KV/Range", "RangeRequest", key=b"/")["header"])["revision"]
+                client.ask("KV/Compact", "CompactionRequest", revision=revision, physical=True)
+                if "too slowly" in server.output():
+                    break
+            tap.wait_until(lambda: re.search("too slowly.*--quota-backend-bytes.*127.0.0.1", server.output()), 10, "the log")
+
+
+def run_fleet(server, count):
+    """Returns what the healthy clients received. A failure of any of them fails the test."""
+    with contextlib.closing(Client(server.endpoint)) as client, concurrent.futures.ThreadPoolExecutor(count) as pool:
+        fill(client, 3)
+        for command in ("user add root:root", "user grant-role root root", "user add fleet:fleet", "role add all",
+                        "role grant-permission --prefix all readwrite /", "user grant-role fleet all", "auth enable"):
+            remote.run("--endpoints", server.endpoint, *command.split(), check=True)
+        client.log_in(b"fleet")
+        watches = [Call(server, "Watch/Watch", WATCH, client.metadata) for _ in range(count)]
+        for watch in watches:
+            watch.response()
+        healthy = [watch for n, watch in enumerate(watches) if n % 10 != 0]
+        stalled_lists, received = [], []
+
+        def event_sizes(watch):
+            events = decode("WatchResponse", watch.response())["events"]
+            return [len(decode("KeyValue", decode("Event", event)["kv"])["value"]) for event in events]
+
+        def list_size(_):
+            return len(decode("RangeResponse", Call(server, "KV/Range", LIST, client.metadata).response())["kvs"])
+
+        for size in (100, 600000, 5000, 100000, 100):
+            stalled_lists += [Call(server, "KV/Range", LIST, client.metadata) for _ in range(count // 200 + 1)]
+            events, lists = pool.map(event_sizes, healthy), pool.map(list_size, range(count // 50))
+            put(client, b"/policy", size)
+            for _ in range(20):
+                take_job(client)
+            received.append((list(events), list(lists)))
+            expect_equal(received[-1], ([[size]] * len(healthy), [6] * (count // 50)))
+        return received
+
+
+@test(limit=1500, soak="2,000 watchers on two servers")
+def a_fleet_behind_one_address_gets_what_etcd_serves(base):
+    if shutil.which("etcd") is None:
+        tap.skip("etcd is not installed")
+    count, results = int(os.environ.get("WATCHERS", 2000)), []
+    os.environ.pop("MALLOC_PERTURB_", None)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    for kind in ("etcd", "keelfs"):
+        os.mkdir(base + "/" + kind)
+        with contextlib.closing(remote.Server(base=base + "/" + kind, kind=kind)) as server:
+            server.start()
+            began = time.monotonic()
+            results.append(run_fleet(server, count))
+            peak = int(calls.read("/proc/%d/status" % server.pid).split(b"VmHWM:")[1].split()[0]) >> 10
+            print("# %s: %d watchers, %.0f s, peak memory %d MiB" % (kind, count, time.monotonic() - began, peak))
+    expect_equal(*results)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
