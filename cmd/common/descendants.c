@@ -4,70 +4,122 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <sys/signalfd.h>
-#include <sys/timerfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define PAUSE_MS 5
-#define WAIT_MS  5000
+#include "lib/base/must.h"
+#include "lib/base/quote.h"
+#include "lib/base/text.h"
 
-/* Returns 0 if the process does not exist. */
-static long parent_of(long pid)
+#define REPORT_BYTES    1000
+#define SIGIGNORE_FIELD 33 /* in /proc/PID/stat */
+#define PAUSE_MS        5
+#define WAIT_MS         5000
+
+static bool read_process(pid_t pid, struct descendant *ret)
 {
-    char path[64], text[256] = "";
-    (void)snprintf(path, sizeof path, "/proc/%ld/stat", pid);
+    char path[64], text[1024] = "";
+    (void)snprintf(path, sizeof path, "/proc/%d/stat", pid);
     const int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {
         (void)!read(fd, text, sizeof text - 1);
         (void)close(fd);
     }
     /* The text is "PID (NAME) STATE PARENT ...". */
-    const char *end = strrchr(text, ')');
-    return end != NULL && strlen(end) > 4 ? strtol(end + 4, NULL, 10) : 0;
+    const char *name = strchr(text, '('), *at = strrchr(text, ')');
+    if (name == NULL || at == NULL || strlen(at) <= 4) {
+        return false;
+    }
+    *ret = (struct descendant){.pid = pid,
+                               .parent = (pid_t)strtol(at + 4, NULL, 10),
+                               .is_zombie = at[2] == 'Z'};
+    (void)snprintf(ret->name, sizeof ret->name, "%.*s", (int)(at - name - 1),
+                   name + 1);
+    for (int field = 2; at != NULL && field < SIGIGNORE_FIELD; field++) {
+        at = strchr(at + 1, ' ');
+    }
+    ret->ignores_sigterm =
+        at != NULL && (strtoull(at, NULL, 10) >> (SIGTERM - 1) & 1) != 0;
+    return true;
 }
 
-/* Only children are killed, because their IDs cannot be reused before they are
- * reaped. Their own children then become children of this process. */
-static void kill_children(void)
+size_t descendants_list(struct descendant **ret)
 {
-    DIR *all = opendir("/proc");
+    DIR *dir = opendir("/proc");
     const struct dirent *entry;
-    while (all != NULL && (entry = readdir(all)) != NULL) {
-        const long pid = strtol(entry->d_name, NULL, 10);
-        if (pid > 0 && parent_of(pid) == getpid()) {
-            (void)kill(-(pid_t)pid, SIGKILL);
-            (void)kill((pid_t)pid, SIGKILL);
+    struct descendant *all = xmalloc(sizeof *all);
+    size_t count = 0, found = 0;
+    while (dir != NULL && (entry = readdir(dir)) != NULL) {
+        const pid_t pid = (pid_t)strtol(entry->d_name, NULL, 10);
+        if (pid > 0 && read_process(pid, &all[count])) {
+            all = xrealloc(all, (++count + 1) * sizeof *all);
         }
     }
-    if (all != NULL) {
-        (void)closedir(all);
+    if (dir != NULL) {
+        (void)closedir(dir);
     }
+    /* Moves the children of each process that was found to the front. */
+    for (size_t next = 0; next <= found; next++) {
+        const pid_t parent = next == 0 ? getpid() : all[next - 1].pid;
+        for (size_t i = found; i < count; i++) {
+            if (all[i].parent == parent) {
+                const struct descendant child = all[i];
+                all[i] = all[found];
+                all[found++] = child;
+            }
+        }
+    }
+    *ret = all;
+    return found;
 }
 
-void descendants_kill_own(void)
+void descendants_report(const char *text, pid_t except)
 {
-    for (int waited_ms = 0; waited_ms < WAIT_MS; waited_ms += PAUSE_MS) {
-        pid_t pid;
-        while ((pid = waitpid(-1, NULL, WNOHANG)) > 0) {
+    struct pollfd output = {.fd = STDERR_FILENO, .events = POLLOUT};
+    struct buf line = {0};
+    struct descendant *all;
+    const size_t count = descendants_list(&all);
+    for (size_t i = 0; i < count && line.size < REPORT_BYTES; i++) {
+        if (!all[i].is_zombie && all[i].pid != except) {
+            buf_printf(&line, "%s process %d (", line.size == 0 ? text : ",",
+                       all[i].pid);
+            quote_put(&line, bytes_of(all[i].name), QUOTE_LINE);
+            buf_puts(&line, ")");
         }
-        if (pid < 0) {
-            break;
-        }
-        kill_children();
-        (void)poll(NULL, 0, PAUSE_MS);
     }
+    if (line.size > 0 && poll(&output, 1, 0) > 0) {
+        buf_puts(&line, "\n");
+        (void)!write(STDERR_FILENO, line.data, line.size);
+    }
+    buf_fini(&line);
+    free(all);
+}
+
+bool descendants_kill_own(void)
+{
+    struct descendant *all = NULL;
+    pid_t pid;
+    while ((pid = waitpid(-1, NULL, WNOHANG)) > 0) {
+    }
+    const size_t count = pid == 0 ? descendants_list(&all) : 0;
+    for (size_t i = 0; i < count; i++) {
+        (void)kill(-all[i].pid, SIGKILL); /* includes the newest children */
+        (void)kill(all[i].pid, SIGKILL);
+    }
+    free(all);
+    return pid < 0;
 }
 
 static _Noreturn void kill_all(pid_t command)
 {
     (void)kill(-command, SIGKILL);
-    descendants_kill_own();
+    for (int ms = 0; ms < WAIT_MS && !descendants_kill_own(); ms += PAUSE_MS) {
+        (void)poll(NULL, 0, PAUSE_MS);
+    }
     _exit(128 + SIGTERM);
 }
 
@@ -84,20 +136,6 @@ static _Noreturn void end_with(int status)
     _exit(WIFEXITED(status) ? WEXITSTATUS(status) : 127);
 }
 
-/* Blocks all signals, and forks the command. */
-static pid_t become_supervisor(pid_t parent, int orphan_signal, sigset_t *all)
-{
-    (void)sigfillset(all);
-    (void)sigprocmask(SIG_SETMASK, all, NULL);
-    (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
-    (void)prctl(PR_SET_PDEATHSIG, orphan_signal);
-    const pid_t command = getppid() == parent ? fork() : -1;
-    if (command < 0) {
-        _exit(127);
-    }
-    return command;
-}
-
 /* Reaps children. Returns true if the command was among them. */
 static bool has_ended(pid_t command, int *ret_status)
 {
@@ -110,7 +148,12 @@ static bool has_ended(pid_t command, int *ret_status)
 void descendants_supervise(void)
 {
     sigset_t all;
-    const pid_t command = become_supervisor(getppid(), SIGTERM, &all);
+    (void)sigfillset(&all);
+    (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
+    const pid_t command = fork();
+    if (command < 0) {
+        _exit(127);
+    }
     (void)setpgid(0, 0);
     (void)setpgid(command, command);
     if (command == 0) {
@@ -124,61 +167,6 @@ void descendants_supervise(void)
         }
     }
     kill_all(command);
-}
-
-/* Waits until the command has ended or must be killed, and returns its status.
- * SIGUSR2 reports the parent's death. SIGTERM is ignored, because a service
- * manager sends it to the command too. */
-static int await_fence(pid_t command, int timer, int signals, int grace_ms)
-{
-    const struct itimerspec grace = {
-        .it_value = {grace_ms / 1000, grace_ms % 1000 * 1000000L}};
-    struct pollfd events[] = {{.fd = signals, .events = POLLIN},
-                              {.fd = timer, .events = POLLIN}};
-    struct signalfd_siginfo got = {0};
-    int status;
-    while (got.ssi_signo != SIGUSR2) {
-        (void)poll(events, 2, -1);
-        if (events[1].revents != 0) {
-            /* The parent cannot postpone this second timer. */
-            if (events[1].fd != timer ||
-                (events[1].fd = timerfd_create(CLOCK_BOOTTIME, 0)) < 0 ||
-                timerfd_settime(events[1].fd, 0, &grace, NULL) != 0) {
-                break;
-            }
-            (void)kill(command, SIGTERM);
-        }
-        if (read(signals, &got, sizeof got) > 0 && got.ssi_signo == SIGUSR1) {
-            (void)kill(command, SIGTERM);
-        }
-        if (has_ended(command, &status)) {
-            return events[1].fd == timer ? status : W_EXITCODE(1, 0);
-        }
-    }
-    return W_EXITCODE(1, 0);
-}
-
-void descendants_fence(pid_t parent, int timer, int grace_ms)
-{
-    const pid_t self = getpid();
-    sigset_t all;
-    (void)prctl(PR_SET_NAME, "fence"); /* it must survive `pkill keelfs` */
-    const pid_t command = become_supervisor(parent, SIGUSR2, &all);
-    if (command == 0) {
-        (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-        if (getppid() != self) {
-            _exit(127);
-        }
-        return;
-    }
-    (void)setsid(); /* it must survive a signal to the process group */
-    (void)dup2(timer, 0);
-    closefrom(1);
-    const int signals = signalfd(-1, &all, SFD_NONBLOCK);
-    const int status = signals >= 0 ? await_fence(command, 0, signals, grace_ms)
-                                    : W_EXITCODE(127, 0);
-    descendants_kill_own();
-    _exit(WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status));
 }
 
 void descendants_kill(pid_t supervisor)

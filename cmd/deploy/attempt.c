@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "cmd/common/job.h"
 #include "cmd/deploy/inventory.h"
 #include "lib/pki/token.h"
 
@@ -17,34 +18,11 @@ enum status attempt_lost(struct fault *reterr)
                      "key was changed");
 }
 
-/* --- renewing the lease of the key `trial` --- */
-
-static void renewed(struct kv_call *call)
+static void on_renewal(struct lease_keeper *k, enum status st)
 {
-    struct attempt *t = container_of(call, struct attempt, renewal.call);
-    const int64_t now_ns = loop_now_ns();
-    t->is_renewing = false;
-    if (call->status == ST_OK) {
-        t->renewed_ns = now_ns;
-    }
-    t->is_lost |= call->status == ST_OK
-                      ? t->renewal.result.ttl_s <= 0
-                      : now_ns - t->renewed_ns > 2 * SECOND_NS * LEASE_TTL_S;
-    loop_stop(t->service->loop);
-}
-
-static void renew(void *arg)
-{
-    struct attempt *t = arg;
-    loop_timer_at(t->timer, loop_now_ns() + RENEW_MS * MS_NS);
-    if (!t->is_renewing) {
-        t->is_renewing = true;
-        t->renewal = (struct kv_lease){
-            .call = {.timeout_ms = RENEW_MS - 100, .done = renewed},
-            .op = KV_LEASE_KEEPALIVE,
-            .id = t->lease};
-        kv_lease(t->service->kv, &t->renewal);
-    }
+    container_of(k, struct attempt, lease)->is_lost |=
+        st == ST_LEASE_NOT_FOUND ||
+        job_now_ns() - k->confirmed_ns > 2 * SECOND_NS * LEASE_TTL_S;
 }
 
 /* --- writing the deployment's keys --- */
@@ -56,7 +34,7 @@ static enum status write_as_holder(struct attempt *t, const struct kv_op *ops,
 {
     const struct kv_compare holds = {.keys.key = t->trial_key,
                                      .target = KV_COMPARE_LEASE,
-                                     .number = t->lease};
+                                     .number = t->lease_id};
     struct response r;
     const enum status st = service_write(
         t->service, (struct kv_txn_spec){&holds, 1, ops, count, NULL, 0},
@@ -80,7 +58,7 @@ static enum status write_trial(struct attempt *t, struct fault *reterr)
     const struct kv_op put = {.type = KV_OP_PUT,
                               .put = {.key = t->trial_key,
                                       .value = buf_bytes(&text),
-                                      .lease = t->lease}};
+                                      .lease = t->lease_id}};
     const struct kv_op get = {.type = KV_OP_RANGE,
                               .range.keys.key = t->trial_key};
     struct response r;
@@ -89,7 +67,7 @@ static enum status write_trial(struct attempt *t, struct fault *reterr)
         &t->arena, &r, reterr);
     if (st == ST_OK && r.succeeded) {
         t->trial_revision = r.revision;
-    } else if (st == ST_OK && r.count == 1 && r.items[0].lease == t->lease &&
+    } else if (st == ST_OK && r.count == 1 && r.items[0].lease == t->lease_id &&
                bytes_equal(r.items[0].value, buf_bytes(&text))) {
         /* This write was a retry, and the first attempt had already
          * succeeded. */
@@ -122,21 +100,22 @@ static enum status name_holder(struct attempt *t, struct fault *reterr)
 enum status attempt_begin(struct attempt *t, struct service *c,
                           const char *release, struct fault *reterr)
 {
-    *t = (struct attempt){.service = c};
-    t->timer = loop_timer_new(c->loop, renew, t);
+    *t = (struct attempt){.service = c,
+                          .lease = {.service = c,
+                                    .ttl_s = LEASE_TTL_S,
+                                    .period_ns = RENEW_MS * MS_NS,
+                                    .timeout_ms = RENEW_MS,
+                                    .on_renewal = on_renewal}};
     t->trial_key = service_key(c, &t->arena, "", "trial");
     t->release_key = service_key(c, &t->arena, "releases/", release);
     (void)snprintf(t->trial.release, sizeof t->trial.release, "%s", release);
     (void)snprintf(t->trial.attempt, sizeof t->trial.attempt, "%.16s",
                    pki_token_new(false).secret);
-    enum status st = service_lease(
-        c, (struct kv_lease){.op = KV_LEASE_GRANT, .ttl_s = LEASE_TTL_S},
-        &t->lease, reterr);
+    enum status st = lease_keeper_start(&t->lease, reterr);
     if (st != ST_OK) {
         return st;
     }
-    t->renewed_ns = loop_now_ns();
-    loop_timer_at(t->timer, t->renewed_ns + RENEW_MS * MS_NS);
+    t->lease_id = t->lease.id;
     st = write_trial(t, reterr);
     return st == ST_LEASE_NOT_FOUND ? name_holder(t, reterr) : st;
 }
@@ -236,27 +215,19 @@ enum status attempt_commit(struct attempt *t, const char *message,
 
 bool attempt_end(struct attempt *t)
 {
-    struct service *c = t->service;
     const struct kv_op ops[] = {
         {.type = KV_OP_DELETE_RANGE, .delete_range.keys.key = t->trial_key},
         {.type = KV_OP_DELETE_RANGE, .delete_range.keys.key = t->release_key}};
     enum status st = ST_OK;
-    int64_t id;
-    loop_timer_free(t->timer);
-    while (t->is_renewing) {
-        kv_cancel(c->kv, &t->renewal.call);
-        service_wait(c, NEVER_NS);
-    }
+    lease_keeper_stop(&t->lease);
     if (t->owns_archive) {
         /* Delete the archive that this attempt uploaded. After a successful
          * deployment this deletes nothing, because write_as_holder() requires
          * the key `trial`, which attempt_commit() has deleted. */
         st = write_as_holder(t, ops, count_of(ops), NULL);
     }
-    if (t->lease != 0 && st != ST_NO_LEADER && st != ST_TIMEOUT) {
-        st = service_lease(
-            c, (struct kv_lease){.op = KV_LEASE_REVOKE, .id = t->lease}, &id,
-            NULL);
+    if (st != ST_NO_LEADER && st != ST_TIMEOUT) {
+        st = lease_keeper_revoke(&t->lease, NULL);
     }
     arena_fini(&t->arena);
     return st == ST_OK || st == ST_LEASE_NOT_FOUND;

@@ -5,7 +5,7 @@
 #define CMD_DEPLOY_ATTEMPT_H
 
 #include "admin/deploy/records.h"
-#include "cmd/deploy/service.h"
+#include "cmd/deploy/lease_keeper.h"
 
 struct attempt {
     struct trial trial;
@@ -15,10 +15,9 @@ struct attempt {
     /* The fields below are private to attempt.c. */
     struct service *service;
     struct bytes trial_key, release_key;
-    int64_t lease, renewed_ns, trial_revision;
-    struct kv_lease renewal;
-    struct loop_timer *timer;
-    bool is_renewing;
+    struct lease_keeper lease;
+    int64_t lease_id; /* it stays set when the lease ends */
+    int64_t trial_revision;
     /* This attempt was the first to store the release's archive. */
     bool owns_archive;
     struct arena arena;

@@ -228,23 +228,6 @@ static const char *copy_path(struct agent_settings *s, const char *text)
     return arena_text(&s->arena, path);
 }
 
-/* Returns the name under which the machine joined the cluster, or else its host
- * name. */
-static const char *default_machine(struct agent_settings *s,
-                                   const struct machine *m)
-{
-    char host[HOST_NAME_MAX + 1] = "";
-    struct buf joined = {0};
-    (void)gethostname(host, sizeof host - 1);
-    (void)settings_read(m->etc, m->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
-                        &joined);
-    const char *name =
-        fields_get(&joined, m->is_member ? "ETCD_NAME" : "KEELFS_MACHINE");
-    name = copy_text(s, name[0] != '\0' ? name : host);
-    buf_fini(&joined);
-    return name;
-}
-
 enum status agent_settings_read(const char *path, const char *service,
                                 struct agent_settings *ret,
                                 struct fault *reterr)
@@ -289,7 +272,7 @@ enum status agent_settings_read(const char *path, const char *service,
     ret->health = copy_text(ret, flags_text(&f, "health"));
     ret->machine = flags_given(&f, "machine")
                        ? copy_text(ret, flags_text(&f, "machine"))
-                       : default_machine(ret, &m);
+                       : machine_own_name(&ret->arena);
     flags_fini(&f);
     return st == ST_OK ? check(ret, path, reterr) : st;
 }

@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,46 +13,120 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cmd/common/child.h"
 #include "cmd/common/descendants.h"
+#include "cmd/common/job.h"
 #include "cmd/common/signals.h"
+#include "cmd/common/systemd.h"
+#include "cmd/ctl/commands/lock_elect.h"
 #include "cmd/ctl/message.h"
-#include "cmd/deploy/command.h"
+#include "cmd/ctl/setup/machine.h"
+#include "cmd/deploy/lease_keeper.h"
 #include "cmd/discovery/commands.h"
 #include "cmd/discovery/follower.h"
 #include "lib/kv/prefix.h"
 
 #define TTL_MAX_S    86400
+#define TICK_MIN_NS  (20 * MS_NS)
+#define TICK_MAX_NS  (500 * MS_NS)
 #define RETRY_MAX_NS (500 * MS_NS)
 
 struct fence {
     struct follower follower;
-    int64_t ttl_s, tenth_ns;
+    struct lease_keeper lease;
+    int64_t tenth_ns;
     char *key; /* the lock's name, '/', and the lease's ID */
     size_t prefix_size;
+    const char *machine; /* the key's value */
+    int64_t token; /* the key's create revision while it is the oldest, or 0 */
 
-    int64_t lease, renew_ns;
-    /* On CLOCK_BOOTTIME, which counts a suspension: when the command gets
-     * SIGTERM. That is two tenths of the TTL before the lease can expire. */
+    enum {
+        WAITING,
+        RUNNING,
+        KILLING, /* the supervisor has ended, but may have left processes */
+        RELEASING
+    } state;
+    /* By job_now_ns(): when a candidate gives up, or when the command
+     * gets SIGTERM, two tenths of the TTL before the lease can expire. */
     int64_t deadline_ns;
     int timer;
-
-    int64_t token; /* the key's create revision while it is the oldest, or 0 */
+    struct loop_timer *tick;
+    bool has_watchdog;
     pid_t supervisor;
+    int exit_status;
 };
 
-static int64_t boot_ns(void)
-{
-    struct timespec now;
-    (void)clock_gettime(CLOCK_BOOTTIME, &now);
-    return now.tv_sec * SECOND_NS + now.tv_nsec;
-}
+/* --- the deadline --- */
 
 static void set_deadline(struct fence *f, int64_t ns)
 {
     const struct itimerspec at = {.it_value = {ns / SECOND_NS, ns % SECOND_NS}};
+    const int64_t now_ns = job_now_ns();
+    char text[64];
+    if (f->state == WAITING || now_ns >= f->deadline_ns) {
+        return;
+    }
     f->deadline_ns = ns;
     (void)timerfd_settime(f->timer, TFD_TIMER_ABSTIME, &at, NULL);
+    if (f->has_watchdog) {
+        (void)snprintf(
+            text, sizeof text, "STATUS=Leading\nWATCHDOG_USEC=%" PRId64,
+            ((ns > now_ns ? ns - now_ns : 0) + f->tenth_ns / 2) / 1000);
+        (void)notify_with_fd(text, -1);
+    }
+}
+
+static void reap(struct fence *f)
+{
+    int status;
+    if (job_reap(&status)) {
+        f->exit_status = WIFEXITED(status) ? WEXITSTATUS(status) : CTL_ERROR;
+        f->state = KILLING;
+    }
+    if (f->state == KILLING && descendants_kill_own()) {
+        f->state = RELEASING;
+    }
+}
+
+/* Past the deadline, this process must not wait for any request, because its
+ * caller may have more to stop before the lease expires. */
+static void exit_if_late(struct fence *f)
+{
+    const int64_t late_ns = job_now_ns() - f->deadline_ns;
+    if (late_ns < 0) {
+        return;
+    }
+    if (f->state != RELEASING) {
+        /* The supervisor does this too, unless it is stopped. */
+        const bool has_ended = late_ns >= f->tenth_ns && descendants_kill_own();
+        if (!has_ended && late_ns < f->tenth_ns * 3 / 2) {
+            return;
+        }
+        descendants_report("Error: the next leader may run beside",
+                           f->supervisor);
+        f->exit_status = CTL_ERROR;
+    }
+    if (f->exit_status == CTL_ERROR) {
+        ctl_note("Error: the command was ended, because the lock %s",
+                 f->token == 0 ? "was lost" : "could not be renewed in time");
+    }
+    _exit(f->exit_status);
+}
+
+static void on_tick(void *arg)
+{
+    struct fence *f = arg;
+    const int64_t left_ns = f->deadline_ns - job_now_ns();
+    loop_timer_at(f->tick,
+                  loop_now_ns() + (left_ns <= 0            ? TICK_MIN_NS
+                                   : left_ns < TICK_MAX_NS ? left_ns
+                                                           : TICK_MAX_NS));
+    loop_stop(f->follower.service.loop);
+    if (f->state == WAITING) {
+        f->follower.service.is_stopping |= left_ns <= 0;
+    } else {
+        reap(f);
+        exit_if_late(f);
+    }
 }
 
 /* --- the lock --- */
@@ -61,33 +134,27 @@ static void set_deadline(struct fence *f, int64_t ns)
 static void lose_lock(struct fence *f)
 {
     f->token = 0;
-    set_deadline(f, 1);
-    follower_touch(&f->follower);
+    set_deadline(f, job_now_ns());
 }
 
-/* Renews the lease, or grants one if there is none. */
-static enum status keep_lease(struct fence *f, struct fault *reterr)
+static void on_renewal(struct lease_keeper *k, enum status st)
 {
-    const int64_t sent_ns = boot_ns();
-    const struct kv_lease request = {.op = f->lease != 0 ? KV_LEASE_KEEPALIVE
-                                                         : KV_LEASE_GRANT,
-                                     .id = f->lease,
-                                     .ttl_s = f->ttl_s};
-    int64_t id;
-    const enum status st =
-        service_lease(&f->follower.service, request, &id, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    if (id != f->lease) {
+    struct fence *f = container_of(k, struct fence, lease);
+    if (st == ST_OK) {
+        set_deadline(f, k->confirmed_ns + 8 * f->tenth_ns);
+    } else if (st == ST_LEASE_NOT_FOUND) {
         lose_lock(f);
-        (void)snprintf(f->key + f->prefix_size, 17, "%" PRIx64, id);
     } else {
-        set_deadline(f, sent_ns + 8 * f->tenth_ns);
-        f->renew_ns = loop_now_ns() + f->tenth_ns;
+        follower_touch(&f->follower); /* a read reports the details */
     }
-    f->lease = id;
-    return ST_OK;
+}
+
+static enum status start_lease(struct fence *f, struct fault *reterr)
+{
+    const enum status st = lease_keeper_start(&f->lease, reterr);
+    (void)snprintf(f->key + f->prefix_size, 17, "%" PRIx64, f->lease.id);
+    follower_touch(&f->follower);
+    return st;
 }
 
 /* Joins the queue unless the key is in it, and finds out if it is first. */
@@ -97,23 +164,28 @@ static enum status read_queue(struct fence *f, struct arena *arena,
     struct response queue;
     const enum status st = follower_read(&f->follower, arena, &queue, reterr);
     int64_t own = 0, oldest = INT64_MAX;
-    if (st != ST_OK) {
+    if (st != ST_OK || f->lease.id == 0) {
         return st;
     }
     for (size_t i = 0; i < queue.count; i++) {
         const int64_t created = queue.items[i].create_revision;
+        if (queue.items[i].lease == 0) {
+            continue; /* no candidate, but a directory marker, for example */
+        }
         own = bytes_equal(queue.items[i].key, bytes_of(f->key)) ? created : own;
         oldest = created < oldest ? created : oldest;
     }
-    if (f->supervisor != 0) {
+    if (f->state != WAITING) {
         if (own != f->token) {
             lose_lock(f);
         }
         return ST_OK;
     }
     f->token = own == oldest ? own : 0;
-    const struct kv_op put = {
-        .type = KV_OP_PUT, .put = {.key = bytes_of(f->key), .lease = f->lease}};
+    const struct kv_op put = {.type = KV_OP_PUT,
+                              .put = {.key = bytes_of(f->key),
+                                      .value = bytes_of(f->machine),
+                                      .lease = f->lease.id}};
     return own != 0 ? ST_OK
                     : service_write(&f->follower.service,
                                     (struct kv_txn_spec){.success = &put,
@@ -127,15 +199,13 @@ static enum status step(struct fence *f, struct fault *reterr)
     struct follower *w = &f->follower;
     struct arena arena = {0};
     const int64_t now_ns = loop_now_ns();
-    const int64_t due_ns =
-        w->first_ns < f->renew_ns ? w->first_ns : f->renew_ns;
+    const int64_t due_ns = f->lease.id != 0 ? w->first_ns : 0;
     if (now_ns < due_ns || now_ns < w->retry_ns) {
         service_wait(&w->service, due_ns > w->retry_ns ? due_ns : w->retry_ns);
         return ST_OK;
     }
-    const enum status st = now_ns >= f->renew_ns
-                               ? keep_lease(f, reterr)
-                               : read_queue(f, &arena, reterr);
+    const enum status st = f->lease.id == 0 ? start_lease(f, reterr)
+                                            : read_queue(f, &arena, reterr);
     arena_fini(&arena);
     if (st == ST_OK) {
         (void)follower_recover(w);
@@ -145,8 +215,7 @@ static enum status step(struct fence *f, struct fault *reterr)
 
 static bool is_temporary(enum status st)
 {
-    return st == ST_TIMEOUT || st == ST_NO_LEADER || st == ST_CANCELED ||
-           st == ST_LEASE_NOT_FOUND;
+    return st == ST_TIMEOUT || st == ST_NO_LEADER || st == ST_LEASE_NOT_FOUND;
 }
 
 /* Waits until the lock is held with a fresh lease, or a signal arrives. Once
@@ -155,10 +224,12 @@ static void acquire(struct fence *f)
 {
     bool has_response = false;
     while (!f->follower.service.is_stopping &&
-           (f->token == 0 || boot_ns() + 4 * f->tenth_ns > f->deadline_ns)) {
+           (f->token == 0 ||
+            job_now_ns() > f->lease.confirmed_ns + 4 * f->tenth_ns)) {
         struct fault why;
         const enum status st = step(f, &why);
-        if (st != ST_OK && !(has_response && is_temporary(st))) {
+        if (st != ST_OK && st != ST_CANCELED &&
+            !(has_response && is_temporary(st))) {
             ctl_fail(CTL_ERROR, "%s", why.text);
         } else if (st != ST_OK) {
             follower_fail(&f->follower, &why, RETRY_MAX_NS);
@@ -169,39 +240,33 @@ static void acquire(struct fence *f)
 
 /* --- the command --- */
 
-static bool prepare(const void *arg)
-{
-    const struct fence *f = arg;
-    char token[32];
-    (void)snprintf(token, sizeof token, "%" PRId64, f->token);
-    descendants_fence(getppid(), f->timer, (int)(f->tenth_ns / MS_NS));
-    return setenv("ETCD_LOCK_KEY", f->key, 1) == 0 &&
-           setenv("ETCD_LOCK_REV", token, 1) == 0;
-}
-
 static void start(struct fence *f, const struct args *a)
 {
+    char token[32];
+    (void)snprintf(token, sizeof token, "%" PRId64, f->token);
+    (void)setenv("ETCD_LOCK_KEY", f->key, 1);
+    (void)setenv("ETCD_LOCK_REV", token, 1);
     (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
-    f->supervisor = child_start(&(struct child){.words = a->words + 1,
-                                                .orphan_signal = SIGUSR2,
-                                                .prepare = prepare,
-                                                .arg = f});
+    f->state = RUNNING;
+    f->deadline_ns = NEVER_NS;
+    on_renewal(&f->lease, ST_OK);
+    f->supervisor =
+        job_start(a->words + 1, f->timer, (int)(f->tenth_ns / MS_NS));
     if (f->supervisor < 0) {
         ctl_fail(CTL_ERROR, "%s: %s", a->words[1], strerror(errno));
     }
+    job_pass_stops();
 }
 
-/* Keeps the lock until the command has ended, and returns the exit status. */
-static int hold(struct fence *f)
+/* Keeps the lock until all descendants have ended. */
+static void hold(struct fence *f)
 {
     struct service *c = &f->follower.service;
     bool was_stopping = false;
-    int status;
-    while (waitpid(f->supervisor, &status, WNOHANG) != f->supervisor) {
+    for (reap(f); f->state != RELEASING; reap(f)) {
         struct fault why;
-        /* A terminal sends SIGINT to the command too. */
-        if (c->is_stopping && !was_stopping && signals_first() != SIGINT) {
-            (void)kill(f->supervisor, SIGUSR1);
+        if (c->is_stopping && !was_stopping) {
+            job_stop(signals_first());
         }
         was_stopping = c->is_stopping;
         if (f->token == 0) {
@@ -210,33 +275,62 @@ static int hold(struct fence *f)
             follower_fail(&f->follower, &why, RETRY_MAX_NS);
         }
     }
-    if (!WIFEXITED(status)) { /* the supervisor itself was killed */
-        descendants_kill_own();
-        return CTL_ERROR;
+    exit_if_late(f);
+}
+
+static void run(struct fence *f, const struct args *a)
+{
+    struct service *c = &f->follower.service;
+    const int64_t timeout_ms = args_ms(a, "timeout");
+    f->deadline_ns = timeout_ms > 0 && timeout_ms < NEVER_NS / 2 / MS_NS
+                         ? job_now_ns() + timeout_ms * MS_NS
+                         : NEVER_NS;
+    f->tick = loop_timer_new(c->loop, on_tick, f);
+    loop_timer_at(f->tick, loop_now_ns());
+    if (f->has_watchdog && !notify_with_fd("STATUS=Waiting for the lock", -1)) {
+        ctl_fail(CTL_ERROR,
+                 "--watchdog needs a systemd unit with NotifyAccess=main");
     }
-    if (WEXITSTATUS(status) == CTL_ERROR && boot_ns() >= f->deadline_ns) {
-        ctl_note("Error: the command was ended, because the lock %s",
-                 f->token == 0 ? "was lost" : "could not be renewed in time");
+    acquire(f);
+    if (!c->is_stopping) {
+        start(f, a);
+        hold(f);
+    } else if (signals_came()) {
+        f->exit_status = CTL_INTERRUPTED;
+    } else {
+        f->exit_status = lock_timed_out(a);
     }
-    return WEXITSTATUS(status);
+    if (f->has_watchdog && f->state != WAITING && f->exit_status != 0) {
+        lease_keeper_stop(&f->lease); /* ExecStopPost= needs the time */
+    } else {
+        (void)!lease_keeper_revoke(&f->lease, NULL); /* or else it expires */
+    }
+    loop_timer_free(f->tick);
 }
 
 int ctl_lock_or_fence(const struct args *a)
 {
     static struct fence f;
     struct arena arena = {0};
-    if (!args_bool(a, "fence")) {
+    f.has_watchdog = args_bool(a, "watchdog");
+    if (!args_bool(a, "fence") && !f.has_watchdog) {
         return ctl_lock(a);
     }
-    f.ttl_s = args_int(a, "ttl");
-    if (a->words_count < 2 || f.ttl_s < 1 || f.ttl_s > TTL_MAX_S) {
+    const int64_t ttl_s = args_int(a, "ttl");
+    if (a->words_count < 2 || ttl_s < 1 || ttl_s > TTL_MAX_S) {
         ctl_fail(CTL_BAD_ARGS, "lock --fence needs a lock name, a command, and "
                                "a --ttl from 1s to 24h");
     }
     ctl_warn_ignored(a, "fence",
                      "keepalive-time,keepalive-timeout,max-recv-bytes,"
                      "max-request-bytes,debug");
-    f.tenth_ns = f.ttl_s * SECOND_NS / 10;
+    f.tenth_ns = ttl_s * SECOND_NS / 10;
+    f.lease = (struct lease_keeper){.service = &f.follower.service,
+                                    .ttl_s = ttl_s,
+                                    .period_ns = f.tenth_ns,
+                                    .timeout_ms = args_ms(a, "command-timeout"),
+                                    .on_renewal = on_renewal};
+    f.machine = machine_own_name(&arena);
     f.prefix_size = strlen(a->words[0]) + 1;
     f.key = arena_new(&arena, f.prefix_size + 17, 1);
     (void)stpcpy(stpcpy(f.key, a->words[0]), "/");
@@ -246,21 +340,9 @@ int ctl_lock_or_fence(const struct args *a)
     }
     const struct bytes prefix = {(const uint8_t *)f.key, f.prefix_size};
     follower_open(&f.follower, a,
-                  (struct kv_keys){prefix, prefix_end(&arena, prefix)},
-                  f.ttl_s);
-    struct service *c = &f.follower.service;
-    int exit_status = CTL_INTERRUPTED;
-    acquire(&f);
-    if (!c->is_stopping) {
-        start(&f, a);
-        exit_status = hold(&f);
-    }
-    if (f.lease != 0) { /* if this fails, the lease expires */
-        (void)!service_lease(
-            c, (struct kv_lease){.op = KV_LEASE_REVOKE, .id = f.lease},
-            &f.lease, NULL);
-    }
-    service_close(c);
+                  (struct kv_keys){prefix, prefix_end(&arena, prefix)}, ttl_s);
+    run(&f, a);
+    service_close(&f.follower.service);
     arena_fini(&arena);
-    return exit_status;
+    return f.exit_status;
 }

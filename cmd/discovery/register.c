@@ -2,17 +2,14 @@
  * the service's health check passes. */
 
 #include <errno.h>
-#include <signal.h>
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 #include "cmd/common/child.h"
+#include "cmd/common/job.h"
+#include "cmd/common/signals.h"
 #include "cmd/ctl/message.h"
 #include "cmd/deploy/command.h"
+#include "cmd/deploy/lease_keeper.h"
 #include "cmd/discovery/commands.h"
 #include "cmd/discovery/follower.h"
 
@@ -22,6 +19,10 @@ const struct ctl_flag ctl_register_flags[] = {
     {"health", 0, CTL_TEXT, "",
      "Keep the key only while this shell command succeeds. It runs three times "
      "per TTL, and fails if it takes more than a third of the TTL"},
+    {"fall", 0, CTL_INT, "1",
+     "Remove the key after this many failed checks in a row"},
+    {"rise", 0, CTL_INT, "1",
+     "Create the key after this many passed checks in a row"},
     {"drain", 0, CTL_TIME, "2s",
      "At a stop, wait this long between removing the key and sending SIGTERM "
      "to COMMAND. Without COMMAND, the default is not to wait"},
@@ -31,10 +32,7 @@ const struct ctl_flag ctl_register_flags[] = {
 struct registration {
     struct follower follower;
     const char *key, *value;
-    int64_t ttl_s, period_ns;
-
-    int64_t lease;    /* 0 if there is none */
-    int64_t renew_ns; /* when to renew it */
+    struct lease_keeper lease;
     enum {
         KEY_UNCLAIMED, /* it has not been put with this lease */
         KEY_HELD,
@@ -43,10 +41,12 @@ struct registration {
 
     const char *health; /* "" if there is no check */
     enum { HEALTH_UNKNOWN, HEALTH_GOOD, HEALTH_BAD } health_state;
+    int64_t fall, rise;
+    int64_t streak; /* checks in a row that argue for a change of the key */
     struct command check; /* it runs if check.name is set */
     int64_t check_ns;     /* when it times out, or else when it starts */
 
-    pid_t child; /* COMMAND while it runs; otherwise 0 */
+    pid_t child; /* COMMAND's supervisor while it runs; otherwise 0 */
     int exit_status;
 };
 
@@ -55,51 +55,15 @@ static int64_t earlier(int64_t a, int64_t b)
     return a < b ? a : b;
 }
 
-/* --- the service's process --- */
-
-static volatile sig_atomic_t signaled_pid;
-
-static void pass_on(int number)
-{
-    const int error = errno;
-    if (signaled_pid != 0) {
-        (void)kill(signaled_pid, number);
-    }
-    errno = error;
-}
-
-/* Services use these signals to reload, and to reopen their logs. */
-static void pass_on_signals(pid_t child)
-{
-    static const int numbers[] = {SIGHUP, SIGUSR1, SIGUSR2};
-    const struct sigaction action = {.sa_handler = pass_on,
-                                     .sa_flags = SA_RESTART};
-    signaled_pid = child;
-    for (size_t i = 0; i < count_of(numbers); i++) {
-        (void)sigaction(numbers[i], &action, NULL);
-    }
-}
-
-static void start_child(struct registration *r, const struct args *a)
-{
-    r->child = child_start(
-        &(struct child){.words = a->words + 2, .orphan_signal = SIGTERM});
-    if (r->child < 0) {
-        ctl_fail(CTL_ERROR, "%s: %s", a->words[2], strerror(errno));
-    }
-    pass_on_signals(r->child);
-}
-
 /* Returns true if the child has just ended. */
 static bool reap_child(struct registration *r)
 {
     int status;
-    if (r->child == 0 || waitpid(r->child, &status, WNOHANG) != r->child) {
+    if (!job_reap(&status)) {
         return false;
     }
-    signaled_pid = r->child = 0;
-    r->exit_status =
-        WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
+    r->child = 0;
+    r->exit_status = child_exit_status(status);
     return true;
 }
 
@@ -108,13 +72,19 @@ static bool reap_child(struct registration *r)
 static void set_health(struct registration *r, enum status st,
                        const struct fault *why)
 {
-    if (st != ST_OK && r->health_state != HEALTH_BAD) {
-        ctl_warn("%s is not registered: %s", r->key, why->text);
-    }
-    r->health_state = st == ST_OK ? HEALTH_GOOD : HEALTH_BAD;
+    const bool was_good = r->health_state == HEALTH_GOOD;
     r->check.name = NULL;
-    if (st != ST_OK) { /* notice a recovery soon */
-        r->check_ns = loop_now_ns() + earlier(r->period_ns, SECOND_NS);
+    r->streak = (st == ST_OK) != was_good ? r->streak + 1 : 0;
+    if (r->streak >= (was_good ? r->fall : r->rise) ||
+        (st != ST_OK && r->health_state == HEALTH_UNKNOWN)) {
+        r->health_state = st == ST_OK ? HEALTH_GOOD : HEALTH_BAD;
+        r->streak = 0;
+        if (st != ST_OK) {
+            ctl_warn("%s is not registered: %s", r->key, why->text);
+        }
+    }
+    if (r->health_state != HEALTH_GOOD) { /* notice a recovery soon */
+        r->check_ns = loop_now_ns() + earlier(r->lease.period_ns, SECOND_NS);
     }
 }
 
@@ -129,7 +99,7 @@ static void check_health(struct registration *r)
     } else if (now_ns >= r->check_ns) {
         r->check = (struct command){
             .name = "the health check", .text = r->health, .sibling = r->child};
-        r->check_ns = now_ns + r->period_ns;
+        r->check_ns = now_ns + r->lease.period_ns;
         const enum status st =
             command_start(&r->check, r->follower.service.loop, &why);
         if (st != ST_OK) {
@@ -140,40 +110,18 @@ static void check_health(struct registration *r)
 
 /* --- the key --- */
 
-static enum status revoke_lease(struct registration *r, struct fault *reterr)
+static void on_renewal(struct lease_keeper *k, enum status st)
 {
-    int64_t id;
-    const enum status st = service_lease(
-        &r->follower.service,
-        (struct kv_lease){.op = KV_LEASE_REVOKE, .id = r->lease}, &id, reterr);
-    if (st != ST_OK && st != ST_LEASE_NOT_FOUND) {
-        return st;
+    if (st != ST_OK) {
+        follower_touch(&container_of(k, struct registration, lease)->follower);
     }
-    r->lease = 0;
-    return ST_OK;
 }
 
-/* Renews the lease, or grants one if there is none. */
-static enum status keep_lease(struct registration *r, struct fault *reterr)
+static enum status start_lease(struct registration *r, struct fault *reterr)
 {
-    const int64_t sent_ns = loop_now_ns();
-    const struct kv_lease request = {.op = r->lease != 0 ? KV_LEASE_KEEPALIVE
-                                                         : KV_LEASE_GRANT,
-                                     .id = r->lease,
-                                     .ttl_s = r->ttl_s};
-    int64_t id;
-    const enum status st =
-        service_lease(&r->follower.service, request, &id, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    if (id != r->lease) {
-        r->key_state = KEY_UNCLAIMED;
-        follower_touch(&r->follower);
-    }
-    r->lease = id;
-    r->renew_ns = sent_ns + r->period_ns;
-    return ST_OK;
+    r->key_state = r->lease.id == 0 ? KEY_UNCLAIMED : r->key_state;
+    follower_touch(&r->follower);
+    return lease_keeper_start(&r->lease, reterr);
 }
 
 /* A new lease takes the key over, as a restarted service must. The previous
@@ -183,11 +131,11 @@ static enum status keep_key(struct registration *r, struct arena *arena,
 {
     struct response found;
     enum status st = follower_read(&r->follower, arena, &found, reterr);
-    if (st != ST_OK) {
+    if (st != ST_OK || r->lease.id == 0) {
         return st;
     }
     const int64_t lease = found.count > 0 ? found.items[0].lease : 0;
-    if (lease != 0 && lease != r->lease && r->key_state != KEY_UNCLAIMED) {
+    if (lease != 0 && lease != r->lease.id && r->key_state != KEY_UNCLAIMED) {
         if (r->key_state != KEY_TAKEN) {
             ctl_warn("another process has registered %s; waiting until it ends",
                      r->key);
@@ -198,16 +146,15 @@ static enum status keep_key(struct registration *r, struct arena *arena,
     const struct kv_op put = {.type = KV_OP_PUT,
                               .put = {.key = bytes_of(r->key),
                                       .value = bytes_of(r->value),
-                                      .lease = r->lease}};
-    if (lease != r->lease ||
+                                      .lease = r->lease.id}};
+    if (lease != r->lease.id ||
         !bytes_equal(found.items[0].value, put.put.value)) {
         st = service_write(
             &r->follower.service,
             (struct kv_txn_spec){.success = &put, .success_count = 1}, arena,
             &found, reterr);
         if (st == ST_LEASE_NOT_FOUND) {
-            r->lease = 0;
-            return ST_OK;
+            return lease_keeper_revoke(&r->lease, reterr);
         }
         if (st != ST_OK) {
             return st;
@@ -224,9 +171,9 @@ static int64_t request_due_ns(const struct registration *r)
 {
     const struct follower *f = &r->follower;
     const int64_t due_ns = r->health_state != HEALTH_GOOD
-                               ? (r->lease != 0 ? 0 : NEVER_NS)
-                           : r->lease == 0 ? 0
-                                           : earlier(r->renew_ns, f->first_ns);
+                               ? (r->lease.id != 0 ? 0 : NEVER_NS)
+                           : lease_keeper_is_running(&r->lease) ? f->first_ns
+                                                                : 0;
     return due_ns > f->retry_ns ? due_ns : f->retry_ns;
 }
 
@@ -234,14 +181,14 @@ static void make_request(struct registration *r)
 {
     struct arena arena = {0};
     struct fault why;
-    const enum status st = r->health_state != HEALTH_GOOD
-                               ? revoke_lease(r, &why)
-                           : r->lease == 0 || loop_now_ns() >= r->renew_ns
-                               ? keep_lease(r, &why)
-                               : keep_key(r, &arena, &why);
+    const enum status st =
+        r->health_state != HEALTH_GOOD ? lease_keeper_revoke(&r->lease, &why)
+        : !lease_keeper_is_running(&r->lease) ? start_lease(r, &why)
+                                              : keep_key(r, &arena, &why);
     arena_fini(&arena);
     if (st != ST_OK) {
-        follower_fail(&r->follower, &why, earlier(r->period_ns, SECOND_NS));
+        follower_fail(&r->follower, &why,
+                      earlier(r->lease.period_ns, SECOND_NS));
     }
 }
 
@@ -251,12 +198,11 @@ static void stop(struct registration *r, int64_t drain_ms)
 {
     struct service *c = &r->follower.service;
     struct fault why;
-    const bool was_registered = r->lease != 0;
+    const bool was_registered = r->lease.id != 0;
     if (r->check.name != NULL) {
-        set_health(r, ST_OK, NULL);
         (void)!command_finish(&r->check, NULL);
     }
-    if (was_registered && revoke_lease(r, &why) != ST_OK) {
+    if (lease_keeper_revoke(&r->lease, &why) != ST_OK) {
         ctl_warn("%s stays until its lease expires: %s", r->key, why.text);
     }
     const int64_t until_ns = loop_now_ns() + drain_ms * MS_NS;
@@ -264,7 +210,7 @@ static void stop(struct registration *r, int64_t drain_ms)
         service_wait(c, until_ns);
     }
     if (r->child != 0) {
-        (void)kill(r->child, SIGTERM);
+        job_stop(signals_first());
     }
     while (r->child != 0 && !reap_child(r)) {
         service_wait(c, NEVER_NS);
@@ -279,24 +225,33 @@ int ctl_register(const struct args *a)
         (has_child && a->words_before_dashes > 2)) {
         ctl_fail(CTL_BAD_ARGS, "usage: keelfs register %s", a->command->words);
     }
-    r = (struct registration){.key = a->words[0],
-                              .value = a->words[1],
-                              .ttl_s = args_int(a, "ttl"),
-                              .health = args_text(a, "health")};
-    if (r.ttl_s < 1 || r.ttl_s > KV_LEASE_TTL_MAX) {
+    r = (struct registration){
+        .key = a->words[0],
+        .value = a->words[1],
+        .lease = {.service = &r.follower.service,
+                  .ttl_s = args_int(a, "ttl"),
+                  .timeout_ms = args_ms(a, "command-timeout"),
+                  .on_renewal = on_renewal},
+        .fall = args_int(a, "fall"),
+        .rise = args_int(a, "rise"),
+        .health = args_text(a, "health")};
+    if (r.lease.ttl_s < 1 || r.lease.ttl_s > KV_LEASE_TTL_MAX) {
         ctl_fail(CTL_BAD_ARGS, "--ttl must be at least 1s, and less than 285 "
                                "years");
     }
-    r.period_ns = earlier(r.ttl_s, 86400) * SECOND_NS / 3;
+    if (r.fall < 1 || r.rise < 1) {
+        ctl_fail(CTL_BAD_ARGS, "--fall and --rise must be at least 1");
+    }
+    r.lease.period_ns = earlier(r.lease.ttl_s, 86400) * SECOND_NS / 3;
     if (r.health[0] == '\0') {
         r.health_state = HEALTH_GOOD;
         r.check_ns = NEVER_NS;
     }
     follower_open(&r.follower, a, (struct kv_keys){.key = bytes_of(r.key)},
-                  r.ttl_s);
+                  r.lease.ttl_s);
     struct service *c = &r.follower.service;
-    if (has_child) {
-        start_child(&r, a);
+    if (has_child && (r.child = job_start(a->words + 2, -1, 0)) < 0) {
+        ctl_fail(CTL_ERROR, "%s: %s", a->words[2], strerror(errno));
     }
     while (!c->is_stopping && !reap_child(&r)) {
         check_health(&r);

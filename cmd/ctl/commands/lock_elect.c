@@ -2,6 +2,8 @@
  * the lock or election, with a lease that it renews while it runs. The client
  * with the oldest key holds the lock or is the leader. */
 
+#include "cmd/ctl/commands/lock_elect.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -26,11 +28,20 @@ const struct ctl_flag ctl_lock_flags[] = {
     {"fence", 0, CTL_BOOL, "false",
      "End COMMAND and its descendants before the lock can expire, and if this "
      "process is killed"},
+    {"watchdog", 0, CTL_BOOL, "false",
+     "Act as --fence, and set systemd's watchdog to the deadline. If COMMAND "
+     "fails, let the lock expire, so that ExecStopPost= runs first"},
+    {"timeout", 0, CTL_TIME, "0s",
+     "Give up with status 124 after waiting this long; 0s waits without a "
+     "limit"},
     {0},
 };
 const struct ctl_flag ctl_elect_flags[] = {
     {"listen", 'l', CTL_BOOL, "false",
      "Observe the election without campaigning"},
+    {"timeout", 0, CTL_TIME, "0s",
+     "Give up with status 124 after waiting this long; 0s waits without a "
+     "limit"},
     {0},
 };
 
@@ -45,7 +56,8 @@ static struct {
     struct stream keep_alive;
     struct loop_timer *timer;
     char *key;
-    int64_t created; /* the key's create revision */
+    int64_t created;    /* the key's create revision */
+    int64_t give_up_ms; /* the end of --timeout, or 0 */
 } own;
 
 static const bool at_once = true;
@@ -175,8 +187,20 @@ static void enqueue(const char *name, const char *value)
     own.created = session_revision(r->header);
 }
 
+static bool gives_up(void)
+{
+    return session_interrupted ||
+           (own.give_up_ms != 0 && loop_now_ns() / 1000000 >= own.give_up_ms);
+}
+
+int lock_timed_out(const struct args *a)
+{
+    ctl_note("Error: timed out while waiting for %s", a->words[0]);
+    return 124; /* as timeout(1) */
+}
+
 /* Waits until the key is deleted or the watch on it ends, so the caller must
- * check whether the key still exists. Returns false if a signal arrived. */
+ * check whether the key still exists. Returns false if the client gives up. */
 static bool wait_for_deletion(const Mvccpb__KeyValue *kv, int64_t from)
 {
     Etcdserverpb__WatchCreateRequest create =
@@ -187,7 +211,7 @@ static bool wait_for_deletion(const Mvccpb__KeyValue *kv, int64_t from)
     create.start_revision = from;
     stream_open(&s, SESSION_WATCH);
     stream_watch(&s, &create);
-    while (!gone && !session_interrupted) {
+    while (!gone && !gives_up()) {
         /* Keep the lease alive while waiting: if it expires, this client loses
          * its place in the queue. */
         const bool has_lease = check_lease();
@@ -204,7 +228,7 @@ static bool wait_for_deletion(const Mvccpb__KeyValue *kv, int64_t from)
             break; /* the caller reads the queue again */
         }
         if (r == NULL) {
-            wait_a_while(NULL);
+            session_wait_for_streams(NULL, RETRY_MS);
             continue;
         }
         gone = r->canceled; /* the caller reads the queue again */
@@ -214,24 +238,34 @@ static bool wait_for_deletion(const Mvccpb__KeyValue *kv, int64_t from)
         protobuf_c_message_free_unpacked(&r->base, NULL);
     }
     stream_end(&s);
-    return !session_interrupted;
+    return !gives_up();
 }
 
 /* Waits until this client's key is the oldest, and returns a response with that
  * key. Returns NULL if a signal arrived. */
-static const Etcdserverpb__RangeResponse *wait_until_first(const char *name)
+static const Etcdserverpb__RangeResponse *wait_until_first(const struct args *a)
 {
+    const char *name = a->words[0];
+    const int64_t timeout_ms = args_ms(a, "timeout");
+    int64_t newest = own.created - 1;
+    own.give_up_ms = timeout_ms > 0 ? loop_now_ns() / 1000000 + timeout_ms : 0;
     char *below = xmalloc(strlen(name) + 2);
     (void)stpcpy(stpcpy(below, name), "/");
     const ProtobufCBinaryData key = keys_bytes(below);
     while (!session_interrupted) {
-        const Etcdserverpb__RangeResponse *r = range(
-            key, keys_prefix_end(key),
-            ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND, own.created - 1);
+        const Etcdserverpb__RangeResponse *r =
+            range(key, keys_prefix_end(key),
+                  ETCDSERVERPB__RANGE_REQUEST__SORT_ORDER__DESCEND, newest);
         if (r->n_kvs == 0) {
             break;
         }
-        (void)wait_for_deletion(r->kvs[0], r->header->revision + 1);
+        if (r->kvs[0]->lease == 0) { /* such as a directory marker */
+            newest = r->kvs[0]->create_revision - 1;
+        } else if (!wait_for_deletion(r->kvs[0], r->header->revision + 1) &&
+                   !session_interrupted) {
+            revoke_lease();
+            exit(lock_timed_out(a));
+        }
     }
     free(below);
     if (session_interrupted) {
@@ -318,7 +352,7 @@ int ctl_lock(const struct args *a)
     session_catch_signals();
     grant_lease(args_int(a, "ttl"));
     enqueue(a->words[0], "");
-    const Etcdserverpb__RangeResponse *ours = wait_until_first(a->words[0]);
+    const Etcdserverpb__RangeResponse *ours = wait_until_first(a);
     if (ours != NULL && a->words_count > 1) {
         exit_status = run_command(a);
     } else if (ours != NULL) {
@@ -397,7 +431,7 @@ int ctl_elect(const struct args *a)
     }
     grant_lease(ELECT_TTL_S);
     enqueue(a->words[0], a->words[1]);
-    const Etcdserverpb__RangeResponse *ours = wait_until_first(a->words[0]);
+    const Etcdserverpb__RangeResponse *ours = wait_until_first(a);
     if (ours != NULL) {
         if (!print_encoded(a, &ours->base)) {
             keys_print_range(a, ours, false);

@@ -218,6 +218,22 @@ enum status machine_request(const struct machine *m, const char *operation,
     return st;
 }
 
+const char *machine_own_name(struct arena *arena)
+{
+    char host[HOST_NAME_MAX + 1] = "";
+    struct buf joined = {0};
+    struct machine m;
+    machine_open(&m);
+    (void)gethostname(host, sizeof host - 1);
+    (void)settings_read(m.etc, m.is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
+                        &joined);
+    const char *name =
+        fields_get(&joined, m.is_member ? "ETCD_NAME" : "KEELFS_MACHINE");
+    name = arena_text(arena, bytes_of(name[0] != '\0' ? name : host));
+    buf_fini(&joined);
+    return name;
+}
+
 /* --- systemd --- */
 
 const char *machine_unit(bool is_member)

@@ -5,6 +5,7 @@
 #define CMD_CTL_SETUP_MACHINE_H
 
 #include "cmd/flags/args.h"
+#include "lib/base/arena.h"
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
 #include "lib/pki/files.h"
@@ -28,6 +29,9 @@ struct machine {
     bool is_member, is_mount, has_systemd;
 };
 void machine_open(struct machine *m);
+/* Returns the name under which this machine joined the cluster, or else its
+ * host name. */
+const char *machine_own_name(struct arena *arena);
 
 /* Ends the process with the fault's message unless the status is ST_OK. */
 void machine_check(enum status st, const struct fault *why);

@@ -380,8 +380,8 @@ def haproxy_follows_its_backends(base):
             tap.note("%d requests during a clean stop" % len(results))
             expect_equal(set(results), {200})
             del lines[ports[0]]
-            child = int(read("/proc/{0}/task/{0}/children".format(backends[1].pid)).split()[0])
-            with stopped(child):
+            supervisor = int(read("/proc/{0}/task/{0}/children".format(backends[1].pid)).split()[0])
+            with stopped(*map(int, read("/proc/{0}/task/{0}/children".format(supervisor)).split())):
                 site.lists(*(line for p, line in lines.items() if p != ports[1]))
             site.lists(*lines.values())
             time.sleep(1)

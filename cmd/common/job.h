@@ -1,0 +1,28 @@
+/* Runs the COMMAND of `register` or `lock --fence` below a supervisor process,
+ * which passes signals on and stops all descendants, even if this process hangs
+ * or dies. docs/guides/ELECTION.md gives the order and the times. */
+#ifndef CMD_COMMON_JOB_H
+#define CMD_COMMON_JOB_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <sys/types.h>
+
+/* Starts the supervisor, and passes SIGHUP, SIGUSR1 and SIGUSR2 on from now on.
+ * It exits with the command's status. Returns -1 with errno set on failure.
+ *
+ * `fence` is a timerfd, or -1. When it expires, the command is stopped, and
+ * `grace_ms` later all descendants are killed; the status is then 1. With a
+ * fence, the supervisor never exits while a descendant is left. */
+pid_t job_start(const char *const *words, int fence, int grace_ms);
+/* Passes SIGTERM, SIGINT and SIGQUIT on from now on. */
+void job_pass_stops(void);
+/* Stops the command, because this process has received that signal. */
+void job_stop(int number);
+/* Returns true if the supervisor has just ended, with waitpid()'s status. */
+bool job_reap(int *ret_status);
+
+/* Reads CLOCK_BOOTTIME, the clock of a fence, which counts a suspension. */
+int64_t job_now_ns(void);
+
+#endif
