@@ -1,4 +1,5 @@
 admin_lib = static_library('admin',
+  'deploy/leaders.c',
   'deploy/records.c',
   'deploy/survey.c',
   'enroll/access.c',

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "admin/deploy/leaders.h"
 #include "admin/deploy/records.h"
 #include "lib/base/text.h"
 #include "lib/pki/certificates.h"
@@ -30,6 +31,7 @@ struct finding {
 
 struct survey {
     struct kv *kv;
+    struct leaders *leaders;
     struct loop_timer *timer;
     struct kv_watch watch;
     bool is_watching, is_reading, is_stale, is_stopped;
@@ -244,6 +246,7 @@ struct survey *survey_new(struct loop *loop, struct kv *kv)
 {
     struct survey *s = xcalloc(1, sizeof *s);
     s->kv = kv;
+    s->leaders = leaders_new(loop, kv);
     s->timer = loop_timer_new(loop, begin_pass, s);
     schedule(s);
     return s;
@@ -253,6 +256,7 @@ void survey_stop(struct survey *s)
 {
     if (s != NULL) {
         s->is_stopped = true;
+        leaders_stop(s->leaders);
         loop_timer_clear(s->timer);
         if (s->is_watching) {
             kv_unwatch(s->kv, &s->watch);
@@ -263,6 +267,7 @@ void survey_stop(struct survey *s)
 void survey_free(struct survey *s)
 {
     if (s != NULL) {
+        leaders_free(s->leaders);
         loop_timer_free(s->timer);
         buf_fini(&s->cursor);
         buf_fini(&s->key);
@@ -272,6 +277,7 @@ void survey_free(struct survey *s)
 
 void survey_describe(const struct survey *s, struct buf *fields)
 {
+    leaders_describe(s->leaders, fields);
     for (size_t i = 0; i < PROBLEMS; i++) {
         const struct finding *f = &s->findings[i];
         struct buf names = {0};

@@ -18,7 +18,8 @@ void survey_free(struct survey *s);
 
 /* Sets the fields deploy_behind, deploy_drifted and deploy_unhealthy of a
  * member's report, if any machine has that problem. Each names some machines,
- * and a field with the suffix _service names the first one's service. */
+ * and a field with the suffix _service names the first one's service. Also adds
+ * the fields of leaders.h. */
 void survey_describe(const struct survey *s, struct buf *fields);
 void survey_metrics(const struct survey *s, struct buf *to);
 

@@ -67,6 +67,14 @@ void overview_write_json(const struct overview *o, struct buf *to)
     for (size_t i = 0; i < o->machines_count; i++) {
         put_machine(to, &o->machines[i]);
     }
+    end(to, "],\"leaders\":[");
+    const char *name, *machine;
+    for (size_t i = 0; overview_leader(o, i, &name, &machine); i++) {
+        buf_append_byte(to, '{');
+        put_text(to, "name", name);
+        put_text(to, "machine", machine);
+        end(to, "},");
+    }
     end(to, "],\"problems\":[");
     for (size_t i = 0; i < o->problems_count; i++) {
         const struct problem *p = &o->problems[i];

@@ -1,7 +1,7 @@
 // The Leases view: leases with their keys, and the locks and elections that those keys represent.
 import { DENIED, call, range } from "./api.js";
 import { INTERNAL, decode, endOf, linkTo, nameOf } from "./bytes.js";
-import { button, count, el, fill, table } from "./dom.js";
+import { author, button, count, el, fill, table } from "./dom.js";
 
 const PAGE = 50;
 const KEYS_SHOWN = 5;
@@ -32,13 +32,16 @@ function leaseRow(lease) {
       mount ? "file locks of a mount" : keys.length === 0 && !lease.error ? "no keys" : null));
 }
 
-// The client with the oldest key holds the lock or is the leader.
+// The client with the oldest key holds the lock or is the leader. A key without a lease is no candidate.
 async function lockRow(queue) {
-  const { keys: [first], count: size } = await range(queue + "/", endOf(queue + "/"),
-    { limit: 1, sort_target: "CREATE", sort_order: "ASCEND" });
+  const { keys, count: all } = await range(queue + "/", endOf(queue + "/"),
+    { limit: PAGE, sort_target: "CREATE", sort_order: "ASCEND" });
+  const candidates = keys.filter(item => Number(item.lease || 0) !== 0);
+  const [first] = candidates, size = all - keys.length + candidates.length;
   return first && el("tr", {},
     el("th", { scope: "row" }, el("bdi.key", {}, nameOf(queue))),
-    el("td", {}, el("a.key", { href: linkTo(first.key) }, first.value === "" ? "" : `${nameOf(first.value.slice(0, 80))}, `, `lease ${hexOf(first.lease)}`)),
+    el("td", {}, el("a.key", { href: linkTo(first.key) }, first.value === "" ? "" : `${nameOf(first.value.slice(0, 80))}, `, `lease ${hexOf(first.lease)}`),
+      author(first.author)),
     el("td", {}, size > 1 ? count(size - 1, "client") : "none"));
 }
 

@@ -367,6 +367,11 @@ static void print_screen(const struct overview *o, bool lists_all)
     if (o->used_bytes != OVERVIEW_UNKNOWN) {
         print_totals(o);
     }
+    const char *name, *machine;
+    for (size_t i = 0; overview_leader(o, i, &name, &machine); i++) {
+        (void)printf("%-14s%s on %s\n", i == 0 ? "Leaders:" : "", name,
+                     or_dash(machine));
+    }
     (void)fputs(o->problems_count > 0 ? "\n" : "", stdout);
     for (size_t i = 0; i < o->problems_count; i++) {
         print_wrapped(labels[o->problems[i].severity], o->problems[i].text);

@@ -358,6 +358,17 @@ def modes_owners_and_links_are_shown_and_survive_an_edit(b: Browser, s: Server) 
 
 
 @test(limit=120, soak=SLOW_BROWSER)
+def a_leader_is_named_by_its_machine(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own:
+        own.put("/leaders/db/", "")
+        with subprocess.Popen([rig.keelfs(), "--endpoints", own.url, "lock", "--fence", "--ttl=1h", "/leaders/db", "--",
+                               "sh", "-c", "echo; cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as leader:
+            leader.stdout.readline()
+            b.open(own.url + "/ui/#/leases")
+            b.sees(os.uname().nodename + ", lease ")
+
+
+@test(limit=120, soak=SLOW_BROWSER)
 def a_file_lock_is_one_row(b: Browser, s: Server) -> None:
     rig.need_fuse()
     rig.need_program("flock")

@@ -1,0 +1,171 @@
+#include "admin/deploy/leaders.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "admin/deploy/records.h"
+#include "lib/kv/author.h"
+#include "lib/pki/fields.h"
+
+#define ROOT          "/leaders/"
+#define ROOT_END      "/leaders0"
+#define LEADERS_MAX   100
+#define KEYS_MAX      5000
+#define TEXT_SIZE     128
+#define PAUSE_NS      INT64_C(200000000)
+#define NAME_FIELD    "lock_%zu"
+#define MACHINE_FIELD "lock_%zu_holder"
+
+struct leaders {
+    struct kv *kv;
+    struct loop_timer *timer;
+    struct kv_range range;
+    struct kv_watch watch; /* from each read until the next change */
+    enum { READING, WATCHING, STOPPED } state;
+    int64_t earliest_ns;
+    struct buf fields;
+};
+
+static void on_end(struct kv_watch *watch, enum status why, int64_t compacted)
+{
+    struct leaders *l = container_of(watch, struct leaders, watch);
+    (void)why, (void)compacted;
+    l->state = READING;
+    loop_timer_at(l->timer, l->earliest_ns);
+}
+
+static void on_events(struct kv_watch *watch, const struct kv_event *events,
+                      size_t count, struct kv_header header)
+{
+    (void)events, (void)count, (void)header;
+    kv_unwatch(container_of(watch, struct leaders, watch)->kv, watch);
+    on_end(watch, ST_OK, 0);
+}
+
+/* A candidate's key is ROOT + NAME/LEASE. Other keys have an empty name. */
+static struct bytes name_of(const struct kv_item *item)
+{
+    const struct bytes rest = bytes_after(item->key, strlen(ROOT));
+    const uint8_t *slash = memrchr(rest.data, '/', rest.size);
+    return (struct bytes){rest.data, item->lease != 0 && slash != NULL
+                                         ? (size_t)(slash - rest.data)
+                                         : 0};
+}
+
+/* `lock --fence` stores its machine's name. For a plain lock, only the author
+ * says where it came from. */
+static void add(struct leaders *l, size_t index, const struct kv_item *item)
+{
+    char field[48], text[TEXT_SIZE];
+    struct buf author = {0};
+    kv_author_text(item->author, &author);
+    record_printable(name_of(item), text, sizeof text);
+    (void)snprintf(field, sizeof field, NAME_FIELD, index);
+    fields_set(&l->fields, field, text);
+    record_printable(item->value.size > 0 ? item->value : buf_bytes(&author),
+                     text, sizeof text);
+    (void)snprintf(field, sizeof field, MACHINE_FIELD, index);
+    fields_set(&l->fields, field, text);
+    buf_fini(&author);
+}
+
+static void find_leaders(struct leaders *l, const struct kv_range_result *r)
+{
+    const struct kv_item *oldest[LEADERS_MAX];
+    size_t count = 0;
+    for (size_t i = 0; i < r->items_count; i++) {
+        const struct kv_item *item = &r->items[i];
+        const struct bytes name = name_of(item);
+        size_t k = name.size > 0 ? count : 0;
+        while (k > 0 && !bytes_equal(name_of(oldest[k - 1]), name)) {
+            k--;
+        }
+        if (k > 0 && item->create_revision < oldest[k - 1]->create_revision) {
+            oldest[k - 1] = item;
+        } else if (k == 0 && name.size > 0 && count < LEADERS_MAX) {
+            oldest[count++] = item;
+        }
+    }
+    buf_clear(&l->fields);
+    /* The limit may have cut off the last lock's holder. */
+    for (size_t k = 0; k + r->more < count; k++) {
+        add(l, k, oldest[k]);
+    }
+}
+
+static void read_done(struct kv_call *call)
+{
+    struct leaders *l = container_of(call, struct leaders, range.call);
+    if (l->state == STOPPED) {
+        return;
+    }
+    l->earliest_ns = loop_now_ns() + PAUSE_NS;
+    if (call->status != ST_OK) {
+        buf_clear(&l->fields);
+        loop_timer_at(l->timer, loop_now_ns() + 25 * PAUSE_NS);
+        return;
+    }
+    find_leaders(l, &l->range.result);
+    l->state = WATCHING;
+    l->watch = (struct kv_watch){.keys = l->range.spec.keys,
+                                 .start_revision = call->header.revision + 1,
+                                 .no_values = true,
+                                 .on_events = on_events,
+                                 .on_end = on_end};
+    kv_watch(l->kv, &l->watch);
+}
+
+static void start_read(void *arg)
+{
+    struct leaders *l = arg;
+    l->range =
+        (struct kv_range){.call.done = read_done,
+                          .spec = {.keys = {bytes_of(ROOT), bytes_of(ROOT_END)},
+                                   .limit = KEYS_MAX,
+                                   .value_max = TEXT_SIZE,
+                                   .authors = true,
+                                   .count_bounded = true,
+                                   .serializable = true}};
+    kv_range(l->kv, &l->range);
+}
+
+struct leaders *leaders_new(struct loop *loop, struct kv *kv)
+{
+    struct leaders *l = xcalloc(1, sizeof *l);
+    l->kv = kv;
+    l->timer = loop_timer_new(loop, start_read, l);
+    loop_timer_at(l->timer, 0);
+    return l;
+}
+
+void leaders_stop(struct leaders *l)
+{
+    if (l->state == WATCHING) {
+        kv_unwatch(l->kv, &l->watch);
+    }
+    l->state = STOPPED;
+    loop_timer_clear(l->timer);
+}
+
+void leaders_free(struct leaders *l)
+{
+    loop_timer_free(l->timer);
+    buf_fini(&l->fields);
+    free(l);
+}
+
+void leaders_describe(const struct leaders *l, struct buf *report)
+{
+    buf_append(report, buf_bytes(&l->fields));
+}
+
+bool leaders_get(const struct buf *report, size_t index, const char **ret_name,
+                 const char **ret_machine)
+{
+    char field[48];
+    (void)snprintf(field, sizeof field, NAME_FIELD, index);
+    *ret_name = fields_get(report, field);
+    (void)snprintf(field, sizeof field, MACHINE_FIELD, index);
+    *ret_machine = fields_get(report, field);
+    return **ret_name != '\0';
+}
