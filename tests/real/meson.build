@@ -102,6 +102,7 @@ real_tests = {
   'fs/lease': [400, []],
   'fs/lease_rights': [200, []],
   'fs/default_ttl': [400, []],
+  'ops/children': [900, []],
   'ops/discovery': [900, []],
   'cluster/read_lease': [900, []], # may build the released commit
   'cluster/catch_up': [400, []],
@@ -135,6 +136,7 @@ real_tests = {
   'ops/install': [1100, []], # builds the packages first
   'ops/install_commands': [2200, []], # compiles the program again
   'ops/units': [5400, []], # builds the packages and a Debian first
+  'ops/leader': [3600, []], # makes a Debian first
   'ops/lone_program': [180, []],
   'ops/dist': [7200, []], # builds the archives and two Debians first
   'ops/image': [600, []],
@@ -163,7 +165,7 @@ soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names 
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs',
   'page_race on two nodes', 'nfs', 'growth']
 # So do these, which download a Debian.
-online = ['units', 'deploy_services', 'chart', 'volumes', 'dist']
+online = ['units', 'leader', 'deploy_services', 'chart', 'volumes', 'dist']
 
 foreach path, how : real_tests
   name = path.split('/')[1]
