@@ -41,7 +41,7 @@ def quiet(requests, context):
 def passwords_are_not_in_the_list_of_processes(base):
     held = message((1, header(5)), (2, 9), (3, 60))  # a lease
     here = Mock({"Authenticate": message((1, header(1)), (2, "token")), "Watch": quiet, "Observe": quiet,
-                 "Range": message((1, header(5)), (2, message((1, "l/1"), (2, 3)))), "LeaseGrant": held,
+                 "Range": message((1, header(5)), (2, message((1, "l/1"), (2, 3), (6, 1)))), "LeaseGrant": held,
                  "LeaseKeepAlive": held, "Put": message((1, header(5)))})
     there = Mock()
     lines = ((["watch", "k", "--user", "joe:hush"], "Watch"),
