@@ -23,13 +23,18 @@
 /* A mount must reconnect within three seconds to keep its locks. */
 #define BACKOFF_MAX_NS (2000 * MS_NS)
 /* A connection that is lost sooner than this counts as a failure. */
-#define STABLE_NS (400 * MS_NS)
+#define STABLE_NS       (400 * MS_NS)
+#define MEMBERS_POLL_MS 3000
+/* How long a lost proxy is retried alone. The members behind it may be
+ * unreachable, and each would then cost a dial timeout. */
+#define PROXY_GRACE_NS (1500 * MS_NS)
 
 /* The present connection, or one whose last answers are awaited. */
 struct channel_conn {
     struct list link; /* in channel.draining, or alone */
     struct channel *channel;
     struct grpc_conn *grpc;
+    bool has_asked; /* for the member list */
 };
 
 void channel_address(const char *endpoint, bool has_tls,
@@ -88,6 +93,47 @@ size_t channel_untried(const struct channel *ch)
     return ch->endpoints_count - 1 - ch->failures % ch->endpoints_count;
 }
 
+/* --- taking the endpoints from the address book --- */
+
+/* Renews the endpoints. The channel continues with `current`, or with the first
+ * endpoint if that is NULL. */
+static void order_endpoints(struct channel *ch, const char *current)
+{
+    struct address_order old = ch->order;
+    ch->order = address_book_order(ch->book, current, ch->chance);
+    ch->book_changes = ch->book->changes;
+    ch->endpoints = ch->order.endpoints;
+    ch->endpoints_count = ch->order.count;
+    ch->endpoint = 0;
+    for (size_t i = 0; current != NULL && i < ch->order.count; i++) {
+        if (address_list_has(ch->endpoints[i], current)) {
+            ch->endpoint = i;
+        }
+    }
+    address_order_fini(&old);
+}
+
+static void begin_round(struct channel *ch)
+{
+    ch->endpoint = ch->failures = 0;
+    if (ch->book == NULL) {
+        return;
+    }
+    address_book_read(ch->book);
+    order_endpoints(ch, NULL);
+    if (loop_now_ns() < ch->proxy_until_ns) {
+        ch->endpoints_count = ch->order.given_count;
+    }
+}
+
+static bool uses_proxy(const struct channel *ch)
+{
+    const char *endpoint = ch->endpoints[ch->endpoint];
+    return ch->book != NULL && ch->book->learned != NULL &&
+           address_list_has(ch->book->given, endpoint) &&
+           !address_list_has(ch->book->learned, endpoint);
+}
+
 /* --- leaving a connection --- */
 
 static void conn_close(struct channel_conn *n)
@@ -116,6 +162,7 @@ static void leave(struct channel *ch)
     ch->conn = NULL;
     list_push(&ch->draining, &n->link);
     grpc_client_cancel(&ch->login.call);
+    grpc_client_cancel(&ch->members.call);
     if (ch->on_leave != NULL) {
         ch->on_leave(ch);
     }
@@ -123,7 +170,7 @@ static void leave(struct channel *ch)
 
 static void open_next(void *arg);
 
-void channel_next(struct channel *ch)
+static void advance(struct channel *ch, bool skips)
 {
     const size_t count = ch->endpoints_count;
     const bool was_ready = ch->state == CHANNEL_READY;
@@ -135,10 +182,13 @@ void channel_next(struct channel *ch)
     if (round_is_over && !was_ready && ch->on_round != NULL) {
         ch->on_round(ch);
     }
-    if (ch->chance == NULL && round_is_over) {
+    if (ch->chance == NULL && round_is_over && !skips) {
         return;
     }
     ch->endpoint = (ch->endpoint + 1) % count;
+    if (ch->book != NULL && round_is_over && !skips) {
+        begin_round(ch);
+    }
     const int64_t now_ns = loop_now_ns();
     const bool was_stable = was_ready && now_ns - ch->accepted_ns > STABLE_NS;
     if (was_stable) {
@@ -157,6 +207,19 @@ void channel_next(struct channel *ch)
         ch->backoff.due_ns = at_ns;
     }
     loop_timer_at(ch->timer, at_ns);
+}
+
+void channel_next(struct channel *ch)
+{
+    if (ch->state == CHANNEL_READY && uses_proxy(ch)) {
+        ch->proxy_until_ns = loop_now_ns() + PROXY_GRACE_NS;
+    }
+    advance(ch, false);
+}
+
+void channel_skip(struct channel *ch)
+{
+    advance(ch, true);
 }
 
 static void conn_draining(void *arg)
@@ -178,12 +241,36 @@ static void conn_down(void *arg, const char *why)
 
 /* --- coming to a connection --- */
 
+static void greet(struct channel *ch)
+{
+    ch->state = CHANNEL_GREETING;
+    ch->on_up(ch);
+}
+
+static void request_members(struct channel *ch);
+
+/* Whether the member list must show that the endpoint is usable, before the
+ * owner gets it. An owner with a PRNG rejects learners by itself. */
+static bool needs_check(const struct channel *ch)
+{
+    const char *endpoint = ch->endpoints[ch->endpoint];
+    return ch->book != NULL &&
+           !(ch->chance != NULL ? address_book_trusts(ch->book, endpoint)
+                                : address_list_has(ch->book->given, endpoint));
+}
+
 static void conn_up(void *arg)
 {
     struct channel_conn *n = arg;
-    if (n == n->channel->conn) {
-        n->channel->state = CHANNEL_GREETING;
-        n->channel->on_up(n->channel);
+    struct channel *ch = n->channel;
+    if (n != ch->conn) {
+        return;
+    }
+    if (ch->book != NULL) {
+        request_members(ch);
+    }
+    if (!needs_check(ch)) {
+        greet(ch);
     }
 }
 
@@ -229,12 +316,12 @@ void channel_connect(struct channel *ch)
     }
     channel_sweep(ch);
     if (ch->state == CHANNEL_WAITING) {
-        ch->endpoint = ch->failures = 0;
+        begin_round(ch);
         open_next(ch);
     }
 }
 
-void channel_use(struct channel *ch, char *const *endpoints, size_t count)
+void channel_use(struct channel *ch, char **endpoints, size_t count)
 {
     if (ch->conn != NULL && endpoints != &ch->endpoints[ch->endpoint]) {
         ch->state = CHANNEL_WAITING;
@@ -297,17 +384,93 @@ static void call_ended(struct grpc_client_call *call,
     }
 }
 
-void channel_ask(struct channel *ch, struct channel_call *q, const char *path,
-                 int64_t timeout_ms, struct bytes request)
+static void reset_call(struct channel_call *q)
 {
     q->call = (struct grpc_client_call){.on_message = reply_came,
                                         .on_end = call_ended};
     q->is_over = false;
     buf_clear(&q->reply);
-    channel_start(ch, &q->call, path, timeout_ms, false);
+}
+
+static void send_request(struct channel_call *q, struct bytes request)
+{
     buf_append(grpc_client_begin_message(&q->call), request);
     grpc_client_end_message(&q->call);
     grpc_client_half_close(&q->call);
+}
+
+void channel_ask(struct channel *ch, struct channel_call *q, const char *path,
+                 int64_t timeout_ms, struct bytes request)
+{
+    reset_call(q);
+    channel_start(ch, &q->call, path, timeout_ms, false);
+    send_request(q, request);
+}
+
+/* --- following the member list --- */
+
+static void poll_in(struct channel *ch, int64_t ms)
+{
+    loop_timer_at(ch->members_timer, loop_now_ns() + ms * MS_NS);
+}
+
+static void members_received(struct channel_call *q)
+{
+    struct channel *ch = container_of(q, struct channel, members);
+    if (!q->answered) {
+        return; /* conn_down() or poll_members() follows */
+    }
+    const char *endpoint = ch->endpoints[ch->endpoint];
+    const char *why =
+        q->code == GRPC_OK
+            ? address_book_learn(ch->book, endpoint, buf_bytes(&q->reply))
+        : address_book_trusts(ch->book, endpoint) ? NULL
+                                                  : q->why;
+    if (ch->state == CHANNEL_OPENING && why != NULL) {
+        conn_down(ch->conn, why);
+        return;
+    }
+    if (ch->book_changes != ch->book->changes ||
+        ch->endpoints_count != ch->order.count) {
+        order_endpoints(ch, endpoint);
+    }
+    if (ch->book->trust == ADDRESS_TRUST_ALWAYS &&
+        ch->idle_poll_ms > MEMBERS_POLL_MS) {
+        poll_in(ch, ch->idle_poll_ms);
+    }
+    if (ch->state == CHANNEL_OPENING) {
+        greet(ch);
+    }
+}
+
+/* The request has no token, which may be stale, and which a server of another
+ * cluster must not see. The client's certificate is enough. */
+static void request_members(struct channel *ch)
+{
+    struct grpc_client *client = grpc_conn_client(ch->conn->grpc);
+    poll_in(ch, MEMBERS_POLL_MS);
+    ch->conn->has_asked = true;
+    if (ch->members.call.client == NULL && grpc_client_is_open(client)) {
+        ch->members.done = members_received;
+        reset_call(&ch->members);
+        grpc_client_start(client, &ch->members.call,
+                          "/etcdserverpb.Cluster/MemberList", 0, NULL, 0);
+        send_request(&ch->members, BYTES_NONE);
+    }
+}
+
+static void poll_members(void *arg)
+{
+    struct channel *ch = arg;
+    poll_in(ch, MEMBERS_POLL_MS);
+    if (channel_is_ready(ch)) {
+        address_book_read(ch->book);
+        request_members(ch);
+    } else if (ch->state == CHANNEL_OPENING && ch->conn->has_asked) {
+        conn_down(ch->conn, "the member does not respond");
+    } else if (ch->chance == NULL) {
+        channel_connect(ch);
+    }
 }
 
 /* --- life --- */
@@ -316,8 +479,13 @@ void channel_begin(struct channel *ch, struct loop *l)
 {
     list_init(&ch->draining);
     ch->timer = loop_timer_new(l, open_next, ch);
-    if (ch->chance != NULL) {
+    if (ch->book != NULL) {
+        ch->members_timer = loop_timer_new(l, poll_members, ch);
+        begin_round(ch);
+    } else if (ch->chance != NULL) {
         ch->endpoint = (size_t)prng_below(ch->chance, ch->endpoints_count);
+    }
+    if (ch->chance != NULL) {
         loop_timer_at(ch->timer, loop_now_ns());
     }
 }
@@ -331,4 +499,9 @@ void channel_end(struct channel *ch)
     }
     loop_timer_free(ch->timer);
     buf_fini(&ch->login.reply);
+    if (ch->book != NULL) {
+        loop_timer_free(ch->members_timer);
+        buf_fini(&ch->members.reply);
+        address_order_fini(&ch->order);
+    }
 }

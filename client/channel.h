@@ -5,6 +5,7 @@
 #ifndef CLIENT_CHANNEL_H
 #define CLIENT_CHANNEL_H
 
+#include "client/address_book.h"
 #include "lib/base/backoff.h"
 #include "lib/base/prng.h"
 #include "lib/net/grpc/grpc_dial.h"
@@ -41,8 +42,14 @@ struct channel_conn;
 struct channel {
     /* The owner sets the fields from here to on_round. Pointers are borrowed.
      * The endpoints are tried in turn. */
-    char *const *endpoints;
+    char **endpoints;
     size_t endpoints_count;
+    /* With a book, the channel sets the two fields above itself. It requests
+     * the member list periodically, and reconnects for that. May be NULL. */
+    struct address_book *book;
+    /* A longer interval for those requests, if the book's file is kept current;
+     * may be 0. */
+    int64_t idle_poll_ms;
     struct grpc_dialer *dialer;
     /* Options for each connection, including `tls`. The channel supplies the
      * address and the callbacks. */
@@ -82,6 +89,12 @@ struct channel {
     struct loop_timer *timer;
     unsigned failures; /* number of endpoints that have failed in a row */
     struct backoff backoff;
+    /* These are used only with a book. */
+    struct address_order order;
+    uint64_t book_changes; /* when `order` was made */
+    struct channel_call members;
+    struct loop_timer *members_timer;
+    int64_t proxy_until_ns; /* until then, only given endpoints are tried */
 };
 
 /* Converts an endpoint such as "http://host:port/" or "unix://PATH" to an
@@ -98,10 +111,13 @@ void channel_connect(struct channel *ch);
 /* Replaces the list of endpoints; the login remains valid. If `endpoints`
  * points to the connected endpoint's element of the old list, the connection
  * stays open. Otherwise it is closed. */
-void channel_use(struct channel *ch, char *const *endpoints, size_t count);
+void channel_use(struct channel *ch, char **endpoints, size_t count);
 void channel_accept(struct channel *ch);
-/* Abandons the connection, and tries the next endpoint. */
+/* Abandons the connection, and tries the next endpoint. With a book, a channel
+ * that was ready begins again with the given endpoints. */
 void channel_next(struct channel *ch);
+/* Like channel_next(), but avoids the current member, which cannot serve. */
+void channel_skip(struct channel *ch);
 /* Returns how many endpoints the current round (see on_round) has not tried. */
 size_t channel_untried(const struct channel *ch);
 /* Closes the abandoned connections that have no calls in flight. */

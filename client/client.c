@@ -181,24 +181,6 @@ enum status client_new(struct loop *l, const struct client_options *options,
     return ST_OK;
 }
 
-void client_add_endpoint(struct client *c, const char *endpoint)
-{
-    const size_t count = c->options.endpoints_count;
-    const struct client_options one = {
-        .endpoints = &endpoint, .endpoints_count = 1, .tls = c->options.tls};
-    struct fault unused;
-    for (size_t i = 0; i < count; i++) {
-        if (strcmp(c->endpoints[i], endpoint) == 0) {
-            return;
-        }
-    }
-    if (count < CLIENT_ENDPOINTS_MAX &&
-        check_endpoints(&one, &unused) == ST_OK) {
-        c->endpoints[count] = strdup(endpoint);
-        c->channel.endpoints_count = c->options.endpoints_count = count + 1;
-    }
-}
-
 void client_free(struct client *c)
 {
     if (c == NULL) {

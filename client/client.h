@@ -38,6 +38,8 @@
 
 #define CLIENT_ENDPOINTS_MAX 1024
 
+struct address_book;
+
 struct client_options {
     /* "host:port", "http://host:port", "https://host:port"; tried in turn,
      * beginning anywhere. */
@@ -53,8 +55,8 @@ struct client_options {
     int64_t keepalive_ms;         /* silence before a ping (10,000) */
     int64_t keepalive_timeout_ms; /* for its answer (5,000) */
     int64_t status_ms;            /* between looks at the member (5,000) */
-    bool learns_members; /* the members' client URLs become endpoints too */
-    uint64_t seed;       /* of back-off and first endpoint */
+    struct address_book *book;    /* finds further endpoints; may be NULL */
+    uint64_t seed;                /* of back-off and first endpoint */
     /* The connection came, or went and why; text is borrowed. May be NULL. */
     void (*on_connection)(void *arg, bool up, const char *endpoint,
                           const char *why);
@@ -88,9 +90,6 @@ enum status client_new(struct loop *l, const struct client_options *options,
 /* Ends what is under way with ST_STOPPED, from inside this call; nothing new
  * may be asked meanwhile. NULL is fine. */
 void client_free(struct client *c);
-
-/* Adds an endpoint, unless it is known, malformed or one too many. */
-void client_add_endpoint(struct client *c, const char *endpoint);
 
 struct kv *client_kv(struct client *c);
 

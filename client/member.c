@@ -4,7 +4,6 @@
 
 #include "client/internal.h"
 #include "client/message.h"
-#include "lib/proto/wire.h"
 
 #define HANDSHAKE_MS 3000
 /* After connecting to a member, the client stays with it for at least this long
@@ -39,7 +38,7 @@ void member_suspect(struct client *c)
 {
     if (c->channel.state == CHANNEL_READY && c->channel.endpoints_count > 1 &&
         loop_now_ns() - c->channel.accepted_ns > SUSPECT_MS * NS_PER_MS) {
-        channel_next(&c->channel);
+        channel_skip(&c->channel);
         requests_recall(c);
     }
 }
@@ -87,23 +86,6 @@ static bool is_proxy(const struct kv_member *members, size_t count)
     return count > 0 && members[0].id == 0;
 }
 
-/* Adds the client URLs of a MemberListResponse to the endpoints. */
-static void learn_endpoints(struct client *c, struct bytes response)
-{
-    struct wire_reader list = wire_reader_of(response);
-    struct wire_field member, f;
-    while (wire_next(&list, &member)) {
-        const bool is_member = member.number == 2 && member.type == WIRE_BYTES;
-        struct wire_reader r =
-            wire_reader_of(is_member ? member.bytes : BYTES_NONE);
-        while (wire_next(&r, &f)) {
-            if (f.number == 4 && f.type == WIRE_BYTES) {
-                client_add_endpoint(c, arena_text(&c->members_arena, f.bytes));
-            }
-        }
-    }
-}
-
 static void members_received(struct channel_call *q)
 {
     struct client *c = container_of(q, struct client, probe);
@@ -119,9 +101,6 @@ static void members_received(struct channel_call *q)
         c->members_count = count;
         c->is_proxied = is_proxy(members, count);
         c->facts.plain |= c->is_proxied;
-        if (c->options.learns_members) {
-            learn_endpoints(c, buf_bytes(&q->reply));
-        }
     } else {
         arena_fini(&arena);
     }
@@ -244,6 +223,8 @@ void member_begin(struct client *c)
     c->channel = (struct channel){
         .endpoints = c->endpoints,
         .endpoints_count = c->options.endpoints_count,
+        .book = c->options.book,
+        .idle_poll_ms = c->options.status_ms,
         .dialer = grpc_dialer_new(c->loop),
         .limits = {.tls = c->options.tls,
                    .connect_ms = c->options.dial_ms,

@@ -1,4 +1,5 @@
 client_lib = static_library('client',
+  'address_book.c',
   'channel.c',
   'client.c',
   'credentials.c',

@@ -106,7 +106,7 @@ static void send_scout(struct client *c)
     struct fault unused;
     s->client = c;
     s->endpoint = (ch->endpoint + c->scouting.count++) % ch->endpoints_count;
-    channel_address(c->endpoints[s->endpoint], options.tls != NULL, address);
+    channel_address(ch->endpoints[s->endpoint], options.tls != NULL, address);
     options.address = address;
     options.on_up = connected;
     options.on_down = disconnected;
@@ -123,13 +123,14 @@ static void switch_to(struct client *c, size_t endpoint)
 {
     struct channel *ch = &c->channel;
     scouts_end(c);
-    if (endpoint == ch->endpoint) {
+    /* The address book may have shortened the list since the scout left. */
+    if (endpoint == ch->endpoint || endpoint >= ch->endpoints_count) {
         return;
     }
     const size_t next = (ch->endpoint + 1) % ch->endpoints_count;
-    char *found = c->endpoints[endpoint];
-    c->endpoints[endpoint] = c->endpoints[next];
-    c->endpoints[next] = found;
+    char *found = ch->endpoints[endpoint];
+    ch->endpoints[endpoint] = ch->endpoints[next];
+    ch->endpoints[next] = found;
     if (ch->state == CHANNEL_READY) {
         member_suspect(c);
         return;

@@ -254,6 +254,10 @@ static enum status write_members(struct agent *a, struct fault *reterr)
         st = pki_write(a->dir, PKI_MEMBERS, 0644,
                        bytes_of(fields_get(&fields, PKI_MEMBERS)), reterr);
     }
+    if (st == ST_OK) {
+        st = pki_write(a->dir, PKI_ENDPOINTS, 0644,
+                       bytes_of(fields_get(&fields, PKI_ENDPOINTS)), reterr);
+    }
     buf_fini(&fields);
     return st;
 }

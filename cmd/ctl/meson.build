@@ -1,5 +1,6 @@
 # cmd/meson.build links this library into the program, because it calls functions of cmd/.
 ctl_lib = static_library('ctl',
+  'connection.c',
   'diff.c',
   'message.c',
   'metrics_page.c',

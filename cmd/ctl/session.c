@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/ctl/connection.h"
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/tls.h"
 #include "lib/proto/json_write.h"
@@ -20,6 +21,8 @@
 #define REOPEN_MAX_MS 1000
 #define PAGE_SIZE_MAX ((size_t)64 << 20)
 #define SIZE_LIMIT    INT32_MAX
+/* A member that has no leader for this long may be cut off from the others. */
+#define LEADERLESS_NS INT64_C(2000000000)
 
 /* The shortest keepalive interval, as in etcdctl's gRPC library. Members
  * disconnect a client that pings every few seconds. */
@@ -38,6 +41,9 @@ struct cluster {
     struct tls *tls;    /* from the command line; NULL without TLS */
     bool has_logged_in; /* a login has succeeded at least once */
     char why[700];      /* why the last connection failed or was lost */
+    enum connection_state state;
+    int64_t
+        leaderless_ns; /* since when streams end for want of a leader, or 0 */
 };
 
 static struct cluster clusters[2], *cluster = clusters;
@@ -203,8 +209,23 @@ void session_use(size_t i)
 
 static void on_up(struct channel *ch)
 {
+    struct cluster *c = container_of(ch, struct cluster, channel);
     channel_accept(ch);
     session.has_event = true;
+    if (ctl_is_long_running(session.args->command) && c->leaderless_ns == 0) {
+        connection_up(&c->state, ch->endpoints[ch->endpoint]);
+    }
+}
+
+static void on_round(struct channel *ch)
+{
+    struct cluster *c = container_of(ch, struct cluster, channel);
+    connection_lost(&c->state, c->why);
+}
+
+struct channel *session_connection(void)
+{
+    return &cluster->channel;
 }
 
 static void on_down(struct channel *ch, enum status st, const char *why)
@@ -519,6 +540,11 @@ static void stream_message(struct grpc_client_call *call, struct bytes message)
 {
     struct stream *s = container_of(call, struct stream, call);
     struct stream_message *m = xcalloc(1, sizeof *m);
+    struct cluster *c = s->cluster;
+    c->leaderless_ns = 0;
+    if (c->state == CONNECTION_LOST && channel_is_ready(&c->channel)) {
+        connection_up(&c->state, c->channel.endpoints[c->channel.endpoint]);
+    }
     buf_append(&m->bytes, message);
     list_push(&s->messages, &m->link);
     s->backlog_bytes += message.size;
@@ -539,12 +565,26 @@ static void stream_ended(struct grpc_client_call *call,
     (void)snprintf(s->why, sizeof s->why, "%.*s", (int)how->text.size,
                    (const char *)how->text.data);
     session.has_event = true;
+    struct cluster *c = s->cluster;
+    if (strcmp(s->why, "etcdserver: no leader") != 0) {
+        return;
+    }
+    if (c->leaderless_ns == 0) {
+        c->leaderless_ns = loop_now_ns();
+    } else if (loop_now_ns() - c->leaderless_ns > LEADERLESS_NS) {
+        c->leaderless_ns = loop_now_ns();
+        connection_lost(&c->state, s->why);
+        if (channel_is_ready(&c->channel) && c->channel.endpoints_count > 1) {
+            channel_skip(&c->channel);
+        }
+    }
 }
 
 bool stream_try(struct stream *s, const char *path, bool needs_leader)
 {
     *s = (struct stream){
-        .call = {.on_message = stream_message, .on_end = stream_ended}};
+        .call = {.on_message = stream_message, .on_end = stream_ended},
+        .cluster = cluster};
     list_init(&s->messages);
     s->code = prepare(s->why, sizeof s->why);
     if (s->code != GRPC_OK) {
@@ -702,6 +742,7 @@ static void begin_cluster(struct cluster *c, const char *prefix,
     c->tls = tls;
     c->channel.on_up = on_up;
     c->channel.on_down = on_down;
+    c->channel.on_round = on_round;
     c->channel.limits = (struct grpc_conn_options){
         .tls_hint = prefix[0] == '\0'
                         ? "; check --cacert, --cert and --key"
@@ -722,6 +763,7 @@ static void begin_cluster(struct cluster *c, const char *prefix,
     if (c->endpoints_count == 0) {
         ctl_fail(CTL_BAD_ARGS, "no endpoint is given: set --endpoints");
     }
+    c->channel.book = connection_book(a, prefix, endpoints);
     session_channel(&c->channel);
 }
 

@@ -94,6 +94,8 @@ void session_start(struct channel_call *q, const char *path, int64_t timeout_ms,
 
 /* --- concurrent connections to other members --- */
 
+/* Returns the session's own channel, for inspection. */
+struct channel *session_connection(void);
 /* Starts a channel with this command line's flags and the session's token. The
  * caller must have set the channel's callbacks. */
 void session_channel(struct channel *ch);
@@ -115,6 +117,7 @@ void session_log_in(void);
 
 struct stream {
     struct grpc_client_call call;
+    struct cluster *cluster; /* private to session.c */
     struct list messages;
     /* The size of those messages. Above a maximum that the caller may set once
      * the stream is open, the stream ends as if it were lost. */

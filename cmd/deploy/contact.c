@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "cmd/ctl/setup/machine.h"
 #include "lib/base/log.h"
 
 #define PROBE_MS     5000
@@ -248,34 +247,9 @@ bool contact_has_reported(const struct contact *c)
 
 /* --- connecting and reconnecting --- */
 
-/* Adds the endpoints from the PKI directory's list of members, which
- * keelfs-mount.service keeps current on a mount-only machine, and from the
- * client settings, which `keelfs move` changes on a member. */
-static void learn_endpoints(struct contact *c)
-{
-    struct machine m;
-    struct buf list = {0};
-    char trusted[PATH_MAX];
-    machine_open(&m);
-    if (strcmp(c->cacert, pki_path(m.pki, PKI_TRUSTED, trusted)) != 0) {
-        return;
-    }
-    if (settings_read(m.etc, CLIENT_SETTINGS, &list)) {
-        service_add_endpoints(&c->service,
-                              fields_get(&list, "ETCDCTL_ENDPOINTS"));
-    }
-    if (pki_read(m.pki, PKI_ENDPOINTS, &list, NULL) == ST_OK) {
-        service_add_endpoints(&c->service, fields_text(&list));
-    }
-    buf_fini(&list);
-}
-
 static void retry(void *arg)
 {
     struct contact *c = arg;
-    if (client_reach(c->service.client, NULL) != CLIENT_CONNECTED) {
-        learn_endpoints(c);
-    }
     if (c->is_stale) {
         reread(c);
     }
@@ -309,7 +283,7 @@ static void on_connection(void *arg, bool up, const char *endpoint,
 void contact_open(struct contact *c, const struct args *a, const char *machine)
 {
     struct service *service = &c->service;
-    *c = (struct contact){.machine = machine, .cacert = args_text(a, "cacert")};
+    *c = (struct contact){.machine = machine};
     service_open(service, a, a->words[0],
                  (struct client_options){.request_ms = 5 * STATUS_MS,
                                          .status_ms = STATUS_MS,

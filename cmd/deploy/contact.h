@@ -38,7 +38,7 @@ struct contact {
     uint64_t tested;
 
     /* The fields below are private to contact.c. */
-    const char *machine, *cacert;
+    const char *machine;
     struct arena arena;
     struct kv_op reads[2];
     struct kv_txn read, probe, write;

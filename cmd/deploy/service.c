@@ -65,26 +65,31 @@ static void describe_author(struct kv_author *to)
     kv_author_add(to, KV_AUTHOR_PROGRAM, bytes_of("keelfs"));
 }
 
-void service_add_endpoints(struct service *c, const char *list)
+static void read_endpoints(struct service *c, const struct args *a)
 {
-    const char **all = (const char **)c->options.endpoints;
-    char *copy = strdup(list), *rest = copy, *one;
-    while ((one = strsep(&rest, ",\n")) != NULL) {
-        size_t i = 0;
-        while (i < c->options.endpoints_count && strcmp(all[i], one) != 0) {
-            i++;
-        }
-        if (one[0] == '\0' || i < c->options.endpoints_count ||
-            i == CLIENT_ENDPOINTS_MAX) {
-            continue;
-        }
-        all[c->options.endpoints_count++] =
-            arena_text(&c->arena, bytes_of(one));
-        if (c->client != NULL) {
-            client_add_endpoint(c->client, one);
+    const char **all = (const char **)arena_new(&c->arena, CLIENT_ENDPOINTS_MAX,
+                                                sizeof(char *));
+    char *rest = arena_text(&c->arena, bytes_of(args_text(a, "endpoints")));
+    for (const char *one; (one = strsep(&rest, ",\n")) != NULL;) {
+        if (one[0] != '\0' &&
+            c->options.endpoints_count < CLIENT_ENDPOINTS_MAX) {
+            all[c->options.endpoints_count++] = one;
         }
     }
-    free(copy);
+    c->options.endpoints = all;
+    c->options.tls = tls_from_args(a, "", args_text(a, "endpoints"), true);
+    c->options.book = connection_book(a, "", args_text(a, "endpoints"));
+}
+
+static void on_connection(void *arg, bool up, const char *endpoint,
+                          const char *why)
+{
+    struct service *c = arg;
+    if (up) {
+        connection_up(&c->state, endpoint);
+    } else if (client_reach(c->client, &why) >= CLIENT_UNREACHABLE) {
+        connection_lost(&c->state, why);
+    }
 }
 
 static void read_credentials(struct service *c, const struct args *a)
@@ -114,10 +119,11 @@ void service_open(struct service *c, const struct args *a, const char *service,
                           .timeout_ms = timeout_ms > TIMEOUT_MS_MIN
                                             ? timeout_ms
                                             : TIMEOUT_MS_MIN};
-    c->options.endpoints =
-        arena_new(&c->arena, CLIENT_ENDPOINTS_MAX, sizeof(char *));
-    service_add_endpoints(c, args_text(a, "endpoints"));
-    c->options.tls = tls_from_args(a, "", args_text(a, "endpoints"), true);
+    if (options.on_connection == NULL) {
+        c->options.on_connection = on_connection;
+        c->options.arg = c;
+    }
+    read_endpoints(c, a);
     c->options.dial_ms = args_ms(a, "dial-timeout");
     c->options.seed = (uint64_t)loop_now_ns();
     read_credentials(c, a);

@@ -7,6 +7,7 @@
 #define CMD_DEPLOY_SERVICE_H
 
 #include "client/client.h"
+#include "cmd/ctl/connection.h"
 #include "cmd/flags/args.h"
 #include "lib/base/arena.h"
 #include "lib/kv/author.h"
@@ -25,6 +26,7 @@ struct service {
 
     /* The fields below are private to service.c. */
     struct client_options options;
+    enum connection_state state;
     struct loop_timer *timer;
     struct kv_author author;
     struct buf private_mode;
@@ -41,8 +43,6 @@ void service_open(struct service *c, const struct args *a, const char *service,
 void service_close(struct service *c);
 /* Returns another client with the same endpoints and credentials. */
 struct client *service_new_client(struct service *c);
-/* Adds the endpoints of a comma-separated list. */
-void service_add_endpoints(struct service *c, const char *list);
 
 /* Returns the key /deploy/NAME/ + folder + name, allocated in the arena. */
 struct bytes service_key(const struct service *c, struct arena *arena,

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "cmd/ctl/message.h"
-#include "cmd/ctl/setup/machine.h"
 
 #define RETRY_MIN_NS (200 * MS_NS)
 #define WATCH_MAX_NS (5 * SECOND_NS)
@@ -48,18 +47,6 @@ static void on_gap(void *arg)
     wake(f);
 }
 
-/* Whether the connection is the one that `init` or `join` has set up. On a
- * member, that names only the member itself. */
-static bool uses_own_cluster(const struct args *a)
-{
-    struct machine m;
-    char trusted[PATH_MAX];
-    machine_open(&m);
-    return !args_typed(a, "endpoints") &&
-           strcmp(args_text(a, "cacert"),
-                  pki_path(m.pki, PKI_TRUSTED, trusted)) == 0;
-}
-
 void follower_open(struct follower *f, const struct args *a,
                    struct kv_keys keys, int64_t ttl_s)
 {
@@ -69,8 +56,7 @@ void follower_open(struct follower *f, const struct args *a,
                                      .on_end = on_end}};
     service_open(
         &f->service, a, NULL,
-        (struct client_options){.request_ms = ttl_s < 10 ? ttl_s * 700 : 0,
-                                .learns_members = uses_own_cluster(a)});
+        (struct client_options){.request_ms = ttl_s < 10 ? ttl_s * 700 : 0});
     f->service.timeout_ms = args_ms(a, "command-timeout");
     client_on_gap(f->service.client, on_gap, f);
 }

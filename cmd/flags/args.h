@@ -64,10 +64,21 @@ struct ctl_command {
     int (*run)(const struct args *a); /* returns the exit status */
     /* Replaces `run` in a command that parses its own arguments. */
     int (*main)(int argc, char *const *argv);
+    /* A command with CTL_SESSION that may run until it is stopped. */
+    bool is_long_running;
+    /* The command runs even with more arguments than `words` has. */
+    bool ignores_extra_words;
     bool is_exact; /* the command's name cannot be abbreviated */
     /* Returns the flags of `main`, for shell completion. */
     const struct flag *(*main_flags)(size_t *ret_count);
 };
+
+/* Such a command follows the cluster's members (cmd/ctl/connection.h). */
+static inline bool ctl_is_long_running(const struct ctl_command *c)
+{
+    return c->is_long_running || c->connection == CTL_CLIENT ||
+           c->connection == CTL_MOUNT;
+}
 
 struct args {
     const struct ctl_command *command;

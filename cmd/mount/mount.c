@@ -20,6 +20,7 @@
 #include "cmd/common/container.h"
 #include "cmd/common/signals.h"
 #include "cmd/common/systemd.h"
+#include "cmd/ctl/connection.h"
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/mount_options.h"
@@ -110,6 +111,7 @@ struct mounting {
     struct fs_options options;
     struct fs_host host;
     const char *path;
+    struct address_book *book;
     struct tls *tls;       /* NULL without TLS */
     char *user, *password; /* NULL without --user */
     int ready; /* pipe to the waiting parent; -1 if none is waiting */
@@ -502,6 +504,7 @@ static enum status begin(struct mounting *m, const struct args *a,
     }
     const struct client_options co = {.endpoints = endpoints,
                                       .endpoints_count = count,
+                                      .book = m->book,
                                       .tls = m->tls,
                                       .user = m->user,
                                       .password = m->password,
@@ -527,8 +530,8 @@ static enum status begin(struct mounting *m, const struct args *a,
         m->manager = notify_new(m->loop);
     }
     if (args_given(a, "pki-dir")) {
-        m->renewal = renewal_start(args_text(a, "pki-dir"), m->loop, m->client,
-                                   on_copy, m);
+        m->renewal =
+            renewal_start(args_text(a, "pki-dir"), m->loop, on_copy, m);
     }
     m->mirrored_keys = keys_of_prefix(m);
     const struct mirror_options mo = {
@@ -782,6 +785,7 @@ int ctl_mount(const struct args *a)
                                  : strdup(a->words[0]);
     m.options.source = endpoints;
     m.tls = tls_from_args(a, "", endpoints, true);
+    m.book = connection_book(a, "", endpoints);
     read_credentials(&m, a);
     if (m.waiting.count == 0) {
         immutable_protect_in_container(m.path);

@@ -175,6 +175,7 @@ int ctl_cert_issue(const struct args *a)
     write_public(PKI_TRUSTED, &c.trusted);
     machine_check(pki_write(".", CLIENT_KEY, 0600, buf_bytes(&c.key), &why),
                   &why);
+    write_public(PKI_ENDPOINTS, &c.endpoints);
     write_public(CLIENT_CERT, &c.cert);
     (void)printf(keeps_key ? "Renewed client.crt and ca.crt for the user '%s' "
                              "in %s; client.key is unchanged\n"
@@ -182,7 +183,6 @@ int ctl_cert_issue(const struct args *a)
                              "user '%s' to %s\n",
                  user, dir);
     if (prefixes.size > 0 || deploys.size > 0) {
-        write_public(PKI_ENDPOINTS, &c.endpoints);
         (void)printf("The file 'endpoints' there lists the members. To revoke "
                      "the access, run: keelfs user delete %s\n",
                      user);

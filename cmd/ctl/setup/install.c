@@ -390,6 +390,8 @@ void install_finish(const struct install *i, const struct buf *grant,
     machine_write(m->pki, PKI_TRUSTED, 0644, fields_get(grant, PKI_TRUSTED));
     machine_write(m->pki, PKI_CERT, 0644, fields_get(grant, PKI_CERT));
     machine_write(m->pki, PKI_MEMBERS, 0644, fields_get(grant, PKI_MEMBERS));
+    machine_write(m->pki, PKI_ENDPOINTS, 0644,
+                  fields_get(grant, PKI_ENDPOINTS));
     if (!is_first) {
         /* Delete the recovery key that a failed `keelfs init` may have left. */
         machine_delete(m->pki, PKI_RECOVERY);
@@ -402,8 +404,6 @@ void install_finish(const struct install *i, const struct buf *grant,
         /* Delete the CA that a failed attempt to join as a member may have
          * left. */
         machine_delete(m->pki, PKI_CA);
-        machine_write(m->pki, PKI_ENDPOINTS, 0644,
-                      fields_get(grant, PKI_ENDPOINTS));
         if (fields_has(grant, "ephemeral", "")) {
             machine_delete(m->pki, PKI_EPHEMERAL);
         } else {

@@ -6,7 +6,6 @@
 
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
-#include "lib/base/comma_list.h"
 #include "lib/base/text.h"
 
 /* To `keelfs status`, this exit status means that nothing was checked. */
@@ -27,22 +26,6 @@ static void list_own_endpoints(const struct machine *m, struct buf *to)
     }
     buf_fini(&settings);
     buf_fini(&listed);
-}
-
-static bool lists_all(const char *urls, const char *endpoints)
-{
-    struct buf url = {0};
-    const char *one;
-    size_t size;
-    bool all = true;
-    while ((one = comma_list_next(&endpoints, &size)) != NULL) {
-        buf_clear(&url);
-        buf_printf(&url, "https://%.*s", (int)size, one);
-        all &= comma_list_has(urls, one, size) ||
-               comma_list_has(urls, fields_text(&url), url.size);
-    }
-    buf_fini(&url);
-    return all;
 }
 
 /* Returns the ID of the session's cluster, or 0 and the reason. It needs no
@@ -129,7 +112,7 @@ void own_cluster_check(const struct args *a)
         return; /* the command can reach no cluster, and will say why */
     }
     list_own_endpoints(&m, &own);
-    if (!lists_all(fields_text(&own), args_text(a, "endpoints"))) {
+    if (!address_list_has_all(fields_text(&own), args_text(a, "endpoints"))) {
         session_begin(a);
         compare_ids(a, ask_for_own_id(a, &m, fields_text(&own)));
     }

@@ -34,15 +34,13 @@ static int64_t started_ns;
 struct renewal {
     const char *dir;
     struct loop *loop;
-    struct client *client;
     void (*on_copy)(void *arg);
     void *arg;
-    struct loop_post post, copy;
+    struct loop_post copy;
     pthread_t thread, heartbeat_thread;
 
     pthread_mutex_t lock; /* protects the fields below */
     pthread_cond_t wake, heartbeat_wake;
-    struct buf endpoints;
     bool is_stopped;
     bool is_denied; /* the cluster denied the last attempt */
 };
@@ -159,18 +157,6 @@ char *renewal_prepare(const char *dir, bool renews)
 
 /* --- the thread that renews the certificate --- */
 
-static void add_endpoints(struct loop_post *p)
-{
-    struct renewal *r = container_of(p, struct renewal, post);
-    must(pthread_mutex_lock(&r->lock) == 0);
-    char *list = strdup(fields_text(&r->endpoints)), *rest = list, *one;
-    must(pthread_mutex_unlock(&r->lock) == 0);
-    while ((one = strsep(&rest, ",")) != NULL) {
-        client_add_endpoint(r->client, one);
-    }
-    free(list);
-}
-
 static void report_copy(struct loop_post *p)
 {
     const struct renewal *r = container_of(p, struct renewal, copy);
@@ -223,12 +209,6 @@ static int64_t attempt(struct renewal *r, struct fault *logged,
         if (is_renewed) {
             log_info("renewed the certificate '%s/%s'", r->dir, PKI_CERT);
         }
-        must(pthread_mutex_lock(&r->lock) == 0);
-        buf_clear(&r->endpoints);
-        buf_append(&r->endpoints,
-                   bytes_of(fields_get(&response, PKI_ENDPOINTS)));
-        must(pthread_mutex_unlock(&r->lock) == 0);
-        loop_post(r->loop, &r->post);
         follow_access(r->dir, &response, logged);
     } else if (st == ST_EXISTS) {
         log_error("%s", why.text);
@@ -278,17 +258,14 @@ static void *send_heartbeats(void *arg)
 }
 
 struct renewal *renewal_start(const char *dir, struct loop *loop,
-                              struct client *client, void (*on_copy)(void *arg),
-                              void *arg)
+                              void (*on_copy)(void *arg), void *arg)
 {
     struct renewal *r = xcalloc(1, sizeof *r);
     sigset_t all, old;
     r->dir = dir;
     r->loop = loop;
-    r->client = client;
     r->on_copy = on_copy;
     r->arg = arg;
-    r->post.run = add_endpoints;
     r->copy.run = report_copy;
     must(pthread_mutex_init(&r->lock, NULL) == 0);
     must(pthread_cond_init(&r->wake, NULL) == 0);
@@ -332,10 +309,8 @@ void renewal_stop(struct renewal *r)
     must(pthread_join(r->thread, NULL) == 0);
     must(pthread_join(r->heartbeat_thread, NULL) == 0);
     must(pthread_cond_destroy(&r->heartbeat_wake) == 0);
-    loop_post_cancel(r->loop, &r->post);
     loop_post_cancel(r->loop, &r->copy);
     must(pthread_cond_destroy(&r->wake) == 0);
     must(pthread_mutex_destroy(&r->lock) == 0);
-    buf_fini(&r->endpoints);
     free(r);
 }

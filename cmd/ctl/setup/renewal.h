@@ -18,12 +18,11 @@ enum status renewal_run_once(const char *dir, struct fault *reterr) MUST_USE;
 
 struct renewal;
 /* Starts the heartbeats of an ephemeral machine, and a thread that renews
- * periodically and adds the endpoints of new members to the client. If this
+ * periodically and updates the files that list the members. If this
  * machine turns out to be a copy of a running one, the thread logs that, and
  * on_copy() is called on the loop. */
 struct renewal *renewal_start(const char *dir, struct loop *loop,
-                              struct client *client, void (*on_copy)(void *arg),
-                              void *arg);
+                              void (*on_copy)(void *arg), void *arg);
 /* Whether the cluster has refused the machine in the last attempt. */
 bool renewal_is_denied(struct renewal *r);
 /* Makes the thread start its next attempt now. */

@@ -302,8 +302,12 @@ static void members_ended(struct channel_call *call)
 
 static void request_members(void)
 {
-    struct channel *ch = round_channel();
-    if (ch != NULL && rounds.call.call.client == NULL) {
+    /* With an address book, the session's channel finds moved members, and
+     * never leads to another cluster. */
+    struct channel *ch = session_connection()->book != NULL
+                             ? session_connection()
+                             : round_channel();
+    if (ch != NULL && channel_is_ready(ch) && rounds.call.call.client == NULL) {
         rounds.call.done = members_ended;
         channel_ask(ch, &rounds.call, "/etcdserverpb.Cluster/MemberList",
                     LIMIT_MS, BYTES_NONE);

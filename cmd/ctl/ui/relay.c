@@ -306,15 +306,14 @@ void relay_advance(void)
 
 void relay_begin(void)
 {
-    char **endpoints = xcalloc(session_endpoints(), sizeof *endpoints);
-    for (size_t i = 0; i < session_endpoints(); i++) {
-        endpoints[i] = (char *)session_endpoint(i);
-    }
+    const struct channel *session = session_connection();
     list_init(&relay.waiting);
-    relay.channel = (struct channel){.endpoints = endpoints,
-                                     .endpoints_count = session_endpoints(),
-                                     .on_up = on_up,
-                                     .on_down = on_down,
-                                     .on_round = on_round};
+    relay.channel =
+        (struct channel){.endpoints = session->endpoints,
+                         .endpoints_count = session->endpoints_count,
+                         .book = session->book,
+                         .on_up = on_up,
+                         .on_down = on_down,
+                         .on_round = on_round};
     session_channel(&relay.channel);
 }
