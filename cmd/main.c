@@ -19,6 +19,7 @@
 #include "cmd/server/mounts.h"
 #include "cmd/server/options/help.h"
 #include "cmd/server/server.h"
+#include "lib/base/comma_list.h"
 #include "lib/base/log.h"
 
 /* A descriptor below 3 that is closed would be given to the first file that is
@@ -43,13 +44,25 @@ static bool is_called(const char *program, const char *name)
 static bool is_etcds(int argc, char **argv)
 {
     return is_called(argv[0], "etcd") ||
-           (!is_called(argv[0], "etcdctl") && argc > 1 && argv[1][0] == '-' &&
-            args_find_global(argv[1]) == NULL);
+           (!is_called(argv[0], "etcdctl") && !is_called(argv[0], "etcdutl") &&
+            ctl_is_server_line(argc - 1, argv + 1));
 }
+
+/* The names that other tools have for our commands. */
+static const struct {
+    const char *words, *command, *more;
+} synonyms[] = {
+    {"set,write", "put", ""},
+    {"cat,read", "get", ""},
+    {"rm,delete,remove", "del", ""},
+    {"ls,list", "get --prefix --keys-only PREFIX", " Or run ls on the mount."},
+    {"backup,dump", "snapshot save", ""},
+    {"rollback,undo", "revert", " For a deployment, use 'deploy --release'."},
+    {"umount,unmount", NULL, ": run 'umount DIR' or 'fusermount3 -u DIR'"}};
 
 static int unknown_command(const char *word)
 {
-    const char *nearest = NULL;
+    const char *nearest = NULL, *more = "";
     size_t least = nearest_distance_max(word) + 1;
     for (size_t g = 0; g < ctl_groups_count; g++) {
         for (size_t i = 0; i < ctl_groups[g].count; i++) {
@@ -61,11 +74,17 @@ static int unknown_command(const char *word)
             }
         }
     }
+    for (size_t i = 0; i < count_of(synonyms); i++) {
+        if (comma_list_has(synonyms[i].words, word, strlen(word))) {
+            nearest = synonyms[i].command;
+            more = synonyms[i].more;
+        }
+    }
     (void)fprintf(stderr, "keelfs: unknown command '%s'", word);
     if (nearest != NULL) {
         (void)fprintf(stderr, ": did you mean '%s'?", nearest);
     }
-    (void)fputs("\nSee 'keelfs --help'.\n", stderr);
+    (void)fprintf(stderr, "%s\nSee 'keelfs --help'.\n", more);
     return 2;
 }
 

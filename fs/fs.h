@@ -51,6 +51,10 @@ struct fs_host {
     void *arg;
 };
 
+/* The names of SELinux's mount options, such as "context". */
+#define FS_LABELS 4
+extern const char *const fs_label_names[FS_LABELS];
+
 struct fs_options {
     struct bytes prefix; /* keys shown; "/" by default; ends in '/' */
     enum fs_consistency consistency;
@@ -75,7 +79,8 @@ struct fs_options {
         FS_LINKS_NONE,
         FS_LINKS_COPY /* a copy where the store cannot link */
     } links;
-    bool kills_holders; /* of locks that cannot be kept */
+    struct bytes labels[FS_LABELS]; /* without quotes; empty if not given */
+    bool kills_holders;             /* of locks that cannot be kept */
 
     enum {
         FS_DATA_DEFAULT, /* only mappings and sendfile use the page cache */
@@ -117,9 +122,12 @@ static inline bool fs_reads_without_quorum(const struct fs_options *o)
 
 void fs_options_default(struct fs_options *ret);
 /* Parses mount options "a=b,c,…" over *ret.  ST_INVALID names the bad one and
- * lists the good ones. */
+ * the reason. */
 enum status fs_options_parse(const char *text, struct fs_options *ret,
                              struct fault *reterr) MUST_USE;
+
+/* Returns a text to append when the kernel has refused a mount, or "". */
+const char *fs_options_advice(const struct fs_options *o);
 
 /* The options of one mount among several; is_no_open: no_open_at names it. */
 struct fs_options fs_options_of_mount(const struct fs_options *all,

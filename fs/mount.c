@@ -122,9 +122,9 @@ enum status fs_mount(struct kv *kv, const char *path,
     if (!options->no_open && !mount_session(fs)) {
         st = fault_set(
             reterr, ST_DENIED,
-            "cannot mount on '%s': the kernel refused; check that /dev/fuse "
+            "cannot mount on '%s': the kernel refused%s; check that /dev/fuse "
             "exists and that this user may mount FUSE filesystems",
-            path);
+            path, fs_options_advice(options));
         goto out;
     }
     fs->mounted = true;

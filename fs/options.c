@@ -6,18 +6,55 @@
 #include <unistd.h>
 
 #include "fs/core/internal.h"
+#include "lib/base/duration.h"
 #include "lib/base/must.h"
 #include "lib/base/size.h"
+#include "lib/base/text.h"
 
-static const char good[] =
-    "prefix=, consistency=linearizable|available|serializable, "
-    "events=auto|write|rename|off, fmode=, dmode=, uid=, gid=, timeout=, "
-    "publish_idle=, publish_max=, xattrs=shown|hidden, control=hidden|visible, "
-    "lost_locks=error|kill, links=none|copy, data=direct|pages, "
-    "kernel_cache=on|off, kernel_cache_quiet=, "
-    "keys=full|plain, temp_names=, "
-    "temp_max=, user=, usermap=, ro, rw, noopen, "
-    "allow_other, trust_root, noexec";
+#define DURATION       "a duration of at most 24h, such as 250ms or 1m30s"
+#define POSITIVE       "a duration from 1ms to 24h, such as 250ms or 1m30s"
+#define LABEL          "an SELinux context, in double quotes if it has a comma"
+#define LABEL_SIZE_MAX 255 /* the longest string that fsconfig() accepts */
+
+/* Every option, with the values that it takes. */
+static const struct {
+    const char *name, *values;
+} all_options[] = {
+    {"prefix", "a key prefix that ends with a slash, such as /app/"},
+    {"consistency", "linearizable, available or serializable"},
+    {"events", "auto, write, rename or off"},
+    {"fmode", "an octal mode of at most 0777"},
+    {"dmode", "an octal mode of at most 0777, plus 2000 for set-group-ID"},
+    {"uid", "a numeric user ID, as 'id -u NAME' prints it"},
+    {"gid", "a numeric group ID, as 'getent group NAME' prints it"},
+    {"timeout", POSITIVE},
+    {"publish_idle", DURATION},
+    {"publish_max", POSITIVE},
+    {"xattrs", "shown or hidden"},
+    {"control", "hidden or visible"},
+    {"lost_locks", "error or kill"},
+    {"links", "none or copy"},
+    {"data", "direct or pages"},
+    {"kernel_cache", "on or off"},
+    {"kernel_cache_quiet", DURATION},
+    {"keys", "full or plain"},
+    {"temp_names", "patterns without a slash, separated by colons"},
+    {"temp_max", "a size of at most 1T, such as 64M"},
+    {"user", "the name of a keelfs user"},
+    {"usermap", "the path of a file"},
+    {"ro", "no value"},
+    {"rw", "no value"},
+    {"noopen", "no value, or one of the mount points, and that only once"},
+    {"allow_other", "no value"},
+    {"trust_root", "no value"},
+    {"noexec", "no value"},
+    {"context", LABEL},
+    {"fscontext", LABEL},
+    {"defcontext", LABEL},
+    {"rootcontext", LABEL}};
+
+const char *const fs_label_names[FS_LABELS] = {"context", "fscontext",
+                                               "defcontext", "rootcontext"};
 
 void fs_options_default(struct fs_options *ret)
 {
@@ -40,48 +77,23 @@ void fs_options_default(struct fs_options *ret)
     };
 }
 
-/* A number up to max, nothing behind it. */
-static bool parse_number(const char *text, int base, uint64_t max,
+static bool parse_number(const char *text, unsigned base, uint64_t max,
                          uint64_t *ret)
 {
-    char *end;
-    if (*text < '0' || *text > '9') {
-        return false;
-    }
-    const unsigned long long number = strtoull(text, &end, base);
-    if (*end != 0 || number > max) {
-        return false;
-    }
-    *ret = number;
-    return true;
+    return text_number(bytes_of(text), base, max, ret);
 }
 
-/* "5s", "250ms", "2m", "1h", or seconds without a unit. */
+/* A number without a unit means seconds. */
 static bool parse_duration(const char *text, int64_t *ret_ms)
 {
-    char *end;
-    if (*text < '0' || *text > '9') {
+    char full[520];
+    int64_t ns;
+    (void)snprintf(full, sizeof full, "%s%s", text,
+                   text[strspn(text, "0123456789.")] == '\0' ? "s" : "");
+    if (!duration_parse(full, &ns) || ns < 0 || ns / 1000000 > 86400000) {
         return false;
     }
-    const double number = strtod(text, &end);
-    double scale;
-    if (strcmp(end, "ms") == 0) {
-        scale = 1;
-    } else if (strcmp(end, "d") == 0) {
-        scale = 86400000;
-    } else if (strcmp(end, "h") == 0) {
-        scale = 3600000;
-    } else if (strcmp(end, "m") == 0) {
-        scale = 60000;
-    } else if (strcmp(end, "s") == 0 || *end == 0) {
-        scale = 1000;
-    } else {
-        return false;
-    }
-    if (number * scale > 86400000.0) {
-        return false;
-    }
-    *ret_ms = (int64_t)(number * scale);
+    *ret_ms = ns / 1000000;
     return true;
 }
 
@@ -246,13 +258,81 @@ static enum status check_no_open(const struct fs_options *o,
                                         "%s; remove one of the two", conflict);
 }
 
+/* Returns the index of the SELinux option with which the text begins, or -1. */
+static int label_of(const char *text)
+{
+    for (int i = 0; i < FS_LABELS; i++) {
+        const size_t size = strlen(fs_label_names[i]);
+        if (strncmp(text, fs_label_names[i], size) == 0 && text[size] == '=') {
+            return i;
+        }
+    }
+    return -1;
+}
+
+/* Returns the size of the first option. Quotes hide commas only in a label;
+ * elsewhere they are ordinary characters. */
+static size_t option_size(const char *text)
+{
+    size_t size = strcspn(text, "=,");
+    if (label_of(text) >= 0 && text[size + 1] == '"') {
+        size += 2 + strcspn(text + size + 2, "\"");
+    }
+    return size + strcspn(text + size, ",");
+}
+
+static bool parse_label(struct bytes text, struct bytes *ret)
+{
+    if (text.size >= 2 && text.data[0] == '"' &&
+        text.data[text.size - 1] == '"') {
+        text = (struct bytes){text.data + 1, text.size - 2};
+    }
+    *ret = text;
+    return text.size > 0 && text.size <= LABEL_SIZE_MAX &&
+           memchr(text.data, '"', text.size) == NULL &&
+           memchr(text.data, '\\', text.size) == NULL;
+}
+
+const char *fs_options_advice(const struct fs_options *o)
+{
+    for (size_t i = 0; i < FS_LABELS; i++) {
+        if (o->labels[i].size > 0) {
+            return " (the context options need SELinux, with a policy that "
+                   "knows the context)";
+        }
+    }
+    return "";
+}
+
+static enum status refuse(const char *name, const char *text, int size,
+                          struct fault *reterr)
+{
+    struct buf names = {0};
+    for (size_t i = 0; i < count_of(all_options); i++) {
+        if (strcmp(name, all_options[i].name) == 0) {
+            buf_fini(&names);
+            return fault_set(reterr, ST_INVALID,
+                             "bad mount option '%.*s': %s takes %s", size, text,
+                             name, all_options[i].values);
+        }
+        buf_printf(&names, "%s%s", i > 0 ? ", " : "", all_options[i].name);
+    }
+    const enum status st = fault_set(
+        reterr, ST_INVALID,
+        "bad mount option '%.*s': it does not exist; the options are: %.*s",
+        size, text, (int)names.size, (const char *)names.data);
+    buf_fini(&names);
+    return st;
+}
+
 static enum status parse_list(const char *text, struct fs_options *ret,
                               struct fault *reterr)
 {
     struct fs_options parsed = *ret;
     while (*text != 0) {
         char option[512];
-        const size_t size = strcspn(text, ",");
+        const size_t size = option_size(text);
+        const int label = label_of(text);
         if (size >= sizeof option) {
             return fault_set(reterr, ST_INVALID,
                              "mount option '%.40s…' is too long", text);
@@ -269,7 +349,9 @@ static enum status parse_list(const char *text, struct fs_options *ret,
             const size_t skip = (size_t)(value - option);
             const struct bytes rest = {(const uint8_t *)text + skip,
                                        size - skip};
-            if (strcmp(option, "prefix") == 0) {
+            if (label >= 0) {
+                known = parse_label(rest, &parsed.labels[label]);
+            } else if (strcmp(option, "prefix") == 0) {
                 parsed.prefix = rest;
                 known = rest.size > 0 && text[size - 1] == '/';
             } else if (strcmp(option, "user") == 0) {
@@ -290,9 +372,7 @@ static enum status parse_list(const char *text, struct fs_options *ret,
             }
         }
         if (!known) {
-            return fault_set(reterr, ST_INVALID,
-                             "bad mount option '%.*s'; the options are: %s",
-                             (int)size, text, good);
+            return refuse(option, text, (int)size, reterr);
         }
         text += size;
         text += *text == ',' ? 1 : 0;

@@ -42,6 +42,7 @@
 #include "fs/router.h"
 #include "lib/base/capacity.h"
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 
 #define VIEWS_BYTES_MIN (UINT64_C(256) << 20)
 
@@ -220,6 +221,16 @@ static void add_option(struct buf *to, const char *text, bool wanted)
     buf_append(to, wanted ? bytes_of(text) : BYTES_NONE);
 }
 
+/* Escapes the value for libfuse's parser. */
+static void add_value(struct buf *options, struct bytes value)
+{
+    for (size_t i = 0; i < value.size; i++) {
+        add_option(options, "\\",
+                   value.data[i] == ',' || value.data[i] == '\\');
+        buf_append_byte(options, value.data[i]);
+    }
+}
+
 enum status fs_session_open(struct fs *fs, struct fault *reterr)
 {
     /* What is handed over is set-user-id of nobody and no device. */
@@ -234,13 +245,16 @@ enum status fs_session_open(struct fs *fs, struct fault *reterr)
     add_option(&options, ",allow_other", fs->options.allow_other);
     add_option(&options, ",default_permissions", fs->kernel_checks);
     add_option(&options, ",noexec", fs->options.no_exec);
-    add_option(&options, ",fsname=", true);
-    for (const char *c = fs->options.source != NULL ? fs->options.source
-                                                    : "keelfs";
-         *c != '\0'; c++) {
-        add_option(&options, "\\", *c == ',' || *c == '\\');
-        buf_append_byte(&options, (uint8_t)*c);
+    for (size_t i = 0; i < FS_LABELS; i++) {
+        if (fs->options.labels[i].size > 0) {
+            buf_printf(&options, ",%s=\"", fs_label_names[i]);
+            add_value(&options, fs->options.labels[i]);
+            buf_puts(&options, "\"");
+        }
     }
+    add_option(&options, ",fsname=", true);
+    add_value(&options, bytes_of(fs->options.source != NULL ? fs->options.source
+                                                            : "keelfs"));
     buf_append_byte(&options, 0);
     char *argv[] = {program, flag, (char *)options.data, NULL};
     struct fuse_args args = FUSE_ARGS_INIT(3, argv);

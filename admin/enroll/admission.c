@@ -50,6 +50,35 @@ static enum status describe_member(struct operation *op)
     return ST_OK;
 }
 
+/* Gives the machine `prefix` in place of the first of the token's prefixes that
+ * contains it, and the token's other prefixes. Returns false if none does. */
+static bool grant_prefixes(struct buf *machine, const struct buf *token,
+                           const char *prefix)
+{
+    struct buf all = {0}, others = {0};
+    bool is_allowed = false;
+    buf_printf(&all, "%s,%s", fields_get(token, "prefix"),
+               fields_get(token, "prefixes"));
+    buf_append_byte(&all, 0);
+    for (char *rest = (char *)all.data, *one;
+         (one = strsep(&rest, ",")) != NULL && one[0] != '\0';) {
+        if (!is_allowed &&
+            (strcmp(one, "/") == 0 ||
+             bytes_starts_with(bytes_of(prefix), bytes_of(one)))) {
+            is_allowed = true;
+        } else {
+            buf_printf(&others, "%s%s", others.size > 0 ? "," : "", one);
+        }
+    }
+    fields_set(machine, "prefix", prefix);
+    if (others.size > 0) {
+        fields_set(machine, "prefixes", fields_text(&others));
+    }
+    buf_fini(&all);
+    buf_fini(&others);
+    return is_allowed;
+}
+
 /* Builds the record of a mount-only machine. The request can ask for less
  * access than the join token allows, but never for more. */
 static enum status describe_mount(struct operation *op, const struct buf *token)
@@ -58,8 +87,7 @@ static enum status describe_mount(struct operation *op, const struct buf *token)
     const char *requested = fields_get(&op->request, "prefix");
     const char *prefix = requested[0] != '\0' ? requested : allowed;
     if (!pki_is_prefix(prefix) ||
-        (strcmp(allowed, "/") != 0 &&
-         !bytes_starts_with(bytes_of(prefix), bytes_of(allowed)))) {
+        !grant_prefixes(&op->machine, token, prefix)) {
         return fault_set(
             &op->why, ST_DENIED,
             "the join token only allows mounting keys under the prefix '%s', "
@@ -69,7 +97,6 @@ static enum status describe_mount(struct operation *op, const struct buf *token)
     const bool writes = fields_has(token, "kind", "mount") &&
                         fields_has(&op->request, "kind", "mount");
     fields_set(&op->machine, "kind", writes ? "mount" : "read-only mount");
-    fields_set(&op->machine, "prefix", prefix);
     if (!fields_has(token, "agents", "")) {
         fields_set(&op->machine, "agents", fields_get(token, "agents"));
     }

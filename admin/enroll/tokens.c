@@ -30,8 +30,8 @@ static enum status describe_counted(struct operation *op, struct buf *record)
 
 enum status operation_token_create(struct agent *a, struct operation *op)
 {
-    static const char *const copied[] = {"hash", "expires", "kind", "prefix",
-                                         "agents"};
+    static const char *const copied[] = {"hash",   "expires",  "kind",
+                                         "prefix", "prefixes", "agents"};
     const char *id = fields_get(&op->request, "token");
     struct buf ids = {0}, record = {0};
     enum status st = pki_is_id(id)
@@ -57,6 +57,7 @@ enum status operation_token_create(struct agent *a, struct operation *op)
     (void)pki_write_enrollment(a->options->advertise_peer_urls, &address);
     fields_set(&op->response, "address", fields_text(&address));
     fields_set(&op->response, "hash", pki_ca_hash(a->ca));
+    fields_set(&op->response, "prefixes", fields_get(&record, "prefixes"));
     buf_fini(&address);
     buf_fini(&ids);
     buf_fini(&record);
@@ -97,9 +98,12 @@ enum status operation_token_list(struct agent *a, struct operation *op)
         const time_t expires = (time_t)fields_number(&record, "expires");
         if (expires > pki_now_s() && gmtime_r(&expires, &t) != NULL) {
             (void)strftime(until, sizeof until, "%Y-%m-%d %H:%M:%S UTC", &t);
-            buf_printf(&text, "%s, %s%s%s%s%s", id, fields_get(&record, "kind"),
+            buf_printf(&text, "%s, %s%s%s%s%s%s%s", id,
+                       fields_get(&record, "kind"),
                        fields_has(&record, "prefix", "") ? "" : " of ",
                        fields_get(&record, "prefix"),
+                       fields_has(&record, "prefixes", "") ? "" : ",",
+                       fields_get(&record, "prefixes"),
                        fields_has(&record, "agents", "") ? "" : ", agent for ",
                        fields_get(&record, "agents"));
             st = st == ST_OK ? write_uses(a, id, &record, &text) : st;

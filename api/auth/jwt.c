@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "api/auth/auth.h"
+#include "lib/base/duration.h"
 #include "lib/base/input.h"
 #include "lib/base/json.h"
 #include "lib/base/must.h"
@@ -19,7 +20,6 @@
 #define KEY_FILE_MAX   65536
 #define TOKEN_SIZE_MAX 16384
 #define TTL_S          300
-#define TTL_PART_MAX_S (INT64_C(1000000000) * 3600)
 
 enum kind { KIND_RSA, KIND_PSS, KIND_EC, KIND_ED, KIND_HMAC };
 
@@ -77,23 +77,18 @@ static bool read_base64(struct bytes from, struct buf *to)
 
 /* --- parsing the options and loading the keys --- */
 
-/* Parses a duration such as 10m, 90s or 1h30m. The numbers are integers, and
- * may be preceded by whitespace and a '+'. */
+/* Reads a duration of at least a second. Blanks in it are ignored. */
 static bool read_duration(const char *text, int64_t *ret_s)
 {
-    static const struct text_unit units[] = {
-        {"s", 1}, {"m", 60}, {"h", 3600}, {NULL, 0}};
-    bool valid = strchr(text, '.') == NULL;
-    *ret_s = 0;
-    while (valid && *text != '\0') {
-        text += strspn(text, " \t\n\v\f\r");
-        text += *text == '+';
-        int64_t part = 0;
-        valid =
-            text_add_duration(&text, units, &part) && part <= TTL_PART_MAX_S;
-        *ret_s += valid ? part : 0;
+    char packed[64] = "";
+    int64_t ns = 0;
+    for (size_t size = 0; *text != '\0' && size < sizeof packed - 1; text++) {
+        if (strchr("+ \t\n\v\f\r", *text) == NULL) {
+            packed[size++] = *text;
+        }
     }
-    return valid && *ret_s > 0;
+    *ret_s = *text == '\0' && duration_parse(packed, &ns) ? ns / 1000000000 : 0;
+    return *ret_s > 0;
 }
 
 struct options {

@@ -207,11 +207,6 @@ static enum status write_options(struct bytes message, struct buf *to,
     fs_options_default(&parsed);
     if (st == ST_OK &&
         fs_options_parse(fields_text(to), &parsed, &why) != ST_OK) {
-        /* Its list of options has many that a volume cannot set. */
-        char *list = strstr(why.text, "; the options are");
-        if (list != NULL) {
-            *list = '\0';
-        }
         st = fault_set(reterr, ST_INVALID,
                        "a volume attribute is invalid: %s; " VALUES, why.text);
     }

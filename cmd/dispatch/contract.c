@@ -114,6 +114,31 @@ static void check_flags(const struct args *a, bool has_endpoints)
     check_format(a);
 }
 
+static void check_words(const struct args *a)
+{
+    const struct ctl_command *c = a->command;
+    size_t used = c->words[0] != '\0';
+    for (const char *at = c->words; *at != '\0'; at++) {
+        used += *at == ' ';
+    }
+    /* The argument is not shown, because it may be part of a secret. */
+    if (c->ignores_extra_words && a->words_count > used && used > 0) {
+        ctl_warn("the arguments after %s are ignored: put a value that has "
+                 "blanks in quotes",
+                 c->words);
+    } else if (c->ignores_extra_words && a->words_count > used) {
+        ctl_warn(
+            "the argument '%s' is ignored, because 'keelfs %s' takes none%s",
+            a->words[0], c->name,
+            c->connection == CTL_SESSION ? ": choose a member with --endpoints"
+                                         : "");
+    }
+    if (a->repeated != NULL) {
+        ctl_warn("--%s takes one value, so all but the last are ignored",
+                 a->repeated);
+    }
+}
+
 /* --- running a command --- */
 
 int contract_run(struct args *a)
@@ -129,6 +154,7 @@ int contract_run(struct args *a)
         own_cluster_check(a);
     }
     check_flags(a, has_endpoints);
+    check_words(a);
     if ((c->output & CTL_RESULT) == CTL_RESULT &&
         strcmp(args_text(a, "write-out"), "json") == 0) {
         result_begin();
@@ -151,7 +177,7 @@ static int remove_global_flags(const struct ctl_command *c, int argc,
             continue;
         }
         warn_of_flag(c, f->name);
-        i += args_takes_next(ctl_global_flags, argv[i]);
+        i += args_flag_size(NULL, argv[i]) - 1;
         free(i < argc ? args_hide(argv[i]) : NULL);
     }
     return kept;

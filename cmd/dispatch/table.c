@@ -32,54 +32,7 @@ static const struct flag *flags_of_server(size_t *ret_count)
     return server_flags;
 }
 
-static const struct ctl_command serving[] = {
-    {.name = "server",
-     .words = "--data-dir DIR --mount DIR",
-     .help = "Run a cluster member and mount its keys as files",
-     .example = "--data-dir /var/lib/keelfs --mount /cluster",
-     .connection = CTL_NO_CLUSTER,
-     .main = run_server,
-     .main_flags = flags_of_server},
-    {.name = "start",
-     .words = "",
-     .help = "Run a container's member or mount from its volume and variables",
-     .example = "",
-     .connection = CTL_NO_CLUSTER,
-     .run = ctl_start,
-     .is_exact = true},
-    {.name = "mount",
-     .words = "ENDPOINTS DIR",
-     .help = "Mount a remote keelfs or etcd cluster",
-     .example = "10.0.0.1:2379 /cluster -o prefix=/app/",
-     .connection = CTL_MOUNT,
-     .run = ctl_mount,
-     .flags = ctl_mount_flags},
-    {.name = "guard",
-     .words = "prepare|run|remove UNIT",
-     .help = "Protect a systemd service's mount points",
-     .example = "prepare keelfs.service",
-     .connection = CTL_NO_CLUSTER,
-     .run = ctl_guard,
-     .is_exact = true},
-    {.name = "csi",
-     .words = "ENDPOINTS",
-     .help = "Give Kubernetes pods volumes with a cluster's keys",
-     .example = "https://10.0.0.1:2379,https://10.0.0.2:2379",
-     .connection = CTL_NO_CLUSTER,
-     .run = ctl_csi,
-     .flags = ctl_csi_flags,
-     .is_exact = true},
-    {.name = "keep",
-     .words = "DIR [NAME -- COMMAND]",
-     .help = "Keep mounts alive across restarts without systemd",
-     .example = "/run/keelfs-keep",
-     .connection = CTL_NO_CLUSTER,
-     .run = ctl_keep,
-     .flags = ctl_keep_flags,
-     .is_exact = true},
-};
-
-static const struct ctl_command setup[] = {
+static const struct ctl_command everyday[] = {
     {.name = "init",
      .words = "",
      .help = "Create a cluster with this machine as its first member",
@@ -98,6 +51,106 @@ static const struct ctl_command setup[] = {
      .run = ctl_join,
      .flags = ctl_join_flags,
      .is_exact = true},
+    {.name = "status",
+     .words = "",
+     .help = "Show the cluster's machines, and each problem with its fix",
+     .example = "--all",
+     .connection = CTL_MACHINE,
+     .output = CTL_JSON | CTL_TABLE | CTL_STRICT,
+     .globals = "command-timeout",
+     .run = ctl_status,
+     .flags = ctl_status_flags,
+     .is_exact = true},
+    {.name = "mount",
+     .words = "ENDPOINTS DIR",
+     .help = "Mount a remote keelfs or etcd cluster",
+     .example = "10.0.0.1:2379 /cluster -o prefix=/app/",
+     .connection = CTL_MOUNT,
+     .run = ctl_mount,
+     .flags = ctl_mount_flags},
+    {.name = "get",
+     .words = "KEY [END]",
+     .help = "Print a key or a range of keys",
+     .example = "--prefix /app/",
+     .connection = CTL_SESSION,
+     .output = ETCDCTL_FORMATS,
+     .globals = "hex",
+     .run = ctl_get,
+     .flags = ctl_get_flags},
+    {.name = "put",
+     .words = "KEY VALUE",
+     .help = "Set a key to VALUE, or to the data on standard input",
+     .example = "/app/timeout 30s",
+     .connection = CTL_SESSION,
+     .output = ETCDCTL_FORMATS,
+     .globals = "hex",
+     .ignores_extra_words = true,
+     .run = ctl_put,
+     .flags = ctl_put_flags},
+    {.name = "log",
+     .words = "KEY|PATH",
+     .help = "Show the history of a key, file or directory, newest first",
+     .example = "--authors --since 7d /cluster/app",
+     .connection = CTL_SESSION,
+     .output = CTL_JSON,
+     .globals = "hex",
+     .run = ctl_log,
+     .flags = ctl_log_flags},
+    {.name = "revert",
+     .words = "KEY|PATH --to REV",
+     .help = "Restore a key, file or directory to an earlier revision",
+     .example = "/cluster/app --to 1200",
+     .connection = CTL_SESSION,
+     .output = CTL_RESULT,
+     .run = ctl_revert,
+     .flags = ctl_revert_flags},
+    {.name = "deploy",
+     .words = "NAME [DIRECTORY]",
+     .help = "Deploy a directory in checked stages, with automatic rollback",
+     .example = "nginx ./conf --dry-run",
+     .connection = CTL_CLIENT,
+     .output = CTL_RESULT,
+     .run = ctl_deploy,
+     .flags = ctl_deploy_flags,
+     .is_exact = true},
+    {.name = "snapshot save",
+     .words = "FILE",
+     .help =
+         "Save a snapshot of the store to a file, or to standard output for -",
+     .example = "backup.db",
+     .connection = CTL_SESSION,
+     .run = ctl_snapshot_save,
+     .flags = ctl_snapshot_save_flags},
+    {.name = "restore",
+     .words = "FILE",
+     .help = "Restore a cluster from a backup, with this machine as its first "
+             "member",
+     .example = "backup.db --recovery-key-file key.txt",
+     .connection = CTL_NO_CLUSTER,
+     .output = CTL_RESULT,
+     .run = ctl_restore,
+     .flags = ctl_restore_flags,
+     .is_exact = true},
+    {.name = "ui",
+     .words = "",
+     .help = "Print a one-time link that opens the web page with your rights",
+     .example = "--ttl 10m",
+     .connection = CTL_SESSION,
+     .output = CTL_RESULT,
+     .is_long_running = true,
+     .run = ctl_ui,
+     .flags = ctl_ui_flags,
+     .is_exact = true},
+};
+
+static const struct ctl_command setup[] = {
+    {.name = "server",
+     .words = "--data-dir DIR --mount DIR",
+     .help = "Run a cluster member and mount its keys as files",
+     .example = "--data-dir /var/lib/keelfs --mount /cluster",
+     .connection = CTL_NO_CLUSTER,
+     .main = run_server,
+     .main_flags = flags_of_server},
     {.name = "move",
      .words = "",
      .help = "Give this member a new address, or find members that have moved",
@@ -120,16 +173,6 @@ static const struct ctl_command setup[] = {
      .example = "",
      .connection = CTL_MACHINE,
      .run = ctl_install,
-     .is_exact = true},
-    {.name = "status",
-     .words = "",
-     .help = "Show the cluster's machines, and each problem with its fix",
-     .example = "--all",
-     .connection = CTL_MACHINE,
-     .output = CTL_JSON | CTL_TABLE | CTL_STRICT,
-     .globals = "command-timeout",
-     .run = ctl_status,
-     .flags = ctl_status_flags,
      .is_exact = true},
     {.name = "token create",
      .words = "",
@@ -231,16 +274,6 @@ static const struct ctl_command setup[] = {
      .run = ctl_ca_rotate,
      .flags = ctl_ca_rotate_flags,
      .is_exact = true},
-    {.name = "restore",
-     .words = "FILE",
-     .help = "Restore a cluster from a backup, with this machine as its first "
-             "member",
-     .example = "backup.db --recovery-key-file key.txt",
-     .connection = CTL_NO_CLUSTER,
-     .output = CTL_RESULT,
-     .run = ctl_restore,
-     .flags = ctl_restore_flags,
-     .is_exact = true},
     {.name = "recovery-key create",
      .words = "",
      .help = "Create the key that restores the cluster's CA from a backup",
@@ -261,15 +294,6 @@ static const struct ctl_command setup[] = {
 };
 
 static const struct ctl_command deploying[] = {
-    {.name = "deploy",
-     .words = "NAME [DIRECTORY]",
-     .help = "Deploy a directory in checked stages, with automatic rollback",
-     .example = "nginx ./conf --dry-run",
-     .connection = CTL_CLIENT,
-     .output = CTL_RESULT,
-     .run = ctl_deploy,
-     .flags = ctl_deploy_flags,
-     .is_exact = true},
     {.name = "agent add",
      .words = "NAME --directory DIR",
      .help = "Make this machine receive a service's deployments",
@@ -277,14 +301,6 @@ static const struct ctl_command deploying[] = {
      .connection = CTL_CLIENT,
      .run = ctl_agent_add,
      .flags = ctl_agent_add_flags,
-     .is_exact = true},
-    {.name = "agent run",
-     .words = "NAME",
-     .help = "Check, install and watch a service's releases on this machine",
-     .example = "nginx",
-     .connection = CTL_CLIENT,
-     .run = ctl_agent_run,
-     .flags = ctl_agent_run_flags,
      .is_exact = true},
     {.name = "agent remove",
      .words = "NAME",
@@ -315,24 +331,6 @@ static const struct ctl_command discovery[] = {
 };
 
 static const struct ctl_command keys[] = {
-    {.name = "put",
-     .words = "KEY VALUE",
-     .help = "Set a key to VALUE, or to the data on standard input",
-     .example = "/app/timeout 30s",
-     .connection = CTL_SESSION,
-     .output = ETCDCTL_FORMATS,
-     .globals = "hex",
-     .run = ctl_put,
-     .flags = ctl_put_flags},
-    {.name = "get",
-     .words = "KEY [END]",
-     .help = "Print a key or a range of keys",
-     .example = "--prefix /app/",
-     .connection = CTL_SESSION,
-     .output = ETCDCTL_FORMATS,
-     .globals = "hex",
-     .run = ctl_get,
-     .flags = ctl_get_flags},
     {.name = "del",
      .words = "KEY [END]",
      .help = "Delete a key or a range of keys",
@@ -361,15 +359,6 @@ static const struct ctl_command keys[] = {
      .is_long_running = true,
      .run = ctl_watch,
      .flags = ctl_watch_flags},
-    {.name = "log",
-     .words = "KEY|PATH",
-     .help = "Show the history of a key, file or directory, newest first",
-     .example = "--authors --since 7d /cluster/app",
-     .connection = CTL_SESSION,
-     .output = CTL_JSON,
-     .globals = "hex",
-     .run = ctl_log,
-     .flags = ctl_log_flags},
     {.name = "diff",
      .words = "REV [REV] PREFIX|PATH",
      .help = "Show how keys or files differ between two revisions",
@@ -379,14 +368,6 @@ static const struct ctl_command keys[] = {
      .globals = "hex",
      .run = ctl_diff,
      .flags = ctl_diff_flags},
-    {.name = "revert",
-     .words = "KEY|PATH --to REV",
-     .help = "Restore a key, file or directory to an earlier revision",
-     .example = "/cluster/app --to 1200",
-     .connection = CTL_SESSION,
-     .output = CTL_RESULT,
-     .run = ctl_revert,
-     .flags = ctl_revert_flags},
     {.name = "compaction",
      .words = "REV",
      .help = "Discard the history before a revision",
@@ -451,6 +432,7 @@ static const struct ctl_command leases[] = {
      .example = "",
      .connection = CTL_SESSION,
      .output = ETCDCTL_FORMATS,
+     .ignores_extra_words = true,
      .run = ctl_lease_list},
     {.name = "lease keep-alive",
      .words = "ID",
@@ -490,6 +472,7 @@ static const struct ctl_command cluster[] = {
      .example = "-w table",
      .connection = CTL_SESSION,
      .output = ETCDCTL_FORMATS | CTL_TABLE,
+     .ignores_extra_words = true,
      .run = ctl_member_list,
      .flags = ctl_member_list_flags},
     {.name = "member add",
@@ -540,22 +523,13 @@ static const struct ctl_command cluster[] = {
      .is_long_running = true,
      .run = ctl_top,
      .flags = ctl_top_flags},
-    {.name = "ui",
-     .words = "",
-     .help = "Print a one-time link that opens the web page with your rights",
-     .example = "--ttl 10m",
-     .connection = CTL_SESSION,
-     .output = CTL_RESULT,
-     .is_long_running = true,
-     .run = ctl_ui,
-     .flags = ctl_ui_flags,
-     .is_exact = true},
     {.name = "endpoint health",
      .words = "",
      .help = "Check the health of each endpoint",
      .example = "--cluster",
      .connection = CTL_SESSION,
      .output = ENDPOINT_FORMATS,
+     .ignores_extra_words = true,
      .run = ctl_endpoint_health,
      .flags = ctl_endpoint_flags},
     {.name = "endpoint status",
@@ -564,6 +538,7 @@ static const struct ctl_command cluster[] = {
      .example = "--cluster -w table",
      .connection = CTL_SESSION,
      .output = ENDPOINT_FORMATS,
+     .ignores_extra_words = true,
      .run = ctl_endpoint_status,
      .flags = ctl_endpoint_flags},
     {.name = "endpoint hashkv",
@@ -572,6 +547,7 @@ static const struct ctl_command cluster[] = {
      .example = "--cluster",
      .connection = CTL_SESSION,
      .output = ENDPOINT_FORMATS,
+     .ignores_extra_words = true,
      .run = ctl_endpoint_hashkv,
      .flags = ctl_hashkv_flags},
     {.name = "move-leader",
@@ -642,16 +618,9 @@ static const struct ctl_command cluster[] = {
      .help = "Defragment the store to release unused disk space",
      .example = "--cluster",
      .connection = CTL_SESSION,
+     .ignores_extra_words = true,
      .run = ctl_defrag,
      .flags = ctl_endpoint_flags},
-    {.name = "snapshot save",
-     .words = "FILE",
-     .help =
-         "Save a snapshot of the store to a file, or to standard output for -",
-     .example = "backup.db",
-     .connection = CTL_SESSION,
-     .run = ctl_snapshot_save,
-     .flags = ctl_snapshot_save_flags},
     {.name = "snapshot status",
      .words = "FILE",
      .help = "Verify a snapshot file and print its summary",
@@ -688,12 +657,14 @@ static const struct ctl_command cluster[] = {
      .example = "",
      .connection = CTL_SESSION,
      .output = ETCDCTL_FORMATS,
+     .ignores_extra_words = true,
      .run = ctl_downgrade_cancel},
     {.name = "check perf",
      .words = "",
      .help = "Test the cluster's write throughput and latency",
      .example = "--load m",
      .connection = CTL_SESSION,
+     .ignores_extra_words = true,
      .run = ctl_check_perf,
      .flags = ctl_check_perf_flags},
     {.name = "check datascale",
@@ -701,6 +672,7 @@ static const struct ctl_command cluster[] = {
      .help = "Write many test keys and measure the memory they use",
      .example = "--load m",
      .connection = CTL_SESSION,
+     .ignores_extra_words = true,
      .run = ctl_check_datascale,
      .flags = ctl_check_datascale_flags},
 };
@@ -792,6 +764,7 @@ static const struct ctl_command users[] = {
      .example = "app readwrite --prefix /app/",
      .connection = CTL_SESSION,
      .output = ETCDCTL_FORMATS,
+     .ignores_extra_words = true,
      .run = ctl_role_grant,
      .flags = ctl_permission_flags},
     {.name = "role revoke-permission",
@@ -800,6 +773,7 @@ static const struct ctl_command users[] = {
      .example = "app --prefix /app/",
      .connection = CTL_SESSION,
      .output = ETCDCTL_FORMATS,
+     .ignores_extra_words = true,
      .run = ctl_role_revoke,
      .flags = ctl_permission_flags},
     {.name = "auth enable",
@@ -830,6 +804,7 @@ static const struct ctl_command others[] = {
      .example = "",
      .connection = CTL_NO_CLUSTER,
      .output = CTL_RESULT,
+     .ignores_extra_words = true,
      .run = ctl_version},
     {.name = "completion",
      .words = "bash|zsh",
@@ -843,6 +818,7 @@ static const struct ctl_command others[] = {
              "ETCDCTL_ENDPOINTS can also set",
      .example = "",
      .connection = CTL_NO_CLUSTER,
+     .ignores_extra_words = true,
      .run = ctl_options},
     {.name = "help",
      .words = "[COMMAND]",
@@ -852,8 +828,49 @@ static const struct ctl_command others[] = {
      .run = ctl_help},
 };
 
+static const struct ctl_command internal[] = {
+    {.name = "start",
+     .words = "",
+     .help = "Run a container's member or mount from its volume and variables",
+     .example = "",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_start,
+     .is_exact = true},
+    {.name = "agent run",
+     .words = "NAME",
+     .help = "Check, install and watch a service's releases on this machine",
+     .example = "nginx",
+     .connection = CTL_CLIENT,
+     .run = ctl_agent_run,
+     .flags = ctl_agent_run_flags,
+     .is_exact = true},
+    {.name = "guard",
+     .words = "prepare|run|remove UNIT",
+     .help = "Protect a systemd service's mount points",
+     .example = "prepare keelfs.service",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_guard,
+     .is_exact = true},
+    {.name = "csi",
+     .words = "ENDPOINTS",
+     .help = "Give Kubernetes pods volumes with a cluster's keys",
+     .example = "https://10.0.0.1:2379,https://10.0.0.2:2379",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_csi,
+     .flags = ctl_csi_flags,
+     .is_exact = true},
+    {.name = "keep",
+     .words = "DIR [NAME -- COMMAND]",
+     .help = "Keep mounts alive across restarts without systemd",
+     .example = "/run/keelfs-keep",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_keep,
+     .flags = ctl_keep_flags,
+     .is_exact = true},
+};
+
 const struct ctl_group ctl_groups[] = {
-    {"Serving", serving, count_of(serving)},
+    {"Everyday commands", everyday, count_of(everyday)},
     {"Setting up", setup, count_of(setup)},
     {"Deploying", deploying, count_of(deploying)},
     {"Discovery", discovery, count_of(discovery)},
@@ -862,6 +879,7 @@ const struct ctl_group ctl_groups[] = {
     {"Cluster", cluster, count_of(cluster)},
     {"Users", users, count_of(users)},
     {"Help", others, count_of(others)},
+    {"Run by systemd units and containers", internal, count_of(internal)},
 };
 const size_t ctl_groups_count = count_of(ctl_groups);
 
@@ -887,38 +905,65 @@ static int rank(const struct ctl_command *c, const char *first,
     return full == 2 && strlen(rest) == strlen(second) ? 2 : 1;
 }
 
-static const struct ctl_command *best(const char *first, const char *second)
+/* Returns the index of the next argument that is neither a flag of the command
+ * nor a flag's value. Clears *all_known if it skips an unknown flag. */
+static int next_word(const struct ctl_command *c, int argc, char **argv, int at,
+                     bool *all_known)
 {
-    const struct ctl_command *found = NULL;
-    int found_rank = 0;
-    bool is_unambiguous = true;
+    while (at < argc && argv[at][0] == '-' && argv[at][1] != '\0') {
+        const int size = args_flag_size(c, argv[at]);
+        *all_known &= size > 0;
+        at += size > 0 ? size : 1;
+    }
+    return at;
+}
+
+struct match {
+    const struct ctl_command *command; /* NULL if none or several match */
+    int rank, first, second;
+    bool knows_flags; /* that precede the command's name */
+};
+
+/* Where the name stands depends on the command: a flag such as --prefix has a
+ * value in one, and none in another. */
+static struct match match(const struct ctl_command *c, int argc, char **argv)
+{
+    struct match m = {.command = c, .knows_flags = true};
+    m.first = next_word(c, argc, argv, 0, &m.knows_flags);
+    m.second = strchr(c->name, ' ') != NULL
+                   ? next_word(c, argc, argv, m.first + 1, &m.knows_flags)
+                   : argc;
+    const int r = m.first < argc ? rank(c, argv[m.first],
+                                        m.second < argc ? argv[m.second] : NULL)
+                                 : 0;
+    m.rank = r > c->is_exact ? r + 2 * m.knows_flags : 0;
+    return m;
+}
+
+static struct match best(int argc, char **argv)
+{
+    struct match found = {0};
     for (size_t g = 0; g < ctl_groups_count; g++) {
         for (size_t i = 0; i < ctl_groups[g].count; i++) {
-            const struct ctl_command *c = &ctl_groups[g].commands[i];
-            const int r = rank(c, first, second);
-            if (r == 1 && c->is_exact) {
-                continue;
-            }
-            if (r > found_rank) {
-                found = c;
-                found_rank = r;
-                is_unambiguous = true;
-            } else if (r != 0 && r == found_rank) {
-                is_unambiguous = false;
+            const struct match m =
+                match(&ctl_groups[g].commands[i], argc, argv);
+            if (m.rank > found.rank) {
+                found = m;
+            } else if (m.rank == found.rank) {
+                found.command = NULL;
             }
         }
     }
-    return is_unambiguous ? found : NULL;
+    return found;
 }
 
-/* Returns the index of the next argument that is neither a flag nor a flag's
- * value. */
-static int next_word(int argc, char **argv, int at)
+bool ctl_is_server_line(int argc, char **argv)
 {
-    while (at < argc && argv[at][0] == '-' && argv[at][1] != '\0') {
-        at += args_takes_next(ctl_global_flags, argv[at]) ? 2 : 1;
-    }
-    return at;
+    static const struct ctl_command server = {.main_flags = flags_of_server};
+    bool is_valid = true;
+    return argc > 0 && argv[0][0] == '-' && args_find_global(argv[0]) == NULL &&
+           (next_word(&server, argc, argv, 0, &is_valid) >= argc ||
+            !best(argc, argv).knows_flags);
 }
 
 static void remove_argument(int *argc, char **argv, int at)
@@ -930,19 +975,14 @@ static void remove_argument(int *argc, char **argv, int at)
 const struct ctl_command *ctl_find(int *argc, char **argv,
                                    const char **ret_word)
 {
-    const int first = next_word(*argc, argv, 0);
-    const int second = next_word(*argc, argv, first + 1);
+    struct match m = best(*argc, argv);
+    const int first = next_word(NULL, *argc, argv, 0, &m.knows_flags);
     *ret_word = first < *argc ? argv[first] : NULL;
-    if (first >= *argc) {
-        return NULL;
-    }
-    const struct ctl_command *c =
-        best(argv[first], second < *argc ? argv[second] : NULL);
-    if (c != NULL) {
-        if (strchr(c->name, ' ') != NULL) {
-            remove_argument(argc, argv, second);
+    if (m.command != NULL) {
+        if (m.second < *argc) {
+            remove_argument(argc, argv, m.second);
         }
-        remove_argument(argc, argv, first);
+        remove_argument(argc, argv, m.first);
     }
-    return c;
+    return m.command;
 }

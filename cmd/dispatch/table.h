@@ -20,6 +20,9 @@ extern const size_t ctl_groups_count;
 const struct ctl_command *ctl_find(int *argc, char **argv,
                                    const char **ret_word);
 
+/* Returns true for a command line of etcd, which has flags and no command. */
+bool ctl_is_server_line(int argc, char **argv);
+
 /* The command `completion`. */
 int ctl_completion(const struct args *a);
 

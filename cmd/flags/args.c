@@ -109,12 +109,16 @@ enum status args_read(struct args *a, const struct ctl_command *command,
     f.letters = flags_keep(&f, letters);
     f.words = (const char **)xcalloc((size_t)argc + 1, sizeof f.words[0]);
     const enum status st = flags_read_line(&f, argc, argv, reterr);
-    *a = (struct args){.command = command,
-                       .words = f.words,
-                       .words_count = f.words_count,
-                       .words_before_dashes = f.words_before_dashes,
-                       .help = f.help,
-                       .flags = f};
+    *a =
+        (struct args){.command = command,
+                      .words = f.words,
+                      .words_count = f.words_count,
+                      .words_before_dashes = f.words_before_dashes,
+                      .help = f.help,
+                      .repeated = f.repeated != NULL && f.repeated < table + own
+                                      ? f.repeated->name
+                                      : NULL,
+                      .flags = f};
     return st == ST_OK ? read_environment(&a->flags, own, reterr) : st;
 }
 
@@ -172,33 +176,47 @@ int64_t args_ms(const struct args *a, const char *name)
     return flags_int(&a->flags, name) / 1000000;
 }
 
-bool args_takes_next(const struct ctl_flag *flags, const char *word)
+static bool names(const char *word, const char *flag)
 {
-    if (word[0] != '-' || strchr(word, '=') != NULL) {
-        return false;
-    }
-    for (size_t i = 0; i < ctl_flags_count(flags); i++) {
-        const bool same = word[1] == '-'
-                              ? strcmp(flags[i].name, word + 2) == 0
-                              : flags[i].letter != 0 &&
-                                    flags[i].letter == word[1] && word[2] == 0;
-        if (same) {
-            return flags[i].kind != CTL_BOOL;
-        }
-    }
-    return false;
+    word += strspn(word, "-");
+    const size_t size = strcspn(word, "=");
+    return strncmp(flag, word, size) == 0 && flag[size] == '\0';
 }
 
-const struct ctl_flag *args_find_global(const char *word)
+static const struct ctl_flag *find(const struct ctl_flag *f, const char *word)
 {
-    const char *name = word + strspn(word, "-");
-    const size_t size = strcspn(name, "=");
-    for (size_t i = 0; i < GLOBAL_COUNT; i++) {
-        const struct ctl_flag *f = &ctl_global_flags[i];
-        if ((strncmp(f->name, name, size) == 0 && f->name[size] == '\0') ||
+    for (; f != NULL && f->name != NULL; f++) {
+        if (names(word, f->name) ||
             (f->letter != 0 && f->letter == word[1] && word[2] == '\0')) {
             return f;
         }
     }
     return NULL;
+}
+
+const struct ctl_flag *args_find_global(const char *word)
+{
+    return find(ctl_global_flags, word);
+}
+
+int args_flag_size(const struct ctl_command *c, const char *word)
+{
+    const char letter[] = {'-', word[1], '\0'};
+    const int most = strchr(word, '=') != NULL ? 1 : 2;
+    size_t count = 0;
+    const struct flag *table =
+        c != NULL && c->main_flags != NULL ? c->main_flags(&count) : NULL;
+    for (size_t i = 0; i < count; i++) {
+        if (names(word, table[i].name)) {
+            return flag_placeholder(table[i].kind)[0] != '\0' ? most : 1;
+        }
+    }
+    const struct ctl_flag *own = c != NULL ? c->flags : NULL,
+                          *f = find(own, word);
+    f = f != NULL ? f : args_find_global(word);
+    if (f != NULL) {
+        return f->kind != CTL_BOOL ? most : 1;
+    }
+    /* A letter's value may follow it at once, as in -wjson. */
+    return find(own, letter) != NULL || args_find_global(letter) != NULL;
 }

@@ -87,6 +87,8 @@ struct args {
     /* Number of words before `--`. The rest are a command to run. */
     size_t words_before_dashes;
     bool help;
+    const char
+        *repeated; /* a flag of which only the last value counts, or NULL */
 
     struct flags flags; /* private to args.c */
 };
@@ -119,8 +121,9 @@ bool args_typed(const struct args *a, const char *name);
 /* Returns value i of a list flag, or NULL after the last one. */
 const char *args_item(const struct args *a, const char *name, size_t i);
 
-/* Returns true if the word is a flag whose value is the next argument. */
-bool args_takes_next(const struct ctl_flag *flags, const char *word);
+/* Returns how many arguments the flag in `word` takes up, 1 or 2, if it is a
+ * global flag or one of the command's, and otherwise 0. `c` may be NULL. */
+int args_flag_size(const struct ctl_command *c, const char *word);
 /* Returns the global flag that the word names, or NULL. */
 const struct ctl_flag *args_find_global(const char *word);
 

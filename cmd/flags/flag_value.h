@@ -8,15 +8,12 @@
 #include <stdint.h>
 
 #include "lib/base/comma_list.h"
+#include "lib/base/duration.h"
 #include "lib/base/text.h"
 
 /* Decimal, 0x, 0o, 0b or a leading 0, with single underscores between digits; a
  * sign.  The whole text. */
 bool flag_value_int(const char *text, int64_t *ret) MUST_USE;
-
-/* "300ms", "1h30m", "1.5s", "-2h", "0": numbers with units ns us µs ms s m h d.
- */
-bool flag_value_duration(const char *text, int64_t *ret_ns) MUST_USE;
 
 /* These accept an integer, or a duration that is a whole number of the unit. */
 bool flag_value_seconds(const char *text, int64_t *ret) MUST_USE;

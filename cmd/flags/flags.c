@@ -77,7 +77,7 @@ static const struct {
     [FLAG_BOOL] = {"", bool_number, "neither true nor false"},
     [FLAG_INT] = {" N", flag_value_int, "not a whole number"},
     [FLAG_COUNT] = {" N", flag_value_int, "not a whole number"},
-    [FLAG_DURATION] = {" TIME", flag_value_duration,
+    [FLAG_DURATION] = {" TIME", duration_parse,
                        "not a duration (such as 500ms, 10s or 1h30m)"},
     [FLAG_SECONDS] = {" TIME", flag_value_seconds,
                       "not a whole number of seconds (such as 90 or 5m)"},
@@ -409,6 +409,10 @@ static enum status read_value(struct flags *f, size_t row, const char *name,
                    : fault_set(reterr, ST_INVALID, "flag needs an argument: %s",
                                l->word);
     }
+    if (kind == FLAG_TEXT && f->settings[row].source == FLAG_FROM_LINE &&
+        strcmp(f->settings[row].value, value) != 0) {
+        f->repeated = &f->table[row];
+    }
     return flags_set(f, row, FLAG_FROM_LINE, origin, hidden(kind, value),
                      reterr);
 }
@@ -472,7 +476,7 @@ enum status flags_read_line(struct flags *f, int argc, char *const *argv,
     while (st == ST_OK && l.next < argc) {
         l.word = argv[l.next++];
         const bool is_flag = !dashes && l.word[0] == '-' && l.word[1] != '\0';
-        if (!is_flag && etcd) {
+        if (!is_flag && f->words == NULL) {
             st = fault_set(reterr, ST_INVALID,
                            "'%s' is not a flag: flags begin with --", l.word);
         } else if (!is_flag) {

@@ -104,8 +104,9 @@ struct flags {
     const char *file;   /* that was read; NULL: none */
     const char **notes; /* to warn with */
     size_t notes_count;
+    const struct flag *repeated; /* a text flag whose first value was dropped */
 
-    /* FLAG_SYNTAX_ETCDCTL: set these before flags_read_line(). */
+    /* Set these before flags_read_line(). etcd's syntax needs none of them. */
     enum flag_syntax syntax;
     const char *letters; /* one for each row; 0: none */
     const char **words;  /* receives the words that are not flags */

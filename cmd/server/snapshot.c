@@ -33,42 +33,6 @@ struct command {
     int (*run)(const struct flags *f, const char *file);
 };
 
-static bool takes_a_word(const struct command *c, const char *word)
-{
-    const char *name = word + strspn(word, "-");
-    for (size_t i = 0; i < c->count; i++) {
-        if (strcmp(c->table[i].name, name) == 0) {
-            return c->table[i].kind != FLAG_BOOL;
-        }
-    }
-    return false;
-}
-
-/* Takes the one word that is no flag out of the line; NULL: there is none, or
- * more than one. */
-static const char *take_file(const struct command *c, int *argc, char **argv)
-{
-    const char *file = NULL;
-    int kept = 0;
-    for (int i = 0; i < *argc; i++) {
-        char *word = argv[i];
-        if (word[0] != '-' || word[1] == '\0') {
-            if (file != NULL) {
-                return NULL;
-            }
-            file = word;
-            continue;
-        }
-        argv[kept++] =
-            strcmp(word, "-w") == 0 ? (char *)(uintptr_t) "--write-out" : word;
-        if (takes_a_word(c, argv[kept - 1]) && i + 1 < *argc) {
-            argv[kept++] = argv[++i];
-        }
-    }
-    *argc = kept;
-    return file;
-}
-
 static int fail(const struct command *c, const char *text)
 {
     (void)fprintf(stderr, "keelfs snapshot %s: %s\n", c->name, text);
@@ -91,14 +55,17 @@ static int run_command(const struct command *c, int argc, char *const *argv)
 {
     struct flags f;
     struct fault fault;
+    char write_out[] = "--write-out";
     char **words = xcalloc((size_t)argc + 1, sizeof *words);
     for (int i = 0; i < argc; i++) {
-        words[i] = argv[i];
+        words[i] = strcmp(argv[i], "-w") == 0 ? write_out : argv[i];
     }
-    const char *file = take_file(c, &argc, words);
     int exit_status;
     flags_init(&f, c->table, c->count);
+    f.words = (const char **)xcalloc((size_t)argc + 1, sizeof f.words[0]);
     const enum status st = flags_read_line(&f, argc, words, &fault);
+    const char *file = f.words_count == 1 ? f.words[0] : NULL;
+    free((void *)f.words);
     if (st == ST_OK && f.help) {
         exit_status = usage(c, stdout, 0);
     } else if (st != ST_OK) {

@@ -45,12 +45,26 @@ static bool set_flag(int context, const char *key)
     return fsconfig(context, FSCONFIG_SET_FLAG, key, NULL, 0) == 0;
 }
 
+static bool set_labels(int context, const struct fs_options *o)
+{
+    bool ok = true;
+    for (size_t i = 0; ok && i < FS_LABELS; i++) {
+        char label[256];
+        if (o->labels[i].size > 0) {
+            (void)snprintf(label, sizeof label, "%.*s", (int)o->labels[i].size,
+                           (const char *)o->labels[i].data);
+            ok = set_text(context, fs_label_names[i], label);
+        }
+    }
+    return ok;
+}
+
 static bool configure(int context, int device, const struct fs_options *o)
 {
     char source[256]; /* the longest string that fsconfig() accepts */
     (void)snprintf(source, sizeof source, "%s",
                    o->source != NULL ? o->source : "keelfs");
-    return set_text(context, "source", source) &&
+    return set_text(context, "source", source) && set_labels(context, o) &&
            set_text(context, "subtype", "keelfs") &&
            set_number(context, "fd", (unsigned)device) &&
            set_text(context, "rootmode", "40000") &&
@@ -102,8 +116,8 @@ enum status fs_noopen_mount(struct fs *fs, struct fault *reterr)
     }
     const int error = attach(fs, device);
     if (error != 0) {
-        return fault_sys(reterr, error, "cannot mount on '%s' with noopen",
-                         fs->mount_point);
+        return fault_sys(reterr, error, "cannot mount on '%s' with noopen%s",
+                         fs->mount_point, fs_options_advice(&fs->options));
     }
     /* libfuse did not make the mount, so it cannot unmount it. */
     fs->taken = true;

@@ -108,7 +108,7 @@ TEST(flag_value, durations_need_a_unit_and_fit)
     };
     for (size_t i = 0; i < count_of(rows); i++) {
         int64_t value = BAD;
-        const bool good = flag_value_duration(rows[i].text, &value);
+        const bool good = duration_parse(rows[i].text, &value);
         if (good != (rows[i].wanted_ns != BAD) || value != rows[i].wanted_ns) {
             fail_msg("'%s' is read as %lld", rows[i].text, (long long)value);
         }

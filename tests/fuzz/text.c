@@ -82,7 +82,7 @@ static void values(const char *text)
     struct flag_url_error error;
     (void)!text_bool(text, &yes);
     (void)!flag_value_int(text, &number);
-    (void)!flag_value_duration(text, &number);
+    (void)!duration_parse(text, &number);
     if (!flag_value_urls(text, &error)) {
         fuzz_touch(
             (struct bytes){(const uint8_t *)error.url, (size_t)error.size});

@@ -58,7 +58,7 @@ int ctl_lease_grant(const struct args *a)
     }
     if (keys_number(a->words[0], 10, INT64_MAX, &ttl, why)) {
         request.ttl = (int64_t)ttl;
-    } else if (flag_value_duration(a->words[0], &ns) && ns % 1000000000 == 0) {
+    } else if (duration_parse(a->words[0], &ns) && ns % 1000000000 == 0) {
         request.ttl = ns / 1000000000;
     } else {
         ctl_fail(CTL_BAD_ARGS, "bad TTL (%s)", why);

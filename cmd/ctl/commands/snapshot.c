@@ -14,7 +14,9 @@
 #include "cmd/common/progress.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
+#include "lib/base/comma_list.h"
 #include "lib/base/disk.h"
+#include "lib/base/file.h"
 #include "lib/base/hash/sha256.h"
 #include "lib/base/must.h"
 #include "lib/base/safe_path.h"
@@ -61,19 +63,11 @@ static void remove_part(void)
 static enum status write_all(struct save *s, struct bytes b,
                              struct fault *reterr)
 {
-    while (b.size > 0) {
-        const ssize_t done = write(s->fd, b.data, b.size);
-        if (done < 0 && errno == EINTR) {
-            continue;
-        }
-        if (done < 0) {
-            return fault_sys(reterr, errno, "cannot write '%s'",
-                             part[0] != '\0' ? part : s->path);
-        }
-        b = bytes_after(b, (size_t)done);
-        s->size += (uint64_t)done;
-    }
-    return ST_OK;
+    const int error = file_write_all(s->fd, b);
+    s->size += b.size;
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot write '%s'",
+                                  part[0] != '\0' ? part : s->path);
 }
 
 /* Hashes the bytes, but holds back the last SHA256_SIZE of the stream so far,
@@ -97,6 +91,17 @@ static void hash(struct save *s, struct bytes b)
     memcpy(s->last, both + out, s->last_size);
 }
 
+/* Whether the name is a link that stands for a descriptor, like /dev/stderr. */
+static bool is_descriptor(const char *name)
+{
+    char target[64] = "";
+    return readlinkat(directory, name, target, sizeof target - 1) > 0 &&
+           (strncmp(target, "/proc/", 6) == 0 ||
+            strncmp(target, "fd/", 3) == 0 ||
+            strncmp(target, "/dev/fd/", 8) == 0 ||
+            strncmp(target, "/dev/std", 8) == 0);
+}
+
 static enum status check_name(const struct save *s, struct fault *reterr)
 {
     struct stat file;
@@ -104,10 +109,12 @@ static enum status check_name(const struct save *s, struct fault *reterr)
                 AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH) != 0) {
         return ST_OK;
     }
-    if (!S_ISREG(file.st_mode) && !S_ISLNK(file.st_mode)) {
+    if (S_ISLNK(file.st_mode) ? is_descriptor(safe_path_last(s->path))
+                              : !S_ISREG(file.st_mode)) {
         return fault_set(reterr, ST_EXISTS,
                          "cannot save the snapshot as '%s', which exists and "
-                         "is not a regular file: give another file name",
+                         "is not a regular file: give another file name, or - "
+                         "for standard output",
                          s->path);
     }
     return s->replaces ? ST_OK
@@ -302,7 +309,8 @@ int ctl_snapshot_save(const struct args *a)
     sha256_init(&s.sha);
     session_begin(a);
     s.compact = args_bool(a, "compact");
-    if (strcmp(s.path, "-") == 0) {
+    if (comma_list_has("-,/dev/stdout,/dev/fd/1,/proc/self/fd/1", s.path,
+                       strlen(s.path))) {
         return save_to_output(&s);
     }
     must(atexit(remove_part) == 0);

@@ -98,7 +98,7 @@ char *admin_take(char **text, const char *separator)
 
 /* --- the `machine` commands --- */
 
-static void add_prefixes(char *list)
+void admin_add_prefixes(char *list)
 {
     result_open_array("other_prefixes");
     while (list[0] != '\0') {
@@ -135,7 +135,7 @@ static void show_machine(char *line, char *details, const struct overview *o)
         result_number("remove_after", strtoll(silence, NULL, 10));
     }
     result_words("agents", admin_take(&details, ", "));
-    add_prefixes(details);
+    admin_add_prefixes(details);
     result_close();
 }
 
@@ -237,7 +237,7 @@ int ctl_machine_set(const struct args *a)
     result_text("kind", fields_get(r, "kind"));
     result_text("prefix", fields_get(r, "prefix"));
     result_words("agents", fields_get(r, "agents"));
-    add_prefixes(others);
+    admin_add_prefixes(others);
     free(others);
     buf_fini(&request);
     return 0;

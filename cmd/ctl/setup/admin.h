@@ -22,5 +22,7 @@ const char *admin_read_prefixes(const struct args *a, struct buf *to);
 /* Removes and returns the text up to the separator, or all of it. A list has
  * lines whose columns are separated by ", ", which no column contains. */
 char *admin_take(char **text, const char *separator);
+/* Adds a comma-separated list to the result, as "other_prefixes". */
+void admin_add_prefixes(char *list);
 
 #endif

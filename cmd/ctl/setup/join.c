@@ -150,6 +150,16 @@ static enum status pin_ca(struct attempt *t, const char *address,
     struct pki_request q = {.operation = "ca", .timeout_ms = t->probe_ms};
     struct buf pem = {0};
     enum status st = pki_ask(address, &q, &t->response, reterr);
+    /* Of a member's three ports, only the right one needs no certificate. */
+    if (st == ST_IO &&
+        strstr(reterr->text, "requires a client certificate") != NULL) {
+        st = fault_set(
+            reterr, ST_INVALID,
+            "cannot join: %s is a client or peer port; give the port on which "
+            "the member accepts 'keelfs join', which is its client port + 2 "
+            "(%d by default)",
+            address, ENROLLMENT_PORT);
+    }
     if (st == ST_OK &&
         !pki_trusted_select(bytes_of(fields_get(&t->response, PKI_TRUSTED)),
                             t->token->ca_hash, &pem)) {

@@ -19,9 +19,10 @@ const struct ctl_flag ctl_token_create_flags[] = {
     {"mount-only", 0, CTL_BOOL, "false",
      "Create a join token for a mount-only machine, which mounts the cluster's "
      "keys without becoming a member"},
-    {"prefix", 0, CTL_TEXT, "",
-     "Allow the machine that joins with this token to mount only the keys with "
-     "this prefix; requires --mount-only"},
+    {"prefix", 0, CTL_LIST, "",
+     "Allow the machine that joins with this token to use only the keys with "
+     "this prefix; may be repeated, and the machine mounts the first; requires "
+     "--mount-only"},
     {"read-only", 0, CTL_BOOL, "false",
      "Allow the machine that joins with this token to read keys but not to "
      "write them; requires --mount-only"},
@@ -105,11 +106,10 @@ static const char *list_addresses(const struct buf *response, struct buf *ret)
 
 int ctl_token_create(const struct args *a)
 {
-    const char *prefix = args_text(a, "prefix");
     const bool is_read_only = args_bool(a, "read-only");
     const bool mounts = args_bool(a, "mount-only");
     struct pki_token token = pki_token_new(!mounts && !args_given(a, "agent"));
-    struct buf request = {0}, text = {0}, addresses = {0};
+    struct buf request = {0}, text = {0}, addresses = {0}, prefixes = {0};
     char hash[PKI_HASH_SIZE];
     admin_expect_arguments(a, 0);
     if (!mounts && (args_given(a, "prefix") || is_read_only)) {
@@ -118,7 +118,9 @@ int ctl_token_create(const struct args *a)
     if (args_ms(a, "ttl") < 1000) {
         ctl_fail(CTL_BAD_ARGS, "--ttl must be at least 1s");
     }
-    machine_check_prefix(a);
+    (void)admin_read_prefixes(a, &prefixes);
+    char *others = (char *)prefixes.data;
+    const char *prefix = admin_take(&others, ",");
     pki_hash(bytes_of(token.secret), hash);
     fields_set(&request, "token", token.id);
     fields_set(&request, "hash", hash);
@@ -130,10 +132,17 @@ int ctl_token_create(const struct args *a)
                                : "mount");
     fields_set(&request, "prefix",
                token.is_member || prefix[0] != '\0' ? prefix : "/");
+    fields_set(&request, "prefixes", others);
     describe_agents(a, &request);
     const bool is_counted = describe_count(a, token.is_member, &request);
     const struct buf *r = admin_request(
         is_counted ? "token-create-counted" : "token-create", &request);
+    if (!fields_has(r, "prefixes", others)) {
+        (void)admin_request("token-revoke", &request);
+        ctl_fail(CTL_ERROR,
+                 "a token with several prefixes needs a member of 0.6.0 or "
+                 "later: restart this member after its upgrade");
+    }
     (void)list_addresses(r, &addresses);
     (void)snprintf(token.ca_hash, sizeof token.ca_hash, "%s",
                    fields_get(r, "hash"));
@@ -153,10 +162,11 @@ int ctl_token_create(const struct args *a)
     buf_fini(&request);
     buf_fini(&text);
     buf_fini(&addresses);
+    buf_fini(&prefixes);
     return 0;
 }
 
-/* The line is "ID, KIND[ of PREFIX][, agent for LIST][, used N of COUNT][,
+/* The line is "ID, KIND[ of PREFIXES][, agent for LIST][, used N of COUNT][,
  * ephemeral after SECONDSs], expires TIME". */
 static void add_token(char *line)
 {
@@ -169,7 +179,10 @@ static void add_token(char *line)
     result_text("id", admin_take(&token, ", "));
     char *kind = admin_take(&token, ", agent for ");
     result_text("kind", admin_take(&kind, " of "));
-    result_text("prefix", kind);
+    result_text("prefix", admin_take(&kind, ","));
+    if (kind[0] != '\0') {
+        admin_add_prefixes(kind);
+    }
     result_words("agents", token);
     if (count[0] != '\0') {
         result_number("count", strtoll(count, NULL, 10));

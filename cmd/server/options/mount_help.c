@@ -104,6 +104,11 @@ static const struct {
      "when keelfs runs in a container) full root privileges on the mount. By "
      "default, such processes are treated as unprivileged"},
     {"noexec", "Refuse to execute files"},
+    {"context=LABEL", "Give all files this SELinux context. Put a context that "
+                      "has a comma in double quotes"},
+    {"fscontext=LABEL", "Set the SELinux context of the filesystem itself"},
+    {"defcontext=LABEL", "Set the SELinux context of unlabeled files"},
+    {"rootcontext=LABEL", "Set the SELinux context of the top directory"},
 };
 
 void help_mount_options(FILE *to)

@@ -170,8 +170,7 @@ static enum status compaction_from(const struct flags *f,
         if (by_time && value > 0) {
             value = value < HOURS_MAX ? value * HOUR_NS : HOURS_MAX * HOUR_NS;
         }
-    } else if (retention[0] != '\0' &&
-               !flag_value_duration(retention, &value)) {
+    } else if (retention[0] != '\0' && !duration_parse(retention, &value)) {
         value = -1;
     }
     if (value < 0) {

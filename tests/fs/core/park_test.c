@@ -478,6 +478,8 @@ TEST(options, parsing)
             fail_msg("'%s' was taken", bad[i]);
         }
         EXPECT(strstr(fault.text, bad[i]) != NULL);
-        EXPECT(strstr(fault.text, "consistency=") != NULL);
+        EXPECT(strstr(fault.text, strchr(bad[i], '=') != NULL
+                                      ? " takes "
+                                      : "consistency") != NULL);
     }
 }
