@@ -1,89 +1,74 @@
 /* The JSON form of an overview, which docs/operations/MONITORING.md
  * describes. An unknown value is null. */
 
-#include <inttypes.h>
-
 #include "admin/status/overview.h"
-#include "lib/base/json.h"
-#include "lib/base/text.h"
+#include "lib/base/json_writer.h"
 
-/* Closes an object or array. Every value is written with a trailing comma, so
- * the last comma is removed first. */
-static void end(struct buf *to, const char *closing)
-{
-    to->size -= to->data[to->size - 1] == ',';
-    buf_puts(to, closing);
-}
-
-static void put_text(struct buf *to, const char *name, const char *value)
-{
-    buf_printf(to, "\"%s\":%s", name, value[0] == '\0' ? "null" : "");
-    if (value[0] != '\0') {
-        json_put_text(to, bytes_of(value));
-    }
-    buf_append_byte(to, ',');
-}
-
-static void put_number(struct buf *to, const char *name, int64_t value)
+static void put_number(struct json_writer *w, const char *name, int64_t value)
 {
     if (value == OVERVIEW_UNKNOWN) {
-        put_text(to, name, "");
+        json_add_null(w, name);
     } else {
-        buf_printf(to, "\"%s\":%" PRId64 ",", name, value);
+        json_add_int(w, name, value);
     }
 }
 
-static void put_machine(struct buf *to, const struct machine_row *m)
+static void put_machine(struct json_writer *w, const struct machine_row *m)
 {
-    buf_append_byte(to, '{');
-    put_text(to, "id", m->id);
-    put_text(to, "name", m->name);
-    put_text(to, "role", m->role);
-    put_text(to, "state", machine_state_text(m->state));
-    put_text(to, "version", m->version);
-    put_text(to, "address", m->address);
-    put_number(to, "last_contact_seconds", m->contact_s);
-    put_number(to, "used_bytes", m->used_bytes);
-    put_number(to, "backup_age_seconds", m->backup_age_s);
-    put_number(to, "certificate_expiry", m->expires_s);
-    buf_printf(to, "\"self\":%s},", m->is_self ? "true" : "false");
+    json_open_object(w, NULL);
+    json_add_optional(w, "id", m->id);
+    json_add_optional(w, "name", m->name);
+    json_add_optional(w, "role", m->role);
+    json_add_optional(w, "state", machine_state_text(m->state));
+    json_add_optional(w, "version", m->version);
+    json_add_optional(w, "address", m->address);
+    put_number(w, "last_contact_seconds", m->contact_s);
+    put_number(w, "used_bytes", m->used_bytes);
+    put_number(w, "backup_age_seconds", m->backup_age_s);
+    put_number(w, "certificate_expiry", m->expires_s);
+    json_add_bool(w, "self", m->is_self);
+    json_close(w);
 }
 
 void overview_write_json(const struct overview *o, struct buf *to)
 {
     static const char *const severities[] = {"note", "warning", "critical"};
     const enum severity worst = overview_severity(o);
-    buf_append_byte(to, '{');
-    put_text(to, "status", worst == SEVERITY_NOTE ? "ok" : severities[worst]);
-    buf_printf(to, "\"quorum\":%s,",
-               o->state == CLUSTER_QUORUM      ? "true"
-               : o->state == CLUSTER_NO_QUORUM ? "false"
-                                               : "null");
-    put_number(to, "used_bytes", o->used_bytes);
-    put_number(to, "quota_bytes", o->quota_bytes);
-    put_number(to, "backup_age_seconds", o->backup_age_s);
-    put_number(to, "certificate_expiry", o->expires_s);
-    buf_puts(to, "\"machines\":[");
-    for (size_t i = 0; i < o->machines_count; i++) {
-        put_machine(to, &o->machines[i]);
+    struct json_writer *w = &(struct json_writer){.to = to};
+    json_add_optional(w, "status",
+                      worst == SEVERITY_NOTE ? "ok" : severities[worst]);
+    if (o->state == CLUSTER_QUORUM || o->state == CLUSTER_NO_QUORUM) {
+        json_add_bool(w, "quorum", o->state == CLUSTER_QUORUM);
+    } else {
+        json_add_null(w, "quorum");
     }
-    end(to, "],\"leaders\":[");
+    put_number(w, "used_bytes", o->used_bytes);
+    put_number(w, "quota_bytes", o->quota_bytes);
+    put_number(w, "backup_age_seconds", o->backup_age_s);
+    put_number(w, "certificate_expiry", o->expires_s);
+    json_open_array(w, "machines");
+    for (size_t i = 0; i < o->machines_count; i++) {
+        put_machine(w, &o->machines[i]);
+    }
+    json_close(w);
+    json_open_array(w, "leaders");
     const char *name, *machine;
     for (size_t i = 0; overview_leader(o, i, &name, &machine); i++) {
-        buf_append_byte(to, '{');
-        put_text(to, "name", name);
-        put_text(to, "machine", machine);
-        end(to, "},");
+        json_open_object(w, NULL);
+        json_add_optional(w, "name", name);
+        json_add_optional(w, "machine", machine);
+        json_close(w);
     }
-    end(to, "],\"problems\":[");
+    json_close(w);
+    json_open_array(w, "problems");
     for (size_t i = 0; i < o->problems_count; i++) {
         const struct problem *p = &o->problems[i];
-        buf_append_byte(to, '{');
-        put_text(to, "severity", severities[p->severity]);
-        put_text(to, "code", p->code);
-        put_text(to, "text", p->text);
-        put_text(to, "fix", p->fix);
-        end(to, "},");
+        json_open_object(w, NULL);
+        json_add_optional(w, "severity", severities[p->severity]);
+        json_add_optional(w, "code", p->code);
+        json_add_optional(w, "text", p->text);
+        json_add_optional(w, "fix", p->fix);
+        json_close(w);
     }
-    end(to, "]}");
+    json_finish(w);
 }

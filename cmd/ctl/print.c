@@ -94,6 +94,14 @@ static struct buf pack(const ProtobufCMessage *message)
     return b;
 }
 
+void print_document(struct json_writer *w)
+{
+    json_finish(w);
+    buf_append_byte(w->to, '\n');
+    print_buffer(w->to);
+    (void)fflush(stdout);
+}
+
 void print_json_text(const char *text)
 {
     struct buf b = {0};

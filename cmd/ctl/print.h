@@ -10,6 +10,7 @@
 
 #include "cmd/flags/args.h"
 #include "lib/base/bytes.h"
+#include "lib/base/json_writer.h"
 #include "lib/proto/rpc.pb-c.h"
 
 enum form { FORM_SIMPLE, FORM_FIELDS, FORM_JSON, FORM_PROTOBUF, FORM_TABLE };
@@ -80,5 +81,8 @@ void table_print_simple(struct table *t);
 
 /* Formats a size, such as "22 MB". */
 void print_size(uint64_t bytes, char ret[32]);
+
+/* Finishes the document, prints it as one line, and frees its buffer. */
+void print_document(struct json_writer *w);
 
 #endif

@@ -2,98 +2,49 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "cmd/ctl/message.h"
-#include "lib/base/json.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/text.h"
-
-#define DEPTH_MAX 8
 
 static struct {
     FILE *out; /* the original standard output; NULL unless JSON is wanted */
-    /* The closing brackets of the open objects and arrays. */
-    char closers[DEPTH_MAX];
-    size_t depth;
-    bool needs_comma, has_printed;
-} result;
+    struct buf text;
+    struct json_writer json;
+    bool has_printed;
+} result = {.json.to = &result.text};
 
-static void put_buffer(struct buf *b)
+/* Prints or discards what was added so far, because a result may be large. */
+static struct json_writer *drain(void)
 {
-    (void)fwrite(b->data, 1, b->size, result.out);
-    buf_fini(b);
-}
-
-static void push(char opener, char closer)
-{
-    must(result.depth < DEPTH_MAX);
-    (void)fputc(opener, result.out);
-    result.closers[result.depth++] = closer;
-    result.needs_comma = false;
-}
-
-/* Writes what precedes a value. Returns false if no JSON is wanted. */
-static bool begin_value(const char *name)
-{
-    if (result.out == NULL) {
-        return false;
+    if (result.out != NULL && result.text.size > 0) {
+        (void)fwrite(result.text.data, 1, result.text.size, result.out);
     }
-    if (result.depth == 0) {
-        push('{', '}');
-    }
-    (void)fputs(result.needs_comma ? "," : "", result.out);
-    if (name != NULL) {
-        (void)fprintf(result.out, "\"%s\":", name);
-    }
-    result.needs_comma = true;
-    return true;
-}
-
-static void put_text(const char *name, struct bytes text)
-{
-    struct buf b = {0};
-    if (!begin_value(name)) {
-        return;
-    }
-    if (text.size > 0) {
-        json_put_text(&b, text);
-    } else {
-        buf_puts(&b, "null");
-    }
-    put_buffer(&b);
+    buf_clear(&result.text);
+    return &result.json;
 }
 
 void result_text(const char *name, const char *text)
 {
-    put_text(name, bytes_of(text));
+    json_add_optional(drain(), name, text);
 }
 
 void result_bytes(const char *name, struct bytes bytes)
 {
-    struct buf b = {0};
-    if (begin_value(name)) {
-        buf_append_byte(&b, '"');
-        base64_put(&b, bytes);
-        buf_append_byte(&b, '"');
-        put_buffer(&b);
-    }
+    json_add_base64(drain(), name, result.out != NULL ? bytes : BYTES_NONE);
 }
 
 void result_number(const char *name, int64_t number)
 {
-    if (begin_value(name)) {
-        (void)fprintf(result.out, "%" PRId64, number);
-    }
+    json_add_int(drain(), name, number);
 }
 
 void result_bool(const char *name, bool value)
 {
-    if (begin_value(name)) {
-        (void)fputs(value ? "true" : "false", result.out);
-    }
+    json_add_bool(drain(), name, value);
 }
 
 void result_words(const char *name, const char *text)
@@ -101,7 +52,8 @@ void result_words(const char *name, const char *text)
     result_open_array(name);
     while (*(text += strspn(text, ", ")) != '\0') {
         const size_t size = strcspn(text, ", ");
-        put_text(NULL, (struct bytes){(const uint8_t *)text, size});
+        json_add_text(drain(), NULL,
+                      (struct bytes){(const uint8_t *)text, size});
         text += size;
     }
     result_close();
@@ -109,47 +61,39 @@ void result_words(const char *name, const char *text)
 
 void result_open_object(const char *name)
 {
-    if (begin_value(name)) {
-        push('{', '}');
-    }
+    json_open_object(drain(), name);
 }
 
 void result_open_array(const char *name)
 {
-    if (begin_value(name)) {
-        push('[', ']');
-    }
+    json_open_array(drain(), name);
 }
 
 void result_close(void)
 {
-    if (result.depth > 0) {
-        (void)fputc(result.closers[--result.depth], result.out);
-        result.needs_comma = true;
-    }
+    json_close(drain());
 }
 
 void result_print(void)
 {
-    if (result.depth == 0) {
-        return;
+    const bool is_open = result.json.depth > 0;
+    json_finish(&result.json);
+    (void)drain();
+    if (is_open && result.out != NULL) {
+        (void)fputc('\n', result.out);
+        (void)fflush(result.out);
+        result.has_printed = true;
     }
-    while (result.depth > 0) {
-        result_close();
-    }
-    (void)fputc('\n', result.out);
-    (void)fflush(result.out);
-    result.has_printed = true;
 }
 
 /* A command that fails still prints what it has added, such as a key that is
  * shown only once. */
 static void print_failure(void)
 {
-    while (result.depth > 1) {
+    while (result.json.depth > 1) {
         result_close();
     }
-    if (result.depth > 0) {
+    if (result.json.depth > 0) {
         result_bool("failed", true);
         result_print();
     }
@@ -177,8 +121,8 @@ bool result_end(bool has_succeeded)
     }
     if (!has_succeeded) {
         print_failure();
-    } else if (result.depth == 0 && !result.has_printed) {
-        push('{', '}');
+    } else if (result.json.depth == 0 && !result.has_printed) {
+        result_open_object(NULL);
     }
     result_print();
     return ferror(result.out) == 0;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/base/json.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/text.h"
 
 #define WORD_SIZE_MAX 512
@@ -82,11 +83,9 @@ const char *template_put_line(struct buf *to, const char *line,
 
 void template_put_json(struct buf *to, const struct template_entry *e)
 {
-    buf_puts(to, "{\"key\":");
-    json_put_text(to, e->key);
-    buf_puts(to, ",\"name\":");
-    json_put_text(to, e->name);
-    buf_puts(to, ",\"value\":");
-    json_put_text(to, e->value);
-    buf_puts(to, "}");
+    struct json_writer w = {.to = to};
+    json_add_text(&w, "key", e->key);
+    json_add_text(&w, "name", e->name);
+    json_add_text(&w, "value", e->value);
+    json_finish(&w);
 }

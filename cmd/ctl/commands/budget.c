@@ -82,9 +82,11 @@ int ctl_history_budget(const struct args *a)
     }
     const Etcdserverpb__StatusResponse *r = request_status();
     if (form == FORM_JSON) {
-        (void)printf("{\"budget\":%s,\"minAge\":%lld,\"since\":%lld}\n",
-                     strcmp(r->historybudget, "on") == 0 ? "true" : "false",
-                     (long long)r->historyminage, (long long)r->historysince);
+        struct json_writer w = {.to = &(struct buf){0}};
+        json_add_bool(&w, "budget", strcmp(r->historybudget, "on") == 0);
+        json_add_int(&w, "minAge", r->historyminage);
+        json_add_int(&w, "since", r->historysince);
+        print_document(&w);
     } else {
         (void)printf("history budget: %s, minimum age %llds\n",
                      r->historybudget, (long long)r->historyminage);

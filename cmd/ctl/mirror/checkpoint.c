@@ -106,10 +106,13 @@ void checkpoint_print(const struct args *a,
     const int64_t lag_s = lag_ns > 0 ? lag_ns / 1000000000 : 0;
     const bool has_lag = c->current_ns != 0 && !c->promoted;
     if (print_form(a) == FORM_JSON) {
-        (void)printf("{\"state\":\"%s\",\"revision\":%" PRId64
-                     ",\"consistent\":%s,\"lag_seconds\":",
-                     state, c->revision, is_whole ? "true" : "false");
-        (void)printf(has_lag ? "%" PRId64 "}\n" : "null}\n", lag_s);
+        struct json_writer w = {.to = &(struct buf){0}};
+        json_add_text(&w, "state", bytes_of(state));
+        json_add_int(&w, "revision", c->revision);
+        json_add_bool(&w, "consistent", is_whole);
+        has_lag ? json_add_int(&w, "lag_seconds", lag_s)
+                : json_add_null(&w, "lag_seconds");
+        print_document(&w);
     } else {
         (void)printf(
             "%s: has all changes up to revision %" PRId64 " of the source%s",

@@ -372,67 +372,53 @@ static void write_report(struct screen_text *to, const struct busy *b)
 
 /* --- JSON output --- */
 
-static void json_number(const char *name, double value)
-{
-    if (isnan(value)) {
-        (void)printf(",\"%s\":null", name);
-    } else {
-        (void)printf(",\"%s\":%.6g", name, value);
-    }
-}
-
-static void json_member(const struct cluster_summary *v,
+static void json_member(struct json_writer *w, const struct cluster_summary *v,
                         const Etcdserverpb__Member *m)
 {
     const struct round_result *p = round_result_of(m);
-    (void)printf("{\"id\":%" PRIu64 ",\"name\":", m->id);
-    print_json_text(m->name);
-    (void)printf(",\"state\":\"%s\"", state_of(v, m, p));
+    json_open_object(w, NULL);
+    json_add_uint(w, "id", m->id);
+    json_add_text(w, "name", bytes_of(m->name));
+    json_add_text(w, "state", bytes_of(state_of(v, m, p)));
     if (p != NULL) {
-        (void)fputs(",\"endpoint\":", stdout);
-        print_json_text(p->endpoint);
+        json_add_text(w, "endpoint", bytes_of(p->endpoint));
     }
     if (p != NULL && p->status == NULL) {
-        (void)fputs(",\"error\":", stdout);
-        print_json_text(p->why);
+        json_add_text(w, "error", bytes_of(p->why));
     } else if (p != NULL) {
-        (void)printf(",\"lag\":%" PRIu64, lag_of(v, p->status));
-        json_number("gets", p->metrics[ROUND_GETS]);
-        json_number("watch_events", p->metrics[ROUND_EVENTS]);
-        json_number("answer_seconds", p->took_s);
-        json_number("call_seconds", p->metrics[ROUND_CALL_S]);
-        json_number("fsync_seconds", p->metrics[ROUND_FSYNC_S]);
-        (void)printf(",\"db_size\":%" PRId64 ",\"db_size_in_use\":%" PRId64,
-                     p->status->dbsize, p->status->dbsizeinuse);
+        json_add_uint(w, "lag", lag_of(v, p->status));
+        json_add_real(w, "gets", p->metrics[ROUND_GETS]);
+        json_add_real(w, "watch_events", p->metrics[ROUND_EVENTS]);
+        json_add_real(w, "answer_seconds", p->took_s);
+        json_add_real(w, "call_seconds", p->metrics[ROUND_CALL_S]);
+        json_add_real(w, "fsync_seconds", p->metrics[ROUND_FSYNC_S]);
+        json_add_int(w, "db_size", p->status->dbsize);
+        json_add_int(w, "db_size_in_use", p->status->dbsizeinuse);
         const double quota = quota_of(p);
-        if (quota > 0) {
-            (void)printf(",\"db_size_quota\":%.0f", quota);
+        if (quota > 0 && quota < (double)UINT64_MAX) {
+            json_add_uint(w, "db_size_quota", (uint64_t)quota);
         }
-        (void)fputs(",\"errors\":[", stdout);
+        json_open_array(w, "errors");
         for (size_t e = 0; e < p->status->n_errors; e++) {
-            (void)fputs(e > 0 ? "," : "", stdout);
-            print_json_text(p->status->errors[e]);
+            json_add_text(w, NULL, bytes_of(p->status->errors[e]));
         }
-        (void)putchar(']');
+        json_close(w);
     }
-    (void)putchar('}');
+    json_close(w);
 }
 
-static void json_prefixes(const struct busy *b)
+static void json_prefixes(struct json_writer *w, const struct busy *b)
 {
-    (void)fputs(",\"prefixes\":[", stdout);
+    json_open_array(w, "prefixes");
     for (size_t i = 0; i < b->count; i++) {
-        const struct bytes name = b->list[i].name;
-        (void)fputs(i > 0 ? ",{\"prefix\":" : "{\"prefix\":", stdout);
-        print_json_bytes(
-            (ProtobufCBinaryData){name.size, (uint8_t *)(uintptr_t)name.data});
-        json_number("changes", (double)b->list[i].changes / b->passed_s);
-        (void)putchar('}');
+        json_open_object(w, NULL);
+        json_add_base64(w, "prefix", b->list[i].name);
+        json_add_real(w, "changes", (double)b->list[i].changes / b->passed_s);
+        json_close(w);
     }
-    (void)putchar(']');
+    json_close(w);
     if (prefixes_why() != NULL) {
-        (void)fputs(",\"prefixes_error\":", stdout);
-        print_json_text(prefixes_why());
+        json_add_text(w, "prefixes_error", bytes_of(prefixes_why()));
     }
 }
 
@@ -441,27 +427,26 @@ static void print_json_report(const struct busy *b)
     const struct cluster_summary v = summarize();
     const Etcdserverpb__MemberListResponse *all = round_members();
     const Etcdserverpb__StatusResponse *s = v.newest;
-    (void)printf("{\"leader\":%" PRIu64, v.leader);
+    struct json_writer w = {.to = &(struct buf){0}};
+    json_add_uint(&w, "leader", v.leader);
     if (s != NULL) {
-        (void)printf(",\"cluster_id\":%" PRIu64 ",\"raft_term\":%" PRIu64
-                     ",\"revision\":%" PRId64,
-                     s->header->cluster_id, s->raftterm, s->header->revision);
+        json_add_uint(&w, "cluster_id", s->header->cluster_id);
+        json_add_uint(&w, "raft_term", s->raftterm);
+        json_add_int(&w, "revision", s->header->revision);
     }
-    json_number("puts", v.metrics[ROUND_PUTS]);
-    json_number("gets", v.metrics[ROUND_GETS]);
-    json_number("txns", v.metrics[ROUND_TXNS]);
-    json_number("watch_events", v.metrics[ROUND_EVENTS]);
-    (void)fputs(",\"members\":[", stdout);
+    json_add_real(&w, "puts", v.metrics[ROUND_PUTS]);
+    json_add_real(&w, "gets", v.metrics[ROUND_GETS]);
+    json_add_real(&w, "txns", v.metrics[ROUND_TXNS]);
+    json_add_real(&w, "watch_events", v.metrics[ROUND_EVENTS]);
+    json_open_array(&w, "members");
     for (size_t i = 0; i < all->n_members; i++) {
-        (void)fputs(i > 0 ? "," : "", stdout);
-        json_member(&v, all->members[i]);
+        json_member(&w, &v, all->members[i]);
     }
-    (void)putchar(']');
+    json_close(&w);
     if (b != NULL) {
-        json_prefixes(b);
+        json_prefixes(&w, b);
     }
-    (void)puts("}");
-    (void)fflush(stdout);
+    print_document(&w);
 }
 
 /* --- the main loop --- */

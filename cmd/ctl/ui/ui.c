@@ -23,7 +23,7 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/ui/relay.h"
 #include "cmd/ctl/ui/socket_owner.h"
-#include "lib/base/json.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/text.h"
 #include "lib/pki/certificates.h"
 #include "lib/pki/files.h"
@@ -109,9 +109,10 @@ static bool matches(struct bytes secret, const char *hash)
 static void refuse(struct grpc_http_request *r, const char *why)
 {
     struct buf text = {0};
-    buf_printf(&text, "{\"code\":%d,\"message\":", GRPC_UNAUTHENTICATED);
-    json_put_text(&text, bytes_of(why));
-    buf_puts(&text, "}");
+    struct json_writer w = {.to = &text};
+    json_add_int(&w, "code", GRPC_UNAUTHENTICATED);
+    json_add_text(&w, "message", bytes_of(why));
+    json_finish(&w);
     grpc_http_answer(r, 401, JSON, buf_bytes(&text));
     buf_fini(&text);
 }
@@ -138,9 +139,10 @@ static void sign_in(struct grpc_http_request *r, struct bytes secret)
     pki_hash(bytes_of(token.secret), ui.token_hash);
     ui.state = UI_SIGNED_IN;
     ui.deadline_ns = loop_now_ns() + ui.ttl_ns;
-    buf_printf(&text, "{\"token\":\"%s\",\"name\":", token.secret);
-    json_put_text(&text, bytes_of(ui.user));
-    buf_puts(&text, "}");
+    struct json_writer w = {.to = &text};
+    json_add_text(&w, "token", bytes_of(token.secret));
+    json_add_text(&w, "name", bytes_of(ui.user));
+    json_finish(&w);
     grpc_http_answer(r, 200, JSON, buf_bytes(&text));
     buf_fini(&text);
     (void)fputs("A browser has signed in. Press Ctrl-C to end its access.\n",
