@@ -76,8 +76,7 @@ void ports_describe(struct loop *loop, const char *setting,
     struct peer_address own = {.host = ""}, other;
     size_t size;
     machine_open(&m);
-    (void)settings_read(m.etc, MEMBER_SETTINGS, &member);
-    (void)settings_read(m.root, "etc/default/keelfs", &member);
+    (void)settings_read(&m, SETTINGS_EFFECTIVE, &member);
     const char *peers = fields_get(&member, "ETCD_INITIAL_ADVERTISE_PEER_URLS");
     r->is_member = peers[0] != '\0';
     add_urls(fields_get(&member, "ETCD_ADVERTISE_CLIENT_URLS"), &own, &list);

@@ -4,9 +4,12 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -60,16 +63,15 @@ static enum status find(const char *link, const char *wanted, char *ret,
 
 /* --- migration from etcd --- */
 
-/* Returns true if the directory has a file of etcd's WAL: "%016x-%016x.wal". */
-static bool has_etcd_wal(const char *path)
+#define ETCD_SEGMENT "*-????????????????.wal"
+
+static bool has_file(const char *path, const char *pattern)
 {
     DIR *dir = opendir(path);
     const struct dirent *entry;
     bool found = false;
     while (dir != NULL && !found && (entry = readdir(dir)) != NULL) {
-        const char *name = entry->d_name;
-        found = strlen(name) == 37 && name[16] == '-' &&
-                strcmp(name + 33, ".wal") == 0;
+        found = fnmatch(pattern, entry->d_name, 0) == 0;
     }
     if (dir != NULL) {
         (void)closedir(dir);
@@ -89,7 +91,7 @@ static enum status handle_etcd_wal(const char *data, const char *wanted,
     (void)snprintf(member, sizeof member, "%s/member", data);
     (void)snprintf(link, sizeof link, "%s/wal", member);
     const bool is_new = access(member, F_OK) == 0 && access(store, F_OK) != 0;
-    *ret_done = has_etcd_wal(wanted);
+    *ret_done = has_file(wanted, ETCD_SEGMENT);
     if (!*ret_done && is_new) {
         return fault_set(
             reterr, ST_INVALID,
@@ -167,4 +169,64 @@ enum status wal_dir_place(const char *data_dir, const char *wal_dir,
         st = fault_sys(reterr, errno, "cannot create the link '%s'", link);
     }
     return st == ST_OK ? disk_sync_directory(data, reterr) : st;
+}
+
+/* --- the WAL of a new or restored member --- */
+
+enum status wal_dir_prepare(const char *wal_dir, struct fault *reterr)
+{
+    return has_file(wal_dir, "*.wal")
+               ? fault_set(reterr, ST_EXISTS,
+                           "the WAL directory '%s' has the log of an earlier "
+                           "member: stop any server that uses it, move its "
+                           "contents away, then run this command again",
+                           wal_dir)
+               : make(wal_dir, reterr);
+}
+
+/* Returns 0 or an errno. The file gets the owner of its new directory. */
+static int move_file(int from, int to, const char *name)
+{
+    struct stat dir;
+    ssize_t sent = -1;
+    const int in = openat(from, name, O_RDONLY | O_CLOEXEC);
+    const int out =
+        openat(to, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    while (in >= 0 && out >= 0 &&
+           (sent = sendfile(out, in, NULL, 1 << 30)) > 0) {
+    }
+    if (sent == 0 && fstat(to, &dir) == 0) {
+        (void)!fchown(out, dir.st_uid, dir.st_gid); /* only root can */
+    }
+    const int error = sent == 0 && fsync(out) == 0 && fsync(to) == 0 &&
+                              unlinkat(from, name, 0) == 0
+                          ? 0
+                          : errno;
+    (void)close(in);
+    (void)close(out);
+    return error;
+}
+
+enum status wal_dir_move(const char *data_dir, const char *wal_dir,
+                         struct fault *reterr)
+{
+    char old[PATH_MAX + 8];
+    (void)snprintf(old, sizeof old, "%s/wal", data_dir);
+    const int to = open(wal_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *from = to >= 0 ? opendir(old) : NULL;
+    int error = from == NULL ? errno : 0;
+    for (const struct dirent *e;
+         from != NULL && error == 0 && (e = readdir(from)) != NULL;) {
+        error = e->d_name[0] != '.' ? move_file(dirfd(from), to, e->d_name) : 0;
+    }
+    if (from != NULL) {
+        (void)closedir(from);
+    }
+    (void)close(to);
+    return error == 0 && rmdir(old) == 0
+               ? wal_dir_place(data_dir, wal_dir, reterr)
+               : fault_sys(reterr, error != 0 ? error : errno,
+                           "the member cannot start until you move the files "
+                           "of '%s' to '%s' and remove the first directory",
+                           old, wal_dir);
 }

@@ -1,6 +1,7 @@
 pki_lib = static_library('pki',
   'certificates.c',
   'copy.c',
+  'env_file.c',
   'fields.c',
   'files.c',
   'records.c',

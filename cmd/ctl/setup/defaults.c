@@ -78,7 +78,7 @@ void defaults_apply(struct args *a)
         has_endpoints &&
         (!has_tls || strstr(endpoints, "http://") != NULL ||
          args_given(a, "cacert") || args_given(a, "insecure-skip-tls-verify"));
-    if (!is_other && settings_read(m.etc, CLIENT_SETTINGS, &settings)) {
+    if (!is_other && settings_read(&m, SETTINGS_CLIENT, &settings)) {
         struct buf listed = {0};
         if (fields_has(&settings, "ETCDCTL_ENDPOINTS", "") &&
             pki_read(m.pki, PKI_ENDPOINTS, &listed, NULL) == ST_OK) {
@@ -102,8 +102,8 @@ bool defaults_is_above_prefix(struct bytes key)
     struct machine m;
     bool is_above = false;
     machine_open(&m);
-    if (uses_machine_certificate &&
-        settings_read(m.etc, MOUNT_SETTINGS, &settings)) {
+    if (uses_machine_certificate && m.is_mount &&
+        settings_read(&m, SETTINGS_JOINED, &settings)) {
         /* `keelfs join` writes the prefix as the first option. */
         const char *options = fields_get(&settings, "KEELFS_MOUNT_OPTIONS");
         const size_t start = strlen("prefix=");

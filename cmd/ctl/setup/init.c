@@ -146,7 +146,7 @@ void init_make_token(const struct machine *m, int64_t ttl_s, struct buf *ret)
 void init_print_tokens(const struct machine *m, const struct args *a)
 {
     struct buf text = {0}, address = {0};
-    (void)settings_read(m->etc, MEMBER_SETTINGS, &text);
+    (void)settings_read(m, SETTINGS_EFFECTIVE, &text);
     (void)pki_write_enrollment(
         fields_get(&text, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &address);
     result_text("address", fields_text(&address));
@@ -197,7 +197,7 @@ int ctl_init(const struct args *a)
     init_check_flags(a);
     install_open(&i, a, true);
     original_check(&i.machine);
-    (void)settings_read(i.machine.etc, MEMBER_SETTINGS, &settings);
+    (void)settings_read(&i.machine, SETTINGS_JOINED, &settings);
     const bool is_repeated =
         fields_has(&settings, "ETCD_INITIAL_CLUSTER_STATE", "new");
     if (is_repeated) {

@@ -1,7 +1,6 @@
 #include "cmd/ctl/setup/install.h"
 
 #include <errno.h>
-#include <fnmatch.h>
 #include <inttypes.h>
 #include <netdb.h>
 #include <netinet/in.h>
@@ -20,6 +19,7 @@
 #include "cmd/ctl/setup/mount_options.h"
 #include "cmd/ctl/setup/roster.h"
 #include "cmd/ctl/setup/units.h"
+#include "cmd/server/wal_dir.h"
 #include "fs/fs.h"
 #include "lib/base/text.h"
 
@@ -89,6 +89,7 @@ void install_open(struct install *i, const struct args *a, bool is_member)
                           .mount_options = args_text(a, "mount-options"),
                           .port = args_int(a, "port")};
     machine_open(&i->machine);
+    settings_find_directories(&i->machine);
     i->starts = i->machine.has_systemd && !args_bool(a, "no-start");
     if (name[0] == '\0') {
         (void)gethostname(i->name, sizeof i->name - 1);
@@ -126,30 +127,21 @@ void install_open(struct install *i, const struct args *a, bool is_member)
 
 /* --- checks before anything is written --- */
 
-/* Checks /etc/default/keelfs for cluster settings. The service reads that file
- * after member.env, so they would override the new ones. */
+/* Refuses cluster settings in /etc/default/keelfs, which would override the new
+ * ones. A restored member keeps its name and its client URLs. */
 static void check_overrides(const struct machine *m)
 {
-    static const char *const ours[] = {
-        "ETCD_NAME=?*",          "ETCD_DATA_DIR=?*",    "ETCD_INITIAL_[AC]*=?*",
-        "ETCD_*_CLIENT_URLS=?*", "ETCD_*_PEER_URLS=?*", "ETCD_*_FILE=?*",
-        "ETCD_*_CERT_A*=?*"};
-    struct buf all = {0};
-    (void)settings_read(m->root, "etc/default/keelfs", &all);
-    for (size_t at = 0; at < all.size;) {
-        const char *setting = (const char *)all.data + at;
-        for (size_t k = 0; k < count_of(ours); k++) {
-            if (fnmatch(ours[k], setting, 0) == 0) {
-                ctl_fail(
-                    CTL_ERROR,
-                    "'%s/etc/default/keelfs' already has cluster settings "
-                    "(%s): remove those lines, then run this command again",
-                    m->root, setting);
-            }
-        }
-        at += strlen(setting) + 1;
+    const char *setting = settings_override(
+        m, "ETCD_@(INITIAL_[AC]*|*_PEER_URLS|*_FILE|*_CERT_A*)");
+    if (setting == NULL && !m->is_member) {
+        setting = settings_override(m, "ETCD_NAME|ETCD_*_CLIENT_URLS");
     }
-    buf_fini(&all);
+    if (setting != NULL) {
+        ctl_fail(CTL_ERROR,
+                 "'%s/" OVERRIDES "' already has cluster settings "
+                 "(%s): remove those lines, then run this command again",
+                 m->root, setting);
+    }
 }
 
 void install_begin(const struct install *i, struct buf *ret_key)
@@ -204,6 +196,9 @@ void install_check(const struct install *i)
     }
     if (i->is_member) {
         check_overrides(m);
+    }
+    if (i->is_member && m->wal[0] != '\0') {
+        machine_check(wal_dir_prepare(m->wal, &why), &why);
     }
     units_provide(m, machine_unit(i->is_member));
     if (i->starts &&
@@ -437,10 +432,16 @@ static void print_start(const struct install *i)
                      "'keelfs start', on the same volumes.\n");
         return;
     }
+    char overrides[PATH_MAX + 32] = "";
+    if (i->is_member && pki_exists(i->machine.root, OVERRIDES)) {
+        (void)snprintf(overrides, sizeof overrides, ". '%s/" OVERRIDES "'; ",
+                       i->machine.root);
+    }
     (void)printf("This machine does not run systemd. Start the %s with:\n  "
-                 "(set -a; . '%s/%s'; exec '%s' %s)\n",
+                 "(set -a; . '%s/%s'; %sexec '%s' %s)\n",
                  i->is_member ? "server" : "mount", i->machine.etc,
-                 i->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS, child_self(),
+                 i->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS, overrides,
+                 child_self(),
                  i->is_member ? "server"
                               : "mount -f --pki-dir \"$KEELFS_PKI_DIR\" -o "
                                 "\"$KEELFS_MOUNT_OPTIONS\" \"$KEELFS_MOUNT\"");

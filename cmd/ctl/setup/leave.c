@@ -6,6 +6,8 @@
 #include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "admin/enroll/enroll.h"
@@ -100,33 +102,54 @@ static void leave_cluster(const struct machine *m, const struct buf *settings,
     buf_fini(&own);
 }
 
-static void keep_data(const char *data, int64_t until_ns)
+/* Renames a directory that is not empty, and returns whether it has done so. If
+ * `path` is a link, an empty directory takes the place of its target. */
+static bool set_aside(const char *what, const char *path, struct buf *ret_name)
 {
-    struct buf aside = {0};
-    while (enroll_is_running(data)) { /* a removed member stops by itself */
+    char real[PATH_MAX];
+    struct stat link;
+    if (machine_is_empty(path) || realpath(path, real) == NULL) {
+        return false;
+    }
+    buf_printf(ret_name, "%s.left-%" PRId64, real, pki_now_s());
+    if (rename(real, fields_text(ret_name)) != 0) {
+        (void)printf("The member's %s directory %s could not be renamed "
+                     "(%s); move its contents elsewhere before this machine "
+                     "joins a cluster again.\n",
+                     what, path, strerror(errno));
+        return false;
+    }
+    if (lstat(path, &link) == 0) {
+        machine_make_directory(real, 0700);
+    }
+    (void)printf("The member's %s is now in %s; delete that directory "
+                 "when you no longer need the data.\n",
+                 what, fields_text(ret_name));
+    return true;
+}
+
+static void keep_data(const struct machine *m, int64_t until_ns)
+{
+    char link[PATH_MAX];
+    struct buf data = {0}, wal = {0};
+    while (enroll_is_running(m->data)) { /* a removed member stops by itself */
         if (loop_now_ns() > until_ns) {
             ctl_fail(CTL_ERROR,
                      "a keelfs server still uses the data directory '%s': stop "
                      "the server, then run this command again",
-                     data);
+                     m->data);
         }
         machine_sleep_ms(RETRY_MS);
     }
-    if (machine_is_empty(data)) {
-        return;
+    const bool is_moved = set_aside("data", m->data, &data);
+    (void)pki_path(is_moved ? fields_text(&data) : m->data, "wal", link);
+    /* The old data must not lead to the WAL of this machine's next member. */
+    if (m->wal[0] != '\0' && set_aside("WAL", m->wal, &wal) &&
+        unlink(link) == 0 && symlink(fields_text(&wal), link) != 0) {
+        ctl_warn("cannot create the link '%s': %s", link, strerror(errno));
     }
-    buf_printf(&aside, "%s.left-%" PRId64, data, pki_now_s());
-    if (rename(data, fields_text(&aside)) == 0) {
-        (void)printf("The member's data is now in %s; delete that directory "
-                     "when you no longer need the data.\n",
-                     fields_text(&aside));
-    } else {
-        (void)printf("The member's data directory %s could not be renamed "
-                     "(%s); move its contents elsewhere before this machine "
-                     "joins a cluster again.\n",
-                     data, strerror(errno));
-    }
-    buf_fini(&aside);
+    buf_fini(&data);
+    buf_fini(&wal);
 }
 
 /* Deletes the mount's cache file, which holds the prefix's values
@@ -214,8 +237,7 @@ int ctl_leave(const struct args *a)
         ctl_fail(CTL_ERROR, "cannot change '%s': %s; run as root", m.etc,
                  strerror(errno));
     }
-    (void)settings_read(m.etc, m.is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
-                        &settings);
+    (void)settings_read(&m, SETTINGS_EFFECTIVE, &settings);
     if (has_joined && !is_forced) {
         original_check(&m);
         leave_cluster(&m, &settings, loop_now_ns() + timeout_ns);
@@ -231,8 +253,8 @@ int ctl_leave(const struct args *a)
         guard_remove(&m, unit);
     }
     if (m.is_member) {
-        keep_data(fields_get(&settings, "ETCD_DATA_DIR"),
-                  is_forced ? 0 : loop_now_ns() + timeout_ns);
+        settings_find_directories(&m);
+        keep_data(&m, is_forced ? 0 : loop_now_ns() + timeout_ns);
     } else if (m.is_mount) {
         if (!m.has_systemd) {
             fs_detach(fields_get(&settings, "KEELFS_MOUNT"));

@@ -128,38 +128,6 @@ void machine_sleep_ms(int64_t ms)
     (void)nanosleep(&(struct timespec){ms / 1000, ms % 1000 * 1000000}, NULL);
 }
 
-/* --- settings, in the syntax that sh and systemd share --- */
-
-bool settings_read(const char *dir, const char *name, struct buf *ret)
-{
-    struct buf file = {0};
-    const bool is_read = pki_read(dir, name, &file, NULL) == ST_OK;
-    char *rest = is_read ? (char *)file.data : NULL, *value;
-    while ((value = strsep(&rest, "\r\n")) != NULL) {
-        value += strspn(value, " \t");
-        const char *variable = strsep(&value, "=");
-        if (value == NULL || variable[0] == '#') {
-            continue;
-        }
-        const bool is_quoted = value[0] == '\'' || value[0] == '"';
-        const char *end = value[0] == '\'' ? "'" : is_quoted ? "\"" : " \t";
-        value += is_quoted;
-        value[strcspn(value, end)] = '\0';
-        fields_set(ret, variable, value);
-    }
-    buf_fini(&file);
-    return is_read;
-}
-
-void settings_add(struct buf *text, const char *name, const char *value)
-{
-    if (strpbrk(value, "'\r\n") != NULL) {
-        ctl_fail(CTL_BAD_ARGS, "%s cannot contain a quote or a newline: %s",
-                 name, value);
-    }
-    buf_printf(text, "%s='%s'\n", name, value);
-}
-
 /* --- this machine's ID, and requests to its member --- */
 
 void machine_id(const char *pki, char ret[PKI_ID_SIZE])
@@ -196,7 +164,7 @@ enum status machine_request(const struct machine *m, const char *operation,
                             struct fault *reterr)
 {
     struct buf settings = {0}, address = {0};
-    if (!settings_read(m->etc, MEMBER_SETTINGS, &settings) ||
+    if (!settings_read(m, SETTINGS_EFFECTIVE, &settings) ||
         !pki_write_enrollment(
             fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"),
             &address)) {
@@ -225,8 +193,7 @@ const char *machine_own_name(struct arena *arena)
     struct machine m;
     machine_open(&m);
     (void)gethostname(host, sizeof host - 1);
-    (void)settings_read(m.etc, m.is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
-                        &joined);
+    (void)settings_read(&m, SETTINGS_JOINED, &joined);
     const char *name =
         fields_get(&joined, m.is_member ? "ETCD_NAME" : "KEELFS_MACHINE");
     name = arena_text(arena, bytes_of(name[0] != '\0' ? name : host));

@@ -15,6 +15,7 @@
 #define MEMBER_SETTINGS "member.env"
 #define MOUNT_SETTINGS  "mount.env"
 #define CLIENT_SETTINGS "client.env"
+#define OVERRIDES       "etc/default/keelfs" /* below the root */
 /* A marker file in the PKI directory: an unfinished command created the other
  * files there, so they may be replaced. */
 #define UNFINISHED "unfinished"
@@ -24,6 +25,7 @@
 struct machine {
     char root[PATH_MAX]; /* "" if KEELFS_ROOT is not set */
     char etc[PATH_MAX], pki[PATH_MAX], data[PATH_MAX];
+    char wal[PATH_MAX]; /* "" unless the WAL is outside the data directory */
     /* $KEELFS_STATE_DIR if the other paths are inside it, or else "". */
     char state[PATH_MAX];
     bool is_member, is_mount, has_systemd;
@@ -45,10 +47,32 @@ void machine_make_directory(const char *path, mode_t mode);
 bool machine_is_empty(const char *dir);
 void machine_sleep_ms(int64_t ms);
 
-/* Reads NAME=VALUE lines as fields. Returns false if the file cannot be
- * read. */
-bool settings_read(const char *dir, const char *name, struct buf *ret);
+/* --- settings.c, the only reader of the settings files --- */
+
+enum settings_view {
+    /* As the service sees them: with /etc/default/keelfs, a container's
+       variables, and the directories and addresses in ETCD_CONFIG_FILE. */
+    SETTINGS_EFFECTIVE,
+    SETTINGS_JOINED, /* only member.env or mount.env */
+    SETTINGS_CLIENT
+};
+/* Reads the settings as fields. Returns false if the file that `init` or `join`
+ * writes cannot be read. */
+bool settings_read(const struct machine *m, enum settings_view view,
+                   struct buf *ret);
+/* Replaces the defaults in m->data and m->wal with the effective directories.
+ */
+void settings_find_directories(struct machine *m);
+/* Returns the NAME=VALUE in /etc/default/keelfs whose name matches the extended
+ * pattern, or NULL. The result is valid until the next call. */
+const char *settings_override(const struct machine *m, const char *pattern);
+/* Sets these fields in a file of m->etc, and keeps its other lines. */
+enum status settings_change(const struct machine *m, const char *file,
+                            const struct buf *changes,
+                            struct fault *reterr) MUST_USE;
 void settings_add(struct buf *text, const char *name, const char *value);
+
+/* --- this machine's ID, and requests to its member --- */
 
 /* Reads the machine's ID from its certificate; "" if it has no certificate. */
 void machine_id(const char *pki, char ret[PKI_ID_SIZE]);

@@ -4,7 +4,6 @@
 
 #include "cmd/ctl/setup/mount_access.h"
 
-#include <inttypes.h>
 #include <stdlib.h>
 
 #include "cmd/ctl/setup/machine.h"
@@ -63,29 +62,6 @@ static void ask_all(const char *dir, struct buf *grant)
     buf_fini(&request);
 }
 
-static enum status rewrite(const char *etc, const char *options,
-                           int64_t version, struct fault *reterr)
-{
-    struct buf file = {0}, text = {0};
-    enum status st = pki_read(etc, MOUNT_SETTINGS, &file, reterr);
-    char *rest = st == ST_OK ? (char *)file.data : NULL, *line;
-    while ((line = strsep(&rest, "\n")) != NULL && (rest != NULL || *line)) {
-        const struct bytes word = bytes_of(line + strspn(line, " \t"));
-        if (!bytes_starts_with(word, bytes_of(OPTIONS "=")) &&
-            !bytes_starts_with(word, bytes_of(VERSION "="))) {
-            buf_printf(&text, "%s\n", line);
-        }
-    }
-    buf_printf(&text, OPTIONS "='%s'\n" VERSION "='%" PRId64 "'\n", options,
-               version);
-    if (st == ST_OK) {
-        st = pki_update(etc, MOUNT_SETTINGS, 0644, buf_bytes(&text), reterr);
-    }
-    buf_fini(&file);
-    buf_fini(&text);
-    return st;
-}
-
 enum status mount_access_follow(const char *dir, const struct buf *response,
                                 struct fault *reterr)
 {
@@ -98,7 +74,8 @@ enum status mount_access_follow(const char *dir, const struct buf *response,
     }
     machine_open(&m);
     buf_append(&grant, buf_bytes(response));
-    const bool is_ours = settings_read(m.etc, MOUNT_SETTINGS, &settings) &&
+    const bool is_ours = m.is_mount &&
+                         settings_read(&m, SETTINGS_JOINED, &settings) &&
                          fields_has(&settings, "KEELFS_PKI_DIR", dir);
     /* A member of 0.4.0 sends the prefix and the kind, but not their number. */
     if (is_ours && fields_has(&grant, "access", "") &&
@@ -107,9 +84,12 @@ enum status mount_access_follow(const char *dir, const struct buf *response,
     }
     const int64_t version = fields_number(&grant, "access");
     if (is_ours && version > fields_number(&settings, VERSION) &&
-        pki_is_prefix(fields_get(&grant, "prefix")) &&
-        strchr(merge(&grant, &settings, &options), '\'') == NULL) {
-        st = rewrite(m.etc, fields_text(&options), version, reterr);
+        pki_is_prefix(fields_get(&grant, "prefix"))) {
+        struct buf changes = {0};
+        fields_set(&changes, OPTIONS, merge(&grant, &settings, &options));
+        fields_set_number(&changes, VERSION, version);
+        st = settings_change(&m, MOUNT_SETTINGS, &changes, reterr);
+        buf_fini(&changes);
         if (st == ST_OK &&
             fields_has(&settings, OPTIONS, fields_text(&options))) {
             st = ST_NOT_FOUND;

@@ -49,19 +49,16 @@ static struct place read_place(const struct machine *m,
                                const struct buf *settings)
 {
     struct peer_addresses urls;
-    struct buf overrides = {0};
     struct place p;
     struct fault why;
-    (void)settings_read(m->root, "etc/default/keelfs", &overrides);
     for (size_t i = 0; i < count_of(url_settings); i++) {
-        if (!fields_has(&overrides, url_settings[i], "")) {
+        if (settings_override(m, url_settings[i]) != NULL) {
             ctl_fail(CTL_ERROR,
                      "'%s/etc/default/keelfs' overrides %s: move that line to "
                      "'%s/%s', then run this command again",
                      m->root, url_settings[i], m->etc, MEMBER_SETTINGS);
         }
     }
-    buf_fini(&overrides);
     if (peer_addresses_parse(
             fields_get(settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &urls,
             &why) != ST_OK) {
@@ -97,38 +94,26 @@ static void move_urls(char *urls, const struct place *from,
     }
 }
 
-static void move_settings(const struct machine *m, const char *name,
-                          mode_t mode, const struct place *from,
-                          const struct place *to)
+static void move_settings(const struct machine *m, enum settings_view view,
+                          const struct place *from, const struct place *to)
 {
-    struct buf file = {0}, settings = {0}, text = {0}, urls = {0};
+    struct buf settings = {0}, changes = {0}, urls = {0};
     struct fault why;
-    machine_check(pki_read(m->etc, name, &file, &why), &why);
-    (void)settings_read(m->etc, name, &settings);
-    char *rest = (char *)file.data, *line;
-    while ((line = strsep(&rest, "\n")) != NULL && (rest != NULL || *line)) {
-        const char *word = line + strspn(line, " \t"), *variable = NULL;
-        for (size_t i = 0; i < count_of(url_settings); i++) {
-            const size_t size = strlen(url_settings[i]);
-            if (strncmp(word, url_settings[i], size) == 0 &&
-                word[size] == '=') {
-                variable = url_settings[i];
-            }
-        }
-        if (variable == NULL) {
-            buf_printf(&text, "%s\n", line);
-            continue;
-        }
-        char *old = strdup(fields_get(&settings, variable));
+    (void)settings_read(m, view, &settings);
+    for (size_t i = 0; i < count_of(url_settings); i++) {
+        char *old = strdup(fields_get(&settings, url_settings[i]));
         buf_clear(&urls);
         move_urls(old, from, to, &urls);
-        settings_add(&text, variable, fields_text(&urls));
+        fields_set(&changes, url_settings[i], fields_text(&urls));
         free(old);
     }
-    machine_write(m->etc, name, mode, fields_text(&text));
-    buf_fini(&file);
+    machine_check(settings_change(m,
+                                  view == SETTINGS_CLIENT ? CLIENT_SETTINGS
+                                                          : MEMBER_SETTINGS,
+                                  &changes, &why),
+                  &why);
     buf_fini(&settings);
-    buf_fini(&text);
+    buf_fini(&changes);
     buf_fini(&urls);
 }
 
@@ -282,9 +267,8 @@ static void move_member(const struct machine *m, const struct args *a,
     struct buf settings = {0}, members = {0}, address = {0};
     struct fault why;
     machine_check(pki_read(m->pki, PKI_MEMBERS, &members, &why), &why);
-    (void)settings_read(m->etc, MEMBER_SETTINGS, &settings);
+    (void)settings_read(m, SETTINGS_EFFECTIVE, &settings);
     const struct place from = read_place(m, &settings);
-    (void)settings_read(m->root, "etc/default/keelfs", &settings);
     const char *data = fields_get(&settings, "ETCD_DATA_DIR");
     if (machine_is_empty(data)) {
         ctl_fail(CTL_ERROR,
@@ -311,8 +295,8 @@ static void move_member(const struct machine *m, const struct args *a,
     }
     /* Write the member's settings last: the old address is read from them, so
      * an interrupted move can be repeated. */
-    move_settings(m, CLIENT_SETTINGS, 0600, &from, &to);
-    move_settings(m, MEMBER_SETTINGS, 0644, &from, &to);
+    move_settings(m, SETTINGS_CLIENT, &from, &to);
+    move_settings(m, SETTINGS_JOINED, &from, &to);
     (void)printf("This member's address is %s, with the ports %" PRId64
                  " to %" PRId64 ".\n",
                  to.host, to.port, to.port + 2);

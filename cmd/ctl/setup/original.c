@@ -18,11 +18,10 @@ static void ask_original(const struct machine *m, const char *id,
 {
     struct buf settings = {0}, addresses = {0};
     struct fault why;
-    (void)settings_read(m->etc, MEMBER_SETTINGS, &settings);
+    (void)settings_read(m, SETTINGS_EFFECTIVE, &settings);
     (void)pki_write_enrollment(
         fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &addresses);
     buf_printf(&addresses, ",%s", members);
-    (void)settings_read(m->root, "etc/default/keelfs", &settings);
     machine_check(pki_find_original(
                       m->pki, id, fields_text(&addresses),
                       enroll_is_running(fields_get(&settings, "ETCD_DATA_DIR")),

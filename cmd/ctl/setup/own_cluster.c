@@ -19,7 +19,7 @@
 static void list_own_endpoints(const struct machine *m, struct buf *to)
 {
     struct buf settings = {0}, listed = {0};
-    (void)settings_read(m->etc, MEMBER_SETTINGS, &settings);
+    (void)settings_read(m, SETTINGS_EFFECTIVE, &settings);
     buf_puts(to, fields_get(&settings, "ETCD_ADVERTISE_CLIENT_URLS"));
     if (pki_read(m->pki, PKI_ENDPOINTS, &listed, NULL) == ST_OK) {
         buf_printf(to, ",%s", fields_text(&listed));

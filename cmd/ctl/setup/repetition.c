@@ -70,8 +70,7 @@ void repetition_warn(const struct install *i, const struct args *a)
 {
     struct buf settings = {0};
     const struct machine *m = &i->machine;
-    (void)settings_read(m->etc, m->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
-                        &settings);
+    (void)settings_read(m, SETTINGS_JOINED, &settings);
     compare(a, "mount", i->mount, fields_get(&settings, "KEELFS_MOUNT"), EDIT);
     if (i->is_member) {
         compare_member(i, a, &settings);

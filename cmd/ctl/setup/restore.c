@@ -17,6 +17,7 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/init.h"
 #include "cmd/ctl/setup/recovery_key.h"
+#include "cmd/server/wal_dir.h"
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
 
@@ -66,14 +67,13 @@ static void use_settings(struct install *i, const struct args *a,
     struct buf all = {0};
     struct peer_address url;
     struct fault why;
-    (void)settings_read(m->etc, MEMBER_SETTINGS, &all);
+    (void)settings_read(m, SETTINGS_EFFECTIVE, &all);
     const char *name = fields_get(&all, "ETCD_NAME");
-    const char *data = fields_get(&all, "ETCD_DATA_DIR");
-    if (!pki_is_name(name) || data[0] != '/' ||
+    if (!pki_is_name(name) ||
         peer_address_parse(fields_get(&all, "ETCD_INITIAL_ADVERTISE_PEER_URLS"),
                            &url, &why) != ST_OK) {
         ctl_fail(CTL_ERROR,
-                 "cannot read this member's name, data directory and address "
+                 "cannot read this member's name and address "
                  "from '%s/%s': run as root, or move that file away",
                  m->etc, MEMBER_SETTINGS);
     }
@@ -89,7 +89,6 @@ static void use_settings(struct install *i, const struct args *a,
                  m->etc, MEMBER_SETTINGS);
     }
     (void)snprintf(i->name, sizeof i->name, "%s", name);
-    (void)snprintf(m->data, sizeof m->data, "%s", data);
     (void)snprintf(ret_host, NI_MAXHOST, "%s", url.host);
     i->host = ret_host;
     i->port = port;
@@ -214,25 +213,13 @@ static void print_result(const struct install *i, const struct restoration *r)
 static void update_settings(const struct machine *m,
                             const struct restoration *r)
 {
-    struct buf old = {0}, text = {0}, cluster = {0};
+    struct buf changes = {0}, cluster = {0};
     struct fault why;
-    machine_check(pki_read(m->etc, MEMBER_SETTINGS, &old, &why), &why);
-    char *rest = (char *)old.data, *line;
-    while ((line = strsep(&rest, "\n")) != NULL) {
-        const struct bytes setting = bytes_of(line + strspn(line, " \t"));
-        if (!bytes_starts_with(setting, bytes_of("ETCD_INITIAL_CLUSTER=")) &&
-            !bytes_starts_with(setting,
-                               bytes_of("ETCD_INITIAL_CLUSTER_STATE=")) &&
-            (rest != NULL || line[0] != '\0')) {
-            buf_printf(&text, "%s\n", line);
-        }
-    }
     buf_printf(&cluster, "%s=%s", r->name, r->peer_url);
-    settings_add(&text, "ETCD_INITIAL_CLUSTER", fields_text(&cluster));
-    settings_add(&text, "ETCD_INITIAL_CLUSTER_STATE", "new");
-    machine_write(m->etc, MEMBER_SETTINGS, 0644, fields_text(&text));
-    buf_fini(&old);
-    buf_fini(&text);
+    fields_set(&changes, "ETCD_INITIAL_CLUSTER", fields_text(&cluster));
+    fields_set(&changes, "ETCD_INITIAL_CLUSTER_STATE", "new");
+    machine_check(settings_change(m, MEMBER_SETTINGS, &changes, &why), &why);
+    buf_fini(&changes);
     buf_fini(&cluster);
 }
 
@@ -289,6 +276,9 @@ int ctl_restore(const struct args *a)
     progress_end();
     machine_check(st, &why);
     write_files(&i, &r, args_ms(a, "cert-lifetime") / 1000);
+    if (i.machine.wal[0] != '\0') {
+        machine_check(wal_dir_move(i.machine.data, i.machine.wal, &why), &why);
+    }
     pki_ca_free(r.ca);
     buf_fini(&r.services);
     buf_fini(&url);

@@ -51,32 +51,32 @@ static void export_settings(const struct buf *settings)
 
 /* A new container has a new IP address, and its name may still resolve to the
  * old one. */
-static void listen_everywhere(struct buf *settings, const char *name)
+static void listen_everywhere(const struct machine *m, struct buf *settings,
+                              const char *name)
 {
     const char *port = strrchr(fields_get(settings, name), ':');
     struct buf url = {0};
-    if (port != NULL) {
+    if (port != NULL && settings_override(m, name) == NULL) {
         buf_printf(&url, "https://0.0.0.0%s", port);
         fields_set(settings, name, fields_text(&url));
     }
     buf_fini(&url);
 }
 
-static void read_settings(const struct machine *m, const char *file,
-                          struct buf *ret)
+static void read_settings(const struct machine *m, struct buf *ret)
 {
-    if (!settings_read(m->etc, file, ret)) {
+    if (!settings_read(m, SETTINGS_EFFECTIVE, ret)) {
         ctl_fail(
             CTL_ERROR,
             "cannot read '%s/%s': run as the user that set this machine up",
-            m->etc, file);
+            m->etc, m->is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS);
     }
 }
 
 static _Noreturn void start_mount(const struct machine *m)
 {
     struct buf settings = {0};
-    read_settings(m, MOUNT_SETTINGS, &settings);
+    read_settings(m, &settings);
     export_settings(&settings);
     become((const char *[]){program_invocation_name, "mount", "-f", "--pki-dir",
                             variable("KEELFS_PKI_DIR"), "-o",
@@ -107,13 +107,11 @@ static void prepare_member(const struct machine *m)
 {
     struct buf settings = {0};
     waiting_finish(m);
-    read_settings(m, MEMBER_SETTINGS, &settings);
+    read_settings(m, &settings);
     if (variable(ROSTER_MEMBERS)[0] != '\0') {
-        listen_everywhere(&settings, "ETCD_LISTEN_CLIENT_URLS");
-        listen_everywhere(&settings, "ETCD_LISTEN_PEER_URLS");
+        listen_everywhere(m, &settings, "ETCD_LISTEN_CLIENT_URLS");
+        listen_everywhere(m, &settings, "ETCD_LISTEN_PEER_URLS");
     }
-    (void)settings_read(m->root, "etc/default/keelfs",
-                        &settings); /* optional */
     choose_data_dir(fields_get(&settings, "ETCD_DATA_DIR"));
     export_settings(&settings);
     buf_fini(&settings);

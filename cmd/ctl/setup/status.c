@@ -203,8 +203,7 @@ void status_collect(const struct args *a, struct overview *ret)
                  "join'; to check another cluster, run 'keelfs endpoint health "
                  "--cluster', or read .keelfs/health in its mount");
     }
-    if (!settings_read(m.etc, m.is_member ? MEMBER_SETTINGS : MOUNT_SETTINGS,
-                       &settings) ||
+    if (!settings_read(&m, SETTINGS_EFFECTIVE, &settings) ||
         access(pki_path(m.pki, PKI_KEY, key), R_OK) != 0) {
         ctl_fail(STATUS_UNKNOWN,
                  "cannot read this machine's files in '%s': %s; run this "
@@ -215,7 +214,6 @@ void status_collect(const struct args *a, struct overview *ret)
                      fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"),
                      timeout_ms, ret);
     if (m.is_member) {
-        (void)settings_read(m.root, "etc/default/keelfs", &settings);
         check_member(&m, &settings, timeout_ms, ret);
     } else if (ret->state != CLUSTER_REFUSES) {
         check_mount(&m, fields_get(&settings, "KEELFS_MOUNT"), timeout_ms, ret);

@@ -1,0 +1,159 @@
+/* Reads and changes a machine's settings files; see machine.h. */
+
+#include <fnmatch.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "cmd/common/container.h"
+#include "cmd/ctl/message.h"
+#include "cmd/ctl/setup/machine.h"
+#include "cmd/server/options/paths.h"
+#include "cmd/server/options/server_flags.h"
+#include "lib/base/text.h"
+#include "lib/pki/env_file.h"
+#include "lib/pki/records.h"
+
+static bool read_file(const char *dir, const char *name, struct buf *ret)
+{
+    struct buf text = {0};
+    const bool is_read = pki_read(dir, name, &text, NULL) == ST_OK;
+    env_file_parse(is_read ? fields_text(&text) : "", ret);
+    buf_fini(&text);
+    return is_read;
+}
+
+/* Adds the container's variables. Images before 0.5.0 ignored ETCD_DATA_DIR, so
+ * it does not count if only the directory in the settings has data. */
+static void add_variables(struct buf *all)
+{
+    char room[PATH_MAX];
+    for (char **v = environ; *v != NULL; v++) {
+        char *value = strdup(*v), *name = strsep(&value, "=");
+        if (value != NULL &&
+            (strcmp(name, "ETCD_DATA_DIR") != 0 ||
+             (value[0] != '\0' &&
+              (container_has_data(container_data_dir(value, room)) ||
+               !container_has_data(fields_get(all, name)))))) {
+            fields_set(all, name, value);
+        }
+        free(name);
+    }
+}
+
+/* A file that cannot be read is left for the server to report. */
+static void add_config_file(struct buf *all)
+{
+    char variable[64], *path = strdup(fields_get(all, "ETCD_CONFIG_FILE"));
+    struct flags f;
+    struct fault unused;
+    flags_init(&f, server_flags, server_flags_count);
+    const bool is_read =
+        path[0] != '\0' && flags_read_file(&f, path, &unused) == ST_OK;
+    for (size_t i = 0; is_read && i < f.count; i++) {
+        const char *name = f.table[i].name;
+        if (fnmatch("@(data-dir|wal-dir|*advertise-*-urls)", name,
+                    FNM_EXTMATCH) == 0 &&
+            flags_given(&f, name)) {
+            (void)flag_variable(&f.table[i], variable, sizeof variable);
+            fields_set(all, variable, flags_text(&f, name));
+        }
+    }
+    flags_fini(&f);
+    free(path);
+}
+
+bool settings_read(const struct machine *m, enum settings_view view,
+                   struct buf *ret)
+{
+    const bool is_mount = m->is_mount && !m->is_member;
+    const bool is_read = read_file(m->etc,
+                                   view == SETTINGS_CLIENT ? CLIENT_SETTINGS
+                                   : is_mount              ? MOUNT_SETTINGS
+                                                           : MEMBER_SETTINGS,
+                                   ret);
+    if (view != SETTINGS_EFFECTIVE) {
+        return is_read;
+    }
+    if (!is_mount) {
+        (void)read_file(m->root, OVERRIDES, ret);
+    }
+    if (getenv(CONTAINER_STATE_DIR) != NULL) {
+        add_variables(ret);
+    }
+    add_config_file(ret);
+    return is_read;
+}
+
+/* systemd runs the service in the root directory. */
+static void resolve(const struct machine *m, const char *dir,
+                    char ret[PATH_MAX])
+{
+    char room[PATH_MAX];
+    struct fault why;
+    if (dir[0] == '/') {
+        (void)snprintf(ret, PATH_MAX, "%s", dir);
+    } else if (dir[0] != '\0') {
+        dir = getenv(CONTAINER_STATE_DIR) != NULL
+                  ? container_data_dir(dir, room)
+                  : pki_path(m->root, dir, room);
+        machine_check(paths_resolve(dir, ret, PATH_MAX, &why), &why);
+    }
+}
+
+void settings_find_directories(struct machine *m)
+{
+    char data[PATH_MAX], wal[PATH_MAX];
+    struct buf all = {0};
+    (void)settings_read(m, SETTINGS_EFFECTIVE, &all);
+    resolve(m, fields_get(&all, "ETCD_DATA_DIR"), m->data);
+    /* Without the setting, the server follows the link DATA/wal. */
+    if (realpath(pki_path(m->data, "wal", wal), m->wal) == NULL) {
+        m->wal[0] = '\0';
+    }
+    resolve(m, fields_get(&all, "ETCD_WAL_DIR"), m->wal);
+    if (paths_resolve(m->data, data, sizeof data, NULL) != ST_OK ||
+        paths_resolve(m->wal, wal, sizeof wal, NULL) != ST_OK ||
+        paths_is_below(wal, data)) {
+        m->wal[0] = '\0';
+    }
+    buf_fini(&all);
+}
+
+const char *settings_override(const struct machine *m, const char *pattern)
+{
+    static struct buf all;
+    char full[256];
+    (void)snprintf(full, sizeof full, "@(%s)=?*", pattern);
+    buf_clear(&all);
+    (void)read_file(m->root, OVERRIDES, &all);
+    registry_each (setting, &all) {
+        if (fnmatch(full, setting, FNM_EXTMATCH) == 0) {
+            return setting;
+        }
+    }
+    return NULL;
+}
+
+enum status settings_change(const struct machine *m, const char *file,
+                            const struct buf *changes, struct fault *reterr)
+{
+    struct buf old = {0}, text = {0};
+    enum status st = pki_read(m->etc, file, &old, reterr);
+    if (st == ST_OK) {
+        env_file_change(fields_text(&old), changes, &text);
+        st = pki_update(m->etc, file, 0600, buf_bytes(&text), reterr);
+    }
+    buf_fini(&old);
+    buf_fini(&text);
+    return st;
+}
+
+void settings_add(struct buf *text, const char *name, const char *value)
+{
+    if (strpbrk(value, "'\r\n") != NULL) {
+        ctl_fail(CTL_BAD_ARGS, "%s cannot contain a quote or a newline: %s",
+                 name, value);
+    }
+    buf_printf(text, "%s='%s'\n", name, value);
+}
