@@ -19,7 +19,8 @@ This page lists every command and flag. `keelfs help COMMAND` and `man keelfs` s
 
 - **Values.** A TIME is a duration such as `500ms`, `1h30m` or `7d`. A SIZE is a number of bytes, or has a unit: \
 `8GiB` and `8G` are powers of 1024, and `8GB` is a power of 1000.
-- **Flags that do not apply** cause a warning on standard error. Environment variables cause none.
+- **Order.** Flags may also precede the command. Flags without a command start a server.
+- **Flags and arguments that do not apply** cause a warning on standard error. Environment variables cause none.
 - **Clusters.** `status`, `move`, `leave`, `token`, `machine`, `cert`, `ca` and `recovery-key` act on the cluster of \
 the machine that runs them, with that machine's certificate. If `--endpoints` or `ETCDCTL_ENDPOINTS` names another \
 cluster, or one that cannot be identified, they do nothing and exit with status 3.

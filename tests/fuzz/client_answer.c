@@ -2,9 +2,12 @@
  * what. What is read is there, all of it, and as much as was asked for. */
 
 #include "client/message.h"
+
+#include "client/address_book.h"
 #include "lib/base/must.h"
 #include "lib/proto/kv_response.h"
 #include "tests/fuzz/fuzz.h"
+#include <stdlib.h>
 
 #define ALL_KEYS                                                               \
     {                                                                          \
@@ -95,8 +98,19 @@ static void read_members(struct arena *a, struct bytes answer)
     }
 }
 
+static void learn_members(struct bytes response)
+{
+    struct address_book book = {.given = "a:1"};
+    (void)address_book_learn(&book, "a:1", response);
+    struct address_order order = address_book_order(&book, NULL, NULL);
+    must(strcmp(order.endpoints[0], "a:1") == 0);
+    address_order_fini(&order);
+    free(book.learned);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    learn_members((struct bytes){data, size});
     struct fuzz_input in = {{data, size}};
     const uint8_t which = fuzz_byte(&in) % 11;
     struct arena a = {0};

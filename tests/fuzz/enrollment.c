@@ -3,6 +3,7 @@
 
 #include "lib/base/text.h"
 #include "lib/pki/certificates.h"
+#include "lib/pki/env_file.h"
 #include "lib/pki/fields.h"
 #include "lib/pki/recovery.h"
 #include "lib/pki/sealed.h"
@@ -111,8 +112,26 @@ static void use_as_sealed(struct bytes input)
     buf_fini(&opened);
 }
 
+/* Any value that is written to a settings file is read back unchanged. */
+static void settings(struct bytes input)
+{
+    struct buf text = {0}, changes = {0}, file = {0}, fields = {0};
+    buf_append(&text, input);
+    fields_set(&changes, "A", fields_text(&text));
+    env_file_change("", &changes, &file);
+    env_file_parse(fields_text(&file), &fields);
+    must(fields_has(&fields, "A", fields_text(&text)));
+    env_file_parse(fields_text(&text), &fields);
+    env_file_change(fields_text(&text), &changes, &file);
+    buf_fini(&text);
+    buf_fini(&changes);
+    buf_fini(&file);
+    buf_fini(&fields);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+    settings((struct bytes){data, size});
     const struct bytes input = {data, size};
     char name[PKI_NAME_SIZE];
     struct buf fields = {0}, text = {0};

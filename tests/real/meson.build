@@ -69,6 +69,8 @@ real_tests = {
   'fs/remote_cache': [900, []],
   'fs/remote_faults': [400, []],
   'ops/ctl': [900, []],
+  'ops/following': [700, []],
+  'ops/settings': [500, []],
   'ops/commands': [300, []],
   'ops/mirror': [1200, []],
   'ops/join': [500, []],

@@ -7,6 +7,8 @@ import sys
 import tidy
 
 NOTES = re.compile(r"\b(TODO|FIXME|XXX)\b")
+READS_SETTINGS = re.compile(r"\b(?!settings_read)\w*(read|open)\w*\([^;{&]*"
+                            r"((MEMBER|MOUNT|CLIENT)_SETTINGS|OVERRIDES|\.env\"|default/keelfs\")")
 
 
 def calls(root, table, files):
@@ -29,6 +31,8 @@ def callers(root, table):
     problems = []
     for path in tidy.sources(root, table.folders):
         code = tidy.without_comments_and_strings(tidy.text_of(root, path))
+        if READS_SETTINGS.search(tidy.text_of(root, path)):
+            code += " env_file_parse()"
         for name in sorted(table.callers.keys() & call.findall(code)):
             if path not in table.callers[name]:
                 problems.append(f"{path}: {name}(): use {table.callers[name][0]}")

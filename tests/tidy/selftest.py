@@ -32,6 +32,7 @@ pure base : abort
 pure base except : disk.c
 banned strcpy : no bound
 callers fork : base/child.c
+callers env_file_parse : base/settings.c
 banned time : a clock is an input
 exempt tests/support/test.c time : the seed
 """
@@ -126,6 +127,8 @@ PLANTED = [
      "void f(char *a)\n{\n    strcpy(a, a);\n}\n", "raft/a.c:3: strcpy(): no bound"),
     ("words", "a reserved call in another file", "raft/a.c",
      "int x = fork();\n", "raft/a.c: fork(): use base/child.c"),
+    ("words", "a second reader of the settings", "raft/a.c",
+     "int x = pki_read(etc, MEMBER_SETTINGS, &text);\n", "use base/settings.c"),
     ("words", "a banned call behind a space", "base/a.h",
      "int x = time (0);\n", "base/a.h:1: time(): a clock"),
     ("words", "a banned call in a test", "tests/raft/b_test.c",

@@ -455,7 +455,7 @@ def a_removed_member_is_recorded_until_its_ca_is_dropped(_):
     tokens = n1.init()
     n2.set_up("join", n1.address, tokens[0])  # it never starts
     contains(n3.set_up("join", n1.address, tokens[1], "--timeout", "0s", status=1), "keelfs machine remove")
-    contains(n3.set_up("join", n1.url, tokens[1], "--timeout", "0s", status=1), "it accepts 'keelfs join'")
+    contains(n3.set_up("join", n1.url, tokens[1], "--timeout", "0s", status=1), "accepts 'keelfs join'")
     n1.run("machine", "remove", "n2")
     for name, lifetime in (("long", "1h"), ("short", "10s")):
         n1.run("cert", "issue", "root", n1.root + "/" + name, "--lifetime", lifetime)
