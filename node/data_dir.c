@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -408,4 +409,49 @@ enum status data_dir_set_directories(const struct data_dir *d,
         st = fault_sys(reterr, errno, "cannot create '%s'", path);
     }
     return st == ST_OK ? disk_sync_directory(d->store, reterr) : st;
+}
+
+/* --- a history that differs from the cluster's --- */
+
+#define CONTRADICTED_NAME "/contradicted"
+
+bool data_dir_is_contradicted(const struct data_dir *d, uint64_t *ret_by)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof CONTRADICTED_NAME];
+    uint64_t unused;
+    struct fault fault;
+    (void)snprintf(path, sizeof path, "%s" CONTRADICTED_NAME, d->store);
+    *ret_by = 0;
+    const enum status st = read_mark(path, ret_by, &unused, &fault);
+    return st == ST_OK || st == ST_CORRUPT;
+}
+
+enum status data_dir_set_contradicted(const struct data_dir *d, uint64_t by,
+                                      struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof CONTRADICTED_NAME];
+    (void)snprintf(path, sizeof path, "%s" CONTRADICTED_NAME, d->store);
+    const enum status st = write_mark(path, by, 0, reterr);
+    return st == ST_OK ? disk_sync_directory(d->store, reterr) : st;
+}
+
+enum status data_dir_begin_history(const struct data_dir *d,
+                                   uint64_t cluster_id, uint64_t member_id,
+                                   struct directories *ret,
+                                   struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof CONTRADICTED_NAME];
+    struct buf encoded = {0};
+    uint64_t random = 0;
+    (void)snprintf(path, sizeof path, "%s" CONTRADICTED_NAME, d->store);
+    if (unlink(path) != 0 && errno != ENOENT) {
+        return fault_sys(reterr, errno, "cannot remove '%s'", path);
+    }
+    must(getrandom(&random, sizeof random, 0) == sizeof random);
+    *ret = directories_new(cluster_id, member_id, random, true);
+    directories_write(ret, &encoded);
+    const enum status st =
+        data_dir_set_directories(d, buf_bytes(&encoded), reterr);
+    buf_fini(&encoded);
+    return st;
 }

@@ -16,6 +16,8 @@
  *   DIR/store/cache-lease  see node/cache_record.h
  *   DIR/store/undone-adds  replica_undone_adds(), once that is not 0
  *   DIR/store/directories  the IDs of this directory and of the other members'
+ *   DIR/store/contradicted  other members have shown that this is not their
+ * data
  */
 #ifndef NODE_DATA_DIR_H
 #define NODE_DATA_DIR_H
@@ -94,5 +96,16 @@ enum status data_dir_directories(const struct data_dir *d,
 enum status data_dir_set_directories(const struct data_dir *d,
                                      struct bytes encoded,
                                      struct fault *reterr) MUST_USE;
+/* Gives the directory the new ID of a deliberately new history, and ends a
+ * contradiction. */
+enum status data_dir_begin_history(const struct data_dir *d,
+                                   uint64_t cluster_id, uint64_t member_id,
+                                   struct directories *ret,
+                                   struct fault *reterr) MUST_USE;
+
+/* Whether a member has contradicted this one (node/peer/admission.h). */
+bool data_dir_is_contradicted(const struct data_dir *d, uint64_t *ret_by);
+enum status data_dir_set_contradicted(const struct data_dir *d, uint64_t by,
+                                      struct fault *reterr) MUST_USE;
 
 #endif

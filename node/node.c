@@ -176,6 +176,21 @@ void node_was_removed(struct node *n)
     node_fail(n, ST_MEMBER_NOT_FOUND, &fault);
 }
 
+enum status node_describe_contradiction(uint64_t member, uint64_t by,
+                                        struct fault *reterr)
+{
+    return fault_set(
+        reterr, ST_INVALID,
+        "member %llx was in this cluster before, but member %llx shows that "
+        "its data was emptied or reset. Check --data-dir, and that its disk is "
+        "mounted. If the data is lost, move this directory away, run 'member "
+        "remove %llx' and 'member add', and start with "
+        "--initial-cluster-state=existing. To read what was written here, "
+        "start a copy with --force-new-cluster and other URLs",
+        (unsigned long long)member, (unsigned long long)by,
+        (unsigned long long)member);
+}
+
 /* --- starting and stopping --- */
 
 static void fetched(void *arg, uint64_t number)
@@ -316,5 +331,12 @@ void node_stop(struct node *n)
     node_stop_install(n);
     node_free_links(n);
     node_flush_finish(n);
+    /* Otherwise it would serve its own history after every restart. */
+    struct fault fault;
+    if (n->contradicted_by != 0 &&
+        data_dir_set_contradicted(&n->dir, n->contradicted_by, &fault) !=
+            ST_OK) {
+        log_error("%s; do not start this member again", fault.text);
+    }
     free_all(n);
 }

@@ -46,7 +46,8 @@ struct node_options {
     uint64_t proposals_max; /* waiting at once; beyond: ST_TOO_MANY */
     bool join;              /* the first start joins a cluster that is there */
     int64_t join_retry_ms;  /* while too few of its members respond; 0 */
-    bool force_new_cluster; /* the others are gone for good */
+    bool has_peer_urls; /* they are configured: a single member listens too */
+    bool force_new_cluster;            /* the others are gone for good */
     const char *advertise_peer_urls;   /* of this member, as others know it */
     const char *advertise_client_urls; /* likewise, for clients; "" */
     bool strict_reconfig; /* no change of members may cost the quorum; true */

@@ -108,12 +108,13 @@ struct node {
 
     struct data_dir dir;
     struct directories directories;
+    uint64_t contradicted_by; /* a member's ID, to be recorded at the stop */
     struct cache_record cache_record;
     struct store_options store_options;
     struct store *store;
     struct wal *wal;
     struct replica *replica;
-    struct peers *peers; /* NULL in a cluster of one, as these: */
+    struct peers *peers; /* NULL while the peer port is closed, as these: */
     struct sender *sender;
     struct receiver *receiver;
     struct buf hints;    /* node/peer/hints.c */
@@ -174,6 +175,9 @@ enum status node_outwait_read_leases(const struct node *n,
 int64_t node_new_read_lease_ns(const struct node *n, const struct store *state);
 /* promote.c: with each heartbeat interval. */
 void node_promote(struct node *n, int64_t now_ns);
+/* The error of a member that was emptied or reset. */
+enum status node_describe_contradiction(uint64_t member, uint64_t by,
+                                        struct fault *reterr);
 /* This member is none any more. */
 void node_was_removed(struct node *n);
 
@@ -198,7 +202,6 @@ void node_save_fini(struct node *n);
 
 /* links.c */
 uint64_t node_random_seed(void);
-/* A cluster of one listens only when another member is added. */
 enum status node_start_links(struct node *n, const struct node_options *o,
                              struct fault *reterr) MUST_USE;
 /* The links are those that the membership says. */

@@ -188,6 +188,10 @@ static enum status force_new_cluster(struct node *n,
              "add' to grow the cluster again");
     enum status st =
         replica_force_alone(n->replica, recovery->last_index, reterr);
+    if (st == ST_OK) {
+        st = data_dir_begin_history(&n->dir, n->cluster_id, n->member_id,
+                                    &n->directories, reterr);
+    }
     if (st == ST_OK && n->mending) { /* nobody is left who has it */
         log_warn("the log entries that this member lost cannot be recovered, "
                  "because no other member remains; continuing without them");
@@ -448,7 +452,8 @@ static enum status identify_directory(struct node *n,
         return ST_OK;
     }
     struct buf encoded = {0};
-    d->own = node_random_seed() | 1;
+    *d = directories_new(who->cluster_id, who->member_id, node_random_seed(),
+                         false);
     directories_write(d, &encoded);
     st = data_dir_set_directories(&n->dir, buf_bytes(&encoded), reterr);
     buf_fini(&encoded);
@@ -485,6 +490,11 @@ static enum status open_parts(struct node *n, const struct node_options *o,
     if (st == ST_OK && o->force_new_cluster) {
         st = join_check_forced(who.cluster_id, who.member_id, who.members,
                                &o->peer_tls, reterr);
+    }
+    uint64_t by;
+    if (st == ST_OK && !o->force_new_cluster &&
+        data_dir_is_contradicted(&n->dir, &by)) {
+        st = node_describe_contradiction(who.member_id, by, reterr);
     }
     if (st == ST_OK) {
         st =

@@ -163,7 +163,7 @@ static bool sleeping_pays(struct node *n)
         entries += j->messages[i].entries.count;
     }
     return entries >= SLEEP_ENTRIES_MIN && j->synced_ns < SLEEP_NS &&
-           n->peers != NULL && loop_is_crowded(n->loop);
+           !replica_is_alone(n->replica) && loop_is_crowded(n->loop);
 }
 
 static void saved(struct worker_job *job)

@@ -133,6 +133,15 @@ static void contact_others(struct enroll *e, struct fault *why)
 {
     struct buf responders = {0};
     struct fault copy;
+    const struct registry_member *all;
+    size_t count;
+    /* After --force-new-cluster, its saved addresses are of former members.
+     * They must not stop it, nor be led to a test copy, which would stop them.
+     */
+    if (registry_members(e->agent.registry, &all, &count) == ST_OK &&
+        count == 1 && all[0].is_self) {
+        return;
+    }
     if (relocation_announce(&e->agent, &responders, &copy) == ST_EXISTS) {
         refuse(e, ST_EXISTS, copy.text);
     } else if (reconcile_fetch_ca(&e->agent, fields_text(&responders), NULL,

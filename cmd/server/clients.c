@@ -12,7 +12,9 @@
 #include "cmd/common/version.h"
 #include "cmd/server/addresses.h"
 #include "cmd/server/host.h"
+#include "lib/base/hmap.h"
 #include "lib/base/log.h"
+#include "lib/base/log_limit.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
 
@@ -38,6 +40,7 @@ struct clients {
     char places[PLACES_MAX][PLACE_SIZE_MAX];
     size_t places_count;
     struct told slow, refused;
+    struct log_limit refusals; /* by host and reason */
     struct limit limits[LIMITS_MAX];
     struct expiry_set certificates;
     struct admin *admin;
@@ -116,11 +119,21 @@ static void slow(void *arg, const char *path, int64_t took_ms)
     }
 }
 
+/* A machine that was removed from the cluster retries for as long as it runs.
+ */
 static void refused(void *arg, const char *from, const char *why)
 {
     struct clients *c = arg;
     char untold[64];
-    if (may_tell(&c->refused, untold)) {
+    const char *port = strrchr(from, ':');
+    const struct bytes host = {(const uint8_t *)from,
+                               port != NULL ? (size_t)(port - from) : 0};
+    const uint64_t key = hash_bytes(bytes_of(why), hash_bytes(host, 0));
+    const int64_t now_ns = loop_now_ns();
+    if (now_ns - c->refused.at_ns < INT64_C(1000000000) ||
+        !log_limit_allows(&c->refusals, key, 3, now_ns)) {
+        c->refused.untold++;
+    } else if (may_tell(&c->refused, untold)) {
         log_warn("client %s: %s%s", from, why, untold);
     }
 }

@@ -348,9 +348,8 @@ enum status reload_check(const struct server_options *o, struct fault *reterr)
             "server, move the data directory there, and start the server",
             o->data_dir);
     }
-    /* Two listeners are not checked below: the default client port, which a
-     * server may run without, and the peer port of a single-node cluster, which
-     * is not opened. */
+    /* A server may run without two listeners, so they are not checked below:
+     * the default client port, and the peer port of a single-node cluster. */
     const bool has_peers =
         others != NULL ? others[0] != '\0' : o->named_cluster;
     if (has_peers && drops_peer_urls(o)) {

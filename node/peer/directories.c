@@ -3,6 +3,19 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 
+struct directories directories_new(uint64_t cluster_id, uint64_t member_id,
+                                   uint64_t random, bool is_deliberate)
+{
+    return (struct directories){.cluster_id = cluster_id,
+                                .member_id = member_id,
+                                .own = random << 2 | (is_deliberate ? 2 : 1)};
+}
+
+bool directories_are_deliberate(const struct directories *d)
+{
+    return d->own != 0 && d->own % 2 == 0;
+}
+
 /* Returns 0 if there is no record of that member. */
 static uint64_t recorded(const struct directories *d, uint64_t member)
 {
@@ -55,6 +68,11 @@ void directories_update(struct directories *d, const struct membership *m,
             d->others[i] = d->others[--d->count];
             d->is_changed = true;
         }
+    }
+    /* A member that is still joining must contradict no other. If it was added
+     * to a test copy, the peer URL in its list is that of the copy's source. */
+    if (membership_waits(m)) {
+        return;
     }
     /* A first start that has failed may be repeated with a new directory. */
     for (size_t i = 0; i < m->count && d->count < DIRECTORIES_MAX; i++) {

@@ -6,7 +6,7 @@
  * others record it, and from then on refuse that member with any other ID.
  *
  * The record belongs to one directory and is not replicated. A moved directory
- * therefore keeps it, and a restored one starts without it.
+ * therefore keeps it, and a restored one starts a new record.
  *
  * Pure: the host stores the record (node/data_dir.h). */
 #ifndef NODE_PEER_DIRECTORIES_H
@@ -27,6 +27,12 @@ struct directories {
     } others[DIRECTORIES_MAX];
     bool is_changed; /* since the host last stored it */
 };
+
+/* Returns a new record. is_deliberate: the operator has asked for a new history
+ * under the old IDs, as with a restore. The directory's ID is then even. */
+struct directories directories_new(uint64_t cluster_id, uint64_t member_id,
+                                   uint64_t random, bool is_deliberate);
+bool directories_are_deliberate(const struct directories *d);
 
 /* Returns what this member presents to that one. */
 struct peer_directories directories_for(const struct directories *d,

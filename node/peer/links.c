@@ -8,6 +8,7 @@
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
 #include "node/bootstrap/join.h"
+#include "node/peer/admission.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/hints.h"
 
@@ -46,11 +47,25 @@ static void state_sent(void *arg, uint64_t member, bool ok)
     }
 }
 
+/* The member `by` has shown that this one was emptied or reset. */
+static void stop_contradicted(struct node *n, uint64_t by)
+{
+    struct fault fault;
+    if (admission_is_sole_voter(n->replica, &n->directories)) {
+        n->contradicted_by = by;
+    }
+    node_fail(n, node_describe_contradiction(n->member_id, by, &fault), &fault);
+}
+
 static void receive(void *arg, const struct raft_message *m)
 {
     struct node *n = arg;
     struct fault fault;
     if (n->broken) {
+        return;
+    }
+    if (admission_is_contradicted_by(n->replica, &n->directories, m)) {
+        stop_contradicted(n, m->from);
         return;
     }
     const enum status st = replica_receive(n->replica, m, &fault);
@@ -289,14 +304,42 @@ static enum status start_transfers(struct node *n, struct fault *reterr)
 
 /* --- who may be here --- */
 
-static enum status may_join(void *arg, uint64_t member, struct fault *reterr)
+static enum status admit(void *arg, uint64_t member,
+                         struct peer_directories presented,
+                         struct fault *reterr)
 {
-    const struct node *n = arg;
-    return replica_has_left(n->replica, member)
-               ? fault_set(reterr, ST_MEMBER_NOT_FOUND,
-                           "member %llx was removed from the cluster",
-                           (unsigned long long)member)
-               : ST_OK;
+    struct node *n = arg;
+    uint64_t emptied = member;
+    switch (admission_check(n->replica, &n->directories, member, presented)) {
+    case ADMISSION_GRANTED:
+        return ST_OK;
+    case ADMISSION_UNDECIDED:
+        return fault_set(reterr, ST_BUSY,
+                         "this member is still applying its log");
+    case ADMISSION_PEER_REMOVED:
+        return fault_set(reterr, ST_MEMBER_NOT_FOUND,
+                         "member %llx was removed from the cluster",
+                         (unsigned long long)member);
+    case ADMISSION_FOREIGN:
+        return fault_set(
+            reterr, ST_DENIED,
+            "members %llx and %llx have the same cluster ID but different "
+            "histories, as after a restore or --force-new-cluster; stop the "
+            "members of the cluster that you no longer want",
+            (unsigned long long)n->member_id, (unsigned long long)member);
+    case ADMISSION_CONTRADICTED:
+        stop_contradicted(n, member);
+        emptied = n->member_id;
+        break;
+    case ADMISSION_PEER_EMPTIED:
+        break;
+    }
+    return fault_set(
+        reterr, ST_DENIED,
+        "member %llx was in this cluster before with another data directory, "
+        "so its votes do not count; give it its old directory, or remove it "
+        "and add it again",
+        (unsigned long long)emptied);
 }
 
 static void query(void *arg, struct bytes question, struct buf *to)
@@ -308,35 +351,13 @@ static void query(void *arg, struct bytes question, struct buf *to)
     free(m);
 }
 
-static void removed(void *arg)
+static void removed(void *arg, uint64_t by)
 {
     struct node *n = arg;
-    if (!n->broken) {
+    if (!n->broken &&
+        admission_accepts_removal(n->replica, &n->directories, by)) {
         node_was_removed(n);
     }
-}
-
-/* A member that has already run among others with this directory continues. The
- * two disagree about which cluster is the real one, as when a member was left
- * out of a restore, and must not stop each other. */
-static void emptied(void *arg, uint64_t member)
-{
-    struct node *n = arg;
-    struct fault fault;
-    if (n->directories.count > 0) {
-        return;
-    }
-    const enum status st = fault_set(
-        &fault, ST_INVALID,
-        "member %llx was in this cluster before, but member %llx knows it with "
-        "another data directory. Check --data-dir, and that its disk is "
-        "mounted. If the data is lost, remove the member (member remove %llx), "
-        "add it again (member add), and start it with an empty directory and "
-        "--initial-cluster-state=existing. To restore a backup, first stop all "
-        "members",
-        (unsigned long long)n->member_id, (unsigned long long)member,
-        (unsigned long long)n->member_id);
-    node_fail(n, st, &fault);
 }
 
 void node_say(void *arg, uint64_t to, struct buf *take)
@@ -371,14 +392,13 @@ static enum status start(struct node *n, struct fault *reterr)
                                      .seed = node_random_seed(),
                                      .election_ms = n->election_ms,
                                      .directories = &n->directories,
-                                     .emptied = emptied,
                                      .receive = receive,
                                      .lost_touch = lost_touch,
                                      .connect_failed = connect_failed,
                                      .hear = hear,
                                      .bulk_lost = bulk_lost,
                                      .bulk_ready = bulk_ready,
-                                     .may_join = may_join,
+                                     .admit = admit,
                                      .query = query,
                                      .removed = removed,
                                      .arg = n};
@@ -390,12 +410,6 @@ static enum status start(struct node *n, struct fault *reterr)
         node_free_links(n);
     }
     return st;
-}
-
-static bool has_others(const struct node *n)
-{
-    const struct membership *m = replica_membership(n->replica);
-    return m->count > 1 || membership_find(m, n->member_id) == NULL;
 }
 
 bool node_can_grow(void *arg)
@@ -432,7 +446,9 @@ void node_link_members(struct node *n)
 {
     const struct membership *m = replica_membership(n->replica);
     node_expire_hints(n);
-    if (n->peers == NULL && (!has_others(n) || !node_can_grow(n))) {
+    if (n->peers == NULL &&
+        (!admission_has_others(n->replica, &n->directories) ||
+         !node_can_grow(n))) {
         return;
     }
     peers_record_directories(n->peers, m);
@@ -448,7 +464,6 @@ void node_link_members(struct node *n)
     }
 }
 
-/* A cluster of one has nobody to listen to. */
 enum status node_start_links(struct node *n, const struct node_options *o,
                              struct fault *reterr)
 {
@@ -463,14 +478,21 @@ enum status node_start_links(struct node *n, const struct node_options *o,
                                               : o->advertise_peer_urls,
                                  n->advertise, sizeof n->advertise, reterr);
     }
-    if (!has_others(n)) {
-        return ST_OK; /* and does not need to know where */
+    if (!admission_listens(n->replica, &n->directories, o->has_peer_urls)) {
+        return ST_OK;
     }
     if (st == ST_OK) {
         st = start(n, reterr);
     }
     if (st == ST_OK) {
         node_link_members(n);
+    } else if (!admission_has_others(n->replica, &n->directories)) {
+        /* It does not retry: a test copy would take its source's port. */
+        log_warn(
+            "cannot open the peer port: %s; this single member starts without "
+            "it, and will not notice if its cluster has other members",
+            reterr->text);
+        return ST_OK;
     }
     return st;
 }

@@ -10,6 +10,7 @@
 
 #include "lib/base/hmap.h"
 #include "lib/base/log.h"
+#include "lib/base/log_limit.h"
 #include "lib/base/must.h"
 #include "lib/net/peer/peer.h"
 #include "node/peer/lazy.h"
@@ -23,20 +24,12 @@ struct slow_lane {
     struct lazy lazy;
 };
 
-/* A warning that was given lately: attempts that fail for one reason come
- * several times a second. */
-#define WARNED_MAX (2 * RAFT_MEMBERS_MAX)
-#define WARNED_NS  (INT64_C(10) * 1000000000)
-/* A member keeps its version until an operator replaces the program. */
-#define WARNED_VERSION_NS (INT64_C(3600) * 1000000000)
-struct warned {
-    uint64_t hash;
-    int64_t until_ns;
-};
+#define REFUSAL_NS (INT64_C(10) * 1000000000) /* see peers_tls_refusal() */
+/* So many connections to a member, and losses, are logged without a pause. */
+#define RECONNECTS_LOGGED 4
 
 struct peers {
-    struct warned warned[WARNED_MAX];
-    size_t warned_next;
+    struct log_limit log_limit;
     /* The last time that a certificate ended a connection to a member. */
     struct fault refusal;
     int64_t refusal_until_ns;
@@ -115,11 +108,20 @@ static void on_drained(void *arg, uint64_t to, enum peer_stream stream)
     }
 }
 
+static bool is_news(struct peers *p, uint64_t member, const char *what,
+                    unsigned burst)
+{
+    return log_limit_allows(&p->log_limit, hash_bytes(bytes_of(what), member),
+                            burst, loop_now_ns());
+}
+
 static void on_connected(void *arg, uint64_t to, enum peer_stream stream)
 {
     struct peers *p = arg;
     if (stream == PEER_MESSAGES) {
-        log_info("connected to member %llx", (unsigned long long)to);
+        log_line(is_news(p, to, "connected", RECONNECTS_LOGGED) ? LOG_INFO
+                                                                : LOG_DEBUG,
+                 "connected to member %llx", (unsigned long long)to);
     } else {
         p->options.bulk_ready(p->options.arg, to);
     }
@@ -128,10 +130,19 @@ static void on_connected(void *arg, uint64_t to, enum peer_stream stream)
 static void on_lost(void *arg, uint64_t to, enum peer_stream stream,
                     const struct fault *why)
 {
-    (void)arg; /* on_unreachable() follows */
-    if (stream == PEER_MESSAGES) {
+    struct peers *p = arg; /* on_unreachable() follows */
+    if (stream != PEER_MESSAGES) {
+        return;
+    }
+    if (is_news(p, to, "lost", RECONNECTS_LOGGED)) {
         log_warn("lost the connection to member %llx: %s",
                  (unsigned long long)to, why->text);
+    } else if (is_news(p, to, "unstable", 1)) {
+        log_warn(
+            "the connection to member %llx keeps breaking, and not every "
+            "loss is logged; check that member and the network, and that no "
+            "clone of this member is running",
+            (unsigned long long)to);
     }
 }
 
@@ -141,11 +152,9 @@ static enum status may_join(void *arg, uint64_t from, const char *addresses,
                             struct fault *reterr)
 {
     struct peers *p = arg;
-    const enum status st = p->options.may_join(p->options.arg, from, reterr);
-    if (st == ST_OK && !peer_hub_has(p->hub, from) && addresses[0] != '\0') {
-        return peer_hub_set(p->hub, from, addresses, reterr);
-    }
-    return st;
+    return !peer_hub_has(p->hub, from) && addresses[0] != '\0'
+               ? peer_hub_set(p->hub, from, addresses, reterr)
+               : ST_OK;
 }
 
 static struct peer_directories present_directories(void *arg, uint64_t to)
@@ -159,21 +168,7 @@ static enum status check_directories(void *arg, uint64_t from,
                                      struct fault *reterr)
 {
     struct peers *p = arg;
-    const enum directories_verdict verdict =
-        directories_check(p->options.directories, from, presented);
-    if (verdict == DIRECTORIES_MATCH) {
-        return ST_OK;
-    }
-    const bool is_self = verdict == DIRECTORIES_SELF_EMPTIED;
-    if (is_self) {
-        p->options.emptied(p->options.arg, from);
-    }
-    return fault_set(
-        reterr, ST_DENIED,
-        "member %llx was in this cluster before with another data directory, "
-        "so its votes do not count; give it its old directory, or remove it "
-        "and add it again",
-        (unsigned long long)(is_self ? p->member_id : from));
+    return p->options.admit(p->options.arg, from, presented, reterr);
 }
 
 static uint64_t presented_directory(void *arg, uint64_t member)
@@ -193,22 +188,18 @@ static void on_query(void *arg, struct bytes question, struct buf *to)
     p->options.query(p->options.arg, question, to);
 }
 
-/* "connection from 10.0.0.1:5555: why": the port differs each time. */
-static bool is_news(struct peers *p, uint64_t member, const char *text,
-                    int64_t quiet_ns)
+/* In "connection from 10.0.0.1:5555: why", the port differs each time. */
+static void log_refusal(struct peers *p, uint64_t member, const char *text,
+                        unsigned burst)
 {
     const char *why = strstr(text, ": ");
-    const uint64_t hash =
-        hash_bytes(bytes_of(why != NULL ? why : text), member);
-    const int64_t now_ns = loop_now_ns();
-    for (size_t i = 0; i < WARNED_MAX; i++) {
-        if (p->warned[i].hash == hash && now_ns < p->warned[i].until_ns) {
-            return false;
-        }
+    if (!is_news(p, member, why != NULL ? why : text, burst)) {
+        log_debug("member %llx: %s", (unsigned long long)member, text);
+    } else if (member != 0) {
+        log_warn("member %llx: %s", (unsigned long long)member, text);
+    } else {
+        log_warn("%s", text);
     }
-    p->warned[p->warned_next++ % WARNED_MAX] =
-        (struct warned){.hash = hash, .until_ns = now_ns + quiet_ns};
-    return true;
 }
 
 static void on_event(void *arg, enum peer_event what, uint64_t member,
@@ -219,12 +210,12 @@ static void on_event(void *arg, enum peer_event what, uint64_t member,
     if (what == PEER_EVENT_REJECTED && member != 0 &&
         strstr(why->text, "certificate") != NULL) {
         p->refusal = *why;
-        p->refusal_until_ns = loop_now_ns() + WARNED_NS;
+        p->refusal_until_ns = loop_now_ns() + REFUSAL_NS;
     }
     switch (what) {
     case PEER_EVENT_REMOVED:
-        log_warn("member %llx: %s", (unsigned long long)member, why->text);
-        p->options.removed(p->options.arg);
+        log_refusal(p, member, why->text, 1);
+        p->options.removed(p->options.arg, member);
         break;
     case PEER_EVENT_FAILED: /* tried again and again while a peer is down */
         log_debug("member %llx: %s", (unsigned long long)member, why->text);
@@ -240,15 +231,9 @@ static void on_event(void *arg, enum peer_event what, uint64_t member,
     case PEER_EVENT_REFUSED:
     case PEER_EVENT_MALFORMED:
     case PEER_EVENT_VERSION:
-        if (!is_news(p, member, why->text,
-                     what == PEER_EVENT_VERSION ? WARNED_VERSION_NS
-                                                : WARNED_NS)) {
-            log_debug("member %llx: %s", (unsigned long long)member, why->text);
-        } else if (member != 0) {
-            log_warn("member %llx: %s", (unsigned long long)member, why->text);
-        } else {
-            log_warn("%s", why->text);
-        }
+        /* A member keeps its version until its program is replaced. */
+        log_refusal(p, member, why->text,
+                    what == PEER_EVENT_VERSION ? LOG_LIMIT_HOURLY : 1);
         break;
     }
 }

@@ -25,8 +25,6 @@ struct peers_options {
     uint64_t seed;
     int64_t election_ms; /* a link that does not work is given up within this */
     struct directories *directories; /* borrowed, and kept up to date */
-    /* That member knows this one with another data directory. */
-    void (*emptied)(void *arg, uint64_t member);
     /* A message from a peer; borrowed for the call. */
     void (*receive)(void *arg, const struct raft_message *m);
     void (*lost_touch)(void *arg, uint64_t member);
@@ -36,13 +34,14 @@ struct peers_options {
     /* The bulk stream may have dropped frames; it takes frames again. */
     void (*bulk_lost)(void *arg, uint64_t member);
     void (*bulk_ready)(void *arg, uint64_t member);
-    /* Whether somebody who says it is that member may be; ST_MEMBER_NOT_FOUND:
-     * it was one, and is not any more. */
-    enum status (*may_join)(void *arg, uint64_t member, struct fault *reterr);
+    /* Checks a handshake, as peer_hub_callbacks.check_directories does. */
+    enum status (*admit)(void *arg, uint64_t member,
+                         struct peer_directories presented,
+                         struct fault *reterr);
     /* Somebody asks who the members are. */
     void (*query)(void *arg, struct bytes question, struct buf *to);
     /* A member says that this one was removed. */
-    void (*removed)(void *arg);
+    void (*removed)(void *arg, uint64_t by);
     void *arg;
 };
 

@@ -357,6 +357,11 @@ static enum status build(struct restore *r, struct restore_result *ret,
     if (st == ST_OK) {
         st = building_make_log(&r->building, &log, reterr);
     }
+    if (st == ST_OK) {
+        struct directories unused;
+        st = data_dir_begin_history(&r->building.dir, r->identity.cluster_id,
+                                    r->identity.member_id, &unused, reterr);
+    }
     if (st != ST_OK) {
         return st;
     }

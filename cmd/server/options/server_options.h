@@ -32,6 +32,7 @@ struct server_options {
     const char *advertise_peer_urls;
     bool join; /* --initial-cluster-state=existing */
     bool force_new_cluster;
+    bool peer_urls_given;
     bool strict_reconfig;
     size_t learners_max;
     bool named_cluster; /* --initial-cluster was given */
