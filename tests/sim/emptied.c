@@ -8,9 +8,10 @@
 
 #include "lib/base/hmap.h"
 #include "lib/base/must.h"
+#include "node/peer/admission.h"
 #include "tests/sim/internal.h"
 
-/* --- the IDs of data directories, as node/peer/peers.c uses them --- */
+/* --- the IDs of data directories, as node/peer/links.c uses them --- */
 
 void emptied_init_directory(struct member *m)
 {
@@ -34,18 +35,24 @@ void emptied_record_others(struct member *m)
 }
 
 bool emptied_admits(struct member *m, const struct member *from,
-                    struct peer_directories given)
+                    struct peer_directories given,
+                    const struct raft_message *message)
 {
     if (!m->up || m->paused) {
         return true; /* it takes no notice anyway */
     }
-    const enum directories_verdict verdict =
-        directories_check(&m->directories, from->id, given);
-    if (verdict == DIRECTORIES_MATCH) {
-        return true;
+    m->directories.member_id = m->id;
+    enum admission verdict =
+        admission_check(m->replica, &m->directories, from->id, given);
+    if (verdict == ADMISSION_GRANTED &&
+        admission_is_contradicted_by(m->replica, &m->directories, message)) {
+        verdict = ADMISSION_CONTRADICTED;
+    }
+    if (verdict == ADMISSION_GRANTED || verdict == ADMISSION_UNDECIDED) {
+        return verdict == ADMISSION_GRANTED;
     }
     sim_count(m->sim, SIM_FAULT_EMPTIED_REFUSED);
-    if (verdict == DIRECTORIES_SELF_EMPTIED && m->real_disk == NULL) {
+    if (verdict != ADMISSION_PEER_EMPTIED && m->real_disk == NULL) {
         sim_fail(m->sim, "member %u is refused with its own data directory",
                  member_number(m));
     }
@@ -149,5 +156,56 @@ void emptied_begin(struct sim *s)
     if (s->options.bad_machines && !s->options.changes &&
         s->options.members >= 3) {
         sim_at(s, &s->emptying, 4000 * MS, lag);
+    }
+}
+
+/* --- the first member of a cluster that grew --- */
+
+bool emptied_grows(const struct sim *s)
+{
+    return s->options.bad_machines && s->options.changes &&
+           s->options.members == 1;
+}
+
+/* The others dial it, as their links do after each back-off. */
+static void dial_first(struct sim *s, struct member *m)
+{
+    for (uint32_t i = 1; i < s->members_count && m->up; i++) {
+        const struct member *by = &s->members[i];
+        if (!by->up || !admission_listens(m->replica, &m->directories, true)) {
+            continue;
+        }
+        const enum admission verdict =
+            admission_check(m->replica, &m->directories, by->id,
+                            directories_for(&by->directories, m->id));
+        if (verdict == ADMISSION_CONTRADICTED) {
+            sim_count(s, SIM_FAULT_FIRST_CONTRADICTED);
+            member_stop(m);
+        }
+    }
+}
+
+/* Its flags name no other member, so it elects itself. That breaks every other
+ * check until it stops, so this comes last, and it counts as gone meanwhile. */
+void emptied_check_first(struct sim *s)
+{
+    struct member *m = &s->members[0];
+    if (!emptied_grows(s) || sim_failed(s) || !m->up ||
+        replica_is_alone(m->replica)) {
+        return;
+    }
+    member_end(m);
+    take_disk_away(m);
+    m->directories.member_id = m->id;
+    if (prng_chance(&s->machine_prng, 1, 2)) { /* reset to its first state */
+        m->directories.own = m->real_directories.own;
+    }
+    member_start(m);
+    for (int round = 0; round < 4 && m->up; round++) {
+        dial_first(s, m);
+        sim_run_until(s, s->now_ns + 500 * MS);
+    }
+    if (m->up && replica_leads(m->replica)) {
+        sim_fail(s, "member 1 lost its data, and leads a second cluster");
     }
 }

@@ -52,6 +52,7 @@
     ROW(STORE_HALTS, "store whose damage halts its member")                    \
     ROW(STORE_REPAIRED, "damaged store replaced, with the log kept")           \
     ROW(DISK_EMPTIED, "start with an empty disk, before the others")           \
+    ROW(FIRST_CONTRADICTED, "emptied first member, stopped by the others")     \
     ROW(EMPTIED_REFUSED, "message to or from such a member, refused")          \
     ROW(LOG_DAMAGED, "bit rot in a log")                                       \
     ROW(STATE_SENT, "whole state sent to a member")                            \

@@ -459,9 +459,13 @@ void emptied_init_directory(struct member *m);
 void emptied_record_others(struct member *m);
 /* Whether m accepts a message that came with these IDs. */
 bool emptied_admits(struct member *m, const struct member *from,
-                    struct peer_directories given);
+                    struct peer_directories given,
+                    const struct raft_message *message);
 /* Stops the member if it runs on an empty disk, and returns its real one. */
 void emptied_put_back(struct member *m);
+/* The cluster grows from one member, which loses its data in the end. */
+bool emptied_grows(const struct sim *s);
+void emptied_check_first(struct sim *s);
 
 /* repair.c */
 void repair_begin(struct sim *s);

@@ -667,9 +667,11 @@ void member_turn(struct member *m)
         begin_watch(m);
     }
     range_readers_set_alarm(m);
-    safety_check(m);
-    aim_at_turn(m);
-    lessees_check(m);
+    if (!m->gone) { /* see emptied_check_first() */
+        safety_check(m);
+        aim_at_turn(m);
+        lessees_check(m);
+    }
     member_note_regained(m);
     begin_save(m);
     if (!m->broken) {

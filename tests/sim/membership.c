@@ -495,11 +495,12 @@ static void want(struct steward *o)
     o->wanted_ns = o->sim->now_ns;
     o->applied_then = 0;
     const uint64_t pick = prng_below(&o->prng, 10);
-    if (pick < 1) {
+    const bool only_grows = emptied_grows(o->sim);
+    if (pick < 1 || (only_grows && voters(o) >= 3)) {
         hand_over(o);
         return;
     }
-    if (pick < 4 || voters(o) == 1) {
+    if (pick < 4 || only_grows || voters(o) == 1) {
         if (voters(o) < VOTERS_MAX) {
             want_comer(o);
         }

@@ -92,7 +92,7 @@ static void arrive(struct sim *s, struct event *e)
     } else if (knows_as_removed(to, from->id)) {
         arrives = false;
         membership_refuse(to, from);
-    } else if (!emptied_admits(to, from, f->directories)) {
+    } else if (!emptied_admits(to, from, f->directories, &f->message)) {
         arrives = false;
     } else {
         deliver(f, from, to, &waits);

@@ -369,6 +369,7 @@ void sim_vary(struct sim_options *o)
     o->edits |= o->seed % 8 == 1;
     o->bad_machines =
         (o->bad_machines || o->seed % 5 == 2) && !o->lasting_stall;
+    o->changes |= o->bad_machines && o->members == 1;
 }
 
 void sim_name_replay(const struct sim_options *o, char ret[200])
@@ -448,6 +449,7 @@ void sim_run(const struct sim_options *options, struct sim_report *ret)
         stories_check(s);
         lessees_check_end(s);
         told_check(s);
+        emptied_check_first(s);
     }
     ret->virtual_ms = s->now_ns / MS;
     tear_down(s);

@@ -229,6 +229,20 @@ TEST(sim, emptied_disks_and_damaged_stores_break_no_promise)
     EXPECT(repaired > share_of(8));
 }
 
+/* Danger: it believes that it is alone, and serves a second cluster. */
+TEST(sim, the_emptied_first_member_of_a_cluster_that_grew_stops)
+{
+    uint64_t stopped = 0;
+    for (uint64_t i = 0; i < 3; i++) {
+        struct sim_options o = options_of(test_seed() * 100 + i, 1);
+        struct sim_report r;
+        o.changes = o.bad_machines = true;
+        run_options(&o, &r);
+        stopped += r.faults[SIM_FAULT_FIRST_CONTRADICTED];
+    }
+    EXPECT(stopped > 0);
+}
+
 /* Danger: a stalled leader answers no renewal, and the leases expire. */
 TEST(sim, renewed_leases_outlast_a_disk_that_stalls_for_good)
 {
