@@ -2,6 +2,7 @@
 
 #include "lib/base/fatal.h"
 #include "lib/base/log.h"
+#include "lib/base/log_limit.h"
 #include "lib/base/must.h"
 #include "tests/support/test.h"
 
@@ -255,4 +256,19 @@ TEST(log, with_json_each_line_on_stderr_is_json)
         EXPECT_TEXT(strstr(line, "\"msg\""), ends[i]);
     }
     EXPECT_TEXT(rest, "");
+}
+
+TEST(log, a_recurring_event_is_logged_less_and_less_often)
+{
+    const int64_t second = 1000000000;
+    struct log_limit l = {0};
+    int lines = 0, hourly = 0;
+    for (int64_t s = 1; s <= 100; s++) {
+        lines += log_limit_allows(&l, 1, 3, s * second);
+        hourly += log_limit_allows(&l, 2, LOG_LIMIT_HOURLY, s * second);
+    }
+    EXPECT_INT(lines, 6); /* at 1, 2, 3, 13, 33 and 73 s */
+    EXPECT_INT(hourly, 1);
+    EXPECT(log_limit_allows(&l, 3, 1, 100 * second));
+    EXPECT(log_limit_allows(&l, 2, LOG_LIMIT_HOURLY, 161 * second));
 }
