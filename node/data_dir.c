@@ -21,9 +21,19 @@
 
 /* A new file system's own directory is nobody's data; "fixtures" are
  * certificates of our own making (cmd/server/server_tls.c). */
-static const char *const ours[] = {
-    ".",       "..",          "wal",      "store",  "installing", "lost+found",
-    "mending", "mending.new", "fixtures", "member", "taking",     "promoting"};
+static const char *const ours[] = {".",
+                                   "..",
+                                   "wal",
+                                   "store",
+                                   "installing",
+                                   "lost+found",
+                                   "mending",
+                                   "mending.new",
+                                   "fixtures",
+                                   "member",
+                                   "taking",
+                                   "promoting",
+                                   DATA_DIR_ETCD_MARKER};
 
 static bool is_ours(const char *name)
 {

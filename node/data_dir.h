@@ -9,6 +9,7 @@
  *                term of the last one it had (node/mend.h)
  *   DIR/member/  etcd's own, of which this member was made: only read
  *   DIR/taking/  while that is done
+ *   DIR/proxy, DIR/store/etcd-origin  see node/bootstrap/etcd_origin.h
  *   DIR/promoting  while a voter of etcd's cluster is a learner here
  *                (node/bootstrap/migrate_etcd.h)
  *   DIR/store/read-lease  the duration of the read leases that this member ran
@@ -31,6 +32,9 @@
 #define DATA_DIR_PATH_MAX 4096
 /* The subdirectory in which a snapshot is restored into an existing DIR. */
 #define DATA_DIR_RESTORING "restoring"
+/* etcd refuses a data directory that has this name beside "member". As it is a
+ * file, etcd also fails once "member" is gone, and does not start empty. */
+#define DATA_DIR_ETCD_MARKER "proxy"
 
 struct data_dir {
     char wal[DATA_DIR_PATH_MAX];

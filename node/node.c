@@ -191,6 +191,11 @@ enum status node_describe_contradiction(uint64_t member, uint64_t by,
         (unsigned long long)member);
 }
 
+bool node_must_migrate(const struct node *n)
+{
+    return n->save.origin.state == ETCD_ORIGIN_OUTDATED;
+}
+
 /* --- starting and stopping --- */
 
 static void fetched(void *arg, uint64_t number)
@@ -337,6 +342,10 @@ void node_stop(struct node *n)
         data_dir_set_contradicted(&n->dir, n->contradicted_by, &fault) !=
             ST_OK) {
         log_error("%s; do not start this member again", fault.text);
+    }
+    if (node_must_migrate(n) &&
+        etcd_origin_save(&n->save.origin, &n->dir, &fault) != ST_OK) {
+        log_error("%s", fault.text);
     }
     free_all(n);
 }

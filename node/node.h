@@ -80,6 +80,10 @@ enum status node_start(struct loop *loop, const struct node_options *options,
                        void *arg, struct node **ret,
                        struct fault *reterr) MUST_USE;
 
+/* After failed(): the member stopped because it must migrate from etcd again,
+ * which its next start does. */
+bool node_must_migrate(const struct node *n);
+
 /* Before the loop runs: the member ran until just now.  If the cluster was
  * unreachable then (lib/kv/kv.h), it stays so until a leader is heard. */
 void node_note_reload(struct node *n, bool was_unreachable);

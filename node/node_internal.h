@@ -4,6 +4,7 @@
 
 #include <stdatomic.h>
 
+#include "node/bootstrap/etcd_origin.h"
 #include "node/cache_record.h"
 #include "node/data_dir.h"
 #include "node/node.h"
@@ -16,6 +17,7 @@
 /* Everything saved since the last sync, on its way to the disk together. */
 struct save_job {
     struct worker_job job;
+    struct etcd_origin origin;
     struct wal *wal;
     struct raft_message *messages;
     size_t count, capacity;

@@ -569,7 +569,7 @@ enum status node_open_data(struct node *n, const struct node_options *o,
         st = data_dir_open(o->data_dir, &n->dir, reterr);
     }
     if (st == ST_OK) {
-        st = takeover_run(o, &n->dir, &taken, reterr);
+        st = takeover_run(o, &n->dir, &n->save.origin, &taken, reterr);
     }
     if (taken.joins) { /* what etcd's files say, not the flags */
         options.join = true;
@@ -578,6 +578,13 @@ enum status node_open_data(struct node *n, const struct node_options *o,
     }
     if (st == ST_OK) {
         st = open_directory(n, &options, reterr);
+    }
+    if (st == ST_OK && taken.joins) {
+        st = etcd_origin_save(&n->save.origin, &n->dir, reterr);
+    }
+    if (st == ST_OK && taken.is_repeated) {
+        st = data_dir_begin_history(&n->dir, n->cluster_id, n->member_id,
+                                    &n->directories, reterr);
     }
     if (st == ST_OK) {
         st = node_outwait_read_leases(n, reterr);

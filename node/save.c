@@ -43,6 +43,10 @@ static bool is_commit_due(const struct save_job *j, uint64_t commit)
  * replica_syncs_commit(). */
 enum status save_append(struct save_job *j, const struct raft_message *m)
 {
+    const enum status st = etcd_origin_check_save(&j->origin, m, &j->fault);
+    if (st != ST_OK) {
+        return st;
+    }
     if (m->term != 0) {
         j->hard_state = (struct raft_hard_state){
             .term = m->term, .vote = m->vote, .commit = m->commit};

@@ -20,6 +20,7 @@
 #include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
@@ -655,6 +656,9 @@ static void keep_some_memory(void)
 #endif
 }
 
+/* Instead of an exit status: this process must start the member again. */
+#define START_AGAIN (-1)
+
 /* is_reload: the member ran until just now, in this process or the previous
  * one. *ret_successor: who is to go on with *mounted; pid 0: nobody. */
 static int serve(const struct server_options *given,
@@ -726,6 +730,12 @@ static int serve(const struct server_options *given,
     if ((mounts_stay || s.exit_status != 0) && mounts_are_stored(s.mounts)) {
         mounts_abandon(s.mounts, s.exit_status);
     }
+    /* systemd has been told of the stop, and restarts the service itself. */
+    if (s.node != NULL && node_must_migrate(s.node) &&
+        getenv("NOTIFY_SOCKET") == NULL && !handover_is_offered() &&
+        !signals_came()) {
+        s.exit_status = START_AGAIN;
+    }
     finish(&s);
     if (hands_over) {
         *ret_successor = s.successor;
@@ -778,9 +788,15 @@ static int serve_on(const struct server_options *o,
         server_tls_close(&tls);
         return prepared == ST_EXISTS ? 2 : 1; /* a copy must not retry */
     }
-    for (bool more = true; more; is_reload = true) {
+    for (bool more = true; more; is_reload = exit_status != START_AGAIN) {
         struct successor next = {.pid = 0};
         exit_status = serve(o, fs_options, &tls, is_reload, mounted, &next);
+        if (exit_status == START_AGAIN) {
+            /* The migration waits for the others before the loop runs. */
+            (void)signal(SIGINT, SIG_DFL);
+            (void)signal(SIGTERM, SIG_DFL);
+            continue;
+        }
         more = false;
         if (next.pid == 0) {
             break;

@@ -25,6 +25,13 @@
 
 #define ROUND_MS   1000 /* the minimum duration of a round of requests */
 #define LOG_ROUNDS 10
+/* A member that refuses to start tells the others for this many rounds. */
+#define CONFLICT_ROUNDS 3
+
+/* The first bytes of further responses to TAKEOVER_QUESTION (node/FORMAT.md).
+ */
+#define RESPONSE_ORIGIN   3u
+#define RESPONSE_CONFLICT 4u
 
 struct migration {
     const struct node_options *options;
@@ -40,6 +47,13 @@ struct migration {
     size_t count;
     const struct etcd_member *self;
     struct building building;
+    uint64_t stamp; /* from before etcd's files were read */
+    struct etcd_origin *origin;
+    enum {
+        MIGRATION_FIRST,
+        MIGRATION_REPEATED,
+        MIGRATION_REFUSED /* both programs have accepted writes */
+    } kind;
 };
 
 void takeover_fini(struct takeover *t)
@@ -153,6 +167,30 @@ static enum status open_log(struct migration *t, struct fault *reterr)
                            "removed from its cluster; add a new member with an "
                            "empty data directory instead",
                            (unsigned long long)t->info.member_id, t->dir->path);
+}
+
+static enum status open_files(struct migration *t, struct fault *reterr)
+{
+    const enum status st = open_db(t, reterr);
+    return st == ST_OK ? open_log(t, reterr) : st;
+}
+
+static struct etcd_position end_of_log(const struct migration *t)
+{
+    return (struct etcd_position){t->info.last_term, t->info.last_index};
+}
+
+static void set_origin(const struct migration *t, enum etcd_origin_state state,
+                       struct etcd_position converted)
+{
+    *t->origin = (struct etcd_origin){.dir = t->dir,
+                                      .state = state,
+                                      .converted = converted,
+                                      .stamp = t->stamp,
+                                      .cluster_id = t->info.cluster_id,
+                                      .last = end_of_log(t),
+                                      .change = t->info.change,
+                                      .change_crc = t->info.change_crc};
 }
 
 static bool is_other_voter(const struct migration *t,
@@ -312,6 +350,10 @@ static enum status convert(struct migration *t, struct fault *reterr)
         st = building_make_log(&t->building, &log, reterr);
     }
     if (st == ST_OK) {
+        set_origin(t, ETCD_ORIGIN_UNWRITTEN, end_of_log(t));
+        st = etcd_origin_save(t->origin, &t->building.dir, reterr);
+    }
+    if (st == ST_OK) {
         st = move_into_place(t, reterr);
     }
     building_end(&t->building, true);
@@ -342,9 +384,11 @@ static struct position own_position(const struct migration *t)
 
 static void answer(void *arg, struct bytes request, struct buf *to)
 {
-    const struct position p = own_position(arg);
+    const struct migration *t = arg;
+    const struct position p = own_position(t);
     if (request.size > 0 && request.data[0] == TAKEOVER_QUESTION) {
-        write_u8(to, TAKEOVER_QUESTION);
+        write_u8(to, t->kind == MIGRATION_REFUSED ? RESPONSE_CONFLICT
+                                                  : TAKEOVER_QUESTION);
         write_u64(to, p.cluster);
         write_u64(to, p.member);
         write_u64(to, p.term);
@@ -352,22 +396,88 @@ static void answer(void *arg, struct bytes request, struct buf *to)
     }
 }
 
+static enum status describe_conflict(struct fault *reterr)
+{
+    return fault_set(
+        reterr, ST_INVALID,
+        "both etcd and keelfs have accepted writes since the migration. Choose "
+        "one, in the data directory of every member: to keep keelfs's data, "
+        "move 'member' away; to keep etcd's data and migrate again, move "
+        "'store', 'wal' and '" DATA_DIR_ETCD_MARKER "' away");
+}
+
+enum status takeover_answer(struct etcd_origin *o, struct bytes request,
+                            const struct membership *m, bool was_ready,
+                            struct buf *to, struct fault *reterr)
+{
+    struct reader in = reader_of(request);
+    const uint8_t kind = read_u8(&in);
+    const uint64_t cluster_id = read_u64(&in);
+    const uint64_t sender = read_u64(&in);
+    const struct etcd_position change = etcd_position_read(&in);
+    const struct etcd_position write = etcd_position_read(&in);
+    if (!reader_ok(&in) || kind != TAKEOVER_QUESTION ||
+        o->state == ETCD_ORIGIN_NONE || cluster_id != o->cluster_id ||
+        membership_find(m, sender) == NULL) {
+        return ST_OK;
+    }
+    enum etcd_origin_state unwritten = ETCD_ORIGIN_UNWRITTEN;
+    const bool is_outdated = etcd_position_is_after(change, o->converted) &&
+                             atomic_compare_exchange_strong(
+                                 &o->state, &unwritten, ETCD_ORIGIN_OUTDATED);
+    write_u8(to, RESPONSE_ORIGIN);
+    write_u8(to, (uint8_t)o->state);
+    etcd_position_write(to, o->converted);
+    if (is_outdated) {
+        return fault_set(reterr, ST_CANCELED,
+                         "member %llx has newer data from etcd, so this member "
+                         "must restart and migrate again",
+                         (unsigned long long)sender);
+    }
+    /* One member's etcd files do not stop a cluster that has a quorum. */
+    return o->state == ETCD_ORIGIN_WRITTEN && !was_ready &&
+                   etcd_position_is_after(write, o->converted)
+               ? describe_conflict(reterr)
+               : ST_OK;
+}
+
 /* The result of one round of requests to the other voters. */
 struct round {
     size_t responses; /* the number of log positions received */
     bool is_first;    /* no member that responded has a more up-to-date log */
     bool runs;        /* another member has already migrated */
+    bool has_conflict;
 };
 
-/* Returns true if `member` is a voter in `record`, the member list that it sent
- * in its response. */
-static bool has_migrated(struct bytes record, uint64_t member)
+/* Handles the response of a running member, with its member list `record`. */
+static void handle_running(const struct migration *t, uint64_t member,
+                           struct bytes record, enum etcd_origin_state state,
+                           struct etcd_position converted, struct round *r)
 {
     struct membership *m = xcalloc(1, sizeof *m);
     const bool votes =
         membership_read(record, m) == ST_OK && membership_is_voter(m, member);
+    const struct membership_member *self =
+        votes ? membership_find(m, t->info.member_id) : NULL;
+    /* Whether it runs on a migration from before this member's etcd data. */
+    const bool is_earlier =
+        t->kind != MIGRATION_FIRST
+            ? self == NULL || self->started
+            : state == ETCD_ORIGIN_WRITTEN && !t->self->is_learner &&
+                  etcd_position_is_after(t->info.write, converted);
     free(m);
-    return votes;
+    if (!votes || state == ETCD_ORIGIN_OUTDATED) {
+        return;
+    }
+    if (is_earlier) {
+        r->has_conflict |= state != ETCD_ORIGIN_UNWRITTEN;
+    } else {
+        r->runs = true;
+        /* The snapshot that it receives adds the marker, if one is due. */
+        set_origin(t,
+                   state == ETCD_ORIGIN_UNKNOWN ? state : ETCD_ORIGIN_UNWRITTEN,
+                   converted);
+    }
 }
 
 static void handle_response(const struct migration *t, const struct buf *b,
@@ -375,15 +485,27 @@ static void handle_response(const struct migration *t, const struct buf *b,
 {
     const struct position own = own_position(t);
     struct reader in = reader_of(buf_bytes(b));
-    const uint8_t kind = read_u8(&in);
+    uint8_t kind = read_u8(&in);
+    enum etcd_origin_state state = ETCD_ORIGIN_UNKNOWN;
+    struct etcd_position converted = end_of_log(t);
+    if (kind == RESPONSE_ORIGIN) {
+        state = read_u8(&in);
+        converted = etcd_position_read(&in);
+        kind = read_u8(&in);
+    }
     struct position p = {0};
     p.cluster = read_u64(&in);
     p.member = read_u64(&in);
-    if (!reader_ok(&in) || p.cluster != own.cluster) {
+    if (!reader_ok(&in) || p.cluster != own.cluster ||
+        state > ETCD_ORIGIN_OUTDATED) {
+        return;
+    }
+    if (kind == RESPONSE_CONFLICT) {
+        r->has_conflict = true;
         return;
     }
     if (kind != TAKEOVER_QUESTION) {
-        r->runs = r->runs || has_migrated(in.left, p.member);
+        handle_running(t, p.member, in.left, state, converted, r);
         return;
     }
     p.term = read_u64(&in);
@@ -394,10 +516,22 @@ static void handle_response(const struct migration *t, const struct buf *b,
     }
 }
 
+/* A learner's log is never converted, so it outdates no other member. */
+static void write_request(const struct migration *t, struct buf *to)
+{
+    const struct etcd_position none = {0, 0};
+    write_u8(to, TAKEOVER_QUESTION);
+    write_u64(to, t->info.cluster_id);
+    write_u64(to, t->info.member_id);
+    etcd_position_write(to, t->self->is_learner ? none : t->info.change);
+    etcd_position_write(to, t->self->is_learner ? none : t->info.write);
+}
+
 static enum status ask_round(const struct migration *t, const char *listen,
                              struct round *ret, struct fault *reterr)
 {
-    static const uint8_t request[] = {TAKEOVER_QUESTION};
+    struct buf request = {0};
+    write_request(t, &request);
     struct asked *list = xcalloc(t->count, sizeof *list);
     char(*addresses)[MEMBERSHIP_URLS_MAX + 1] =
         xcalloc(t->count, sizeof *addresses);
@@ -420,8 +554,8 @@ static enum status ask_round(const struct migration *t, const char *listen,
                                   .arg = (void *)(uintptr_t)t,
                                   .least_ms = ROUND_MS};
     if (st == ST_OK) {
-        st = ask_all((struct bytes){request, sizeof request}, list, count,
-                     &self, &t->options->peer_tls, reterr);
+        st = ask_all(buf_bytes(&request), list, count, &self,
+                     &t->options->peer_tls, reterr);
     }
     *ret = (struct round){.is_first = !t->self->is_learner};
     for (size_t i = 0; i < count; i++) {
@@ -432,13 +566,25 @@ static enum status ask_round(const struct migration *t, const char *listen,
     }
     free(list);
     free(addresses);
+    buf_fini(&request);
     return st;
+}
+
+static enum status refuse(struct migration *t, const char *listen,
+                          struct fault *reterr)
+{
+    struct round unused;
+    t->kind = MIGRATION_REFUSED;
+    for (int i = 0; i < CONFLICT_ROUNDS && t->count > 1; i++) {
+        (void)!ask_round(t, listen, &unused, reterr);
+    }
+    return describe_conflict(reterr);
 }
 
 /* Repeatedly asks the other voters for their log positions, until another
  * member has migrated, or all voters have responded and this member's log is
  * the most up to date. The logs do not change, because etcd has stopped. */
-static enum status choose(const struct migration *t, bool *ret_joins,
+static enum status choose(struct migration *t, bool *ret_joins,
                           struct fault *reterr)
 {
     char listen[MEMBERSHIP_URLS_MAX + 1];
@@ -446,12 +592,18 @@ static enum status choose(const struct migration *t, bool *ret_joins,
     enum status st = identity_strip_urls(t->options->listen_peer_urls, listen,
                                          sizeof listen, reterr);
     *ret_joins = false;
+    if (st == ST_OK && t->kind == MIGRATION_REFUSED) {
+        return refuse(t, listen, reterr);
+    }
     if (others == 0 && !t->self->is_learner) {
         return st;
     }
     for (unsigned rounds = 0; st == ST_OK; rounds++) {
         struct round r;
         st = ask_round(t, listen, &r, reterr);
+        if (r.has_conflict) {
+            return refuse(t, listen, reterr);
+        }
         *ret_joins = r.runs;
         if (st != ST_OK || r.runs || (r.responses == others && r.is_first)) {
             return st;
@@ -502,8 +654,8 @@ static enum status prepare_to_join(const struct migration *t,
 
 /* --- running the migration --- */
 
-/* Sets *ret to true if the directory already has a keelfs store with a member
- * ID. */
+/* Sets *ret to true if keelfs has run in a directory without a record of its
+ * origin. A store that is damaged or lost is no reason to migrate again. */
 static enum status was_migrated(const struct data_dir *dir, bool *ret,
                                 struct fault *reterr)
 {
@@ -511,8 +663,9 @@ static enum status was_migrated(const struct data_dir *dir, bool *ret,
     struct store_identity identity;
     struct store *store;
     struct stat there;
-    *ret = false;
-    if (stat(dir->store, &there) != 0) {
+    struct directories met;
+    *ret = data_dir_directories(dir, &met, reterr) == ST_OK && met.count > 0;
+    if (*ret || stat(dir->store, &there) != 0) {
         return ST_OK;
     }
     store_options_default(&so);
@@ -522,55 +675,182 @@ static enum status was_migrated(const struct data_dir *dir, bool *ret,
         *ret = identity.member_id != 0;
         store_close(store);
     }
-    return st;
+    *ret |= st == ST_CORRUPT;
+    return st == ST_CORRUPT ? ST_OK : st;
+}
+
+/* The store goes first, in one step with the record of its origin. */
+static enum status discard_data(const struct data_dir *dir,
+                                struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + 16];
+    (void)snprintf(path, sizeof path, "%s/taking", dir->path);
+    if (data_dir_is_in_use(dir->path)) {
+        return fault_set(reterr, ST_BUSY,
+                         "another keelfs process is using '%s'", dir->path);
+    }
+    if (access(dir->store, F_OK) == 0) {
+        building_remove_tree(path);
+        if (rename(dir->store, path) != 0) {
+            return fault_sys(reterr, errno, "cannot remove '%s'", dir->store);
+        }
+        building_remove_tree(path);
+    }
+    building_remove_tree(dir->wal);
+    const enum status st = data_dir_unmark(dir, reterr);
+    return st == ST_OK ? data_dir_end_mending(dir, reterr) : st;
 }
 
 static enum status run(struct migration *t, struct takeover *ret,
                        struct fault *reterr)
 {
     bool joins = false;
-    building_remove_tree(t->dir->store);
-    building_remove_tree(t->dir->wal);
-    enum status st = open_db(t, reterr);
-    if (st == ST_OK) {
-        st = open_log(t, reterr);
-    }
-    if (st == ST_OK && !t->options->force_new_cluster) {
+    enum status st;
+    if (t->kind == MIGRATION_REFUSED || !t->options->force_new_cluster) {
         st = choose(t, &joins, reterr);
-    } else if (st == ST_OK) {
+    } else {
         struct membership *all = first_members(t, false);
         st = join_check_forced(t->info.cluster_id, t->info.member_id, all,
                                &t->options->peer_tls, reterr);
         free(all);
     }
+    if (st == ST_OK) {
+        st = discard_data(t->dir, reterr);
+    }
     if (st != ST_OK) {
         return st;
     }
+    ret->is_repeated = t->kind == MIGRATION_REPEATED;
     return joins ? prepare_to_join(t, ret, reterr) : convert(t, reterr);
 }
 
+/* Whether etcd's files are of another history by now, as after a restore. */
+static bool were_replaced(const struct migration *t)
+{
+    const struct etcd_origin *o = t->origin;
+    return t->info.cluster_id != o->cluster_id ||
+           etcd_position_is_after(o->last, end_of_log(t)) ||
+           (t->info.change.term == o->change.term &&
+            t->info.change.index == o->change.index &&
+            t->info.change_crc != o->change_crc);
+}
+
+/* Earlier releases recorded no log position, which leaves the files' times. */
+static void warn_if_etcd_ran_last(const struct migration *t)
+{
+    char path[DATA_DIR_PATH_MAX + 16];
+    struct stat store;
+    (void)snprintf(path, sizeof path, "%s/data.mdb", t->dir->store);
+    if (stat(path, &store) == 0 &&
+        store.st_mtim.tv_sec * INT64_C(1000000000) + store.st_mtim.tv_nsec <
+            t->db_time_ns) {
+        log_warn("etcd's files in '%s' are newer than the data that an earlier "
+                 "release migrated, which keelfs now serves. If clients have "
+                 "written to etcd since, stop all members, and move 'store' "
+                 "and 'wal' out of each data directory to migrate again",
+                 t->member);
+    }
+}
+
+/* Finds out what etcd has done since the migration. */
+static enum status review(struct migration *t, struct takeover *ret,
+                          struct fault *reterr)
+{
+    const struct etcd_origin *o = t->origin;
+    const bool may_discard =
+        o->state == ETCD_ORIGIN_UNWRITTEN || o->state == ETCD_ORIGIN_OUTDATED;
+    struct fault why;
+    if (t->stamp == o->stamp && o->state != ETCD_ORIGIN_OUTDATED) {
+        return ST_OK;
+    }
+    enum status st = open_files(t, &why);
+    if (st != ST_OK) {
+        if (st == ST_NOT_FOUND || o->state == ETCD_ORIGIN_NONE ||
+            etcd_origin_has_marker(t->dir)) {
+            log_warn("cannot check etcd's files for newer data: %s", why.text);
+            return ST_OK;
+        }
+        return fault_set(reterr, st,
+                         "etcd's files have changed since the migration (move "
+                         "'member' away to ignore them): %s",
+                         why.text);
+    }
+    if (o->state == ETCD_ORIGIN_NONE) {
+        warn_if_etcd_ran_last(t);
+        set_origin(t, ETCD_ORIGIN_UNKNOWN, end_of_log(t));
+    } else if (o->state == ETCD_ORIGIN_OUTDATED || were_replaced(t) ||
+               etcd_position_is_after(may_discard ? t->info.change
+                                                  : t->info.write,
+                                      o->converted)) {
+        log_warn("etcd's data has changed since the migration%s",
+                 may_discard
+                     ? "; migrating again, unless a member has writes to keelfs"
+                     : "");
+        t->kind = may_discard ? MIGRATION_REPEATED : MIGRATION_REFUSED;
+        return run(t, ret, reterr);
+    } else {
+        set_origin(t, o->state, o->converted);
+    }
+    if (!data_dir_is_in_use(t->dir->path) &&
+        etcd_origin_save(o, t->dir, &why) != ST_OK) {
+        log_warn("%s", why.text); /* the next start retries */
+    }
+    return ST_OK;
+}
+
+static enum status start(struct migration *t, struct takeover *ret,
+                         struct fault *reterr)
+{
+    const bool has_marker = etcd_origin_has_marker(t->dir);
+    bool is_migrated = t->origin->state != ETCD_ORIGIN_NONE;
+    enum status st =
+        is_migrated ? ST_OK : was_migrated(t->dir, &is_migrated, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    t->stamp = etcd_log_stamp(t->member);
+    if (is_migrated) {
+        st = review(t, ret, reterr);
+        return st == ST_OK && t->origin->state == ETCD_ORIGIN_WRITTEN &&
+                       !has_marker
+                   ? etcd_origin_set_written(t->origin, reterr)
+                   : st;
+    }
+    if (has_marker) {
+        return fault_set(
+            reterr, ST_INVALID,
+            "the store is missing, and etcd's files lack the writes since the "
+            "migration: put the store back, or move the directory away and "
+            "replace this member or restore a backup. To migrate etcd's older "
+            "data anyway, remove '%s/" DATA_DIR_ETCD_MARKER "'",
+            t->dir->path);
+    }
+    st = open_files(t, reterr);
+    return st == ST_OK ? run(t, ret, reterr) : st;
+}
+
 enum status takeover_run(const struct node_options *o,
-                         const struct data_dir *dir, struct takeover *ret,
+                         const struct data_dir *dir,
+                         struct etcd_origin *ret_origin, struct takeover *ret,
                          struct fault *reterr)
 {
     struct stat there;
-    bool done;
+    etcd_origin_load(dir, ret_origin);
     *ret = (struct takeover){.joins = false};
     struct migration *t = xcalloc(1, sizeof *t);
     t->options = o;
     t->dir = dir;
+    t->origin = ret_origin;
     t->db_fd = -1;
     t->building.lock_fd = -1;
     const int size =
         snprintf(t->member, sizeof t->member, "%s/member", dir->path);
-    if (size < 0 || (size_t)size >= sizeof t->member ||
-        stat(t->member, &there) != 0) {
-        free(t);
-        return ST_OK;
-    }
-    enum status st = was_migrated(dir, &done, reterr);
-    if (st == ST_OK && !done) {
-        st = run(t, ret, reterr);
+    const bool has_etcd = size > 0 && (size_t)size < sizeof t->member &&
+                          stat(t->member, &there) == 0;
+    const enum status st = has_etcd ? start(t, ret, reterr) : ST_OK;
+    if (ret_origin->state == ETCD_ORIGIN_OUTDATED) {
+        /* It has no files to migrate, so it keeps keelfs's data. */
+        ret_origin->state = ETCD_ORIGIN_UNKNOWN;
     }
     etcd_log_free(t->log);
     for (size_t i = 0; i < t->count; i++) {

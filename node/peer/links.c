@@ -8,6 +8,7 @@
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
 #include "node/bootstrap/join.h"
+#include "node/bootstrap/migrate_etcd.h"
 #include "node/peer/admission.h"
 #include "node/peer/cluster_clock.h"
 #include "node/peer/hints.h"
@@ -22,6 +23,12 @@ uint64_t node_random_seed(void)
 static void send_state(struct node *n, struct raft_message *take)
 {
     const uint64_t to = take->to;
+    if (n->save.origin.state == ETCD_ORIGIN_UNWRITTEN) {
+        struct buf frame = {0};
+        write_u8(&frame, TOPIC_UNWRITTEN);
+        write_u64(&frame, store_applied_index(n->store));
+        node_say(n, to, &frame);
+    }
     if (!sender_begin(n->sender, n->store, take)) {
         write_u64(&n->refused, to); /* raft is told when it does not call us */
     }
@@ -69,7 +76,10 @@ static void receive(void *arg, const struct raft_message *m)
         return;
     }
     const enum status st = replica_receive(n->replica, m, &fault);
-    if (st != ST_OK) {
+    if (st == ST_CORRUPT &&
+        admission_is_sole_voter(n->replica, &n->directories)) {
+        stop_contradicted(n, m->from);
+    } else if (st != ST_OK) {
         node_fail(n, st, &fault);
     } else if (m->type == RAFT_MSG_PROPOSE) {
         struct raft_status s;
@@ -195,6 +205,10 @@ static void hear(void *arg, uint64_t from, enum topic t, struct bytes frame)
     case TOPIC_CLOCK_RESPONSE:
         (void)node_time_ns(n); /* gives n->clock the present time */
         cluster_clock_receive(n->clock, from, t, body);
+        break;
+    case TOPIC_UNWRITTEN:
+        n->save.origin.unwritten_index =
+            body.size >= 8 ? get_u64(body.data) : 0;
         break;
     case TOPIC_HASH_ASK:
         check_on_ask(n->upkeep, from, body);
@@ -344,11 +358,17 @@ static enum status admit(void *arg, uint64_t member,
 
 static void query(void *arg, struct bytes question, struct buf *to)
 {
-    const struct node *n = arg;
+    struct node *n = arg;
+    struct fault fault;
     struct membership *m = xmalloc(sizeof *m);
     replica_tell_members(n->replica, m);
+    const enum status st =
+        takeover_answer(&n->save.origin, question, m, n->was_ready, to, &fault);
     join_answer(question, n->cluster_id, n->member_id, m, to);
     free(m);
+    if (st != ST_OK) {
+        node_fail(n, st, &fault);
+    }
 }
 
 static void removed(void *arg, uint64_t by)

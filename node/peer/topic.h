@@ -32,7 +32,8 @@ enum topic {
     TOPIC_REPAIR = 131,        /* repair.c */
     TOPIC_CLOCK_REQUEST = 140, /* cluster_clock.h */
     TOPIC_CLOCK_RESPONSE = 141,
-    TOPIC_NONE = 256 /* a Raft message, or no known type */
+    TOPIC_UNWRITTEN = 150, /* a u64: etcd_origin.unwritten_index */
+    TOPIC_NONE = 256       /* a Raft message, or no known type */
 };
 
 /* Members are connected by two streams. Urgent messages share one with Raft's

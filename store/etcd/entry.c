@@ -219,6 +219,26 @@ static bool is_v2_request(struct bytes data)
     return old;
 }
 
+enum etcd_effect etcd_entry_effect(const struct etcd_entry *e)
+{
+    if (e->is_conf) {
+        return ETCD_EFFECT_WRITE;
+    }
+    struct wire_reader r =
+        wire_reader_of(is_v2_request(e->data) ? BYTES_NONE : e->data);
+    struct wire_field f;
+    while (wire_next(&r, &f)) {
+        if (f.number == COMPACTION || f.number == LEASE_REVOKE) {
+            return ETCD_EFFECT_CLEANUP;
+        }
+        if ((f.number >= PUT && f.number <= LEASE_GRANT) ||
+            needs_auth(f.number, false)) {
+            return ETCD_EFFECT_WRITE;
+        }
+    }
+    return ETCD_EFFECT_NONE;
+}
+
 enum status etcd_entry_apply(const struct etcd_entry *e, struct store *s,
                              bool auth, struct fault *reterr)
 {

@@ -12,6 +12,14 @@ struct etcd_entry {
 };
 bool etcd_entry_read(struct bytes from, struct etcd_entry *ret);
 
+enum etcd_effect {
+    ETCD_EFFECT_NONE,
+    /* A compaction or the end of a lease, which etcd also logs by itself. */
+    ETCD_EFFECT_CLEANUP,
+    ETCD_EFFECT_WRITE /* a client changed keys, leases, users or members */
+};
+enum etcd_effect etcd_entry_effect(const struct etcd_entry *e);
+
 /* The values are those of etcd's ConfChangeType. */
 enum etcd_conf_op {
     ETCD_CONF_ADD, /* adds a voter, or promotes a learner */

@@ -15,6 +15,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/file.h"
 #include "lib/base/hash/crc32c.h"
+#include "lib/base/hmap.h"
 #include "lib/proto/wire.h"
 #include "store/etcd/entry.h"
 #include "store/snapshot/load.h"
@@ -29,7 +30,7 @@ enum record_type { METADATA = 1, ENTRY, STATE, CRC, SNAPSHOT };
 struct file {
     char name[NAME_SIZE];
     int fd;
-    uint64_t size;
+    uint64_t size, time_ns;
 };
 
 /* The location of an entry that must be applied, or of a membership change. */
@@ -87,6 +88,8 @@ static enum status open_file(struct etcd_log *l, struct file *f,
         return fault_sys(reterr, errno, "cannot open '%s'", path);
     }
     f->size = (uint64_t)info.st_size;
+    f->time_ns = (uint64_t)info.st_mtim.tv_sec * 1000000000 +
+                 (uint64_t)info.st_mtim.tv_nsec;
     return ST_OK;
 }
 
@@ -222,6 +225,18 @@ static void note_last(struct etcd_log *l, uint64_t index, uint64_t term)
     }
 }
 
+static void note_effect(struct etcd_log *l, enum etcd_effect effect,
+                        struct etcd_position at, struct bytes data)
+{
+    if (effect != ETCD_EFFECT_NONE) {
+        l->info.change = at;
+        l->info.change_crc = crc32c(0, data);
+    }
+    if (effect == ETCD_EFFECT_WRITE) {
+        l->info.write = at;
+    }
+}
+
 static enum status add_entry(const struct wal_reader *r, struct bytes data)
 {
     struct etcd_log *l = r->l;
@@ -232,6 +247,12 @@ static enum status add_entry(const struct wal_reader *r, struct bytes data)
     if (l->info.last_index != 0 && e.index > l->info.last_index + 1) {
         return bad_record(r, "entries are missing");
     }
+    if (l->info.last_index == 0) {
+        note_effect(l, ETCD_EFFECT_WRITE,
+                    (struct etcd_position){e.term, e.index - 1}, BYTES_NONE);
+    }
+    note_effect(l, etcd_entry_effect(&e),
+                (struct etcd_position){e.term, e.index}, e.data);
     drop_from(l, e.index); /* a new entry overwrites conflicting ones */
     note_last(l, e.index, e.term);
     if (e.index <= l->from && !e.is_conf) {
@@ -267,6 +288,8 @@ static void add_snapshot(struct etcd_log *l, uint64_t index, uint64_t term)
     write_u64(&l->snapshots, term);
     if (index > l->info.last_index) { /* the snapshot replaced the log */
         drop_from(l, 0);
+        note_effect(l, ETCD_EFFECT_WRITE, (struct etcd_position){term, index},
+                    BYTES_NONE);
         note_last(l, index, term);
     }
 }
@@ -592,6 +615,22 @@ void etcd_log_free(struct etcd_log *l)
     free(l->locations);
     buf_fini(&l->snapshots);
     free(l);
+}
+
+uint64_t etcd_log_stamp(const char *member)
+{
+    struct etcd_log *l = xcalloc(1, sizeof *l);
+    struct fault fault;
+    uint64_t stamp = 0;
+    (void)snprintf(l->path, sizeof l->path, "%s/wal", member);
+    const enum status st = list_files(l, &fault);
+    for (size_t i = 0; st == ST_OK && i < l->files_count; i++) {
+        const struct file *f = &l->files[i];
+        stamp = hash_bytes(bytes_of(f->name),
+                           hash_u64(stamp ^ f->time_ns) ^ f->size);
+    }
+    etcd_log_free(l);
+    return stamp;
 }
 
 void etcd_log_info(const struct etcd_log *l, struct etcd_log_info *ret)

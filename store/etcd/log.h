@@ -16,11 +16,25 @@
 
 struct etcd_log;
 
+struct etcd_position {
+    uint64_t term, index;
+};
+
+static inline bool etcd_position_is_after(struct etcd_position a,
+                                          struct etcd_position b)
+{
+    return a.term != b.term ? a.term > b.term : a.index > b.index;
+}
+
 struct etcd_log_info {
     uint64_t cluster_id, member_id;
     uint64_t term;                  /* the member's current term */
     uint64_t from_term;             /* term of the database's last entry */
     uint64_t last_index, last_term; /* of the WAL's last entry */
+    /* The last entry with any effect (entry.h), and a client's last write.
+     * Entries that the WAL no longer has count as writes. */
+    struct etcd_position change, write;
+    uint32_t change_crc;
 };
 
 /* `member` is the path DIR/member. The database has the entries up to `index`.
@@ -31,6 +45,10 @@ enum status etcd_log_open(const char *member, uint64_t index,
                           struct etcd_log **ret, struct fault *reterr) MUST_USE;
 void etcd_log_info(const struct etcd_log *l, struct etcd_log_info *ret);
 void etcd_log_free(struct etcd_log *l); /* accepts NULL */
+
+/* Hashes the names, sizes and times of the WAL's files, without reading them.
+ * Returns 0 if they cannot be opened. */
+uint64_t etcd_log_stamp(const char *member);
 
 /* Returns the members as of the last entry; the array is borrowed. Where a name
  * or URL is empty, read it from etcd's database. */

@@ -1,0 +1,161 @@
+#!/usr/bin/env python3
+"""Stock etcd and keelfs in turn on the same data directories. ETCD_BINS is as in etcd_files_test.py."""
+
+import contextlib
+import os
+import shutil
+
+import harness  # noqa: F401
+import rig
+import tap
+from ports import free_ports
+from served import Running, ctl
+from stock_etcd import Etcd, Taken, sums, versions
+from tap import expect, expect_equal, test
+
+
+def members(base, size, folder=None):
+    rig.need_program("etcd", "etcdctl")
+    os.makedirs(base, exist_ok=True)
+    ports = free_ports(size)
+    return [Etcd(folder or next(versions())[0], "%s/n%d" % (base, n + 1), "n%d" % (n + 1), ports, n) for n in range(size)]
+
+
+def in_etcd(group, *words):
+    with contextlib.ExitStack() as stack:
+        for m in group:
+            stack.enter_context(m)
+        for m in group:
+            m.ready()
+        output = ctl(group[0], *words)
+        for m in group:
+            value(m)
+        for m in group:
+            m.stop("kill")
+        return output
+
+
+def value(m):
+    return ctl(m, "get", "k", "--print-value-only").strip()
+
+
+def marker(m):
+    return os.path.join(m.data, "proxy")
+
+
+def in_keelfs(group, expected, new=None):
+    with Running([Taken(m) for m in group]) as nodes:
+        expect_equal([value(n) for n in nodes], [expected] * len(group), "the values")
+        if new:
+            ctl(nodes[0], "put", "k", new)
+            expect_equal([value(n) for n in nodes], [new] * len(group), "the new values")
+        return nodes[0].output()
+
+
+def expect_refusal(group, words):
+    with contextlib.ExitStack() as stack:
+        nodes = [stack.enter_context(contextlib.closing(Taken(m))) for m in group]
+        for n in nodes:
+            n.spawn()
+        for n in nodes:
+            expect_equal(n.reap(30), 1, "the exit status")
+            expect(words in n.output(), n.output())
+
+
+def expect_etcd_to_exit(m):
+    before = sums(m.data + "/member")
+    with m:
+        expect(tap.ended(m.process, 30) not in (None, 0), "etcd did not fail")
+    expect_equal(sums(m.data + "/member"), before, "etcd's files")
+
+
+@test(limit=240)
+def neither_program_hides_the_writes_of_the_other(base):
+    for folder, version in versions():
+        one, = group = members(os.path.join(base, version), 1, folder)
+        in_etcd(group, "put", "k", "first")
+        in_keelfs(group, "first")
+        in_etcd(group, "put", "k", "second")
+        in_keelfs(group, "second", "of keelfs")
+        expect_etcd_to_exit(one)
+        os.remove(marker(one))
+        in_etcd(group, "get", "k")
+        in_keelfs(group, "of keelfs")
+        os.rename(one.data + "/store", base + "/store")
+        expect_refusal(group, "the store is missing")
+        os.rename(base + "/store", one.data + "/store")
+        os.remove(marker(one))
+        in_etcd(group, "put", "k", "third")
+        expect_refusal(group, "both etcd and keelfs have accepted writes")
+        os.rename(one.data + "/member", base + "/member")
+        in_keelfs(group, "of keelfs")
+        os.rename(base + "/member", one.data + "/member")
+        for name in ("store", "wal"):
+            shutil.rmtree(os.path.join(one.data, name))
+        in_keelfs(group, "third", "fourth")
+        shutil.rmtree(one.data + "/member")
+        expect_etcd_to_exit(one)
+        tap.note("etcd " + version)
+
+
+@test(limit=120, soak="needs a lease of 3 s to outlast etcd")
+def a_mount_and_an_expiry_are_not_writes(base):
+    rig.need_fuse()
+    one, = members(base, 1)
+    with one:
+        ctl(one.ready(), "put", "/kept", "1")
+        ctl(one, "lease", "grant", "3")
+    os.mkdir(base + "/m")
+    node = Taken(one)
+    node.mounts = [base + "/m"]
+    with Running([node]):
+        expect_equal(open(base + "/m/kept").read(), "1", "the file")
+        tap.wait_until(lambda: "found 0" in ctl(node, "lease", "list"), 30, "the expiry", pause=0.5)
+    expect(not os.path.exists(marker(one)), "etcd is locked out")
+
+
+@test(limit=120)
+def a_directory_without_a_record_of_its_migration_keeps_starting(base):
+    one, = group = members(base, 1)
+    in_etcd(group, "put", "k", "first")
+    in_keelfs(group, "first")
+    os.remove(one.data + "/store/etcd-origin")  # as 0.5.0 left it
+    in_etcd(group, "put", "k", "second")
+    output = in_keelfs(group, "first", "of keelfs")
+    expect("are newer than the data" in output, output)
+    expect(os.path.exists(marker(one)), "no marker")
+
+
+@test(limit=400, soak="many starts of three members")
+def a_member_that_missed_etcds_writes_decides_like_the_others(base):
+    trio = members(base, 3)
+    in_etcd(trio, "put", "k", "zero")
+    in_etcd(trio[:2], "put", "k", "first")
+    in_keelfs(trio, "first")
+    in_etcd(trio, "get", "k")  # n3 only catches up
+    expect("migrating again" not in in_keelfs(trio[::-1], "first"), "n3 migrated again")
+    in_etcd(trio[:2], "put", "k", "second")
+    in_keelfs(trio, "second", "of keelfs")
+    for m in trio:
+        os.remove(marker(m))
+    in_etcd(trio[:2], "put", "k", "third")
+    expect_refusal(trio, "both etcd and keelfs have accepted writes")
+
+
+@test(limit=400, soak="many starts of three members")
+def a_member_that_missed_the_write_to_keelfs_refuses_too(base):
+    trio = members(base, 3)
+    in_etcd(trio, "put", "k", "first")
+    in_keelfs(trio, "first")
+    in_keelfs(trio[:2], "first", "of keelfs")
+    for m in trio[:2]:
+        os.remove(marker(m))
+    in_etcd(trio, "put", "k", "second")
+    expect_refusal(trio, "both etcd and keelfs have accepted writes")
+    for m in trio:
+        shutil.rmtree(m.data + "/member")
+    in_keelfs(trio, "of keelfs")
+
+
+if __name__ == "__main__":
+    raise SystemExit(1 if tap.run(tap.parse(__doc__), rig.NoNode()) else 0)
