@@ -616,7 +616,7 @@ BUGS = [
 
 # With how many members each seed begins: groups of two voters, or joint
 # configurations with somebody new.
-MEMBERS = {"state-with-newer-configuration": 3, "joint-by-new-half": 3,
+MEMBERS = {"state-with-newer-configuration": 3, "machine-single-member-is-deaf": 1, "joint-by-new-half": 3,
            "joint-leaver-ends": 3, "removed-leader-stays": 3, "removed-too-early": 1,
            "first-entry-again": 1, "removed-never-leads": 1, "expiry-in-a-leased-range": 1,
            "stall-ages-leases": 3, "stall-delays-renewals": 3,

@@ -187,7 +187,7 @@ def hunt(simulator, name, first_seed, seeds):
         return hunt_squalls(simulator, environment, first_seed, seeds)
     more = ["--changes", "1"] if name in CHANGES else []
     more += ["--lasting-stall"] if name in STALLS else []
-    more += ["--bad-machines", "--changes", "0"] if name in MACHINES else []
+    more += ["--bad-machines", "--changes", "1" if MEMBERS.get(name) == 1 else "0"] if name in MACHINES else []
     more += ["--members", str(MEMBERS[name])] if name in MEMBERS else []
     for i in range(seeds):
         try:
