@@ -15,6 +15,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/disk.h"
+#include "lib/base/file.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
@@ -195,14 +196,20 @@ static enum status write_file(const char *path, struct bytes contents,
                       : fault_sys(reterr, error, "cannot write '%s'", path);
 }
 
+static struct bytes encode_mark(uint64_t index, uint64_t term,
+                                uint8_t mark[MARK_SIZE])
+{
+    put_u64(mark, index);
+    put_u64(mark + 8, term);
+    put_u32(mark + 16, crc32c(0, (struct bytes){mark, 16}));
+    return (struct bytes){mark, MARK_SIZE};
+}
+
 static enum status write_mark(const char *path, uint64_t index, uint64_t term,
                               struct fault *reterr)
 {
     uint8_t mark[MARK_SIZE];
-    put_u64(mark, index);
-    put_u64(mark + 8, term);
-    put_u32(mark + 16, crc32c(0, (struct bytes){mark, 16}));
-    return write_file(path, (struct bytes){mark, sizeof mark}, reterr);
+    return write_file(path, encode_mark(index, term, mark), reterr);
 }
 
 /* ST_NOT_FOUND: there is none; ST_CORRUPT: it is not whole. */
@@ -277,7 +284,7 @@ enum status data_dir_mending(const struct data_dir *d, uint64_t *ret_index,
 enum status data_dir_set_mending(const struct data_dir *d, uint64_t index,
                                  uint64_t term, struct fault *reterr)
 {
-    char next[DATA_DIR_PATH_MAX + sizeof ".new"];
+    uint8_t mark[MARK_SIZE];
     uint64_t old_index, old_term;
     enum status st = data_dir_mending(d, &old_index, &old_term, reterr);
     if (st == ST_OK &&
@@ -287,12 +294,8 @@ enum status data_dir_set_mending(const struct data_dir *d, uint64_t index,
     if (st != ST_OK && st != ST_NOT_FOUND) {
         return st;
     }
-    (void)snprintf(next, sizeof next, "%s.new", d->mending);
-    st = write_mark(next, index, term, reterr);
-    if (st == ST_OK && rename(next, d->mending) != 0) {
-        st = fault_sys(reterr, errno, "cannot create '%s'", d->mending);
-    }
-    return st == ST_OK ? disk_sync_directory(d->path, reterr) : st;
+    return file_replace(d->mending, encode_mark(index, term, mark), 0600,
+                        FILE_ONE_WRITER, reterr);
 }
 
 enum status data_dir_end_mending(const struct data_dir *d, struct fault *reterr)
@@ -411,14 +414,8 @@ enum status data_dir_set_directories(const struct data_dir *d,
                                      struct bytes encoded, struct fault *reterr)
 {
     char path[DATA_DIR_PATH_MAX + sizeof DIRECTORIES_NAME];
-    char next[sizeof path + sizeof ".new"];
     (void)snprintf(path, sizeof path, "%s" DIRECTORIES_NAME, d->store);
-    (void)snprintf(next, sizeof next, "%s.new", path);
-    enum status st = write_file(next, encoded, reterr);
-    if (st == ST_OK && rename(next, path) != 0) {
-        st = fault_sys(reterr, errno, "cannot create '%s'", path);
-    }
-    return st == ST_OK ? disk_sync_directory(d->store, reterr) : st;
+    return file_replace(path, encoded, 0600, FILE_ONE_WRITER, reterr);
 }
 
 /* --- a history that differs from the cluster's --- */

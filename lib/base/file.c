@@ -1,7 +1,16 @@
 #include "lib/base/file.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
+
+#include "lib/base/disk.h"
+#include "lib/base/file_access.h"
+#include "lib/base/safe_path.h"
 
 #define STEP_SIZE 65536
 
@@ -40,4 +49,128 @@ int file_write_all(int fd, struct bytes data)
         data = bytes_after(data, done > 0 ? (size_t)done : 0);
     }
     return 0;
+}
+
+/* --- replacing files --- */
+
+static int open_new(int directory, const char *name, mode_t mode)
+{
+    (void)unlinkat(directory, name, 0); /* or openat() fails too */
+    return openat(directory, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+                  mode);
+}
+
+/* Writes and syncs the file unless `error` is set, and closes it. */
+static int finish(int fd, struct bytes contents, int error)
+{
+    error = error == 0 ? file_write_all(fd, contents) : error;
+    error = error == 0 && fsync(fd) != 0 ? errno : error;
+    (void)close(fd);
+    return error;
+}
+
+int file_create(int directory, const char *name, struct bytes contents,
+                const struct file_access *access)
+{
+    const int fd = open_new(directory, name, access != NULL ? 0600 : 0666);
+    return fd < 0 ? errno
+                  : finish(fd, contents,
+                           access != NULL ? file_access_give(fd, *access) : 0);
+}
+
+/* Gives the file the access of `model` if that exists, and otherwise `mode`. */
+static int protect(int fd, const char *model, mode_t mode)
+{
+    struct arena arena = {0};
+    struct file_access access;
+    const int old =
+        model != NULL ? open(model, O_RDONLY | O_NONBLOCK | O_CLOEXEC) : -1;
+    if (old < 0) {
+        return (model == NULL || errno == ENOENT) && fchmod(fd, mode) == 0
+                   ? 0
+                   : errno;
+    }
+    int error = file_access_read(old, &arena, &access);
+    error = error == 0 ? file_access_give(fd, access) : error;
+    (void)close(old);
+    arena_fini(&arena);
+    return error;
+}
+
+enum status file_replace(const char *path, struct bytes contents, mode_t mode,
+                         enum file_replacement how, struct fault *reterr)
+{
+    char part[PATH_MAX + 16]; /* the kernel rejects a path that is cut off */
+    int fd, error = 0;
+    if (how == FILE_ONE_WRITER) {
+        (void)snprintf(part, sizeof part, "%s.new", path);
+        fd = open_new(AT_FDCWD, part, mode);
+    } else {
+        (void)snprintf(part, sizeof part, "%.*s.new-XXXXXX",
+                       (int)(safe_path_last(path) - path), path);
+        fd = mkostemp(part, O_CLOEXEC);
+        error = fd >= 0
+                    ? protect(fd, how == FILE_KEEPS_ACCESS ? path : NULL, mode)
+                    : 0;
+    }
+    error = fd < 0 ? errno : finish(fd, contents, error);
+    error = error == 0 && rename(part, path) != 0 ? errno : error;
+    if (error != 0 && fd >= 0) {
+        (void)unlink(part);
+    }
+    return error == 0 ? disk_sync_parent(path, reterr)
+                      : fault_sys(reterr, error, "cannot write '%s'", path);
+}
+
+const char *file_rename_obstacle(int from, int to, const char *name)
+{
+    const int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW;
+    struct statx source, parent, file = {0};
+    if (statx(from, "", flags, STATX_MNT_ID, &source) != 0 ||
+        statx(to, "", flags, STATX_MNT_ID, &parent) != 0) {
+        return NULL;
+    }
+    (void)statx(to, name, flags, 0, &file);
+    if ((file.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
+        return "it is on a mount of its own, and a bind mount cannot be "
+               "replaced; mount its directory instead";
+    }
+    if (parent.stx_mnt_id != source.stx_mnt_id) {
+        return "it is on a mount of its own; leave it out, or manage that "
+               "mount separately";
+    }
+    if (((parent.stx_attributes | file.stx_attributes) &
+         STATX_ATTR_IMMUTABLE) != 0) {
+        return "it or its directory is immutable; see chattr(1)";
+    }
+    /* EPERM comes from a container's filter of system calls. */
+    return (faccessat(from, ".", W_OK, AT_EACCESS) != 0 ||
+            faccessat(to, ".", W_OK, AT_EACCESS) != 0) &&
+                   errno != EPERM
+               ? strerror(errno)
+               : NULL;
+}
+
+enum status file_make_parents(const char *path, mode_t mode,
+                              struct fault *reterr)
+{
+    char part[PATH_MAX + 1];
+    for (size_t end = strspn(path, "/");; end += strspn(path + end, "/")) {
+        end += strcspn(path + end, "/");
+        if (path[end + strspn(path + end, "/")] == '\0') {
+            return ST_OK;
+        }
+        (void)snprintf(part, sizeof part, "%.*s", (int)end, path);
+        const int error = mkdir(part, mode) == 0 ? 0 : errno;
+        if (error != 0 && error != EEXIST) {
+            return fault_sys(reterr, error, "cannot create the directory '%s'",
+                             part);
+        }
+        /* A parent that may not be read cannot be synced. */
+        const enum status st =
+            error == 0 ? disk_sync_parent(part, reterr) : ST_OK;
+        if (st != ST_OK && st != ST_DENIED) {
+            return st;
+        }
+    }
 }

@@ -1,8 +1,12 @@
-/* Reading and writing file descriptors. The functions return 0 or an errno. */
+/* Reading, writing and replacing files. The functions that return an int return
+ * 0 or an errno. */
 #ifndef LIB_BASE_FILE_H
 #define LIB_BASE_FILE_H
 
+#include <sys/types.h>
+
 #include "lib/base/buf.h"
+#include "lib/base/fault.h"
 
 /* *ret_size is less than size only at the end of the file, or on an error. */
 int file_read_at(int fd, uint64_t offset, void *to, size_t size,
@@ -10,5 +14,31 @@ int file_read_at(int fd, uint64_t offset, void *to, size_t size,
 /* Appends the rest of the file, but stops once `to` is larger than size_max. */
 int file_read_rest(int fd, struct buf *to, size_t size_max);
 int file_write_all(int fd, struct bytes data);
+
+struct file_access;
+
+/* Creates and syncs a file, in place of any leftover of that name. Without
+ * `access`, it gets what the umask or the directory gives a new file. */
+int file_create(int directory, const char *name, struct bytes contents,
+                const struct file_access *access);
+
+enum file_replacement {
+    FILE_SHARED, /* the temporary file is .new-RANDOM in the same directory */
+    FILE_KEEPS_ACCESS, /* likewise, and `mode` applies only to a new file */
+    FILE_ONE_WRITER    /* the temporary file is PATH.new, so none pile up */
+};
+/* Replaces or creates a file atomically and durably. The umask applies only
+ * with FILE_ONE_WRITER. */
+enum status file_replace(const char *path, struct bytes contents, mode_t mode,
+                         enum file_replacement how,
+                         struct fault *reterr) MUST_USE;
+/* Returns why no file can be renamed from the directory `from` to `name` in
+ * the directory `to`, or NULL if no reason is known. */
+const char *file_rename_obstacle(int from, int to, const char *name);
+
+/* Creates the missing directories above the path's last name, and syncs them
+ * where it can. It calls no stat(), which could block on a mount. */
+enum status file_make_parents(const char *path, mode_t mode,
+                              struct fault *reterr) MUST_USE;
 
 #endif

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "lib/base/disk.h"
+#include "lib/base/file.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
 #include "node/bootstrap/identity.h"
@@ -33,22 +34,6 @@ struct restore {
 
 /* --- names --- */
 
-static enum status make_parents(char *path, struct fault *reterr)
-{
-    enum status st = ST_OK;
-    for (char *slash = strchr(path + 1, '/'); st == ST_OK && slash != NULL;
-         slash = strchr(slash + 1, '/')) {
-        *slash = '\0';
-        if (mkdir(path, 0700) == 0) {
-            st = disk_sync_parent(path, reterr);
-        } else if (errno != EEXIST) {
-            st = fault_sys(reterr, errno, "cannot create '%s'", path);
-        }
-        *slash = '/';
-    }
-    return st;
-}
-
 /* The directory to build in: nobody else gives anything that name. */
 static enum status begin_building(struct restore *r, struct fault *reterr)
 {
@@ -66,7 +51,8 @@ static enum status begin_building(struct restore *r, struct fault *reterr)
     r->is_inside = access(to, F_OK) == 0;
     (void)snprintf(path, sizeof path, "%.*s%s", (int)size, to,
                    r->is_inside ? "/" DATA_DIR_RESTORING : SUFFIX);
-    const enum status st = r->is_inside ? ST_OK : make_parents(path, reterr);
+    const enum status st =
+        r->is_inside ? ST_OK : file_make_parents(path, 0700, reterr);
     return st == ST_OK ? building_begin(&r->building, path, reterr) : st;
 }
 

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/server/immutable.h"
+#include "lib/base/file.h"
 #include "lib/base/log.h"
 
 #define RECORDS "var/lib/keelfs-guard"
@@ -30,11 +31,9 @@ static bool make_canonical(const char *path, char ret[PATH_MAX])
     while (size > 1 && path[size - 1] == '/') {
         size--;
     }
-    for (size_t end = 1; end <= size; end++) {
-        if (end == size || path[end] == '/') {
-            (void)snprintf(part, sizeof part, "%.*s", (int)end, path);
-            (void)mkdir(part, 0755);
-        }
+    (void)snprintf(part, sizeof part, "%.*s", (int)size, path);
+    if (file_make_parents(part, 0755, NULL) == ST_OK) {
+        (void)mkdir(part, 0755);
     }
     return realpath(part, ret) != NULL;
 }

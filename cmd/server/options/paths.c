@@ -2,6 +2,7 @@
 
 #include "cmd/server/options/paths.h"
 
+#include "lib/base/file.h"
 #include "lib/base/mount_table.h"
 
 #include <dirent.h>
@@ -324,23 +325,7 @@ enum status paths_check(const struct paths *p, struct fault *reterr)
 
 enum status paths_make_parents(const char *path, struct fault *reterr)
 {
-    must(path[0] != '\0');
-    char *copy = strdup(path);
-    must(copy != NULL);
-    enum status st = ST_OK;
-    char *slash = copy;
-    while (st == ST_OK && (slash = strchr(slash + 1, '/')) != NULL) {
-        const bool last = slash[strspn(slash, "/")] == '\0';
-        *slash = '\0';
-        if (!last && mkdir(copy, 0700) != 0 && errno != EEXIST) {
-            st = fault_sys(reterr, errno, "cannot create the directory '%s'",
-                           copy);
-        }
-        *slash = '/';
-        slash += strspn(slash, "/") - 1;
-    }
-    free(copy);
-    return st;
+    return file_make_parents(path, 0700, reterr);
 }
 
 bool paths_hides_files(const char *mount)

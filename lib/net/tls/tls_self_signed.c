@@ -1,7 +1,5 @@
 /* Creates self-signed certificates (--auto-tls). */
 
-#include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
@@ -10,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/file.h"
 #include "lib/base/must.h"
 #include "lib/net/tls/tls_internal.h"
 
@@ -82,28 +81,21 @@ static X509 *make(EVP_PKEY *key, const char *hosts, int64_t days)
     return cert;
 }
 
-/* Writes a temporary file, syncs it, and renames it to `path`. */
 static enum status write_file(const char *path, mode_t mode, EVP_PKEY *key,
                               X509 *cert, struct fault *reterr)
 {
-    char part[PATH_MAX];
-    const int length = snprintf(part, sizeof part, "%s.part", path);
-    if (length < 0 || (size_t)length >= sizeof part) {
-        return fault_sys(reterr, ENAMETOOLONG, "cannot write '%s'", path);
-    }
-    /* Remove a leftover temporary file. If that fails, open() fails too. */
-    (void)unlink(part);
-    const int fd = open(part, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
-    FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
-    bool ok = f != NULL;
-    if (ok && key != NULL) {
-        ok = PEM_write_PrivateKey(f, key, NULL, NULL, 0, NULL, NULL) == 1;
-    } else if (ok) {
-        ok = PEM_write_X509(f, cert) == 1;
-    }
-    ok = ok && fflush(f) == 0 && fsync(fd) == 0;
-    ok = f != NULL && fclose(f) == 0 && ok && rename(part, path) == 0;
-    return ok ? ST_OK : fault_sys(reterr, errno, "cannot write '%s'", path);
+    BIO *pem = BIO_new(BIO_s_mem());
+    char *text = NULL;
+    must(pem != NULL);
+    must((key != NULL
+              ? PEM_write_bio_PrivateKey(pem, key, NULL, NULL, 0, NULL, NULL)
+              : PEM_write_bio_X509(pem, cert)) == 1);
+    const size_t size = (size_t)BIO_get_mem_data(pem, &text);
+    const enum status st =
+        file_replace(path, (struct bytes){(uint8_t *)text, size}, mode,
+                     FILE_ONE_WRITER, reterr);
+    (void)BIO_free(pem);
+    return st;
 }
 
 enum status tls_make_self_signed(const char *cert_file, const char *key_file,
