@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/ctl/mirror/leases.h"
 #include "cmd/ctl/mirror/standby.h"
 #include "fs/core/attr_record.h"
 #include "lib/base/arena.h"
@@ -19,10 +20,11 @@
  * exceed this size. */
 #define TXN_BYTES_MAX ((size_t)16 << 20)
 
-enum { SUCCESS = 2, PUT = 2, DELETE_RANGE = 3, KEY = 1, VALUE = 2 };
+enum { SUCCESS = 2, PUT = 2, DELETE_RANGE = 3, KEY = 1, VALUE = 2, LEASE = 3 };
 
 struct change {
     struct bytes key, value, attrs; /* in the batch's arena */
+    int64_t lease;
     bool is_deletion;
 };
 
@@ -113,6 +115,12 @@ static void write_record(const struct kv_item *item, const struct kv_link *link,
     buf_fini(&record);
 }
 
+/* A lease belongs to one name, but a hard-linked file is copied as a whole. */
+static int64_t carried_lease(const struct kv_item *item)
+{
+    return standby_is_on() && kv_item_link(item).count <= 1 ? item->lease : 0;
+}
+
 bool batch_is_copy(const struct kv_item *source,
                    const struct kv_item *destination)
 {
@@ -120,10 +128,12 @@ bool batch_is_copy(const struct kv_item *source,
     struct buf wanted = {0}, found = {0};
     write_record(source, &none, &wanted);
     kv_link_write(destination->attrs, &none, &found);
-    const bool is_copy = source->value_size == destination->value_size &&
-                         source->value_sum == destination->value_sum &&
-                         !destination->attrs_older &&
-                         bytes_equal(buf_bytes(&wanted), buf_bytes(&found));
+    const bool is_copy =
+        source->value_size == destination->value_size &&
+        source->value_sum == destination->value_sum &&
+        destination->lease == leases_twin(carried_lease(source)) &&
+        !destination->attrs_older &&
+        bytes_equal(buf_bytes(&wanted), buf_bytes(&found));
     buf_fini(&wanted);
     buf_fini(&found);
     return is_copy;
@@ -160,8 +170,9 @@ void batch_put(const struct kv_item *item, const struct kv_link *in_place)
             .number = batch_is_marker(item->key) ? 0 : number_for(item)};
         write_record(item, in_place != NULL ? in_place : &alone, &attrs);
     }
-    add(item->key,
-        (struct change){.value = item->value, .attrs = buf_bytes(&attrs)});
+    add(item->key, (struct change){.value = item->value,
+                                   .attrs = buf_bytes(&attrs),
+                                   .lease = leases_park(carried_lease(item))});
     buf_fini(&attrs);
 }
 
@@ -189,6 +200,7 @@ static void write_change(struct buf *txn, const struct change *c)
     const size_t request = wire_begin(txn, c->is_deletion ? DELETE_RANGE : PUT);
     wire_add_bytes(txn, KEY, c->key);
     wire_add_bytes(txn, VALUE, c->value);
+    wire_add_number(txn, LEASE, (uint64_t)c->lease);
     wire_add_number(txn, EXTENSION, c->attrs.size > 0);
     wire_add_bytes(txn, EXTENSION_ATTRS, c->attrs);
     wire_end(txn, request);

@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/mirror/leases.h"
 #include "cmd/ctl/print.h"
 #include "lib/proto/wire.h"
 
@@ -159,6 +160,9 @@ void checkpoint_promote(const struct args *a)
     for (bool is_done = false; !is_done;) {
         const struct checkpoint found = read_existing();
         is_done = found.value->promoted || try_to_promote(&found);
+        if (is_done) {
+            leases_start();
+        }
         if (is_done && a != NULL) {
             checkpoint_print(a, found.value);
         }

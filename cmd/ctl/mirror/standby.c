@@ -6,6 +6,7 @@
 
 #include "cmd/common/progress.h"
 #include "cmd/ctl/mirror/checkpoint.h"
+#include "cmd/ctl/mirror/leases.h"
 #include "lib/kv/links.h"
 
 #define HEARTBEAT_NS INT64_C(5000000000)
@@ -471,6 +472,8 @@ static void load(uint64_t writer)
     c.base = (ProtobufCMessage)PROTOBUF_C_MESSAGE_INIT(c.base.descriptor);
     c.source_prefix =
         (ProtobufCBinaryData){prefix.size, (uint8_t *)prefix.data};
+    c.must_compare |= !c.has_leases;
+    c.has_leases = true;
     c.writer = writer;
     c.sequence = 0;
     standby.saved = standby.next = c;
@@ -549,6 +552,7 @@ void standby_tick(void)
         standby.begun_ns = 0;
         standby_report();
     }
+    leases_collect();
 }
 
 void standby_report(void)

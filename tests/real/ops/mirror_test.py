@@ -358,5 +358,34 @@ def a_mirror_to_etcd_warns_and_is_no_standby(base):
         etcd.wait()
 
 
+@test(limit=120, needs=NEEDS)
+def leases_start_at_the_promotion(base):
+    with sites(base) as s:
+        def leased(ttl, *keys):
+            lease = s.run(s.source, "lease", "grant", ttl).split()[1]
+            for key in keys:
+                s.run(s.source, "put", key, "1", "--lease", lease)
+            return lease
+        before, ended = leased(600, "/a", "/b"), leased(600, "/ended")
+        own = s.run(s.standby, "lease", "grant", 600).split()[1]
+        s.start("--standby")
+        s.catches_up()
+        after = leased(36000000, "/c", "/permanent")
+        s.run(s.source, "put", "/permanent", "2")
+        s.run(s.source, "lease", "revoke", ended)
+        s.catches_up()
+        tap.wait_until(lambda: "found 3 " in s.run(s.standby, "lease", "list"), 30, "the end of an unused lease", pause=0.3)
+        expect(int(os.getxattr(s.there + "/a", "user.keelfs.ttl")) > 10**9, "a lease runs before the promotion")
+        s.kill()
+        for _ in range(2):
+            s.run(s.standby, "standby", "promote")
+        expect_equal(s.difference(), "")
+        expect_equal(sorted(s.run(s.standby, "lease", "list").split()[3:]), sorted([own, before, after]))
+        for lease, ttl in ((before, 600), (after, 36000000)):
+            expect("TTL(%ds)" % ttl in s.run(s.standby, "lease", "timetolive", lease), "another TTL")
+            s.run(s.standby, "lease", "revoke", lease)
+        expect_equal(sorted(n for n in os.listdir(s.there) if n != ".keelfs"), ["last", "permanent"])
+
+
 if __name__ == "__main__":
     raise SystemExit(1 if tap.run(tap.parse(__doc__), rig.NoNode()) else 0)
