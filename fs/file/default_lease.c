@@ -19,6 +19,11 @@ int64_t fs_default_ttl(const struct fs_node *directory)
                : 0;
 }
 
+int64_t fs_default_ttl_above(struct fs *fs, const struct fs_node *file)
+{
+    return fs_default_ttl(fs_node_find(fs, true, fs_node_parent_key(fs, file)));
+}
+
 /* --- calls that create a key --- */
 
 static void granted(struct fs_call *c)
@@ -120,6 +125,8 @@ static enum fs_leasing_step next_step(const struct fs_writing *w,
     const bool is_gone = fs_node_is_gone(n);
     if (n->local != NULL || fs_node_is_unnamed(n) ||
         fs_inheritance_is_own(n->file->inherited) ||
+        (n->state == FS_NODE_NEW &&
+         fs_inheritance_is_permanent(n->file->inherited)) ||
         (is_gone && (w->before.size > 0 || fs_writing_spoils(w) != ST_OK))) {
         return FS_LEASING_NONE;
     }
@@ -143,8 +150,7 @@ bool fs_default_lease_asks(struct fs_writing *w, struct bytes value)
     if (n->state != FS_NODE_NEW && n->lease == 0) {
         return false;
     }
-    const int64_t ttl_s =
-        fs_default_ttl(fs_node_find(w->fs, true, fs_node_parent_key(w->fs, n)));
+    const int64_t ttl_s = fs_default_ttl_above(w->fs, n);
     p->leasing.asked = ttl_s > 0 ? next_step(w, value) : FS_LEASING_NONE;
     switch (p->leasing.asked) {
     case FS_LEASING_NONE:

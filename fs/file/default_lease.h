@@ -8,7 +8,8 @@
  *                   renew -> grant         the lease has expired
  *   expired file    renew -> grant -> create again
  *
- * A file without a lease stays permanent. */
+ * A file without a lease stays permanent, and so does a file that replaces it.
+ */
 #ifndef FS_FILE_DEFAULT_LEASE_H
 #define FS_FILE_DEFAULT_LEASE_H
 
@@ -16,6 +17,8 @@
 
 /* Returns the directory's default TTL in seconds, or 0. Accepts NULL. */
 int64_t fs_default_ttl(const struct fs_node *directory);
+/* The same for the directory that holds the file. */
+int64_t fs_default_ttl_above(struct fs *fs, const struct fs_node *file);
 
 /* For a call that creates a key in `directory`. Returns true if a lease must be
  * granted first. The call then continues with `next`, and has the lease in

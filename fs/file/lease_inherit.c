@@ -15,7 +15,7 @@ struct fs_inheritance {
     struct list link;  /* in fs->inheritances, oldest first */
     struct buf key;    /* empty if a program has chosen the lease */
     struct buf backup; /* key of the backup file; empty if none */
-    int64_t lease;     /* 0 if the lease has expired */
+    int64_t lease;     /* 0 if there is none, or it has expired */
     uint32_t process;
     int64_t until_ns;
 
@@ -76,8 +76,8 @@ void fs_inheritance_leave(struct fs_call *c)
         drop(fs, b);
     }
     const bool moves = c->other.parent != NULL;
-    if (n == NULL || !fs_node_exists(n) || n->lease == 0 ||
-        fs_default_ttl(c->target.parent) > 0 ||
+    if (n == NULL || !fs_node_exists(n) ||
+        (n->lease == 0) != (fs_default_ttl(c->target.parent) > 0) ||
         (moves && strstr((const char *)c->other.name.data,
                          (const char *)c->target.name.data) == NULL)) {
         return;
@@ -120,6 +120,25 @@ void fs_inheritance_choose(struct fs_node *n, int64_t lease)
 bool fs_inheritance_is_own(const struct fs_inheritance *b)
 {
     return b != NULL && b->key.size == 0 && b->lease != 0;
+}
+
+bool fs_inheritance_is_permanent(const struct fs_inheritance *b)
+{
+    return b != NULL && b->key.size > 0 && b->lease == 0;
+}
+
+bool fs_inheritance_replaces_permanent(struct fs_call *c)
+{
+    if (fs_default_ttl(c->other.parent) == 0) {
+        return false;
+    }
+    const struct bytes key = buf_bytes(&c->other.key);
+    const struct fs_node *n = fs_node_find(c->fs, false, key);
+    const struct fs_inheritance *b = find(c->fs, key);
+    return n != NULL && fs_node_exists(n)
+               ? n->lease == 0
+               : fs_inheritance_is_permanent(b) &&
+                     b->process == fs_group_of(c->fs, c->who.thread);
 }
 
 size_t fs_inheritance_give(struct fs_inheritance *b, struct kv_put *put,

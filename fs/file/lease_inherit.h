@@ -6,7 +6,9 @@
  * in one transaction.
  *
  * A new name counts as a backup if it contains the old name. A file that is
- * renamed to any other name takes its lease along. */
+ * renamed to any other name takes its lease along.
+ *
+ * Under a default TTL, it is the lack of a lease that is passed on. */
 #ifndef FS_FILE_LEASE_INHERIT_H
 #define FS_FILE_LEASE_INHERIT_H
 
@@ -28,6 +30,12 @@ void fs_inheritance_attach(struct fs_node *n, struct fs_inheritance *b);
 void fs_inheritance_choose(struct fs_node *n, int64_t lease);
 /* Whether `b`, which may be NULL, holds such a lease. */
 bool fs_inheritance_is_own(const struct fs_inheritance *b);
+/* Under a default TTL: whether `b`, which may be NULL, comes from a permanent
+ * file. */
+bool fs_inheritance_is_permanent(const struct fs_inheritance *b);
+/* For a rename under a default TTL: whether c->other is a permanent file, or
+ * was one until the calling process removed it. */
+bool fs_inheritance_replaces_permanent(struct fs_call *c);
 /* Attaches the lease to the new file's put. If the lease must be detached from
  * a backup, writes an operation for that to `ret` and returns 1; otherwise
  * returns 0. The operation points into `b`, which must outlive the request. */

@@ -202,7 +202,8 @@ static void store(struct fs_call *c, struct fs_node *n, fs_step *again)
     const struct bytes key = buf_bytes(&c->other.key);
     const bool replaces = is_file(c->fs, &c->other);
     struct fs_record record;
-    if (n->lease == 0 && fs_default_lease_waits(c, c->other.parent, again)) {
+    if (n->lease == 0 && !fs_inheritance_replaces_permanent(c) &&
+        fs_default_lease_waits(c, c->other.parent, again)) {
         return;
     }
     const int64_t lease = n->lease != 0 ? n->lease : c->default_lease;

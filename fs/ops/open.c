@@ -430,7 +430,8 @@ static void create_exclusively(struct fs_call *c)
         }
         return;
     }
-    if (fs_default_lease_waits(c, c->target.parent, create_exclusively)) {
+    if (!fs_inheritance_is_permanent(c->kept) &&
+        fs_default_lease_waits(c, c->target.parent, create_exclusively)) {
         return;
     }
     struct kv_txn_spec *txn = fs_call_txn(c);

@@ -388,6 +388,17 @@ static void furnish(struct fs_call *c)
     fs_call_ask(c, furnished);
 }
 
+static void detach_lease(struct fs_call *c, int64_t lease)
+{
+    const struct kv_keys key = fs_target_key(&c->target);
+    (void)fs_call_txn(c);
+    fs_call_if(c, key, KV_COMPARE_LEASE, KV_COMPARE_EQUAL, lease);
+    fs_call_then(c,
+                 (struct kv_op){.type = KV_OP_PUT,
+                                .put = {.key = key.key, .ignore_value = true}});
+    fs_call_ask_or_fail(c, rename_ask);
+}
+
 /* A file that replaces another takes over the identity of that key: its number
  * must be in its record.  One that takes a name whose last file has just left
  * gets the lease.  Either is a change of its own, since a key changes once in a
@@ -402,6 +413,10 @@ static bool is_furnished_first(struct fs_call *c, const struct fs_node *there)
     if (n == NULL || !fs_node_exists(n) ||
         (is_file && (c->flags & RENAME_NOREPLACE) != 0)) {
         return false; /* it fails, or nothing is known of the file */
+    }
+    if (n->lease != 0 && fs_inheritance_replaces_permanent(c)) {
+        detach_lease(c, n->lease);
+        return true;
     }
     if (!replaces && n->lease == 0 && c->kept == NULL) {
         fs_call_keep(

@@ -156,7 +156,8 @@ static void put(struct fs_call *c)
     }
     if (lease != 0) {
         fs_inheritance_end(l->inheritance);
-    } else if (fs_default_lease_waits(c, c->target.parent, put)) {
+    } else if (!fs_inheritance_is_permanent(l->inheritance) &&
+               fs_default_lease_waits(c, c->target.parent, put)) {
         return;
     }
     struct kv_txn_spec *txn = fs_call_txn(c);

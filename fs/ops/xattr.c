@@ -21,6 +21,7 @@
 #include "fs/core/author.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
+#include "fs/file/default_lease.h"
 #include "fs/lock/lock.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
@@ -384,8 +385,22 @@ void fs_setxattr(fuse_req_t req, fuse_ino_t id, const char *name,
     }
 }
 
+/* `rsync -X` removes the attributes that the source lacks. Under a default TTL,
+ * that makes the copy of a permanent file permanent. */
+static bool removes_default_lease(struct fs *fs, fuse_ino_t id,
+                                  const char *name)
+{
+    const struct fs_node *n = fs_node_of(fs, id);
+    return attribute_of(name) == LEASE && n != NULL && !n->directory &&
+           fs_node_exists(n) && n->lease != 0 &&
+           fs_default_ttl_above(fs, n) > 0;
+}
+
 void fs_removexattr(fuse_req_t req, fuse_ino_t id, const char *name)
 {
+    if (removes_default_lease(fuse_req_userdata(req), id, name)) {
+        name = OURS "ttl";
+    }
     if (fs_lease_attribute_of(name) != FS_LEASE_NO_ATTRIBUTE) {
         fs_lease_set(req, id, name, bytes_of("0"));
     } else if (is_theirs(name)) {

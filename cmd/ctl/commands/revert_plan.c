@@ -311,23 +311,22 @@ static bool has_default_ttl(const struct revert_version *directory)
 }
 
 /* A registration belongs to a running program, so it changes only if the
- * command names it. That covers each key that has a lease, and each expired key
- * of a directory with a default TTL. The directories that a registration needs
- * stay too. */
+ * command names it. That covers each key that has a lease, or had one before it
+ * was deleted. The directories that a registration needs stay too. */
 static bool spares_registration(struct revert_plan *plan,
                                 const struct revert_entry *e)
 {
     const Mvccpb__KeyValue *kv = e->now.kv != NULL ? e->now.kv : e->old.kv;
-    if (kv->lease == 0 || bytes_equal(e->key, plan->selection.key)) {
+    if (kv->lease == 0 ||
+        (bytes_equal(e->key, plan->selection.key) &&
+         (e->now.kv != NULL || plan->selection.kind == SELECT_KEY))) {
         return false;
     }
-    bool is_registration = e->now.kv != NULL;
     struct revert_entry *parent;
     size_t at = 0;
     while (plan->count > 0 &&
            (parent = revert_plan_parent(plan, e->key, &at)) != NULL) {
         const bool has_ttl = has_default_ttl(&parent->now);
-        is_registration |= has_ttl;
         if (e->now.kv != NULL && parent->action != REVERT_NOTHING &&
             (parent->action == REVERT_DELETE ||
              (has_ttl && !has_default_ttl(&parent->old)))) {
@@ -335,8 +334,8 @@ static bool spares_registration(struct revert_plan *plan,
             plan->changes_count--;
         }
     }
-    plan->spared_count += is_registration;
-    return is_registration;
+    plan->spared_count++;
+    return true;
 }
 
 /* Adds the entry to the plan. Returns false if it is left out, because the plan

@@ -2,6 +2,7 @@
 """A file and its lease are stored in one revision, as by a put with a lease in etcd."""
 
 import contextlib
+import itertools
 import json
 import os
 import subprocess
@@ -133,6 +134,41 @@ def a_file_without_a_lease_stays_permanent(base):
         os.removexattr(here, DEFAULT)
         put(here + "/b", b"1")
         expect_equal([errno_of(lease_of, here + name) for name in ("/a", "/b")], ["ENODATA"] * 2)
+
+
+@test(limit=120)
+def a_save_changes_neither_a_permanent_file_nor_a_registration(base):
+    def recreate(create):
+        return lambda path: (os.unlink(path), create(path))
+    ways = [rename_temporary, recreate(rename_temporary), recreate(link_unnamed), recreate(lambda path: open(path, "x").close()),
+            lambda path: (os.rename(path, path + "~"), put(path, b"a")),
+            lambda path: subprocess.run(["sed", "-i", "s/1/2/", path], check=True),
+            lambda path: subprocess.run(["sed", "-i.bak", "s/1/2/", path], check=True)]
+    for options in ("", ",keys=plain"):
+        with registry(rig.directory(base), options=options) as (server, *directories):
+            directories = directories[:1] if options else directories  # plain keys share no attributes
+            for i, (directory, save) in enumerate(itertools.product(directories, ways)):
+                static, dynamic = "%s/static%d" % (directory, i), "%s/dynamic%d" % (directory, i)
+                put(static, b"1")
+                os.removexattr(static, "user.keelfs.ttl")
+                put(dynamic, b"1")
+                began = time.monotonic()
+                save(static)
+                if time.monotonic() - began < 2:  # a removed name is remembered for so long
+                    expect_equal(errno_of(lease_of, static), "ENODATA", static + options)
+                save(dynamic)
+                expect(lease_of(dynamic), dynamic + options)
+
+
+@test(limit=60, needs=("rsync",))
+def rsync_restores_which_files_are_permanent(base):
+    with registry(base) as (server, here, _):
+        run(server, "put", "/web/static", "1")
+        put(here + "/dynamic", b"1")
+        os.chmod(here + "/static", 0o444)
+        subprocess.run(["rsync", "-aX", here + "/", here + "2"], check=True)
+        expect_equal(errno_of(lease_of, here + "2/static"), "ENODATA")
+        expect(lease_of(here + "2/dynamic"), "no lease")
 
 
 @test(limit=60)

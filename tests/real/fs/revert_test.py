@@ -92,7 +92,10 @@ def a_key_that_is_restored_without_its_lease_is_named(base):
         run(server, "put", "/leader", "n1", "--lease", lease)
         held = calls.revision(root)
         run(server, "lease", "revoke", lease)
-        expect("/leader was restored without its lease" in run(server, "revert", root, "--to", held).stderr, "no warning")
+        expect("1 registration is left alone" in run(server, "revert", root, "--to", held).stderr, "no warning")
+        expect_equal(calls.read_or_none(root + "/leader"), None, "the dead leader")
+        said = run(server, "revert", root + "/leader", "--to", held).stderr
+        expect("/leader was restored without its lease" in said, said)
 
 
 @test(limit=60)
