@@ -7,6 +7,7 @@
  * The code blocks in wait_for_event(), while contact.c works in the
  * background. */
 
+#include <signal.h>
 #include <stdio.h>
 
 #include "cmd/common/systemd.h"
@@ -35,6 +36,9 @@
 #define RETRY_MIN_NS  (10 * SECOND_NS)
 #define RETRY_MAX_NS  (3600 * SECOND_NS)
 #define RETEST_MAX_NS (30 * SECOND_NS)
+/* The pauses between attempts to finish a rollback. */
+#define ROLLBACK_MIN_NS (2 * SECOND_NS)
+#define ROLLBACK_MAX_NS (300 * SECOND_NS)
 
 /* These errors, in the state file, delay or prevent a retry. */
 #define RESTARTED_TEXT "the agent restarted during the trial"
@@ -79,6 +83,7 @@ struct agent {
     /* When to test the service's health between trials, or NEVER_NS. */
     int64_t health_due_ns;
     struct backoff retest;
+    struct backoff rollback; /* while the record has needs_reload */
     /* Until when it may still be starting after a rollback, or 0. */
     int64_t recovery_ns;
 };
@@ -270,7 +275,8 @@ static void test_health(struct agent *a,
                                                  struct fault *reterr))
 {
     char *unhealthy = a->installation.record.unhealthy;
-    const bool was_healthy = unhealthy[0] == '\0';
+    const bool was_healthy = unhealthy[0] == '\0',
+               was_recovering = a->recovery_ns != 0;
     struct fault why = {""};
     const enum status st =
         run(a,
@@ -289,7 +295,7 @@ static void test_health(struct agent *a,
                                    : backoff_next(&a->retest, now_ns, HEALTH_NS,
                                                   RETEST_MAX_NS);
     /* Keep the first error, so that a retest causes no write. */
-    if (was_healthy != (st == ST_OK)) {
+    if (was_healthy != (st == ST_OK) || (was_recovering && st != ST_OK)) {
         record_printable(bytes_of(why.text), unhealthy, REPORT_HEALTH_SIZE);
         log_line(st == ST_OK ? LOG_INFO : LOG_WARN, "the service is %s%s",
                  st == ST_OK ? "healthy again" : "unhealthy: ", why.text);
@@ -407,6 +413,36 @@ static bool replaces_keys(const struct agent *a)
     return a->job.cause == FOR_TRIAL && a->contact.orders.trial.replaces_keys;
 }
 
+/* Settles what a plan depends on besides the archives: whether the release is
+ * older than the installed one, and whether a new path becomes a file. */
+static enum status classify(struct agent *a, struct fault *reterr)
+{
+    struct installation *i = &a->installation;
+    struct service *c = &a->contact.service;
+    const char *const releases[] = {a->job.release, i->linked};
+    int64_t uploaded[] = {INT64_MAX, 0};
+    struct arena arena = {0};
+    enum status st = ST_OK;
+    for (size_t n = 0; n < 2 && st == ST_OK && a->settings.installs_files;
+         n++) {
+        const struct kv_range_spec spec = {
+            .keys.key = service_key(c, &arena, "releases/", releases[n]),
+            .keys_only = true};
+        struct response r;
+        st = service_read(c, spec, &arena, &r, reterr);
+        if (st == ST_OK && r.count > 0) {
+            uploaded[n] = r.items[0].create_revision;
+        }
+    }
+    arena_fini(&arena);
+    if (st != ST_OK) {
+        wait_for_event(a, loop_now_ns() + SECOND_NS);
+        return ST_CANCELED; /* the job will be retried */
+    }
+    i->next_is_older = uploaded[0] <= uploaded[1];
+    return inspection_reshape(i, a->job.release, reterr);
+}
+
 /* Finds out what the release changes, and returns the path of its files for
  * the `check` command. */
 static enum status prepare(struct agent *a, char ret[PATH_MAX],
@@ -447,6 +483,7 @@ static enum status check(struct agent *a, struct fault *reterr)
         fetch_installed(a);
         st = fetch(a, release, reterr);
     }
+    st = st == ST_OK ? classify(a, reterr) : st;
     st = st == ST_OK ? prepare(a, path, reterr) : st;
     const struct command command = {.name = "check",
                                     .text = a->settings.check,
@@ -485,9 +522,12 @@ static enum status go_live(struct agent *a, struct fault *reterr)
     if (has_switched) {
         log_info("switched to release %.8s", a->job.release);
     }
+    a->rollback = (struct backoff){0};
     a->job.switched_ns = loop_now_ns();
     contact_probe(&a->contact);
-    return has_switched ? reload(a, reterr) : ST_OK;
+    /* Deploying the installed release again revives an unhealthy service. */
+    i->record.needs_reload |= has_switched || i->record.unhealthy[0] != '\0';
+    return i->record.needs_reload ? reload(a, reterr) : ST_OK;
 }
 
 /* Runs the `health` command repeatedly until this installation of a release
@@ -569,7 +609,7 @@ static enum status confirm(struct agent *a, struct fault *reterr)
 }
 
 /* Rolls back to the confirmed (last good) release. If that fails, the reason is
- * appended to *error. */
+ * appended to *error, and the rollback stays due. */
 static void go_back(struct agent *a, struct fault *error)
 {
     struct installation *i = &a->installation;
@@ -578,14 +618,20 @@ static void go_back(struct agent *a, struct fault *error)
     const bool has_switched = i->record.needs_reload;
     if (st == ST_OK && has_switched) {
         st = reload(a, &why);
-        i->record.needs_reload = false;
+        i->record.needs_reload = st != ST_OK;
     }
-    if (has_switched && a->settings.health[0] != '\0') {
+    if (i->record.needs_reload) {
+        a->health_due_ns = NEVER_NS;
+        a->recovery_ns = 0;
+        (void)backoff_next(&a->rollback, loop_now_ns(), ROLLBACK_MIN_NS,
+                           ROLLBACK_MAX_NS);
+        record_printable(bytes_of(why.text), i->record.unhealthy,
+                         sizeof i->record.unhealthy);
+    } else if (has_switched && a->settings.health[0] != '\0') {
         a->health_due_ns = loop_now_ns() + HEALTH_NS;
         a->recovery_ns = loop_now_ns() + a->settings.grace_ms * MS_NS;
     } else if (has_switched) {
-        record_printable(bytes_of(st != ST_OK ? why.text : ""),
-                         i->record.unhealthy, sizeof i->record.unhealthy);
+        i->record.unhealthy[0] = '\0';
     }
     if (st != ST_OK) {
         log_error("while going back: %s", why.text);
@@ -629,7 +675,8 @@ static void check_trial(struct agent *a)
     struct fault why;
     begin_job(a, FOR_TRIAL);
     enum status st = check(a, &why);
-    if (st == ST_OK && a->settings.health[0] != '\0') {
+    if (st == ST_OK && a->settings.health[0] != '\0' &&
+        !a->installation.record.needs_reload) {
         a->recovery_ns = 0;
         test_health(a, check_job);
     }
@@ -649,7 +696,7 @@ static void try_release(struct agent *a, enum cause cause)
 {
     struct fault why;
     begin_job(a, cause);
-    enum status st = cause == FOR_STABLE ? check(a, &why) : ST_OK;
+    enum status st = cause == FOR_STABLE ? check(a, &why) : classify(a, &why);
     if (st == ST_OK) {
         st = go_live(a, &why);
     }
@@ -697,12 +744,17 @@ static void idle(struct agent *a)
     const bool scans = a->settings.reports && a->contact.orders.revision != 0;
     const int64_t scan_ns = scans ? a->drift.due_ns : NEVER_NS;
     const int64_t retry_ns = catch_up_ns(a);
-    const int64_t due_ns =
-        scan_ns < a->health_due_ns ? scan_ns : a->health_due_ns;
+    const bool must_go_back = a->installation.record.needs_reload;
+    const int64_t service_ns =
+        must_go_back ? a->rollback.due_ns : a->health_due_ns;
+    const int64_t due_ns = scan_ns < service_ns ? scan_ns : service_ns;
     if (loop_now_ns() >= scan_ns) {
         fetch_installed(a);
         drift_scan(&a->drift, &a->installation);
-    } else if (loop_now_ns() >= a->health_due_ns) {
+    } else if (must_go_back && loop_now_ns() >= service_ns) {
+        go_back(a, &(struct fault){""});
+        save(a);
+    } else if (!must_go_back && loop_now_ns() >= service_ns) {
         test_health(a, check_stop);
     } else {
         wait_for_event(a, retry_ns < due_ns ? retry_ns : due_ns);
@@ -740,11 +792,22 @@ static void start(struct agent *a, const struct args *args)
     struct installation *i = &a->installation;
     struct fault why;
     machine_check(installation_open(i, &a->settings, &why), &why);
+    if (a->settings.warning[0] != '\0') {
+        log_warn("%s", a->settings.warning);
+    }
+    switchover_end_preview(i);
     machine_check(installation_take_over(i, &why), &why);
     machine_check(switchover_back(i, &why), &why);
     contact_open(&a->contact, args, a->settings.machine);
+    if (!args_bool(args, "once")) {
+        (void)signal(SIGHUP, SIG_IGN);
+    }
     drift_init(&a->drift, a->contact.service.loop);
-    a->health_due_ns = i->record.unhealthy[0] != '\0' ? 0 : NEVER_NS;
+    /* The agent may have stopped before it knew the outcome of a rollback. */
+    a->health_due_ns = i->record.unhealthy[0] != '\0' ? 0
+                       : i->record.failures[FOR_TRIAL].error[0] != '\0'
+                           ? loop_now_ns() + a->settings.grace_ms * MS_NS
+                           : NEVER_NS;
     /* A release that may have crashed the machine gets the longest pause. */
     a->retry.due_ns =
         loop_now_ns() +

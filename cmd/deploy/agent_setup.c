@@ -18,7 +18,7 @@
 
 const struct ctl_flag ctl_agent_add_flags[] = {
     {"directory", 0, CTL_TEXT, "",
-     "Install releases into this directory, or as this existing file"},
+     "Install releases into this directory, or as this file"},
     {"install", 0, CTL_TEXT, "link",
      "With 'files', replace single files in the directory, which is "
      "recommended. With 'link', replace the directory with a symbolic link, "
@@ -58,8 +58,10 @@ static const char *unit_of(const char *service, char ret[UNIT_SIZE])
 }
 
 /* Saves the connection flags that did not come from the machine's defaults, for
- * the unit's EnvironmentFile. */
-static void save_connection(const struct args *a, const char *dir)
+ * the unit's EnvironmentFile. Appends the flags that it drops from that file.
+ */
+static void save_connection(const struct args *a, const char *dir,
+                            struct buf *dropped)
 {
     static const char *const flags[] = {"cacert",
                                         "cert",
@@ -69,8 +71,12 @@ static void save_connection(const struct args *a, const char *dir)
                                         "password",
                                         "insecure-transport",
                                         "insecure-skip-tls-verify"};
-    struct buf text = {0};
-    char name[UNIT_SIZE], here[PATH_MAX], path[PATH_MAX];
+    struct buf text = {0}, old = {0};
+    char file[UNIT_SIZE], name[UNIT_SIZE], here[PATH_MAX], path[PATH_MAX];
+    const size_t dropped_size = dropped->size;
+    (void)snprintf(file, sizeof file, "%s.env", a->words[0]);
+    const char *saved =
+        pki_read(dir, file, &old, NULL) == ST_OK ? fields_text(&old) : "";
     for (size_t i = 0; i < count_of(flags); i++) {
         const struct flag_setting *s = flags_setting(&a->flags, flags[i]);
         const struct flag row = {.name = flags[i], .group = FLAG_GROUP_CLIENT};
@@ -82,12 +88,16 @@ static void save_connection(const struct args *a, const char *dir)
             settings_add(&text, name,
                          is_relative ? pki_path(here, s->value, path)
                                      : s->value);
+        } else if (strstr(saved, name) != NULL) {
+            buf_printf(dropped, " --%s", flags[i]);
         }
     }
-    (void)snprintf(name, sizeof name, "%s.env", a->words[0]);
     if (text.size > 0) {
-        machine_write(dir, name, 0600, fields_text(&text));
+        machine_write(dir, file, 0600, fields_text(&text));
+    } else {
+        buf_resize(dropped, dropped_size); /* the file stays */
     }
+    buf_fini(&old);
     buf_fini(&text);
 }
 
@@ -186,6 +196,9 @@ static enum status add(struct service *c, const char *draft, const char *path,
     if (st == ST_OK && rename(draft, path) != 0) {
         st = fault_sys(reterr, errno, "cannot write '%s'", path);
     }
+    if (st == ST_OK && s.warning[0] != '\0') {
+        ctl_warn("%s", s.warning);
+    }
     installation_close(&i);
     arena_fini(&s.arena);
     return st;
@@ -211,12 +224,20 @@ int ctl_agent_add(const struct args *a)
     agent_settings_write(a, &text);
     machine_write(dir, strrchr(draft, '/') + 1, 0600, fields_text(&text));
     buf_fini(&text);
+    struct buf dropped = {0};
+    agent_settings_list_dropped(path, a, &dropped);
     const bool is_new = access(args_text(a, "directory"), F_OK) != 0;
     const enum status st = add(&c, draft, path, &why);
     (void)unlink(draft);
     service_close(&c);
     machine_check(st, &why);
-    save_connection(a, dir);
+    save_connection(a, dir, &dropped);
+    if (dropped.size > 0) {
+        ctl_warn("these earlier settings are dropped; to keep them, repeat "
+                 "this command with them:%s",
+                 fields_text(&dropped));
+    }
+    buf_fini(&dropped);
     machine_check(disk_sync_parent(path, &why), &why);
     units_provide(&m, unit_of(service, unit));
     if (!args_given(a, "install")) {
@@ -226,10 +247,10 @@ int ctl_agent_add(const struct args *a)
                  "working. Repeat this command with it to convert the agent.",
                  args_text(a, "directory"));
     } else if (is_new) {
-        ctl_note("Note: %s did not exist, and is now a directory. To deploy a "
-                 "single file instead, replace it with that file, and repeat "
-                 "this command.",
-                 args_text(a, "directory"));
+        ctl_note(
+            "Note: %s did not exist, and is now a directory. With --install "
+            "files, it becomes a file if the first release is a single file.",
+            args_text(a, "directory"));
     }
     if (!m.has_systemd || args_bool(a, "no-start")) {
         (void)printf("Wrote %s. Start the agent with:\n  %s %s\n", path,

@@ -65,6 +65,8 @@ static const char *enter_candidate(const struct command *c)
         mount(c->candidate, c->directory, NULL, MS_BIND, NULL) != 0) {
         (void)!write(STDERR_FILENO, warning, sizeof warning - 1);
         path = c->candidate;
+    } else if (c->unlinks_candidate) {
+        (void)unlink(c->candidate);
     }
     return stat(path, &s) == 0 && S_ISREG(s.st_mode) ? dirname(strdup(path))
                                                      : path;

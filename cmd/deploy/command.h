@@ -21,6 +21,7 @@ struct command {
      * If the two are files, it runs in the directory that holds the file.
      * For other commands both are NULL. */
     const char *candidate, *directory;
+    bool unlinks_candidate; /* after the mount, so that it has no second name */
     /* Descriptors for standard input and output. If this is NULL, there is no
      * input, and the output only serves the error message. */
     const int *files;

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "cmd/deploy/originals.h"
 #include "cmd/deploy/tree.h"
 #include "lib/base/file.h"
 #include "lib/base/log.h"
@@ -141,10 +142,19 @@ enum status inspection_plan(const struct installation *i, const char *release,
         ret->base = (struct release){0}; /* every file counts as local */
     }
     enum status st = load(i, release, &ret->next, reterr);
+    int top = -1;
+    if (st == ST_OK && s->installs_files && strcmp(release, i->linked) != 0 &&
+        (st = inspection_open(i, &top, reterr)) == ST_OK) {
+        st = originals_restore(i, top, release, ret, reterr);
+        (void)close(top);
+    }
     if (st != ST_OK) {
         return st;
     }
     st = read_found(i, !s->installs_files, ret, reterr);
+    if (st == ST_OK && s->installs_files) {
+        plan_localize(ret);
+    }
     /* A link can be switched without knowing what the directory holds. */
     if (st != ST_OK && !s->installs_files && s->keep_count == 0) {
         log_warn("%s", reterr->text);
@@ -152,6 +162,35 @@ enum status inspection_plan(const struct installation *i, const char *release,
         st = ST_OK;
     }
     return st;
+}
+
+enum status inspection_reshape(struct installation *i, const char *release,
+                               struct fault *reterr)
+{
+    struct buf archive = {0};
+    struct release r = {0};
+    const enum status st =
+        i->record.is_new && !i->has_link &&
+                read_archive(i, release, &archive) &&
+                release_unpack(buf_bytes(&archive), &r, NULL) == ST_OK
+            ? installation_reshape(i, r.is_file, reterr)
+            : ST_OK;
+    release_fini(&r);
+    buf_fini(&archive);
+    return st;
+}
+
+void inspection_prune(const struct installation *i)
+{
+    struct release installed = {0};
+    int top;
+    if ((strcmp(i->linked, RELEASE_ORIGINAL) == 0 ||
+         load(i, i->linked, &installed, NULL) == ST_OK) &&
+        inspection_open(i, &top, NULL) == ST_OK) {
+        originals_prune(i, top, &installed);
+        (void)close(top);
+    }
+    release_fini(&installed);
 }
 
 enum status inspection_widen(const struct installation *i, struct plan *p,

@@ -21,6 +21,11 @@ enum status inspection_open(const struct installation *i, int *ret,
  * failure. */
 enum status inspection_plan(const struct installation *i, const char *release,
                             struct plan *ret, struct fault *reterr) MUST_USE;
+/* Lets the first release decide whether a path that did not exist is a file. */
+enum status inspection_reshape(struct installation *i, const char *release,
+                               struct fault *reterr) MUST_USE;
+/* Calls originals_prune() for the installed release. */
+void inspection_prune(const struct installation *i);
 /* Makes p->found hold all the directory's files. */
 enum status inspection_widen(const struct installation *i, struct plan *p,
                              struct fault *reterr) MUST_USE;

@@ -97,6 +97,7 @@ enum status installation_save(const struct installation *i,
                record->needs_reload ? "yes" : "no");
     buf_printf(&text, "unhealthy: %s\nsingle-file: %s\n", record->unhealthy,
                i->is_file ? "yes" : "no");
+    buf_puts(&text, record->is_new ? "new: yes\n" : "");
     for (size_t n = 0; n < count_of(failure_fields); n++) {
         buf_printf(&text, "%s: %s\n%s: %s\n", failure_fields[n][0],
                    record->failures[n].attempt, failure_fields[n][1],
@@ -136,6 +137,7 @@ static void read_record(struct installation *i)
                        is_unpacked(i, i->linked) ? i->linked
                                                  : RELEASE_ORIGINAL);
     }
+    r->is_new = bytes_equal(record_field(text, "new"), bytes_of("yes"));
     r->needs_reload =
         bytes_equal(record_field(text, "needs-reload"), bytes_of("yes"));
     for (size_t n = 0; n < count_of(failure_fields); n++) {
@@ -261,6 +263,28 @@ static void name_sibling(const char *path, const char *suffix,
                    name, suffix);
 }
 
+static void set_shape(struct installation *i, bool is_file)
+{
+    i->is_file = is_file;
+    (void)snprintf(i->journal, sizeof i->journal, "%s%s.keelfs",
+                   is_file ? "." : "",
+                   is_file ? safe_path_last(i->settings->directory) : "");
+}
+
+/* A directory that is not empty stays, and so does a file. */
+enum status installation_reshape(struct installation *i, bool is_file,
+                                 struct fault *reterr)
+{
+    const char *name = safe_path_last(i->settings->directory);
+    const enum status st = open_parent(i, reterr);
+    if (st != ST_OK || is_file == i->is_file) {
+        return st;
+    }
+    (void)unlinkat(i->parent, name, AT_REMOVEDIR);
+    set_shape(i, tree_has(i->parent, name) ? i->is_file : is_file);
+    return installation_verify(i, reterr);
+}
+
 enum status installation_open(struct installation *i,
                               const struct agent_settings *settings,
                               struct fault *reterr)
@@ -274,6 +298,8 @@ enum status installation_open(struct installation *i,
     (void)pki_path(settings->state, "archives", i->archives);
     (void)pki_path(settings->state, "saved", i->saved);
     (void)pki_path(settings->state, "preview", i->preview);
+    (void)pki_path(settings->state, "originals", i->originals);
+    (void)pki_path(settings->state, "history", i->history);
     const enum status st = make_directory(
         settings->installs_files ? settings->state : i->releases, NULL, reterr);
     if (st != ST_OK) {
@@ -297,10 +323,7 @@ enum status installation_open(struct installation *i,
     if (stat(settings->directory, &s) == 0) {
         i->is_file = S_ISREG(s.st_mode);
     }
-    i->is_file &= !i->has_link;
-    (void)snprintf(i->journal, sizeof i->journal, "%s%s.keelfs",
-                   i->is_file ? "." : "",
-                   i->is_file ? safe_path_last(settings->directory) : "");
+    set_shape(i, i->is_file && !i->has_link);
     if (!i->has_link) {
         memcpy(i->linked, i->record.confirmed, sizeof i->linked);
     }
@@ -427,6 +450,8 @@ static void remove_state(const struct installation *i, bool removes_all)
         if (removes_all) {
             tree_remove(state, safe_path_last(i->archives));
             tree_remove(state, safe_path_last(i->preview));
+            tree_remove(state, safe_path_last(i->originals));
+            tree_remove(state, safe_path_last(i->history));
             (void)unlinkat(state, RECORD_FILE, 0);
             (void)unlinkat(state, "lock", 0);
         }
@@ -499,7 +524,12 @@ enum status installation_take_over(struct installation *i, struct fault *reterr)
     remove_state(i, false);
     i->has_link = false;
     memcpy(i->linked, i->record.confirmed, sizeof i->linked);
-    return installation_verify(i, reterr);
+    if (strcmp(i->linked, RELEASE_ORIGINAL) == 0 &&
+        access(i->settings->directory, F_OK) != 0) {
+        i->record.is_new = true;
+        st = installation_save(i, &i->record, reterr);
+    }
+    return st == ST_OK ? installation_verify(i, reterr) : st;
 }
 
 /* --- unpacking releases and keeping local edits --- */

@@ -26,16 +26,22 @@ struct local_record {
     bool needs_reload;
     struct failure failures[FOR_STABLE + 1];
     char unhealthy[REPORT_HEALTH_SIZE]; /* as in the report */
+    /* The agent has created `directory`, and has not confirmed a release yet.
+     */
+    bool is_new;
 };
 
 struct installation {
     const struct agent_settings *settings;
     /* The release that the service's directory shows. */
     char linked[RELEASE_ID_SIZE];
+    /* The release to be installed was uploaded before `linked`. */
+    bool next_is_older;
     struct local_record record;
 
     char original[PATH_MAX], spare[PATH_MAX], releases[PATH_MAX];
     char archives[PATH_MAX], saved[PATH_MAX], preview[PATH_MAX];
+    char originals[PATH_MAX], history[PATH_MAX];
     char journal[NAME_MAX + 16]; /* its name, for journal.h */
     /* The setting `install` is "link", or the link is not yet converted. */
     bool has_link;
@@ -77,6 +83,9 @@ enum status installation_unpack(struct installation *i, const char *release,
  * restored. */
 enum status installation_verify(struct installation *i,
                                 struct fault *reterr) MUST_USE;
+/* While i->record.is_new, makes the path ready for a file or a directory. */
+enum status installation_reshape(struct installation *i, bool is_file,
+                                 struct fault *reterr) MUST_USE;
 /* Preserves edits that were made on this machine to the confirmed (last good)
  * release. The service's symbolic link must point to that release's directory,
  * and `files` holds the release's unedited contents. If the directory differs

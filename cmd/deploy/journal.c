@@ -7,7 +7,6 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "cmd/deploy/tree.h"
@@ -68,65 +67,21 @@ static void close_place(const struct place *p)
 
 /* --- single steps; these functions return 0 or an errno --- */
 
-/* A process that is not root sets as much of the owner as it may. */
-static int set_owner(int at, const char *name, struct protection to)
+static int protect_directory(const struct place *p, struct protection to)
 {
-    const int flags = AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH;
-    const int error = result_of(fchownat(at, name, to.uid, to.gid, flags));
-    if (error == EPERM || error == EINVAL) {
-        (void)!fchownat(at, name, (uid_t)-1, to.gid, flags);
-        return 0;
-    }
-    return error;
+    const struct release_file f = {.path = p->name,
+                                   .mode = S_IFDIR | (to.mode & 07777),
+                                   .is_local = true,
+                                   .uid = to.uid,
+                                   .gid = to.gid};
+    return tree_protect(p->parent, &f, TREE_EXISTING);
 }
 
-static int protect(int at, const char *name, int flags, struct protection to)
+static int prepare_file(int work, const char *name, struct release_file f)
 {
-    const int fd = openat(at, name, OPEN_FLAGS | flags);
-    if (fd < 0) {
-        return errno;
-    }
-    int error = set_owner(fd, "", to);
-    if (error == 0 && (fchmod(fd, to.mode & 07777) != 0 || fsync(fd) != 0)) {
-        error = errno;
-    }
-    (void)close(fd);
-    return error;
-}
-
-/* Gives the new file the replaced file's ACL and SELinux label. */
-static void copy_labels(const struct place *p)
-{
-    static const char *const names[] = {"system.posix_acl_access",
-                                        "security.selinux"};
-    const int from = openat(p->work, p->old, OPEN_FLAGS);
-    const int to = openat(p->work, p->new, OPEN_FLAGS);
-    for (size_t i = 0; i < count_of(names); i++) {
-        char value[4096];
-        const ssize_t size = fgetxattr(from, names[i], value, sizeof value);
-        if (size > 0) {
-            (void)fsetxattr(to, names[i], value, (size_t)size, 0);
-        }
-    }
-    (void)close(from);
-    (void)close(to);
-}
-
-static int prepare_file(const struct place *p, struct release_file f)
-{
-    const bool replaces = p->step->action == JOURNAL_REPLACE;
-    f.path = p->new;
-    int error = tree_create_file(p->work, &f);
-    if (error == 0 && replaces) {
-        error = result_of(linkat(p->parent, p->name, p->work, p->old, 0));
-    }
-    if (error == 0 && replaces && S_ISREG(f.mode) &&
-        S_ISREG(p->step->old.mode)) {
-        copy_labels(p);
-    }
-    return error != 0        ? error
-           : S_ISLNK(f.mode) ? set_owner(p->work, p->new, p->step->new)
-                             : protect(p->work, p->new, 0, p->step->new);
+    f.path = name;
+    const int error = tree_create_file(work, &f);
+    return error == 0 ? tree_protect(work, &f, TREE_NEW) : error;
 }
 
 static int perform(const struct place *p)
@@ -145,7 +100,7 @@ static int perform(const struct place *p)
                               : renameat(p->parent, p->name, p->work, p->old));
         return error == ENOTEMPTY || error == ENOENT ? 0 : error;
     case JOURNAL_PROTECT:
-        return protect(p->parent, p->name, O_DIRECTORY, p->step->new);
+        return protect_directory(p, p->step->new);
     }
     return EINVAL;
 }
@@ -155,7 +110,7 @@ static int restore(const struct place *p)
     (void)utimensat(p->work, p->old, NULL, AT_SYMLINK_NOFOLLOW);
     const int error = result_of(renameat(p->work, p->old, p->parent, p->name));
     if (error == 0 && S_ISDIR(p->step->old.mode)) {
-        return protect(p->parent, p->name, O_DIRECTORY, p->step->old);
+        return protect_directory(p, p->step->old);
     }
     return error;
 }
@@ -173,7 +128,7 @@ static int undo(const struct place *p)
                                    S_ISDIR(s->new.mode) ? AT_REMOVEDIR : 0));
         error = error == EISDIR || error == ENOTEMPTY ? 0 : error;
     } else if (s->action == JOURNAL_PROTECT) {
-        error = protect(p->parent, p->name, O_DIRECTORY, s->old);
+        error = protect_directory(p, s->old);
     } else if (!S_ISDIR(s->old.mode) || !exists(p->parent, p->name)) {
         error = restore(p);
     }
@@ -232,30 +187,6 @@ static int open_work(const struct journal *j)
     return fd;
 }
 
-/* Returns why a rename between `top` and the file cannot work, or NULL. */
-static const char *find_obstacle(int top, int parent, const char *name)
-{
-    const int flags = AT_EMPTY_PATH | AT_SYMLINK_NOFOLLOW;
-    struct statx t, p, f = {0};
-    if (statx(top, "", flags, STATX_MNT_ID, &t) != 0 ||
-        statx(parent, "", flags, STATX_MNT_ID, &p) != 0) {
-        return NULL;
-    }
-    (void)statx(parent, name, flags, 0, &f);
-    if (p.stx_mnt_id != t.stx_mnt_id ||
-        (f.stx_attributes & STATX_ATTR_MOUNT_ROOT) != 0) {
-        return "it is on a mount of its own; leave it out with 'agent add "
-               "--keep', or give the mount's source another agent";
-    }
-    if (((p.stx_attributes | f.stx_attributes) & STATX_ATTR_IMMUTABLE) != 0) {
-        return "it or its directory is immutable; see chattr(1)";
-    }
-    return faccessat(top, ".", W_OK, 0) != 0 ||
-                   faccessat(parent, ".", W_OK, 0) != 0
-               ? strerror(errno)
-               : NULL;
-}
-
 enum status journal_verify(struct journal *j, enum journal_action action,
                            const struct release_file *f, struct fault *reterr)
 {
@@ -265,7 +196,8 @@ enum status journal_verify(struct journal *j, enum journal_action action,
     if (parent < 0) {
         return ST_OK;
     }
-    const char *why = find_obstacle(j->top, parent, safe_path_last(f->path));
+    const char *why =
+        file_rename_obstacle(j->top, parent, safe_path_last(f->path));
     (void)close(parent);
     return why == NULL ? ST_OK
                        : fault_set(reterr, ST_INVALID,
@@ -286,8 +218,6 @@ enum status journal_prepare(struct journal *j, enum journal_action action,
 {
     struct step step = {.action = action, .new = {f->mode, f->uid, f->gid}};
     struct stat s = {0};
-    /* Without root, the agent could not fill or empty a read-only directory. */
-    step.new.mode |= S_ISDIR(f->mode) && geteuid() != 0 ? S_IRWXU : 0;
     (void)snprintf(step.path, sizeof step.path, "%s", f->path);
     const struct place p = open_place(j, &step, j->count++);
     int error =
@@ -296,14 +226,17 @@ enum status journal_prepare(struct journal *j, enum journal_action action,
             ? errno
             : result_of(fstatat(p.parent, p.name, &s, AT_SYMLINK_NOFOLLOW));
     step.old = (struct protection){s.st_mode, s.st_uid, s.st_gid};
+    if (error == 0 && action == JOURNAL_REPLACE) {
+        error = result_of(linkat(p.parent, p.name, p.work, p.old, 0));
+    }
     if (error == 0 && (action == JOURNAL_ADD || action == JOURNAL_REPLACE)) {
-        error = prepare_file(&p, *f);
+        error = prepare_file(p.work, p.new, *f);
     } else if (error == 0 && action == JOURNAL_PROTECT) {
         step.new.mode |= s.st_mode & 07000;
     } else if (error == 0 && S_ISDIR(s.st_mode)) {
         /* Only rmdir() tests atomically that a directory is empty. So reserve
          * another directory for the way back. */
-        error = result_of(mkdirat(j->work, p.old, 0700));
+        error = prepare_file(p.work, p.old, *f);
     }
     close_place(&p);
     buf_append(&j->steps, (struct bytes){(const void *)&step, sizeof step});
@@ -314,15 +247,9 @@ enum status journal_prepare(struct journal *j, enum journal_action action,
 
 enum status journal_apply(struct journal *j, struct fault *reterr)
 {
-    const struct release_file list = {
-        .path = "draft", .mode = S_IFREG, .contents = buf_bytes(&j->steps)};
-    int error = tree_create_file(j->work, &list);
-    if (error == 0) {
-        error = protect(j->work, list.path, 0,
-                        (struct protection){0600, geteuid(), getegid()});
-    }
+    int error = file_create(j->work, "draft", buf_bytes(&j->steps), NULL);
     if (error == 0 && (fsync(j->work) != 0 ||
-                       renameat(j->work, list.path, j->work, STEPS) != 0 ||
+                       renameat(j->work, "draft", j->work, STEPS) != 0 ||
                        fsync(j->work) != 0)) {
         error = errno;
     }

@@ -35,7 +35,8 @@ enum status journal_verify(struct journal *j, enum journal_action action,
 
 /* Call journal_end() even after a failure. Fails if a journal exists. */
 enum status journal_begin(struct journal *j, struct fault *reterr) MUST_USE;
-/* Prepares a step, and changes nothing yet. It uses the file's uid and gid. */
+/* Prepares a step, and changes nothing yet. It uses the file's uid, gid and
+ * labels. */
 enum status journal_prepare(struct journal *j, enum journal_action action,
                             const struct release_file *f,
                             struct fault *reterr) MUST_USE;

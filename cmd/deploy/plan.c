@@ -18,6 +18,8 @@ void plan_fini(struct plan *p)
     release_fini(&p->base);
     release_fini(&p->found);
     release_fini(&p->next);
+    release_fini(&p->originals);
+    release_fini(&p->restored);
 }
 
 /* --- the fate of one file --- */
@@ -41,12 +43,26 @@ static bool is_kept(const struct plan *p, const struct release_file *f)
     return false;
 }
 
-/* Ignores owners, and the modes of directories and links. */
-static bool is_same(const struct release_file *a, const struct release_file *b)
+/* With an ACL, the mode has its mask in place of the group's permissions. */
+static mode_t effective_mode(const struct release_file *f)
 {
-    const mode_t mask = S_ISREG(a->mode) ? S_IFMT | 0777 : S_IFMT;
-    return b != NULL && (a->mode & mask) == (b->mode & mask) &&
-           bytes_equal(a->contents, b->contents);
+    return f->mode & (0707 | file_acl_group(f->labels.acl));
+}
+
+/* Ignores owners, and the modes of directories and links. A file on disk also
+ * equals an archive's if only its ACL's mask is wider. */
+static bool is_same(const struct release_file *found,
+                    const struct release_file *f)
+{
+    if (f == NULL || ((found->mode ^ f->mode) & S_IFMT) != 0) {
+        return false;
+    }
+    const mode_t only_mask =
+        f->is_local ? 0 : found->mode & 070 & ~effective_mode(found);
+    return (!S_ISREG(f->mode) ||
+            (found->mode == (f->mode | only_mask) &&
+             (!f->is_local || effective_mode(found) == effective_mode(f)))) &&
+           bytes_equal(found->contents, f->contents);
 }
 
 /* Returns the release's file with the owner that it gets on this machine. */
@@ -64,13 +80,71 @@ static struct release_file with_owner(const struct plan *p,
                            (p->next.has_owners && f.path[0] != '\0');
     const struct passwd *user = is_chosen ? getpwnam(f.user) : NULL;
     const struct group *group = is_chosen ? getgrnam(f.group) : NULL;
-    if (model != NULL) {
+    if (model != NULL && !f.is_local) {
         f.uid = user != NULL ? user->pw_uid : model->uid;
         f.user = user != NULL ? f.user : model->user;
         f.gid = group != NULL ? group->gr_gid : model->gid;
         f.group = group != NULL ? f.group : model->group;
     }
     return f;
+}
+
+/* The users that an ACL names keep their access, unless the release has
+ * narrowed the group's permissions. The owning group gets no more than the
+ * release's mode allows, and regains no more than it had in the original. */
+static void keep_acl(struct plan *p, const struct release_file *found,
+                     struct release_file *f)
+{
+    const struct release_file *base = release_find(&p->base, f->path);
+    const struct release_file *original = release_find(&p->originals, f->path);
+    const mode_t before = base != NULL ? base->mode : f->mode;
+    mode_t group = file_acl_group(found->labels.acl);
+    if (original != NULL) {
+        group |= effective_mode(original) & f->mode & ~before;
+    }
+    if ((before & ~f->mode & 070) == 0) {
+        group &= f->mode | ~found->mode;
+        f->mode |= found->mode & 070;
+    }
+    if (S_ISREG(f->mode)) {
+        f->labels.acl =
+            file_acl_with_group(&p->next.arena, f->labels.acl, group);
+    }
+}
+
+/* An existing directory keeps its mode, as with dpkg, unless the release has
+ * changed it since the previous release. */
+void plan_localize(struct plan *p)
+{
+    for (size_t i = 0; i < p->next.count; i++) {
+        struct release_file *f = &p->next.files[i];
+        const struct release_file *found = release_find(&p->found, f->path);
+        const struct release_file *base = release_find(&p->base, f->path);
+        const bool exists =
+            found != NULL && ((found->mode ^ f->mode) & S_IFMT) == 0;
+        const struct release_file named = *f;
+        *f = with_owner(p, f);
+        if (p->next.has_owners) { /* plan_check() rejects unknown names */
+            f->user = named.user[0] != '\0' ? named.user : f->user;
+            f->group = named.group[0] != '\0' ? named.group : f->group;
+        }
+        /* p->found may be read again. */
+        f->user = arena_text(&p->next.arena, bytes_of(f->user));
+        f->group = arena_text(&p->next.arena, bytes_of(f->group));
+        if (exists) {
+            f->labels = file_labels_copy(&p->next.arena, found->labels);
+        } else if (!f->is_local) {
+            f->labels = file_labels_inherit(
+                release_parent(&p->next, f->path)->labels, f->mode);
+        }
+        if (exists && S_ISDIR(f->mode) &&
+            (i == 0 || base == NULL || base->mode == f->mode)) {
+            f->mode = found->mode;
+        } else if (exists && found->labels.acl.size > 0) {
+            keep_acl(p, found, f);
+        }
+        f->is_local = true;
+    }
 }
 
 /* The tests from here to is_lost() take a file of p->found. */
@@ -102,6 +176,23 @@ static bool is_exposed(const struct plan *p, const struct release_file *f)
            (next->mode & ~f->mode & S_IROTH) != 0;
 }
 
+static bool is_narrowed(const struct plan *p, const struct release_file *f)
+{
+    const struct release_file *next = release_find(&p->next, f->path);
+    return next != NULL && !S_ISLNK(f->mode) &&
+           ((f->mode ^ next->mode) & S_IFMT) == 0 && !is_kept(p, f) &&
+           (((f->mode & ~next->mode) |
+             (effective_mode(f) & ~effective_mode(next))) &
+            (S_ISDIR(f->mode) ? 077 : 0777)) != 0;
+}
+
+static bool is_taken_over(const struct plan *p, const struct release_file *f)
+{
+    return !is_kept(p, f) && release_find(&p->next, f->path) != NULL &&
+           release_find(&p->base, f->path) == NULL &&
+           release_find(&p->restored, f->path) == NULL;
+}
+
 static bool changes_owner(const struct plan *p, const struct release_file *f)
 {
     const struct release_file *next = release_find(&p->next, f->path);
@@ -127,6 +218,19 @@ static bool is_local(const struct plan *p, const struct release_file *f)
 static bool is_lost(const struct plan *p, const struct release_file *f)
 {
     return is_local(p, f) && (is_replaced(p, f) || is_removed(p, f));
+}
+
+/* Takes a file of p->found. In a rollback, `next` is empty. */
+static bool is_saved(const struct plan *p, const struct release_file *f)
+{
+    return is_lost(p, f) || (p->settings->installs_files && p->next.count > 0 &&
+                             is_removed_file(p, f));
+}
+
+/* Takes a file of p->restored. */
+static bool is_restored_file(const struct plan *p, const struct release_file *f)
+{
+    return !S_ISDIR(f->mode) && !is_kept(p, f);
 }
 
 /* Takes a file of p->base. */
@@ -175,19 +279,29 @@ static void put_list(const struct plan *p, struct list_of_files list,
             const struct release_file new =
                 with_owner(p, release_find(&p->next, f->path));
             buf_printf(to, " to %s:%s", new.user, new.group);
+        } else if (list.test == is_narrowed) {
+            const struct release_file *new = release_find(&p->next, f->path);
+            buf_printf(to, " from %03o to %03o", f->mode & 0777,
+                       f->mode != new->mode ? new->mode & 0777
+                                            : effective_mode(new));
         }
     }
     if (hidden > 0) {
         buf_printf(to, "%s %zu %s", shown > 0 ? " and" : "", hidden,
                    shown > 0 ? "more" : "files");
     }
+    if (list.test == is_removed_file && shown + hidden > 0 &&
+        p->settings->installs_files) {
+        buf_printf(to, " and keeps a copy in %s/saved", p->settings->state);
+    }
 }
 
 /* Each list may use half of the space that is left, and the last one all. */
 static void describe(const struct plan *p, const struct list_of_files *lists,
-                     size_t count, char *ret, size_t size)
+                     size_t count, const char *warning, char *ret, size_t size)
 {
     struct buf text = {0};
+    buf_puts(&text, warning);
     for (size_t i = 0; i < count && p->found.count > 0; i++) {
         put_list(p, lists[i], i + 1 < count ? (text.size + size) / 2 : size,
                  &text);
@@ -204,12 +318,14 @@ void plan_describe(const struct plan *p, char *ret, size_t size)
         {"saves a copy of the local changes in",
          p->base.count > 0 ? &p->found : &none, is_lost},
         {"removes", &p->found, is_removed_file},
+        {"restores the original", &p->restored, is_restored_file},
+        {"narrows the mode of", &p->found, is_narrowed},
         {"lets all users read", &p->found, is_exposed},
         {"lets more users write to", &p->next, becomes_writable},
         {"replaces", &p->found, is_replaced},
         {"changes the owner of", &p->found, changes_owner},
         {"does not install", &p->next, is_kept}};
-    describe(p, lists, count_of(lists), ret, size);
+    describe(p, lists, count_of(lists), p->settings->warning, ret, size);
     if (p->found.count == 0) {
         record_printable(bytes_of("cannot list the files that are replaced"),
                          ret, size);
@@ -220,7 +336,7 @@ void plan_describe_drift(const struct plan *p, char *ret, size_t size)
 {
     const struct list_of_files lists[] = {{"deleted", &p->base, is_missing},
                                           {"changed", &p->found, is_local}};
-    describe(p, lists, p->base.count > 0 ? count_of(lists) : 0, ret, size);
+    describe(p, lists, p->base.count > 0 ? count_of(lists) : 0, "", ret, size);
 }
 
 enum status plan_check(const struct plan *p, bool replaces_keys,
@@ -275,10 +391,10 @@ static bool *select_found(const struct plan *p, file_test *test)
     return is_selected;
 }
 
-enum status plan_losses(const struct plan *p, struct release *ret,
-                        struct fault *reterr)
+static enum status copy_found(const struct plan *p, file_test *test,
+                              struct release *ret, struct fault *reterr)
 {
-    bool *is_selected = select_found(p, is_lost);
+    bool *is_selected = select_found(p, test);
     enum status st = ST_OK;
     *ret = (struct release){0};
     for (size_t i = 0; st == ST_OK && i < p->found.count; i++) {
@@ -289,6 +405,18 @@ enum status plan_losses(const struct plan *p, struct release *ret,
     return st;
 }
 
+enum status plan_losses(const struct plan *p, struct release *ret,
+                        struct fault *reterr)
+{
+    return copy_found(p, is_saved, ret, reterr);
+}
+
+enum status plan_takeovers(const struct plan *p, struct release *ret,
+                           struct fault *reterr)
+{
+    return copy_found(p, is_taken_over, ret, reterr);
+}
+
 enum status plan_result(const struct plan *p, struct release *ret,
                         struct fault *reterr)
 {
@@ -296,15 +424,8 @@ enum status plan_result(const struct plan *p, struct release *ret,
     enum status st = ST_OK;
     *ret = (struct release){0};
     for (size_t i = 0; st == ST_OK && i < p->next.count; i++) {
-        const struct release_file *next = &p->next.files[i];
-        const struct release_file *found = release_find(&p->found, next->path);
-        struct release_file f = *next;
-        if (p->settings->installs_files) {
-            f = with_owner(p, next);
-            f.mode =
-                S_ISDIR(f.mode) && is_same(&f, found) ? found->mode : f.mode;
-        }
-        st = is_kept(p, &f) ? ST_OK : release_copy(ret, &f, reterr);
+        const struct release_file *f = &p->next.files[i];
+        st = is_kept(p, f) ? ST_OK : release_copy(ret, f, reterr);
     }
     for (size_t i = 1; st == ST_OK && i < p->found.count; i++) {
         const struct release_file *f = &p->found.files[i];
@@ -317,27 +438,19 @@ enum status plan_result(const struct plan *p, struct release *ret,
     return st == ST_OK ? release_finish(ret, reterr) : st;
 }
 
-/* An existing directory keeps its mode, as with dpkg, unless the release has
- * changed it since the previous release. */
 static enum status install_file(const struct plan *p,
-                                const struct release_file *next,
-                                plan_step *step, struct journal *j,
-                                struct fault *reterr)
+                                const struct release_file *f, plan_step *step,
+                                struct journal *j, struct fault *reterr)
 {
-    const struct release_file *found = release_find(&p->found, next->path);
-    const struct release_file *base = release_find(&p->base, next->path);
-    struct release_file f = with_owner(p, next);
-    if (found == NULL || S_ISDIR(found->mode) != S_ISDIR(f.mode)) {
-        return step(j, JOURNAL_ADD, &f, reterr);
+    const struct release_file *found = release_find(&p->found, f->path);
+    if (found == NULL || S_ISDIR(found->mode) != S_ISDIR(f->mode)) {
+        return step(j, JOURNAL_ADD, f, reterr);
     }
-    if (S_ISDIR(f.mode) && (base == NULL || base->mode == f.mode)) {
-        f.mode = found->mode;
-    }
-    if (is_same(&f, found) && (f.mode == found->mode || S_ISLNK(f.mode)) &&
+    if (is_same(found, f) && (f->mode == found->mode || S_ISLNK(f->mode)) &&
         !changes_owner(p, found)) {
         return ST_OK;
     }
-    return step(j, S_ISDIR(f.mode) ? JOURNAL_PROTECT : JOURNAL_REPLACE, &f,
+    return step(j, S_ISDIR(f->mode) ? JOURNAL_PROTECT : JOURNAL_REPLACE, f,
                 reterr);
 }
 

@@ -13,8 +13,14 @@ struct plan {
     /* The files on disk; empty if they could not be read. */
     struct release found;
     struct release next; /* the release to install */
+    /* The files from before the releases replaced them (originals.h), and those
+     * of them that were added to `next`. */
+    struct release originals, restored;
 };
 void plan_fini(struct plan *p);
+/* For `install: files`. Gives the files of `next` the owners, modes and labels
+ * that they get on this machine. Call it once, when the trees are read. */
+void plan_localize(struct plan *p);
 
 /* These write one line of printable text, which is "" if there is nothing to
  * say. The first names what `next` changes, and the second names the files that
@@ -27,10 +33,14 @@ void plan_describe_drift(const struct plan *p, char *ret, size_t size);
 enum status plan_check(const struct plan *p, bool replaces_keys,
                        struct fault *reterr) MUST_USE;
 
-/* Call release_fini() on *ret even after a failure of these two. */
-/* Returns the files that would be lost, because no release has them. */
+/* Call release_fini() on *ret even after a failure of these three. */
+/* Returns the files that are removed, or are replaced although no release has
+ * them. */
 enum status plan_losses(const struct plan *p, struct release *ret,
                         struct fault *reterr) MUST_USE;
+/* Returns the files that `next` begins to manage. */
+enum status plan_takeovers(const struct plan *p, struct release *ret,
+                           struct fault *reterr) MUST_USE;
 /* Returns the tree as it will be after the installation. */
 enum status plan_result(const struct plan *p, struct release *ret,
                         struct fault *reterr) MUST_USE;

@@ -13,6 +13,9 @@
 /* The entries of an archive have this mtime if release.has_owners is set, and
  * otherwise 0. Agents of 0.4.0 ignore the mtime, and always set the owners. */
 #define HAS_OWNERS_MTIME 1
+/* The top directory has this mtime instead if release.is_file is set. Agents of
+ * 0.5.0 use only the last entry's. */
+#define IS_FILE_MTIME 2
 
 void release_fini(struct release *r)
 {
@@ -77,7 +80,9 @@ enum status release_add(struct release *r, const struct release_file *file,
         .group = copy_owner(r, file->group),
         .contents = {*ret_contents, size},
         .uid = file->uid,
-        .gid = file->gid};
+        .gid = file->gid,
+        .is_local = file->is_local,
+        .labels = file_labels_copy(&r->arena, file->labels)};
     return ST_OK;
 }
 
@@ -139,9 +144,16 @@ enum status release_require_files(const struct release *r, struct fault *reterr)
                : ST_OK;
 }
 
+void release_sort(struct release *r)
+{
+    if (r->count > 0) {
+        qsort(r->files, r->count, sizeof r->files[0], by_path);
+    }
+}
+
 enum status release_finish(struct release *r, struct fault *reterr)
 {
-    qsort(r->files, r->count, sizeof r->files[0], by_path);
+    release_sort(r);
     for (size_t i = 0; i < r->count; i++) {
         const char *path = r->files[i].path;
         const struct release_file *parent = release_parent(r, path);
@@ -173,14 +185,16 @@ static la_ssize_t append(struct archive *a, void *to, const void *data,
 }
 
 static bool pack_file(struct archive *a, const struct release_file *f,
-                      bool has_owners)
+                      const struct release *r)
 {
     const size_t size = S_ISREG(f->mode) ? f->contents.size : 0;
     struct archive_entry *e = archive_entry_new();
     must(e != NULL);
     archive_entry_copy_pathname(e, f->path[0] != '\0' ? f->path : ".");
     archive_entry_set_mode(e, f->mode);
-    if (has_owners) {
+    if (r->is_file && f->path[0] == '\0') {
+        archive_entry_set_mtime(e, IS_FILE_MTIME, 0);
+    } else if (r->has_owners) {
         archive_entry_set_mtime(e, HAS_OWNERS_MTIME, 0);
     }
     archive_entry_copy_uname(e, f->user);
@@ -207,7 +221,7 @@ enum status release_pack(const struct release *r, struct buf *to,
               archive_write_set_bytes_per_block(a, 0) == ARCHIVE_OK &&
               archive_write_open(a, to, NULL, append, NULL) == ARCHIVE_OK;
     for (size_t i = 0; ok && i < r->count; i++) {
-        ok = pack_file(a, &r->files[i], r->has_owners);
+        ok = pack_file(a, &r->files[i], r);
     }
     const enum status st = ok && archive_write_close(a) == ARCHIVE_OK
                                ? ST_OK
@@ -235,6 +249,7 @@ static enum status unpack_file(struct archive *a, struct archive_entry *e,
         return archive_failed(a, reterr);
     }
     r->has_owners = archive_entry_mtime(e) == HAS_OWNERS_MTIME;
+    r->is_file |= archive_entry_mtime(e) == IS_FILE_MTIME;
     /* tar writes directories as "./" and "./name/". */
     name += strncmp(name, "./", 2) == 0 ? 2 : strcmp(name, ".") == 0;
     const size_t size = strlen(name);

@@ -7,6 +7,7 @@
 #include "lib/base/arena.h"
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
+#include "lib/base/file_access.h"
 
 #define RELEASE_BYTES_MAX ((size_t)256 << 20)
 #define RELEASE_FILES_MAX 20000
@@ -20,9 +21,12 @@ struct release_file {
     const char *user, *group; /* "" if unknown */
     /* For a symbolic link: its target, followed by a NUL. */
     struct bytes contents;
-    /* The owner on this machine. An archive has only the names. */
+    /* Whether the fields below are set. They hold for this machine only, and an
+     * archive lacks them. */
+    bool is_local;
     uid_t uid;
     gid_t gid;
+    struct file_labels labels;
 };
 
 /* A zeroed struct is an empty release. */
@@ -31,6 +35,7 @@ struct release {
     size_t count, capacity, size_bytes;
     /* The owners were chosen with --owner, and are not merely the source's. */
     bool has_owners;
+    bool is_file; /* the source was a file, and not a directory */
     struct arena arena;
 };
 void release_fini(struct release *r);
@@ -54,6 +59,7 @@ enum status release_copy(struct release *r, const struct release_file *file,
 /* Fails if the release has nothing but its top directory. */
 enum status release_require_files(const struct release *r,
                                   struct fault *reterr) MUST_USE;
+void release_sort(struct release *r);
 /* Sorts the files by path. Fails if a path occurs twice, or if a file's parent
  * is not a directory of the release (invariant cmd-D5 in README.md). */
 enum status release_finish(struct release *r, struct fault *reterr) MUST_USE;

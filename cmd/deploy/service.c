@@ -224,7 +224,7 @@ static void copy_items(struct request *q, const struct kv_range_result *from)
         items[i].key = arena_copy(q->arena, items[i].key);
         items[i].value = arena_copy(q->arena, items[i].value);
         items[i].author = arena_copy(q->arena, items[i].author);
-        items[i].attrs = BYTES_NONE;
+        items[i].attrs = arena_copy(q->arena, items[i].attrs);
     }
     q->response.items = items;
     q->response.count = from->items_count;

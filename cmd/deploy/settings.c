@@ -66,6 +66,35 @@ void agent_settings_write(const struct args *a, struct buf *to)
     }
 }
 
+void agent_settings_list_dropped(const char *path, const struct args *a,
+                                 struct buf *to)
+{
+    struct flags old;
+    struct fault why;
+    flags_init(&old, keys, count_of(keys));
+    const bool exists = flags_read_file(&old, path, &why) == ST_OK;
+    for (size_t i = 0; exists && i < count_of(keys); i++) {
+        const char *name = keys[i].name;
+        const struct flag_setting *s = flags_setting(&old, name);
+        const struct flag_setting *new = flags_setting(&a->flags, name);
+        if (keys[i].kind != FLAG_LIST && !args_given(a, name) &&
+            strcmp(s->value, keys[i].normal) != 0) {
+            buf_printf(to, " --%s '%s'", name, s->value);
+        }
+        for (size_t n = 0; keys[i].kind == FLAG_LIST && n < s->count; n++) {
+            size_t k = 0;
+            while (k < new->count &&
+                   strcmp(new->values[k], s->values[n]) != 0) {
+                k++;
+            }
+            if (k == new->count) {
+                buf_printf(to, " --%s '%s'", name, s->values[n]);
+            }
+        }
+    }
+    flags_fini(&old);
+}
+
 /* --- checking that the configured paths are safe --- */
 
 static bool is_same_file(const struct stat *s, const char *path)
@@ -228,6 +257,44 @@ static const char *copy_path(struct agent_settings *s, const char *text)
     return arena_text(&s->arena, path);
 }
 
+/* Paths in a release are relative and canonical. A leading slash only anchors a
+ * pattern, so it is a mistake if the first name is found in / instead. */
+static bool can_match(const char *directory, const char *pattern)
+{
+    char text[PATH_MAX], inside[PATH_MAX];
+    (void)snprintf(text, sizeof text, "/%s/", pattern + (pattern[0] == '/'));
+    if (strstr(text, "//") != NULL || strstr(text, "/./") != NULL ||
+        strstr(text, "/../") != NULL) {
+        return false;
+    }
+    text[1 + strcspn(text + 1, "/")] = '\0';
+    const bool is_full =
+        is_below(pattern, directory) ||
+        (pattern[0] == '/' && strchr(pattern + 1, '/') != NULL &&
+         access(text, F_OK) == 0);
+    return !is_full || access(pki_path(directory, text, inside), F_OK) == 0;
+}
+
+static const char *check_patterns(struct agent_settings *s)
+{
+    struct buf text = {0};
+    for (size_t i = 0; i < s->keep_count && text.size < REPORT_PLAN_SIZE / 4;
+         i++) {
+        if (!can_match(s->directory, s->keep[i])) {
+            buf_printf(&text, "the keep pattern '%.200s' cannot match, ",
+                       s->keep[i]);
+        }
+    }
+    buf_puts(
+        &text,
+        text.size > 0
+            ? "so give a path relative to the directory, without '.' or '..'"
+            : "");
+    const char *warning = arena_text(&s->arena, buf_bytes(&text));
+    buf_fini(&text);
+    return warning;
+}
+
 enum status agent_settings_read(const char *path, const char *service,
                                 struct agent_settings *ret,
                                 struct fault *reterr)
@@ -265,6 +332,7 @@ enum status agent_settings_read(const char *path, const char *service,
     }
     ret->ports = copy_text(ret, flags_text(&f, "ports"));
     ret->directory = copy_path(ret, flags_text(&f, "directory"));
+    ret->warning = check_patterns(ret);
     ret->state = copy_path(
         ret, flags_given(&f, "state") ? flags_text(&f, "state") : state);
     ret->check = copy_text(ret, flags_text(&f, "check"));

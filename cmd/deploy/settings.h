@@ -16,8 +16,9 @@ struct agent_settings {
     const char *ports; /* separated by commas */
     const char **keep; /* patterns of files that no release changes */
     size_t keep_count;
-    int64_t timeout_ms; /* time limit for each command */
-    int64_t grace_ms;   /* how long `health` may fail after a reload */
+    const char *warning; /* names the patterns that cannot match, or is "" */
+    int64_t timeout_ms;  /* time limit for each command */
+    int64_t grace_ms;    /* how long `health` may fail after a reload */
     bool reports, installs_files;
     struct arena arena;
 };
@@ -35,6 +36,9 @@ enum status agent_settings_read(const char *path, const char *service,
 enum status agent_settings_check_others(const struct agent_settings *s,
                                         const char *service,
                                         struct fault *reterr) MUST_USE;
+/* Appends the flags for the settings that the file has and `a` lacks. */
+void agent_settings_list_dropped(const char *path, const struct args *a,
+                                 struct buf *to);
 /* Appends a settings file with the flags that `keelfs agent add` was given. */
 void agent_settings_write(const struct args *a, struct buf *to);
 

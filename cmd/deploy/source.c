@@ -131,6 +131,7 @@ static enum status read_single(const char *path, struct release *ret,
         /* The directory that happens to hold the file is no part of it. */
         ret->files[0].mode = S_IFDIR | 0755;
         ret->files[0].user = ret->files[0].group = "root";
+        ret->is_file = true;
     }
     return st == ST_OK ? release_require_files(ret, reterr) : st;
 }

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cmd/deploy/inspection.h"
+#include "cmd/deploy/originals.h"
 #include "cmd/deploy/tree.h"
 #include "lib/base/log.h"
 #include "lib/base/safe_path.h"
@@ -51,20 +52,42 @@ static enum status save_losses(const struct installation *i,
     if (st == ST_OK && files.count > 0) {
         st = release_pack(&files, &archive, reterr);
         pki_hash(buf_bytes(&archive), hash);
-        hash[12] = '\0';
+        hash[16] = '\0'; /* originals.c relies on this length */
         st = st == ST_OK ? write_copy(i->saved, hash, &files, reterr) : st;
     }
     if (st == ST_OK && files.count > 0) {
-        log_info("saved this machine's own files in %s/%s", i->saved, hash);
+        log_info("saved the replaced and removed files in %s/%s", i->saved,
+                 hash);
     }
     release_fini(&files);
     buf_fini(&archive);
     return st;
 }
 
+/* The preview of a single file that does not exist yet needs a mount point. Its
+ * mode identifies that empty file, even after a crash. */
+static void set_placeholder(const struct installation *i, bool is_needed)
+{
+    const char *name = safe_path_last(i->settings->directory);
+    const mode_t mode = S_IFREG | S_ISVTX;
+    struct stat s;
+    int at;
+    if (!i->is_file || inspection_open(i, &at, NULL) != ST_OK) {
+        return;
+    }
+    if (is_needed) {
+        (void)mknodat(at, name, mode, 0);
+    } else if (fstatat(at, name, &s, AT_SYMLINK_NOFOLLOW) == 0 &&
+               s.st_mode == mode && s.st_size == 0) {
+        (void)unlinkat(at, name, 0);
+    }
+    (void)close(at);
+}
+
 void switchover_end_preview(const struct installation *i)
 {
     int state;
+    set_placeholder(i, false);
     if (safe_path_open_parent(i->preview, &state, NULL) == ST_OK) {
         tree_remove(state, safe_path_last(i->preview));
         (void)close(state);
@@ -81,6 +104,7 @@ enum status switchover_preview(const struct installation *i, struct plan *p,
     st = st == ST_OK ? plan_result(p, &files, reterr) : st;
     st = st == ST_OK ? write_copy(i->preview, "files", &files, reterr) : st;
     release_fini(&files);
+    set_placeholder(i, true);
     (void)pki_path(i->preview, "files", i->is_file ? top : ret);
     if (i->is_file) {
         (void)pki_path(top, safe_path_last(i->settings->directory), ret);
@@ -128,10 +152,10 @@ static enum status open_state(const struct installation *i, int *ret,
                           reterr);
 }
 
-/* A journal begins inside the service's directory, whose default ACL and
- * SELinux label the new files inherit. But some services load every file below
- * their directory, so it moves out before the reload. It stays if the state
- * directory is on another mount. */
+/* A journal begins inside the service's directory, so that its files can be
+ * renamed into place. But some services load every file below their directory,
+ * so it moves out before the reload. It stays if the state directory is on
+ * another mount. */
 static void move_journal(const struct installation *i, const struct journal *j)
 {
     int state;
@@ -228,6 +252,9 @@ enum status switchover_forward(struct installation *i, const char *release,
         st = plan_check(&p, replaces_keys, reterr);
     }
     st = st == ST_OK ? save_losses(i, &p, reterr) : st;
+    if (st == ST_OK && in_place && *ret_has_switched) {
+        st = originals_keep(i, &p, reterr);
+    }
     if (st == ST_OK && in_place) {
         st = install(i, &p, release, after_crash, ret_has_switched, reterr);
     } else if (st == ST_OK) {
@@ -277,13 +304,16 @@ enum status switchover_back(struct installation *i, struct fault *reterr)
         i, i->record.needs_reload ? journal_undo : journal_discard, reterr);
     if (st == ST_OK) {
         memcpy(i->linked, confirmed, sizeof i->linked);
+        inspection_prune(i);
     }
     return st;
 }
 
 enum status switchover_finish(struct installation *i, struct fault *reterr)
 {
-    return i->settings->installs_files
-               ? with_journal(i, journal_discard, reterr)
-               : ST_OK;
+    if (!i->settings->installs_files) {
+        return ST_OK;
+    }
+    inspection_prune(i);
+    return with_journal(i, journal_discard, reterr);
 }

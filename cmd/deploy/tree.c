@@ -40,9 +40,16 @@ bool tree_skips(const char *name)
     return false;
 }
 
-/* Returns 0, or an errno. EAGAIN means that the file's size has changed. */
+static int read_labels(int fd, struct release *r)
+{
+    struct release_file *f = &r->files[r->count - 1];
+    return f->is_local ? file_labels_read(fd, &r->arena, &f->labels) : 0;
+}
+
+/* Returns 0, or an errno. EAGAIN means that the file's size has changed. The
+ * file is the last one of `r`. */
 static int read_contents(int at, const char *name, const struct stat *s,
-                         uint8_t *to)
+                         uint8_t *to, struct release *r)
 {
     const size_t room = (size_t)s->st_size + 1;
     size_t size = 0;
@@ -57,6 +64,7 @@ static int read_contents(int at, const char *name, const struct stat *s,
             return errno;
         }
         error = file_read_at(fd, 0, to, room, &size);
+        error = error == 0 ? read_labels(fd, r) : error;
         (void)close(fd);
     }
     return error == 0 && size != room - 1 ? EAGAIN : error;
@@ -101,6 +109,7 @@ static enum status read_file(int at, const char *name, const char *path,
         .user = user != NULL ? user->pw_name : NULL,
         .group = group != NULL ? group->gr_name : NULL,
         .contents.size = S_ISDIR(s.st_mode) ? 0 : (size_t)s.st_size,
+        .is_local = r->is_live,
         .uid = s.st_uid,
         .gid = s.st_gid};
     enum status st = release_add(r->to, &file, &contents, reterr);
@@ -108,11 +117,14 @@ static enum status read_file(int at, const char *name, const char *path,
         return st;
     }
     DIR *dir = S_ISDIR(s.st_mode) ? open_directory(at, name) : NULL;
+    const int error = dir != NULL ? read_labels(dirfd(dir), r->to)
+                      : S_ISDIR(s.st_mode)
+                          ? errno
+                          : read_contents(at, name, &s, contents, r->to);
+    st =
+        error == 0 ? ST_OK : fault_sys(reterr, error, "cannot read '%s'", path);
     if (dir == NULL) {
-        const int error =
-            S_ISDIR(s.st_mode) ? errno : read_contents(at, name, &s, contents);
-        return error == 0 ? ST_OK
-                          : fault_sys(reterr, error, "cannot read '%s'", path);
+        return st;
     }
     const struct dirent *entry;
     while (st == ST_OK && (errno = 0, entry = readdir(dir)) != NULL) {
@@ -184,42 +196,56 @@ int tree_create_file(int top, const struct release_file *f)
     if (fd < 0) {
         return errno;
     }
-    int error = 0;
-    for (struct bytes rest = f->contents; error == 0 && rest.size > 0;) {
-        const ssize_t size = write(fd, rest.data, rest.size);
-        error = size < 0 ? errno : 0;
-        rest = bytes_after(rest, size < 0 ? 0 : (size_t)size);
-    }
-    /* Start writeback now, so that the fsync() in finish_file() is fast. */
+    const int error = file_write_all(fd, f->contents);
+    /* Start writeback now, so that the fsync() in tree_protect() is fast. */
     (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     return close(fd) != 0 && error == 0 ? errno : error;
 }
 
-/* Sets the file's owner, group and mode, and syncs it. A user or group that is
- * unknown on this machine, or that the agent may not set, is skipped. */
-static int finish_file(int top, const struct release_file *f)
+/* An owner that is unknown on this machine is skipped. */
+static int set_owner(int at, const char *name, const struct release_file *f)
 {
-    const char *path = f->path[0] != '\0' ? f->path : ".";
-    const struct passwd *user = getpwnam(f->user);
-    const struct group *group = getgrnam(f->group);
-    const uid_t uid = user != NULL && geteuid() == 0 ? user->pw_uid : (uid_t)-1;
-    const gid_t gid = group != NULL ? group->gr_gid : (gid_t)-1;
-    if (fchownat(top, path, uid, gid, AT_SYMLINK_NOFOLLOW) != 0 &&
-        errno != EPERM && errno != EINVAL) {
-        return errno;
+    const int flags = AT_SYMLINK_NOFOLLOW | AT_EMPTY_PATH;
+    uid_t uid = f->uid;
+    gid_t gid = f->gid;
+    if (!f->is_local) {
+        const struct passwd *user = getpwnam(f->user);
+        const struct group *group = getgrnam(f->group);
+        uid = user != NULL ? user->pw_uid : (uid_t)-1;
+        gid = group != NULL ? group->gr_gid : (gid_t)-1;
     }
-    if (S_ISLNK(f->mode)) {
+    const int error = fchownat(at, name, uid, gid, flags) == 0 ? 0 : errno;
+    if (error == EPERM || error == EINVAL) {
+        (void)!fchownat(at, name, (uid_t)-1, gid, flags);
         return 0;
     }
-    /* An agent that is not root keeps full access to directories, or it could
-     * not delete them later. */
-    const mode_t own = S_ISDIR(f->mode) && geteuid() != 0 ? 0700 : 0;
-    const int fd = openat(top, path, READ_FLAGS);
+    return error;
+}
+
+int tree_protect(int top, const struct release_file *f, enum tree_role role)
+{
+    const char *path = f->path[0] != '\0' ? f->path : ".";
+    if (S_ISLNK(f->mode)) {
+        return set_owner(top, path, f);
+    }
+    /* Without root, the agent could not fill or empty a read-only directory. */
+    const mode_t mode =
+        (f->mode & 07777) | (S_ISDIR(f->mode) && geteuid() != 0 ? S_IRWXU : 0);
+    const int fd =
+        openat(top, path, READ_FLAGS | (S_ISDIR(f->mode) ? O_DIRECTORY : 0));
     if (fd < 0) {
         return errno;
     }
-    const int error =
-        fchmod(fd, (f->mode & 0777) | own) == 0 && fsync(fd) == 0 ? 0 : errno;
+    int error = set_owner(fd, "", f);
+    if (error == 0 && f->is_local && role != TREE_EXISTING) {
+        error = file_labels_give(fd, &f->labels, mode);
+        error = role == TREE_COPY && (error == EOPNOTSUPP || error == EINVAL)
+                    ? 0
+                    : error;
+    } else if (error == 0 && fchmod(fd, mode) != 0) {
+        error = errno;
+    }
+    error = error == 0 && fsync(fd) != 0 ? errno : error;
     (void)close(fd);
     return error;
 }
@@ -255,7 +281,7 @@ enum status tree_write(const struct release *r, int at, const char *path,
     }
     for (size_t i = r->count; error == 0 && i-- > 0;) {
         last = r->files[i].path;
-        error = finish_file(top, &r->files[i]);
+        error = tree_protect(top, &r->files[i], TREE_COPY);
     }
     (void)close(top);
     if (error == 0) {
@@ -299,6 +325,19 @@ int tree_open_parent(int top, const char *path)
         errno = error;
     }
     return fd;
+}
+
+bool tree_has(int top, const char *path)
+{
+    struct stat s;
+    const int at = tree_open_parent(top, path);
+    const bool has = (at >= 0 && fstatat(at, safe_path_last(path), &s,
+                                         AT_SYMLINK_NOFOLLOW) == 0) ||
+                     errno != ENOENT;
+    if (at >= 0) {
+        (void)close(at);
+    }
+    return has;
 }
 
 int tree_sync(int directory)

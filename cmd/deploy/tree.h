@@ -34,6 +34,16 @@ void tree_remove(int at, const char *path);
 /* Creates a file, directory or link that only this user can use, and does not
  * sync it. Returns 0 or an errno. */
 int tree_create_file(int top, const struct release_file *f);
+enum tree_role {
+    TREE_NEW,
+    TREE_COPY,    /* it goes without its ACL if that cannot be set */
+    TREE_EXISTING /* it keeps the labels that it has */
+};
+/* Gives the file its owner, as far as this user may, and its labels and mode,
+ * and syncs it. Returns 0 or an errno. */
+int tree_protect(int top, const struct release_file *f, enum tree_role role);
+/* Returns false if nothing is at the relative path or in the way of it. */
+bool tree_has(int top, const char *path);
 /* Opens the directory that holds a relative path, with O_PATH. Returns -1 and
  * sets errno on failure. */
 int tree_open_parent(int top, const char *path);

@@ -3,17 +3,20 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "cmd/common/systemd.h"
 #include "cmd/ctl/message.h"
 #include "cmd/deploy/command.h"
 #include "cmd/discovery/commands.h"
 #include "cmd/discovery/follower.h"
 #include "cmd/discovery/target.h"
 #include "cmd/discovery/template.h"
+#include "fs/core/attr_record.h"
 #include "lib/base/file.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
@@ -24,6 +27,7 @@
 #define BURST_MAX_NS     SECOND_NS
 #define RETRY_READ_NS    SECOND_NS
 #define RETRY_UPDATE_NS  (60 * SECOND_NS)
+#define INSPECT_NS       SECOND_NS /* how often the file is examined */
 #define OUTPUT_BYTES_MAX ((size_t)256 << 20)
 
 const struct ctl_flag ctl_render_flags[] = {
@@ -37,6 +41,8 @@ const struct ctl_flag ctl_render_flags[] = {
      "Keep the old file unless this shell command accepts the new one"},
     {"reload", 0, CTL_TEXT, "", "Run this shell command after each change"},
     {"min", 0, CTL_COUNT, "1", "Keep the old file if fewer keys are left"},
+    {"interval", 0, CTL_TIME, "0s",
+     "Wait at least this long after a reload before the next update"},
     {"timeout", 0, CTL_TIME, "1m", "Set the time limit of each shell command"},
     {"once", 0, CTL_BOOL, "false", "Update the file once, and exit"},
     {0},
@@ -52,15 +58,34 @@ struct renderer {
     int64_t retry_ns; /* when to repeat a failed update, or NEVER_NS */
     struct backoff backoff;
     struct fault failure; /* of the last update, if it failed */
+    struct fault loss;    /* why the file could not be restored */
+    int64_t interval_ns;
+    struct backoff restores; /* slows a fight with another writer of the file */
+    struct fault shown;      /* the text in `systemctl status` */
 };
 
+static bool is_special(const struct kv_item *item)
+{
+    struct fs_record record;
+    return fs_record_read(item->attrs, &record) && record.kind != 0 &&
+           record.kind_sum == item->value_sum;
+}
+
+/* `field` is NULL for a special file. */
 static void report_skipped(struct bytes key, const char *field)
 {
     struct buf name = {0};
     quote_put(&name, key, QUOTE_NAME);
-    ctl_warn("skipped %.*s, because its %s is not one word of letters, digits "
-             "and . _ - : / @ + [ ]",
-             (int)name.size, (const char *)name.data, field);
+    if (field == NULL) {
+        ctl_warn(
+            "skipped %.*s, because it is a symbolic link or a special file",
+            (int)name.size, (const char *)name.data);
+    } else {
+        ctl_warn(
+            "skipped %.*s, because its %s is not one word of letters, digits "
+            "and . _ - : / @ + [ ]",
+            (int)name.size, (const char *)name.data, field);
+    }
     buf_fini(&name);
 }
 
@@ -77,14 +102,16 @@ static int64_t put_keys(struct renderer *r, const struct response *keys,
         if (!template_entry_of(&keys->items[i], r->prefix.size, &e)) {
             continue;
         }
-        if (is_json) {
+        const bool is_file = !is_special(&keys->items[i]);
+        if (is_file && is_json) {
             buf_puts(to, count > 0 ? ",\n" : "");
             template_put_json(to, &e);
-        } else {
+        } else if (is_file) {
             field = template_put_line(to, r->each, &e);
         }
-        count += field == NULL;
-        if (field != NULL && keys->items[i].mod_revision > r->reported) {
+        if (is_file && field == NULL) {
+            count++;
+        } else if (keys->items[i].mod_revision > r->reported) {
             report_skipped(e.key, field);
         }
     }
@@ -156,10 +183,52 @@ static void update_or_report(struct renderer *r, const struct response *keys)
     if (st != ST_OK && strcmp(why.text, r->failure.text) != 0) {
         ctl_warn("%s", why.text);
     }
+    r->loss = st != ST_OK ? r->loss : (struct fault){0};
     r->failure = st != ST_OK ? why : (struct fault){0};
     r->retry_ns = st == ST_OK ? NEVER_NS
                               : backoff_next(&r->backoff, loop_now_ns(),
                                              SECOND_NS, RETRY_UPDATE_NS);
+}
+
+/* Needs neither the cluster nor keys that pass the check. */
+static void restore(struct renderer *r)
+{
+    bool has_changed;
+    ctl_warn("%s was deleted or overwritten, and is being restored",
+             r->target.path);
+    if (target_update(&r->target, buf_bytes(&r->target.good), &has_changed,
+                      &r->loss) == ST_OK) {
+        r->loss.text[0] = '\0';
+    } else {
+        ctl_warn("%s", r->loss.text);
+    }
+    (void)backoff_next(&r->restores, loop_now_ns(), SECOND_NS, RETRY_UPDATE_NS);
+}
+
+static void show_status(struct renderer *r, struct fault outage)
+{
+    const char *cause;
+    if (client_reach(r->follower.service.client, &cause) >=
+        CLIENT_UNREACHABLE) {
+        (void)snprintf(outage.text, sizeof outage.text,
+                       "the cluster cannot be reached: %s", cause);
+    }
+    const struct fault *why = r->failure.text[0] != '\0' ? &r->failure
+                              : r->loss.text[0] != '\0'  ? &r->loss
+                                                         : &outage;
+    char line[sizeof why->text + 32];
+    if (strcmp(why->text, r->shown.text) != 0) {
+        r->shown = *why;
+        (void)snprintf(line, sizeof line, "STATUS=%s%.*s",
+                       why->text[0] != '\0' ? "Failing: " : "",
+                       (int)strcspn(why->text, "\n"), why->text);
+        (void)notify_with_fd(line, -1);
+    }
+}
+
+static int64_t earlier(int64_t a_ns, int64_t b_ns)
+{
+    return a_ns < b_ns ? a_ns : b_ns;
 }
 
 static int64_t read_due_ns(const struct follower *f)
@@ -169,7 +238,7 @@ static int64_t read_due_ns(const struct follower *f)
     }
     const int64_t pause_ns = f->last_ns + PAUSE_NS;
     const int64_t limit_ns = f->first_ns + BURST_MAX_NS;
-    const int64_t due_ns = pause_ns < limit_ns ? pause_ns : limit_ns;
+    const int64_t due_ns = earlier(pause_ns, limit_ns);
     return due_ns > f->retry_ns ? due_ns : f->retry_ns;
 }
 
@@ -178,26 +247,35 @@ static void follow(struct renderer *r)
     struct follower *f = &r->follower;
     struct arena arena = {0};
     struct response keys = {0};
+    struct fault outage = {0};
+    (void)signal(SIGHUP, SIG_IGN);
     while (!f->service.is_stopping) {
         const int64_t due_ns = read_due_ns(f), now_ns = loop_now_ns();
-        struct fault why;
-        if (now_ns >= due_ns) {
+        const int64_t allowed_ns = r->target.reloaded_ns + r->interval_ns;
+        show_status(r, outage);
+        if (r->target.reloaded_ns != 0 && now_ns < allowed_ns) {
+            service_wait(&f->service, allowed_ns);
+        } else if (now_ns >= due_ns) {
             arena_fini(&arena);
             arena = (struct arena){0};
             r->retry_ns = NEVER_NS;
-            if (follower_read(f, &arena, &keys, &why) != ST_OK) {
-                follower_fail(f, &why, RETRY_READ_NS);
+            if (follower_read(f, &arena, &keys, &outage) != ST_OK) {
+                follower_fail(f, &outage, RETRY_READ_NS);
                 continue;
             }
+            outage.text[0] = '\0';
             if (follower_recover(f)) {
                 ctl_note("the cluster responds again");
             }
             update_or_report(r, &keys);
         } else if (now_ns >= r->retry_ns) {
             update_or_report(r, &keys);
+        } else if (now_ns >= r->restores.due_ns &&
+                   (r->loss.text[0] != '\0' || target_is_lost(&r->target))) {
+            restore(r);
         } else {
-            service_wait(&f->service,
-                         due_ns < r->retry_ns ? due_ns : r->retry_ns);
+            service_wait(&f->service, earlier(earlier(due_ns, r->retry_ns),
+                                              now_ns + INSPECT_NS));
         }
     }
     arena_fini(&arena);
@@ -226,6 +304,7 @@ int ctl_render(const struct args *a)
                           .each = args_text(a, "each"),
                           .command = args_text(a, "command"),
                           .count_min = args_int(a, "min"),
+                          .interval_ns = args_ms(a, "interval") * MS_NS,
                           .retry_ns = NEVER_NS};
     if (a->words_count != 1 || a->words[0][0] == '\0' ||
         r.target.path[0] == '\0' ||
@@ -235,6 +314,9 @@ int ctl_render(const struct args *a)
     }
     if (r.each[0] != '\0' && !template_has_field(r.each)) {
         ctl_fail(CTL_BAD_ARGS, "--each must contain {name}, {value} or {key}");
+    }
+    if (r.interval_ns < 0 || r.interval_ns > NEVER_NS / 2) {
+        ctl_fail(CTL_BAD_ARGS, "--interval is negative or too long");
     }
     if (target_prepare(&r.target, &why) != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", why.text);

@@ -10,7 +10,9 @@
 
 #include "cmd/deploy/command.h"
 #include "lib/base/file.h"
+#include "lib/base/json.h"
 #include "lib/base/safe_path.h"
+#include "lib/base/text.h"
 
 struct update {
     struct target *target;
@@ -87,10 +89,83 @@ static bool was_interrupted(const struct update *u)
     return faccessat(u->directory, u->lock_name, F_OK, 0) == 0;
 }
 
-static void go_back(const struct update *u)
+/* Reads the file if it exists, and notes its access. Returns 0 or an errno. */
+static int read_file(const struct update *u, struct buf *to, size_t size_max)
 {
+    struct target *t = u->target;
+    const int fd = openat(u->directory, u->name,
+                          O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return errno;
+    }
+    arena_fini(&t->arena);
+    t->access = (struct file_access){0};
+    int error = file_access_read(fd, &t->arena, &t->access);
+    error = error == 0 ? file_read_rest(fd, to, size_max) : error;
+    (void)close(fd);
+    return error;
+}
+
+static enum status write_new(const struct update *u, struct bytes contents,
+                             struct fault *reterr)
+{
+    const struct file_access *access = &u->target->access;
+    struct buf start = {0};
+    const int error = read_file(u, &start, 0);
+    buf_fini(&start);
+    errno = error != 0 && error != ENOENT
+                ? error
+                : file_create(u->directory, u->new_name, contents,
+                              access->mode != 0 ? access : NULL);
+    return errno == 0 ? ST_OK : cannot_write(u, reterr);
+}
+
+static enum status replace(const struct update *u, struct bytes contents,
+                           struct fault *reterr)
+{
+    const enum status st = write_new(u, contents, reterr);
+    if (st == ST_OK &&
+        renameat(u->directory, u->new_name, u->directory, u->name) != 0) {
+        return cannot_write(u, reterr);
+    }
+    (void)fsync(u->directory);
+    return st;
+}
+
+static enum status save_old(const struct update *u, struct fault *reterr)
+{
+    struct buf old = {0}, line = {0};
+    int error = read_file(u, &old, SIZE_MAX);
+    buf_puts(&line, "#");
+    base64_put(&line, buf_bytes(&old));
+    buf_puts(&line, "\n");
+    (void)lseek(u->lock, 0, SEEK_SET);
+    error = error == 0 ? file_write_all(u->lock, buf_bytes(&line)) : error;
+    buf_fini(&old);
+    buf_fini(&line);
+    errno = error;
+    return error == 0 && fsync(u->lock) == 0 ? ST_OK : cannot_write(u, reterr);
+}
+
+/* Restores the file if save_old() has saved all of it. A reload stays due. */
+static enum status go_back(const struct update *u, struct fault *reterr)
+{
+    struct buf old = {0}, line = {0};
+    /* 0.5.0 kept a hard link. */
     (void)renameat(u->directory, u->old_name, u->directory, u->name);
-    (void)unlinkat(u->directory, u->old_name, 0); /* if both are one inode */
+    (void)unlinkat(u->directory, u->old_name, 0);
+    (void)lseek(u->lock, 0, SEEK_SET);
+    errno = file_read_rest(u->lock, &line, SIZE_MAX);
+    enum status st = errno == 0 ? ST_OK : cannot_write(u, reterr);
+    if (line.size > 1 && line.data[line.size - 1] == '\n') {
+        st = base64_read(&old, (struct bytes){line.data + 1, line.size - 2},
+                         reterr);
+        st = st == ST_OK ? replace(u, buf_bytes(&old), reterr) : st;
+    }
+    buf_fini(&old);
+    buf_fini(&line);
+    return st == ST_OK && ftruncate(u->lock, 1) != 0 ? cannot_write(u, reterr)
+                                                     : st;
 }
 
 static enum status lock(struct update *u, struct fault *reterr)
@@ -110,10 +185,7 @@ static enum status lock(struct update *u, struct fault *reterr)
                          u->target->path, u->lock_name);
     }
     u->lock = fd;
-    if (lseek(fd, 0, SEEK_END) > 0) {
-        go_back(u);
-    }
-    return ST_OK;
+    return lseek(fd, 0, SEEK_END) > 0 ? go_back(u, reterr) : ST_OK;
 }
 
 static bool is_reload_due(const struct update *u)
@@ -151,48 +223,27 @@ enum status target_prepare(struct target *t, struct fault *reterr)
 static bool has_contents(const struct update *u, struct bytes contents)
 {
     struct buf found = {0};
-    const int fd = openat(u->directory, u->name,
-                          O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    const bool is_equal = fd >= 0 &&
-                          file_read_rest(fd, &found, contents.size) == 0 &&
+    const bool is_equal = read_file(u, &found, contents.size) == 0 &&
                           bytes_equal(buf_bytes(&found), contents);
-    if (fd >= 0) {
-        (void)close(fd);
-    }
     buf_fini(&found);
     return is_equal;
 }
 
-/* Gives the new file the old one's owner and mode. If the user may not keep the
- * group, the user's own group gets no more than others do. */
-static bool copy_access(int fd, const struct stat *old)
+bool target_is_lost(struct target *t)
 {
-    const mode_t mode = old->st_mode & 0777;
-    if (fchown(fd, old->st_uid, old->st_gid) == 0) {
-        return fchmod(fd, mode) == 0;
+    struct update u = {.target = t, .directory = -1, .lock = -1};
+    const struct stat *s = &t->verified;
+    bool is_lost =
+        t->has_good && (resolve(&u, NULL) != ST_OK || u.old.st_mode == 0);
+    if (t->has_good && !is_lost &&
+        (u.old.st_ino != s->st_ino || u.old.st_size != s->st_size ||
+         u.old.st_ctime != s->st_ctime ||
+         u.old.st_ctim.tv_nsec != s->st_ctim.tv_nsec)) {
+        is_lost = !has_contents(&u, buf_bytes(&t->good));
+        t->verified = is_lost ? (struct stat){0} : u.old;
     }
-    return errno == EPERM && old->st_uid == geteuid() &&
-           fchmod(fd, mode & (0707 | mode << 3)) == 0;
-}
-
-static enum status write_new(const struct update *u, struct bytes contents,
-                             struct fault *reterr)
-{
-    const bool exists = u->old.st_mode != 0;
-    (void)unlinkat(u->directory, u->new_name, 0);
-    const int fd =
-        openat(u->directory, u->new_name,
-               O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, exists ? 0600 : 0666);
-    if (fd < 0) {
-        return cannot_write(u, reterr);
-    }
-    const int error = file_write_all(fd, contents);
-    errno = error;
-    const bool is_written =
-        error == 0 && (!exists || copy_access(fd, &u->old)) && fsync(fd) == 0;
-    const enum status st = is_written ? ST_OK : cannot_write(u, reterr);
-    (void)close(fd);
-    return st;
+    end(&u);
+    return is_lost;
 }
 
 /* Runs the check in a mount namespace that has the new file in its place. */
@@ -208,53 +259,42 @@ static enum status check_unseen(const struct update *u, struct fault *reterr)
                       &(struct command){.name = "--check",
                                         .text = u->target->check,
                                         .candidate = new,
+                                        .unlinks_candidate = true,
                                         .directory = old},
                       reterr);
-}
-
-static enum status check_in_place(const struct update *u, struct fault *reterr)
-{
-    const enum status st = target_run(
-        u->target,
-        &(struct command){.name = "--check", .text = u->target->check}, reterr);
-    if (st == ST_OK) {
-        (void)unlinkat(u->directory, u->old_name, 0);
-    } else if (u->old.st_mode != 0) {
-        go_back(u);
-    } else {
-        (void)unlinkat(u->directory, u->name, 0);
-    }
-    return st;
 }
 
 static enum status install(struct update *u, struct bytes contents,
                            struct fault *reterr)
 {
+    struct command check = {.name = "--check", .text = u->target->check};
     const bool exists = u->old.st_mode != 0, was_due = is_reload_due(u);
-    const bool has_check = u->target->check[0] != '\0';
+    const bool has_check = check.text[0] != '\0';
     const bool checks_unseen = has_check && exists && command_may_mount();
-    const bool checks_in_place = has_check && !checks_unseen;
-    enum status st = write_new(u, contents, reterr);
-    if (st == ST_OK && checks_unseen) {
-        st = check_unseen(u, reterr);
+    const char *why = file_rename_obstacle(u->directory, u->directory, u->name);
+    enum status st = ST_OK;
+    if (why != NULL) {
+        st = fault_set(reterr, ST_INVALID, "cannot write %s: %s",
+                       u->target->path, why);
+    } else if (checks_unseen) {
+        st = write_new(u, contents, reterr);
+        st = st == ST_OK ? check_unseen(u, reterr) : st;
+    } else if (has_check && exists) {
+        st = save_old(u, reterr);
     }
-    if (st != ST_OK) {
-        return st;
-    }
-    (void)unlinkat(u->directory, u->old_name, 0);
-    if (ftruncate(u->lock, 1) != 0 ||
-        (checks_in_place && exists &&
-         linkat(u->directory, u->name, u->directory, u->old_name, 0) != 0) ||
-        renameat(u->directory, u->new_name, u->directory, u->name) != 0) {
+    if (st == ST_OK && !is_reload_due(u) && ftruncate(u->lock, 1) != 0) {
         st = cannot_write(u, reterr);
-        go_back(u);
-    } else if (checks_in_place) {
-        st = check_in_place(u, reterr);
     }
-    if (st != ST_OK && !was_due) {
-        (void)!ftruncate(u->lock, 0);
+    st = st == ST_OK ? replace(u, contents, reterr) : st;
+    if (st == ST_OK && has_check && !checks_unseen &&
+        (st = target_run(u->target, &check, reterr)) != ST_OK) {
+        if (!exists) {
+            (void)unlinkat(u->directory, u->name, 0);
+        } else if (go_back(u, reterr) != ST_OK) {
+            return st; /* the next update retries that */
+        }
     }
-    (void)fsync(u->directory);
+    (void)!ftruncate(u->lock, st == ST_OK || was_due);
     return st;
 }
 
@@ -263,6 +303,7 @@ static enum status reload(const struct update *u, struct fault *reterr)
     struct command c = {.name = "--reload", .text = u->target->reload};
     const enum status st =
         c.text[0] != '\0' ? target_run(u->target, &c, reterr) : ST_OK;
+    u->target->reloaded_ns = loop_now_ns();
     if (st == ST_OK) {
         (void)!ftruncate(u->lock, 0);
     }
@@ -281,9 +322,14 @@ enum status target_update(struct target *t, struct bytes contents,
         if (st == ST_OK && !has_contents(&u, contents)) {
             st = install(&u, contents, reterr);
         }
-        if (st == ST_OK && is_reload_due(&u)) {
-            st = reload(&u, reterr);
-        }
+    }
+    if (st == ST_OK && (!t->has_good || contents.data != t->good.data)) {
+        buf_clear(&t->good);
+        buf_append(&t->good, contents);
+        t->has_good = true;
+    }
+    if (st == ST_OK && *ret_changed && is_reload_due(&u)) {
+        st = reload(&u, reterr);
     }
     end(&u);
     return st;

@@ -79,6 +79,9 @@ real_tests = {
   'ops/deploy_files': [900, []],
   'ops/deploy_fleet': [900, []],
   'ops/deploy_input': [600, []],
+  'ops/deploy_return': [900, []],
+  'ops/deploy_crashes': [2400, []],
+  'ops/render': [600, []],
   'ops/deploy_services': [2400, []],
   'ops/deploy_systemd': [900, []], # needs the Debian of packaging/try
   'ops/move': [600, []], # builds the released commit first
@@ -169,7 +172,7 @@ soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names 
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs',
   'page_race on two nodes', 'nfs', 'growth']
 # So do these, which download a Debian.
-online = ['units', 'leader', 'deploy_services', 'chart', 'volumes', 'dist']
+online = ['units', 'leader', 'deploy_services', 'deploy_crashes', 'chart', 'volumes', 'dist']
 
 foreach path, how : real_tests
   name = path.split('/')[1]

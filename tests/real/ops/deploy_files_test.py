@@ -49,7 +49,7 @@ def only_the_files_of_releases_change(base):
         before, same = tree(a.directory), (a.directory / "same").stat()
         two = write(s.source("two"), {"same": "x", "d": "2", "f/g": "2"})
         deployer = s.paused(two)
-        deployer.says("a b: removes d/f, gone/f, old/f; replaces d, f, version\n")
+        deployer.says("a: removes d/f, gone/f, old/f and keeps a copy in %s/state/saved; replaces d, f, version\n" % a.home)
         after = {**tree(two), "own": "mine", "gone": None, "gone/own": "mine"}
         expect_equal(tree(a.directory), after, "the files on trial")
         tried_ns = (a.directory / "version").stat().st_mtime_ns

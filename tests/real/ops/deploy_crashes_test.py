@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+"""The manual's recipes for a systemd unit and for haproxy, under a real systemd on Debian 13. The output is a transcript.
+
+RELEASES sets the number of crashing releases. KEELFS_CRASHES_ROOT names a Debian with PROGRAMS; without it, the test
+makes one in the build directory, which needs the network once."""
+
+import os
+import pathlib
+import re
+import textwrap
+import time
+
+import harness  # noqa: F401
+import machines
+import rig
+import tap
+from deploy_services_test import add_agents
+from leader_test import KEELFS, install
+from package_test import TOP, build_directory
+from systemd_test import eventually, main_pid, say
+from tap import expect_equal, test
+from units_test import make_machines
+
+tap.TESTS.clear()  # those of the imported files
+
+PROGRAMS = "systemd-sysv,dbus,iproute2,haproxy,jq,curl"
+NEEDS = ("ip", "nsenter", "unshare")
+UNIT = "[Service]\nRestart=always\nExecStart=%s\n"
+APP = "listen app\n mode http\n bind :8080\n http-request return status 200 content-type text/plain string good\n"
+
+
+def machine_with_app(base):
+    rig.need_root("to boot a machine")
+    lower = os.environ.get("KEELFS_CRASHES_ROOT") or machines.debian(
+        os.path.join(build_directory(), "debian-crashes"), "trixie", PROGRAMS)
+    m, = make_machines(base, lower, "n1")
+    install(m)
+    say(m, "%s init --tokens 0 >/dev/null && ln -s %s /usr/sbin/" % (KEELFS, KEELFS))
+    m.put("/etc/app.cfg", APP)
+    m.put("/root/good/app.service", UNIT % "haproxy -q -f /etc/app.cfg")
+    return m
+
+
+@test(limit=1800, needs=NEEDS, soak="boots a machine")
+def the_service_answers_after_each_crashing_release(base):
+    m = machine_with_app(base)
+    add_agents([m], "app", "a systemd unit")
+    say(m, "keelfs deploy app /root/good --wait 1s")
+    count = int(os.environ.get("RELEASES", 20))
+    for n in range(count):
+        if n == count // 2:
+            tap.note("From here on, the reload meets systemd's start limit.")
+            say(m, "sed -i -e 's/^reload:.*/reload: systemctl daemon-reload; systemctl restart app/' -e '$a grace: 3s' "
+                   "/etc/keelfs/agent/app.yaml && systemctl restart keelfs-agent@app")
+        m.put("/root/bad/app.service", UNIT % "sh -c 'sleep %s; exit %d'" % ((0, 3, 0.3, 1)[n % 4], n + 1))
+        say(m, "! keelfs deploy app /root/bad", "stopped; all machines")
+        began = time.monotonic()
+        eventually(m, "curl -fs localhost:8080 | grep -x good")
+        tap.note("release %d: the service answered after %.1f s" % (n + 1, time.monotonic() - began))
+    say(m, "systemctl reset-failed app; systemctl stop app && keelfs deploy app /root/good --wait 1s", "deployed")
+    eventually(m, "curl -fs localhost:8080 | grep -x good")
+
+
+@test(limit=600, needs=NEEDS, soak="boots a machine")
+def the_recipe_for_haproxy_works_as_written(base):
+    m = machine_with_app(base)
+    page = pathlib.Path(TOP, "docs/guides/DISCOVERY.md").read_text().split("### haproxy")[1]
+    settings, script = map(textwrap.dedent, re.findall(r"(?:^    .*\n)+", page, re.M)[:2])
+    eventually(m, "systemctl is-active haproxy")
+    say(m, "systemctl -q enable --now /root/good/app.service; echo '%s' >>/etc/default/haproxy" %
+        re.search(r"`(EXTRAOPTS.*?)`", page)[1])
+    m.put("/etc/keelfs/render/web.env", settings)
+    m.put("/etc/haproxy/web.sh", script)
+    say(m, "chmod +x /etc/haproxy/web.sh && " + " && ".join(re.findall(r"`((?:mkdir|systemctl) .*?)`", page)))
+    eventually(m, "systemctl status keelfs-render@web | grep 'Status.*0 usable keys'")
+    pid = main_pid(m, "keelfs-render@web")
+    say(m, "kill -HUP %s && keelfs put /services/web/typo 127.0.0.1:80800 && keelfs put /services/web/a 127.0.0.1:8080" % pid)
+    eventually(m, "curl -fs localhost | grep -x good")
+    eventually(m, "! systemctl status keelfs-render@web | grep Status:")
+    expect_equal(main_pid(m, "keelfs-render@web"), pid)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
