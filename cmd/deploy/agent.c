@@ -490,6 +490,11 @@ static enum status check(struct agent *a, struct fault *reterr)
                                     .release = release,
                                     .candidate = path,
                                     .directory = a->settings.directory};
+    if (st == ST_OK && command.text[0] != '\0' && !command_may_mount()) {
+        log_warn(
+            "the agent may not create a mount namespace, so `check` runs "
+            "inside the new release, and absolute paths lead to the old one");
+    }
     st = st == ST_OK ? run(a, command, check_job, reterr) : st;
     switchover_end_preview(i);
     return st;

@@ -56,14 +56,12 @@ bool command_may_mount(void)
  * if that is permitted, and returns the command's working directory. */
 static const char *enter_candidate(const struct command *c)
 {
-    static const char warning[] =
-        "warning: the agent may not create a mount namespace, so `check` runs "
-        "inside the new release, and absolute paths lead to the old one\n";
     const char *path = c->directory;
     struct stat s;
-    if (!enter_mount_namespace() ||
-        mount(c->candidate, c->directory, NULL, MS_BIND, NULL) != 0) {
-        (void)!write(STDERR_FILENO, warning, sizeof warning - 1);
+    if (!enter_mount_namespace()) {
+        path = c->candidate;
+    } else if (mount(c->candidate, c->directory, NULL, MS_BIND, NULL) != 0) {
+        perror("warning: cannot mount the new files for the check");
         path = c->candidate;
     } else if (c->unlinks_candidate) {
         (void)unlink(c->candidate);
