@@ -47,7 +47,7 @@ Restart=always
 def install(m):
     """The program may have been built on another release, so it brings the libraries that the machine lacks."""
     for path in re.findall(r"=> (/\S+)", subprocess.run(["ldd", rig.keelfs()], capture_output=True, text=True).stdout):
-        if not os.path.lexists(m.lower + path):
+        if not any(os.path.lexists(layer + path) for layer in m.lower.split(":")):
             m.put(path, pathlib.Path(path).read_bytes())
     m.put("/root/keelfs", pathlib.Path(rig.keelfs()).read_bytes())
     say(m, "chmod +x /root/keelfs && /root/keelfs install")
