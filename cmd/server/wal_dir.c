@@ -71,7 +71,8 @@ static bool has_file(const char *path, const char *pattern)
     const struct dirent *entry;
     bool found = false;
     while (dir != NULL && !found && (entry = readdir(dir)) != NULL) {
-        found = fnmatch(pattern, entry->d_name, 0) == 0;
+        found = entry->d_type != DT_DIR &&
+                fnmatch(pattern, entry->d_name, FNM_EXTMATCH) == 0;
     }
     if (dir != NULL) {
         (void)closedir(dir);
@@ -175,11 +176,11 @@ enum status wal_dir_place(const char *data_dir, const char *wal_dir,
 
 enum status wal_dir_prepare(const char *wal_dir, struct fault *reterr)
 {
-    return has_file(wal_dir, "*.wal")
+    return has_file(wal_dir, "!(.|..|LOCK)")
                ? fault_set(reterr, ST_EXISTS,
-                           "the WAL directory '%s' has the log of an earlier "
-                           "member: stop any server that uses it, move its "
-                           "contents away, then run this command again",
+                           "the WAL directory '%s' is not empty: stop any "
+                           "server that uses it, move its files away, then run "
+                           "this command again",
                            wal_dir)
                : make(wal_dir, reterr);
 }
@@ -190,8 +191,8 @@ static int move_file(int from, int to, const char *name)
     struct stat dir;
     ssize_t sent = -1;
     const int in = openat(from, name, O_RDONLY | O_CLOEXEC);
-    const int out =
-        openat(to, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    const int out = openat(
+        to, name, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     while (in >= 0 && out >= 0 &&
            (sent = sendfile(out, in, NULL, 1 << 30)) > 0) {
     }

@@ -12,7 +12,7 @@
 enum status wal_dir_place(const char *data_dir, const char *wal_dir,
                           struct fault *reterr) MUST_USE;
 
-/* Creates the directory for a new member's WAL. ST_EXISTS: it has a WAL. */
+/* Creates the directory for a new member's WAL. ST_EXISTS: it has files. */
 enum status wal_dir_prepare(const char *wal_dir, struct fault *reterr) MUST_USE;
 /* Moves the WAL of a stopped member from DATA/wal to the prepared directory,
  * which may be on another filesystem, and creates the link. */

@@ -3,6 +3,8 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
 #include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -102,36 +104,42 @@ static void leave_cluster(const struct machine *m, const struct buf *settings,
     buf_fini(&own);
 }
 
-/* Renames a directory that is not empty, and returns whether it has done so. If
- * `path` is a link, an empty directory takes the place of its target. */
-static bool set_aside(const char *what, const char *path, struct buf *ret_name)
+/* Moves the WAL's files into a subdirectory, which the next member ignores. The
+ * directory itself is often a mount point. */
+static void keep_wal(const struct machine *m)
 {
-    char real[PATH_MAX];
-    struct stat link;
-    if (machine_is_empty(path) || realpath(path, real) == NULL) {
-        return false;
+    char name[32], aside[PATH_MAX], path[PATH_MAX];
+    DIR *dir = opendir(m->wal);
+    (void)snprintf(name, sizeof name, "left-%" PRId64, pki_now_s());
+    (void)pki_path(m->wal, name, aside);
+    for (const struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
+        if (fnmatch("@(????????.wal|making.tmp|LOCK)", e->d_name,
+                    FNM_EXTMATCH) != 0) {
+            continue;
+        }
+        (void)mkdir(aside, 0700); /* renameat() reports a failure */
+        if (renameat(dirfd(dir), e->d_name, AT_FDCWD,
+                     pki_path(aside, e->d_name, path)) != 0) {
+            ctl_warn("cannot move the WAL file '%s/%s' aside: %s", m->wal,
+                     e->d_name, strerror(errno));
+        }
     }
-    buf_printf(ret_name, "%s.left-%" PRId64, real, pki_now_s());
-    if (rename(real, fields_text(ret_name)) != 0) {
-        (void)printf("The member's %s directory %s could not be renamed "
-                     "(%s); move its contents elsewhere before this machine "
-                     "joins a cluster again.\n",
-                     what, path, strerror(errno));
-        return false;
+    if (dir == NULL || closedir(dir) != 0 || machine_is_empty(aside)) {
+        return;
     }
-    if (lstat(path, &link) == 0) {
-        machine_make_directory(real, 0700);
+    (void)printf("The member's WAL is now in %s.\n", aside);
+    /* The old data must not lead to the WAL of this machine's next member. */
+    if (unlink(pki_path(m->data, "wal", path)) == 0 &&
+        symlink(aside, path) != 0) {
+        ctl_warn("cannot create the link '%s': %s", path, strerror(errno));
     }
-    (void)printf("The member's %s is now in %s; delete that directory "
-                 "when you no longer need the data.\n",
-                 what, fields_text(ret_name));
-    return true;
 }
 
 static void keep_data(const struct machine *m, int64_t until_ns)
 {
-    char link[PATH_MAX];
-    struct buf data = {0}, wal = {0};
+    char real[PATH_MAX];
+    struct stat link;
+    struct buf aside = {0};
     while (enroll_is_running(m->data)) { /* a removed member stops by itself */
         if (loop_now_ns() > until_ns) {
             ctl_fail(CTL_ERROR,
@@ -141,15 +149,25 @@ static void keep_data(const struct machine *m, int64_t until_ns)
         }
         machine_sleep_ms(RETRY_MS);
     }
-    const bool is_moved = set_aside("data", m->data, &data);
-    (void)pki_path(is_moved ? fields_text(&data) : m->data, "wal", link);
-    /* The old data must not lead to the WAL of this machine's next member. */
-    if (m->wal[0] != '\0' && set_aside("WAL", m->wal, &wal) &&
-        unlink(link) == 0 && symlink(fields_text(&wal), link) != 0) {
-        ctl_warn("cannot create the link '%s': %s", link, strerror(errno));
+    keep_wal(m);
+    if (machine_is_empty(m->data) || realpath(m->data, real) == NULL) {
+        return;
     }
-    buf_fini(&data);
-    buf_fini(&wal);
+    buf_printf(&aside, "%s.left-%" PRId64, real, pki_now_s());
+    if (rename(real, fields_text(&aside)) == 0) {
+        (void)printf("The member's data is now in %s; delete that directory "
+                     "when you no longer need the data.\n",
+                     fields_text(&aside));
+    } else {
+        (void)printf("The member's data directory %s could not be renamed "
+                     "(%s); move its contents elsewhere before this machine "
+                     "joins a cluster again.\n",
+                     m->data, strerror(errno));
+    }
+    if (lstat(m->data, &link) == 0 && S_ISLNK(link.st_mode)) {
+        machine_make_directory(real, 0700); /* or the link would dangle */
+    }
+    buf_fini(&aside);
 }
 
 /* Deletes the mount's cache file, which holds the prefix's values
