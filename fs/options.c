@@ -53,9 +53,6 @@ static const struct {
     {"defcontext", LABEL},
     {"rootcontext", LABEL}};
 
-const char *const fs_label_names[FS_LABELS] = {"context", "fscontext",
-                                               "defcontext", "rootcontext"};
-
 void fs_options_default(struct fs_options *ret)
 {
     *ret = (struct fs_options){
@@ -291,17 +288,6 @@ static bool parse_label(struct bytes text, struct bytes *ret)
     return text.size > 0 && text.size <= LABEL_SIZE_MAX &&
            memchr(text.data, '"', text.size) == NULL &&
            memchr(text.data, '\\', text.size) == NULL;
-}
-
-const char *fs_options_advice(const struct fs_options *o)
-{
-    for (size_t i = 0; i < FS_LABELS; i++) {
-        if (o->labels[i].size > 0) {
-            return " (the context options need SELinux, with a policy that "
-                   "knows the context)";
-        }
-    }
-    return "";
 }
 
 static enum status refuse(const char *name, const char *text, int size,
