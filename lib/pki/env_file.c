@@ -77,9 +77,6 @@ void env_file_parse(const char *text, struct buf *fields)
 
 static void write_line(const char *name, const char *value, struct buf *to)
 {
-    if (to->size > 0 && to->data[to->size - 1] != '\n') {
-        buf_puts(to, "\n");
-    }
     buf_printf(to, "%s='", name);
     for (; *value != '\0'; value++) {
         buf_printf(to, *value == '\'' ? "'\"%c\"'" : "%c", *value);
@@ -102,6 +99,9 @@ void env_file_change(const char *text, const struct buf *changes,
                                           (size_t)(next - text)});
         }
         text = next;
+    }
+    if (to->size > 0 && to->data[to->size - 1] != '\n') {
+        buf_puts(to, "\n");
     }
     for (size_t at = 0; at < changes->size;) {
         const char *field = (const char *)changes->data + at;
