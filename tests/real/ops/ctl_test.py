@@ -365,6 +365,12 @@ class Running:
         return self.text()
 
 
+def without_outages(text):
+    """Removes the lines with which a command reports an outage on standard error."""
+    return "".join(line for line in text.splitlines(True)
+                   if not line.startswith(("Warning: lost contact", "Reconnected to ")))
+
+
 def wait_for_watchers(server, count=1):
     def watchers():
         with urllib.request.urlopen("http://%s/metrics" % server.endpoint) as answer:
@@ -425,14 +431,15 @@ def commands_that_wait_outlast_the_dial_timeout(base):
     server.start()
     remote.run("--endpoints", server.endpoint, "put", "w2", "after")
     watch.wait_for("after\n")
-    expect_equal(watch.end(), "PUT\nw1\nbefore\nPUT\nw2\nafter\n")
+    expect_equal((watch.text().count("lost contact"), watch.text().count("Reconnected")), (1, 1), "reports of the outage")
+    expect_equal(without_outages(watch.end()), "PUT\nw1\nbefore\nPUT\nw2\nafter\n")
     wait_for_keys(server, "copy/", 2)
     successor = Running(ours, "elect", "e", "two")
     leader.end()
     observer.wait_for("two\n")
-    expect_equal(waiter.text(), "", "the waiter's output while the lock is held")
+    expect_equal(without_outages(waiter.text()), "", "the waiter's output while the lock is held")
     holder.end()
-    expect_equal((waiter.process.wait(), waiter.text()), (0, "got it\n"))
+    expect_equal((waiter.process.wait(), without_outages(waiter.text())), (0, "got it\n"))
     successor.end()
     server.stop()
     for command in (mirror, observer):
@@ -520,7 +527,7 @@ def a_watch_goes_on_when_its_server_comes_back(base):
         server.start()
     watch.wait_for("2\n")
     tap.settle(1 if tap.SOAK else 0)  # for an event that comes twice
-    expect_equal(watch.end(), "PUT\nw\n1\nPUT\nw\n2\n")
+    expect_equal(without_outages(watch.end()), "PUT\nw\n1\nPUT\nw\n2\n")
     server.close()
 
 
@@ -610,7 +617,7 @@ def a_lock_outlives_its_connection_and_not_its_time(base):
     time.sleep(7)  # longer than a lease lasts without renewal
     expect_equal(remote.run("--endpoints", server.endpoint, "get", "--keys-only", key).stdout, key + "\n\n", "the lock")
     server.stop()
-    expect_equal((holder.process.wait(), holder.text()), (1, key + "\n\nError: session expired\n"))
+    expect_equal((holder.process.wait(), without_outages(holder.text())), (1, key + "\n\nError: session expired\n"))
     server.close()
 
 
