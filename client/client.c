@@ -103,6 +103,7 @@ static const struct kv_ops ops = {.range = client_range,
                                   .cancel = cancel,
                                   .watch = client_watch,
                                   .unwatch = client_unwatch,
+                                  .forecast = client_forecast,
                                   .status = status};
 
 /* --- life --- */
@@ -201,6 +202,7 @@ void client_free(struct client *c)
     heap_fini(&c->deadlines);
     arena_fini(&c->members_arena);
     buf_fini(&c->probe.reply);
+    buf_fini(&c->forecast.encoded);
     buf_fini(&c->credentials.token);
     free(c->credentials.user);
     free(c->credentials.password);

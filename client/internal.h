@@ -120,6 +120,14 @@ struct client {
     struct backoff watch_backoff;
     unsigned holds; /* see client_hold_events() */
 
+    /* See forecast.c. */
+    struct {
+        struct buf encoded;
+        bool is_full; /* by the last status, or a write since then */
+        bool has_written;
+        int64_t denied_until_ns;
+    } forecast;
+
     /* The member, as it said last. */
     struct kv_header header;
     struct kv_status facts;
@@ -140,6 +148,15 @@ void client_forget(struct client *c);
 void client_gap(struct client *c);
 /* What waits is tried again, after so long or sooner. */
 void client_again(struct client *c, int64_t ms);
+
+/* --- forecast.c --- */
+/* Asks for a forecast in a RangeRequest or TxnRequest. */
+void forecast_request(const struct client *c, struct buf *request);
+void forecast_read(struct client *c, struct bytes response);
+void forecast_read_status(struct client *c, struct bytes response,
+                          bool no_space);
+void forecast_note_write(struct client *c, enum status st);
+struct kv_forecast client_forecast(struct kv *kv, struct bytes key);
 
 /* --- member.c --- */
 void member_begin(struct client *c);

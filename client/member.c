@@ -116,6 +116,7 @@ static void status_received(struct channel_call *q)
         message_read_status(buf_bytes(&q->reply), &status) == ST_OK) {
         client_saw(c, &status.header);
         c->facts = status.facts;
+        forecast_read_status(c, buf_bytes(&q->reply), status.no_space);
         c->member_error = status.error;
         c->member_is_damaged = status.is_damaged;
         c->facts.plain |= c->is_proxied;

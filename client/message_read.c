@@ -580,6 +580,7 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
     while (wire_next(&r, &f)) {
         if (f.type == WIRE_BYTES && f.number == 8) {
             note_error(f.bytes, ret);
+            ret->no_space |= has_text(f.bytes, "NOSPACE");
         }
         if (f.type == WIRE_BYTES && f.number == EXTENSION_BUDGET) {
             ret->facts.history.budget = bytes_equal(f.bytes, bytes_of("on"));

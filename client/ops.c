@@ -20,12 +20,18 @@ static void write_range(struct client_request *r, struct buf *to)
 {
     message_write_range(to, &range_of(r)->spec, r->client->facts.plain);
     extension_add_lease(to, &range_of(r)->lease);
+    if (range_of(r)->spec.count_only) {
+        forecast_request(r->client, to);
+    }
 }
 
 static enum status read_range(struct client_request *r)
 {
     struct kv_range *range = range_of(r);
     extension_read_grant(buf_bytes(&r->reply), &range->lease);
+    if (range->spec.count_only) {
+        forecast_read(r->client, buf_bytes(&r->reply));
+    }
     return message_read_range(&r->arena, buf_bytes(&r->reply), &range->spec,
                               &range->result);
 }
@@ -60,11 +66,14 @@ static void write_txn(struct client_request *r, struct buf *to)
     message_write_txn(to, spec, message_txn_is_read(spec),
                       r->client->facts.plain);
     wire_add_number(to, EXTENSION_LEASE_HOLDER, txn_of(r)->holder);
+    wire_add_number(to, EXTENSION_PROBE_BYTES, txn_of(r)->probe_bytes);
+    forecast_request(r->client, to);
 }
 
 static enum status read_txn(struct client_request *r)
 {
     struct kv_txn *txn = txn_of(r);
+    forecast_read(r->client, buf_bytes(&r->reply));
     return message_read_txn(&r->arena, buf_bytes(&r->reply), &txn->spec,
                             &txn->result);
 }
@@ -115,6 +124,7 @@ void client_txn(struct kv *kv, struct kv_txn *txn)
                           message_txn_append(&txn->spec) != NULL;
     r->step = is_large ? &large_txn_step : &txn_step;
     r->is_write = r->is_once = message_txn_writes(&txn->spec);
+    r->is_once &= !txn->is_probe; /* a probe changes nothing */
     request_go(r);
 }
 

@@ -58,6 +58,9 @@ void request_end(struct client_request *r, enum status st)
     struct client *c = r->client;
     must(r->call.client == NULL);
     r->kv->status = st;
+    if (r->is_write) {
+        forecast_note_write(c, st);
+    }
     heap_remove(&c->deadlines, &r->expires);
     list_remove(&r->link);
     list_push(&c->ended, &r->link);

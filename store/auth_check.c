@@ -178,6 +178,18 @@ enum store_trust store_trust(const struct store *s,
                                    : STORE_TRUST_WRITER;
 }
 
+const struct auth_spans *auth_writable_spans(const struct store *s,
+                                             struct bytes name)
+{
+    static const struct auth_span every_key = {.open = true};
+    static const struct auth_spans all = {&every_key, 1}, none = {NULL, 0};
+    struct auth_user *user = find(s, name);
+    if (!s->auth->enabled || (user != NULL && auth_is_root(user))) {
+        return &all;
+    }
+    return user != NULL ? &rights_of(s->auth, user)->write : &none;
+}
+
 enum status store_allows(const struct store *s, const struct kv_caller *caller,
                          enum auth_access access, const struct kv_keys *keys)
 {

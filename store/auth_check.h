@@ -53,4 +53,8 @@ enum status auth_allows_lock_compare(const struct store *s,
                                      const struct kv_txn_spec *txn,
                                      const struct kv_keys *keys) MUST_USE;
 
+/* Returns the ranges of keys that the user may write now. */
+const struct auth_spans *auth_writable_spans(const struct store *s,
+                                             struct bytes name);
+
 #endif

@@ -106,10 +106,10 @@ static bool visit_command(struct visit *v, const struct store *s,
     case COMMAND_STAGE:
     case COMMAND_UNSTAGE:
     case COMMAND_BUDGET:
-    case COMMAND_QUOTA:
         return true;
     case COMMAND_AUTH:
         return c->auth.op == AUTH_LOGIN;
+    case COMMAND_QUOTA: /* remote mounts need a new forecast */
     case COMMAND_ALARM:
     case COMMAND_CALLER:
         break;

@@ -1,6 +1,7 @@
 /* etcdserverpb.KV: what changes something. */
 
 #include "api/response_share.h"
+#include "api/services/forecast.h"
 #include "api/services/slices.h"
 #include "lib/kv/locks.h"
 #include "lib/kv/patch.h"
@@ -76,7 +77,9 @@ static void txn_done(struct kv_call *call)
 {
     struct api_call *c = container_of(call, struct api_call, txn.call);
     if (api_call_back(c) && api_share_takes_txn(c) && !api_long_txn(c)) {
-        kv_response_txn(api_begin(c), &c->txn.call.header, &c->txn.result);
+        struct buf *b = api_begin(c);
+        kv_response_txn(b, &c->txn.call.header, &c->txn.result);
+        api_offer_forecast(c, b);
         api_send_end(c);
     }
 }
@@ -245,6 +248,7 @@ static void run_txn(struct api_call *c, struct bytes message, bool large)
         return;
     }
     set_consistency(&c->txn.spec);
+    c->txn.probe_bytes = api_probe_bytes(c);
     c->txn.call.essential =
         is_lock_record(&c->txn.spec) && api_has_lock_reserve(c->api);
     submit_txn(c, true);

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "api/internal.h"
+#include "api/services/forecast.h"
 #include "lib/proto/extension.h"
 #include "lib/proto/kv_response.h"
 #include "lib/proto/rpc.pb-c.h"
@@ -114,6 +115,7 @@ void api_status_rpc(struct api_call *c, struct bytes message)
     /* Such a caller may be etcd's grpc-proxy, which would pass this on to a
      * mount, and cannot carry what the mount would then send. */
     if (!grpc_call_is_from_go(c->grpc)) {
+        api_add_forecast(c, b);
         wire_add_number(b, EXTENSION_REQUEST_MAX, s.kv.request_bytes_max);
         wire_add_number(b, EXTENSION_VALUE_MAX, s.kv.value_bytes_max);
         wire_add_number(b, EXTENSION_BEHIND_MIN, s.kv.behind_min);

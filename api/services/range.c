@@ -18,6 +18,7 @@
 #include <stdlib.h>
 
 #include "api/response_share.h"
+#include "api/services/forecast.h"
 #include "api/services/page_counts.h"
 #include "api/services/slices.h"
 #include "api/services/sorted.h"
@@ -399,6 +400,9 @@ static void range_done(struct kv_call *call)
         add_extensions(c, b, c->range.result.items,
                        c->range.result.items_count);
         extension_add_grant(b, &c->range.lease);
+        if (c->range.spec.count_only) {
+            api_offer_forecast(c, b);
+        }
         api_send_end(c);
         return;
     }

@@ -145,6 +145,11 @@ static void status(struct kv *kv, struct kv_status *ret)
     }
 }
 
+static struct kv_forecast forecast(struct kv *kv, struct bytes key)
+{
+    return kv_forecast(mirror_of(kv)->remote, key);
+}
+
 static const struct kv_ops ops = {.range = range,
                                   .txn = txn,
                                   .compact = compact,
@@ -154,6 +159,7 @@ static const struct kv_ops ops = {.range = range,
                                   .unwatch = unwatch,
                                   .watched = watched,
                                   .peek = peek,
+                                  .forecast = forecast,
                                   .status = status};
 
 /* --- creation and shutdown --- */

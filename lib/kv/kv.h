@@ -24,6 +24,7 @@
 
 #include "lib/base/list.h"
 #include "lib/kv/budget.h"
+#include "lib/kv/forecast.h"
 #include "lib/kv/range_lease.h"
 #include "lib/kv/types.h"
 
@@ -92,6 +93,9 @@ struct kv_txn {
     /* Its compares never hold. It only asks whether its writes would be
      * accepted, so a copy of the keys cannot answer it. */
     bool is_probe;
+    /* Extension, of a probe: it also asks for space for a value of this size.
+     * ST_TOO_MANY: the member is still measuring its history; retry shortly. */
+    uint64_t probe_bytes;
     /* Extension: the write need not wait for the range leases of this holder
      * (range_lease.h). 0: it waits for all. */
     uint64_t holder;
@@ -317,6 +321,10 @@ struct kv_ops {
     enum status (*revision_at)(struct kv *kv, int64_t time_ns, int64_t *ret);
     int64_t (*revision_time)(struct kv *kv, int64_t revision);
     void (*status)(struct kv *kv, struct kv_status *ret);
+    /* See forecast.h. A member has the first, and a client the second. */
+    void (*encode_forecast)(struct kv *kv, const struct kv_caller *caller,
+                            struct buf *to);
+    struct kv_forecast (*forecast)(struct kv *kv, struct bytes key);
     /* NULL: nothing may be cached. */
     int64_t (*cache_until)(struct kv *kv, struct kv_cache *cache,
                            const struct kv_change *unless);
@@ -407,6 +415,12 @@ static inline int64_t kv_revision_time(struct kv *kv, int64_t revision)
 static inline void kv_status(struct kv *kv, struct kv_status *ret)
 {
     kv->ops->status(kv, ret);
+}
+
+static inline struct kv_forecast kv_forecast(struct kv *kv, struct bytes key)
+{
+    return kv->ops->forecast != NULL ? kv->ops->forecast(kv, key)
+                                     : (struct kv_forecast){.is_known = false};
 }
 
 /* Whether kv_cache_until() can ever succeed. */

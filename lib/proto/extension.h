@@ -85,6 +85,12 @@
  *   RangeRequest, TxnRequest   1080 holder
  *   RangeResponse              1080 = 1: knows_holder
  *
+ * From 0.6.0 on, forecasts (lib/kv/forecast.h):
+ *
+ *   RangeRequest that counts a key, TxnRequest   1110 = 1: return a forecast
+ *   RangeResponse, TxnResponse, StatusResponse   1110 the forecast
+ *   TxnRequest                                   1111 kv_txn.probe_bytes
+ *
  * A lock record is sent without its file's name and its author if the name is
  * outside the mount's scope.  A moved_from or moved_to that the user may not
  * read is replaced by "\0keelfs/hidden" followed by the event's own key.
@@ -128,6 +134,9 @@
 #define EXTENSION_LEASE_DIRECTORY 1031
 #define EXTENSION_LEASE_SCOPE     1032
 #define EXTENSION_LEASE_HOLDER    1080 /* in TxnRequest too */
+
+#define EXTENSION_FORECAST    1110
+#define EXTENSION_PROBE_BYTES 1111
 
 #define EXTENSION_QUOTA       1050 /* in StatusResponse and RangeRequest */
 #define EXTENSION_QUOTA_LIMIT 1051

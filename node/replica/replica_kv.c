@@ -3,6 +3,7 @@
  */
 
 #include "lib/base/must.h"
+#include "node/replica/forecast.h"
 #include "node/replica/replica_internal.h"
 #include "store/quota/quota.h"
 
@@ -275,6 +276,7 @@ void replica_admin_status(struct replica *r, struct admin_status *ret)
 }
 
 const struct kv_ops replica_kv_ops = {
+    .encode_forecast = replica_encode_forecast,
     .range = replica_range,
     .txn = replica_txn,
     .compact = replica_compact,

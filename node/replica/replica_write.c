@@ -3,6 +3,7 @@
 
 #include "lib/base/must.h"
 #include "lib/kv/author.h"
+#include "node/replica/forecast.h"
 #include "node/replica/replica_internal.h"
 
 #define PROPOSALS_BYTES_MAX (16 * 1024 * 1024) /* in one turn */
@@ -99,7 +100,10 @@ static enum status encode(struct replica *r, struct pending *p)
         return ST_OK;
     }
     must(p->kind == PENDING_TXN);
-    const enum status st = replica_encode_txn(r, &stamp, p);
+    const uint64_t asked =
+        container_of(p->call, struct kv_txn, call)->probe_bytes;
+    enum status st = asked > 0 ? replica_check_probe(r, asked) : ST_OK;
+    st = st == ST_OK ? replica_encode_txn(r, &stamp, p) : st;
     if (st != ST_OK) {
         return st;
     }

@@ -142,6 +142,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         break;
     case 3:
         (void)!message_read_status(in.left, &status);
+        (void)kv_forecast_read(in.left, bytes_of("/a"));
         break;
     case 4:
         read_members(&a, in.left);

@@ -1,0 +1,65 @@
+/* Keeps the member's latest forecast (lib/kv/forecast.h). Stock etcd, a proxy
+ * and members before 0.6.0 send none. With those, the client goes by the alarm
+ * in the member's status and by the outcome of its own writes. */
+
+#include "client/internal.h"
+#include "lib/proto/extension.h"
+#include "lib/proto/wire.h"
+
+/* How long one denied write puts the rights to all keys in doubt. */
+#define DENIED_NS (3600000 * NS_PER_MS)
+
+void forecast_request(const struct client *c, struct buf *request)
+{
+    wire_add_number(request, EXTENSION_FORECAST,
+                    c->forecast.encoded.size > 0 && client_is_native(c));
+}
+
+void forecast_read(struct client *c, struct bytes response)
+{
+    struct wire_reader r = wire_reader_of(response);
+    struct wire_field f;
+    while (wire_next(&r, &f)) {
+        if (f.number != EXTENSION_FORECAST || f.type != WIRE_BYTES) {
+            continue;
+        }
+        const struct kv_forecast all = kv_forecast_read(f.bytes, BYTES_NONE);
+        buf_clear(&c->forecast.encoded);
+        if (all.is_known) {
+            buf_append(&c->forecast.encoded, f.bytes);
+            c->facts.used_bytes = all.used_bytes;
+        }
+    }
+}
+
+void forecast_read_status(struct client *c, struct bytes response,
+                          bool no_space)
+{
+    buf_clear(&c->forecast.encoded); /* this may be another, older member */
+    c->forecast.is_full = no_space;
+    forecast_read(c, response);
+}
+
+void forecast_note_write(struct client *c, enum status st)
+{
+    c->forecast.has_written |= st == ST_OK;
+    c->forecast.is_full |= st == ST_NO_SPACE;
+    if (st == ST_DENIED) {
+        c->forecast.denied_until_ns = loop_now_ns() + DENIED_NS;
+    }
+}
+
+struct kv_forecast client_forecast(struct kv *kv, struct bytes key)
+{
+    const struct client *c = container_of(kv, struct client, kv);
+    struct kv_forecast f = kv_forecast_read(
+        client_is_native(c) ? buf_bytes(&c->forecast.encoded) : BYTES_NONE,
+        key);
+    const bool has_user = c->credentials.user != NULL || c->options.tls != NULL;
+    f.may_be_full |= c->forecast.is_full;
+    if (!f.is_known) {
+        f.may_be_denied = (has_user && !c->forecast.has_written) ||
+                          loop_now_ns() < c->forecast.denied_until_ns;
+    }
+    return f;
+}
