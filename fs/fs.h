@@ -177,6 +177,11 @@ const char *fs_watch_trouble(const struct fs *fs);
 /* How often the store, or the mount in its place, has refused what a user has
  * no permission for, and the last one as a text: who lacks what. */
 const char *fs_refused(const struct fs *fs, size_t *ret_count);
+/* Returns the file, writer and cause of the next failed save to log, or NULL.
+ * The text is valid until the next call. The rate is limited unless `is_final`;
+ * *ret_omitted counts the failures that were left out. */
+const char *fs_next_failed_save(struct fs *fs, bool is_final,
+                                size_t *ret_omitted);
 /* Why the changed usermap= does not count; NULL: it does. */
 const char *fs_usermap_trouble(const struct fs *fs);
 /* Whether the mount has refused the kernel's NFS server (fs/ops/export.h). */
@@ -191,6 +196,8 @@ struct fs_figures {
     uint64_t files;          /* open ones */
     uint64_t values_bytes;   /* that these show, whatever is written since */
     uint64_t unsaved_bytes;  /* written, and not published */
+    uint64_t failed_saves;   /* of accepted writes, so far */
+    uint64_t early_closes;   /* that returned before their save, so far */
     uint64_t listings_bytes; /* of open directories */
     uint64_t changes_bytes;  /* of .keelfs/log, to be read */
     uint64_t txns_bytes;     /* of .keelfs/txn */

@@ -41,6 +41,8 @@ void fs_figures(const struct fs *fs, struct fs_figures *ret)
         .values_bytes = fs_memory_values_bytes(fs) +
                         (fs->options.no_open ? fs->last_values_bytes : 0),
         .unsaved_bytes = unsaved_bytes(fs),
+        .failed_saves = fs->saves.failed,
+        .early_closes = fs->saves.early_closes,
         .listings_bytes = fs->listings_bytes,
         .changes_bytes = fs->logs_bytes,
         .txns_bytes = fs->txns_bytes,

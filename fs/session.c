@@ -21,6 +21,7 @@
 #include "fs/core/shares.h"
 #include "fs/core/temp_names.h"
 #include "fs/file/close_notice.h"
+#include "fs/file/failed_saves.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/orphans.h"
@@ -159,6 +160,7 @@ static void destroy(struct fs *fs)
     fs_orphans_free(fs);
     fs_inheritance_fini(fs);
     fs_users_free(fs);
+    fs_failed_saves_free(fs);
     fs_opened_fini(fs);
     fs_recovery_free(fs);
     fs_shares_free(fs);

@@ -106,6 +106,10 @@ groups:
         for: 15m
         annotations: {summary: "{{ $value }} deployment agents are {{ $labels.problem }}: run 'keelfs status'"}
 
+      - alert: SaveFailed
+        expr: increase(keelfs_mount_failed_saves_total[15m]) > 0
+        annotations: {summary: "a mount of {{ $labels.instance }} could not save a file: its log names the file, the program and the cause"}
+
       - alert: QuotaNear
         expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="etcd"} > 0.95 * etcd_server_quota_backend_bytes{job="etcd"}
         for: 10m

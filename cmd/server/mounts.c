@@ -98,10 +98,25 @@ static void stop_polls(struct mount *m)
     }
 }
 
+static void log_failed_saves(struct mount *m, bool is_final)
+{
+    const char *text;
+    size_t omitted;
+    while ((text = fs_next_failed_save(m->fs, is_final, &omitted)) != NULL) {
+        char more[64] = "";
+        if (omitted > 0) {
+            (void)snprintf(more, sizeof more,
+                           "; %zu more failures are not logged", omitted);
+        }
+        log_warn("mount '%s' failed to save %s%s", m->path, text, more);
+    }
+}
+
 static void mount_close(struct mount *m)
 {
     stop_polls(m);
     if (m->fs != NULL) {
+        log_failed_saves(m, true);
         note_mounted(m->path, false);
         if (m->store == STORED && !m->borrowed) {
             /* First, because the workers wait until the connection ends. */
@@ -312,6 +327,7 @@ static bool turn_over(void *arg)
             fs_checkpoint(m->fs);
             say_trouble(m);
             say_users(m);
+            log_failed_saves(m, false);
             const int64_t deadline_ns = fs_deadline_ns(m->fs);
             next_ns = deadline_ns < next_ns ? deadline_ns : next_ns;
         }

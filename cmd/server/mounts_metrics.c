@@ -32,6 +32,12 @@ static const struct {
     ROW("unsaved_bytes", unsaved_bytes,
         "Bytes that programs have written to the mount's files and that are "
         "not yet committed to the store."),
+    ROW("failed_saves_total", failed_saves,
+        "Number of times that the mount could not save writes that it had "
+        "accepted. Its log names the files."),
+    ROW("early_closes_total", early_closes,
+        "Number of files that were saved only after their last close had "
+        "returned."),
     ROW("listings_bytes", listings_bytes,
         "Bytes of memory that hold the listings of the mount's open "
         "directories."),

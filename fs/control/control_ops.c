@@ -88,6 +88,7 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     if (ops->size != NULL && !S_ISDIR(v.attr.st_mode)) {
         fs_attr_set_size(&v.attr, ops->size(req, &v, file));
     }
+    fs_vfile_set_size(fuse_req_userdata(req), v.kind, &v.attr);
     (void)fuse_reply_attr(req, &v.attr, past ? FS_CACHE_S : 0);
 }
 
@@ -199,6 +200,7 @@ static struct fs_vfile *file_of(fuse_req_t req,
 static void permitted_open(fuse_req_t req, const struct fs_vnode *v,
                            struct fs_vargs *args)
 {
+    args->file.fh = v->id; /* for fs_vfile_reply_open() */
     fs_vkinds[v->kind].ops->open(req, v, &args->file);
 }
 
@@ -230,6 +232,8 @@ static void read_file(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
         fs_txn_run(req, f->txn, FS_TXN_READS, size, offset);
     } else if (f->log != NULL) {
         fs_log_read(req, f->log, size, offset, file);
+    } else if (f->sized != 0 && file->lock_owner == 0) {
+        (void)fuse_reply_err(req, EINVAL); /* a read for the page cache */
     } else {
         const bool stream =
             f->type == FS_VFILE_STREAM || f->type == FS_VFILE_GRANT;

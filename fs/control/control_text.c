@@ -175,6 +175,8 @@ static void add_status(const struct fs *fs, const struct kv_status *s,
     add(to, "log_bytes: %" PRIu64, s->log_bytes);
     add(to, "log_entries: %" PRIu64, s->log_entries);
     add_history(&s->history, to);
+    add(to, "failed_saves: %" PRIu64, fs->saves.failed);
+    add(to, "early_closes: %" PRIu64, fs->saves.early_closes);
     if (fs->options.host != NULL) {
         add(to, "version: %s", fs->options.host->version);
     }

@@ -39,13 +39,36 @@ void fs_vfile_free(struct fs *fs, struct fs_vfile *f)
     free(f);
 }
 
+/* sendfile(2), as in BusyBox's cat, finds a file of size 0 empty without asking
+ * the mount. With a size it reads a page. That read is refused, because all
+ * opens would share the page, and the program falls back to read(2). */
+void fs_vfile_set_size(const struct fs *fs, enum fs_vkind kind,
+                       struct stat *attr)
+{
+    enum { CLOSED_SIZE = 4096 }; /* as in /sys */
+    if (fs->mount_point == NULL || kind >= FS_V_PAST_FILE ||
+        fs_vkinds[kind].mode != (S_IFREG | 0444)) {
+        return;
+    }
+    uint64_t size = 0;
+    list_each (at, &fs->controls) {
+        const struct fs_vfile *f = container_of(at, struct fs_vfile, link);
+        size = f->sized == attr->st_ino && f->text.size > size ? f->text.size
+                                                               : size;
+    }
+    fs_attr_set_size(attr, size > 0 ? size : CLOSED_SIZE);
+}
+
 void fs_vfile_reply_open(fuse_req_t req, struct fuse_file_info *file,
                          struct fs_vfile *f)
 {
     struct fs *fs = fuse_req_userdata(req);
+    if (fs->mount_point != NULL &&
+        (f->type == FS_VFILE_TEXT || f->type == FS_VFILE_STREAM)) {
+        f->sized = file->fh;
+    }
     file->fh = f->number;
-    /* These files report size 0, so without direct I/O the kernel would read
-     * nothing from them. */
+    /* Each open has its own contents, so the page cache cannot serve them. */
     file->direct_io = f->type != FS_VFILE_VALUE && f->type != FS_VFILE_LEASES;
     file->nonseekable = f->type == FS_VFILE_STREAM || f->type == FS_VFILE_GRANT;
     if (fuse_reply_open(req, file) != 0) {

@@ -156,8 +156,6 @@ void fs_control_fini(struct fs *fs)
 
 struct stat fs_vnode_default_attr(const struct fs *fs, enum fs_vkind kind)
 {
-    /* A file's contents are unknown until it is opened. As in /proc, its size
-     * is 0, and programs read until end of file. */
     const int64_t now_ns = fs_wall_ns(fs);
     const mode_t mode = fs_vkinds[kind].mode;
     struct stat attr = {
@@ -217,6 +215,7 @@ void fs_vnode_entry(struct fs *fs, const struct fs_vnode *v, double cache_s,
         s->v.attr = ret->attr;
         s->lookups++;
     }
+    fs_vfile_set_size(fs, v->kind, &ret->attr);
 }
 
 void fs_vnode_reply_entry(fuse_req_t req, const struct fs_vnode *v,

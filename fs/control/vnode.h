@@ -152,7 +152,8 @@ struct fs_vfile {
     enum fs_vfile_type type;
     struct buf text;
     struct fs_past_value *value;
-    size_t read; /* bytes of a stream read so far */
+    fuse_ino_t sized; /* the inode whose size it sets while open, or 0 */
+    size_t read;      /* bytes of a stream read so far */
     struct fs_txn *txn;
     struct fs_log *log;
 };
@@ -160,7 +161,11 @@ struct fs_vfile {
 struct fs_vfile *fs_vfile_new(struct fs *fs, enum fs_vfile_type type,
                               struct bytes text);
 void fs_vfile_free(struct fs *fs, struct fs_vfile *f); /* accepts NULL */
-/* Replies to the open. Frees the file if the request was interrupted. */
+/* Gives a status file the size of its longest open text, but never 0. */
+void fs_vfile_set_size(const struct fs *fs, enum fs_vkind kind,
+                       struct stat *attr);
+/* Replies to the open of the inode in file->fh. Frees the file if the request
+ * was interrupted. */
 void fs_vfile_reply_open(fuse_req_t req, struct fuse_file_info *file,
                          struct fs_vfile *f);
 /* Ends a call that opens c->file, by replying with a new file that has this

@@ -41,6 +41,8 @@ typedef void fs_step(struct fs_call *c);
 /* Answers a call without the store.  False: it cannot, and the call fails. */
 typedef bool fs_fallback(struct fs_call *c);
 
+enum fs_admitted { FS_ADMITTED_NOTHING, FS_ADMITTED_QUOTA, FS_ADMITTED_ALL };
+
 struct fs_call {
     struct fs *fs;
     fuse_req_t req;
@@ -99,6 +101,19 @@ struct fs_call {
     off_t offset;
     int flags;
 
+    struct { /* fs/ops/admission.c */
+        enum fs_admitted passed;
+        unsigned retries;
+        bool is_write;
+        uint64_t offset, end;
+    } admission;
+    struct { /* fs/ops/pause.h */
+        int64_t began_ns;
+        uint64_t uses; /* fs->uses at that time */
+        unsigned count;
+        unsigned blocked; /* pauses in a row that may have blocked a writer */
+    } pauses;
+
     /* Those of one operation, zero at first. */
     union {
         struct {
@@ -139,7 +154,6 @@ struct fs_call {
         struct stat attr;    /* SETATTR */
         fuse_ino_t exported; /* LOOKUP of "." or "..": the inode */
         int use;       /* READ, GETATTR: enum fs_use, of a view that moves */
-        bool has_room; /* WRITE: the store has said so */
         bool occupied; /* RENAME: the store has said that other.key exists */
         int64_t lease; /* SETXATTR: the TTL, and then the lease's id */
     } op;

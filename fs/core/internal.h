@@ -301,6 +301,11 @@ struct fs {
     struct fs_users
         *users; /* fs/core/access/users.h; NULL: the store is asked as us */
 
+    struct {
+        uint64_t failed, early_closes;    /* as in fs_figures */
+        struct fs_failed_saves *failures; /* NULL until the first */
+    } saves;
+
     /* Recent callers that are not the NFS server (fs/ops/export.c). */
     struct fs_known_program {
         uint32_t thread;

@@ -10,6 +10,7 @@
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"
 #include "fs/file/close_notice.h"
+#include "fs/file/failed_saves.h"
 #include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
@@ -65,6 +66,7 @@ struct fs_handle *fs_handle_new(struct fs_call *c, struct fs_node *n)
     struct fs_handle *h = fs_handle_inner(c->fs, n);
     h->number = fs_opened_add(c->fs, h);
     h->state = FS_HANDLE_FRESH;
+    h->has_original = true;
     h->flags = c->flags;
     h->opener = c->who;
     h->opener.req = NULL;
@@ -465,12 +467,17 @@ void fs_handle_release(struct fs_handle *h)
         h->node->closing++;
     } else if (ready && heir == NULL && !is_superseded(h)) {
         h->node->closing++;
+        h->fs->saves.early_closes += h->number != 0;
         w->publication.closer = h;
         /* Only truncate(2) has a handle without a number, and it waits. */
         fs_publish(w, h->number != 0 ? FS_PUBLISH_LATE : FS_PUBLISH_SYNC);
     } else {
         struct fs *fs = h->fs;
         const bool ran = (h->flags & FS_OPEN_EXEC) != 0;
+        if (w != NULL && h->shows == FS_SHOWS_EDITED &&
+            fs_writing_spoils(w) != ST_OK) {
+            fs_save_ended(w, fs_writing_spoils(w));
+        }
         if (heir != NULL && h->shows == FS_SHOWS_EDITED) {
             fs_close_notice_pass(h, heir); /* its last writes are to come */
         }

@@ -125,6 +125,16 @@ struct fs_writing {
     uint64_t refused_at;       /* ... as long as nobody writes there */
     enum status untold;        /* nobody waited for what failed */
 
+    /* For fs/ops/admission.c: the space that it may take without another probe,
+     * and whether a replacement resembles the large value that it replaces. */
+    uint64_t admitted;
+    enum {
+        FS_LIKENESS_UNKNOWN,
+        FS_LIKENESS_SIMILAR,
+        FS_LIKENESS_DIFFERENT
+    } likeness;
+    bool is_reported; /* as a failed save (fs/file/failed_saves.h) */
+
     uint32_t sources; /* FS_FROM_..., of the edits that are not committed */
     /* Nonzero if a publication has failed and shared memory depends on the
      * edits, which are then retried instead of discarded (fs-M10). The value is
@@ -188,6 +198,9 @@ struct fs_handle {
     int64_t opened_ns;
     uint32_t newest; /* fs_system.newest() by then; 0: unknown */
     bool stray;      /* its name is a stray one (fs-F46) */
+    /* The opener has closed no descriptor. A shell's redirection always does.
+     */
+    bool has_original;
 
     /* Thread groups known to have the description: the opener, and the last
      * writers. 0: of another pid namespace. */
@@ -348,7 +361,12 @@ enum fs_held {
     FS_HELD_UNKNOWN,  /* the search could not be completed */
     FS_HELD_AMBIGUOUS /* descriptors remain, but may be another handle's */
 };
-enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread);
+/* Sets *ret_forks if the result may change once a child executes a program. */
+enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread,
+                            bool *ret_forks);
+/* Whether a process that may edit the buffer is hidden, or may be waiting for
+ * the inode's lock in the kernel. */
+bool fs_writers_may_be_blocked(const struct fs_writing *w);
 /* Whether the file is being executed, and the kernel may not yet have denied
  * write access to it, or the program has run for less than `run_ns`. */
 bool fs_node_is_starting(const struct fs_node *n, int64_t run_ns);

@@ -14,8 +14,14 @@
  * look alike, so a close is certainly the last only if every remaining
  * descriptor must belong to another handle.
  *
- * The search runs on the event loop, so it has a budget. If that runs out, or a
- * process is hidden, the result is FS_HELD_UNKNOWN, never FS_HELD_NOT. */
+ * A program's children inherit its descriptors by accident. So once it has
+ * written, two kinds of children that have not written do not count: those
+ * with only close-on-exec copies, and hidden ones. That does not apply to a
+ * shell, whose subshells keep such copies to restore a redirection.
+ *
+ * The search runs on the event loop, so it has a budget. If that runs out, or
+ * another process is hidden, the result is FS_HELD_UNKNOWN, never FS_HELD_NOT.
+ */
 
 #include <fcntl.h>
 #include <sys/stat.h>
@@ -50,7 +56,13 @@ struct search {
      * It is 0 if the system's most recently assigned thread ID is unknown. */
     uint32_t newest;
     size_t budget;
-    bool incomplete; /* a process or its descriptors could not be read */
+    bool incomplete;    /* a process or its descriptors could not be read */
+    bool is_unsure;     /* a descriptor may be another file's */
+    uint32_t closer;    /* the closing thread */
+    bool by_program;    /* the opener closes, and is not a shell */
+    bool has_idle_copy; /* a child that has not written has a close-on-exec copy
+                         */
+    bool has_large_child; /* its descriptors exceed the budget */
 };
 
 static bool has(const struct search *s, uint32_t group)
@@ -92,22 +104,42 @@ static void add_descriptor(struct search *s, const struct fs_descriptor *d)
     }
 }
 
-static void scan_descriptors(struct search *s, uint32_t group, uint32_t waits)
+static bool has_data(const struct fs_handle *h)
+{
+    return h->writing != NULL && h->writing->wrote != FS_WROTE_NOTHING;
+}
+
+/* Returns false if the descriptors could not be read. */
+static bool scan_descriptors(struct search *s, uint32_t group, uint32_t waits)
 {
     const struct fs_system *system = &s->fs->system;
     const struct fs_file file = {.number = s->of->node->id,
                                  .device = s->fs->device,
                                  .rights = fs_rights_of(s->of->flags),
                                  .waits = waits,
+                                 .closer = s->closer,
                                  .budget = &s->budget,
                                  .seen = s->fs->seen};
     struct fs_descriptor some[DESCRIPTORS_MAX];
     const size_t count =
         system->descriptors(group, &file, some, count_of(some));
-    s->incomplete = s->incomplete || count >= count_of(some);
-    for (size_t i = 0; count != FS_UNSEEN && i < count; i++) {
-        add_descriptor(s, &some[i]);
+    const bool is_idle = s->by_program && !fs_handle_has_user(s->of, group);
+    const bool is_hidden = count == FS_UNSEEN && s->budget >= FS_FILE_COST;
+    if (count >= count_of(some) &&
+        !(is_idle && is_hidden && s->of->has_original && has_data(s->of))) {
+        s->incomplete = true;
+        s->has_large_child |= is_idle && !is_hidden;
     }
+    for (size_t i = 0; count != FS_UNSEEN && i < count; i++) {
+        if (is_idle && (some[i].flags & O_CLOEXEC) != 0) {
+            s->has_idle_copy = true;
+        } else if (some[i].is_unsure) {
+            s->is_unsure = true;
+        } else {
+            add_descriptor(s, &some[i]);
+        }
+    }
+    return count != FS_UNSEEN;
 }
 
 /* How many of the file's other handles with the same access mode may have a
@@ -154,6 +186,13 @@ static bool is_only_handle(const struct fs_handle *of)
     return e == NULL || (e->handle == of && fs_index_next(e) == NULL);
 }
 
+static bool hides(const struct search *s)
+{
+    return s->fs->system.hides != NULL && s->fs->system.hides();
+}
+
+static bool is_newer(const struct search *s, uint32_t group, uint32_t closer);
+
 /* Finds children by reading the parent of every thread that started since the
  * open. Returns false if that would cost more than `limit`. */
 static bool add_newer(struct search *s, size_t limit)
@@ -161,7 +200,8 @@ static bool add_newer(struct search *s, size_t limit)
     const struct fs_system *system = &s->fs->system;
     const uint32_t newest = s->newest != 0 ? system->newest() : 0;
     if (newest == 0 || newest < s->newest ||
-        newest - s->newest > limit / FS_FILE_COST) {
+        newest - s->newest > limit / FS_FILE_COST ||
+        (newest > s->newest && hides(s))) {
         return false;
     }
     s->budget -= (size_t)(newest - s->newest) * FS_FILE_COST;
@@ -183,8 +223,14 @@ static bool add_children(struct search *s, uint32_t group, size_t limit)
         s->fs->system.children(group, s->fs->now_ns - s->of->opened_ns,
                                children, PROCESSES_MAX, &left);
     s->budget -= limit - left;
+    /* With hidepid, only its ID shows that a child is older than the open. */
+    const uint32_t newest = count > 0 && s->of->newest != 0 && hides(s)
+                                ? s->fs->system.newest()
+                                : 0;
     for (size_t i = 0; count != FS_UNSEEN && i < count; i++) {
-        add_group(s, children[i]);
+        if (newest == 0 || is_newer(s, children[i], newest + 1)) {
+            add_group(s, children[i]);
+        }
     }
     return count != FS_UNSEEN;
 }
@@ -241,7 +287,7 @@ static enum fs_held held_by_orphan(struct search *s)
         s->budget -= FS_FILE_COST;
         if (!has(s, id) && system->parent(id) != 0 &&
             system->thread_group(id) == id) {
-            scan_descriptors(s, id, 0);
+            (void)scan_descriptors(s, id, 0);
         }
     }
     const struct fs_writing *w = s->of->writing;
@@ -251,33 +297,95 @@ static enum fs_held held_by_orphan(struct search *s)
                                          : FS_HELD_NOT;
 }
 
-enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread)
+static enum fs_held search(struct search *s, uint32_t process)
 {
-    const struct fs *fs = h->fs;
+    add_group(s, process);
+    for (size_t i = 0; i < s->of->users_count; i++) {
+        add_group(s, s->of->users[i]);
+    }
+    add_ancestors(s, process);
+    for (size_t i = 0; i < s->groups_count && !s->incomplete; i++) {
+        const size_t left = s->budget;
+        s->budget = i == 0 ? CLOSER_BUDGET : left;
+        const bool is_seen =
+            scan_descriptors(s, s->groups[i], i == 0 ? s->closer : 0);
+        s->budget = i == 0 ? left : s->budget;
+        if (s->found_count > 0 && s->found_count > count_others(s).possible) {
+            return FS_HELD;
+        }
+        if (is_seen && !s->incomplete &&
+            !add_forked(s, s->groups[i], s->closer != process)) {
+            s->incomplete = true;
+        }
+    }
+    if (s->incomplete) {
+        return FS_HELD_UNKNOWN;
+    }
+    return s->descriptors > 0 && s->descriptors > count_others(s).certain
+               ? FS_HELD_AMBIGUOUS
+               : held_by_orphan(s);
+}
+
+enum fs_held fs_handle_held(struct fs_handle *h, uint32_t thread,
+                            bool *ret_forks)
+{
+    const uint32_t process = fs_group_of(h->fs, thread);
+    struct search s = {.fs = h->fs,
+                       .of = h,
+                       .newest = h->newest,
+                       .budget = BUDGET,
+                       .closer = thread,
+                       .by_program = process == h->users[0] &&
+                                     (h->has_original || thread != process)};
+    const enum fs_held held = search(&s, process);
+    *ret_forks = held != FS_HELD && (s.has_idle_copy || s.has_large_child);
+    if (held == FS_HELD || (s.has_idle_copy && !has_data(h))) {
+        return FS_HELD; /* the file may have been opened for the child */
+    }
+    if (s.is_unsure) {
+        return FS_HELD_UNKNOWN;
+    }
+    return held == FS_HELD_NOT && s.has_idle_copy ? FS_HELD_AMBIGUOUS : held;
+}
+
+/* --- whether a writer is blocked --- */
+
+static bool holder_may_be_blocked(const struct fs_handle *h)
+{
+    const struct fs_system *system = &h->fs->system;
     struct search s = {
-        .fs = fs, .of = h, .newest = h->newest, .budget = BUDGET};
-    const uint32_t closer = thread != 0 ? fs->system.thread_group(thread) : 0;
-    add_group(&s, closer);
+        .fs = h->fs, .of = h, .newest = h->newest, .budget = BUDGET};
     for (size_t i = 0; i < h->users_count; i++) {
         add_group(&s, h->users[i]);
     }
-    add_ancestors(&s, closer);
     for (size_t i = 0; i < s.groups_count && !s.incomplete; i++) {
-        const size_t left = s.budget;
-        s.budget = i == 0 ? CLOSER_BUDGET : left;
-        scan_descriptors(&s, s.groups[i], i == 0 ? thread : 0);
-        s.budget = i == 0 ? left : s.budget;
-        if (s.found_count > 0 && s.found_count > count_others(&s).possible) {
-            return FS_HELD;
-        }
-        if (!s.incomplete && !add_forked(&s, s.groups[i], thread != closer)) {
-            s.incomplete = true;
+        if (system->may_be_blocked(s.groups[i], &s.budget) ||
+            !add_forked(&s, s.groups[i], false)) {
+            return true;
         }
     }
-    if (s.incomplete) {
-        return FS_HELD_UNKNOWN;
+    const bool is_incomplete = s.incomplete;
+    const uint32_t newest = h->newest != 0 ? system->newest() : 0;
+    for (uint32_t id = h->newest + 1; id <= newest && s.budget >= FS_FILE_COST;
+         id++) {
+        s.budget -= FS_FILE_COST;
+        if (!has(&s, id) && system->parent(id) != 0 &&
+            system->may_be_blocked(id, &s.budget)) {
+            (void)scan_descriptors(&s, id, 0); /* it may be an orphan */
+        }
     }
-    return s.descriptors > 0 && s.descriptors > count_others(&s).certain
-               ? FS_HELD_AMBIGUOUS
-               : held_by_orphan(&s);
+    return is_incomplete || s.found_count > 0;
+}
+
+bool fs_writers_may_be_blocked(const struct fs_writing *w)
+{
+    list_each (at, &w->views) {
+        const struct fs_handle *h = container_of(at, struct fs_handle, shown);
+        if (h->shows == FS_SHOWS_EDITED &&
+            (w->fs->system.may_be_blocked == NULL ||
+             holder_may_be_blocked(h))) {
+            return true;
+        }
+    }
+    return false;
 }

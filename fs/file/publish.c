@@ -22,6 +22,7 @@
 #include "fs/core/xattr_codec.h"
 #include "fs/file/close_notice.h"
 #include "fs/file/default_lease.h"
+#include "fs/file/failed_saves.h"
 #include "fs/file/handle.h"
 #include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
@@ -82,6 +83,7 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
     const bool stays = st == ST_OK && has_only_copy(w);
     must(w->state == FS_WRITING_PUBLISHING);
     w->draft.written = w->draft.written && !stays; /* it is done with */
+    fs_save_ended(w, st);
     fs_request_stop(&p->request);
     kv_patch_fini(&p->patch);
     fs_pages_check(w->node);

@@ -230,6 +230,20 @@ bool fs_replacement_is_open(const struct fs_node *n)
     return false;
 }
 
+struct fs_writing *fs_replacement_pending(const struct fs_node *n,
+                                          uint64_t uses)
+{
+    list_each (at, &n->file->buffers) {
+        struct fs_writing *r = container_of(at, struct fs_writing, link);
+        if (fs_writing_is_private(r) && fs_draft_is_rewrite(&r->draft) &&
+            r->replaced_at <= uses && r->sequence >= n->file->synced_began &&
+            (fs_writing_is_ready(r) || fs_writing_is_publishing(r))) {
+            return r;
+        }
+    }
+    return NULL;
+}
+
 void fs_replacement_add_appends(struct fs_writing *r)
 {
     if (r->appends.size > 0) {

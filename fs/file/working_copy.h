@@ -52,4 +52,9 @@ bool fs_replacement_is_open(const struct fs_node *n);
 /* Puts the bytes that other processes have appended behind the contents. */
 void fs_replacement_add_appends(struct fs_writing *r);
 
+/* Returns a replacement that is yet to be published, and had begun when
+ * fs->uses had this value; or NULL. */
+struct fs_writing *fs_replacement_pending(const struct fs_node *n,
+                                          uint64_t uses);
+
 #endif

@@ -8,6 +8,7 @@
 #include "fs/core/author.h"
 #include "fs/core/serialize.h"
 #include "fs/core/times.h"
+#include "fs/file/failed_saves.h"
 #include "fs/file/handle.h"
 #include "fs/file/handle_index.h"
 #include "fs/file/inode_private.h"
@@ -295,6 +296,7 @@ void fs_writing_end_creation(struct fs_node *n)
 void fs_writing_drop(struct fs_writing *w, enum status why)
 {
     must(!fs_writing_is_publishing(w));
+    fs_save_ended(w, why);
     for (bool last = false; !last;) { /* `w` is freed with its last handle */
         struct fs_handle *h =
             container_of(w->views.next, struct fs_handle, shown);
@@ -705,13 +707,16 @@ void fs_writing_truncate(struct fs_writing *w, uint64_t size)
 }
 
 /* Whether the history budget is on and the buffer grows the file by more than a
- * quarter of the quota, which is about what one automatic compaction frees. */
+ * quarter of the quota, which is about what one automatic compaction frees. A
+ * large part that has run out of space would also take all that is left. */
 static bool displaces_history(const struct fs_writing *w)
 {
     const struct kv_status status = fs_status(w->fs);
     const uint64_t had = w->edits == FS_EDITS_EMPTY ? 0 : w->had;
     return status.history.budget && status.quota_bytes != 0 &&
-           fs_writing_size(w) > had + status.quota_bytes / 4;
+           (fs_writing_size(w) > had + status.quota_bytes / 4 ||
+            (w->refused == ST_NO_SPACE &&
+             fs_writing_size(w) > had + status.request_bytes_max / 2));
 }
 
 enum status fs_writing_spoils(const struct fs_writing *w)

@@ -12,14 +12,21 @@
 #include <stdlib.h>
 
 #include "fs/file/close_notice.h"
+#include "fs/file/failed_saves.h"
 #include "fs/file/handle.h"
 #include "fs/file/pages.h"
 #include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
+#include "fs/ops/admission.h"
 #include "fs/ops/handlers.h"
+#include "fs/ops/other_writers.h"
+#include "fs/ops/pause.h"
 #include "fs/ops/quota.h"
 
 #define INTERRUPT_NS 50000000 /* that the kernel gets to send one */
+/* The time that a new child gets to execute its program, which closes its copy
+ * of a descriptor, or to begin using that copy. */
+#define EXEC_MS 100
 
 static void published(struct fs_call *c)
 {
@@ -127,6 +134,9 @@ static void end_check(struct fs_call *c, enum status st)
     if (w != NULL && !fs_writing_is_publishing(w)) {
         w->state = st == ST_OK ? FS_WRITING_OPEN : FS_WRITING_FAILED;
         w->checked = st == ST_OK ? w->sequence : 0;
+        if (st != ST_OK) {
+            fs_save_ended(w, st);
+        }
     }
     if (st != ST_OK) {
         fs_reply_status(c, st);
@@ -150,8 +160,10 @@ static void quota_checked(struct fs_call *c)
  * member up to date, so a serializable request for the quota is enough. */
 static void checked(struct fs_call *c)
 {
-    if (fs_call_status(c) == ST_OK &&
-        fs_status(c->fs).quotas == KV_QUOTAS_SOME) {
+    if (fs_call_status(c) == ST_TOO_MANY && c->request.canceled == ST_OK) {
+        fs_request_retry_in(&c->request, FS_ELECTION_LOOK_NS);
+    } else if (fs_call_status(c) == ST_OK &&
+               fs_status(c->fs).quotas == KV_QUOTAS_SOME) {
         fs_quota_request(c, c->handle->node);
         fs_call_ask(c, quota_checked);
     } else {
@@ -180,7 +192,7 @@ static void flush_unseen(struct fs_call *c, struct fs_writing *w)
         leave_to_release(c, may_spoil(c));
     } else {
         c->fallback = check_timed_out;
-        fs_ask_for_room(c, fs_writing_size(w), checked);
+        fs_probe_buffer(c, checked);
     }
 }
 
@@ -192,9 +204,10 @@ static void flush_step(struct fs_call *c)
     if (is_held_up(c, flush_step)) {
         return;
     }
+    bool forks = false;
     const bool dirty = h->shows == FS_SHOWS_EDITED && fs_writing_is_dirty(w);
     if (!dirty && h->notice != NULL &&
-        fs_handle_held(h, thread) == FS_HELD_NOT) {
+        fs_handle_held(h, thread, &forks) == FS_HELD_NOT) {
         send_notice(c);
         return;
     }
@@ -202,7 +215,15 @@ static void flush_step(struct fs_call *c)
     const bool shared = dirty && is_shared(w, h);
     const enum fs_held held = !dirty   ? FS_HELD
                               : shared ? FS_HELD_UNKNOWN
-                                       : fs_handle_held(h, thread);
+                                       : fs_handle_held(h, thread, &forks);
+    if (dirty && forks && fs_call_paused_ms(c) < EXEC_MS) {
+        fs_call_pause(c, flush_step);
+        return;
+    }
+    if (h->has_original && fs_handle_writes(h) &&
+        h->users[0] == fs_group_of(c->fs, thread)) {
+        h->has_original = false;
+    }
     const bool spoils = held != FS_HELD && may_spoil(c);
     h->state = spoils && c->fs->system.was_killed(thread) ? FS_HANDLE_KILLED
                                                           : FS_HANDLE_OPEN;
@@ -268,7 +289,9 @@ static void fsync_step(struct fs_call *c)
     if (pages != NULL && pages != w && fs_handle_may_map(c->handle)) {
         fs_publish_or_fail(c, pages, fsync_step);
     } else if (w == NULL || !fs_writing_is_dirty(w)) {
-        fs_reply_status(c, ST_OK);
+        fs_fsync_await_replacements(c);
+    } else if (c->handle->shows != FS_SHOWS_EDITED) {
+        fs_publish_or_fail(c, w, fs_fsync_await_replacements);
     } else {
         fs_publish_for(c, w, FS_PUBLISH_SYNC, published);
     }

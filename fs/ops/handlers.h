@@ -33,13 +33,6 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
                         struct fuse_file_info *in, fuse_ino_t id_out,
                         off_t offset_out, struct fuse_file_info *out,
                         size_t size, int flags);
-/* Asks the store whether the caller may write that many bytes to the file of
- * c->handle now. `next` finds the response in fs_call_status(). */
-struct fs_call;
-void fs_ask_for_room(struct fs_call *c, size_t size,
-                     void (*next)(struct fs_call *c));
-/* Whether a value may not fit even if that request has succeeded. */
-bool fs_room_is_doubtful(const struct fs *fs, uint64_t size);
 /* close.c */
 void fs_flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file);
 void fs_fsync(fuse_req_t req, fuse_ino_t id, int data_only,

@@ -1,24 +1,20 @@
 /* Reading and writing through handles: nothing here asks the store, except a
- * write that must be durable when it returns. */
+ * write that must be durable when it returns or may not fit (admission.h). */
 
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/falloc.h>
-#include <stdlib.h>
 
 #include "fs/core/attr.h"
-#include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
-#include "fs/file/memory.h"
-#include "fs/file/orphans.h"
 #include "fs/file/pages.h"
 #include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
+#include "fs/ops/admission.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/page_io.h"
-#include "fs/ops/quota.h"
 #include "lib/base/must.h"
 
 /* A process that lost a lock on the file gets nothing from it until it unlocks.
@@ -88,59 +84,6 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     }
 }
 
-/* What of the file an append leaves as it is in the store: a large value is not
- * written again. */
-static uint64_t stays_there(const struct fs_handle *h)
-{
-    const struct fs_writing *w = h->writing;
-    const uint64_t size = fs_handle_size(h);
-    const uint64_t had = w != NULL ? w->had : size;
-    const bool whole = w == NULL || (had <= size && !w->draft.cut);
-    return whole && fs_value_is_large(h->fs, had) ? had : 0;
-}
-
-/* What a question for room can carry. */
-static size_t asked_max(const struct fs *fs)
-{
-    return fs_status(fs).request_bytes_max / 2;
-}
-
-/* Whether the file may hold `size` bytes from there on, of which the store has
- * the first `there`, as far as can be told now. */
-static enum status may_grow(const struct fs_handle *h, off_t offset,
-                            uint64_t size, uint64_t there)
-{
-    const struct kv_status status = fs_status(h->fs);
-    if (!status.writable && !fs_is_writable(h->fs)) {
-        return ST_NO_LEADER; /* for longer than an election takes */
-    }
-    const uint64_t max = fs_value_size_max(h->fs, fs_node_key(h->node));
-    if (offset < 0 || size > max || (uint64_t)offset > max - size) {
-        return ST_TOO_LARGE;
-    }
-    if (!fs_orphan_fits(h->fs, h->node, (uint64_t)offset + size) ||
-        !fs_memory_take_edit(h, (uint64_t)offset + size)) {
-        return ST_NO_SPACE;
-    }
-    uint64_t needs = (uint64_t)offset + size - there;
-    if (status.history.budget && status.quota_bytes != 0 &&
-        needs >= status.quota_bytes) {
-        return ST_NO_SPACE; /* no compaction could help */
-    }
-    if (status.no_space) {
-        return status.history.ends_alarm ? ST_TOO_MANY : ST_NO_SPACE;
-    }
-    /* The history budget may free the space for a large file, so its close
-     * decides. */
-    if (status.history.budget && needs > asked_max(h->fs)) {
-        needs = asked_max(h->fs);
-    }
-    return status.quota_bytes != 0 &&
-                   status.used_bytes + needs > status.quota_bytes
-               ? ST_TOO_MANY /* as it seems */
-               : ST_OK;
-}
-
 /* A synced edit is published before its reply. That includes each part of a
  * write that the kernel splits: no request says that more will follow, and the
  * program is told of the parts so far if a later one fails. */
@@ -183,47 +126,6 @@ static bool waits(struct fs_call *c, void (*next)(struct fs_call *c))
     return fs_pages_wait_for_edits(c, w, next) || fs_edit_waits(c, w, next);
 }
 
-static void write_step(struct fs_call *c);
-
-static void asked_for_room(struct fs_call *c)
-{
-    struct fs_handle *h = c->handle;
-    c->op.has_room = fs_call_status(c) == ST_OK;
-    if (c->op.has_room) {
-        write_step(c);
-        return;
-    }
-    if (h->writing != NULL) {
-        fs_writing_refuse(h->writing, (uint64_t)c->offset, fs_call_status(c));
-    }
-    fs_reply_status(c, fs_call_status(c));
-}
-
-/* What goes beyond the quota is refused at once, and not by the close.  The
- * store is asked, since a refusal raises its alarm; the compare never holds, so
- * that nothing is changed. */
-void fs_ask_for_room(struct fs_call *c, size_t size, fs_step *next)
-{
-    size = size < asked_max(c->fs) ? size : asked_max(c->fs);
-    void *zeros = xcalloc(1, size + 1);
-    fs_call_keep(c, zeros, free);
-    const struct kv_keys key = fs_call_key(c, c->handle->node);
-    (void)fs_call_txn(c);
-    c->txn.is_probe = true;
-    fs_call_if(c, key, KV_COMPARE_CREATE, KV_COMPARE_EQUAL, -1);
-    fs_call_then(
-        c, (struct kv_op){.type = KV_OP_PUT,
-                          .put = {.key = key.key, .value = {zeros, size}}});
-    fs_call_ask(c, next);
-}
-
-bool fs_room_is_doubtful(const struct fs *fs, uint64_t size)
-{
-    const struct kv_status status = fs_status(fs);
-    return size > asked_max(fs) && status.quota_bytes != 0 &&
-           status.used_bytes + size + size / 8 > status.quota_bytes;
-}
-
 static void write_step(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -238,26 +140,13 @@ static void write_step(struct fs_call *c)
     }
     struct fs_writing *w = h->writing;
     const bool append = (c->flags & O_APPEND) != 0;
-    const off_t offset = append ? (off_t)fs_handle_size(h) : c->offset;
-    const uint64_t there = append ? stays_there(h) : 0;
-    const size_t needs = (size_t)((uint64_t)offset + c->size - there);
-    enum status st = may_grow(h, offset, c->size, there);
-    if (st == ST_TOO_MANY && !c->op.has_room) {
-        fs_ask_for_room(c, needs, asked_for_room);
+    const uint64_t offset = append ? fs_handle_size(h) : (uint64_t)c->offset;
+    if (!fs_admits_write(c, offset, c->size, write_step)) {
         return;
     }
-    if (st == ST_TOO_MANY) { /* a large one was asked for in part alone */
-        const bool may_fit =
-            fs_status(fs).history.budget || needs <= asked_max(fs);
-        st = may_fit ? ST_OK : ST_NO_SPACE;
-    }
-    if (st != ST_OK && w != NULL) {
-        fs_writing_refuse(w, (uint64_t)offset, st);
-    } else if (st == ST_OK && w != NULL) {
-        st = w->untold;
+    if (w != NULL && w->untold != ST_OK) {
+        const enum status st = w->untold;
         w->untold = ST_OK;
-    }
-    if (st != ST_OK) {
         fs_reply_status(c, st);
         return;
     }
@@ -270,12 +159,6 @@ static void write_step(struct fs_call *c)
     }
     fs_writing_write(w, h, (uint64_t)c->offset, buf_bytes(&c->data), append);
     finish_edit(c, w, c->flags, reply_written);
-}
-
-static void write_first(struct fs_call *c)
-{
-    c->op.has_room = false;
-    fs_quota_check_write(c, write_step);
 }
 
 static void write_begin(fuse_req_t req, struct fs_handle *h, struct bytes data,
@@ -291,7 +174,7 @@ static void write_begin(fuse_req_t req, struct fs_handle *h, struct bytes data,
     c->size = data.size;
     buf_clear(&c->data);
     buf_append(&c->data, data);
-    fs_handle_catch_up(c, h, write_first);
+    fs_handle_catch_up(c, h, write_step);
 }
 
 void fs_write(fuse_req_t req, fuse_ino_t id, const char *data, size_t size,
@@ -322,10 +205,12 @@ static void reply_allocated(struct fs_call *c)
 
 static void fallocate_step(struct fs_call *c)
 {
-    if (waits(c, fallocate_step)) {
+    const uint64_t offset = (uint64_t)c->offset;
+    if (waits(c, fallocate_step) ||
+        ((c->flags & FALLOC_FL_KEEP_SIZE) == 0 &&
+         !fs_admits_growth(c, offset, c->size, fallocate_step))) {
         return;
     }
-    const uint64_t offset = (uint64_t)c->offset;
     struct fs_writing *w = fs_writing_begin(c->handle, &c->who);
     if (!fs_writing_takes_edit(w)) {
         fs_handle_fetch(c, c->handle, fallocate_step);
@@ -352,12 +237,9 @@ void fs_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
         (void)fuse_reply_err(req, EOPNOTSUPP); /* or aborted */
         return;
     }
-    const enum status st = may_grow(h, offset, (uint64_t)size, 0);
-    if (!fs_handle_writes(h) || (st != ST_OK && st != ST_TOO_MANY &&
-                                 (mode & FALLOC_FL_KEEP_SIZE) == 0)) {
-        (void)fuse_reply_err(req,
-                             fs_handle_writes(h) ? status_errno(st) : EBADF);
-        return; /* or aborted */
+    if (!fs_handle_writes(h)) {
+        (void)fuse_reply_err(req, EBADF); /* or aborted */
+        return;
     }
     struct fs_call *c =
         fs_call_begin(fuse_req_userdata(req), req, FS_CALL_WRITES);

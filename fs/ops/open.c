@@ -30,8 +30,10 @@
 #include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
 #include "fs/notify/replay.h"
+#include "fs/ops/admission.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/local_names.h"
+#include "fs/ops/other_writers.h"
 #include "fs/ops/tmpfile.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
@@ -114,15 +116,9 @@ static bool waits(struct fs_call *c, struct fs_node *n, fs_step *next)
            (is_for_writing(c->flags) && fs_cache_waits(c, n, next));
 }
 
-/* 0, or the errno.  The open itself needs space if it creates the file (item is
- * NULL) or cuts a value off, and memory for the value. */
+/* 0, or ENOMEM. `item` is NULL for a new file. */
 static int lack_of_room(const struct fs_call *c, const struct kv_item *item)
 {
-    const bool cuts = (c->flags & O_TRUNC) != 0;
-    if ((item == NULL || (cuts && item->value_size > 0)) &&
-        fs_status(c->fs).no_space && !fs_status(c->fs).history.ends_alarm) {
-        return ENOSPC;
-    }
     return item == NULL || fs_memory_take_open(c->fs, c->who.uid, c->node, item)
                ? 0
                : ENOMEM;
@@ -234,7 +230,9 @@ static void opened(struct fs_call *c)
         fs_reply_errno(c, ESTALE); /* the kernel walks again */
         return;
     }
-    if (fs_call_fails(c, lack_of_room(c, &r->items[0])) ||
+    if ((is_for_writing(c->flags) &&
+         !fs_admits_open(c, &r->items[0], open_ask)) ||
+        fs_call_fails(c, lack_of_room(c, &r->items[0])) ||
         replaces_inode(c, n)) {
         return;
     }
@@ -272,7 +270,8 @@ static void ask_for_value(struct fs_call *c)
 static void open_ask(struct fs_call *c)
 {
     struct fs_node *n = c->node;
-    if (waits(c, n, open_ask)) {
+    if (waits(c, n, open_ask) ||
+        (reads_committed(c) && fs_open_awaits_writers(c, open_ask))) {
         return;
     }
     if (fs_node_is_gone(n)) {
@@ -474,6 +473,10 @@ static void create_looked(struct fs_call *c)
     }
     if (found.file != NULL && (c->flags & O_EXCL) != 0) {
         fs_reply_errno(c, EEXIST);
+        return;
+    }
+    if ((found.file == NULL || is_for_writing(c->flags)) &&
+        !fs_admits_open(c, found.file, create_look)) {
         return;
     }
     struct fs_node *n = found.file != NULL ? fs_node_of_item(fs, found.file)

@@ -23,6 +23,7 @@
 #include "fs/core/temp_names.h"
 #include "fs/core/times.h"
 #include "fs/core/unlinking.h"
+#include "fs/file/failed_saves.h"
 #include "fs/file/handle.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/notify/empty_dirs.h"
@@ -463,6 +464,21 @@ static int exchange_error(const struct fs_call *c)
                : 0;
 }
 
+/* A file that lacks its value must not take the place of a good one. */
+static enum status missing_value(const struct fs_call *c,
+                                 const struct fs_node *there)
+{
+    if ((there == NULL && !c->op.occupied) ||
+        (c->flags & RENAME_NOREPLACE) != 0) {
+        return ST_OK;
+    }
+    const enum status st =
+        fs_save_missing(c->fs, fs_target_file(c->fs, &c->target));
+    return st == ST_OK && (c->flags & RENAME_EXCHANGE) != 0
+               ? fs_save_missing(c->fs, there)
+               : st;
+}
+
 static void rename_ask(struct fs_call *c)
 {
     const bool swap = (c->flags & RENAME_EXCHANGE) != 0;
@@ -481,6 +497,8 @@ static void rename_ask(struct fs_call *c)
     if (there != NULL && there == fs_target_file(c->fs, &c->target)) {
         /* Another mount has made both names links to one file. */
         fs_reply_errno(c, (c->flags & RENAME_NOREPLACE) != 0 ? EEXIST : 0);
+    } else if (missing_value(c, there) != ST_OK) {
+        fs_reply_status(c, missing_value(c, there));
     } else if (swap) {
         if (!fs_call_fails(c, exchange_error(c))) {
             move_file(c);

@@ -22,6 +22,7 @@
 #include "fs/file/pages.h"
 #include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
+#include "fs/ops/admission.h"
 #include "fs/ops/getattr.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/lease.h"
@@ -55,6 +56,11 @@ static void truncate_handle(struct fs_call *c)
     struct fs_writing *w = fs_writing_of(h, c->who.thread);
     if (fs_edit_waits(c, w, truncate_handle) ||
         fs_pages_wait_for_edits(c, w, truncate_handle)) {
+        return;
+    }
+    const uint64_t size = fs_handle_size(h);
+    if (c->size > size &&
+        !fs_admits_growth(c, size, c->size - size, truncate_handle)) {
         return;
     }
     /* Databases share their files through O_RDWR descriptors. */

@@ -97,11 +97,30 @@ static uint32_t newest(void)
     static _Thread_local struct fs_proc last;
     char text[16] = "";
     if (last.fd == 0) {
-        last = fs_proc_hides() ? (struct fs_proc){.fd = -1}
-                               : fs_proc_open(0, "sys/kernel/ns_last_pid");
+        last = fs_proc_open(0, "sys/kernel/ns_last_pid");
     }
     (void)!pread(last.fd, text, sizeof text - 1, 0);
     return (uint32_t)strtoul(text, NULL, 10);
+}
+
+static bool hides(void)
+{
+    static _Thread_local int result = -1;
+    result = result < 0 ? fs_proc_hides() : result;
+    return result != 0;
+}
+
+static bool may_be_blocked(uint32_t group, size_t *budget)
+{
+    struct fs_proc threads = fs_proc_open_thread(group, "task");
+    bool may = false;
+    for (uint32_t id; !may && fs_proc_next_id(&threads, &id);) {
+        may = !spend(budget, FS_FILE_COST) ||
+              fs_proc_thread_state(id) == FS_THREAD_BLOCKED;
+    }
+    may = may || fs_proc_failed(&threads, group);
+    fs_proc_close(&threads);
+    return may;
 }
 
 static enum fs_memory memory_of_caller(uint32_t thread)
@@ -412,6 +431,40 @@ mode_t fs_rights_of(int flags)
     return rights[flags & O_ACCMODE];
 }
 
+/* Reads the start of a descriptor's fdinfo, and returns its mount's ID. */
+static uint64_t read_fdinfo(struct fs_proc *p, struct fs_descriptor *ret)
+{
+    ret->offset = strtoll(fs_proc_find(p, "pos:"), NULL, 10);
+    ret->flags = (int)strtol(fs_proc_find(p, "flags:"), NULL, 8);
+    ret->is_unsure = false;
+    return strtoull(fs_proc_find(p, "mnt_id:"), NULL, 10);
+}
+
+/* Whether a descriptor without a known inode number can be left out. */
+static bool is_ruled_out(const struct sighting *s, const struct fs_file *file,
+                         const struct fs_descriptor *d, uint64_t mount)
+{
+    /* Pipes and sockets lack O_LARGEFILE, which open(2) sets. */
+    if ((d->flags & ~(O_ACCMODE | O_CLOEXEC | O_NONBLOCK | O_ASYNC)) == 0) {
+        return true;
+    }
+    if (file->closer != 0 && file->waits == 0) {
+        /* An inherited copy of a descriptor that the closer still has. */
+        struct fs_descriptor own;
+        struct fs_proc p =
+            fs_proc_open_fdinfo(file->closer, (uint32_t)s->descriptor);
+        const bool is_copy = read_fdinfo(&p, &own) == mount &&
+                             own.flags == d->flags && own.offset == d->offset;
+        fs_proc_close(&p);
+        if (is_copy) {
+            return true;
+        }
+    }
+    uint64_t device = device_of(s->group, mount);
+    device = device != 0 ? device : device_of((uint32_t)getpid(), mount);
+    return device != 0 && file->device != 0 && device != file->device;
+}
+
 /* Returns 1 if the descriptor refers to the file, 0 if not, or FS_UNSEEN. */
 static size_t is_of(const struct sighting *s, const struct fs_file *file,
                     struct fs_descriptor *ret)
@@ -421,17 +474,20 @@ static size_t is_of(const struct sighting *s, const struct fs_file *file,
         return 0;
     }
     struct fs_proc p = fs_proc_open_fdinfo(thread, (uint32_t)s->descriptor);
-    ret->offset = strtoll(fs_proc_find(&p, "pos:"), NULL, 10);
-    ret->flags = (int)strtol(fs_proc_find(&p, "flags:"), NULL, 8);
-    const uint64_t mount = strtoull(fs_proc_find(&p, "mnt_id:"), NULL, 10);
+    const uint64_t mount = read_fdinfo(&p, ret);
     const char *ino = fs_proc_find(&p, "ino:"); /* since Linux 5.14 */
-    const bool unseen = fs_proc_failed(&p, thread) ||
-                        (p.error == 0 && *ino == '\0' && s->number == 0) ||
-                        !spend(file->budget, FS_FILE_COST);
+    const bool unseen =
+        fs_proc_failed(&p, thread) || !spend(file->budget, FS_FILE_COST);
+    ret->is_unsure = p.error == 0 && *ino == '\0' && s->number == 0;
     const uint64_t number = p.error != 0     ? 0
                             : s->number != 0 ? s->number
                                              : strtoull(ino, NULL, 10);
     fs_proc_close(&p);
+    if (!unseen && ret->is_unsure) {
+        return is_ruled_out(s, file, ret, mount) ? 0
+               : file->closer != 0               ? 1
+                                                 : FS_UNSEEN;
+    }
     if (unseen || number != file->number) {
         return unseen ? FS_UNSEEN : 0;
     }
@@ -546,6 +602,8 @@ const struct fs_system fs_system_real = {.awake_ns = awake_ns,
                                          .children = children,
                                          .is_older = fs_process_is_older,
                                          .newest = newest,
+                                         .hides = hides,
+                                         .may_be_blocked = may_be_blocked,
                                          .descriptors = descriptors,
                                          .was_killed = was_killed,
                                          .exits_unseen = exits_unseen};

@@ -15,6 +15,9 @@ struct fs_file {
     uint64_t device; /* 0 matches any device */
     mode_t rights;   /* the access mode, from fs_rights_of(); 0 matches any */
     uint32_t waits; /* a thread of the process that waits for our reply, or 0 */
+    /* A thread whose own descriptors are searched too, or 0. Allows results
+     * with `is_unsure`. */
+    uint32_t closer;
     size_t *budget; /* system calls left, counted down; NULL for no limit */
     /* Caches which descriptors a process has on `device`, for searches in which
      * `waits` is set. The buffer starts empty. Reuse it only for FUSE requests
@@ -24,6 +27,7 @@ struct fs_file {
 struct fs_descriptor {
     int flags; /* as passed to open(2) */
     int64_t offset;
+    bool is_unsure; /* it may be another file's; only before Linux 5.14 */
 };
 #define FS_UNSEEN       SIZE_MAX
 #define FS_OPENS_UNSEEN (-1)
@@ -61,8 +65,13 @@ struct fs_system {
      * false. */
     bool (*is_older)(uint32_t group, int64_t age_ns);
     /* Returns the ID of the most recently created thread, or 0 if that is
-     * unknown or some threads may be hidden from parent(). May be NULL. */
+     * unknown. May be NULL. */
     uint32_t (*newest)(void);
+    /* Whether some threads may be hidden from parent(). May be NULL. */
+    bool (*hides)(void);
+    /* Whether a thread of the process is in an uninterruptible wait, is hidden
+     * or exceeds the budget. If this is NULL, the result is taken as true. */
+    bool (*may_be_blocked)(uint32_t group, size_t *budget);
     /* Stores the process's descriptors of the file in `ret`, and returns their
      * number. Returns FS_UNSEEN if they are hidden or the search exceeds the
      * budget. */

@@ -275,10 +275,19 @@ class Episode:
         os.chmod(self.path, 0o666)
         self.check_store("start")
 
+    def would_wait(self, c):
+        """An fsync without writes of its own waits for other processes' replacements, which cannot end meanwhile."""
+        if c.operation != "fsync":
+            return False
+        d, last = self.descriptors[c.arguments[0]], self.calls[-1]
+        has_written = last.operation in ("write", "pwrite") and last.arguments[0] == c.arguments[0] and \
+            int(last.arguments[1]) > 0 and not d.syncs and last.mount == d.process
+        return not has_written and any(d not in replacement.editors for replacement in self.replacements.values())
+
     def step(self, c):
         if self.path is None:
             self.start(c if c.operation == "start" else START)
-        if c.operation == "start" or not self.is_possible(c):
+        if c.operation == "start" or not self.is_possible(c) or self.would_wait(c):
             return
         self.calls.append(c)
         process, operation = c.mount.partition(".")[0], c.operation

@@ -240,6 +240,16 @@ def each_problem_with_backups_has_its_alert(addresses: list[str]) -> None:
             ALERTS)
 
 
+@tap.test(limit=200)
+def one_failed_save_raises_an_alert(addresses: list[str]) -> None:
+    rig.need_program("promtool")
+    inputs = [{"series": 'keelfs_mount_failed_saves_total{instance="%s"}' % instance, "values": values}
+              for instance, values in (("now", "0+0x5 1+0x6"), ("earlier", "1+0x12"))]
+    promtool(inputs, {"promql_expr_test": [{
+        "expr": 'count by (instance) (ALERTS{alertname="SaveFailed"})', "eval_time": times_of(12),
+        "exp_samples": [{"labels": '{instance="now"}', "value": 1}]}]}, ALERTS)
+
+
 # How to trigger each rule of alerts.yaml: the prefix of the series to change, and the change.
 BAD: dict[str, tuple[str, Change]] = {
     "MemberDown": ("up", always(0)),
@@ -272,7 +282,7 @@ def alert_rules_are_silent_until_something_is_wrong(addresses: list[str]) -> Non
     path = ALERTS
     with open(path) as f:
         text = f.read()
-    expect_equal(set(re.findall(r"- alert: (\w+)", text)), {*BAD, *BACKUP_ALERTS, *CERTIFICATE_ALERTS}, "rules")
+    expect_equal(set(re.findall(r"- alert: (\w+)", text)), {*BAD, *BACKUP_ALERTS, *CERTIFICATE_ALERTS, "SaveFailed"}, "rules")
     inputs = watched(addresses)
     asked = set(re.findall(r"\b(?:up|(?:etcd|grpc)_[a-z_]+)(?=\{)", text))
     missing = asked - {line["series"].partition("{")[0] for line in inputs}

@@ -476,8 +476,8 @@ BUGS = [
      "    fs_publish_for(c, w, FS_PUBLISH_CLOSE, published);"),
 
     ("childs-copy-is-not-seen", "a close publishes what a child goes on writing",
-     "fs/ops/close.c", ": fs_handle_held(h, thread);",
-     ": BUG ? FS_HELD_NOT : fs_handle_held(h, thread);"),
+     "fs/ops/close.c", ": fs_handle_held(h, thread, &forks);",
+     ": BUG ? FS_HELD_NOT : fs_handle_held(h, thread, &forks);"),
     ("part-of-the-killed",
      "what was killed in its middle replaces the value that was there",
      "fs/ops/close.c", "    h->state = spoils &&",

@@ -23,6 +23,8 @@ real_tests = {
   'fs/writing': [240, []],
   'fs/sharing': [400, []],
   'fs/hidden_close': [400, []],
+  'fs/failed_saves': [600, []],
+  'fs/bystanders': [400, []],
   'fs/views': [240, []],
   'fs/views on two nodes': [400, ['--nodes']],
   'fs/fresh on two nodes': [240, ['--nodes']],

@@ -71,7 +71,9 @@ TEST(control, status_says_everything_that_is_known)
                                "log_entries: 5077\n"
                                "history_since: unknown\n"
                                "history_budget: off\n"
-                               "history_min_age: 0s\n");
+                               "history_min_age: 0s\n"
+                               "failed_saves: 0\n"
+                               "early_closes: 0\n");
     EXPECT_TEXT(cat("leader"), "south\n");
     EXPECT_TEXT(cat("members"), "a1 north self\n"
                                 "b2 south leader\n"

@@ -3,7 +3,6 @@
 are compared with a local disk."""
 
 import contextlib
-import json
 import os
 import signal
 import subprocess
@@ -16,6 +15,7 @@ import ports
 import remote
 import rig
 import tap
+from hidden import HIDEPID, NO_PTRACE, PID_NAMESPACE, published, run, served
 from tap import expect, expect_equal, test
 
 USER = ["setpriv", "--reuid=1000", "--regid=1000"]
@@ -24,35 +24,9 @@ BARE_ROOT = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"]
 MANY_GROUPS = [*USER, "--groups=" + ",".join(map(str, range(100000, 103000)))]
 LAST_GROUP = 102999
 
-NO_PTRACE = ["setpriv", "--bounding-set=-sys_ptrace"]
-PID_NAMESPACE = ["unshare", "--pid", "--fork", "--kill-child"]
-HIDEPID = ["unshare", "--mount", "sh", "-ec", 'mount -t proc -o hidepid=2,gid=4242 proc /proc; exec "$@"', "sh",
-           *NO_PTRACE]
-
 
 def user_with(capabilities):
     return [*PLAIN_USER, "--inh-caps=" + capabilities, "--ambient-caps=" + capabilities]
-
-
-def run(wrap, *command):
-    done = subprocess.run([*wrap, *command], stdin=subprocess.DEVNULL, capture_output=True, text=True, cwd="/",
-                          env={"PATH": "/usr/bin:/bin", "LC_ALL": "C"})
-    return done.stdout + done.stderr
-
-
-@contextlib.contextmanager
-def served(base, wrap=(), options=None):
-    """Yields the member, and the path of its mount."""
-    rig.need_root("becoming another user")
-    if run(wrap, "true"):
-        raise tap.Skip("%s is not allowed here" % " ".join(wrap))
-    os.chmod(base, 0o755)
-    node = rig.Node(base, mounts=("a",), wrap=wrap, mount_options=options)
-    node.start()
-    try:
-        yield node, node.mounts[0]
-    finally:
-        node.close()
 
 
 def make(path, mode, uid, gid):
@@ -222,17 +196,6 @@ def a_caller_that_cannot_be_seen_is_granted_nothing(base):
         for wrap in (BARE_ROOT, [*PLAIN_USER, "unshare", "--map-root-user"]):
             expect(not reads([*inside, *wrap], "private"), "%s reads a private file" % wrap)
         expect(not reads([*inside, *MANY_GROUPS], "others"), "a member of the excluded group reads")
-
-
-def published(node, wrap, *command):
-    """The values that a command gives to a file, whose path it gets as its last argument."""
-    mount, inside = node.mounts[0], ["nsenter", "--mount", "--target=%d" % node.pid]
-    first = int(run(inside, "sh", "-ec", "cd $0; umask 0; printf old >f; cat f .keelfs/revision", mount)[3:]) + 1
-    run([*inside, *wrap], *command, mount + "/f")
-    # The open waits for what is left to publish.
-    script = """cd $0; cat f >/dev/null; printf end >f; sed '/"value":"end"/q' .keelfs/log@$1/f"""
-    lines = run(inside, "sh", "-ec", script, mount, str(first)).splitlines()
-    return [json.loads(line)["value"] for line in lines[:-1]]
 
 
 THREADED = """

@@ -10,27 +10,8 @@ import remote
 import rig
 import tap
 from calls import errno_of, put, read, read_or_none
+from hidden import PID_NAMESPACE, Sidecar, append, started
 from tap import expect, expect_equal, test
-
-CONTAINER = ["unshare", "--pid", "--fork", "--kill-child"]
-
-
-class Sidecar(remote.Remote):
-    def __init__(self, server, name="sidecar", options=rig.PATIENT, arguments=()):
-        super().__init__(server.base, server.endpoint, name, options, arguments)
-        self.wrap = CONTAINER
-
-    def command(self):
-        return self.wrap + super().command()
-
-
-@contextlib.contextmanager
-def started(node):
-    try:
-        node.start()
-        yield node
-    finally:
-        node.close()
 
 
 @contextlib.contextmanager
@@ -42,11 +23,6 @@ def member(base, *arguments):
     os.mkdir(server.mounts[0])
     with started(server):
         yield server, server.mounts[0]
-
-
-def append(path, value):
-    with open(path, "ab", buffering=0) as file:
-        file.write(value)
 
 
 @test(limit=60)
@@ -162,7 +138,7 @@ def a_stop_and_an_unmount_finish_closed_files(base):
                 put(sidecar.root + "/f", value + name.encode())
                 end(sidecar)
             expect(read(other + "/f") == value + name.encode(), "the %s lost a closed file" % name)
-    with started(rig.Node(rig.directory(base), wrap=CONTAINER, mount_options=rig.PATIENT)) as node:
+    with started(rig.Node(rig.directory(base), wrap=PID_NAMESPACE, mount_options=rig.PATIENT)) as node:
         put(node.mounts[0] + "/f", b"old")
         put(node.mounts[0] + "/f", value)
         node.stop()

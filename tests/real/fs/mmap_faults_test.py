@@ -174,12 +174,13 @@ def a_mapped_write_without_the_role_ends_the_mapping_lock(base):
         new_file(root)
         for line in ("user add root:p", "user grant-role root root", "user add u:p", "role add r",
                      "role grant-permission r --prefix read ''", "role grant-permission r --prefix readwrite /other/",
-                     "user grant-role u r", "auth enable"):
+                     "role grant-permission r readwrite /f", "user grant-role u r", "auth enable"):
             ctl(server, *shlex.split(line))
         client = remote.Remote(base + "/remote", server.endpoint, "m", rig.PATIENT, ["--user", "u:p"])
         with contextlib.closing(client), Program(client.root + "/f") as p:
             client.start()
             p("reader = os.open(path, os.O_RDONLY); m = shared(); m[:1] = b'z'")
+            ctl(server, "--user=root:p", "role", "revoke-permission", "r", "/f")
             expect(p.attempt("m.flush()") in ("EACCES", "EIO"), "msync succeeded")
             wait_until_unmapped(root)
             p("fd = os.open(path, os.O_RDONLY)")

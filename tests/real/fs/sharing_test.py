@@ -96,7 +96,7 @@ def a_reader_gets_the_committed_value_during_edits_and_a_replacement(tree):
     with siblings(tree, "reader", b"old value") as (path, _, a, b):
         before, fd = calls.revision(tree.a), a(os.open, path, O_WRONLY | O_TRUNC)
         a(os.write, fd, b"new")
-        b(os.fsync, b(os.open, path, O_RDWR))
+        b(os.open, path, O_RDWR)
         expect_equal(b(read, path), b"old value")
         a(os.close, fd)
         expect_equal([b(read, path), calls.revision(tree.a)], [b"new", before + 1])

@@ -129,18 +129,17 @@ def mounts_refuse_growth_beyond_a_quota_and_show_it(base):
 @test(limit=60, needs=("unshare",))
 def a_hidden_process_gets_the_error_from_close(base):
     """In another container's pid namespace, keelfs commits a new file only after its close has returned."""
-    def create(name, size):
-        fd = os.open(m.root + name, os.O_WRONLY | os.O_CREAT)
-        os.ftruncate(fd, size)
-        return calls.errno_of(os.close, fd)
-
     rig.need_root("a pid namespace")
     c = Served(base, [STORE])
     m, = c.members
     m.wrap = ["unshare", "--pid", "--fork", "--kill-child"]
     with c:
         keelfs(m, "quota", "set", "/", "100")
-        expect_equal([create("/a", 99), create("/b", 98), create("/c", 0)], ["EDQUOT", "ok", "EDQUOT"])
+        opened = [os.open(m.root + name, os.O_WRONLY | os.O_CREAT) for name in ("/a", "/b", "/c")]
+        expect_equal([calls.errno_of(os.ftruncate, opened[0], size) for size in (99, 98)], ["EDQUOT", "ok"])
+        os.ftruncate(opened[1], 1)
+        expect_equal([calls.errno_of(os.close, fd) for fd in opened], ["ok", "EDQUOT", "EDQUOT"])
+        expect_equal(calls.errno_of(os.open, m.root + "/d", os.O_WRONLY | os.O_CREAT), "EDQUOT")
         expect_equal(quotas(m), {"/": (100, 100)})
 
 

@@ -1,0 +1,255 @@
+/* See failed_saves.h. */
+
+#include "fs/file/failed_saves.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "fs/core/path.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/kv/author.h"
+
+#define FILES_MAX 65536 /* that are remembered; the oldest is forgotten */
+/* The log takes a burst of lines, and then one line for each interval. */
+#define BURST       10
+#define INTERVAL_NS INT64_C(2000000000)
+#define PATH_SHOWN  400
+
+/* A file that lacks its value. It is known by its inode number, which follows
+ * renames and outlasts the kernel's cache. */
+struct unsaved {
+    struct hmap_node by_id;
+    struct list link;
+    uint64_t id;
+    enum status why;
+    struct fs_before wanted, stored;
+};
+
+struct fs_failed_saves {
+    struct hmap by_id;
+    struct list files; /* oldest first */
+    /* The lines to log. When they are full, a new one replaces the last. */
+    struct buf lines[BURST], taken;
+    size_t lines_count, omitted;
+    int64_t logged_until_ns; /* each line advances it by the interval */
+};
+
+/* --- the log --- */
+
+static void add_path(const struct fs_writing *w, struct buf *to)
+{
+    struct buf path = {.size = 0};
+    if (!fs_path_of(buf_bytes(&w->fs->prefix), fs_node_key(w->node), true,
+                    &path)) {
+        buf_clear(&path);
+        buf_append(&path, fs_node_key(w->node));
+    }
+    for (size_t i = 0; i < path.size && i < PATH_SHOWN; i++) {
+        const uint8_t byte = path.data[i];
+        const bool is_plain =
+            byte >= ' ' && byte != 0x7f && byte != '\\' && byte != '\'';
+        char text[8];
+        (void)snprintf(text, sizeof text, is_plain ? "%c" : "\\x%02x", byte);
+        buf_append(to, bytes_of(text));
+    }
+    buf_fini(&path);
+}
+
+static const char *cause_of(enum status st)
+{
+    switch (st) {
+    case ST_CANCELED:
+        return "its writer was killed, so the file keeps its old value";
+    case ST_TIMEOUT:
+        return "the cluster did not respond, and may or may not have the data";
+    case ST_IO:
+        return "a lock was lost, the file was moved or replaced elsewhere, or "
+               "the store failed";
+    case ST_NOT_FOUND:
+        return "its directory was removed, or its lease has expired";
+    default:
+        return status_text(st);
+    }
+}
+
+static void add_line(struct fs_failed_saves *all, const struct fs_writing *w,
+                     enum status st)
+{
+    /* While the log is limited, only the latest failure waits. */
+    const bool is_limited =
+        all->lines_count > 0 &&
+        all->logged_until_ns - w->fs->now_ns > (BURST - 1) * INTERVAL_NS;
+    if (is_limited || all->lines_count == BURST) {
+        all->omitted++;
+        all->lines_count--;
+    }
+    struct buf *line = &all->lines[all->lines_count++];
+    char cause[400];
+    (void)snprintf(cause, sizeof cause, "): %s: %s", strerror(status_errno(st)),
+                   cause_of(st));
+    buf_clear(line);
+    buf_append_byte(line, '\'');
+    add_path(w, line);
+    buf_append(line, bytes_of("' ("));
+    kv_author_text(buf_bytes(&w->author), line);
+    buf_append(line, bytes_of(cause));
+    buf_append_byte(line, 0);
+}
+
+const char *fs_next_failed_save(struct fs *fs, bool is_final,
+                                size_t *ret_omitted)
+{
+    struct fs_failed_saves *all = fs->saves.failures;
+    if (all == NULL || all->lines_count == 0 ||
+        (!is_final &&
+         all->logged_until_ns - fs->now_ns > (BURST - 1) * INTERVAL_NS)) {
+        return NULL;
+    }
+    all->logged_until_ns =
+        INTERVAL_NS +
+        (all->logged_until_ns > fs->now_ns ? all->logged_until_ns : fs->now_ns);
+    const struct buf first = all->lines[0];
+    memmove(all->lines, all->lines + 1, (BURST - 1) * sizeof first);
+    all->lines[BURST - 1] = all->taken;
+    all->taken = first;
+    all->lines_count--;
+    *ret_omitted = all->omitted;
+    all->omitted = 0;
+    return (const char *)first.data;
+}
+
+/* --- files that lack their value --- */
+
+static struct unsaved *find(const struct fs *fs, uint64_t id)
+{
+    const struct fs_failed_saves *all = fs->saves.failures;
+    struct hmap_node *n =
+        all != NULL ? hmap_first(&all->by_id, hash_u64(id)) : NULL;
+    while (n != NULL && container_of(n, struct unsaved, by_id)->id != id) {
+        n = hmap_next(n);
+    }
+    return n != NULL ? container_of(n, struct unsaved, by_id) : NULL;
+}
+
+static void forget(struct fs_failed_saves *all, struct unsaved *u)
+{
+    hmap_remove(&all->by_id, &u->by_id);
+    list_remove(&u->link);
+    free(u);
+}
+
+static struct fs_before summary(struct fs_before first, struct bytes rest)
+{
+    return (struct fs_before){
+        first.size + rest.size,
+        crc32c_join(first.sum, crc32c(0, rest), rest.size)};
+}
+
+static struct fs_before stored_value(const struct fs_node *n)
+{
+    return (struct fs_before){n->size, n->size > 0 ? n->sum : 0};
+}
+
+static bool is_same(struct fs_before a, struct fs_before b)
+{
+    return a.size == b.size && a.sum == b.sum;
+}
+
+/* Whether the buffer creates or replaces the file, or has the rest of such a
+ * value after a timer or an fsync has published its start. */
+static bool is_whole_value(const struct fs_writing *w)
+{
+    const struct fs_handle *h =
+        container_of(w->views.next, struct fs_handle, shown);
+    const bool made =
+        h->shows == FS_SHOWS_EDITED && (h->flags & (O_TRUNC | O_EXCL)) != 0;
+    return fs_draft_is_rewrite(&w->draft) ||
+           (w->draft.appended ? made && w->had == 0 : made || w->had == 0);
+}
+
+static void remember(struct fs_failed_saves *all, const struct fs_writing *w,
+                     enum status why)
+{
+    struct unsaved *u = find(w->fs, w->node->id);
+    if (u == NULL) {
+        if (all->by_id.count == FILES_MAX) {
+            forget(all, container_of(all->files.next, struct unsaved, link));
+        }
+        u = xcalloc(1, sizeof *u);
+        u->id = w->node->id;
+        hmap_insert(&all->by_id, &u->by_id, hash_u64(u->id));
+        list_push(&all->files, &u->link);
+    }
+    u->why = why;
+    u->wanted = summary(w->before, buf_bytes(&w->draft.content));
+    u->stored = stored_value(w->node);
+}
+
+/* An append or an edit on this mount does not supply the missing value. */
+static void note_success(const struct fs_writing *w)
+{
+    struct unsaved *u = find(w->fs, w->node->id);
+    if (u == NULL) {
+        return;
+    }
+    if (is_whole_value(w) || w->is_reported || is_same(u->stored, u->wanted) ||
+        !is_same(u->stored, summary(w->before, payload_bytes(w->base)))) {
+        forget(w->fs->saves.failures, u);
+    } else {
+        u->stored = stored_value(w->node);
+    }
+}
+
+void fs_save_ended(struct fs_writing *w, enum status st)
+{
+    struct fs *fs = w->fs;
+    if (st == ST_OK) {
+        note_success(w);
+        return;
+    }
+    if (w->refused != ST_OK && w->wrote == FS_WROTE_NOTHING) {
+        return; /* nothing was accepted, and the writer knows */
+    }
+    if (fs->saves.failures == NULL) {
+        fs->saves.failures = xcalloc(1, sizeof *fs->saves.failures);
+        list_init(&fs->saves.failures->files);
+    }
+    if (!w->is_reported) {
+        w->is_reported = true;
+        fs->saves.failed++;
+        add_line(fs->saves.failures, w, st);
+    }
+    /* A killed writer's error is EINTR, which programs would retry forever. */
+    if (st != ST_CANCELED && is_whole_value(w) && fs_node_exists(w->node)) {
+        remember(fs->saves.failures, w, st);
+    }
+}
+
+/* Any other value is a later one, or that of a save whose response was lost. */
+enum status fs_save_missing(const struct fs *fs, const struct fs_node *n)
+{
+    const struct unsaved *u = n != NULL ? find(fs, n->id) : NULL;
+    return u != NULL && is_same(u->stored, stored_value(n)) &&
+                   !is_same(u->stored, u->wanted)
+               ? u->why
+               : ST_OK;
+}
+
+void fs_failed_saves_free(struct fs *fs)
+{
+    struct fs_failed_saves *all = fs->saves.failures;
+    if (all == NULL) {
+        return;
+    }
+    list_each_safe (at, &all->files) {
+        forget(all, container_of(at, struct unsaved, link));
+    }
+    for (size_t i = 0; i < BURST; i++) {
+        buf_fini(&all->lines[i]);
+    }
+    buf_fini(&all->taken);
+    hmap_fini(&all->by_id);
+    free(all);
+}

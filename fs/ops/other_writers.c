@@ -1,0 +1,98 @@
+/* See other_writers.h.
+ *
+ * The kernel locks the inode during an FSYNC, so a replacement cannot be
+ * continued while an fsync waits for it. If the wait lasted until publish_max,
+ * readers would get a part of the value. The fsync therefore waits only while
+ * the writers are idle, and otherwise fails with EINTR, which most runtimes
+ * retry. sync(1) does not, so it waits in its open, which locks nothing. */
+
+#include "fs/ops/other_writers.h"
+
+#include <errno.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "fs/file/failed_saves.h"
+#include "fs/file/working_copy.h"
+#include "fs/ops/pause.h"
+
+/* A reader waits this long for appends, and then gets the committed value. */
+#define APPENDS_MS 2000
+
+static struct fs_writing *replacement_of(const struct fs_call *c,
+                                         const struct fs_node *n)
+{
+    return fs_replacement_pending(n, c->pauses.count > 0 ? c->pauses.uses
+                                                         : c->fs->uses);
+}
+
+static bool has_waited_enough(const struct fs_call *c)
+{
+    const struct fs_options *o = &c->fs->options;
+    return fs_call_paused_ms(c) >= o->publish_max_ms + o->timeout_ms;
+}
+
+static bool is_sync_command(const struct fs_call *c)
+{
+    const struct fs *fs = c->fs;
+    struct fs_identity identity = {.program = ""};
+    if (fs->system.identity != NULL) {
+        fs->system.identity(c->who.uid, c->who.thread, fs->now_ns, &identity);
+    }
+    return strcmp(identity.program, "sync") == 0;
+}
+
+/* Whether the buffer has appends from before the call, which a timer would
+ * publish shortly. */
+static bool has_earlier_appends(const struct fs_call *c,
+                                const struct fs_writing *w)
+{
+    const struct fs_options *o = &c->fs->options;
+    return w != NULL && w->edits == FS_EDITS_GROW &&
+           w->wrote != FS_WROTE_NOTHING && w->untold == ST_OK &&
+           fs_node_exists(w->node) && o->publish_idle_ms > 0 &&
+           o->publish_idle_ms <= o->timeout_ms &&
+           (c->pauses.count == 0 || w->first_ns <= c->pauses.began_ns) &&
+           (fs_writing_is_ready(w) || fs_writing_is_publishing(w));
+}
+
+bool fs_open_awaits_writers(struct fs_call *c, fs_step *again)
+{
+    struct fs_writing *w = fs_working_copy(c->node);
+    if (c->fs->phase != FS_PHASE_SERVING) {
+        return false;
+    }
+    if (has_earlier_appends(c, w) && fs_call_paused_ms(c) < APPENDS_MS &&
+        fs_status(c->fs).writable && fs_may(c->fs, c->node, &c->who, R_OK)) {
+        if (!fs_writing_is_publishing(w)) {
+            fs_publish(w, FS_PUBLISH_LATE);
+        }
+    } else if (replacement_of(c, c->node) == NULL || has_waited_enough(c) ||
+               !is_sync_command(c)) {
+        return false;
+    }
+    fs_call_pause(c, again);
+    return true;
+}
+
+void fs_fsync_await_replacements(struct fs_call *c)
+{
+    const struct fs_node *n = c->handle->node;
+    const struct fs_writing *w = replacement_of(c, n);
+    if (w == NULL || w->untold != ST_OK) {
+        fs_reply_status(c, w != NULL ? w->untold : fs_save_missing(c->fs, n));
+        return;
+    }
+    /* One sighting may be a brief wait for something else. */
+    c->pauses.blocked =
+        !fs_writing_is_publishing(w) && fs_writers_may_be_blocked(w)
+            ? c->pauses.blocked + 1
+            : 0;
+    if (c->pauses.blocked > 1 || c->fs->phase != FS_PHASE_SERVING) {
+        fs_reply_errno(c, EINTR);
+    } else if (has_waited_enough(c)) {
+        fs_reply_status(c, ST_TIMEOUT);
+    } else {
+        fs_call_pause(c, fs_fsync_await_replacements);
+    }
+}

@@ -1,0 +1,52 @@
+#include "fs/ops/pause.h"
+
+#include <stdlib.h>
+
+#define DOUBLINGS_MAX 6
+
+struct pause {
+    struct fs_call *call;
+    fs_step *next;
+    int64_t left_ns; /* of the call's timeout */
+    struct fs_timer timer;
+};
+
+static void pause_free(void *kept)
+{
+    struct pause *p = kept;
+    fs_timer_stop(p->call->fs, &p->timer);
+    free(p);
+}
+
+static void on_time(struct fs *fs, struct fs_timer *timer)
+{
+    const struct pause *p = container_of(timer, struct pause, timer);
+    struct fs_call *c = p->call;
+    if (c->request.canceled != ST_OK) {
+        fs_reply_status(c, c->request.canceled);
+    } else {
+        fs_request_start(&c->request, fs->now_ns + p->left_ns);
+        p->next(c);
+    }
+}
+
+void fs_call_pause(struct fs_call *c, fs_step *next)
+{
+    struct fs *fs = c->fs;
+    const unsigned count = c->pauses.count++;
+    if (count == 0) {
+        c->pauses.began_ns = fs->now_ns;
+        c->pauses.uses = fs->uses;
+    }
+    struct pause *p = xmalloc(sizeof *p);
+    *p = (struct pause){.call = c,
+                        .next = next,
+                        .left_ns = c->request.deadline_ns - fs->now_ns,
+                        .timer = {.fire = on_time}};
+    fs_request_stop(&c->request);
+    fs_call_keep(c, p, pause_free);
+    fs_timer_set(fs, &p->timer,
+                 fs->now_ns +
+                     (INT64_C(1000000)
+                      << (count < DOUBLINGS_MAX ? count : DOUBLINGS_MAX)));
+}

@@ -1,0 +1,120 @@
+#!/usr/bin/env python3
+"""Processes beside a writer: children that inherit its descriptor, and programs that sync or copy its open file."""
+
+import os
+import subprocess
+
+import harness  # noqa: F401
+import rig
+import tap
+from calls import put, read
+from hidden import HIDEPID, NO_PTRACE, published, run, served
+from tap import expect, expect_equal, test
+
+# Closes a file beside a child of the kind in argv[1], and prints how many closes have returned early.
+PARENT = """
+import os, subprocess, sys
+os.chdir(sys.argv[2])
+with open("f", "w") as f:
+    f.write("old")
+with open("f", "w") as f:
+    go = os.pipe()
+    if sys.argv[1] != "fork":
+        subprocess.Popen("cat", stdin=go[0], stdout=f if sys.argv[1] == "heir" else subprocess.PIPE, user=1000)
+    elif os.fork() == 0:
+        os.close(go[1])
+        os._exit(len(os.read(go[0], 1)))
+    f.write("new")
+    revision = open(".keelfs/revision").read()
+print(open(".keelfs/revision").read() != revision, end=" ")
+os.close(go[1])
+os.wait()
+print(open("f").read(), *(line for line in open(".keelfs/status") if "early" in line), end="")
+"""
+# Hides the line "ino:" of fdinfo, which Linux 5.10 lacks.
+OLD_FDINFO = r"""
+#define _GNU_SOURCE
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+ssize_t read(int fd, void *to, size_t size)
+{
+    ssize_t got = syscall(SYS_read, fd, to, size);
+    char *line = got > 4 && memcmp(to, "pos:", 4) == 0 ? memmem(to, got, "\nino:", 5) : NULL;
+    if (line != NULL) line[1] = 'x';
+    return got;
+}
+"""
+
+
+@test(limit=120, needs=("cc", "setpriv", "unshare", "nsenter"))
+def close_saves_beside_children_that_never_wrote(base):
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-o", base + "/old.so", "-"], input=OLD_FDINFO, text=True, check=True)
+    old = ["env", "ASAN_OPTIONS=verify_asan_link_order=0", "LD_PRELOAD=" + base + "/old.so"]
+    for wrap, children in (((), ("fork", "exec", "heir")), (old, ("fork", "exec", "heir")), (HIDEPID, ("fork", "exec"))):
+        with served(base, wrap, "publish_idle=0," + rig.PATIENT) as (node, mount):
+            inside = ["nsenter", "--mount", "--target=%d" % node.pid, *NO_PTRACE]
+            for child in children:
+                expect_equal(run(inside, "/usr/bin/python3", "-ISc", PARENT, child, mount),
+                             "%s new early_closes: 0\n" % (child != "heir"), "%s under %s" % (child, wrap))
+
+
+@test(limit=60, needs=("dash", "nsenter"))
+def a_subshells_saved_descriptor_keeps_a_redirection_whole(base):
+    script = "cd %s; { echo a; ({ echo >ready; read x <go; } >/dev/null; echo b) & read x <ready; } >$0; echo >go; wait" % base
+    os.mkfifo(base + "/ready")
+    os.mkfifo(base + "/go")
+    with served(base, options="publish_idle=0," + rig.PATIENT) as (node, _):
+        for shell in ("dash", "bash"):
+            expect_equal(published(node, [], shell, "-c", script), ["a\nb\n"], shell)
+
+
+def writer(script, path):
+    """Starts a shell, and waits until it prints a line."""
+    shell = subprocess.Popen(["bash", "-c", script, path], stdin=subprocess.PIPE, stderr=subprocess.PIPE)
+    shell.stderr.readline()
+    return shell
+
+
+FSYNC = ["/usr/bin/python3", "-ISc", "import os, sys; os.fsync(os.open(sys.argv[1], os.O_RDONLY))"]
+
+
+@test(limit=120)
+def an_fsync_waits_for_the_replacement_of_another_process(base):
+    with served(base, options="publish_max=600s," + rig.PATIENT) as (_, mount):
+        for command in (["sync"], FSYNC):
+            put(mount + "/f", b"old")
+            with writer('{ echo a; echo >&2; read x; /bin/echo b; echo c; } >"$0"', mount + "/f") as shell:
+                sync = subprocess.Popen([*command, mount + "/f"])
+                try:
+                    expect(False, "%s ended early with %d" % (command[0], sync.wait(1)))
+                except subprocess.TimeoutExpired:
+                    expect_equal(read(mount + "/f"), b"old")
+                shell.stdin.close()
+                expect_equal((sync.wait(), read(mount + "/f")), (0, b"a\nb\nc\n"))
+    with served(base, options="publish_max=1s," + rig.PATIENT) as (_, mount):
+        with writer('{ echo idle; echo >&2; read x; } >"$0"', mount + "/f"):
+            expect_equal((run(FSYNC, mount + "/f"), read(mount + "/f")), ("", b"idle\n"))
+
+
+@test(limit=60)
+def a_copy_of_an_open_log_has_all_its_lines(base):
+    with served(base, options=rig.PATIENT) as (_, mount):
+        put(mount + "/log", b"a\n")
+        with writer('exec >>"$0"; echo b; echo >&2; read x; echo c', mount + "/log"):
+            run([], "sh", "-c", "cd $0; cp log log.1; : >log", mount)
+        expect_equal([read(mount + "/log.1"), read(mount + "/log")], [b"a\nb\n", b"c\n"])
+
+
+@test(limit=60, needs=("busybox",))
+def busybox_cat_shows_the_status_files(base):
+    for options in ("", ",consistency=serializable"):
+        with served(base, options=rig.PATIENT + options) as (_, mount):
+            for name in ("health", "revision", "members", "revision"):
+                put(mount + "/f", name.encode())
+                path = mount + "/.keelfs/" + name
+                expect_equal(run([], "busybox", "cat", path), read(path).decode(), name)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
