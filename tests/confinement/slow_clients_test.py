@@ -125,6 +125,26 @@ def concurrent_lists_and_writes_wait_for_memory(base):
         expect_peak_below(server, 110 * MIB)
 
 
+@test(limit=180, soak="a stall of TCP takes ten seconds to recognize")
+def a_paused_json_list_gives_way_and_a_slow_one_does_not(base):
+    with member(base, 192 * MIB) as server, contextlib.closing(Client(server.endpoint)) as client:
+        def begin():
+            connection = http.client.HTTPConnection(server.endpoint)
+            connection.request("POST", "/v3/kv/range", '{"key": "AA==", "range_end": "AA=="}', {"Connection": "close"})
+            return connection.getresponse()
+
+        fill(client, 10)
+        slow, paused = begin(), begin()
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            third = pool.submit(lambda: begin().read())
+            while not third.done():
+                slow.read(8192)
+                time.sleep(0.2)
+        expect(third.result().endswith(b"}") and slow.read().endswith(b"}"), "a response is incomplete")
+        expect_equal(metric(server, "stalled_response"), 1)
+        paused.close()
+
+
 @test(limit=120, needs=("prlimit",))
 def the_client_ports_share_their_connections(base):
     port, = free_ports(1)

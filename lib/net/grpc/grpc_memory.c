@@ -253,7 +253,11 @@ bool grpc_claim_try(struct grpc_claim *claim, struct grpc_call *c,
 void grpc_claim_reserve(struct grpc_claim *claim)
 {
     claim->state = GRPC_CLAIM_RESERVED;
-    set_charge(&claim->charge, claim->need.bytes);
+    /* A share makes the client's others wait. More could only end responses for
+     * the sake of an estimate. */
+    struct grpc_charge *c = &claim->charge;
+    set_charge(
+        c, lower(claim->need.bytes, share_of(c->session->host, c->size_class)));
 }
 
 bool grpc_claim_wait(struct grpc_claim *claim, size_t request_bytes)
