@@ -158,7 +158,8 @@ static void report_limit(const struct grpc_call *c, struct api_error why)
                  "; the share depends on " GRPC_MEMORY_SETTING},
                 {ST_NO_SPACE, GRPC_LIMIT_QUOTA,
                  " (--quota-backend-bytes, or the disk)"},
-                {ST_QUOTA, GRPC_LIMIT_QUOTA, " ('keelfs quota set')"}};
+                {ST_QUOTA, GRPC_LIMIT_QUOTA,
+                 "; a quota also limits its users' leases"}};
     size_t i = 0;
     while (i < count_of(rows) &&
            strcmp(why.text, status_text(rows[i].status)) != 0) {

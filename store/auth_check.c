@@ -164,6 +164,11 @@ bool auth_is_read_only(const struct auth_context *c)
     return c->user != NULL && rights_of(c->state, c->user)->write.count == 0;
 }
 
+const struct auth_spans *auth_writable(const struct store *s, struct bytes user)
+{
+    return &rights_of(s->auth, find(s, user))->write;
+}
+
 enum store_trust store_trust(const struct store *s,
                              const struct kv_caller *caller)
 {

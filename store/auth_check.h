@@ -29,6 +29,9 @@ static inline MUST_USE enum status auth_allows_key(const struct auth_context *c,
     return auth_allows_keys(c, access, &(struct kv_keys){.key = key});
 }
 bool auth_is_read_only(const struct auth_context *c);
+/* The keys that the user, who must exist, may write. */
+const struct auth_spans *auth_writable(const struct store *s,
+                                       struct bytes user);
 
 /* --- auth_locks.c --- */
 

@@ -5,6 +5,7 @@
 #include "lib/base/array.h"
 #include "lib/base/must.h"
 #include "lib/kv/locks.h"
+#include "store/quota/tenants.h"
 
 #define NS_PER_S INT64_C(1000000000)
 /* A lease that is missing from the store still counts against its user's limit
@@ -15,6 +16,14 @@
 #define RECOUNT_BYTES 4096
 /* An upper bound on the size of the log entry for a mount's unlock. */
 #define UNLOCK_BYTES_MAX 1024
+
+/* A user with quotas may have one lease for so many bytes of them, and at most
+ * one for so many bytes of the store's quota. Lock sessions count separately.
+ */
+#define TENANT_LEASE_BYTES 32
+#define STORE_LEASE_BYTES  4096
+/* The pause after counting a user's leases, for each lease in the store. */
+#define COUNT_PAUSE_NS 20000
 
 struct used_lease {
     int64_t id;
@@ -30,6 +39,10 @@ struct reader {
     uint64_t held; /* upper bound on the bytes of the user's lock records */
     struct used_lease *leases;
     size_t leases_count, leases_capacity;
+    /* For a user with quotas: its leases at the last count plus its grants
+     * since, or 0; and when they may be counted again. */
+    uint64_t owned[2]; /* by kv_lease.for_locks */
+    int64_t recount_ns;
 };
 
 /* --- limiting a user's write rate --- */
@@ -289,5 +302,37 @@ enum status reader_limits_renew(struct reader_limits *l, struct store *s,
          * limit, which forces a recount of the user's records. */
         r->held = KV_READER_HELD_BYTES;
     }
+    return ST_OK;
+}
+
+enum status reader_limits_tenant_grant(struct reader_limits *l, struct store *s,
+                                       const struct kv_lease *grant,
+                                       int64_t now_ns)
+{
+    const uint64_t quota = store_tenant_quota(s, grant->call.caller);
+    if (quota == 0) {
+        return ST_OK;
+    }
+    struct store_stats stats;
+    store_stats(s, &stats);
+    uint64_t max = KV_READER_LEASES_MAX + quota / TENANT_LEASE_BYTES;
+    if (stats.quota_bytes > 0 && max > stats.quota_bytes / STORE_LEASE_BYTES) {
+        max = stats.quota_bytes / STORE_LEASE_BYTES;
+    }
+    struct reader *r = reader_of(l, s, grant->call.caller->user, now_ns);
+    uint64_t *owned = &r->owned[grant->for_locks];
+    if (*owned == 0 || (*owned >= max && now_ns >= r->recount_ns)) {
+        const enum status st = store_tenant_leases(s, grant->call.caller->user,
+                                                   grant->for_locks, owned);
+        if (st != ST_OK) {
+            return st;
+        }
+        r->recount_ns =
+            now_ns + COUNT_PAUSE_NS * (int64_t)(store_leases_total(s) + 1);
+    }
+    if (*owned >= max) {
+        return ST_QUOTA;
+    }
+    ++*owned;
     return ST_OK;
 }

@@ -42,4 +42,11 @@ enum status reader_limits_renew(struct reader_limits *l, struct store *s,
                                 const struct kv_caller *caller, int64_t id,
                                 int64_t now_ns) MUST_USE;
 
+/* Limits the leases of a user whose writable keys all have quotas. These are
+ * counted in the store, so a restart changes nothing. Returns ST_QUOTA if the
+ * user has too many. */
+enum status reader_limits_tenant_grant(struct reader_limits *l, struct store *s,
+                                       const struct kv_lease *grant,
+                                       int64_t now_ns) MUST_USE;
+
 #endif

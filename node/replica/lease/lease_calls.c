@@ -153,6 +153,10 @@ static enum status encode_grant(struct replica *r,
                                  lease->call.caller, id, r->clock.now_ns);
     }
     if (st == ST_OK) {
+        st = reader_limits_tenant_grant(&r->reader_limits, r->store, lease,
+                                        r->clock.now_ns);
+    }
+    if (st == ST_OK) {
         store_encode_lease_grant(stamp, id, ttl_s > least_s ? ttl_s : least_s,
                                  &r->command);
     }
