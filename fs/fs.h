@@ -204,10 +204,13 @@ struct fs_figures {
     uint64_t requests;       /* of the kernel, under way */
     uint64_t requests_total; /* that this process has read */
     uint64_t replays;        /* changes that watchers are still to be told */
-    uint64_t cached_names;   /* leases that the kernel has (fs/cache) */
+    uint64_t replays_bytes, replays_dropped, memory_refusals;
+    uint64_t cached_names; /* leases that the kernel has (fs/cache) */
     uint64_t cache_grants, cache_revocations, cache_timeouts; /* so far */
 };
 void fs_figures(const struct fs *fs, struct fs_figures *ret);
+/* The number of calls that exceeded their user's share of memory. */
+uint64_t fs_memory_refusals(const struct fs *fs, uint32_t *ret_last_uid);
 /* It was handed over while it showed the last known state. */
 bool fs_was_stale(const struct fs *fs);
 

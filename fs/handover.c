@@ -29,6 +29,7 @@
 #include "fs/lock/state.h"
 #include "fs/mount.h"
 #include "fs/noopen/noopen.h"
+#include "fs/notify/backlog.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
@@ -131,6 +132,7 @@ static void carry_all(struct fs_carry *c)
         fs_listings_carry, fs_inheritance_carry, fs_coherence_carry,
         fs_locks_carry,    fs_control_carry,     fs_ops_carry,
         fs_locals_carry,   fs_stale_carry,       fs_pages_carry};
+    fs_backlog_unpack_all(c->fs); /* before the inodes, since it adds some */
     for (size_t i = 0; i < count_of(parts) && reader_ok(&c->from); i++) {
         parts[i](c);
     }

@@ -3,6 +3,7 @@
 
 #include "fs/cache/cache.h"
 #include "fs/core/quorum.h"
+#include "fs/core/shares.h"
 #include "fs/file/handle.h"
 #include "fs/file/memory.h"
 #include "fs/notify/replay.h"
@@ -48,6 +49,9 @@ void fs_figures(const struct fs *fs, struct fs_figures *ret)
         .txns_bytes = fs->txns_bytes,
         .requests = fs->calls_count,
         .requests_total = fs->requests_read,
+        .memory_refusals = fs->memory.refusals,
+        .replays_bytes = fs_shares_total(fs, FS_POOL_REPLAYS),
+        .replays_dropped = fs->replay != NULL ? fs->replay->dropped : 0,
         .replays = fs->replay != NULL ? fs->replay->queued : 0};
     fs_cache_figures(fs, ret);
 }

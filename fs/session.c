@@ -197,6 +197,7 @@ void fs_close(struct fs *fs)
     fs_users_end(fs);
     fs_locks_end(fs);
     fs_orphans_stop(fs);
+    fs_timer_stop(fs, &fs->memory.recount);
     fs_timer_stop(fs, &fs->leaderless);
     if (fs->session != NULL) {
         fuse_session_destroy(fs->session);

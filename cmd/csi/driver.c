@@ -2,6 +2,7 @@
  * Node services of the Container Storage Interface, on one socket. The numbers
  * in the responses are the field numbers of those two specifications. */
 
+#include <errno.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -14,7 +15,9 @@
 #include "cmd/csi/supervisor.h"
 #include "cmd/csi/volumes.h"
 #include "cmd/ctl/message.h"
+#include "lib/base/capacity.h"
 #include "lib/base/log.h"
+#include "lib/base/shared_budget.h"
 #include "lib/base/text.h"
 #include "lib/net/grpc/grpc.h"
 #include "lib/net/peer/peer_address.h"
@@ -294,6 +297,11 @@ int ctl_csi(const struct args *a)
         socket_address(args_text(a, "keeper"), KEEPER_SOCKET, &o.keeper, &why),
         &why);
     clear_client_variables();
+    if (!shared_budget_create(capacity_memory_bytes() / 2)) {
+        log_warn("the volumes cannot share one limit on their memory, so each "
+                 "has its own: no System V shared memory: %s",
+                 strerror(errno));
+    }
     struct loop *loop = daemon_begin(on_signal, &d);
     daemon_lock(o.state_dir);
     daemon_check(volumes_new(loop, &o, &d.volumes, &why), &why);

@@ -25,12 +25,14 @@
 struct mount {
     struct mounts *all;
     const char *path;
-    struct fs *fs;       /* NULL: not mounted (any more) */
-    bool borrowed;       /* another process may take it back */
-    const char *trouble; /* with its watch, as was said last */
-    bool refused_nfs;    /* that has been logged */
-    size_t killed;       /* holders of locks, as was said last */
-    size_t refused;      /* to users of the store, likewise */
+    struct fs *fs;            /* NULL: not mounted (any more) */
+    bool borrowed;            /* another process may take it back */
+    const char *trouble;      /* with its watch, as was said last */
+    bool refused_nfs;         /* that has been logged */
+    size_t killed;            /* holders of locks, as was said last */
+    size_t refused;           /* to users of the store, likewise */
+    uint64_t memory_refusals; /* that were logged */
+    int64_t memory_log_ns;    /* no such line before then */
     int64_t refused_ns;
     const char *map_trouble;
     struct loop_poll *polls[FS_FDS_MAX];
@@ -280,6 +282,20 @@ static void say_trouble(struct mount *m)
     }
 }
 
+static void log_memory_refusals(struct mount *m)
+{
+    uint32_t uid;
+    const uint64_t count = fs_memory_refusals(m->fs, &uid);
+    if (count != m->memory_refusals && loop_now_ns() >= m->memory_log_ns) {
+        log_warn("mount '%s' refused a call of uid %u, whose files exceed its "
+                 "share of the memory limit (MemoryMax, or the container's); "
+                 "%llu such calls so far",
+                 m->path, uid, (unsigned long long)count);
+        m->memory_refusals = count;
+        m->memory_log_ns = loop_now_ns() + REFUSED_NS;
+    }
+}
+
 static void say_users(struct mount *m)
 {
     size_t refused;
@@ -328,6 +344,7 @@ static bool turn_over(void *arg)
             say_trouble(m);
             say_users(m);
             log_failed_saves(m, false);
+            log_memory_refusals(m);
             const int64_t deadline_ns = fs_deadline_ns(m->fs);
             next_ns = deadline_ns < next_ns ? deadline_ns : next_ns;
         }

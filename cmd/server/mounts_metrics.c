@@ -55,6 +55,12 @@ static const struct {
     ROW("replays", replays,
         "Number of file changes that the mount has not yet reported to inotify "
         "watchers."),
+    ROW("replays_bytes", replays_bytes,
+        "Bytes of memory that hold changes not yet reported to watchers."),
+    ROW("replays_dropped_total", replays_dropped,
+        "Number of changes that were reported only as lost events."),
+    ROW("memory_refusals_total", memory_refusals,
+        "Number of calls that exceeded their user's share of memory."),
     ROW("cached_names", cached_names,
         "Number of file and directory names that the mount currently allows "
         "the kernel to cache."),

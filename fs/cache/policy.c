@@ -8,6 +8,7 @@
 #include "fs/core/path.h"
 #include "fs/file/handle_index.h"
 #include "fs/file/page_cache.h"
+#include "fs/notify/backlog.h"
 #include "fs/notify/replay.h"
 
 /* The kernel's cache timeout for a name ends this long before the store's
@@ -50,9 +51,9 @@ static bool awaits_replay(const struct fs_node *parent, const char *name,
 {
     size_t count = 0;
     list_each (at, fs_replay_queue(parent)) {
-        const struct fs_op *op = container_of(at, struct fs_place, turn)->op;
-        if (++count > SCANNED_MAX || op->node == n || op->other_node == n ||
-            fs_place_is(&op->place, parent, name) ||
+        const struct fs_op *op = fs_backlog_op_at(at);
+        if (++count > SCANNED_MAX || op == NULL || op->node == n ||
+            op->other_node == n || fs_place_is(&op->place, parent, name) ||
             fs_place_is(&op->other, parent, name)) {
             return true;
         }

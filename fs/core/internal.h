@@ -346,6 +346,12 @@ struct fs {
     struct fs_number_index *number_index; /* NULL until needed */
     struct fs_orphans *orphans; /* fs/file/orphans.h; NULL until needed */
     struct fs_replay *replay;   /* NULL: no workers; see fs_replays() */
+    struct {
+        uint64_t refusals; /* fs/core/shares.h */
+        uint32_t refused_uid;
+        uint64_t uncounted_bytes; /* fs/file/memory.c */
+        struct fs_timer recount;
+    } memory;
     size_t ops_max; /* queued replays; FS_OPS_MAX outside of tests */
     struct fs_helpers *helpers; /* threads that do it; NULL: none */
     uint32_t renames_parked;    /* across directories */

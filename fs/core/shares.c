@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "fs/core/listing.h"
+#include "lib/base/shared_budget.h"
 
 /* A user that holds memory. */
 struct share {
@@ -54,6 +55,7 @@ void fs_share_add(struct fs *fs, enum fs_pool pool, uint32_t uid,
         list_push(&fs->shares->all, &share->link);
     }
     share->bytes[pool] += (uint64_t)change;
+    shared_budget_add(change);
     fs->shares->totals[pool] += (uint64_t)change;
     free_if_empty(fs->shares, share);
 }
@@ -63,6 +65,7 @@ void fs_shares_clear(struct fs *fs, enum fs_pool pool)
     if (fs->shares == NULL) {
         return;
     }
+    shared_budget_add(-(int64_t)fs->shares->totals[pool]);
     fs->shares->totals[pool] = 0;
     list_each_safe (at, &fs->shares->all) {
         struct share *share = container_of(at, struct share, link);
@@ -105,10 +108,30 @@ bool fs_share_has_room(const struct fs *fs, enum fs_pool pool, uint32_t uid,
         total = fs->listings_bytes; /* a noopen mount has more than listings */
         max = max / 2 < FS_LISTINGS_BYTES_MAX ? max / 2 : FS_LISTINGS_BYTES_MAX;
     }
+    if (!shared_budget_fits(more)) {
+        return false;
+    }
     if (uid == 0 || uid == geteuid()) {
         return total + more <= max;
     }
     /* What is asked for counts only once, so that a user who holds nothing can
      * have one file of any size that fits. */
     return total + own + more <= max - max / 8;
+}
+
+bool fs_share_admits(struct fs *fs, enum fs_pool pool, uint32_t uid,
+                     uint64_t more)
+{
+    if (fs_share_has_room(fs, pool, uid, more)) {
+        return true;
+    }
+    fs->memory.refusals++;
+    fs->memory.refused_uid = uid;
+    return false;
+}
+
+uint64_t fs_memory_refusals(const struct fs *fs, uint32_t *ret_last_uid)
+{
+    *ret_last_uid = fs->memory.refused_uid;
+    return fs->memory.refusals;
 }

@@ -2,7 +2,8 @@
  *
  * A user may hold as much of a pool as it leaves free, so the first user gets
  * half, the next a quarter, and so on. The last eighth of a pool is for root
- * and the user that runs keelfs, who have no share. */
+ * and the user that runs keelfs, who have no share. All pools of a CSI driver's
+ * volumes also have one budget together (lib/base/shared_budget.h). */
 #ifndef FS_CORE_SHARES_H
 #define FS_CORE_SHARES_H
 
@@ -15,6 +16,7 @@ enum fs_pool {
     FS_POOL_PAST,    /* open files in .keelfs/at */
     FS_POOL_REMOVED, /* the values of removed and unnamed files */
     FS_POOL_LISTINGS,
+    FS_POOL_REPLAYS, /* of no user; fs/notify/backlog.h limits it */
     FS_POOLS
 };
 
@@ -31,5 +33,8 @@ uint64_t fs_shares_total(const struct fs *fs, enum fs_pool pool);
  * together. */
 bool fs_share_has_room(const struct fs *fs, enum fs_pool pool, uint32_t uid,
                        uint64_t more);
+/* The same, if false means a refusal, which is counted for the log. */
+bool fs_share_admits(struct fs *fs, enum fs_pool pool, uint32_t uid,
+                     uint64_t more);
 
 #endif

@@ -8,6 +8,12 @@
 #include "fs/core/shares.h"
 #include "fs/file/handle.h"
 #include "fs/file/inode_private.h"
+#include "lib/base/shared_budget.h"
+
+/* The other volumes of a driver cannot ask for a count, so with a shared budget
+ * there is one after so many bytes, and after this time. */
+#define RECOUNT_BYTES ((uint64_t)8 << 20)
+#define RECOUNT_NS    INT64_C(1000000000)
 
 /* A block of memory, and a user that keeps it in use. */
 struct block {
@@ -85,11 +91,22 @@ static void count_again(struct fs *fs)
 {
     struct block *blocks;
     const size_t count = list_blocks(fs, &blocks);
+    fs->memory.uncounted_bytes = 0;
     fs_shares_clear(fs, FS_POOL_OPEN);
     for (size_t i = 0; i < count; i++) {
         fs_share_add(fs, FS_POOL_OPEN, blocks[i].uid, (int64_t)blocks[i].size);
     }
     free(blocks);
+}
+
+static void on_recount(struct fs *fs, struct fs_timer *timer)
+{
+    count_again(fs);
+    if (fs_shares_total(fs, FS_POOL_OPEN) > 0) {
+        fs_timer_set(fs, timer, fs->now_ns + RECOUNT_NS);
+    } else {
+        timer->fire = NULL;
+    }
 }
 
 bool fs_memory_take(struct fs *fs, uint32_t uid, uint64_t more)
@@ -99,10 +116,18 @@ bool fs_memory_take(struct fs *fs, uint32_t uid, uint64_t more)
     }
     /* The figures are still 0 for the handles of a handover. */
     if (fs_shares_total(fs, FS_POOL_OPEN) == 0 ||
+        fs->memory.uncounted_bytes >= RECOUNT_BYTES ||
         !fs_share_has_room(fs, FS_POOL_OPEN, uid, more)) {
         count_again(fs);
     }
-    if (!fs_share_has_room(fs, FS_POOL_OPEN, uid, more)) {
+    if (shared_budget_exists()) {
+        fs->memory.uncounted_bytes += more;
+        if (fs->memory.recount.fire == NULL) {
+            fs->memory.recount.fire = on_recount;
+            fs_timer_set(fs, &fs->memory.recount, fs->now_ns + RECOUNT_NS);
+        }
+    }
+    if (!fs_share_admits(fs, FS_POOL_OPEN, uid, more)) {
         return false;
     }
     fs_share_add(fs, FS_POOL_OPEN, uid, (int64_t)more);

@@ -10,6 +10,7 @@
 #include "fs/core/target.h"
 #include "lib/base/must.h"
 #include "lib/base/payload.h"
+#include "lib/base/shared_budget.h"
 
 /* The delay before a removed file's value is fetched. The kernel forgets most
  * removed files sooner, so those need no fetch. */
@@ -36,6 +37,7 @@ static struct fs_node *wanted(struct fs *fs, uint64_t id)
     struct fs_node *n = fs_node_numbered(fs, id);
     return n != NULL && fs_node_is_removed(n) && n->lookups > 0 &&
                    n->last_value == NULL && n->size > 0 &&
+                   shared_budget_fits(n->size) &&
                    fs->last_values_bytes + n->size <=
                        (fs->options.no_open ? fs->views_max : BYTES_MAX)
                ? n
@@ -151,11 +153,10 @@ bool fs_orphan_takes_writes(const struct fs_call *c)
            (c->by_path || !list_is_empty(&c->node->handles));
 }
 
-bool fs_orphan_fits(const struct fs *fs, const struct fs_node *n, uint64_t size)
+bool fs_orphan_fits(struct fs *fs, const struct fs_node *n, uint64_t size)
 {
     return !fs_node_is_removed(n) || size <= n->size ||
-           fs_share_has_room(fs, FS_POOL_REMOVED, n->record.uid,
-                             size - n->size);
+           fs_share_admits(fs, FS_POOL_REMOVED, n->record.uid, size - n->size);
 }
 
 void fs_orphans_stop(struct fs *fs)

@@ -22,8 +22,7 @@ void fs_orphan_read(struct fs_call *c,
 bool fs_orphan_takes_writes(const struct fs_call *c);
 /* Whether the file may have this size. No quota covers the values of removed
  * and unnamed files, so together they are limited to fs->views_max. */
-bool fs_orphan_fits(const struct fs *fs, const struct fs_node *n,
-                    uint64_t size);
+bool fs_orphan_fits(struct fs *fs, const struct fs_node *n, uint64_t size);
 /* fs_orphans_stop() is called when the mount closes, and fs_orphans_free()
  * after its inodes were freed. */
 void fs_orphans_stop(struct fs *fs);

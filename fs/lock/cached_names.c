@@ -10,6 +10,7 @@
 #include "fs/core/attr.h"
 #include "fs/file/pages.h"
 #include "fs/lock/state.h"
+#include "fs/notify/backlog.h"
 #include "fs/notify/replay.h"
 
 /* The interval at which a waiting grant checks the replay queues. Polling is
@@ -71,7 +72,13 @@ static void scan(struct fs *fs, const struct fs_node *directory)
     struct awaited last = {.directory = directory->id};
     for (struct list *at = fs_replay_queue(directory)->prev;
          at != fs_replay_queue(directory); at = at->prev) {
-        const struct fs_op *op = op_at(at);
+        const struct fs_op *op = fs_backlog_op_at(at);
+        if (op == NULL && fs_backlog_is_before(at, s->scanned)) {
+            break;
+        }
+        if (op == NULL) {
+            continue; /* no program has looked its name up */
+        }
         if (op->added <= s->scanned && op->rested == 0) {
             /* Stop here: this replay and all before it in the queue were
              * scanned when the previous lock was granted. A rate-limited replay

@@ -7,6 +7,7 @@
 #include "fs/core/target.h"
 #include "fs/noopen/noopen.h"
 #include "fs/noopen/state.h"
+#include "lib/base/shared_budget.h"
 
 #define CACHE_BYTES_MAX (UINT64_C(64) << 20)
 /* This many values are cached even if they exceed CACHE_BYTES_MAX. */
@@ -40,7 +41,8 @@ static void cache_value(struct fs *fs, struct fs_node *n, struct bytes value)
     struct fs_noopen *s = fs->noopen;
     while (s->values_count == FS_NOOPEN_VALUES_MAX ||
            (s->values_count >= CACHE_COUNT_MIN &&
-            s->values_bytes + value.size > CACHE_BYTES_MAX)) {
+            (s->values_bytes + value.size > CACHE_BYTES_MAX ||
+             !shared_budget_fits(value.size)))) {
         evict_oldest(fs);
     }
     const size_t at =

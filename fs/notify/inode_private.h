@@ -14,10 +14,12 @@ struct fs_notify_part {
     bool refresh_queued; /* an FS_OP_STAT for the inode is queued */
 
     /* The remaining fields are used only for directories. */
-    bool events_lost; /* a notice of lost events is queued in it */
-    struct list ops;  /* the directory's replay queue */
-    struct list busy; /* in fs_replay.busy while `ops` is not empty */
-    int64_t unmarked; /* the revision that deleted its marker */
+    bool events_lost;     /* a notice of lost events is queued in it */
+    uint32_t packed;      /* its records in backlog.c */
+    struct fs_op *marker; /* valid while there are some */
+    struct list ops;      /* the directory's replay queue */
+    struct list busy;     /* in fs_replay.busy while `ops` is not empty */
+    int64_t unmarked;     /* the revision that deleted its marker */
 };
 
 #endif

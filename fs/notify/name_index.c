@@ -2,6 +2,8 @@
 
 #include "fs/notify/name_index.h"
 
+#include "fs/notify/backlog.h"
+
 static uint64_t hash_of(const struct fs_node *in, const char *name)
 {
     return hash_bytes(bytes_of(name), in->id);
@@ -27,12 +29,23 @@ void fs_name_index_add(struct fs_replay *r, struct fs_place *p)
     }
     const char *name = (const char *)p->name.data;
     struct fs_place *oldest = find(r, p->in, name);
+    /* An unpacked replay can be older than those in the index. */
+    if (oldest != NULL && oldest->op->added <= p->op->added) {
+        struct list *at = oldest->same_name.prev;
+        while (container_of(at, struct fs_place, same_name)->op->added >
+               p->op->added) {
+            at = at->prev;
+        }
+        list_insert_before(at->next, &p->same_name);
+        return;
+    }
     if (oldest != NULL) {
         list_insert_before(&oldest->same_name, &p->same_name);
-    } else {
-        p->oldest = true;
-        hmap_insert(&r->names, &p->by_name, hash_of(p->in, name));
+        oldest->oldest = false;
+        hmap_remove(&r->names, &oldest->by_name);
     }
+    p->oldest = true;
+    hmap_insert(&r->names, &p->by_name, hash_of(p->in, name));
 }
 
 void fs_name_index_remove(struct fs_replay *r, struct fs_place *p)
@@ -52,6 +65,9 @@ void fs_name_index_remove(struct fs_replay *r, struct fs_place *p)
 struct fs_place *fs_name_index_first(const struct fs *fs,
                                      const struct fs_target *t)
 {
+    if (fs->replay != NULL) {
+        fs_backlog_unpack_name(fs->replay->fs, t);
+    }
     return fs->replay == NULL || fs->replay->names.count == 0
                ? NULL
                : find(fs->replay, t->parent, (const char *)t->name.data);

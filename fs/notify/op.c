@@ -4,12 +4,16 @@
 
 #include <stdlib.h>
 
+#include "fs/core/shares.h"
 #include "fs/core/target.h"
 #include "lib/base/must.h"
 
 void fs_place_in(struct fs_op *op, struct fs_place *p, struct fs_node *in,
                  struct bytes name)
 {
+    /* A queue can be long, so the name gets no spare capacity. */
+    p->name =
+        (struct buf){.data = xmalloc(name.size + 1), .capacity = name.size + 1};
     buf_append(&p->name, name);
     buf_append_byte(&p->name, 0);
     p->in = fs_node_hold(in);
@@ -190,8 +194,7 @@ void fs_op_free(struct fs *fs, struct fs_op *op)
     fs_place_fini(fs, &op->other);
     fs_node_drop(fs, op->node);
     fs_node_drop(fs, op->other_node);
-    buf_fini(&op->path);
-    buf_fini(&op->other_path);
+    fs_share_add(fs, FS_POOL_REPLAYS, 0, -(int64_t)op->bytes);
     free(op);
 }
 

@@ -3,6 +3,7 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
+#include "fs/notify/backlog.h"
 #include "fs/notify/inode_private.h"
 #include "fs/notify/invalidation.h"
 #include "fs/notify/name_index.h"
@@ -323,6 +324,7 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
         fs_replay_relink(fs, unmoved);
         fs_node_drop(fs, unmoved);
     }
+    fs_backlog_pack(fs);
     fs_call_wake(&fs->replay->execs);
     fs_replay_dispatch(fs);
 }

@@ -2,6 +2,7 @@
 
 #include "fs/notify/pace.h"
 
+#include "fs/notify/backlog.h"
 #include "fs/notify/inode_private.h"
 #include "fs/notify/name_index.h"
 #include "fs/notify/op.h"
@@ -128,12 +129,36 @@ static bool has_its_name(struct fs *fs, const struct fs_op *op)
                         (struct bytes){(const uint8_t *)name.text, name.size}));
 }
 
+static void rest(struct fs_replay *r, struct fs_op *op)
+{
+    op->node->notify->resting = op;
+    op->rested = ++r->pace.rested;
+    list_push(&r->resting, &op->rests);
+}
+
+/* Lets one packed modification rest among the others. */
+static void refill(struct fs *fs)
+{
+    struct fs_op *op;
+    while ((op = fs_backlog_next_resting(fs)) != NULL) {
+        if (op->node->notify->resting == NULL && !fs_node_is_gone(op->node)) {
+            rest(fs->replay, op);
+            return;
+        }
+        fs_op_enter(fs, op);
+    }
+}
+
 static void on_alarm(struct fs *fs, struct fs_timer *timer)
 {
     (void)timer;
     struct fs_replay *r = fs->replay;
     struct fs_op *first;
+    if (list_is_empty(&r->resting)) {
+        refill(fs);
+    }
     while ((first = first_resting(r)) != NULL && may_go(fs, first)) {
+        refill(fs);
         if (has_its_name(fs, first)) {
             awake(fs, first);
         } else {
@@ -228,9 +253,8 @@ bool fs_pace_take(struct fs *fs, struct fs_op *op)
         let_go(fs, op);
         return false;
     }
-    op->node->notify->resting = op;
-    op->rested = ++r->pace.rested;
-    list_push(&r->resting, &op->rests);
+    rest(r, op);
+    fs_backlog_note(fs, op);
     fs_name_index_add(r, &op->place); /* a local call may overtake it */
     r->queued++;
     set_alarm(fs);

@@ -14,11 +14,13 @@
 
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
+#include "fs/notify/backlog.h"
 #include "fs/notify/inode_private.h"
 #include "fs/notify/invalidation.h"
 #include "fs/notify/name_index.h"
 #include "fs/notify/op.h"
 #include "fs/notify/pace.h"
+#include "lib/base/capacity.h"
 #include "lib/base/must.h"
 
 /* How long a replay waits for programs to exit, and how often it checks. */
@@ -62,6 +64,8 @@ void fs_place_leave(struct fs *fs, struct fs_place *p)
     list_remove(&p->turn);
     if (p->in != NULL && list_is_empty(&p->in->notify->ops)) {
         list_remove(&p->in->notify->busy);
+    } else if (p->in != NULL) {
+        fs_backlog_unpack_head(fs, p->in);
     }
 }
 
@@ -113,6 +117,7 @@ void fs_op_enter(struct fs *fs, struct fs_op *op)
         (is_directory(op->node) || is_directory(op->other_node))) {
         list_push(&fs->replay->moves, &op->move);
     }
+    fs_backlog_note(fs, op);
     enter(fs, &op->place);
     if (op->other.in != NULL && op->other.in != op->place.in) {
         enter(fs, &op->other);
@@ -325,9 +330,9 @@ static void start(struct fs *fs, struct fs_helper *h, struct fs_op *op)
         op->place.in->notify->events_lost =
             false; /* later losses need a new notice */
     }
-    name_place(fs, &op->place, &op->path, &op->order.at);
+    name_place(fs, &op->place, &h->path, &op->order.at);
     if (op->other.in != NULL) {
-        name_place(fs, &op->other, &op->other_path, &op->order.other);
+        name_place(fs, &op->other, &h->other_path, &op->order.other);
     }
     op->start_size = op->node != NULL ? op->node->size : 0;
     op->running = true;
@@ -448,10 +453,12 @@ static void note_naming(const struct fs_op *op, struct fs_node *n)
 void fs_replay_add(struct fs *fs, struct fs_op *op)
 {
     struct fs_replay *r = fs->replay;
-    if (op == NULL) {
+    if (op == NULL || fs_backlog_merge(fs, op)) {
         return;
     }
-    if (r->queued >= fs->ops_max) {
+    if (r->queued >= fs->ops_max ||
+        (r->queued >= FS_BACKLOG_MIN && fs_backlog_is_full(fs))) {
+        r->dropped++;
         r->overflowed = true;
         fs_replay_lost(fs, op->place.in);
         fs_replay_lost(fs, op->other.in);
@@ -471,7 +478,8 @@ void fs_replay_add(struct fs *fs, struct fs_op *op)
     }
     fs_op_enter(fs, op);
     r->queued++;
-    r->overflowed = r->overflowed && r->queued > fs->ops_max / 2;
+    r->overflowed = r->overflowed &&
+                    (r->queued > fs->ops_max / 2 || r->queued > FS_BACKLOG_MIN);
     fs_replay_dispatch(fs);
 }
 
@@ -563,6 +571,11 @@ void fs_replay_begin(struct fs *fs, struct fs_crew *crew)
     list_init(&r->busy);
     list_init(&r->moves);
     list_init(&r->execs);
+    list_init(&r->packed_resting);
+    list_init(&r->noted);
+    list_init(&r->markers);
+    r->pack_from = FS_BACKLOG_MIN;
+    r->bytes_max = capacity_memory_bytes() / 8;
     r->retry.fire = on_retry;
     fs_pace_init(r);
     for (size_t i = 0; i < FS_HELPERS; i++) {
@@ -581,7 +594,10 @@ void fs_replay_end(struct fs *fs)
         if (r->helpers[i].op != NULL) {
             r->helpers[i].op->running = false;
         }
+        buf_fini(&r->helpers[i].path);
+        buf_fini(&r->helpers[i].other_path);
     }
+    fs_backlog_clear(fs);
     fs_timer_stop(fs, &r->pace.alarm);
     fs_timer_stop(fs, &r->resume);
     fs_timer_stop(fs, &r->retry);
@@ -625,8 +641,8 @@ bool fs_replay_holds_locks(const struct fs *fs)
 bool fs_replay_will_move(const struct fs_node *in, const struct fs_node *n)
 {
     list_each (at, &in->notify->ops) {
-        const struct fs_op *op = container_of(at, struct fs_place, turn)->op;
-        if (op->other.in != NULL && !op->told &&
+        const struct fs_op *op = fs_backlog_op_at(at);
+        if (op != NULL && op->other.in != NULL && !op->told &&
             (op->node == n || op->other_node == n)) {
             return true;
         }

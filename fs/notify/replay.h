@@ -95,16 +95,17 @@ struct fs_op {
     struct fs_node *node; /* held: what has, or had, the name */
     struct fs_node *other_node; /* what a rename replaces or exchanges */
     uint32_t raises;            /* as in fs_order */
+    uint32_t bytes;             /* that it counts in FS_POOL_REPLAYS */
     int64_t revision;
     /* The size of `node` when a worker took the operation. */
     uint64_t start_size;
     int64_t moved_back_ns; /* when a retry gave the directory its old name */
     int64_t deferred_ns;   /* since when programs delay it; 0: they do not */
     uint64_t added;        /* its number among those of replay->added */
-    struct list move;      /* in replay->moves, if it moves a directory */
+    struct list move; /* in replay->moves, if it moves a directory; otherwise
+                         backlog.c uses it */
     /* It waits for the directory moves up to this `added`; 0 means none. */
     uint64_t after_move;
-    struct buf path, other_path;
     struct fs_order order;
     struct fs_journal_entry journal;
 };
@@ -121,6 +122,7 @@ struct fs_helper {
     struct fs_op *op;   /* what it is doing; NULL: nothing */
     bool watched;       /* the answer to order.looks */
     bool met_lease;     /* a file lease kept it from raising CLOSE_WRITE */
+    struct buf path, other_path; /* which op->order borrows */
 };
 
 struct fs_look;
@@ -159,6 +161,12 @@ struct fs_replay {
     size_t queued;       /* all of them */
     uint64_t added;      /* so far */
     bool overflowed;
+    uint64_t dropped; /* so far */
+    uint64_t bytes_max;
+    /* For backlog.c. */
+    size_t pack_from; /* FS_BACKLOG_MIN outside of tests */
+    struct omap packed;
+    struct list packed_resting, noted, markers;
     bool yields; /* no operation begins, until `resume` */
     struct fs_timer resume;
     struct fs_node *away;  /* FS_AWAY_NAME; held, or NULL until it is needed */
@@ -175,7 +183,7 @@ void fs_replay_begin(struct fs *fs, struct fs_crew *crew);
 /* The crew works no more; what it has not done is not done. */
 void fs_replay_end(struct fs *fs);
 extern const struct fs_node_part fs_notify_part;
-/* The replays in a directory, in order, linked by fs_place.turn. */
+/* The replays in a directory, in order, for fs_backlog_op_at(). */
 struct list *fs_replay_queue(const struct fs_node *directory);
 /* The directory for a link of fs_replay.busy. */
 struct fs_node *fs_replay_directory(struct list *busy);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "fs/core/serialize.h"
+#include "fs/notify/backlog.h"
 #include "fs/notify/inode_private.h"
 #include "fs/notify/op.h"
 #include "lib/base/must.h"
@@ -14,7 +15,8 @@ static int by_order(const void *a, const void *b)
     return x->added < y->added ? -1 : x->added > y->added;
 }
 
-/* Returns all queued and delayed operations, oldest first. */
+/* Returns all queued and delayed operations that are not packed, oldest first.
+ */
 static struct fs_op **all_of(const struct fs_replay *r, size_t *ret_count)
 {
     struct fs_op **all = (struct fs_op **)xcalloc(r->queued + 1, sizeof *all);
@@ -24,13 +26,16 @@ static struct fs_op **all_of(const struct fs_replay *r, size_t *ret_count)
     }
     list_each (d, &r->busy) {
         list_each (at, &fs_replay_directory(d)->notify->ops) {
+            if (fs_backlog_op_at(at) == NULL) {
+                continue;
+            }
             struct fs_place *p = container_of(at, struct fs_place, turn);
             if (p == &p->op->place || list_is_empty(&p->op->place.turn)) {
                 all[count++] = p->op;
             }
         }
     }
-    must(count == r->queued);
+    must(count == r->queued || r->packed.count > 0);
     qsort((void *)all, count, sizeof *all, by_order);
     *ret_count = count;
     return all;
@@ -97,6 +102,11 @@ void fs_ops_touch(struct fs *fs)
     for (size_t i = 0; i < count; i++) {
         fs_op_touch(fs, all[i]);
     }
+    if (fs->replay != NULL) {
+        list_each (at, &fs->replay->markers) {
+            fs_op_touch(fs, container_of(at, struct fs_op, move));
+        }
+    }
     free((void *)all);
 }
 
@@ -143,6 +153,7 @@ void fs_ops_requeue(struct fs_carry *c)
     for (size_t i = 0; i < count; i++) {
         if (fs_replays(c->fs) && reader_ok(&c->from)) {
             requeue(c->fs, all[i]);
+            fs_backlog_pack(c->fs);
         } else {
             fs_op_free(c->fs, all[i]);
         }

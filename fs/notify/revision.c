@@ -19,6 +19,7 @@
 #include "fs/core/local.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
+#include "fs/notify/backlog.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/inode_private.h"
 #include "fs/notify/invalidation.h"
@@ -778,6 +779,7 @@ void fs_revision_take(struct fs_revision *t)
         } else {
             deleted(t, e);
         }
+        fs_backlog_pack(fs);
     }
     for (size_t i = 0; t->moved != NULL && i < t->count; i++) {
         fs_node_drop(fs, t->moved[i]);

@@ -161,7 +161,9 @@ static void on_end(struct kv_watch *watch, enum status why,
 const char *fs_watch_trouble(const struct fs *fs)
 {
     if (fs->replay != NULL && fs->replay->overflowed) {
-        return "the inotify event queue overflowed, and some events were "
+        return "the inotify event queue overflowed (it holds a million "
+               "changes, in an eighth of the memory limit), and some events "
+               "were "
                "dropped; programs that watch this mount should rescan it";
     }
     return fs->feed == NULL || fs->feed->watching ? NULL : fs->feed->trouble;

@@ -14,6 +14,7 @@
 #include "fs/core/local.h"
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
+#include "fs/notify/backlog.h"
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/name_index.h"
 #include "fs/notify/replay.h"
@@ -190,6 +191,7 @@ static void looked(struct fs_call *c)
     }
     const struct fs_found found =
         fs_call_found(c, &c->target, c->txn.result.results);
+    fs_backlog_unpack_name(fs, &c->target);
     /* A queued replay would remove or move whatever is cached by that name. */
     c->uncached = (fs->options.no_open || fs_names_cache_s(fs) > 0) &&
                   (fs_name_index_first(fs, &c->target) != NULL ||

@@ -26,6 +26,7 @@
 #include "fs/file/memory.h"
 #include "fs/file/orphans.h"
 #include "fs/file/pages.h"
+#include "fs/file/shared_fetch.h"
 #include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
@@ -264,7 +265,7 @@ static void ask_for_value(struct fs_call *c)
     /* A value that is cut off at once need not be fetched. */
     range->keys_only = (c->flags & O_TRUNC) != 0 ||
                        fs_open_needs_no_value(c->fs, c->node, c->flags);
-    fs_call_ask_or_fail(c, opened);
+    fs_shared_fetch(c, opened, open_ask);
 }
 
 static void open_ask(struct fs_call *c)

@@ -505,7 +505,7 @@ static void ask_page(struct fs_call *c, struct fs_listing *l)
 
 static void read_on(struct fs_call *c)
 {
-    const struct fs *fs = c->fs;
+    struct fs *fs = c->fs;
     struct fs_listing *l = listing_of(c);
     const struct fs_listing_entry *doubt = fs_listing_doubt(l);
     const size_t known = FS_DOTS + l->entries_count;
@@ -524,6 +524,7 @@ static void read_on(struct fs_call *c)
     if (!l->ended && l->reads_ahead && !full) {
         ask_page(c, l);
     } else if (!l->ended && left == 0) {
+        (void)fs_share_admits(fs, FS_POOL_LISTINGS, l->uid, 0); /* counts it */
         fs_reply_errno(c, ENOMEM);
     } else if (c->flags != 0) {
         ask_attributes(c);

@@ -51,8 +51,8 @@ driver:
   # How long calls on a volume wait while no driver runs. This is longer than the
   # five minutes for which the kubelet may delay the restart of a container.
   keeperTimeout: 6m
-  # For all volumes of a node together. With a memory limit, one pod's unpublished
-  # writes could get the mounts of all pods killed.
+  # For all volumes of a node together. Their open files share half of a memory
+  # limit; the other half must hold their copies of the keys.
   resources:
     requests: {cpu: 10m, memory: 64Mi}
   priorityClassName: system-node-critical

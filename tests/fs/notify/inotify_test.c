@@ -589,6 +589,31 @@ TEST(inotify, a_put_with_another_inode_number_replaces_the_file)
     end();
 }
 
+TEST(inotify, packed_replays_raise_the_same_events)
+{
+    struct stat st;
+    size_t packed = 0;
+    begin("");
+    pause_replays(true);
+    ELSEWHERE(l.fs[0]->replay->pack_from = 0);
+    ELSEWHERE(fake_delete(&l.kv, "/d/old"));
+    ELSEWHERE(fake_put(&l.kv, "/d/a", "1"));
+    ELSEWHERE(fake_move(&l.kv, "/d/a", "/d/b", false, false));
+    ELSEWHERE(fake_put(&l.kv, "/d/s/", ""));
+    ELSEWHERE(fake_delete(&l.kv, "/d/s/"));
+    ELSEWHERE(fake_put(&l.kv, "/d/c", "1"));
+    ELSEWHERE(fake_delete(&l.kv, "/d/c"));
+    EXPECT_INT(stat(live_path(&l, 0, "d/b"), &st), 0);
+    ELSEWHERE(packed = l.fs[0]->replay->packed.count);
+    EXPECT_INT(packed, 5); /* all but the first, and the one of that name */
+    pause_replays(false);
+    EXPECT_EVENTS(&w, "DELETE old\nCREATE a\nOPEN a\nMODIFY a\nCLOSE_WRITE a\n"
+                      "MOVED_FROM a=1\nMOVED_TO b=1\nCREATE s/\nDELETE s/\n"
+                      "CREATE c\nOPEN c\nMODIFY c\nCLOSE_WRITE c\nDELETE c\n");
+    EXPECT_TEXT(live_read(live_path(&l, 0, "d/b")), "1");
+    end();
+}
+
 TEST(inotify, dropped_events_are_announced)
 {
     struct stat st;
