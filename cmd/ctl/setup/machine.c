@@ -12,6 +12,7 @@
 #include "cmd/common/child.h"
 #include "cmd/common/container.h"
 #include "cmd/ctl/session.h"
+#include "lib/base/file.h"
 #include "lib/base/text.h"
 
 #define LOCAL_TIMEOUT_MS 30000
@@ -85,21 +86,18 @@ void machine_delete(const char *dir, const char *name)
 
 void machine_make_directory(const char *path, mode_t mode)
 {
-    char part[PATH_MAX];
-    const size_t size = strlen(path);
+    struct fault why;
     /* Ignore the umask: the service may run as another user. */
     const mode_t mask = umask(0);
-    for (size_t end = 1; end <= size; end++) {
-        if (path[end] != '/' && end < size) {
-            continue;
-        }
-        (void)snprintf(part, sizeof part, "%.*s", (int)end, path);
-        if (mkdir(part, end == size ? mode : 0755) != 0 && errno != EEXIST) {
-            ctl_fail(CTL_ERROR, "cannot create '%s': %s%s", part,
-                     strerror(errno), errno == EACCES ? "; run as root" : "");
-        }
+    enum status st = file_make_parents(path, 0755, &why);
+    if (st == ST_OK && mkdir(path, mode) != 0 && errno != EEXIST) {
+        st = fault_sys(&why, errno, "cannot create '%s'", path);
     }
     (void)umask(mask);
+    if (st != ST_OK) {
+        ctl_fail(CTL_ERROR, "%s%s", why.text,
+                 st == ST_DENIED ? "; run as root" : "");
+    }
 }
 
 bool machine_is_empty(const char *dir)
