@@ -25,7 +25,7 @@ tap.TESTS.clear()  # those of the imported files
 
 PROGRAMS = "systemd-sysv,dbus,iproute2,haproxy,jq,curl"
 NEEDS = ("ip", "nsenter", "unshare")
-UNIT = "[Service]\nRestart=always\nExecStart=%s\n"
+UNIT = "[Service]\nRestart=always\nExecStart=sh /etc/systemd/system/app.sh\n"
 APP = "listen app\n mode http\n bind :8080\n http-request return status 200 content-type text/plain string good\n"
 
 
@@ -37,7 +37,9 @@ def machine_with_app(base):
     install(m)
     say(m, "%s init --tokens 0 >/dev/null && ln -s %s /usr/sbin/" % (KEELFS, KEELFS))
     m.put("/etc/app.cfg", APP)
-    m.put("/root/good/app.service", UNIT % "haproxy -q -f /etc/app.cfg")
+    m.put("/root/good/app.sh", "exec haproxy -q -f /etc/app.cfg\n")
+    for release in ("good", "bad"):
+        m.put("/root/%s/app.service" % release, UNIT)
     return m
 
 
@@ -50,9 +52,9 @@ def the_service_answers_after_each_crashing_release(base):
     for n in range(count):
         if n == count // 2:
             tap.note("From here on, the reload meets systemd's start limit.")
-            say(m, "sed -i -e 's/^reload:.*/reload: systemctl daemon-reload; systemctl restart app/' -e '$a grace: 3s' "
+            say(m, "sed -i -e 's/^reload:.*/reload: systemctl restart app/' -e '$a grace: 3s' "
                    "/etc/keelfs/agent/app.yaml && systemctl restart keelfs-agent@app")
-        m.put("/root/bad/app.service", UNIT % "sh -c 'sleep %s; exit %d'" % ((0, 3, 0.3, 1)[n % 4], n + 1))
+        m.put("/root/bad/app.sh", "sleep %s; exit %d\n" % ((3, 1, 0, 0.3)[n % 4], n + 1))
         say(m, "! keelfs deploy app /root/bad", "stopped; all machines")
         began = time.monotonic()
         eventually(m, "curl -fs localhost:8080 | grep -x good")
@@ -67,7 +69,7 @@ def the_recipe_for_haproxy_works_as_written(base):
     page = pathlib.Path(TOP, "docs/guides/DISCOVERY.md").read_text().split("### haproxy")[1]
     settings, script = map(textwrap.dedent, re.findall(r"(?:^    .*\n)+", page, re.M)[:2])
     eventually(m, "systemctl is-active haproxy")
-    say(m, "systemctl -q enable --now /root/good/app.service; echo '%s' >>/etc/default/haproxy" %
+    say(m, "systemd-run -q sh /root/good/app.sh; echo '%s' >>/etc/default/haproxy" %
         re.search(r"`(EXTRAOPTS.*?)`", page)[1])
     m.put("/etc/keelfs/render/web.env", settings)
     m.put("/etc/haproxy/web.sh", script)
