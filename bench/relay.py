@@ -32,7 +32,12 @@ class Relay:
     def accept(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                client, server = self.listener.accept()[0], socket.create_connection(("127.0.0.1", self.port))
+                client = self.listener.accept()[0]
+                try:
+                    server = socket.create_connection(("127.0.0.1", self.port))
+                except OSError:
+                    client.close()  # the server is down
+                    continue
                 self.clients.put((client.getpeername(), server.getsockname()))
                 for source, target in ((client, server), (server, client)):
                     target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -87,7 +87,7 @@ static void status(struct kv *kv, struct kv_status *ret)
     if (!client_is_native(c)) {
         ret->request_bytes_max = REQUEST_BYTES_MAX;
         ret->value_bytes_max = ret->behind_min = 0;
-        ret->patches = false;
+        ret->patches = ret->edits = false;
     }
 }
 

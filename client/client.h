@@ -129,8 +129,12 @@ void client_ask_progress(struct client *c);
 /* Holds back all events until as many calls with false have followed. */
 void client_hold_events(struct client *c, bool hold);
 /* Stops a write from being sent or retried: it ends with ST_NO_LEADER instead.
- * An attempt that is in flight still gets its response. */
+ * An attempt that is in flight still gets its response, and a write that may
+ * have been applied is still retried with its ID. */
 void client_withdraw(struct kv_call *call);
+/* From now on, writes get IDs where the cluster supports them, and are retried
+ * if their response is lost. The store keeps a receipt for each such client. */
+void client_retry_writes(struct client *c);
 /* No watch, old or new, gets events until client_release_watches(). */
 void client_suspend_watches(struct client *c);
 /* Suspended watches resume where they were.  Unless compact_revision is not 0:

@@ -41,6 +41,8 @@ struct client_request {
     bool is_withdrawn; /* not to be sent any more */
     bool is_newest;    /* its answer is of the present */
     unsigned attempts;
+    struct kv_open_write identified; /* open if the write has an ID */
+    size_t sent_size;
     int64_t sent_ns;
     int64_t seen; /* client.seen when it was sent */
     struct buf reply;
@@ -91,6 +93,7 @@ struct client {
     struct list waiting, sent; /* of client_request.link */
     struct list ended;         /* their `done` comes at the end of the turn */
     struct list writes;        /* of write_link, the oldest first */
+    struct kv_writer writer;   /* unused before client_retry_writes() */
     struct heap deadlines;
     struct loop_timer *deadline_timer, *again_timer;
     int64_t again_ns; /* when that fires; 0: it is not set */
@@ -164,6 +167,8 @@ void member_begin(struct client *c);
 void member_suspect(struct client *c);
 /* Replaces the connection, even if there is only one endpoint. */
 void member_renew(struct client *c);
+/* Requests the status now, unless that is in progress. */
+void member_refresh(struct client *c);
 /* Leaves an endpoint that is not accepted yet, and does not respond. */
 void member_give_up(struct client *c);
 
@@ -208,12 +213,27 @@ void request_replied(struct client_request *r);
 void requests_resume(struct client *c); /* those that wait */
 /* Cancels the calls in flight that are safe to retry, and queues them. */
 void requests_recall(struct client *c);
+/* Likewise, but only the writes with IDs. */
+void requests_recall_writes(struct client *c);
 /* Ends the requests that wait with the client's refusal. */
 void requests_refuse(struct client *c);
 bool requests_deliver(struct client *c);
 void requests_stop(struct client *c);
 void requests_cancel(struct client *c, struct kv_call *kv);
 void requests_expire(void *client);
+
+/* --- write_ids.c --- */
+static inline bool request_has_id(const struct client_request *r)
+{
+    return r->identified.number != 0;
+}
+/* Whether the member in use takes this client's write IDs. */
+bool write_ids_work(const struct client *c);
+/* Called before each attempt of a transaction that writes. Returns false if it
+ * must not be sent to this member. */
+bool write_id_prepare(struct client_request *r);
+/* Whether the store has refused just the ID, and another attempt may work. */
+bool write_id_was_refused(struct client_request *r, enum status st);
 
 /* --- ops.c: what is asked in one step --- */
 void client_range(struct kv *kv, struct kv_range *range);

@@ -66,7 +66,10 @@ void client_lease(struct kv *kv, struct kv_lease *lease)
     struct client_request *r = request_new(c, &lease->call);
     lease->result = (struct kv_lease_result){0};
     r->step = &steps[lease->op];
-    r->is_once = lease->op == KV_LEASE_GRANT;
+    /* A mount's write may need a new lease. If a retry grants a second one, the
+     * first expires without keys. */
+    r->is_once =
+        lease->op == KV_LEASE_GRANT && (lease->id != 0 || !write_ids_work(c));
     r->is_write = r->is_revoke = lease->op == KV_LEASE_REVOKE;
     r->is_keepalive = lease->op == KV_LEASE_KEEPALIVE;
     request_go(r);

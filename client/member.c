@@ -50,6 +50,13 @@ void member_renew(struct client *c)
     }
 }
 
+void member_refresh(struct client *c)
+{
+    if (c->channel.state == CHANNEL_READY && c->probe.call.client == NULL) {
+        set_timer(c, 0);
+    }
+}
+
 void member_give_up(struct client *c)
 {
     static const char why[] = "the member does not respond";
@@ -66,6 +73,7 @@ static void poll_done(struct client *c)
     if (c->channel.state != CHANNEL_GREETING) {
         return;
     }
+    requests_recall_writes(c); /* from the members that were left */
     channel_accept(&c->channel);
     scouts_end(c);
     reach_accepted(c);

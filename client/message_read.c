@@ -624,6 +624,9 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
         case EXTENSION_VALUE_MAX:
             ret->facts.value_bytes_max = f.value;
             break;
+        case EXTENSION_EDIT:
+            ret->facts.edits = f.value != 0;
+            break;
         case EXTENSION_PATCH:
             ret->facts.patches = f.value != 0;
             break;

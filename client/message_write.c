@@ -113,11 +113,12 @@ static void write_op(struct buf *to, uint32_t field, const struct kv_op *op,
         break;
     }
     case KV_OP_PUT:
-        if (op->put.keep_lease && plain) {
+        if (op->put.keep_lease && plain && op->put.edit.size == 0) {
             write_keeping_put(to, &op->put);
         } else {
-            inside = wire_begin(to, 2);
+            inside = wire_begin(to, op->put.edit.size > 0 ? EXTENSION_EDIT : 2);
             write_put(to, &op->put, op->put.ignore_lease);
+            wire_add_bytes(to, EXTENSION_EDIT, op->put.edit);
             wire_add_number(to, EXTENSION_KEEP_LEASE, op->put.keep_lease);
             wire_end(to, inside);
         }

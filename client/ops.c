@@ -68,6 +68,7 @@ static void write_txn(struct client_request *r, struct buf *to)
     wire_add_number(to, EXTENSION_LEASE_HOLDER, txn_of(r)->holder);
     wire_add_number(to, EXTENSION_PROBE_BYTES, txn_of(r)->probe_bytes);
     forecast_request(r->client, to);
+    extension_add_write_id(to, &txn_of(r)->id);
 }
 
 static enum status read_txn(struct client_request *r)

@@ -13,6 +13,8 @@
 
 #define AGAIN_MS     25 /* the pause before a repetition on the same member */
 #define AGAIN_MS_MAX 400
+/* A larger request may itself be what makes a member seem to hang. */
+#define QUICK_SIZE ((size_t)64 << 10)
 
 static void set_deadline_timer(struct client *c)
 {
@@ -61,6 +63,7 @@ void request_end(struct client_request *r, enum status st)
     if (r->is_write) {
         forecast_note_write(c, st);
     }
+    kv_writer_end(&c->writer, &r->identified, st);
     heap_remove(&c->deadlines, &r->expires);
     list_remove(&r->link);
     list_push(&c->ended, &r->link);
@@ -93,7 +96,9 @@ static void send_now(struct client_request *r)
     struct client *c = r->client;
     const int64_t left_ms = (r->expires.at - loop_now_ns()) / NS_PER_MS;
     r->conn = c->channel.conn;
-    r->seen = c->seen;
+    if (!request_has_id(r) || !r->tried) {
+        r->seen = c->seen;
+    }
     r->call.on_message = reply_came;
     r->call.on_end = call_ended;
     buf_clear(&r->reply);
@@ -106,10 +111,14 @@ static void send_now(struct client_request *r)
     channel_start_as(&c->channel, &r->call, r->step->path,
                      left_ms > 0 ? left_ms : 1,
                      c->facts.plain ? BYTES_NONE : r->kv->author);
-    r->step->write(r, grpc_client_begin_message(&r->call));
+    struct buf *message = grpc_client_begin_message(&r->call);
+    r->step->write(r, message);
+    r->sent_size = message->size;
     grpc_client_end_message(&r->call);
     grpc_client_half_close(&r->call);
 }
+
+static void repeat(struct client_request *r);
 
 void request_go(struct client_request *r)
 {
@@ -122,9 +131,14 @@ void request_go(struct client_request *r)
     } else if (r->is_keepalive) {
         stall_watch(r);
         keepalive_send(r);
-    } else {
+    } else if (!r->is_write || !r->is_once || write_id_prepare(r)) {
         stall_watch(r);
         send_now(r);
+    } else if (r->tried) {
+        repeat(r); /* on a member that takes its ID */
+        member_suspect(c);
+    } else {
+        request_end(r, ST_OLD_MEMBER);
     }
 }
 
@@ -170,7 +184,11 @@ static void repeat(struct client_request *r)
 {
     struct client *c = r->client;
     r->attempts++;
-    list_remove(&r->write_link);
+    if (request_has_id(r) && r->tried) {
+        r->is_withdrawn = false; /* and events keep waiting for its response */
+    } else {
+        list_remove(&r->write_link);
+    }
     list_remove(&r->link);
     list_push(&c->waiting, &r->link);
     if (channel_is_ready(&c->channel)) {
@@ -192,7 +210,9 @@ void request_failed(struct client_request *r, const struct grpc_outcome *how)
     const bool old = r->client->credentials.user != NULL && how->answered &&
                      credentials_are_old(how->code, how->text);
     const bool undone =
-        how->unprocessed || old || (how->answered && st == ST_NO_LEADER);
+        how->unprocessed || old ||
+        (how->answered && (st == ST_NO_LEADER || write_id_was_refused(r, st)));
+    const bool is_retry = request_has_id(r) && r->tried;
     r->tried |= !undone;
     if (st == ST_USER_EMPTY && !old) {
         reach_refused(r->client, CLIENT_REFUSED_LOGIN, st, how->text);
@@ -203,7 +223,7 @@ void request_failed(struct client_request *r, const struct grpc_outcome *how)
     if (old && r->conn == r->client->channel.conn) {
         member_renew(r->client);
     }
-    if (undone || (unavailable && !r->is_once)) {
+    if (undone || (unavailable && (!r->is_once || request_has_id(r)))) {
         repeat(r);
         return;
     }
@@ -212,8 +232,10 @@ void request_failed(struct client_request *r, const struct grpc_outcome *how)
         return;
     }
     /* What became of a write is not known when its answer was lost, nor when a
-     * server gave it up half-way. */
-    if (r->is_once && (!how->answered || unavailable)) {
+     * server gave it up half-way. The refusal of a retry says nothing about
+     * earlier attempts, unless they must fail alike. */
+    if ((r->is_once && (!how->answered || unavailable)) ||
+        (is_retry && st != ST_LEASE_NOT_FOUND)) {
         st = ST_TIMEOUT;
     }
     request_end(r, st);
@@ -225,6 +247,20 @@ static void take_back(struct client_request *r)
 {
     grpc_client_cancel(&r->call);
     client_mark(r->client);
+}
+
+void requests_recall_writes(struct client *c)
+{
+    list_each_safe (link, &c->sent) {
+        struct client_request *r =
+            container_of(link, struct client_request, link);
+        if (request_has_id(r) && r->call.client != NULL &&
+            (!r->tried || r->sent_size <= QUICK_SIZE)) {
+            take_back(r);
+            r->tried = true;
+            repeat(r);
+        }
+    }
 }
 
 void requests_recall(struct client *c)
@@ -240,12 +276,12 @@ void requests_recall(struct client *c)
     }
 }
 
-/* A revocation that was tried may have succeeded, and a lease outlasts a short
+/* A write that was tried may have succeeded, and a lease outlasts a short
  * refusal: both are retried until their deadline. */
 static bool is_refused(const struct client_request *r)
 {
     return r->client->refusal != ST_OK && r->call.client == NULL &&
-           !r->is_keepalive && !(r->is_revoke && r->tried);
+           !r->is_keepalive && !(r->is_write && r->tried);
 }
 
 void requests_refuse(struct client *c)
@@ -315,7 +351,7 @@ void requests_cancel(struct client *c, struct kv_call *kv)
 void client_withdraw(struct kv_call *call)
 {
     struct client_request *r = call->state;
-    r->is_withdrawn = r->is_once; /* then it waits only if nothing was done */
+    r->is_withdrawn = r->is_once && !r->tried;
 }
 
 bool requests_deliver(struct client *c)

@@ -340,7 +340,8 @@ static bool may_have_made(const struct client_request *write,
  * member, the response may never come, so the write is given up soon. */
 static bool wait_for(struct client_request *write)
 {
-    if (write->conn != write->client->channel.conn) {
+    if (write->conn != write->client->channel.conn &&
+        write->call.client != NULL) {
         request_limit(write, ABANDONED_MS);
     }
     return true;

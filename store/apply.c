@@ -9,11 +9,13 @@
 #include "store/hash/hash_compacted.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
+#include "store/mvcc/edit.h"
 #include "store/mvcc/file_numbers.h"
 #include "store/mvcc/link_cost.h"
 #include "store/mvcc/links.h"
 #include "store/mvcc/steps.h"
 #include "store/quota/quota.h"
+#include "store/receipts.h"
 
 /* Sets *ret_outcome if the limit on linked files or a quota refuses the
  * transaction. */
@@ -38,7 +40,7 @@ static enum status apply_txn(struct store *s, const struct command *c,
                              struct fault *reterr)
 {
     ret->status = check_txn(&c->txn);
-    if (ret->status != ST_OK) {
+    if (ret->status != ST_OK || receipts_answer(s, c, ret)) {
         return ST_OK;
     }
     const bool is_guarded = store_format(s) >= STORE_GUARDS_FORMAT;
@@ -53,7 +55,10 @@ static enum status apply_txn(struct store *s, const struct command *c,
     }
     struct path path = {0};
     st = st == ST_OK ? txn_decide(s, txn, scratch, &path, reterr) : st;
-    if (st != ST_OK) {
+    if (st == ST_OK) {
+        st = edit_resolve(s, scratch, &txn, &path, &ret->status, reterr);
+    }
+    if (st != ST_OK || ret->status != ST_OK) {
         return st;
     }
     bool broken = false;
@@ -87,6 +92,7 @@ static enum status apply_txn(struct store *s, const struct command *c,
     if (a.sub > 0) {
         s->state.numbers.revision = a.revision;
     }
+    receipts_add(s, c, &s->outcome_txn);
     ret->txn = a.is_cut ? NULL : &s->outcome_txn;
     return ST_OK;
 }
@@ -275,7 +281,9 @@ enum status store_apply_step(struct store *s, uint64_t index, uint64_t term,
     n->index = index;
     n->term = term;
     s->dirty = true;
-    ret->header.revision = n->revision;
+    if (ret->header.revision == 0) { /* a repetition has that of its receipt */
+        ret->header.revision = n->revision;
+    }
     return ST_OK;
 }
 

@@ -18,9 +18,12 @@
 #define FORMAT_AUTH    2
 #define FORMAT_ALONG   3 /* of kv_move.along */
 
+/* The type of a COMMAND_TXN that begins with a write ID. */
+#define TYPE_TXN_WITH_ID 24
+
 /* --- writing --- */
 
-static void write_head(struct buf *to, unsigned format, enum command_type type,
+static void write_head(struct buf *to, unsigned format, unsigned type,
                        const struct store_stamp *stamp)
 {
     write_u8(to, format > stamp->format ? (uint8_t)format : stamp->format);
@@ -91,7 +94,7 @@ static void write_put(struct buf *to, struct bytes *last,
     write_u8(to, (uint8_t)(bit(p->prev_kv, 0) | bit(p->ignore_value, 1) |
                            bit(p->ignore_lease, 2) | bit(p->keep_lease, 3) |
                            bit(p->set_attrs, 4) | bit(p->splice != NULL, 5) |
-                           bit(is_patch, 6)));
+                           bit(is_patch, 6) | bit(p->edit.size > 0, 7)));
     write_svarint(to, p->lease);
     if (p->set_attrs) {
         write_sized(to, p->attrs);
@@ -108,6 +111,9 @@ static void write_put(struct buf *to, struct bytes *last,
     if (is_patch) {
         write_u8(to, p->splice->sets_times_sum);
         write_sized(to, p->splice->ranges);
+    }
+    if (p->edit.size > 0) {
+        write_sized(to, p->edit);
     }
 }
 
@@ -181,7 +187,8 @@ static unsigned format_of_op(const struct kv_op *op)
 {
     switch (op->type) {
     case KV_OP_PUT:
-        return op->put.splice == NULL            ? COMMAND_FORMAT
+        return op->put.edit.size > 0             ? STORE_EDITS_FORMAT
+               : op->put.splice == NULL          ? COMMAND_FORMAT
                : op->put.splice->ranges.size > 0 ? STORE_PATCH_FORMAT
                                                  : FORMAT_PIECES;
     case KV_OP_MOVE:
@@ -218,8 +225,13 @@ unsigned store_txn_format(const struct kv_txn_spec *txn)
 void store_encode_txn(const struct store_stamp *stamp,
                       const struct kv_txn_spec *txn, struct buf *to)
 {
+    const bool has_id = stamp->id.writer != 0;
     const unsigned format = store_txn_format(txn);
-    write_head(to, format, COMMAND_TXN, stamp);
+    write_head(to, format, has_id ? TYPE_TXN_WITH_ID : COMMAND_TXN, stamp);
+    if (has_id) {
+        must(stamp->format >= STORE_EDITS_FORMAT);
+        kv_write_id_write(&stamp->id, to);
+    }
     struct bytes last = BYTES_NONE;
     const bool shortens =
         format >= FORMAT_APPENDS || stamp->format >= FORMAT_APPENDS;
@@ -459,9 +471,10 @@ static void read_put(struct decoding *d, struct kv_put *p)
 {
     p->key = read_key(d);
     p->value = read_sized(&d->r);
-    const unsigned flags = read_flags(d, d->format >= STORE_PATCH_FORMAT ? 7
-                                         : d->format >= FORMAT_PIECES    ? 6
-                                                                         : 5);
+    const unsigned flags = read_flags(d, d->format >= STORE_EDITS_FORMAT   ? 8
+                                         : d->format >= STORE_PATCH_FORMAT ? 7
+                                         : d->format >= FORMAT_PIECES      ? 6
+                                                                           : 5);
     p->prev_kv = (flags & 1) != 0;
     p->ignore_value = (flags & 2) != 0;
     p->ignore_lease = (flags & 4) != 0;
@@ -473,6 +486,10 @@ static void read_put(struct decoding *d, struct kv_put *p)
     }
     if ((flags & 32) != 0) {
         p->splice = read_splice(d, (flags & 64) != 0);
+    }
+    if ((flags & 128) != 0) {
+        p->edit = read_sized(&d->r);
+        d->odd = d->odd || p->edit.size == 0;
     }
     d->odd =
         d->odd || (p->splice != NULL ? p->ignore_value : (flags & 64) != 0);
@@ -726,6 +743,10 @@ static bool read_head(struct decoding *d, struct command *c, uint8_t *ret_type)
     c->stamp.time_ns = read_svarint(&d->r);
     c->stamp.ticket = read_varint(&d->r);
     c->stamp.member = read_varint(&d->r);
+    if (*ret_type == TYPE_TXN_WITH_ID && d->format >= STORE_EDITS_FORMAT) {
+        *ret_type = COMMAND_TXN;
+        c->stamp.id = kv_write_id_read(&d->r);
+    }
     const bool known =
         c->format >= COMMAND_FORMAT && c->format <= STORE_FORMAT_MAX;
     if (c->by != COMMAND_BY_NOBODY && c->format < FORMAT_AUTH) {

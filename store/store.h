@@ -102,6 +102,7 @@ struct store_stamp {
     uint64_t member; /* who proposed */
     uint8_t format;  /* the command is written in this format, or in a later
                         one if its contents need that */
+    struct kv_write_id id; /* of a transaction, if it has one */
 };
 /* Of any of these commands; false: it is none. */
 bool store_read_stamp(struct bytes command, struct store_stamp *ret);
@@ -131,6 +132,7 @@ struct store_splice {
     bool sets_times_sum; /* with ranges: see kv_put.ranges */
 };
 #define STORE_PATCH_FORMAT 5
+#define STORE_EDITS_FORMAT 6 /* of kv_put.edit and of write IDs */
 /* Values from here on are worth it. */
 #define STORE_LARGE_MIN ((size_t)64 << 10)
 /* One entry brings at most so much of what is staged. */

@@ -242,7 +242,10 @@ static void run_txn(struct api_call *c, struct bytes message, bool large)
         api_fail(c, e);
         return;
     }
-    const enum status refusal = large ? take_append(c) : ST_OK;
+    const enum status refusal = !extension_read_write_id(message, &c->txn.id)
+                                    ? ST_INVALID
+                                : large ? take_append(c)
+                                        : ST_OK;
     if (refusal != ST_OK) {
         api_fail_status(c, refusal);
         return;

@@ -120,6 +120,7 @@ void api_status_rpc(struct api_call *c, struct bytes message)
         wire_add_number(b, EXTENSION_VALUE_MAX, s.kv.value_bytes_max);
         wire_add_number(b, EXTENSION_BEHIND_MIN, s.kv.behind_min);
         wire_add_number(b, EXTENSION_PATCH, s.kv.patches);
+        wire_add_number(b, EXTENSION_EDIT, s.kv.edits);
         wire_add_number(b, EXTENSION_QUOTA,
                         s.kv.quotas == KV_QUOTAS_SOME ? KV_QUOTAS_SOME
                                                       : KV_QUOTAS_NONE_YET);

@@ -1,5 +1,5 @@
 // Restores a key with its mode, owner and kind, and with any parent directories that were deleted,
-// in one transaction.  The rules are those of cmd/ctl/commands/revert.c; the record's format is in fs/core/attr_record.h.
+// in one transaction.  The rules are those of cmd/ctl/commands/revert.c; the record's format is in lib/kv/attr_record.h.
 import { DENIED, call, facts, unchanged } from "./api.js";
 import { encode, nameOf } from "./bytes.js";
 import { GID, MODE, NUMBER, UID, fieldsFor, fieldsOf, recordOf } from "./file.js";

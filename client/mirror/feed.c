@@ -25,12 +25,11 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/kv/locks.h"
 
-#define PAGE_KEYS_MIN    16
-#define PAGE_KEYS_MAX    4096
-#define PAGE_BYTES       (UINT64_C(2) << 20)
-#define RETRY_MS         300
-#define RETRY_MAX_MS     1200
-#define REUSED_BYTES_MAX (UINT64_C(64) << 10)
+#define PAGE_KEYS_MIN 16
+#define PAGE_KEYS_MAX 4096
+#define PAGE_BYTES    (UINT64_C(2) << 20)
+#define RETRY_MS      300
+#define RETRY_MAX_MS  1200
 
 static const uint8_t zero[1];
 
@@ -159,10 +158,12 @@ static void keep_written(struct mirror *m, const struct kv_txn_spec *sent)
 }
 
 /* Like mirror_put(), for this mirror's own write to a native member. If that
- * has only moved a small value or changed its attributes, it stays cached. */
-static struct kv_event put_own(struct mirror *m, const struct kv_event *e,
-                               int64_t now_ns)
+ * has only edited a value, moved a small one or changed its attributes, it
+ * stays cached. */
+static struct kv_event put_own(const struct mirror_request *own,
+                               const struct kv_event *e, int64_t now_ns)
 {
+    struct mirror *m = own->mirror;
     const struct kv_item *item = &e->item;
     const struct mirror_entry *old =
         e->attrs_only            ? mirror_find(&m->keys, item->key)
@@ -172,9 +173,9 @@ static struct kv_event put_own(struct mirror *m, const struct kv_event *e,
         old != NULL && old->value != NULL && mirror_has_value(old) &&
                 old->mod_revision < item->mod_revision &&
                 old->size == item->value_size && old->sum == item->value_sum &&
-                old->size <= REUSED_BYTES_MAX
+                old->size <= MIRROR_REUSED_BYTES_MAX
             ? payload_hold(old->value)
-            : NULL;
+            : mirror_edited_value(own, item);
     const struct kv_event applied = mirror_put(m, item, NULL, now_ns);
     if (value != NULL) {
         mirror_keep_value(&m->keys, mirror_find(&m->keys, item->key),
@@ -311,7 +312,7 @@ static void apply_revision(struct mirror *m, const struct kv_event *events,
                                        exists != NULL &&
                                        mirror_has_value(exists);
             *to = own != NULL && m->is_native
-                      ? put_own(m, &e, now_ns)
+                      ? put_own(own, &e, now_ns)
                       : mirror_put(m, &e.item, c, now_ns);
             if (stays_current) {
                 exists->value_base = 0;

@@ -130,7 +130,7 @@ static void status(struct kv *kv, struct kv_status *ret)
     ret->denied = loop_now_ns() < m->denied_until_ns;
     if (!m->is_native) {
         ret->value_bytes_max = ret->behind_min = 0;
-        ret->patches = false;
+        ret->patches = ret->edits = false;
     }
     ret->keys_count = m->keys.entries.count;
     if (m->gate != NULL) {
@@ -187,6 +187,7 @@ struct mirror *mirror_new(struct loop *l, struct kv *remote,
     m->wants_locks = keys_contain(&options->keys[0], KV_LOCKS_PREFIX);
     if (m->options.client != NULL) {
         client_on_gap(m->options.client, mirror_on_gap, m);
+        client_retry_writes(m->options.client);
         loop_timer_at(m->refresh_timer, loop_now_ns() + MIRROR_REFRESH_NS);
     }
     mirror_feed_begin(m);

@@ -5,6 +5,7 @@
 
 #include "client/message.h"
 #include "lib/base/hash/crc32c.h"
+#include "lib/kv/edit.h"
 #include "lib/kv/patch.h"
 
 static bool compares_revision(const struct kv_txn_spec *spec,
@@ -29,7 +30,8 @@ bool mirror_lacks_support(const struct mirror *m,
     if (put != NULL && put->ranges.size > 0) {
         kv_status(m->remote, &status);
     }
-    return put != NULL && (!m->is_native || !status.patches);
+    return (put != NULL || kv_txn_edit(spec) != NULL) &&
+           (!m->is_native || !status.patches);
 }
 
 struct kv_txn_spec mirror_shorten(struct mirror_request *req)
@@ -45,7 +47,7 @@ struct kv_txn_spec mirror_shorten(struct mirror_request *req)
     struct kv_status status;
     struct kv_patch patch = {0};
     kv_status(m->remote, &status);
-    if (!status.patches || put->behind != 0 ||
+    if (!status.patches || put->behind != 0 || put->edit.size > 0 ||
         put->value.size < status.behind_min || e == NULL ||
         !compares_revision(&spec, e) || !mirror_has_value(e) ||
         !kv_patch_find(payload_bytes(e->value), put->value, &patch)) {
@@ -60,6 +62,35 @@ struct kv_txn_spec mirror_shorten(struct mirror_request *req)
     spec.success = ops;
     kv_patch_fini(&patch);
     return spec;
+}
+
+struct payload *mirror_edited_value(const struct mirror_request *req,
+                                    const struct kv_item *item)
+{
+    const struct kv_put *put =
+        req->call != NULL ? kv_txn_edit(&req->plan.sent) : NULL;
+    if (put == NULL || put->ignore_value || !bytes_equal(put->key, item->key)) {
+        return NULL;
+    }
+    const struct mirror_entry *e = mirror_find(&req->mirror->keys, item->key);
+    struct kv_edit edit;
+    struct kv_patch patch = {0};
+    struct buf value = {0};
+    /* A large value is not copied for each append: a read fetches the rest. */
+    if (e != NULL && mirror_has_value(e) && kv_edit_read(put->edit, &edit) &&
+        kv_edit_patch(&edit, e->size, put->value, &patch) == ST_OK &&
+        (patch.kept < e->size || e->size <= MIRROR_REUSED_BYTES_MAX)) {
+        kv_patch_apply(buf_bytes(&patch.ranges), payload_bytes(e->value),
+                       buf_bytes(&patch.fresh), &value);
+    }
+    struct payload *result =
+        value.size > 0 && value.size == item->value_size &&
+                crc32c(0, buf_bytes(&value)) == item->value_sum
+            ? payload_take(&value)
+            : NULL;
+    kv_patch_fini(&patch);
+    buf_fini(&value);
+    return result;
 }
 
 void mirror_keep_patched(struct mirror_keys *k, struct mirror_entry *e,

@@ -214,6 +214,7 @@ void mirror_forward_txn(struct mirror_request *req)
         .call = {.done = forward_txn_done, .timeout_ms = mirror_left_ms(req)},
         .is_probe = txn_of(req)->is_probe,
         .probe_bytes = txn_of(req)->probe_bytes,
+        .id = txn_of(req)->id,
         .spec = txn_of(req)->spec};
     req->stage = REQUEST_SENT;
     kv_txn(req->mirror->remote, &req->inner.txn);

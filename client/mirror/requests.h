@@ -6,6 +6,8 @@
 #include "client/mirror/internal.h"
 
 #define TICK_MS 200 /* interval for checking deadlines */
+/* Values up to this size are copied to stay cached after a write. */
+#define MIRROR_REUSED_BYTES_MAX (UINT64_C(64) << 10)
 
 static inline struct kv_range *range_of(const struct mirror_request *req)
 {
@@ -38,6 +40,10 @@ void mirror_on_time(void *arg);
 /* Returns the planned transaction. A large value in its first put is replaced
  * by a patch if the key's current value is cached. */
 struct kv_txn_spec mirror_shorten(struct mirror_request *req);
+/* Returns the value that the request's edit has given the item, or NULL if that
+ * is not known. Call it before the item is applied to the copy. */
+struct payload *mirror_edited_value(const struct mirror_request *req,
+                                    const struct kv_item *item);
 /* Applies the committed patch to the entry's outdated value, if it has one. */
 void mirror_keep_patched(struct mirror_keys *k, struct mirror_entry *e,
                          const struct kv_put *put);

@@ -33,6 +33,10 @@ void mirror_write_done(struct kv_call *call)
         st == ST_NO_LEADER && req->epoch != req->mirror->epoch;
     const bool is_missed =
         taken && changed && call->header.revision <= req->mirror->revision;
+    if (req->call != NULL) {
+        txn_of(req)->id = req->inner.txn.id;
+        txn_of(req)->is_committed = taken;
+    }
     if (st != ST_OK || is_missed) {
         mirror_leases_reset(req->mirror); /* client-C12 */
     }

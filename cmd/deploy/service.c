@@ -12,7 +12,7 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/ctl/tls.h"
-#include "fs/core/attr_record.h"
+#include "lib/kv/attr_record.h"
 #include "lib/kv/prefix.h"
 
 #define TIMEOUT_MS_MIN     10000

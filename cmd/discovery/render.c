@@ -16,10 +16,10 @@
 #include "cmd/discovery/follower.h"
 #include "cmd/discovery/target.h"
 #include "cmd/discovery/template.h"
-#include "fs/core/attr_record.h"
 #include "lib/base/file.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
+#include "lib/kv/attr_record.h"
 #include "lib/kv/prefix.h"
 
 /* A burst ends after a pause, or when it has lasted too long. */

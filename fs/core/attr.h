@@ -18,11 +18,6 @@ double fs_attr_cache_s(const struct fs *fs, const struct fs_node *n);
 void fs_attr_of(const struct fs *fs, const struct fs_node *n, struct stat *ret);
 /* What is given there takes the place of what *attr says. */
 void fs_attr_give(struct stat *attr, const struct fs_record *r);
-/* A program's bits that end when somebody changes it, or its owner does. */
-static inline uint32_t fs_mode_unprivileged(uint32_t mode)
-{
-    return mode & ~(uint32_t)(S_ISUID | ((mode & S_IXGRP) != 0 ? S_ISGID : 0));
-}
 void fs_attr_set_size(struct stat *attr, uint64_t size);
 /* In place of a thread ID: a replay, which no program's open follows. */
 #define FS_WORKER_THREAD UINT32_MAX

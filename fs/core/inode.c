@@ -11,7 +11,6 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "fs/core/attr_record.h"
 #include "fs/core/links.h"
 #include "fs/core/local.h"
 #include "fs/core/path.h"
@@ -23,6 +22,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/sha256.h"
 #include "lib/base/must.h"
+#include "lib/kv/attr_record.h"
 #include "lib/kv/locks.h"
 #include "lib/kv/skew.h"
 

@@ -27,9 +27,9 @@
 #ifndef FS_CORE_INODE_H
 #define FS_CORE_INODE_H
 
-#include "fs/core/attr_record.h"
 #include "fs/core/internal.h"
 #include "fs/core/journal.h"
+#include "lib/kv/attr_record.h"
 
 /* The last node numbers are those below .keelfs (fs/control/vnode.h): of the
  * directory and its files, before them of leases/, and of at/ and log/. */

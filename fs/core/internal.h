@@ -267,8 +267,9 @@ struct fs {
     struct list calls;      /* parked */
     struct list calls_idle; /* for reuse */
     size_t calls_count, calls_max;
-    size_t requests_sent;   /* fs/core/request.h */
-    uint64_t requests_read; /* from the kernel, by this process */
+    size_t requests_sent;    /* fs/core/request.h */
+    struct kv_writer writer; /* of a member's own mount */
+    uint64_t requests_read;  /* from the kernel, by this process */
     struct heap timers;
     struct fs_opened opened;       /* all that is, by number */
     struct list handles, listings; /* open ones */

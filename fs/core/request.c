@@ -3,7 +3,9 @@
 #include "fs/core/request.h"
 
 #include "fs/core/access/users.h"
+#include "fs/core/inode.h"
 #include "fs/core/quorum.h"
+#include "lib/kv/edit.h"
 
 /* Short enough to renew a lock session in time after a disconnection. */
 #define BACKOFF_MAX_NS INT64_C(500000000)
@@ -93,6 +95,7 @@ static void on_response(struct kv_call *call)
     const enum status st = call->status;
     r->sent = false;
     fs->requests_sent--;
+    kv_writer_end(&fs->writer, &r->identified, st);
     if (fs->stopping) {
         if (r->ops->abandoned != NULL) {
             r->ops->abandoned(r);
@@ -126,6 +129,7 @@ void fs_request_prepare(struct fs_request *r, enum fs_request_type type)
     must(!r->sent);
     memset(r, 0, offsetof(struct fs_request, type));
     r->type = type;
+    r->has_edit = false;
     r->call.done = on_response;
     r->guard.state = FS_GUARD_NONE;
 }
@@ -151,6 +155,32 @@ bool fs_request_may_write(const struct fs_request *r)
             has_writes(t->failure, t->failure_count));
 }
 
+/* An edit compares no revision, so only its ID keeps it from being applied
+ * after the mount has given up on it. Once that has happened, all writes carry
+ * the news. A remote mount leaves this to its client. */
+static void identify(struct fs_request *r)
+{
+    struct fs *fs = r->fs;
+    r->has_edit = kv_txn_edit(&r->txn.spec) != NULL;
+    if (r->txn.is_probe) {
+        return;
+    }
+    r->txn.id = (struct kv_write_id){.writer = 0};
+    if (!r->has_edit &&
+        (fs->writer.abandoned == 0 || !fs_request_may_write(r))) {
+        return;
+    }
+    const struct kv_status status = fs_status(fs);
+    if (status.role == KV_ROLE_UNKNOWN || (!status.edits && !r->has_edit)) {
+        return;
+    }
+    if (fs->writer.id == 0) {
+        kv_writer_init(&fs->writer, fs_number_new(fs));
+    }
+    r->txn.id =
+        kv_writer_begin(&fs->writer, &r->identified, status.header.revision);
+}
+
 void fs_request_send(struct fs_request *r)
 {
     must(!r->sent);
@@ -164,6 +194,7 @@ void fs_request_send(struct fs_request *r)
     if (r->type == FS_REQUEST_RANGE) {
         kv_range(r->kv, &r->range);
     } else if (r->type == FS_REQUEST_TXN) {
+        identify(r);
         kv_txn(r->kv, &r->txn);
     } else {
         kv_lease(r->kv, &r->lease);

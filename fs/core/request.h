@@ -52,6 +52,8 @@ struct fs_request {
     struct kv *kv;
     const struct fs_request_ops *ops;
     bool sent;
+    bool has_edit; /* the transaction that was sent last */
+    struct kv_open_write identified;
     /* Why the request was canceled, or ST_OK if it was not. */
     enum status canceled;
     int64_t deadline_ns; /* if 0, only call.timeout_ms applies */

@@ -8,10 +8,10 @@
 #ifndef FS_CORE_SERIALIZE_H
 #define FS_CORE_SERIALIZE_H
 
-#include "fs/core/attr_record.h"
 #include "fs/core/internal.h"
 #include "lib/base/codec.h"
 #include "lib/base/payload.h"
+#include "lib/kv/attr_record.h"
 
 /* Each change to the format needs a new version, and a new field is read only
  * from that version on. All versions are read.

@@ -2,8 +2,6 @@
 
 #include "fs/core/times.h"
 
-#include "lib/base/codec.h"
-#include "lib/base/hash/crc32c.h"
 #include "lib/kv/links.h"
 #include "lib/kv/skew.h"
 
@@ -69,57 +67,6 @@ int64_t fs_ctime_of(const struct fs_node *n)
     return or_else(n->record.changed_ns, n->mtime_ns);
 }
 
-uint32_t fs_times_sum(const struct kv_item *item)
-{
-    if (!item->group) {
-        return item->value_sum;
-    }
-    uint8_t bytes[8];
-    put_u64(bytes, (uint64_t)or_else(item->written_ns, item->mtime_ns));
-    return crc32c(0, (struct bytes){bytes, sizeof bytes});
-}
-
-/* Whether the attribute record `r` was written by the key's most recent
- * change. */
-static bool is_current(const struct kv_item *item, const struct fs_record *r)
-{
-    if (item->attrs_older) {
-        return false;
-    }
-    /* Normally `r` is current if it names the key's version, or none. There are
-     * two exceptions. A rename changes the version, so for a renamed key
-     * (written_ns != 0) compare the times instead. Hard links share one
-     * attribute record but have different versions, so skip the version check
-     * for them. */
-    return item->written_ns != 0
-               ? item->changed_ns == item->written_ns
-               : r->version == 0 || r->version == item->version ||
-                     kv_item_link(item).count > 0;
-}
-
-void fs_times_resolve(const struct kv_item *item, struct fs_record *r)
-{
-    if (r->sum != fs_times_sum(item) || item->attrs_older) {
-        r->given &= ~TIMES;
-    }
-    if (item->group) {
-        r->changed_ns =
-            later(r->changed_ns, or_else(item->changed_ns, item->mtime_ns));
-    } else if ((r->given & FS_GIVEN_TIMES) == 0 || r->changed_ns == 0 ||
-               !is_current(item, r)) {
-        r->changed_ns = item->changed_ns;
-    }
-    r->raises = 0;
-    r->version = 0;
-}
-
-uint32_t fs_raises_of(const struct kv_item *item)
-{
-    struct fs_record r;
-    return fs_record_read(item->attrs, &r) && is_current(item, &r) ? r.raises
-                                                                   : 0;
-}
-
 uint32_t fs_raises_of_write(const struct kv_item *item)
 {
     const uint32_t raises = fs_raises_of(item);
@@ -171,14 +118,7 @@ void fs_times_merge(const struct fs_node *n, const struct fs_record *pending,
     const int64_t ctime_ns = fs_ctime_of(n);
     r->changed_ns = ctime_ns;
     fs_record_give(r, pending);
-    /* If another write was committed while `pending` was unpublished, give
-     * `pending` a later mtime than that write. Skip this if the file's mtime is
-     * later than its ctime: a program set that mtime explicitly, so it does not
-     * show the order of writes. */
-    if (fs_node_exists(n) && (pending->given & FS_GIVEN_WRITTEN) != 0 &&
-        pending->mtime_ns <= mtime_ns && mtime_ns <= ctime_ns &&
-        !kv_time_is_ahead(ctime_ns, pending->mtime_ns, KV_FILE_SKEW_NS)) {
-        r->mtime_ns = r->atime_ns = after(ctime_ns);
-        r->changed_ns = later(r->changed_ns, r->mtime_ns);
+    if (fs_node_exists(n)) {
+        fs_times_follow(r, pending, mtime_ns, ctime_ns);
     }
 }

@@ -22,15 +22,6 @@ bool fs_clock_doubts(const struct fs *fs, int64_t time_ns);
 int64_t fs_mtime_of(const struct fs_node *n);
 int64_t fs_ctime_of(const struct fs_node *n);
 
-/* Returns the value that fs_record.sum must have for the times to be valid. */
-uint32_t fs_times_sum(const struct kv_item *item);
-/* Clears the fields of `r`, the item's attribute record, that belong to an
- * earlier version of the key. Sets r->changed_ns to the ctime, or to 0 if the
- * ctime is item->mtime_ns. */
-void fs_times_resolve(const struct kv_item *item, struct fs_record *r);
-/* Returns the inotify events (enum fs_raises) of the system call that wrote
- * this version of the key, or 0 if they are unknown. */
-uint32_t fs_raises_of(const struct kv_item *item);
 /* Like fs_raises_of(), for a version that this mount sees as a new file or a
  * new value. That version may stand for several revisions, if the mount has
  * caught up without the history. */

@@ -13,6 +13,7 @@
 
 #include "fs/core/access/users.h"
 #include "fs/core/author.h"
+#include "fs/core/edit.h"
 #include "fs/core/local.h"
 #include "fs/core/quorum.h"
 #include "fs/core/serialize.h"
@@ -95,8 +96,8 @@ static void finish(struct fs_close_notice *notice, bool is_complete)
 }
 
 /* Sends the close notice, based on the file's current attribute record. The
- * transaction compares the key's revision, so it can neither overwrite a newer
- * record nor recreate a deleted key. */
+ * transaction is an edit or compares the key's revision, so it can neither
+ * overwrite a newer record nor recreate a deleted key. */
 static void attempt(struct fs_request *r)
 {
     struct fs_close_notice *notice =
@@ -126,6 +127,12 @@ static void attempt(struct fs_request *r)
                                          .keep_lease = true,
                                          .set_attrs = true,
                                          .attrs = buf_bytes(&notice->attrs)}};
+    if (fs_edit_is_possible(r, n)) {
+        struct kv_edit e = fs_edit_of(n, 0);
+        e.change.raises = FS_RAISES_ONLY_CLOSE;
+        fs_edit_attributes(&e, n, &notice->compare, &notice->put.put,
+                           &notice->attrs);
+    }
     fs_request_prepare(r, FS_REQUEST_TXN);
     r->call.maker = fs_maker(fs, false);
     r->call.author = buf_bytes(&notice->author);
@@ -141,7 +148,8 @@ static void attempt_done(struct fs_request *r, enum status st)
 {
     struct fs_close_notice *notice =
         container_of(r, struct fs_close_notice, request);
-    const bool lost_race = st == ST_OK && !r->txn.result.succeeded;
+    const bool lost_race =
+        st == ST_OK ? !r->txn.result.succeeded : fs_edit_was_refused(r);
     if (lost_race && r->canceled == ST_OK &&
         ++notice->lost_races < FS_RACES_MAX) {
         attempt(r);

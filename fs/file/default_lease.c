@@ -3,9 +3,9 @@
 #include "fs/core/access/users.h"
 #include "fs/core/lease_text.h"
 #include "fs/core/target.h"
-#include "fs/core/xattr_codec.h"
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
+#include "lib/kv/xattr_codec.h"
 
 int64_t fs_default_ttl(const struct fs_node *directory)
 {

@@ -37,6 +37,7 @@
 #include "fs/file/inode_private.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/publish_edit.h"
 #include "fs/file/reading_private.h"
 #include "fs/file/working_copy.h"
 
@@ -330,6 +331,11 @@ static void move_again(struct fs_call *c)
     }
 }
 
+static void move_after_publication(struct fs_call *c)
+{
+    c->outcome == ST_OK ? move_again(c) : fs_reply_status(c, c->outcome);
+}
+
 /* `item` is the file's newest value; NULL: unknown. */
 static void finish_move(struct fs_call *c, enum status st,
                         const struct kv_item *item)
@@ -338,6 +344,11 @@ static void finish_move(struct fs_call *c, enum status st,
     struct fs_writing *w = h->writing;
     if (is_renewing(h, c->op.use) && is_written(h)) {
         if (fs_publish_waits(c, NULL, w, move_again)) {
+            return;
+        }
+        if (item != NULL && fs_append_is_unresolved(w)) {
+            /* The newer value may already have some of the buffer's bytes. */
+            fs_publish_for(c, w, FS_PUBLISH_LATE, move_after_publication);
             return;
         }
         if (item != NULL && item->value.size < item->value_size &&

@@ -80,6 +80,9 @@ struct fs_publication {
     uint32_t events;                /* of the attempt: enum fs_raises */
     uint64_t name_id;               /* the file's name that it writes to */
     unsigned lost_races;
+    /* The key's version after an edit that is applied to the buffer's base; 0
+     * if that base is outdated already. */
+    int64_t next_version;
     bool clears_setid; /* the attempt takes the setuid or setgid bit off */
     struct fs_request request;
     struct kv_compare compares[3];
@@ -88,7 +91,8 @@ struct fs_publication {
     struct kv_op success[3], failure[1];
     struct buf key, merged, attrs, author;
     struct kv_patch patch; /* of the attempt, unless it sends the value */
-    /* What an attempt of unknown outcome would have made of the file. */
+    /* What an attempt of unknown outcome would have made of the file. For an
+     * edit, see fs/file/publish_edit.c. */
     struct payload *doubt;
     struct fs_before doubt_before;
 };
@@ -102,7 +106,7 @@ struct fs_writing {
     struct fs_draft draft;
     struct buf appends;      /* by other processes, during a replacement */
     struct fs_record given;  /* attributes that go out with it */
-    struct buf xattrs;       /* changes of fs/core/xattr_codec.h that do */
+    struct buf xattrs;       /* changes of lib/kv/xattr_codec.h that do */
     struct payload *base;    /* what the draft was laid over */
     struct fs_before before; /* the unfetched value; then `base` is NULL */
     int64_t base_revision;

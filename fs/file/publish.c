@@ -7,8 +7,10 @@
  *               +-> it is gone                       -> over
  *
  * Each attempt compares that the key still lives the life that was opened, so
- * that what was deleted does not come back; unless the draft replaces the whole
- * value, also that the value is the one it was laid over.  The draft of a
+ * that what was deleted does not come back. Where the store supports edits, it
+ * lays the draft over the current value itself (publish_edit.h). Otherwise,
+ * unless the draft replaces the whole value, the attempt also compares that
+ * the value is the one it was laid over.  The draft of a
  * removed file stays on this mount, as long as its inode does.
  */
 
@@ -16,10 +18,10 @@
 
 #include "fs/core/access/users.h"
 #include "fs/core/author.h"
+#include "fs/core/edit.h"
 #include "fs/core/local.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
-#include "fs/core/xattr_codec.h"
 #include "fs/file/close_notice.h"
 #include "fs/file/default_lease.h"
 #include "fs/file/failed_saves.h"
@@ -28,12 +30,14 @@
 #include "fs/file/inode_private.h"
 #include "fs/file/lease_inherit.h"
 #include "fs/file/pages.h"
+#include "fs/file/publish_edit.h"
 #include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
 #include "fs/notify/replay.h"
 #include "fs/notify/watch.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
+#include "lib/kv/xattr_codec.h"
 
 static void attempt(struct fs_writing *w);
 static void start(struct fs_writing *w);
@@ -171,6 +175,7 @@ struct result {
     struct fs_before whole;
     int64_t revision;
     bool lacks_value, is_large;
+    bool is_partial; /* `value` lacks what other writers have changed */
 };
 
 static void show_result(struct fs_handle *h, const struct result *r)
@@ -182,6 +187,10 @@ static void show_result(struct fs_handle *h, const struct result *r)
     h->before = goes_without ? r->whole : (struct fs_before){0};
     h->pinned_revision = r->revision;
     h->pinned_sum = r->whole.sum;
+    if (r->is_partial && !goes_without) {
+        h->pinned_revision--; /* so that it moves to the real result */
+        fs_handle_renew(h);
+    }
     fs_handle_touch(h);
 }
 
@@ -207,12 +216,13 @@ static void show_to_writers(const struct fs_writing *w, uint32_t mode,
 /* It has become `value`, which its views pin from now on, but for those that
  * only append to a large one; the writing is of no use any more. */
 static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
-                   struct fs_before whole, bool is_large)
+                   struct fs_before whole, bool is_large, bool is_partial)
 {
     const bool lacks = w->before.size > 0;
     struct payload *all =
         value->size > 0 && !lacks ? payload_take(value) : NULL;
-    const struct result result = {all, whole, revision, lacks, is_large};
+    const struct result result = {all,   whole,    revision,
+                                  lacks, is_large, is_partial};
     list_each (at, &w->views) {
         struct fs_handle *h = container_of(at, struct fs_handle, shown);
         show_result(h, &result);
@@ -251,7 +261,7 @@ static void publish_to_inode(struct fs_writing *w)
         fs_node_rewrite(n, value_of(w).size);
         fs_node_touch(w->fs, n);
         settle(w, w->rebased ? merged : &w->draft.content, n->mod_revision,
-               whole_of(w), false);
+               whole_of(w), false, false);
         const struct fs_handle *h =
             container_of(w->views.next, struct fs_handle, shown);
         fs_node_set_last_value(w->fs, n, payload_hold(h->pinned));
@@ -313,13 +323,24 @@ static bool note_closes(struct fs_writing *w)
     return released;
 }
 
+/* Whether the store has applied an edit to a later value than the buffer's. */
+static bool met_other_writes(const struct fs_writing *w,
+                             const struct kv_item *item)
+{
+    const struct fs_publication *p = &w->publication;
+    return p->request.has_edit && w->node->local == NULL &&
+           !fs_draft_replaces(&w->draft) &&
+           (item->version != p->next_version ||
+            item->value_size != fs_writing_offset(w) + value_of(w).size);
+}
+
 static void settle_as(struct fs_writing *w, const struct kv_item *item)
 {
     struct fs *fs = w->fs;
     struct fs_publication *p = &w->publication;
     settle(w, w->rebased ? &p->merged : &w->draft.content, item->mod_revision,
            (struct fs_before){item->value_size, item->value_sum},
-           fs_value_is_large(fs, item->value_size));
+           fs_value_is_large(fs, item->value_size), met_other_writes(w, item));
     if (fs_draft_replaces(&w->draft) && w->author_thread == 0) {
         w->node->file->rewritten = ++fs->uses;
     }
@@ -392,7 +413,7 @@ static void go_on_behind(struct fs_writing *w, const struct kv_item *item,
 /* Changes the value that the draft is published over. */
 static void set_base(struct fs_writing *w, const struct kv_item *item)
 {
-    if (item->mod_revision != w->base_revision) {
+    if (item->mod_revision != w->base_revision && !fs_append_is_unresolved(w)) {
         end_doubt(w);
     }
     if (w->before.size == 0) {
@@ -485,7 +506,8 @@ static void failed(struct fs_writing *w, enum status st)
 {
     struct fs_publication *p = &w->publication;
     const enum status response = p->request.call.status;
-    if (st == ST_OLD_MEMBER && p->success[0].put.behind != 0) {
+    if ((st == ST_OLD_MEMBER && p->success[0].put.behind != 0) ||
+        (st == response && fs_edit_was_refused(&p->request))) {
         attempt(w);
         return;
     }
@@ -506,8 +528,10 @@ static void failed(struct fs_writing *w, enum status st)
         attempt(w);
         return;
     }
-    if ((response == ST_TIMEOUT || response == ST_CANCELED) &&
-        w->draft.appended && p->doubt == NULL) {
+    if (p->request.has_edit) {
+        fs_append_remember(w);
+    } else if ((response == ST_TIMEOUT || response == ST_CANCELED) &&
+               w->draft.appended && p->doubt == NULL) {
         p->doubt = payload_copy_of(value_of(w));
         p->doubt_before = w->before;
     }
@@ -573,6 +597,10 @@ static void attempt_done(struct fs_request *request, enum status st)
     select_name(w);
     if (w->publication.leasing.asked != FS_LEASING_NONE) {
         leasing_done(w, st);
+    } else if (request->type == FS_REQUEST_TXN &&
+               kv_write_id_is_query(&request->txn.id)) {
+        st = fs_append_resolve(w, st);
+        st == ST_OK ? attempt(w) : over(w, st);
     } else if (st != ST_OK) {
         failed(w, st);
     } else if (request->canceled != ST_OK && (missed || !r->succeeded)) {
@@ -670,32 +698,54 @@ static size_t unchanged_size(const struct fs_writing *w)
                : 0;
 }
 
-/* Returns the put of the file's new value. It leaves out what the key has at
+/* Gives the put the file's new value. It leaves out what the key has at
  * the base revision, if that is known and worth it. */
-static struct kv_put put_of(struct fs_writing *w)
+static void set_value(struct fs_writing *w, struct kv_put *put)
 {
     const struct fs_node *n = w->node;
     struct kv_patch *patch = &w->publication.patch;
     const struct bytes base = payload_bytes(w->base), value = value_of(w);
     const size_t unchanged = n->local == NULL ? unchanged_size(w) : 0;
-    struct kv_put put = {.value = bytes_after(value, unchanged),
-                         .behind_size = fs_writing_offset(w) + unchanged};
+    put->value = bytes_after(value, unchanged);
+    put->behind_size = fs_writing_offset(w) + unchanged;
     kv_patch_fini(patch);
     if (fs_writing_is_sparse(w)) {
         fs_sparse_patch(w, patch);
-    } else if (put.behind_size == 0 && n->state == FS_NODE_STORED &&
+    } else if (put->behind_size == 0 && n->state == FS_NODE_STORED &&
                n->local == NULL && !fs_draft_replaces(&w->draft) &&
                fs_value_is_large(w->fs, base.size) &&
                fs_status(w->fs).patches) {
         (void)kv_patch_find(base, value, patch); /* or it stays empty */
     }
     if (patch->kept > 0) {
-        put.value = buf_bytes(&patch->fresh);
-        put.ranges = buf_bytes(&patch->ranges);
-        put.behind_size = patch->kept;
+        put->value = buf_bytes(&patch->fresh);
+        put->ranges = buf_bytes(&patch->ranges);
+        put->behind_size = patch->kept;
     }
-    put.behind = put.behind_size > 0 ? w->base_revision : 0;
-    return put;
+    put->behind = put->behind_size > 0 ? w->base_revision : 0;
+}
+
+/* Fills in the operations for success, and returns their number. */
+static size_t prepare_changes(struct fs_writing *w, bool set_attrs)
+{
+    const struct fs_node *n = w->node;
+    struct fs_publication *p = &w->publication;
+    struct kv_put *put = &p->success[0].put;
+    size_t count = 2;
+    p->success[0] =
+        (struct kv_op){.type = KV_OP_PUT,
+                       .put = {.key = buf_bytes(&p->key), .keep_lease = true}};
+    p->success[1] = fs_op_key((struct kv_keys){.key = put->key});
+    fs_default_lease_give(w, put);
+    if (n->state == FS_NODE_NEW || fs_inheritance_is_own(n->file->inherited)) {
+        count += fs_inheritance_give(n->file->inherited, put, &p->success[2]);
+    }
+    if (!put->keep_lease || !fs_publish_as_edit(w, put)) {
+        set_value(w, put);
+        put->set_attrs = set_attrs;
+        put->attrs = buf_bytes(&p->attrs);
+    }
+    return count;
 }
 
 /* Whether the store can build the value without the bytes that we lack. */
@@ -755,6 +805,9 @@ static void attempt(struct fs_writing *w)
     select_name(w);
     buf_clear(&p->key);
     buf_append(&p->key, fs_node_key(n));
+    if (fs_append_asks(w)) {
+        return;
+    }
     if (n->local != NULL &&
         (w->before.size > 0 || w->base_revision != n->mod_revision)) {
         set_base(w, &n->local->item);
@@ -786,9 +839,11 @@ static void attempt(struct fs_writing *w)
         return;
     }
     const bool replaces = fs_draft_replaces(&w->draft);
+    const struct kv_keys key = {.key = buf_bytes(&p->key)};
+    const size_t changes = prepare_changes(w, set_attrs);
+    const bool edits = p->success[0].put.edit.size > 0;
     /* Else the value is asked for, since nothing is equal to -1. */
     const bool knows = store_knows_rest(w);
-    const struct kv_keys key = {.key = buf_bytes(&p->key)};
     p->compares[0] = (struct kv_compare){.keys = key,
                                          .target = KV_COMPARE_CREATE,
                                          .number = !knows ? -1
@@ -803,24 +858,12 @@ static void attempt(struct fs_writing *w)
         p->compares[0].number = 0;
         fs_hold_translate(fs, &p->compares[0]);
     }
-    p->success[0] = (struct kv_op){.type = KV_OP_PUT, .put = put_of(w)};
-    p->success[0].put.key = key.key;
-    p->success[0].put.keep_lease = true;
-    p->success[0].put.set_attrs = set_attrs;
-    p->success[0].put.attrs = buf_bytes(&p->attrs);
-    p->success[1] = fs_op_key(key);
-    fs_default_lease_give(w, &p->success[0].put);
-    const size_t changes =
-        n->state != FS_NODE_NEW && !fs_inheritance_is_own(n->file->inherited)
-            ? 2
-            : 2 + fs_inheritance_give(n->file->inherited, &p->success[0].put,
-                                      &p->success[2]);
     p->failure[0] = (struct kv_op){
         .type = KV_OP_RANGE,
         .range = {.keys = key,
                   .keys_only = knows && !fs_writing_needs_value(w)}};
     size_t compares =
-        n->state != FS_NODE_STORED || (replaces && !set_attrs) ? 1 : 2;
+        edits || n->state != FS_NODE_STORED || (replaces && !set_attrs) ? 1 : 2;
     const size_t own = compares;
     if (fence != FS_FENCE_NONE) {
         p->compares[compares++] = fs_fence_compare(&p->fence);

@@ -14,7 +14,6 @@
 #include "fs/cache/cache.h"
 #include "fs/core/access/users.h"
 #include "fs/core/attr.h"
-#include "fs/core/attr_record.h"
 #include "fs/core/path.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
@@ -38,6 +37,7 @@
 #include "fs/ops/tmpfile.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
+#include "lib/kv/attr_record.h"
 
 static bool is_for_writing(int flags)
 {

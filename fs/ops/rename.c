@@ -18,7 +18,6 @@
 
 #include "fs/core/access/sticky.h"
 #include "fs/core/attr.h"
-#include "fs/core/attr_record.h"
 #include "fs/core/target.h"
 #include "fs/core/temp_names.h"
 #include "fs/core/times.h"
@@ -31,6 +30,7 @@
 #include "fs/ops/local_names.h"
 #include "fs/ops/names.h"
 #include "fs/ops/rename_race.h"
+#include "lib/kv/attr_record.h"
 
 /* In c->flags: the new name was seen to be an empty directory. */
 #define REPLACES_MARKER (1 << 30)

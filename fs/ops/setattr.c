@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/edit.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
@@ -356,7 +357,11 @@ static void change_directory(struct fs_call *c);
 static void changed(struct fs_call *c)
 {
     struct stat attr;
-    if (c->txn.result.succeeded) {
+    if (fs_edit_was_refused(&c->request)) {
+        change(c);
+    } else if (fs_call_status(c) != ST_OK) {
+        fs_reply_status(c, fs_call_status(c));
+    } else if (c->txn.result.succeeded) {
         struct fs_handle *h = writer_of(c);
         if (h != NULL) {
             fs_close_notice_prepare(h, c->who.uid, buf_bytes(&c->author));
@@ -402,7 +407,27 @@ static void change_locally(struct fs_call *c, const struct fs_record *r)
     }
 }
 
-static void commit(struct fs_call *c, const struct fs_record *given)
+/* The call was judged by the file's owner and group, which must still hold. So
+ * must the mode, unless the owner just sets a mode or times. */
+static struct kv_edit edit_of(const struct fs_call *c, const struct stat *now,
+                              const struct fs_record *given)
+{
+    const bool uses_mode = c->sets_acl || !fs_acts_as_owner(&c->who, now) ||
+                           (given->given & (FS_GIVEN_UID | FS_GIVEN_GID)) != 0;
+    struct kv_edit e = fs_edit_of(c->node, FS_GIVEN_UID | FS_GIVEN_GID |
+                                               (uses_mode ? FS_GIVEN_MODE : 0));
+    e.change = *given;
+    if ((c->flags & (FUSE_SET_ATTR_MTIME | FUSE_SET_ATTR_MTIME_NOW)) == 0) {
+        e.flags |= KV_EDIT_KEEPS_MTIME;
+    }
+    if ((c->flags & (FUSE_SET_ATTR_ATIME | FUSE_SET_ATTR_ATIME_NOW)) == 0) {
+        e.flags |= KV_EDIT_KEEPS_ATIME;
+    }
+    return e;
+}
+
+static void commit(struct fs_call *c, const struct stat *now,
+                   const struct fs_record *given)
 {
     const struct fs_node *n = c->node;
     struct fs_record r = n->record;
@@ -417,8 +442,14 @@ static void commit(struct fs_call *c, const struct fs_record *given)
         r.raises |= FS_RAISES_NOTHING; /* for mounts that miss earlier ones */
     }
     (void)fs_call_key(c, n);
+    const bool edits = fs_edit_is_possible(&c->request, n);
     fs_call_set_record(c, n->mod_revision, &r);
-    fs_call_ask_or_fail(c, changed);
+    if (edits) {
+        struct kv_edit e = edit_of(c, now, given);
+        e.change.raises = r.raises;
+        fs_edit_attributes(&e, n, c->compares, &c->success[0].put, &c->data);
+    }
+    fs_call_ask(c, changed);
 }
 
 static void touched(struct fs_call *c)
@@ -502,7 +533,7 @@ static void change(struct fs_call *c)
     } else if (sets_both_to_now(c) && n->lease != 0) {
         fs_lease_touch(c, touched);
     } else {
-        commit(c, &given);
+        commit(c, &now, &given);
     }
 }
 

@@ -13,16 +13,17 @@
 #include <unistd.h>
 
 #include "fs/core/attr.h"
+#include "fs/core/edit.h"
 #include "fs/core/lease_text.h"
 #include "fs/core/quorum.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
-#include "fs/core/xattr_codec.h"
 #include "fs/file/handle.h"
 #include "fs/ops/handlers.h"
 #include "fs/ops/local_names.h"
 #include "fs/ops/used_name.h"
 #include "lib/base/must.h"
+#include "lib/kv/xattr_codec.h"
 
 #define LISTED_NS 10000000000LL
 
@@ -30,7 +31,8 @@
 struct change {
     int flags; /* the flags argument of setxattr(2) */
     size_t size;
-    uint8_t one[]; /* encoded as in fs/core/xattr_codec.h */
+    bool compares; /* the next attempt is no edit */
+    uint8_t one[]; /* encoded as in lib/kv/xattr_codec.h */
 };
 
 static struct bytes one_of(const struct fs_call *c)
@@ -137,11 +139,38 @@ static void change(struct fs_call *c);
 
 static void changed(struct fs_call *c)
 {
-    if (c->txn.result.succeeded) {
+    struct change *request = c->kept;
+    request->compares = fs_edit_was_refused(&c->request);
+    if (fs_call_status(c) != ST_OK && !request->compares) {
+        fs_reply_status(c, fs_call_status(c));
+    } else if (!request->compares && c->txn.result.succeeded) {
         fs_reply_errno(c, 0);
     } else {
         change(c); /* another writer changed the key first */
     }
+}
+
+/* Lets the store change the current set, if what may_change() saw still holds.
+ */
+static void use_edit(struct fs_call *c, int64_t changed_ns)
+{
+    const struct change *request = c->kept;
+    struct reader r = reader_of(one_of(c));
+    struct fs_xattr x;
+    if (request->compares || !fs_edit_is_possible(&c->request, c->node) ||
+        !fs_xattrs_next(&r, &x)) {
+        return;
+    }
+    struct kv_edit e =
+        fs_edit_of(c->node, FS_GIVEN_MODE | FS_GIVEN_UID | FS_GIVEN_GID);
+    e.change =
+        (struct fs_record){.changed_ns = changed_ns, .xattrs = one_of(c)};
+    if ((request->flags & XATTR_CREATE) != 0) {
+        e.flags = KV_EDIT_NEW_XATTRS;
+    } else if (x.removed || (request->flags & XATTR_REPLACE) != 0) {
+        e.flags = KV_EDIT_OLD_XATTRS;
+    }
+    fs_edit_attributes(&e, c->node, c->compares, &c->success[0].put, &c->data);
 }
 
 /* Commits the change in a revision of its own, to the file's key or the
@@ -181,11 +210,12 @@ static void record_read(struct fs_call *c)
         return;
     }
     fs_call_set_record(c, item != NULL ? item->mod_revision : 0, &record);
+    use_edit(c, record.changed_ns);
     buf_fini(&set);
     if (n->directory) {
         fs_call_within(c, n);
     }
-    fs_call_ask_or_fail(c, changed);
+    fs_call_ask(c, changed);
 }
 
 static void change(struct fs_call *c)
@@ -249,6 +279,7 @@ void fs_xattr_change(fuse_req_t req, fuse_ino_t id, const struct fs_xattr *x,
     fs_xattrs_add(x, &one);
     struct change *request = xmalloc(sizeof *request + one.size);
     request->flags = flags;
+    request->compares = false;
     request->size = one.size;
     memcpy(request->one, one.data, one.size);
     buf_fini(&one);

@@ -3,7 +3,7 @@
 #define FS_OPS_USER_XATTR_H
 
 #include "fs/core/attr.h"
-#include "fs/core/xattr_codec.h"
+#include "lib/kv/xattr_codec.h"
 
 /* Whether the inode can have `user.*` attributes. */
 bool fs_has_xattrs(const struct fs *fs, const struct fs_node *n);

@@ -27,6 +27,7 @@
 #include "lib/kv/forecast.h"
 #include "lib/kv/range_lease.h"
 #include "lib/kv/types.h"
+#include "lib/kv/write_id.h"
 
 /* On whose behalf; borrowed for the length of the request. */
 struct kv_caller {
@@ -99,6 +100,10 @@ struct kv_txn {
     /* Extension: the write need not wait for the range leases of this holder
      * (range_lease.h). 0: it waits for all. */
     uint64_t holder;
+    /* Extension, where kv_status.edits is set. The client of a remote mount
+     * fills it in itself, unless it is a query. */
+    struct kv_write_id id;
+    bool is_committed; /* set if that is known although the call has failed */
     struct kv_txn_result result; /* when status is ST_OK */
 };
 
@@ -295,6 +300,7 @@ struct kv_status {
     uint64_t behind_min; /* values from here on are worth kv_put.behind; 0: it
                             is not known, now */
     bool patches;        /* kv_put.ranges is supported */
+    bool edits;          /* kv_put.edit and kv_txn.id are supported */
 
     int64_t leaderless_ms; /* while not writable: time since the last contact
                               with a leader; 0: not known */

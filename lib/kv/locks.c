@@ -116,7 +116,7 @@ bool kv_lock_is_well_formed(struct bytes record)
 
 /* An attribute record begins with its format, 1. If it has an inode number,
  * that is the first field: tag 1, a size, and a varint
- * (fs/core/attr_record.c). */
+ * (lib/kv/attr_record.c). */
 uint64_t kv_recorded_number(struct bytes attrs, struct bytes *ret_rest)
 {
     struct reader r = {.left = attrs};

@@ -194,6 +194,10 @@ struct kv_put {
      * The caller need not know the resulting value, so the store writes its
      * checksum into the times of `attrs`. */
     struct bytes ranges;
+    /* Where kv_status.edits is set: an edit (edit.h) of the key's current value
+     * and attributes, whose new bytes are `value`. It needs keep_lease, and
+     * excludes set_attrs and `behind`. */
+    struct bytes edit;
 
     /* Private to the implementation: what the value has before and behind what
      * is in `value`. */

@@ -1,5 +1,6 @@
 #include "lib/proto/extension.h"
 
+#include "lib/base/codec.h"
 #include "lib/kv/author.h"
 #include "lib/proto/wire.h"
 
@@ -176,6 +177,29 @@ struct kv_range_lease extension_read_lease(struct bytes message)
 uint64_t extension_read_holder(struct bytes message)
 {
     return extension_read_lease(message).holder;
+}
+
+void extension_add_write_id(struct buf *b, const struct kv_write_id *id)
+{
+    if (id->writer != 0) {
+        const size_t mark = wire_begin(b, EXTENSION_WRITE_ID);
+        kv_write_id_write(id, b);
+        wire_end(b, mark);
+    }
+}
+
+bool extension_read_write_id(struct bytes message, struct kv_write_id *ret)
+{
+    struct wire_reader r = wire_reader_of(message);
+    struct wire_field f;
+    while (wire_next(&r, &f)) {
+        if (f.number == EXTENSION_WRITE_ID && f.type == WIRE_BYTES) {
+            struct reader id = reader_of(f.bytes);
+            *ret = kv_write_id_read(&id);
+            return reader_done(&id);
+        }
+    }
+    return true;
 }
 
 void extension_add_grant(struct buf *b, const struct kv_range_lease *lease)

@@ -91,6 +91,14 @@
  *   RangeResponse, TxnResponse, StatusResponse   1110 the forecast
  *   TxnRequest                                   1111 kv_txn.probe_bytes
  *
+ * From 0.6.0 on, edits (lib/kv/edit.h) and write IDs (lib/kv/write_id.h):
+ *
+ *   StatusResponse       1120 = 1: kv_status.edits
+ *   RequestOp            1120, a put as in field 2 that has an edit. An older
+ *                        server refuses it, instead of replacing the value
+ *   PutRequest           1120 kv_put.edit
+ *   TxnRequest           1121 kv_txn.id
+ *
  * A lock record is sent without its file's name and its author if the name is
  * outside the mount's scope.  A moved_from or moved_to that the user may not
  * read is replaced by "\0keelfs/hidden" followed by the event's own key.
@@ -102,6 +110,7 @@
 #include "lib/base/must.h"
 #include "lib/kv/range_lease.h"
 #include "lib/kv/types.h"
+#include "lib/kv/write_id.h"
 
 #define EXTENSION            1001
 #define EXTENSION_ATTRS      1002 /* a field of PutRequest and RequestOp */
@@ -144,6 +153,9 @@
 
 #define EXTENSION_PATCH 1090 /* in StatusResponse and TxnRequest */
 
+#define EXTENSION_EDIT     1120 /* in StatusResponse, RequestOp and PutRequest */
+#define EXTENSION_WRITE_ID 1121 /* a field of TxnRequest */
+
 /* The most bytes of a value in one response of Mount.Range. */
 #define EXTENSION_PART_MAX (256u << 10)
 #define EXTENSION_PAGE_MAX 4096 /* the most keys in one response */
@@ -180,6 +192,10 @@ void extension_add_lease(struct buf *b, const struct kv_range_lease *lease);
 struct kv_range_lease extension_read_lease(struct bytes message);
 /* Returns kv_txn.holder of a TxnRequest. */
 uint64_t extension_read_holder(struct bytes message);
+/* These write and read kv_txn.id of a TxnRequest. False: it is malformed. */
+void extension_add_write_id(struct buf *b, const struct kv_write_id *id);
+bool extension_read_write_id(struct bytes message,
+                             struct kv_write_id *ret) MUST_USE;
 /* These write and read the decision in a RangeResponse. An invalid granted_ns
  * is read as 0. */
 void extension_add_grant(struct buf *b, const struct kv_range_lease *lease);

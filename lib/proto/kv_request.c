@@ -121,6 +121,9 @@ enum status kv_request_put(struct bytes message, struct kv_put *ret,
         case EXTENSION_KEEP_LEASE:
             ret->keep_lease = f.value != 0;
             break;
+        case EXTENSION_EDIT:
+            ret->edit = f.type == WIRE_BYTES ? f.bytes : BYTES_NONE;
+            break;
         case EXTENSION_ATTRS:
             ret->attrs = f.type == WIRE_BYTES ? f.bytes : BYTES_NONE;
             break;

@@ -141,7 +141,8 @@ static enum status decode_op(struct txn_decoder *d, struct bytes message,
     struct wire_reader r = wire_reader_of(message);
     struct wire_field f, request = {0};
     while (kv_request_next(&r, 0x1e, 4, &f)) {
-        if (f.number == EXTENSION_ATTRS && f.type == WIRE_BYTES) {
+        if ((f.number == EXTENSION_ATTRS || f.number == EXTENSION_EDIT) &&
+            f.type == WIRE_BYTES) {
             f.number = 2;
         }
         if (f.number <= 4 || (f.number == EXTENSION && f.type == WIRE_BYTES)) {

@@ -181,6 +181,8 @@ static enum status compute_splice(struct replica *r, struct large *l,
                                   .head = put->behind_size,
                                   .ranges = put->ranges,
                                   .sets_times_sum = put->ranges.size > 0};
+    } else if (put->edit.size > 0) {
+        l->splice = (struct store_splice){.base = 0}; /* all bytes are new */
     } else {
         kv_patch_fini(&l->patch);
         st = store_find_splice(r->store, put, &l->patch, &l->splice, &fault);
@@ -359,7 +361,9 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
         (l != NULL && l->splice.staged != 0 && !r->disk_full &&
          !store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE));
     enum status st = has_room ? ST_OK : replica_check_room(r, txn);
-    if (st == ST_OK && store_txn_format(txn) > stamp->format) {
+    if (st == ST_OK &&
+        (store_txn_format(txn) > stamp->format ||
+         (txn_of(p)->id.writer != 0 && stamp->format < STORE_EDITS_FORMAT))) {
         st = ST_OLD_MEMBER;
     }
     struct arena copies = {0};
@@ -367,7 +371,9 @@ static enum status encode(struct replica *r, const struct store_stamp *stamp,
         st = store_guard_txn(r->store, p->call->caller, &copies, &txn, &fault);
     }
     if (st == ST_OK) {
-        store_encode_txn(stamp, txn, &r->command);
+        struct store_stamp with_id = *stamp;
+        with_id.id = txn_of(p)->id;
+        store_encode_txn(&with_id, txn, &r->command);
         st = reader_limits_txn(&r->reader_limits, r->store, txn_of(p),
                                r->command.size, r->clock.now_ns);
     }

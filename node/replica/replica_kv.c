@@ -3,6 +3,7 @@
  */
 
 #include "lib/base/must.h"
+#include "lib/kv/edit.h"
 #include "node/replica/forecast.h"
 #include "node/replica/replica_internal.h"
 #include "store/quota/quota.h"
@@ -87,12 +88,27 @@ static uint64_t replica_value_max(const struct replica *r)
                                               : r->options.request_bytes_max;
 }
 
+/* The store knows no member's limit on values, so an edit brings it along. */
+static enum status check_edit(const struct replica *r,
+                              const struct kv_txn_spec *txn)
+{
+    const struct kv_put *put = kv_txn_edit(txn);
+    struct kv_edit edit;
+    return put != NULL && kv_edit_read(put->edit, &edit) &&
+                   edit.size_max > replica_value_max(r)
+               ? KV_EDIT_REFUSED
+               : ST_OK;
+}
+
 static void replica_txn(struct kv *kv, struct kv_txn *txn)
 {
     struct replica *r = replica_of(kv);
     enum status st = store_check_txn(
         r->store, &txn->spec,
         r->options.request_bytes_max + (txn->large ? replica_value_max(r) : 0));
+    if (st == ST_OK) {
+        st = check_edit(r, &txn->spec);
+    }
     if (st == ST_OK) {
         st = replica_may_serve(r);
     }
@@ -230,6 +246,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .value_bytes_max = replica_value_max(r),
         .behind_min = r->options.large_bytes_min,
         .patches = replica_format(r) >= STORE_PATCH_FORMAT,
+        .edits = replica_format(r) >= STORE_EDITS_FORMAT,
     };
     replica_contact_status(r, ret);
 }

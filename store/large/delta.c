@@ -179,7 +179,8 @@ bool store_find_append(const struct store *s, const struct store_stamp *stamp,
                        const struct kv_txn_spec *txn, struct store_splice *ret)
 {
     if (stamp->format < FORMAT_APPENDS || txn->success_count == 0 ||
-        txn->success[0].type != KV_OP_PUT) {
+        txn->success[0].type != KV_OP_PUT ||
+        txn->success[0].put.edit.size > 0) {
         return false;
     }
     const struct kv_put *put = &txn->success[0].put;

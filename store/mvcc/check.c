@@ -7,6 +7,7 @@
  */
 
 #include "lib/base/must.h"
+#include "lib/kv/edit.h"
 #include "lib/kv/locks.h"
 #include "store/internal.h"
 #include "store/mvcc/cost.h"
@@ -30,6 +31,14 @@ static enum status check_range(const struct kv_range_spec *r)
     return r->grouped && custom ? ST_INVALID : ST_OK;
 }
 
+static bool is_valid_edit(const struct kv_put *p)
+{
+    struct kv_edit edit;
+    return p->keep_lease && !p->set_attrs && p->behind == 0 &&
+           !key_is_marker(p->key) && !kv_is_lock(p->key) &&
+           kv_edit_read(p->edit, &edit);
+}
+
 static enum status check_put(const struct kv_put *p)
 {
     if (p->key.size == 0) {
@@ -44,7 +53,7 @@ static enum status check_put(const struct kv_put *p)
     if ((p->ignore_lease || p->keep_lease) && p->lease != 0) {
         return ST_LEASE_PROVIDED;
     }
-    return ST_OK;
+    return p->edit.size == 0 || is_valid_edit(p) ? ST_OK : ST_INVALID;
 }
 
 static enum status check_move(const struct kv_move *m)

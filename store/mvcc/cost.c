@@ -28,7 +28,8 @@ static uint64_t op_bytes(const struct kv_op *op)
     case KV_OP_RANGE:
         return op->range.keys.key.size + op->range.keys.end.size;
     case KV_OP_PUT:
-        return op->put.key.size + op->put.value.size + op->put.attrs.size;
+        return op->put.key.size + op->put.value.size + op->put.attrs.size +
+               op->put.edit.size;
     case KV_OP_DELETE_RANGE:
         return op->delete_range.keys.key.size + op->delete_range.keys.end.size;
     case KV_OP_TXN:

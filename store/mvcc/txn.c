@@ -79,6 +79,9 @@ static enum status validate_splice(const struct store *s,
 static enum status validate_put(const struct store *s, const struct kv_put *put,
                                 bool *ret_broken, struct fault *reterr)
 {
+    if (put->edit.size > 0) {
+        return ST_INVALID; /* it is not where kv_txn_edit() looks */
+    }
     if (put->splice != NULL) {
         const enum status st = validate_splice(s, put, ret_broken, reterr);
         if (st != ST_OK) {

@@ -12,6 +12,7 @@
 #include "lib/base/arena.h"
 #include "lib/base/hmap.h"
 #include "lib/base/must.h"
+#include "lib/kv/edit.h"
 #include "store/store.h"
 
 /* In kv_call.ticket. */
@@ -236,7 +237,8 @@ static enum status run_txn(struct fake_kv *f, struct kv_txn *t)
     if (st == ST_OK && store_txn_is_read(&spec)) {
         st = store_read_txn(f->store, &t->spec, f->results, &t->result, &fault);
     } else if (st == ST_OK) {
-        const struct store_stamp stamp = begin_command(f);
+        struct store_stamp stamp = begin_command(f);
+        stamp.id = t->id;
         store_encode_txn(&stamp, &spec, &f->command);
         store_encode_author(&stamp, t->call.author, &f->command);
         const struct store_outcome outcome = apply(f, t->call.maker);
@@ -367,6 +369,13 @@ static void submit_range(struct kv *kv, struct kv_range *range)
 
 static void submit_txn(struct kv *kv, struct kv_txn *txn)
 {
+    /* A mount that knows no role leaves the IDs to its client. */
+    if (txn->id.writer == 0 && kv_txn_edit(&txn->spec) != NULL) {
+        struct fake_kv *f = fake_of(kv);
+        struct kv_open_write write = {.number = 0};
+        txn->id = kv_writer_begin(&f->writer, &write, store_revision(f->store));
+        kv_writer_end(&f->writer, &write, f->lies > 0 ? f->lie : f->fail);
+    }
     const struct kv_txn_spec *t = &txn->spec;
     fake_of(kv)->linearizable +=
         !store_txn_is_read(t) || t->success_count == 0 ||
@@ -407,6 +416,7 @@ static void status(struct kv *kv, struct kv_status *ret)
     ret->plain = f->server != FAKE_MEMBER;
     ret->behind_min = ret->plain ? 0 : ret->behind_min;
     ret->patches = ret->patches && ret->behind_min > 0;
+    ret->edits = ret->edits && !ret->plain && f->status.patches;
 }
 
 static enum status authorize(struct fake_kv *f, const struct kv_call *call,
@@ -547,7 +557,9 @@ void fake_kv_init(struct fake_kv *f)
                                    .keys_count = 3,
                                    .request_bytes_max = 1536 * 1024,
                                    .behind_min = 1,
-                                   .patches = true};
+                                   .patches = true,
+                                   .edits = true};
+    kv_writer_init(&f->writer, 1);
     list_init(&f->requests);
     list_init(&f->watches);
 }

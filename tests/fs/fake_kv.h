@@ -63,6 +63,7 @@ struct fake_kv {
     struct store_results *results; /* of the request that is being answered */
     struct store_results *gotten;  /* of fake_get(), until fake_kv_fini() */
     struct buf command;
+    struct kv_writer writer;
     struct list requests; /* kv_call.link, oldest first */
 };
 

@@ -186,6 +186,7 @@ def hunt(simulator, name, first_seed, seeds):
     if name in TIMING:
         return hunt_squalls(simulator, environment, first_seed, seeds)
     more = ["--changes", "1"] if name in CHANGES else []
+    more += ["--edits"] if name.startswith("retry-") else []
     more += ["--lasting-stall"] if name in STALLS else []
     more += ["--bad-machines", "--changes", "1" if MEMBERS.get(name) == 1 else "0"] if name in MACHINES else []
     more += ["--members", str(MEMBERS[name])] if name in MEMBERS else []

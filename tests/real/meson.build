@@ -70,6 +70,7 @@ real_tests = {
   'fs/range_lease': [900, []],
   'fs/remote_cache': [900, []],
   'fs/remote_faults': [400, []],
+  'fs/once': [1500, []],
   'ops/ctl': [900, []],
   'ops/following': [700, []],
   'ops/settings': [500, []],

@@ -71,7 +71,7 @@ static struct record *heard(struct client *c, const struct kv_call *call)
     }
     if (call->status == ST_NO_LEADER || call->status == ST_TOO_MANY ||
         call->status == ST_AUTH_OLD_REVISION) {
-        r->never = true;
+        r->never = c->retries == 0;
         return NULL;
     }
     const bool is_compacted = call->status == ST_COMPACTED &&
@@ -86,9 +86,49 @@ static struct record *heard(struct client *c, const struct kv_call *call)
     return r;
 }
 
+static void write_done(struct kv_call *call);
+
+static void send_write(struct client *c)
+{
+    c->txn.call =
+        (struct kv_call){.done = write_done, .caller = users_caller(c)};
+    kv_txn(replica_kv(c->member->replica), &c->txn);
+}
+
+static void retry(struct sim *s, struct event *e)
+{
+    struct client *c = container_of(e, struct client, next);
+    struct member *m = sim_pick(s, &s->prng);
+    if (!m->up) {
+        sim_at(s, &c->next, s->now_ns + 10 * MS, retry);
+        return;
+    }
+    c->member = m;
+    send_write(c);
+    member_turn(m);
+}
+
+/* Like a remote mount, the client retries a write with an ID at any member if
+ * its outcome is unknown. One response of eight is lost on the way. */
+static bool retries(struct client *c, enum status st)
+{
+    struct sim *s = c->sim;
+    if (c->txn.id.writer == 0 || c->retries == 3 || s->healed ||
+        (!kv_outcome_is_unknown(st) && prng_chance(&s->prng, 7, 8))) {
+        return false;
+    }
+    c->retries++;
+    sim_at(s, &c->next, s->now_ns + (int64_t)prng_below(&s->prng, 50 * MS),
+           retry);
+    return true;
+}
+
 static void write_done(struct kv_call *call)
 {
     struct client *c = container_of(call, struct client, txn.call);
+    if (retries(c, call->status)) {
+        return;
+    }
     struct record *r = heard(c, call);
     if (r == NULL) {
         c->sim->report->unknown++;
@@ -241,9 +281,14 @@ static void change(struct client *c, struct record *r, enum call_kind kind)
         c->ops[1] = put_of(c->next_key, c->next_value, r->other);
         c->txn.spec.success_count = 2;
     }
-    c->txn.call.done = write_done;
-    c->txn.call.caller = users_caller(c);
-    kv_txn(replica_kv(c->member->replica), &c->txn);
+    if (s->options.edits) {
+        c->writes++;
+        c->txn.id = (struct kv_write_id){.writer = c->number + 1,
+                                         .number = c->writes,
+                                         .oldest = c->writes,
+                                         .since = c->member->seen};
+    }
+    send_write(c);
 }
 
 static void ask(struct client *c, struct record *r)
@@ -285,6 +330,7 @@ static void act(struct sim *s, struct event *e)
     }
     c->member = m;
     c->busy = true;
+    c->retries = 0;
     struct record *r = history_add(&s->history);
     r->begin_ns = s->now_ns;
     c->record = s->history.count - 1;

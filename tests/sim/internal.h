@@ -123,6 +123,8 @@ struct client {
     uint8_t next_key[8], next_value[VALUE_SIZE_MAX];
     size_t record;
     bool busy;
+    unsigned retries; /* of the write in progress */
+    uint64_t writes;
     int64_t known_revision[KEYS]; /* for CALL_SWAP, ... */
     uint64_t known_value[KEYS];   /* ... and what it was then */
 };

@@ -28,7 +28,7 @@ struct sim_options {
                            that were kept before there were any */
     bool lasting_stall; /* a disk stalls for good, instead of other faults */
     bool bad_machines;  /* stores are damaged, and disks emptied */
-    bool edits;         /* stories also edit files, which makes patches */
+    bool edits;         /* stories edit files, and clients retry writes */
     int64_t faults_ms;  /* length of the safety phase, virtual */
     int64_t healed_ms;  /* and of the phase that must make progress */
     FILE *trace;        /* NULL: none; else one line an event */

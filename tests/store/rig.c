@@ -127,7 +127,8 @@ static struct store_stamp stamp_next(const struct rig *r)
     return (struct store_stamp){.time_ns = r->time_ns,
                                 .ticket = r->index,
                                 .member = 7,
-                                .format = r->format};
+                                .format = r->format,
+                                .id = r->id};
 }
 
 static void add_author(const struct rig *r, const struct store_stamp *stamp,

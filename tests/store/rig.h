@@ -27,9 +27,10 @@ struct rig {
     struct store_options options;
     struct store *store;
     struct store_results *results;
-    uint64_t index;  /* of the next entry */
-    int64_t time_ns; /* of the next command's stamp; grows by 1000 */
-    uint8_t format;  /* of the next command's stamp */
+    uint64_t index;        /* of the next entry */
+    int64_t time_ns;       /* of the next command's stamp; grows by 1000 */
+    uint8_t format;        /* of the next command's stamp */
+    struct kv_write_id id; /* likewise */
     /* The author of commands of format 3; NULL: a few take turns. */
     const char *program;
     struct buf log; /* all commands, sized: for replays */

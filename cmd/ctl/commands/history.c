@@ -15,7 +15,7 @@
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
-#include "fs/core/attr_record.h"
+#include "lib/kv/attr_record.h"
 #include "lib/kv/author.h"
 
 #define RUN_MAX 64 /* keys whose values `diff` reads with one request */

@@ -9,11 +9,11 @@
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/defaults.h"
 #include "fs/core/path.h"
-#include "fs/core/xattr_codec.h"
 #include "lib/base/array.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
 #include "lib/kv/locks.h"
+#include "lib/kv/xattr_codec.h"
 
 #define PAGE 10000 /* keys in one response, without their values */
 

@@ -1,7 +1,7 @@
 /* Computes the changes that a revert has to make. Planning only reads from the
  * cluster.
  *
- * A key is restored with its attribute record (fs/core/attr_record.h), which
+ * A key is restored with its attribute record (lib/kv/attr_record.h), which
  * holds its mode and owner. Deleted parent directories get back their markers,
  * the keys that end in '/'. Stock etcd has no attribute records.
  * api/ui/restore.js follows the same rules. */
@@ -9,7 +9,7 @@
 #define CMD_CTL_COMMANDS_REVERT_PLAN_H
 
 #include "cmd/ctl/commands/selection.h"
-#include "fs/core/attr_record.h"
+#include "lib/kv/attr_record.h"
 #include "lib/kv/links.h"
 
 /* A key at one revision. */

@@ -5,11 +5,11 @@
 
 #include "cmd/ctl/mirror/leases.h"
 #include "cmd/ctl/mirror/standby.h"
-#include "fs/core/attr_record.h"
 #include "lib/base/arena.h"
 #include "lib/base/array.h"
 #include "lib/base/codec.h"
 #include "lib/base/hash/sha256.h"
+#include "lib/kv/attr_record.h"
 #include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
 #include "lib/proto/wire.h"

@@ -4,8 +4,8 @@
 #include "cmd/ctl/mirror/batch.h"
 #include "cmd/ctl/mirror/hard_links.h"
 #include "cmd/ctl/mirror/standby.h"
-#include "fs/core/attr_record.h"
 #include "lib/base/arena.h"
+#include "lib/kv/attr_record.h"
 
 /* The limits for the values that one request reads. */
 #define RUN_KEYS  1000

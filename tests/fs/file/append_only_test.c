@@ -70,6 +70,7 @@ TEST(append_only, an_append_costs_only_its_own_size)
 TEST(append_only, a_growing_log_switches_to_appends)
 {
     begin_with(8);
+    r.kv.status.edits = false; /* an edit never sends the old bytes */
     append("two\n");
     EXPECT_INT(rig_fsync(&r, node, handle), 0);
     append("three\n");

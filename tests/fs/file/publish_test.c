@@ -856,10 +856,31 @@ TEST(publish, a_doubtful_append_is_not_doubled)
     end();
 }
 
+/* Another writer's identical line must not pass for the one that was lost. */
+TEST(publish, a_doubtful_append_is_identified_even_after_a_reload)
+{
+    const int flags = O_WRONLY | O_APPEND;
+    for (size_t is_applied = 0; is_applied < 2; is_applied++) {
+        begin(flags);
+        EXPECT_INT(rig_write(&r, node, handle, 0, "+1", flags), 0);
+        r.kv.lie = ST_TIMEOUT;
+        r.kv.lies = is_applied;
+        r.kv.fail = is_applied ? ST_OK : ST_TIMEOUT;
+        EXPECT_INT(rig_fsync(&r, node, handle), ETIMEDOUT);
+        r.kv.fail = ST_OK;
+        (void)fake_put(&r.kv, "/k", is_applied ? "old+1+1" : "old+1");
+        rig_hand_over(&r, NULL);
+        EXPECT_INT(rig_fsync(&r, node, handle), 0);
+        EXPECT_TEXT(rig_value(&r, "/k"), "old+1+1");
+        end();
+    }
+}
+
 static void append_after_doubt(uint64_t behind_min, size_t lies)
 {
     const int flags = O_WRONLY | O_APPEND;
     begin(flags);
+    r.kv.status.edits = behind_min > 0;
     r.kv.status.behind_min = behind_min;
     r.kv.lie = ST_TIMEOUT;
     r.kv.lies = lies;
@@ -889,6 +910,7 @@ static void append_behind_doubt(uint64_t behind_min, const char *more,
 {
     const int flags = O_WRONLY | O_APPEND;
     begin(flags);
+    r.kv.status.edits = behind_min > 0;
     r.kv.status.behind_min = behind_min;
     r.kv.lie = ST_TIMEOUT;
     r.kv.lies = 1;

@@ -289,8 +289,10 @@ static void read_after_append(bool large, bool doubtful, const char *theirs,
     EXPECT_INT(rig_write(&r, node, log, 0, "+1", flags), 0);
     if (doubtful) {
         r.kv.lie = ST_TIMEOUT;
-        r.kv.lies = 1;
+        r.kv.lies = strstr(theirs, "+1") != NULL;
+        r.kv.fail = r.kv.lies > 0 ? ST_OK : ST_TIMEOUT;
         EXPECT_INT(rig_fsync(&r, node, log), ETIMEDOUT);
+        r.kv.fail = ST_OK;
     }
     (void)fake_put(&r.kv, "/k", theirs);
     rig_run(&r);

@@ -1,5 +1,5 @@
 /* Setting a file's mode, owner, group and times (fs/ops/setattr.c,
- * fs/core/attr_record.c). */
+ * lib/kv/attr_record.c). */
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* Extended attributes (fs/ops/user_xattr.c, fs/core/xattr_codec.c), and hard
+/* Extended attributes (fs/ops/user_xattr.c, lib/kv/xattr_codec.c), and hard
  * links that are copies (fs/ops/link.c). */
 
 #include <errno.h>
@@ -7,7 +7,7 @@
 #include <sys/xattr.h>
 
 #include "fs/core/inode.h"
-#include "fs/core/xattr_codec.h"
+#include "lib/kv/xattr_codec.h"
 #include "tests/fs/rig.h"
 
 static struct rig r;

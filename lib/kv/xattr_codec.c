@@ -1,6 +1,6 @@
 /* See xattr_codec.h. */
 
-#include "fs/core/xattr_codec.h"
+#include "lib/kv/xattr_codec.h"
 
 bool fs_xattrs_next(struct reader *r, struct fs_xattr *ret)
 {

@@ -4,13 +4,16 @@
  *
  *   format 1:  u8 1, then fields, each: varint tag, varint size, bytes
  *
- * Unknown fields are preserved. This module does no I/O. */
-#ifndef FS_CORE_ATTR_RECORD_H
-#define FS_CORE_ATTR_RECORD_H
+ * Unknown fields are preserved. This module does no I/O. The store uses it to
+ * apply edits (edit.h), so a change of its results needs a new data format. */
+#ifndef LIB_KV_ATTR_RECORD_H
+#define LIB_KV_ATTR_RECORD_H
 
 #include <stdbool.h>
+#include <sys/stat.h>
 
 #include "lib/base/buf.h"
+#include "lib/kv/types.h"
 
 /* The attributes that a record sets. The others have the mount's defaults. */
 enum fs_given {
@@ -77,5 +80,25 @@ bool fs_record_read(struct bytes from, struct fs_record *ret);
 void fs_record_give(struct fs_record *r, const struct fs_record *more);
 /* Appends the encoded record to `to`. An empty record takes no bytes. */
 void fs_record_write(const struct fs_record *r, struct buf *to);
+
+/* A program's bits that end when somebody changes it, or its owner does. */
+static inline uint32_t fs_mode_unprivileged(uint32_t mode)
+{
+    return mode & ~(uint32_t)(S_ISUID | ((mode & S_IXGRP) != 0 ? S_ISGID : 0));
+}
+
+/* Returns the value that fs_record.sum must have for the times to be valid. */
+uint32_t fs_times_sum(const struct kv_item *item);
+/* Clears the fields of `r`, the item's attribute record, that belong to an
+ * earlier version of the key. Sets r->changed_ns to the ctime, or to 0 if the
+ * ctime is item->mtime_ns. */
+void fs_times_resolve(const struct kv_item *item, struct fs_record *r);
+/* Returns the inotify events (enum fs_raises) of the system call that wrote
+ * this version of the key, or 0 if they are unknown. */
+uint32_t fs_raises_of(const struct kv_item *item);
+/* Gives `r` a later mtime if another write, which left the file with these
+ * times, was committed while the write `pending` was unpublished. */
+void fs_times_follow(struct fs_record *r, const struct fs_record *pending,
+                     int64_t mtime_ns, int64_t ctime_ns);
 
 #endif

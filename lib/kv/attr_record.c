@@ -1,8 +1,10 @@
 /* Encodes and decodes the attribute record. */
 
-#include "fs/core/attr_record.h"
+#include "lib/kv/attr_record.h"
 
 #include "lib/base/codec.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/kv/links.h"
 #include "lib/kv/skew.h"
 
 #define FORMAT   1
@@ -247,4 +249,80 @@ void fs_record_write(const struct fs_record *r, struct buf *to)
     }
     buf_fini(&field);
     buf_append(to, r->others);
+}
+
+/* --- times --- */
+
+static int64_t later(int64_t a, int64_t b)
+{
+    return a > b ? a : b;
+}
+
+static int64_t or_else(int64_t ns, int64_t else_ns)
+{
+    return ns != 0 ? ns : else_ns;
+}
+
+uint32_t fs_times_sum(const struct kv_item *item)
+{
+    if (!item->group) {
+        return item->value_sum;
+    }
+    uint8_t bytes[8];
+    put_u64(bytes, (uint64_t)or_else(item->written_ns, item->mtime_ns));
+    return crc32c(0, (struct bytes){bytes, sizeof bytes});
+}
+
+/* Whether the attribute record `r` was written by the key's most recent
+ * change. */
+static bool is_current(const struct kv_item *item, const struct fs_record *r)
+{
+    if (item->attrs_older) {
+        return false;
+    }
+    /* Normally `r` is current if it names the key's version, or none. There are
+     * two exceptions. A rename changes the version, so for a renamed key
+     * (written_ns != 0) compare the times instead. Hard links share one
+     * attribute record but have different versions, so skip the version check
+     * for them. */
+    return item->written_ns != 0
+               ? item->changed_ns == item->written_ns
+               : r->version == 0 || r->version == item->version ||
+                     kv_item_link(item).count > 0;
+}
+
+void fs_times_resolve(const struct kv_item *item, struct fs_record *r)
+{
+    if (r->sum != fs_times_sum(item) || item->attrs_older) {
+        r->given &= ~(uint32_t)(FS_GIVEN_TIMES | FS_GIVEN_WRITTEN);
+    }
+    if (item->group) {
+        r->changed_ns =
+            later(r->changed_ns, or_else(item->changed_ns, item->mtime_ns));
+    } else if ((r->given & FS_GIVEN_TIMES) == 0 || r->changed_ns == 0 ||
+               !is_current(item, r)) {
+        r->changed_ns = item->changed_ns;
+    }
+    r->raises = 0;
+    r->version = 0;
+}
+
+uint32_t fs_raises_of(const struct kv_item *item)
+{
+    struct fs_record r;
+    return fs_record_read(item->attrs, &r) && is_current(item, &r) ? r.raises
+                                                                   : 0;
+}
+
+void fs_times_follow(struct fs_record *r, const struct fs_record *pending,
+                     int64_t mtime_ns, int64_t ctime_ns)
+{
+    /* An mtime that is later than the ctime was set explicitly by a program, so
+     * it does not show the order of writes. */
+    if ((pending->given & FS_GIVEN_WRITTEN) != 0 &&
+        pending->mtime_ns <= mtime_ns && mtime_ns <= ctime_ns &&
+        !kv_time_is_ahead(ctime_ns, pending->mtime_ns, KV_FILE_SKEW_NS)) {
+        r->mtime_ns = r->atime_ns = ctime_ns + (ctime_ns < INT64_MAX);
+        r->changed_ns = later(r->changed_ns, r->mtime_ns);
+    }
 }

@@ -1,11 +1,11 @@
 /* Encodes a file's set of extended attributes for the attribute record
- * (fs/core/attr_record.h), and lists of changes to such a set.
+ * (lib/kv/attr_record.h), and lists of changes to such a set.
  *
  * Each entry consists of the length-prefixed name, a varint, and the value. The
  * varint is the value's size plus 1, or 0 for a removal. This module does no
  * I/O. */
-#ifndef FS_CORE_XATTR_CODEC_H
-#define FS_CORE_XATTR_CODEC_H
+#ifndef LIB_KV_XATTR_CODEC_H
+#define LIB_KV_XATTR_CODEC_H
 
 #include <stdbool.h>
 
