@@ -299,6 +299,20 @@ static bool admits_space(struct fs_call *c, const struct kv_status *s,
     return false;
 }
 
+/* A serializable remote mount's figures can be seconds old. One round trip
+ * renews them when a file's growth stops being small. */
+static bool renews_forecast(const struct fs_call *c,
+                            const struct kv_forecast *f)
+{
+    const struct fs_handle *h = c->handle;
+    const bool rewrites =
+        h->writing != NULL && fs_draft_is_rewrite(&h->writing->draft);
+    const uint64_t small =
+        (rewrites ? 0 : size_before(h)) + (uint64_t)FS_WRITE_MAX;
+    return f->is_known && c->fs->options.consistency == FS_SERIALIZABLE &&
+           fs_handle_size(h) <= small && c->admission.end > small;
+}
+
 /* Checks the limits that the mount itself knows. */
 static enum status check_limits(const struct fs_handle *h, uint64_t offset,
                                 uint64_t size)
@@ -346,7 +360,7 @@ bool fs_admits_growth(struct fs_call *c, uint64_t offset, uint64_t size,
     }
     /* The right may have been revoked since the open. */
     const bool must_ask =
-        may_be_full(&s, &f) ||
+        may_be_full(&s, &f) || renews_forecast(c, &f) ||
         (h->writing == NULL && ((f.is_known && f.may_be_denied) ||
                                 !fs_users_may_use(n, &c->who, W_OK)));
     return (!must_ask && !exceeds_store(&s, fs_node_key(n), size_after(c))) ||
