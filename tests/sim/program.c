@@ -861,7 +861,8 @@ static size_t descriptors_of(uint32_t group, const struct fs_file *file,
     for (int fd = 0; p != NULL && fd < DESCRIPTORS_MAX && count < max; fd++) {
         const struct description *d = p->files[fd];
         if (d != NULL && d->node == file->number) {
-            ret[count++] = (struct fs_descriptor){.flags = d->flags, .offset = (int64_t)d->offset};
+            ret[count++] = (struct fs_descriptor){.flags = d->flags,
+                                                  .offset = (int64_t)d->offset};
         }
     }
     return count;
