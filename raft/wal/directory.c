@@ -29,25 +29,40 @@ static void take_name(void *arg, const char *name)
     }
 }
 
+#define PROBED_SECTORS 512u
+
 /* A file whose first sector was never written under its name is a spare.  That
- * sector is synced before the second is written: when that one is there, the
+ * sector is synced before any other is written: when a later one is there, the
  * first was too. */
-static enum status look_at_spare(struct scan *s, struct found *f,
-                                 struct fault *reterr)
+static enum status look_past_start(struct scan *s, enum scan_found first,
+                                   struct found *f, struct fault *reterr)
 {
-    uint8_t *sector;
-    struct sector_verdict v;
-    f->kind = FOUND_SPARE;
-    enum status st = scan_sector(s, 0, &sector, &v, reterr);
-    if (st != ST_OK || f->sectors == 1) {
-        return st;
+    const uint32_t end =
+        f->sectors < PROBED_SECTORS ? f->sectors : PROBED_SECTORS;
+    uint32_t damaged_end = 0;
+    bool is_begun = false;
+    for (uint32_t n = 0; n < end && !is_begun; n++) {
+        uint8_t *sector;
+        struct sector_verdict v;
+        const enum status st = scan_sector(s, n, &sector, &v, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+        f->unclean |= n == 0 && v.unclean;
+        damaged_end = v.state == SECTOR_DAMAGED ? n + 1 : damaged_end;
+        is_begun = n > 0 && v.state == SECTOR_GOOD;
     }
-    f->unclean = v.unclean;
-    st = scan_sector(s, 1, &sector, &v, reterr);
-    if (st == ST_OK && v.state == SECTOR_GOOD) {
-        f->kind = FOUND_DAMAGED;
-        f->why = "its first sector is missing";
+    if (first == SCAN_NOTHING && !is_begun) {
+        f->kind = FOUND_SPARE;
+        return ST_OK;
     }
+    bool has_record;
+    const enum status st = scan_resume(s, UINT64_MAX, &has_record, reterr);
+    f->kind = has_record ? FOUND_LIVE : FOUND_DAMAGED;
+    f->why = first == SCAN_NOTHING ? "its first sector is missing"
+                                   : "its first sector is damaged";
+    f->head.last_index = s->last_index;
+    f->written_max = is_begun || damaged_end == end ? 0 : damaged_end;
     return st;
 }
 
@@ -80,16 +95,13 @@ static enum status look_at_file(struct disk_file *file, struct found *f,
             f->why = "the WAL file has been truncated or extended since it was "
                      "created";
         }
-    } else if (st == ST_OK && found == SCAN_NOTHING) {
-        st = look_at_spare(&s, f, reterr);
     } else if (st == ST_OK && found == SCAN_TOO_NEW) {
         st = fault_set(reterr, ST_INVALID,
                        "WAL segment %08x was written by a later version of "
                        "keelfs: run that version",
                        f->id);
     } else if (st == ST_OK) {
-        f->kind = FOUND_DAMAGED;
-        f->why = "its first sector is damaged";
+        st = look_past_start(&s, found, f, reterr);
     }
     scan_fini(&s);
     return st;

@@ -8,7 +8,7 @@
 #include "raft/wal/internal.h"
 
 enum found_kind {
-    FOUND_LIVE,    /* begun: its head can be read */
+    FOUND_LIVE,    /* begun: it has a record that can be read */
     FOUND_SPARE,   /* never begun under this name */
     FOUND_DAMAGED, /* it may have been begun: why says what is wrong */
 };
@@ -17,8 +17,12 @@ struct found {
     uint32_t sectors;
     enum found_kind kind;
     struct record_head head; /* when live */
-    const char *why;         /* when damaged */
-    bool unclean;            /* when spare: clean its first sector first */
+    /* When damaged; or when live without its first record, in which case `head`
+     * has only the last_index before the first record that is left. */
+    const char *why;
+    /* When damaged: if not 0, nothing was written after so many sectors. */
+    uint32_t written_max;
+    bool unclean; /* when spare: clean its first sector first */
 };
 
 struct directory {

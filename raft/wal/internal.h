@@ -77,6 +77,8 @@ enum status wal_file_sync(struct wal *w, struct disk_file *f,
 
 /* space.c */
 void wal_publish_room(struct wal *w);
+/* Whether a segment may be made ahead of need (free_bytes_min). */
+bool wal_may_grow(const struct wal *w);
 /* Makes segments until `count` are spare. ST_NO_SPACE is not final. */
 enum status wal_make_spares(struct wal *w, size_t count,
                             struct fault *reterr) MUST_USE;

@@ -177,19 +177,47 @@ static enum status go_on(struct wal *w, const struct directory *d,
     return st == ST_OK ? remove_rest(w, d, reterr) : st;
 }
 
+/* Returns a damaged file that may be newer than all that can be read, or NULL.
+ * A segment is begun for an entry that does not fit into the `unused` sectors
+ * of the previous one. A file with less than that in it was only a spare. */
+static const struct found *find_lost(const struct wal *w,
+                                     const struct directory *d,
+                                     uint32_t above_id, uint32_t unused)
+{
+    for (size_t i = d->count; i-- > 0 && d->found[i].id > above_id;) {
+        const struct found *f = &d->found[i];
+        if (f->kind == FOUND_DAMAGED &&
+            (f->written_max == 0 ||
+             f->written_max + wal_sectors_kept(w) >= unused)) {
+            return f;
+        }
+    }
+    return NULL;
+}
+
 static enum status
 open_old(struct wal *w, const struct directory *d, const struct found *last,
          void (*entry)(void *arg, const struct raft_entry *e), void *arg,
          struct wal_recovery *ret_recovery, struct fault *reterr)
 {
-    enum status st = check_identity(w, &last->head, reterr);
+    const bool has_head = last->why == NULL;
+    enum status st = has_head ? check_identity(w, &last->head, reterr) : ST_OK;
     if (st != ST_OK) {
         return st;
     }
-    w->cluster_id = last->head.cluster_id;
-    w->member_id = last->head.member_id;
+    w->cluster_id = has_head ? last->head.cluster_id : w->options.cluster_id;
+    w->member_id = has_head ? last->head.member_id : w->options.member_id;
     struct replay r = {0};
-    st = replay_log(w->disk, d, last, entry, arg, ret_recovery, &r, reterr);
+    st = replay_log(w, d, last, entry, arg, ret_recovery, &r, reterr);
+    const struct found *lost =
+        find_lost(w, d, last->id, st == ST_OK ? last->sectors - r.next : 0);
+    if (lost != NULL && (st == ST_OK || st == ST_CORRUPT)) {
+        ret_recovery->end_is_known = false;
+        st = replay_corrupt(reterr, lost->id, 0, lost->why);
+    }
+    if (w->options.applied_index > 0) {
+        w->erased_below = last->id + 1; /* a bad block is not used again */
+    }
     if (st == ST_OK && r.opening_max == UINT32_MAX) {
         st = replay_corrupt(
             reterr, last->id, 0,
@@ -259,14 +287,14 @@ open_what_is_there(struct wal *w, const struct directory *d,
                    struct fault *reterr)
 {
     const struct found *last = NULL;
-    const struct found *damaged = NULL;
     for (size_t i = 0; i < d->count; i++) {
         const struct found *f = &d->found[i];
         last = f->kind == FOUND_LIVE ? f : last;
-        damaged = f->kind == FOUND_DAMAGED ? f : damaged;
     }
-    /* It may be newer than all that can be read. */
-    if (damaged != NULL && (last == NULL || damaged->id > last->id)) {
+    const struct found *damaged = last != NULL
+                                      ? find_lost(w, d, last->id, last->sectors)
+                                      : find_lost(w, d, 0, 0);
+    if (damaged != NULL) {
         return replay_corrupt(reterr, damaged->id, 0, damaged->why);
     }
     if (last == NULL) {
@@ -281,7 +309,8 @@ static enum status finish(struct wal *w, enum status st, struct wal **ret,
 {
     const bool is_first =
         w->live_count == 1 && w->live[0].sectors == FIRST_SECTORS;
-    if (st == ST_OK && !is_first) { /* a full disk fails nothing yet */
+    if (st == ST_OK && !is_first && wal_may_grow(w)) {
+        /* A full disk fails nothing yet. */
         st = wal_make_spares(w, 1, reterr);
         st = st == ST_NO_SPACE ? ST_OK : st;
     }

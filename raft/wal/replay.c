@@ -15,6 +15,7 @@
 
 struct reading {
     struct disk *disk;
+    const struct wal_options *options;
     const struct directory *d;
     void (*entry)(void *arg, const struct raft_entry *e);
     void *arg;
@@ -36,7 +37,7 @@ enum status replay_corrupt(struct fault *reterr, uint32_t segment,
         "the WAL is damaged: segment %08x at offset %ju, %s. keelfs has not "
         "modified the WAL. Check the disk; then replace this member (remove "
         "it, move its data directory away, add it again), or restore a "
-        "snapshot if there are no other members",
+        "snapshot or its store/data.mdb if there are no other members",
         segment, (uintmax_t)offset, what);
 }
 
@@ -86,6 +87,27 @@ static void close_scan(struct scan *s)
     file->disk->ops->close(file);
 }
 
+/* As scan_record(), but skips damage that affects only applied entries. If it
+ * does, *resumed_at is the sector after the damage. */
+static enum status next_record(const struct reading *r, struct scan *s,
+                               enum scan_found *ret_found,
+                               struct scan_bad *ret_bad, uint32_t *resumed_at,
+                               struct fault *reterr)
+{
+    for (;;) {
+        bool resumed = false;
+        enum status st = scan_record(s, ret_found, ret_bad, reterr);
+        if (st == ST_OK && *ret_found != SCAN_RECORD &&
+            r->options->applied_index > 0) {
+            st = scan_resume(s, r->options->applied_index, &resumed, reterr);
+        }
+        if (!resumed) {
+            return st;
+        }
+        *resumed_at = s->next;
+    }
+}
+
 /* --- where the log ends --- */
 
 static void tell_torn(struct wal_recovery *to, const struct scan *s)
@@ -120,7 +142,7 @@ static enum status judge_end(struct reading *r, struct scan *s,
         describe(r->what, &named,
                  rest.vouched_by > 0 ? "is damaged, although it was synced"
                                      : "is damaged");
-    } else if (rest.vouched_by > 0) {
+    } else if (rest.vouched_by > 0 || s->next == 0) {
         r->damaged = true;
         r->bad = named;
         describe(r->what, &named, "was synced but is missing");
@@ -151,7 +173,7 @@ static enum status find_end_behind(struct reading *r, struct scan *s,
     struct scan_bad bad = *first;
     bool resumed = true;
     while (resumed && found != SCAN_TOO_NEW) {
-        enum status st = scan_resume(s, &resumed, reterr);
+        enum status st = scan_resume(s, UINT64_MAX, &resumed, reterr);
         found = resumed ? SCAN_RECORD : found;
         while (st == ST_OK && found == SCAN_RECORD) {
             st = scan_record(s, &found, &bad, reterr);
@@ -179,10 +201,12 @@ static enum status find_end(struct reading *r, const struct found *last,
     }
     enum scan_found found = SCAN_RECORD;
     struct scan_bad bad;
+    uint32_t resumed_at = 0;
     while (st == ST_OK && found == SCAN_RECORD) {
-        st = scan_record(&s, &found, &bad, reterr);
+        st = next_record(r, &s, &found, &bad, &resumed_at, reterr);
     }
-    if (st == ST_OK && s.next == 0) { /* it was whole a moment ago */
+    if (st == ST_OK && s.next == 0 && last->why == NULL) {
+        /* It was whole a moment ago. */
         st = fault_set(reterr, ST_IO,
                        "WAL segment %08x returned different data when read "
                        "again, so the disk or the memory may be failing",
@@ -199,7 +223,15 @@ static enum status find_end(struct reading *r, const struct found *last,
         r->replay.last_index = s.last_index;
         r->replay.last_term = s.last_term;
         r->replay.synced = synced < s.next ? (uint32_t)synced : 0;
-        r->start_index = s.head.start_index;
+        if (r->replay.synced < resumed_at) {
+            r->replay.synced = resumed_at;
+        }
+        if (s.head.start_index < r->options->applied_index &&
+            (!r->damaged || s.last_index >= r->options->applied_index)) {
+            r->replay.head.start_index = r->options->applied_index;
+            r->replay.head.start_term = r->options->applied_term;
+        }
+        r->start_index = r->replay.head.start_index;
     }
     if (st == ST_OK && r->damaged) {
         st = find_end_behind(r, &s, found, &bad, reterr);
@@ -229,6 +261,9 @@ static enum status find_run(struct reading *r, const struct found *last,
         const uint32_t id = f->head.previous;
         const struct found *before = directory_find(r->d, id);
         r->recovery->damaged_index = r->start_index + 1;
+        if (f->why != NULL) {
+            return is_corrupt(r, f->id, 0, f->why, reterr);
+        }
         if (before == NULL || id >= f->id) {
             return is_corrupt(
                 r, id, 0,
@@ -314,7 +349,8 @@ static enum status read_segment(struct reading *r, size_t place, uint32_t end,
         return st;
     }
     while (st == ST_OK && found == SCAN_RECORD && s.next < end) {
-        st = scan_record(&s, &found, &bad, reterr);
+        uint32_t resumed_at;
+        st = next_record(r, &s, &found, &bad, &resumed_at, reterr);
         if (st == ST_OK && found == SCAN_RECORD && !hand_over(r, &s)) {
             st = is_contradictory(r, segment->id, reterr);
         }
@@ -375,20 +411,21 @@ static void tell_state(const struct replay *from, struct wal_recovery *to)
     to->last_index = to->start_index;
 }
 
-enum status replay_log(struct disk *disk, const struct directory *d,
+enum status replay_log(const struct wal *w, const struct directory *d,
                        const struct found *last,
                        void (*entry)(void *arg, const struct raft_entry *e),
                        void *arg, struct wal_recovery *ret_recovery,
                        struct replay *ret, struct fault *reterr)
 {
     must(last->kind == FOUND_LIVE);
-    struct reading r = {.disk = disk,
+    struct reading r = {.disk = w->disk,
+                        .options = &w->options,
                         .d = d,
                         .entry = entry,
                         .arg = arg,
                         .recovery = ret_recovery};
-    ret_recovery->cluster_id = last->head.cluster_id;
-    ret_recovery->member_id = last->head.member_id;
+    ret_recovery->cluster_id = w->cluster_id;
+    ret_recovery->member_id = w->member_id;
     enum status st = find_end(&r, last, reterr);
     if (st == ST_OK && r.replay.last_index < r.start_index) {
         st = is_corrupt(&r, last->id, 0,

@@ -24,7 +24,7 @@ struct replay {
  *   ST_CORRUPT  *ret_recovery says what was handed over and what is damaged;
  *               ret is not set
  *   ST_IO                                                                    */
-enum status replay_log(struct disk *disk, const struct directory *d,
+enum status replay_log(const struct wal *w, const struct directory *d,
                        const struct found *last,
                        void (*entry)(void *arg, const struct raft_entry *e),
                        void *arg, struct wal_recovery *ret_recovery,

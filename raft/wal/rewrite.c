@@ -59,15 +59,13 @@ static enum status clean_chunk(struct wal *w, struct disk_file *f,
 {
     static uint8_t chunk[CHUNK_SECTORS * SECTOR_SIZE];
     const size_t size = (size_t)count * SECTOR_SIZE;
-    size_t got = 0;
     bool changes = false;
     must(count <= CHUNK_SECTORS);
-    const enum status st = w->disk->ops->read(
-        f, (uint64_t)first.number * SECTOR_SIZE, chunk, size, &got, reterr);
+    const enum status st =
+        scan_read(f, (uint64_t)first.number * SECTOR_SIZE, chunk, size, reterr);
     if (st != ST_OK) {
         return st;
     }
-    memset(chunk + got, 0, size - got);
     for (uint32_t i = 0; i < count; i++) {
         const struct sector_place place = {first.segment, first.number + i};
         changes |= sector_clean_step(chunk + (size_t)i * SECTOR_SIZE, place);
@@ -88,7 +86,9 @@ enum status wal_clean(struct wal *w, struct disk_file *f, uint32_t segment,
         changed = false;
         for (uint32_t n = from; n < to;) {
             const uint32_t left = to - n;
-            const uint32_t count = left < CHUNK_SECTORS ? left : CHUNK_SECTORS;
+            /* An unreadable block can only be overwritten as a whole. */
+            const uint32_t most = CHUNK_SECTORS - n % CHUNK_SECTORS;
+            const uint32_t count = left < most ? left : most;
             const enum status st =
                 clean_chunk(w, f, (struct sector_place){segment, n}, count,
                             &changed, reterr);

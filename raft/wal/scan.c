@@ -8,6 +8,8 @@
 #include "lib/base/must.h"
 
 #define WINDOW_SECTORS 512u
+#define BLOCK_BYTES    4096u /* the page cache fails no smaller part */
+#define UNREADABLE     0xa5  /* a sector of these bytes is damaged */
 
 void scan_init(struct scan *s, struct disk_file *file, uint32_t segment,
                uint32_t sectors)
@@ -25,6 +27,33 @@ void scan_fini(struct scan *s)
     *s = (struct scan){0};
 }
 
+enum status scan_read(struct disk_file *f, uint64_t offset, uint8_t *to,
+                      size_t size, struct fault *reterr)
+{
+    const struct disk_ops *ops = f->disk->ops;
+    struct fault ignored;
+    size_t got = 0;
+    uint64_t file_size;
+    enum status st = ops->read(f, offset, to, size, &got, reterr);
+    if (st == ST_OK) { /* what is missing was there a moment ago */
+        memset(to + got, 0, size - got);
+    }
+    if (st != ST_IO) {
+        return st;
+    }
+    for (size_t at = 0, part; at < size; at += part) {
+        part = BLOCK_BYTES - (offset + at) % BLOCK_BYTES;
+        part = part < size - at ? part : size - at;
+        if (ops->read(f, offset + at, to + at, part, &got, &ignored) != ST_OK ||
+            got < part) {
+            memset(to + at, UNREADABLE, part);
+            st = ST_OK;
+        }
+    }
+    /* An error is damage only if it recurs, and the disk works otherwise. */
+    return st == ST_OK ? ops->size(f, &file_size, reterr) : st;
+}
+
 static enum status fill_window(struct scan *s, uint32_t n, struct fault *reterr)
 {
     const uint32_t left = s->sectors - n;
@@ -32,15 +61,11 @@ static enum status fill_window(struct scan *s, uint32_t n, struct fault *reterr)
     const size_t size = (size_t)count * SECTOR_SIZE;
     buf_clear(&s->window);
     (void)buf_extend(&s->window, size);
-    size_t got = 0;
-    const enum status st = s->file->disk->ops->read(
-        s->file, (uint64_t)n * SECTOR_SIZE, s->window.data, size, &got, reterr);
+    const enum status st = scan_read(s->file, (uint64_t)n * SECTOR_SIZE,
+                                     s->window.data, size, reterr);
     if (st != ST_OK) {
         buf_clear(&s->window);
         return st;
-    }
-    if (got < size) { /* it was longer a moment ago: as if never written */
-        memset(s->window.data + got, 0, size - got);
     }
     s->window_first = n;
     return ST_OK;
@@ -294,7 +319,8 @@ struct identifier scan_entry(const struct scan *s, uint32_t i, uint64_t *at,
     return id;
 }
 
-enum status scan_resume(struct scan *s, bool *ret_found, struct fault *reterr)
+enum status scan_resume(struct scan *s, uint64_t index_max, bool *ret_found,
+                        struct fault *reterr)
 {
     *ret_found = false;
     for (uint32_t n = s->next + 1; n < s->sectors; n++) {
@@ -310,6 +336,9 @@ enum status scan_resume(struct scan *s, bool *ret_found, struct fault *reterr)
                 (struct bytes){sector + SECTOR_ROOM_OFFSET, SECTOR_ROOM},
                 s->sectors - n, &h) == RECORD_OK &&
             h.type == RECORD_BATCH) {
+            if (h.last_index > index_max) {
+                return ST_OK;
+            }
             s->next = n;
             s->chain = h.chain;
             s->last_index = h.last_index;

@@ -27,6 +27,10 @@ struct scan {
     struct buf meta, data; /* of the record at hand */
 };
 
+/* Reads whole sectors. Those of an unreadable block come back as damaged. */
+enum status scan_read(struct disk_file *f, uint64_t offset, uint8_t *to,
+                      size_t size, struct fault *reterr) MUST_USE;
+
 /* The file is `sectors` long, at least one. */
 void scan_init(struct scan *s, struct disk_file *file, uint32_t segment,
                uint32_t sectors);
@@ -62,8 +66,9 @@ struct identifier scan_entry(const struct scan *s, uint32_t i, uint64_t *at,
                              struct bytes *ret_data);
 
 /* Behind damage: to the next place where a record may begin, of the last good
- * one's life or a later.  False: there is none. */
-enum status scan_resume(struct scan *s, bool *ret_found,
+ * one's life or a later.  False: there is none, or the log before it extends
+ * beyond index_max. */
+enum status scan_resume(struct scan *s, uint64_t index_max, bool *ret_found,
                         struct fault *reterr) MUST_USE;
 
 struct scan_rest {

@@ -195,6 +195,16 @@ static enum status make_some(struct wal *w, uint64_t bytes_max,
     return st == ST_OK ? ST_OK : give_up_making(w, st, &why, reterr);
 }
 
+bool wal_may_grow(const struct wal *w)
+{
+    struct fault ignored;
+    uint64_t space;
+    return w->options.free_bytes_min == 0 || w->live_count < 2 ||
+           w->making != NULL ||
+           w->disk->ops->space(w->disk, &space, &ignored) != ST_OK ||
+           space >= segment_bytes(w) + w->options.free_bytes_min;
+}
+
 enum status wal_make_spares(struct wal *w, size_t count, struct fault *reterr)
 {
     while (w->spares_count < count) {
@@ -224,7 +234,7 @@ enum status wal_make_some_ahead(struct wal *w, uint64_t batch_bytes,
         above(bytes_due(w), w->making != NULL ? w->made : 0);
     const uint64_t late = above(behind, segment_bytes(w) / 8);
     if (w->spares_count > 0 || behind == 0 ||
-        (late == 0 && batch_bytes >= SLICE_SIZE)) {
+        (late == 0 && batch_bytes >= SLICE_SIZE) || !wal_may_grow(w)) {
         return ST_OK;
     }
     const enum status st =
@@ -246,7 +256,11 @@ enum status wal_tend(struct wal *w, uint64_t bytes_max, bool *ret_more,
     }
     enum status st = ST_OK;
     if (w->spares_count == 0) {
-        st = make_some(w, bytes_max, reterr);
+        st =
+            wal_may_grow(w)
+                ? make_some(w, bytes_max, reterr)
+                : fault_set(reterr, ST_NO_SPACE,
+                            "the WAL leaves the rest of the disk to the store");
     }
     *ret_more = w->spares_count == 0;
     if (st == ST_OK && !*ret_more) {

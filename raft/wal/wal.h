@@ -43,6 +43,11 @@ struct wal_options {
                               unless 0 */
     uint64_t member_id;    /* likewise */
     uint32_t recycled_max; /* spare segments kept */
+    /* If not 0, the caller has everything up to this entry. The log then starts
+     * there at the earliest, and damage to earlier entries is skipped. */
+    uint64_t applied_index, applied_term;
+    /* A third segment is made ahead of need only if this much stays free. */
+    uint64_t free_bytes_min;
     /* Where writing over a file takes new room (lib/base/disk.h, copies), a
      * full disk can meet what was promised.  Then this is called, by the thread
      * that writes, and blocks for a moment; the write is tried again when it
