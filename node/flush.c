@@ -41,6 +41,9 @@ static void finish(struct node *n)
         n->flush_retry_ns = 0;
         replica_set_disk_full(n->replica, false);
     }
+    if (j->status == ST_CORRUPT) {
+        store_note_damage(n->store, &j->fault);
+    }
     if (j->status != ST_OK && !replica_halts_for(n->replica, j->status)) {
         node_fail(n, j->status, &j->fault);
     }

@@ -14,6 +14,8 @@
 #include "store/backend/deletion_summary.h"
 #include "store/backend/flush.h"
 #include "store/backend/meta_check.h"
+#include "store/backend/page_guard.h"
+#include "store/backend/table_check.h"
 #include "store/budget.h"
 #include "store/mvcc/file_numbers.h"
 #include "store/mvcc/steps.h"
@@ -134,10 +136,27 @@ static enum status first_state(struct store *s, struct fault *reterr)
     return st == ST_OK && fresh ? save_state(s, &s->state, reterr) : st;
 }
 
+static enum status open_file(void *arg, struct fault *reterr)
+{
+    struct store *s = arg;
+    enum status st = lmdb_env_open(&s->env, s->path, &s->options, reterr);
+    if (st == ST_OK) {
+        st = first_state(s, reterr);
+    }
+    if (st == ST_OK) {
+        st = meta_check(&s->env, reterr);
+    }
+    if (st == ST_OK) {
+        st = view_open(s, reterr);
+    }
+    return st == ST_OK ? table_check(&s->env, TABLES_FOR_READING, reterr) : st;
+}
+
 static enum status load(struct store *s, struct fault *reterr)
 {
     bool found = false;
-    enum status st = view_open(s, reterr);
+    enum status st =
+        page_guard_read(NULL, "the metadata", open_file, s, reterr);
     if (st == ST_OK) {
         state_fini(&s->state);
         st = state_load(&s->env, s->view.txn, &s->state, &found, reterr);
@@ -156,6 +175,7 @@ static enum status load(struct store *s, struct fault *reterr)
     if (st == ST_OK) {
         s->timeline.newest_ns =
             store_revision_time_ns(s, s->state.numbers.revision);
+        store_revive_view(s);
     }
     return st;
 }
@@ -187,15 +207,6 @@ enum status store_open(const char *path, const struct store_options *options,
     enum status st = lock_directory(s, path, reterr);
     if (st == ST_OK) {
         st = lmdb_env_make(path, &s->options, reterr);
-    }
-    if (st == ST_OK) {
-        st = lmdb_env_open(&s->env, path, &s->options, reterr);
-    }
-    if (st == ST_OK) {
-        st = first_state(s, reterr);
-    }
-    if (st == ST_OK) {
-        st = meta_check(&s->env, reterr);
     }
     if (st == ST_OK) {
         st = load(s, reterr);

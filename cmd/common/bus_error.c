@@ -1,6 +1,5 @@
-/* The SIGBUS handler. It can log safely: the signal is synchronous and comes
- * from reading a mapping, which no thread does while it holds a logging
- * lock. */
+/* The handler can log safely: it does so only for a fault in a mapping or in
+ * LMDB, which no thread uses while it holds a logging lock. */
 
 #include "cmd/common/bus_error.h"
 
@@ -15,64 +14,97 @@
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "store/backend/page_guard.h"
 
 static void (*run_before_exit)(void);
 
-/* Reads a line without stdio, which allocates. A long line is truncated. */
-static bool read_line(int fd, char *to, size_t size)
+static const int signals[] = {SIGBUS, SIGSEGV, SIGFPE};
+static struct sigaction previous[count_of(signals)];
+
+/* Reads lines without stdio, which allocates. */
+struct lines {
+    int fd;
+    ssize_t at, size;
+    char buffer[1024], line[4096];
+};
+
+/* A long line is truncated. */
+static bool read_line(struct lines *l)
 {
-    size_t used = 0;
-    char c = '\0';
-    while (read(fd, &c, 1) == 1 && c != '\n') {
-        if (used + 1 < size) {
-            to[used++] = c;
+    for (size_t used = 0;;) {
+        if (l->at == l->size) {
+            l->at = 0;
+            l->size = read(l->fd, l->buffer, sizeof l->buffer);
+        }
+        if (l->size <= 0) {
+            return false;
+        }
+        const char c = l->buffer[l->at++];
+        if (c == '\n') {
+            l->line[used] = '\0';
+            return true;
+        }
+        if (used + 1 < sizeof l->line) {
+            l->line[used++] = c;
         }
     }
-    to[used] = '\0';
-    return c == '\n';
 }
 
-/* Returns the path of the file mapped at the address, or NULL if it is
- * unknown. */
-static const char *file_at(uintptr_t address)
+/* Returns the path of the file mapped at the address, if it is known. */
+static const char *file_at(uintptr_t address, struct lines *l)
 {
-    static char line[4096];
     const char *path = NULL;
-    const int fd = open("/proc/self/maps", O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return NULL;
-    }
-    while (path == NULL && read_line(fd, line, sizeof line)) {
+    *l = (struct lines){.fd = open("/proc/self/maps", O_RDONLY | O_CLOEXEC)};
+    while (l->fd >= 0 && path == NULL && read_line(l)) {
         char *dash;
-        if (strtoull(line, &dash, 16) <= address && *dash == '-' &&
+        if (strtoull(l->line, &dash, 16) <= address && *dash == '-' &&
             address < strtoull(dash + 1, NULL, 16)) {
-            path = strchr(line, '/');
+            path = strchr(l->line, '/');
         }
     }
-    (void)close(fd);
-    return path;
+    if (l->fd >= 0) {
+        (void)close(l->fd);
+    }
+    return path != NULL ? path : "a memory-mapped file";
 }
 
-static void on_bus_error(int number, siginfo_t *info, void *context)
+static void on_fault(int number, siginfo_t *info, void *context)
 {
     static atomic_flag reported = ATOMIC_FLAG_INIT;
+    struct lines lines;
     (void)context;
-    /* Any other code means that kill() sent the signal, or that the fault is
-     * not an error of a mapped file. */
-    if (info->si_code != BUS_ADRERR) {
-        (void)signal(number, SIG_DFL);
-        (void)raise(number);
-        return;
+    const bool is_sent = info->si_code <= 0; /* by kill() */
+    const char *path = number == SIGBUS && info->si_code == BUS_ADRERR
+                           ? file_at((uintptr_t)info->si_addr, &lines)
+                           : NULL;
+    /* Any other SIGBUS, such as one for faulty memory, is not due to a file. */
+    const bool is_damage = !is_sent && (number != SIGBUS || path != NULL) &&
+                           page_guard_fault(path);
+    if (!is_damage && path == NULL) {
+        for (size_t i = 0; i < count_of(signals); i++) {
+            (void)sigaction(signals[i], &previous[i], NULL);
+        }
+        if (is_sent || number == SIGBUS) {
+            (void)raise(number);
+        }
+        return; /* the instruction faults again */
     }
     while (atomic_flag_test_and_set(&reported)) {
         (void)pause(); /* another thread is ending the process */
     }
-    const char *path = file_at((uintptr_t)info->si_addr);
-    log_error("stopping after an I/O error on %s: the disk has failed or is "
-              "full, or the file was truncated. Check the disk and the "
-              "kernel's log (dmesg). If the file is damaged, replace this "
-              "member, or restore a backup if no member is intact",
-              path != NULL ? path : "a memory-mapped file");
+    if (path != NULL) {
+        log_error(
+            "stopping after an I/O error on %s: the disk has failed or is "
+            "full, or the file was truncated. Check the disk and the "
+            "kernel's log (dmesg)",
+            path);
+    }
+    if (is_damage) {
+        log_error(
+            "the store is damaged: a page in data.mdb is unreadable or "
+            "invalid; restart the member, which then repairs itself from "
+            "the others, or see TROUBLESHOOTING.md if no member is intact");
+    }
     run_before_exit();
     (void)log_drain();
     _exit(1);
@@ -80,13 +112,16 @@ static void on_bus_error(int number, siginfo_t *info, void *context)
 
 void bus_error_catch(void (*before_exit)(void))
 {
-    const struct sigaction action = {.sa_sigaction = on_bus_error,
-                                     .sa_flags = SA_SIGINFO};
-    sigset_t only;
+    /* A guarded read jumps out of the handler, and restores no signal mask. */
+    const struct sigaction action = {.sa_sigaction = on_fault,
+                                     .sa_flags = SA_SIGINFO | SA_NODEFER};
+    sigset_t caught;
     run_before_exit = before_exit;
-    must(sigaction(SIGBUS, &action, NULL) == 0);
-    /* The parent may have left SIGBUS blocked, which would bypass the
-     * handler. */
-    must(sigemptyset(&only) == 0 && sigaddset(&only, SIGBUS) == 0 &&
-         sigprocmask(SIG_UNBLOCK, &only, NULL) == 0);
+    must(sigemptyset(&caught) == 0);
+    for (size_t i = 0; i < count_of(signals); i++) {
+        must(sigaction(signals[i], &action, &previous[i]) == 0 &&
+             sigaddset(&caught, signals[i]) == 0);
+    }
+    /* The parent may have left them blocked, which would bypass the handler. */
+    must(sigprocmask(SIG_UNBLOCK, &caught, NULL) == 0);
 }

@@ -1,6 +1,7 @@
 /* The store's file is memory-mapped, so a page that is unreadable or was
- * truncated away raises SIGBUS in the thread that touches it. The handler logs
- * the file's name and exits with status 1. */
+ * truncated away raises SIGBUS in the thread that touches it. The handler
+ * passes that, and any crash, to store/backend/page_guard.h. If no guard
+ * recovers from SIGBUS, it logs the file's name and exits with status 1. */
 #ifndef CMD_COMMON_BUS_ERROR_H
 #define CMD_COMMON_BUS_ERROR_H
 

@@ -16,6 +16,7 @@
 #include "store/backend/deletion_scan.h"
 #include "store/backend/history_packing.h"
 #include "store/backend/record.h"
+#include "store/backend/table_check.h"
 #include "store/backend/write_pacing.h"
 #include "store/hash/hash_compacted.h"
 #include "store/large/refcount.h"
@@ -175,7 +176,9 @@ static enum status take_current(struct store_flush *f, struct writers *w,
     }
     buf_clear(&w->old);
     buf_append(&w->old, ret->head);
-    buf_append(&w->old, ret->value);
+    if (ret->value.size > 0) {
+        row_copy_value(buf_extend(&w->old, ret->value.size), ret);
+    }
     ret->head = (struct bytes){w->old.data, ret->head.size};
     ret->value = bytes_after(buf_bytes(&w->old), ret->head.size);
     st = version_of_row(&f->trees[TREE_CURRENT], ret, ret_version, reterr);
@@ -449,6 +452,11 @@ static enum status run_in_txn(struct store_flush *f, struct fault *reterr)
 enum status store_flush_run(struct store_flush *f, struct fault *reterr)
 {
     must(!f->done);
+    /* LMDB would crash on a damaged free list, or overwrite live pages. */
+    if (atomic_load(&f->env->damage->is_claimed) &&
+        table_check(f->env, TABLES_FOR_WRITING, reterr) == ST_CORRUPT) {
+        return ST_CORRUPT;
+    }
     const struct state_local before = f->local;
     const int rc = mdb_txn_begin(f->env->env, NULL, 0, &f->txn);
     if (rc != MDB_SUCCESS) {

@@ -21,6 +21,8 @@
 #include "lib/base/codec.h"
 #include "lib/base/fatal.h"
 #include "lib/base/must.h"
+#include "store/backend/meta_check.h"
+#include "store/backend/page_guard.h"
 #include "store/backend/write_pacing.h"
 #include "store/store.h"
 
@@ -52,7 +54,7 @@ enum status lmdb_fault(struct fault *reterr, int error, const char *failure)
     } else if (error == MDB_CORRUPTED || error == MDB_PAGE_NOTFOUND ||
                error == MDB_INVALID || error == MDB_VERSION_MISMATCH ||
                error == MDB_CURSOR_FULL || error == MDB_INCOMPATIBLE ||
-               error == MDB_BAD_VALSIZE) {
+               error == MDB_BAD_VALSIZE || error == MDB_BAD_TXN) {
         st = ST_CORRUPT;
     } else if (error == EACCES || error == EPERM) {
         st = ST_DENIED;
@@ -91,7 +93,9 @@ enum status lmdb_env_defer_sync(const struct lmdb_env *e, bool defer,
 enum status lmdb_env_commit(const struct lmdb_env *e, MDB_txn *txn,
                             struct fault *reterr)
 {
+    page_guard_begin_write(txn);
     int rc = mdb_txn_commit(txn);
+    page_guard_end_write();
     if (rc == MDB_SUCCESS) {
         return ST_OK;
     }
@@ -102,14 +106,14 @@ enum status lmdb_env_commit(const struct lmdb_env *e, MDB_txn *txn,
 }
 
 /* LMDB calls this when its own consistency checks fail, as in a damaged file,
- * and cannot go on: the process stops rather than serve what it finds. */
+ * and cannot go on: a guarded read fails, and otherwise the process stops. */
 static void stop_on_assert(MDB_env *env, const char *message)
 {
     const char *path = "";
-    char mark[4096];
+    mdb_filehandle_t fd = -1;
     (void)mdb_env_get_path(env, &path);
-    (void)snprintf(mark, sizeof mark, "%s/" STORE_FATAL_NAME, path);
-    (void)mknod(mark, S_IFREG | 0600, 0); /* or the damage is found again */
+    (void)mdb_env_get_fd(env, &fd);
+    page_guard_failed_check(fd);
     fatal_exit("keelfs: the store is damaged: %s: the LMDB database library "
                "failed an internal check (%s); restart the member, which then "
                "repairs itself from the others, or restore a backup if no "
@@ -226,7 +230,7 @@ static enum status open_databases(struct lmdb_env *e, struct fault *reterr)
     }
     if (missing > 0 || stat.ms_entries != TREES_COUNT + 1) {
         const bool has_damaged_name =
-            missing == 1 && stat.ms_entries == TREES_COUNT + 1;
+            missing <= 1 || stat.ms_entries == TREES_COUNT + 1;
         return fault_set(
             reterr,
             stat.ms_entries == 0 || has_damaged_name ? ST_CORRUPT : ST_INVALID,
@@ -261,6 +265,13 @@ static enum status allocate_lock_file(const char *path, unsigned flags,
     /* Some file systems want free space even to allocate what is there. */
     struct stat file;
     int error = fstat(fd, &file) == 0 ? 0 : errno;
+    uint8_t contents[LOCK_FILE_BYTES];
+    if (error == 0 && pread(fd, contents, sizeof contents, 0) < 0) {
+        /* Drop the unreadable blocks. LMDB initializes the file at each start.
+         */
+        error = ftruncate(fd, 0) == 0 ? 0 : errno;
+        file.st_size = 0;
+    }
     if (error == 0 && (file.st_size < LOCK_FILE_BYTES || file.st_blocks == 0)) {
         error = posix_fallocate(fd, 0, LOCK_FILE_BYTES);
     }
@@ -338,7 +349,10 @@ enum status lmdb_env_open(struct lmdb_env *e, const char *path,
                           const struct store_options *options,
                           struct fault *reterr)
 {
-    return open_at(e, path, 0, options, reterr);
+    const enum status st = open_at(e, path, 0, options, reterr);
+    return st == ST_IO && meta_is_damaged(path)
+               ? damage_report(NULL, "a header page", reterr)
+               : st;
 }
 
 enum status lmdb_env_open_file(struct lmdb_env *e, const char *path,
@@ -392,11 +406,6 @@ uint64_t lmdb_env_file_bytes(const struct lmdb_env *e)
 
 /* --- where pages are --- */
 
-/* A page begins with its number; a tree's record ends with that of its first
- * page (struct MDB_db of LMDB 0.9). */
-#define DB_SIZE 48u
-#define DB_ROOT 40u
-
 /* The beginning of the map, as the page says in which the bytes are. */
 static const uint8_t *map_by(const struct lmdb_env *e, const void *at)
 {
@@ -427,10 +436,12 @@ const uint8_t *lmdb_env_map(const struct lmdb_env *e, MDB_txn *txn,
                         .mv_data = (void *)(uintptr_t)tree_names[id]};
         /* Two pages have to agree: one may be damaged. */
         if (mdb_get(txn, e->root, &key, &data) != MDB_SUCCESS ||
-            data.mv_size != DB_SIZE || map_by(e, data.mv_data) != base) {
+            data.mv_size != LMDB_TABLE_SIZE ||
+            map_by(e, data.mv_data) != base) {
             return NULL;
         }
-        ret_roots[id] = get_u64((const uint8_t *)data.mv_data + DB_ROOT);
+        ret_roots[id] =
+            get_u64((const uint8_t *)data.mv_data + LMDB_TABLE_ROOT);
     }
     return base;
 }

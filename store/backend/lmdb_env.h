@@ -20,6 +20,11 @@ enum tree_id {
     TREES_COUNT
 };
 
+/* The size of an entry in the directory of tables, and the offset of its root's
+ * page number (struct MDB_db of LMDB 0.9). */
+#define LMDB_TABLE_SIZE 48u
+#define LMDB_TABLE_ROOT 40u
+
 struct store_options;
 
 struct lmdb_env {

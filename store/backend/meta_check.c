@@ -3,17 +3,21 @@
 #include "store/backend/meta_check.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "lib/base/codec.h"
 
 /* Behind the page's header (16 bytes): magic and version (4 each), address and
  * size of the map (8 each), two databases (48 each), last page (8). */
-#define META_MAGIC_AT  16
-#define META_TXN_AT    144
-#define META_READ_SIZE 152
-#define META_MAGIC     0xBEEFC0DEu
+#define META_MAGIC_AT     16
+#define META_PAGE_SIZE_AT 40
+#define META_LAST_PAGE_AT 136
+#define META_TXN_AT       144
+#define META_READ_SIZE    152
+#define META_MAGIC        0xBEEFC0DEu
 
 static enum status read_meta(const struct lmdb_env *e, int fd, unsigned page,
                              uint64_t *ret_txn, struct fault *reterr)
@@ -64,4 +68,29 @@ enum status meta_check(const struct lmdb_env *e, struct fault *reterr)
             (unsigned long long)even, (unsigned long long)odd);
     }
     return ST_OK;
+}
+
+bool meta_is_damaged(const char *directory)
+{
+    char path[4096];
+    (void)snprintf(path, sizeof path, "%s/data.mdb", directory);
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    const uint64_t size = (uint64_t)lseek(fd, 0, SEEK_END);
+    uint32_t page_size = 0;
+    bool is_damaged = false;
+    for (int page = 0; page < 2 && !is_damaged; page++) {
+        uint8_t meta[META_READ_SIZE] = {0};
+        if (pread(fd, meta, sizeof meta, page_size) < 0) {
+            is_damaged = errno == EIO || errno == EBADMSG || errno == EUCLEAN;
+            break;
+        }
+        page_size = get_u32(meta + META_PAGE_SIZE_AT);
+        is_damaged = page_size == 0 ||
+                     get_u64(meta + META_LAST_PAGE_AT) / 2 > size / page_size;
+    }
+    (void)close(fd);
+    return is_damaged;
 }

@@ -11,4 +11,9 @@
  *   ST_CORRUPT, ST_IO */
 enum status meta_check(const struct lmdb_env *e, struct fault *reterr) MUST_USE;
 
+/* Whether the meta pages of the store in this directory are unreadable, or
+ * describe a file of an impossible size. LMDB reports these as ordinary I/O
+ * errors and as a lack of memory. */
+bool meta_is_damaged(const char *directory);
+
 #endif

@@ -14,6 +14,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
+#include "store/backend/page_guard.h"
 
 static const char row_name[] = "state";
 
@@ -263,7 +264,9 @@ enum status state_save(const struct lmdb_env *e, MDB_txn *txn,
     MDB_val key = {.mv_size = sizeof row_name - 1,
                    .mv_data = (void *)(uintptr_t)row_name};
     MDB_val data = {.mv_size = row.size, .mv_data = row.data};
+    page_guard_begin_write(txn);
     const int rc = mdb_put(txn, e->meta, &key, &data, 0);
+    page_guard_end_write();
     buf_fini(&row);
     if (rc != MDB_SUCCESS) {
         return lmdb_fault(reterr, rc, "cannot write the store's state record");

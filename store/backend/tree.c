@@ -16,6 +16,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
+#include "store/backend/page_guard.h"
 
 #define ROW_FIXED 24u
 
@@ -41,7 +42,7 @@ enum status tree_corrupt(const struct tree *t, struct bytes key,
     const enum status st = fault_set(
         &fault, ST_CORRUPT,
         "the store is damaged: %s at key '%s' (%zu bytes) of table %u; check "
-        "the disk, and restore a backup if no other member is intact",
+        "the disk, and see TROUBLESHOOTING.md if no other member is intact",
         why, text, key.size, (unsigned)t->id);
     damage_note(t->damage, &fault);
     return fault_set(reterr, st, "%s", fault.text);
@@ -121,14 +122,47 @@ enum status row_decode(const struct tree *t, const MDB_val *key,
     return ST_OK;
 }
 
-enum status row_check_value(const struct row *row, struct fault *reterr)
+static enum status check_value(void *arg, struct fault *reterr)
 {
+    const struct row *row = *(const struct row **)arg;
     if (crc32c(0, row->value) == row->value_crc) {
         return ST_OK;
     }
     const struct tree unknown = {.id = TREES_COUNT, .damage = row->damage};
     return tree_corrupt(&unknown, row->key, "a value's checksum is wrong",
                         reterr);
+}
+
+enum status row_check_value(const struct row *row, struct fault *reterr)
+{
+    return page_guard_read(row->damage, "a value", check_value, &row, reterr);
+}
+
+struct copy {
+    uint8_t *to;
+    struct bytes from;
+};
+
+static enum status copy_value(void *arg, struct fault *reterr)
+{
+    const struct copy *c = arg;
+    (void)reterr;
+    memcpy(c->to, c->from.data, c->from.size);
+    return ST_OK;
+}
+
+void row_copy_value(uint8_t *to, const struct row *row)
+{
+    struct copy c = {to, row->value};
+    if (c.from.size == 0) {
+        return;
+    }
+    if (row->damage == NULL) { /* it is not in the file */
+        memcpy(to, c.from.data, c.from.size);
+    } else if (page_guard_read(row->damage, "a value", copy_value, &c, NULL) !=
+               ST_OK) {
+        memset(to, 0, c.from.size);
+    }
 }
 
 size_t row_size(struct bytes key, struct bytes head, struct bytes value)
@@ -154,9 +188,7 @@ void row_write(uint8_t *at, uint8_t id, const struct row *row)
         memcpy(to, row->head.data, row->head.size);
         to += row->head.size;
     }
-    if (row->value.size > 0) {
-        memcpy(to, row->value.data, row->value.size);
-    }
+    row_copy_value(to, row);
 }
 
 /* Whether who reads the tree must not be held, and would be at that key. */
@@ -249,9 +281,15 @@ static enum status check_gap(struct tree_cursor *c, struct bytes wanted,
     return ST_OK;
 }
 
-enum status tree_cursor_seek(struct tree_cursor *c, struct bytes key,
-                             struct fault *reterr)
+struct seek {
+    struct tree_cursor *cursor;
+    struct bytes key;
+};
+
+static enum status seek(void *arg, struct fault *reterr)
 {
+    struct tree_cursor *c = ((struct seek *)arg)->cursor;
+    const struct bytes key = ((struct seek *)arg)->key;
     MDB_val found_key, found_data;
     c->at_end = false;
     if (lacks(c->tree, &c->glance, key)) {
@@ -283,8 +321,16 @@ enum status tree_cursor_seek(struct tree_cursor *c, struct bytes key,
     return check_gap(c, key, reterr);
 }
 
-enum status tree_cursor_next(struct tree_cursor *c, struct fault *reterr)
+enum status tree_cursor_seek(struct tree_cursor *c, struct bytes key,
+                             struct fault *reterr)
 {
+    return page_guard_read(c->tree->damage, "a page", seek,
+                           &(struct seek){c, key}, reterr);
+}
+
+static enum status advance(void *arg, struct fault *reterr)
+{
+    struct tree_cursor *c = arg;
     must(!c->at_end);
     const struct bytes before = c->row.key;
     const uint32_t link = tree_link_of(before);
@@ -312,6 +358,11 @@ enum status tree_cursor_next(struct tree_cursor *c, struct fault *reterr)
     return ST_OK;
 }
 
+enum status tree_cursor_next(struct tree_cursor *c, struct fault *reterr)
+{
+    return page_guard_read(c->tree->damage, "a page", advance, c, reterr);
+}
+
 /* Not found, or a long key: with a cursor, which verifies. */
 static enum status get_by_cursor(const struct tree *t, struct bytes key,
                                  bool *ret_found, struct row *ret,
@@ -331,26 +382,44 @@ static enum status get_by_cursor(const struct tree *t, struct bytes key,
     return st;
 }
 
-enum status tree_get(const struct tree *t, struct bytes key, bool *ret_found,
-                     struct row *ret, struct fault *reterr)
+struct lookup {
+    const struct tree *tree;
+    struct bytes key;
+    struct row *row;
+};
+
+/* ST_NOT_FOUND is not verified. */
+static enum status look_up(void *arg, struct fault *reterr)
 {
-    must(key.size > 0);
-    if (key.size > TREE_SHORT_MAX) {
-        return get_by_cursor(t, key, ret_found, ret, reterr);
-    }
-    MDB_val k = {.mv_size = key.size, .mv_data = (void *)(uintptr_t)key.data};
+    const struct lookup *l = arg;
+    const struct tree *t = l->tree;
+    MDB_val k = {.mv_size = l->key.size,
+                 .mv_data = (void *)(uintptr_t)l->key.data};
     MDB_val data;
     struct glance glance;
-    if (lacks(t, &glance, key)) {
+    if (lacks(t, &glance, l->key)) {
         return ST_BUSY;
     }
     const int rc = mdb_get(t->txn, t->dbi, &k, &data);
     if (rc == MDB_NOTFOUND) {
-        return get_by_cursor(t, key, ret_found, ret, reterr);
+        return ST_NOT_FOUND;
     }
     if (rc != MDB_SUCCESS) {
         return tree_fault(t, reterr, rc, "cannot read the store");
     }
-    *ret_found = true;
-    return row_decode(t, &k, &data, ret, reterr);
+    return row_decode(t, &k, &data, l->row, reterr);
+}
+
+enum status tree_get(const struct tree *t, struct bytes key, bool *ret_found,
+                     struct row *ret, struct fault *reterr)
+{
+    must(key.size > 0);
+    const enum status st =
+        key.size > TREE_SHORT_MAX
+            ? ST_NOT_FOUND
+            : page_guard_read(t->damage, "a page", look_up,
+                              &(struct lookup){t, key, ret}, reterr);
+    *ret_found = st == ST_OK;
+    return st == ST_NOT_FOUND ? get_by_cursor(t, key, ret_found, ret, reterr)
+                              : st;
 }

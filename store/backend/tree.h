@@ -50,6 +50,10 @@ struct row {
 enum status row_check_value(const struct row *row,
                             struct fault *reterr) MUST_USE;
 
+/* Copies the value without verifying it. An unreadable one becomes zeros, so
+ * the copy fails the row's checksum too. */
+void row_copy_value(uint8_t *to, const struct row *row);
+
 /* One key; *ret_found false: it is not there, which was verified.
  *   ST_CORRUPT, ST_IO */
 enum status tree_get(const struct tree *t, struct bytes key, bool *ret_found,

@@ -8,6 +8,7 @@
 
 #include <stdlib.h>
 
+#include "store/backend/page_guard.h"
 #include "store/backend/tree.h"
 #include "store/backend/write_pacing.h"
 
@@ -84,7 +85,9 @@ static enum status relink(struct tree_writer *w, const struct spot *spot,
     row_write(buf_extend(&w->scratch, spot->data.mv_size), w->tree->id, &row);
     MDB_val key = {.mv_size = spot->key.mv_size, .mv_data = place};
     MDB_val data = {.mv_size = w->scratch.size, .mv_data = w->scratch.data};
+    page_guard_begin_write(w->tree->txn);
     const int rc = mdb_cursor_put(w->mc, &key, &data, 0);
+    page_guard_end_write();
     return rc == MDB_SUCCESS
                ? ST_OK
                : tree_fault(w->tree, reterr, rc, "cannot write to the store");
@@ -102,11 +105,18 @@ static enum status link_before(struct tree_writer *w, struct bytes key,
                              spot->at_end ? NULL : &spot->row, &first, reterr);
 }
 
+struct target {
+    struct tree_writer *writer;
+    struct bytes key;
+};
+
 /* To the row at or behind the key. Settles a stale link that the key has
  * passed. */
-static enum status approach(struct tree_writer *w, struct bytes key,
-                            struct spot *ret, struct fault *reterr)
+static enum status find_spot(void *arg, struct fault *reterr)
 {
+    struct tree_writer *w = ((struct target *)arg)->writer;
+    const struct bytes key = ((struct target *)arg)->key;
+    struct spot *ret = &w->spot;
     enum status st;
     must(w->last.size == 0 || bytes_compare(buf_bytes(&w->last), key) < 0);
     if (w->stale) {
@@ -146,6 +156,13 @@ static enum status approach(struct tree_writer *w, struct bytes key,
     return link_before(w, key, ret, &ret->link, reterr);
 }
 
+static enum status approach(struct tree_writer *w, struct bytes key,
+                            struct fault *reterr)
+{
+    return page_guard_read(w->tree->damage, "a page", find_spot,
+                           &(struct target){w, key}, reterr);
+}
+
 /* As approach(), unless tree_find() has just been there. */
 static enum status arrive(struct tree_writer *w, struct bytes key,
                           struct fault *reterr)
@@ -155,7 +172,7 @@ static enum status arrive(struct tree_writer *w, struct bytes key,
         w->found = false;
         return ST_OK;
     }
-    return approach(w, key, &w->spot, reterr);
+    return approach(w, key, reterr);
 }
 
 static bool is_there(const struct tree_writer *w, struct bytes key)
@@ -167,7 +184,7 @@ enum status tree_find(struct tree_writer *w, struct bytes key, bool *ret_found,
                       struct row *ret, struct fault *reterr)
 {
     must(key.size > 0);
-    const enum status st = approach(w, key, &w->spot, reterr);
+    const enum status st = approach(w, key, reterr);
     if (st == ST_OK) {
         w->found = true;
         *ret_found = is_there(w, key);
@@ -209,13 +226,17 @@ enum status tree_put(struct tree_writer *w, struct bytes key, struct bytes head,
         memcpy(place, w->spot.key.mv_data, w->spot.key.mv_size);
         at = (MDB_val){.mv_size = w->spot.key.mv_size, .mv_data = place};
     } else if (key.size > TREE_SHORT_MAX) {
+        page_guard_begin_write(w->tree->txn);
         rc = tree_long_place(w->mc, key, place);
+        page_guard_end_write();
         at = (MDB_val){.mv_size = TREE_LONG_SIZE, .mv_data = place};
     }
     if (rc == MDB_SUCCESS) {
         MDB_val data = {.mv_size = row_size(key, head, value)};
+        page_guard_begin_write(w->tree->txn);
         rc = mdb_cursor_put(w->mc, &at, &data,
                             MDB_RESERVE | (w->spot.at_end ? MDB_APPEND : 0u));
+        page_guard_end_write();
         if (rc == MDB_SUCCESS) {
             row_write(data.mv_data, w->tree->id, &row);
         }
@@ -242,7 +263,9 @@ enum status tree_delete(struct tree_writer *w, struct bytes key,
     }
     /* The cursor stands on the row: whoever found it there did not go on to
      * look at the row before. */
+    page_guard_begin_write(w->tree->txn);
     const int rc = mdb_cursor_del(w->mc, 0);
+    page_guard_end_write();
     if (rc != MDB_SUCCESS) {
         return tree_fault(w->tree, reterr, rc, "cannot delete from the store");
     }
@@ -250,8 +273,9 @@ enum status tree_delete(struct tree_writer *w, struct bytes key,
     return ST_OK;
 }
 
-enum status tree_writer_end(struct tree_writer *w, struct fault *reterr)
+static enum status settle_last(void *arg, struct fault *reterr)
 {
+    struct tree_writer *w = arg;
     if (!w->stale) {
         return ST_OK;
     }
@@ -266,4 +290,9 @@ enum status tree_writer_end(struct tree_writer *w, struct fault *reterr)
         return ST_OK;
     }
     return relink(w, &spot, reterr);
+}
+
+enum status tree_writer_end(struct tree_writer *w, struct fault *reterr)
+{
+    return page_guard_read(w->tree->damage, "a page", settle_last, w, reterr);
 }

@@ -1,5 +1,7 @@
 #include "store/hash/scrub.h"
 
+#include "store/backend/page_guard.h"
+#include "store/backend/table_check.h"
 #include "store/internal.h"
 
 void store_scrub_begin(struct store_scrub *c, struct store *s)
@@ -40,17 +42,26 @@ static enum status scrub_tree(struct store_scrub *c, uint64_t *left)
     return st;
 }
 
+static enum status load(void *view, struct fault *reterr)
+{
+    return shadow_load(view, reterr);
+}
+
 bool store_scrub_run(struct store_scrub *c, uint64_t bytes)
 {
     struct fault fault;
-    enum status st = shadow_load(c->view, &fault);
+    enum status st =
+        page_guard_read(NULL, "the metadata", load, c->view, &fault);
     if (st == ST_CORRUPT) {
         /* LMDB gives a reader a mismatched view if two commits overtake it. */
         view_close(c->view);
-        st = shadow_load(c->view, &fault);
+        st = page_guard_read(NULL, "the metadata", load, c->view, &fault);
     }
     if (st == ST_CORRUPT) {
         store_note_damage(c->view, &fault);
+    }
+    if (st == ST_OK && c->tree == 0 && c->key.size == 0) {
+        st = table_check(&c->view->env, TABLES_FOR_READING, &fault);
     }
     while (st == ST_OK && c->tree < TREES_COUNT && bytes > 0) {
         st = scrub_tree(c, &bytes);
