@@ -587,6 +587,9 @@ enum status message_read_status(struct bytes answer, struct message_status *ret)
         }
         if (f.type == WIRE_BYTES && f.number == EXTENSION_QUOTA_WARNING) {
             ret->facts.history.near_quota = true;
+            ret->facts.history.disk = has_text(f.bytes, KV_DISK_SHORT_TEXT)
+                                          ? KV_DISK_SHORT
+                                          : KV_DISK_AMPLE;
             ret->facts.history.live_data_fills =
                 has_text(f.bytes, "delete data");
         }

@@ -39,6 +39,7 @@ static void finish(struct node *n)
         j->status = store_flush_end(n->store, j->flush, &j->fault);
         j->flush = NULL;
         n->flush_retry_ns = 0;
+        n->space.due_ns = 0;
         replica_set_disk_full(n->replica, false);
     }
     if (j->status == ST_CORRUPT) {

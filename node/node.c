@@ -115,6 +115,7 @@ static bool turn(void *arg)
         return false;
     }
     node_update_markers(n);
+    node_measure_space(n, clock.now_ns);
     if (!upkeep_holds_flushes(n->upkeep)) {
         node_flush(n, upkeep_wants_flush(n->upkeep));
     }

@@ -10,6 +10,7 @@
 #include "node/node.h"
 #include "node/peer/peers.h"
 #include "node/replica/replica.h"
+#include "node/replica/space.h"
 #include "node/snapshot/transfer.h"
 #include "node/worker.h"
 #include "raft/wal/wal.h"
@@ -50,6 +51,14 @@ struct flush_job {
     struct fault fault;
 };
 
+/* A measurement of the disk (disk_space.c). */
+struct space_job {
+    struct worker_job job;
+    int64_t due_ns;
+    uint64_t segment_bytes; /* of the WAL */
+    struct disk_space disk;
+};
+
 /* What has to change in the data directory (markers.c). */
 struct markers_job {
     struct worker_job job;
@@ -73,6 +82,7 @@ struct install_job {
     } phase;
     struct store_import *import; /* the receiver's */
     struct store *opened;
+    struct raft_entries missed; /* see replica_advance_snapshot() */
     /* Borrowed from the replica. A repair has no save, so no save.snapshot. */
     struct raft_message save;
     bool sets_aside;       /* the old store's file is kept */
@@ -131,6 +141,7 @@ struct node {
     struct cluster_clock *clock;
     struct save_job save;
     struct flush_job flush;
+    struct space_job space;
     struct markers_job markers;
     struct install_job install;
     struct times log_syncs, store_commits;
@@ -243,6 +254,12 @@ enum status node_finish_install(struct node *n, struct fault *reterr) MUST_USE;
 /* markers.c: before each node_flush(); it waits only once the store thread has
  * ended. */
 void node_update_markers(struct node *n);
+
+/* disk_space.c: adapts the WAL's options to its disk. */
+void node_size_wal(struct node *n, const struct node_options *o,
+                   struct wal_options *to);
+/* In each turn, before node_flush(). */
+void node_measure_space(struct node *n, int64_t now_ns);
 
 /* flush.c: begins a flush when one is wanted and none is under way. */
 void node_flush(struct node *n, bool all);

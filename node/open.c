@@ -101,8 +101,8 @@ static enum status open_or_vacate(struct node *n, bool can_replace,
 {
     char mark[DATA_DIR_PATH_MAX + sizeof STORE_FATAL_NAME];
     (void)snprintf(mark, sizeof mark, "%s/" STORE_FATAL_NAME, n->dir.store);
-    static const struct fault fatal = {"the store is damaged: an internal "
-                                       "check of LMDB ended the last process"};
+    static const struct fault fatal = {
+        "the store is damaged: a bad page in data.mdb ended the last process"};
     const bool was_fatal = unlink(mark) == 0;
     const enum status st =
         was_fatal && can_replace
@@ -159,6 +159,37 @@ static enum status mend(struct node *n, const struct wal_options *wo,
                  recovery->damaged_text,
                  (unsigned long long)recovery->last_index,
                  (unsigned long long)end);
+    }
+    return st;
+}
+
+/* Opens a damaged WAL without the other members, which succeeds if the store
+ * has every damaged entry. */
+static enum status skip_applied(struct node *n, struct wal_options wo,
+                                struct wal_recovery *recovery,
+                                struct fault *reterr)
+{
+    const struct wal_recovery found = *recovery;
+    struct disk *disk;
+    enum status st = disk_open(n->dir.wal, &disk, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    wo.applied_index = store_applied_index(n->store);
+    wo.applied_term = store_applied_term(n->store);
+    if (found.end_index == wo.applied_index &&
+        found.end_term == wo.applied_term) {
+        st = mend_log(disk, &wo, n->replica, recovery, &n->wal, reterr);
+    } else {
+        /* Rewriting the log could lose its later entries in a crash. */
+        replica_recover_at(n->replica, 0, 0);
+        st = wal_open(disk, &wo, replica_recover_entry, n->replica, recovery,
+                      &n->wal, reterr);
+    }
+    if (st == ST_OK) {
+        log_warn("the WAL is damaged: %s. Nothing is lost, because the store "
+                 "has the damaged entries; check the disk",
+                 found.damaged_text);
     }
     return st;
 }
@@ -306,9 +337,14 @@ static enum status open_log(struct node *n, const struct node_options *o,
     wo.member_id = who->member_id;
     wo.wait_for_room = node_wait_for_room;
     wo.arg = n;
+    node_size_wal(n, o, &wo);
     struct wal_recovery recovery;
     enum status st = wal_open(disk, &wo, replica_recover_entry, n->replica,
                               &recovery, &n->wal, reterr);
+    if (st == ST_CORRUPT && recovery.end_is_known && found == CONTENTS_WHOLE &&
+        (replica_is_alone(n->replica) || o->force_new_cluster)) {
+        st = skip_applied(n, wo, &recovery, reterr);
+    }
     if (st == ST_CORRUPT && recovery.end_is_known &&
         found != CONTENTS_WITHOUT_STORE && !replica_is_alone(n->replica)) {
         if (o->force_new_cluster) { /* the others have nothing better */

@@ -274,7 +274,9 @@ bool node_makes_space(void *arg)
 {
     struct node *n = arg;
     n->idle_ns = 0; /* somebody waits for it */
-    return can_make_space(n);
+    /* The trim after a flush frees a segment. */
+    return can_make_space(n) ||
+           (n->flush.flush != NULL && n->flush_retry_ns == 0);
 }
 
 bool node_save(struct node *n)

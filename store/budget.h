@@ -59,8 +59,10 @@ struct store_history_bytes {
     uint64_t chunks; /* estimated size of the chunks of old large values */
 };
 /* Returns false if the size of the history is not yet known; the next flushes
- * will measure it. */
-bool store_history_bytes(struct store *s, struct store_history_bytes *ret);
+ * will measure it. Chunks that are negligible beside both the quota and `limit`
+ * are not measured. */
+bool store_history_bytes(struct store *s, uint64_t limit,
+                         struct store_history_bytes *ret);
 
 /* Returns the free space that store_check_room() requires for the
  * transaction. */

@@ -8,6 +8,7 @@
 
 #include "admin/status/overview.h"
 #include "lib/base/text.h"
+#include "lib/kv/budget.h"
 #include "lib/net/peer/peer_address.h"
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
@@ -309,6 +310,31 @@ static void diagnose_quorum(struct overview *o)
     }
 }
 
+static void diagnose_disks(struct overview *o)
+{
+    struct names small = {.count = 0}, filled = {.count = 0};
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        const int64_t fit = fields_number(&m->report, "disk_fit");
+        if (fit > KV_DISK_AMPLE && m->state != MACHINE_DISK_FULL) {
+            add_name(fit == KV_DISK_SMALL ? &small : &filled, m->name);
+        }
+    }
+    if (filled.count > 0) {
+        warning(
+            o, "disk_nearly_full",
+            "the store is running out of disk space on %s\nfree or add disk "
+            "space, or delete data and run 'keelfs compaction REVISION'",
+            take_names(o, &filled));
+    }
+    if (small.count > 0) {
+        note(o, "disk_below_quota",
+             "the disk is too small for the store's quota on %s\nadd disk "
+             "space, or lower ETCD_QUOTA_BACKEND_BYTES in /etc/default/keelfs",
+             take_names(o, &small));
+    }
+}
+
 static void diagnose_space(struct overview *o)
 {
     const char *advice = "";
@@ -318,7 +344,8 @@ static void diagnose_space(struct overview *o)
             o->used_bytes = m->used_bytes;
             o->quota_bytes = fields_number(&m->report, "quota");
         }
-        if (!fields_has(&m->report, "quota_warning", "")) {
+        if (!fields_has(&m->report, "quota_warning", "") &&
+            fields_number(&m->report, "disk_fit") != KV_DISK_SHORT) {
             advice = fields_get(&m->report, "quota_warning");
         }
     }
@@ -530,6 +557,7 @@ void overview_diagnose(struct overview *o)
         }
     }
     diagnose_space(o);
+    diagnose_disks(o);
     diagnose_certificates(o);
     diagnose_mounts(o);
     diagnose_deployments(o);

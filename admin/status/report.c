@@ -240,6 +240,7 @@ static void describe_self(const struct reporter *r,
     fields_set_number(to, "damaged", kv->damaged);
     fields_set_number(to, "disk_stalled", kv->disk_stalled);
     fields_set_number(to, "disk_full", kv->disk_full);
+    fields_set_number(to, "disk_fit", kv->history.disk);
     fields_set_number(to, "no_space", kv->no_space);
     fields_set_number(to, "behind", kv->behind || kv->no_state);
     set_clock_error(to, node_clock_error_s(r->node));

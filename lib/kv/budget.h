@@ -20,9 +20,20 @@ struct kv_budget_change {
     int64_t min_age_s; /* 0 to KV_BUDGET_AGE_MAX_S */
 };
 
+/* How the reporting member's disk compares with its quota. */
+enum kv_disk_fit {
+    KV_DISK_AMPLE,
+    KV_DISK_SMALL, /* the store cannot grow to its quota */
+    KV_DISK_SHORT  /* and has used most of the space that there is */
+};
+
+#define KV_DISK_SHORT_TEXT                                                     \
+    "a member's disk is running out of space for the store"
+
 struct kv_history {
+    enum kv_disk_fit disk;
     bool budget;
-    /* The reporting member's store is near its quota; see
+    /* The reporting member's store is near its quota, or its disk is short; see
      * kv_quota_warning(). */
     bool near_quota;
     /* Valid if near_quota is set. True if the store would still be near its
@@ -41,6 +52,11 @@ static inline const char *kv_quota_warning(const struct kv_history *h)
 {
     if (!h->near_quota) {
         return NULL;
+    }
+    if (h->disk == KV_DISK_SHORT) {
+        return KV_DISK_SHORT_TEXT
+            ": free or add disk space, delete data and compact the history, or "
+            "lower --quota-backend-bytes";
     }
     if (!h->budget) {
         return "the store uses 80 % of its quota or more and the history "

@@ -180,6 +180,7 @@ static void hear(void *arg, uint64_t from, enum topic t, struct bytes frame)
     case TOPIC_READ_LEASES:
     case TOPIC_RANGE_LEASES:
     case TOPIC_REPAIR:
+    case TOPIC_CAPACITY:
         replica_hear(n->replica, from, frame);
         break;
     case TOPIC_STATE_BEGIN:

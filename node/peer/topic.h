@@ -30,6 +30,7 @@ enum topic {
     TOPIC_DISK_FULL = 129,     /* has no body; handled in links.c */
     TOPIC_RANGE_LEASES = 130,  /* range_requests.c */
     TOPIC_REPAIR = 131,        /* repair.c */
+    TOPIC_CAPACITY = 135,      /* space.c */
     TOPIC_CLOCK_REQUEST = 140, /* cluster_clock.h */
     TOPIC_CLOCK_RESPONSE = 141,
     TOPIC_UNWRITTEN = 150, /* a u64: etcd_origin.unwritten_index */

@@ -21,6 +21,10 @@
  * because members with a larger quota may keep adding history. */
 #define WAIT_ROUNDS_MAX 8
 
+/* A compaction for the disks frees this part of their capacity beyond what one
+ * write needs, so that not every write has to wait. */
+#define DISK_SLACK_PART 32
+
 #define WARN_EVERY_NS (3600 * SECOND_NS)
 
 /* The name of a record that a leader sets in the store if it finds the cluster
@@ -210,16 +214,25 @@ static void settle(struct replica *r)
     }
 }
 
+/* The size of the write that waits for space, or was last refused. */
+static uint64_t wanted_room(const struct replica *r)
+{
+    return list_is_empty(&r->pending.waiting) ? r->space.refused_bytes
+                                              : r->budget.wait_room;
+}
+
 /* Divides the bytes in use into live data and history. */
 static void measure(struct replica *r, const struct store_stats *stats)
 {
     struct budget *b = &r->budget;
     struct store_history_bytes history;
     b->live_bytes = b->history_bytes = 0;
-    if (!is_on(r) || stats->used_bytes <= percent(stats, LEADER_STEP)) {
+    if (!is_on(r) || (stats->used_bytes <= percent(stats, LEADER_STEP) &&
+                      replica_fits_disks(r, wanted_room(r)))) {
         return;
     }
-    const bool is_known = store_history_bytes(r->store, &history);
+    const bool is_known =
+        store_history_bytes(r->store, r->space.limit, &history);
     /* The history in a memtable can be measured only after it is flushed, so
      * request a flush. */
     if ((!is_known || stats->memtable_bytes > percent(stats, UNFLUSHED_MAX)) &&
@@ -264,6 +277,37 @@ static bool is_step_due(const struct replica *r,
             b->history_bytes > (leads ? spare / 3 : spare / 8 * 3));
 }
 
+/* Compacts as many revisions as should let the next writes fit on the quorum's
+ * disks. Returns false if no compaction can achieve that. */
+static bool step_for_disks(struct replica *r, const struct store_stats *stats,
+                           int64_t limit)
+{
+    struct budget *b = &r->budget;
+    const uint64_t capacity = r->space.limit;
+    if (b->live_bytes == 0 || store_is_flushing(r->store)) {
+        return true; /* the history is being measured */
+    }
+    if (b->live_bytes + wanted_room(r) > capacity) {
+        /* A flush shows which of that data has been deleted since. */
+        const bool is_stale =
+            store_durable_index(r->store) < store_applied_index(r->store);
+        r->flush_wanted |= is_stale;
+        return is_stale && store_durable_index(r->store) < b->wait_index;
+    }
+    const uint64_t excess = stats->used_bytes + wanted_room(r) - capacity +
+                            capacity / DISK_SLACK_PART;
+    /* Revisions differ in size, so each further step is twice as long. */
+    const uint64_t parts =
+        (b->history_bytes + stats->memtable_bytes) / excess >> b->disk_steps;
+    const int64_t compacted = store_compact_revision(r->store);
+    const int64_t oldest = compacted > 1 ? compacted : 1;
+    const int64_t to =
+        oldest + 1 + (store_revision(r->store) - oldest) / (int64_t)(parts + 1);
+    const bool is_possible = step(r, to < limit ? to : limit);
+    b->disk_steps += b->out && parts > 0;
+    return is_possible;
+}
+
 /* --- delaying writes until a compaction frees space --- */
 
 void replica_no_room(struct replica *r, uint64_t room)
@@ -272,12 +316,15 @@ void replica_no_room(struct replica *r, uint64_t room)
     struct store_stats stats;
     store_stats(r->store, &stats);
     /* Do not compact history for a write that could never fit. */
-    b->must_wait = may_compact(r) && !b->exhausted && room < stats.quota_bytes;
+    b->must_wait = may_compact(r) && !b->exhausted &&
+                   room < stats.quota_bytes && room < r->space.limit;
     if (!b->must_wait) {
         replica_note_full(r);
+        replica_note_refused(r, room);
     } else if (list_is_empty(&r->pending.waiting)) {
         b->wait_room = room;
         b->wait_revision = store_revision(r->store);
+        b->wait_index = store_applied_index(r->store);
         b->wait_rounds = 0;
         r->submitted = true;
     }
@@ -305,7 +352,8 @@ static void watch_waiting(struct replica *r, const struct store_stats *stats)
     struct budget *b = &r->budget;
     const bool fits = stats->used_bytes + b->wait_room <= stats->quota_bytes;
     const bool alarm = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE);
-    if ((!fits || alarm) && may_compact(r)) {
+    const bool fits_disks = replica_fits_disks(r, b->wait_room);
+    if ((!fits || !fits_disks || alarm) && may_compact(r)) {
         if (b->out || is_sweeping(r)) {
             return;
         }
@@ -315,7 +363,8 @@ static void watch_waiting(struct replica *r, const struct store_stats *stats)
             b->wait_revision = store_revision(r->store);
         }
         if (!fits || holds_alarm_up(r, stats) ? step(r, b->wait_revision)
-                                              : has_just_settled(r)) {
+            : !fits_disks ? step_for_disks(r, stats, b->wait_revision)
+                          : has_just_settled(r)) {
             return;
         }
         b->exhausted = true;
@@ -339,6 +388,17 @@ static bool is_near_quota(const struct replica *r,
     return stats->used_bytes >= percent(stats, WARN_FROM) &&
            (!is_on(r) || live_data_fills(r, stats) ||
             (r->budget.stuck && store_budget(r->store).min_age_s > 0));
+}
+
+static enum kv_disk_fit disk_fit(const struct replica *r,
+                                 const struct store_stats *stats)
+{
+    const uint64_t capacity = r->space.disk.capacity;
+    if (capacity >= stats->quota_bytes) {
+        return KV_DISK_AMPLE;
+    }
+    return stats->used_bytes < capacity / 100 * WARN_FROM ? KV_DISK_SMALL
+                                                          : KV_DISK_SHORT;
 }
 
 static bool ends_alarm(const struct replica *r, const struct store_stats *stats)
@@ -370,7 +430,10 @@ struct kv_history replica_history(struct replica *r,
         b->oldest_ns = store_revision_time_ns(r->store, oldest);
     }
     return (struct kv_history){.budget = is_on(r),
-                               .near_quota = is_near_quota(r, stats),
+                               .near_quota =
+                                   is_near_quota(r, stats) ||
+                                   disk_fit(r, stats) == KV_DISK_SHORT,
+                               .disk = disk_fit(r, stats),
                                .live_data_fills = live_data_fills(r, stats),
                                .ends_alarm = ends_alarm(r, stats),
                                .min_age_s = store_budget(r->store).min_age_s,
@@ -380,9 +443,11 @@ struct kv_history replica_history(struct replica *r,
 static void warn(struct replica *r, const struct store_stats *stats)
 {
     struct budget *b = &r->budget;
-    if (stats->used_bytes < percent(stats, WARN_RESET)) {
+    if (stats->used_bytes < percent(stats, WARN_RESET) &&
+        stats->used_bytes < r->space.disk.capacity / 100 * WARN_RESET) {
         b->warned_ns = 0;
-    } else if (is_near_quota(r, stats) &&
+    } else if ((is_near_quota(r, stats) ||
+                disk_fit(r, stats) == KV_DISK_SHORT) &&
                (b->warned_ns == 0 ||
                 r->clock.now_ns - b->warned_ns > WARN_EVERY_NS)) {
         const struct kv_history h = replica_history(r, stats);
@@ -407,9 +472,16 @@ void replica_watch_budget(struct replica *r)
     watch_setting(r);
     settle(r);
     measure(r, &stats);
+    if (replica_fits_disks(r, wanted_room(r))) {
+        b->disk_steps = 0;
+    }
     if (waits) {
         watch_waiting(r, &stats);
     } else if (!is_step_due(r, &stats)) {
+        if (!replica_fits_disks(r, wanted_room(r)) && !b->out &&
+            !is_sweeping(r) && may_compact(r)) {
+            (void)step_for_disks(r, &stats, INT64_MAX);
+        }
         b->stuck = false;
     } else if (!b->out && !is_sweeping(r) && may_compact(r) &&
                !replica_is_behind(r)) {

@@ -46,7 +46,9 @@ struct budget {
     /* The revision up to which history is being compacted to free `wait_room`
      * bytes. */
     int64_t wait_revision;
+    uint64_t wait_index; /* the applied index when that write began to wait */
     unsigned wait_rounds;
+    unsigned disk_steps; /* compactions since a write last fit on the disks */
     /* Set by replica_no_room(), so that replica_refuse() delays the write
      * instead of failing it. */
     bool must_wait;

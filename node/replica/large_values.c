@@ -303,7 +303,9 @@ bool replica_stages(struct replica *r, struct pending *p)
         fresh.size) {
         return false;
     }
-    if (store_is_filling(r->store) && r->disk_full) {
+    /* Uploads that began together may not fit together. */
+    if ((store_is_filling(r->store) && r->disk_full) ||
+        replica_overdraws_disks(r)) {
         pending_finish(&r->pending, p, ST_NO_SPACE);
         return true;
     }

@@ -525,5 +525,7 @@ void replica_hear(struct replica *r, uint64_t from, struct bytes frame)
         replica_hear_about_ranges(r, from, &in);
     } else if (topic == TOPIC_REPAIR && from != r->options.member_id) {
         replica_hear_about_repair(r, from, &in);
+    } else if (topic == TOPIC_CAPACITY && from != r->options.member_id) {
+        replica_hear_about_space(r, from, &in);
     }
 }

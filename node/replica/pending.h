@@ -184,4 +184,9 @@ void pending_finish_proposed(struct pending_table *t, enum status st);
 /* INT64_MAX when nothing waits. */
 int64_t pending_next_deadline(const struct pending_table *t);
 
+static inline bool pending_has_proposals(const struct pending_table *t)
+{
+    return !list_is_empty(&t->proposed) || !list_is_empty(&t->logged);
+}
+
 #endif

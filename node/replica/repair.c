@@ -2,22 +2,25 @@
  *
  *   DAMAGED  a check has failed; the member still applies entries and serves
  *            what is intact
- *   PAUSED   a healthy leader offers a snapshot, so the member applies nothing,
- *            and the snapshot cannot be older than its state
+ *   PAUSED   the snapshot has arrived, or the log that it has to catch up with
+ *            is large, so the member applies nothing and its reads wait
  *   HALTED   an entry or a flush has failed on the damage, so the member
  *            applies nothing until the store is replaced
  *
  *   damaged member -> all      DAMAGED; or WAITING and the index that it needs
- *   leader -> damaged member   OFFER
+ *   leader -> damaged member   OFFER and the size of its store (0 in 0.5.0)
  *
  * All three are repeated with each tick and expire, so any may be lost. The log
  * and the hard state are never touched. */
+
+#include "node/replica/repair.h"
 
 #include <stdlib.h>
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
+#include "store/backend/damage.h"
 
 #define REPAIR_VERSION 5 /* of the peer protocol */
 /* The following are in election timeouts. */
@@ -25,6 +28,10 @@
 #define ABSTENTION     2  /* healthy members have campaigned by then */
 #define TRANSFER_PAUSE 5  /* a transfer that fails blocks writes for one */
 #define BACKOFF_MAX    64 /* between snapshots for one member */
+#define WARNING_PAUSE  60
+
+/* Free space that a transfer must leave for the member's own flushes. */
+#define SPARE_BYTES (UINT64_C(4) << 20)
 
 enum message { DAMAGED = 1, WAITING = 2, OFFER = 3 };
 
@@ -40,6 +47,9 @@ struct repair {
     uint64_t ticks;
     bool is_halted, is_reported;
     uint64_t offered_until;
+    uint64_t base; /* the index that was needed when the offers began */
+    bool pauses;   /* until the offers end */
+    uint64_t warn_at;
     uint64_t transfer_at;
     struct raft_snapshot *snapshot; /* received and accepted; NULL: none */
     uint64_t count;                 /* of completed repairs */
@@ -90,11 +100,20 @@ bool replica_is_damaged(const struct replica *r)
     return r->repair->is_halted || store_damage(r->store) != NULL;
 }
 
+static bool has_offer(const struct replica *r)
+{
+    return r->repair->ticks < r->repair->offered_until && !replica_leads(r);
+}
+
 bool replica_is_paused(const struct replica *r)
 {
     const struct repair *p = r->repair;
-    return p->is_halted || p->snapshot != NULL ||
-           (p->ticks < p->offered_until && !replica_leads(r));
+    return p->is_halted || p->snapshot != NULL || (p->pauses && has_offer(r));
+}
+
+uint64_t replica_repair_base(const struct replica *r)
+{
+    return has_offer(r) ? r->repair->base : UINT64_MAX;
 }
 
 bool replica_may_campaign(const struct replica *r)
@@ -145,19 +164,127 @@ static bool wants_snapshot(const struct replica *r)
 
 static void announce(struct replica *r, uint64_t to)
 {
-    const bool waits =
-        wants_snapshot(r) && replica_is_paused(r) && r->apply_began_ns == 0;
-    say(r, to, waits ? WAITING : DAMAGED, waits ? needed_index(r) : 0);
+    const bool is_paused = replica_is_paused(r);
+    if (wants_snapshot(r) && has_offer(r) &&
+        (!is_paused || r->apply_began_ns == 0)) {
+        say(r, to, WAITING, is_paused ? needed_index(r) : r->repair->base);
+    } else {
+        say(r, to, DAMAGED, 0);
+    }
 }
 
-static void on_offer(struct replica *r, uint64_t from)
+static uint64_t used_bytes(const struct replica *r)
 {
-    if (from == raft_leader(r->raft) && wants_snapshot(r)) {
-        const bool was_paused = replica_is_paused(r);
-        r->repair->offered_until = after(r, EXPIRY);
-        if (!was_paused) {
-            announce(r, from);
+    struct store_stats stats;
+    store_stats(r->store, &stats);
+    return stats.used_bytes;
+}
+
+static bool snapshot_fits(struct replica *r, uint64_t bytes)
+{
+    const uint64_t needed = (bytes > 0 ? bytes : used_bytes(r)) + SPARE_BYTES;
+    const uint64_t available = r->space.disk.free_bytes;
+    if (needed > available && r->repair->ticks >= r->repair->warn_at) {
+        r->repair->warn_at = after(r, WARNING_PAUSE);
+        log_error(
+            "cannot repair the damaged store: a new copy needs %llu MiB of "
+            "free disk space, but only %llu MiB are free; free some space, "
+            "or stop this member and move store/data.mdb and "
+            "store/" STORE_ASIDE_NAME " to another disk",
+            (unsigned long long)(needed >> 20) + 1,
+            (unsigned long long)(available >> 20));
+    }
+    return needed <= available;
+}
+
+/* Only the first offer is checked, because the transfer uses up the space. */
+static void on_offer(struct replica *r, uint64_t from, uint64_t bytes)
+{
+    struct repair *p = r->repair;
+    const bool is_first = !has_offer(r);
+    if (from != raft_leader(r->raft) || !wants_snapshot(r) ||
+        (is_first && !snapshot_fits(r, bytes))) {
+        return;
+    }
+    p->offered_until = after(r, EXPIRY);
+    if (is_first) {
+        p->base = needed_index(r);
+        p->pauses = false;
+        announce(r, from);
+    }
+}
+
+/* The store alone cannot apply a change of the members. */
+static bool are_store_commands(const struct raft_entries *entries)
+{
+    for (size_t i = 0; i < entries->count; i++) {
+        const struct raft_entry *e = &entries->list[i];
+        if (e->type != RAFT_ENTRY_NORMAL ||
+            membership_is_command(payload_bytes(e->payload))) {
+            return false;
         }
+    }
+    return true;
+}
+
+/* A snapshot that cannot catch up is discarded. The member stays paused, so the
+ * next one need not. */
+bool replica_advance_snapshot(struct replica *r,
+                              struct raft_snapshot **snapshot,
+                              struct raft_entries *to)
+{
+    struct raft_snapshot *s = *snapshot;
+    if (!wants_snapshot(r) || !has_offer(r)) {
+        return true;
+    }
+    r->repair->pauses = true;
+    if (r->apply_began_ns != 0) {
+        return false;
+    }
+    const uint64_t applied = store_applied_index(r->store);
+    if (s->index < applied && replica_log_covers(r, s) &&
+        r->storage.ops->entries(&r->storage, s->index + 1, applied + 1,
+                                UINT64_MAX, to) == ST_OK &&
+        are_store_commands(to)) {
+        *snapshot = raft_snapshot_new(applied, store_applied_term(r->store),
+                                      &s->conf, NULL);
+        raft_snapshot_drop(s);
+    } else {
+        raft_entries_fini(to);
+    }
+    return true;
+}
+
+enum status repair_apply_entries(const char *path,
+                                 const struct store_options *options,
+                                 const struct raft_entries *entries,
+                                 struct fault *reterr)
+{
+    struct store *s = NULL;
+    enum status st =
+        entries->count > 0 ? store_open(path, options, &s, reterr) : ST_OK;
+    for (size_t i = 0; i < entries->count && st == ST_OK; i++) {
+        const struct raft_entry *e = &entries->list[i];
+        struct store_outcome outcome;
+        st = store_apply(s, e->index, e->term, payload_bytes(e->payload),
+                         &outcome, reterr);
+        if (st == ST_OK && (i + 1 == entries->count || store_wants_flush(s))) {
+            struct store_flush *f = store_flush_begin(s);
+            must(f != NULL);
+            st = store_flush_run(f, reterr);
+            st = st == ST_OK ? store_flush_end(s, f, reterr) : st;
+        }
+    }
+    store_close(s);
+    return st;
+}
+
+/* Reads wait for the new store, however long its transfer takes. */
+static void extend_reads(struct replica *r, struct list *reads)
+{
+    list_each (link, reads) {
+        struct pending *p = container_of(link, struct pending, link);
+        pending_set_deadline(&r->pending, p, replica_deadline_of(r, p->call));
     }
 }
 
@@ -180,6 +307,13 @@ static void tick_damaged(struct replica *r)
     if (!p->is_reported) {
         p->is_reported = true;
         log_error("%s", store_damage(r->store));
+    }
+    store_revive_view(r->store);
+    p->pauses |=
+        raft_memory_storage_size(r->log) > 2 * r->options.log_keep_bytes;
+    if (replica_is_paused(r) && has_offer(r)) {
+        extend_reads(r, &r->pending.reading);
+        extend_reads(r, &r->pending.queued_reads);
     }
     for (size_t i = 0; i < r->membership->count; i++) {
         if (r->membership->members[i].id != r->options.member_id) {
@@ -311,7 +445,7 @@ static void on_damaged(struct replica *r, uint64_t from, enum message type,
         replica_may_serve(r) != ST_OK || p->ticks < peer->retry_at) {
         return;
     }
-    say(r, from, OFFER, 0);
+    say(r, from, OFFER, used_bytes(r));
     if (type == WAITING && !peer->is_sending) {
         send_snapshot(r, peer, index);
     }
@@ -339,7 +473,7 @@ void replica_hear_about_repair(struct replica *r, uint64_t from,
         return;
     }
     if (type == OFFER) {
-        on_offer(r, from);
+        on_offer(r, from, index);
     } else if (type == DAMAGED || type == WAITING) {
         on_damaged(r, from, (enum message)type, index);
     }
@@ -356,5 +490,7 @@ void replica_tick_repair(struct replica *r)
     }
     if (replica_is_damaged(r)) {
         tick_damaged(r);
+    } else if (!replica_is_paused(r)) {
+        p->is_reported = false; /* a defragmentation has replaced the file */
     }
 }

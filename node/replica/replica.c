@@ -8,6 +8,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
+#include "store/backend/damage.h"
 
 #define COMMITTED_BYTES_MAX   (4 * 1024 * 1024)
 #define UNCOMMITTED_BYTES_MAX (64 * 1024 * 1024)
@@ -40,6 +41,7 @@ struct replica *replica_new(const struct replica_options *options,
     r->results = store_results_new();
     list_init(&r->auth_listeners);
     leases_init(r);
+    space_init(&r->space);
     questions_init(&r->questions);
     list_init(&r->orders);
     replica_init_read_leases(r);
@@ -168,6 +170,7 @@ void replica_tick(struct replica *r)
     replica_tick_read_leases(r);
     replica_tick_lag(r);
     replica_tick_repair(r);
+    replica_tick_space(r);
     replica_tick_stall(r);
     r->again_due = true;
     r->move_ticks++;
@@ -401,6 +404,7 @@ static enum status apply(struct replica *r, struct raft_message *m,
     const int64_t now_ns = replica_is_at(r, REPLICA_APPLIES);
     if (r->apply_began_ns == 0) {
         r->apply_began_ns = now_ns;
+        store_revive_view(r->store);
     }
     const enum status st = replica_apply_message(r, m, ret_done, reterr);
     const int64_t took_ns =
@@ -518,6 +522,7 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
     replica_watch_staged(r);
     replica_watch_budget(r);
     replica_propose_queued(r);
+    const bool was_delayed = replica_space_delays_writes(r);
     questions_route(r);
     replica_lead_orders(r);
     replica_watch_alarms(r);
@@ -554,6 +559,7 @@ enum status replica_turn(struct replica *r, const struct replica_clock *clock,
     more |= r->applies_count > 0 &&
             (r->apply_began_ns != 0 || replica_may_apply(r, &r->applies[0]));
     more |= replica_answer_swept(r);
+    more |= was_delayed && !replica_space_delays_writes(r);
     more |= pending_deliver(&r->pending);
     if (r->telling) {
         more = true; /* the others' turn comes when that is over */
@@ -613,11 +619,15 @@ struct store_flush *replica_flush_begin(struct replica *r, bool all)
     if (store_is_applying(r->store) || replica_is_halted(r)) {
         return NULL;
     }
+    if (replica_is_damaged(r) && replica_is_alone(r) &&
+        store_applied_index(r->store) < r->recovery.last_index) {
+        return NULL; /* a failure now would keep the member from starting */
+    }
     const bool has_grown = store_fullness_ppm(r->store) >= grows_to(r);
     /* Entries that leave nothing in the memtable (refused transactions, say)
      * are in the log too. */
-    const bool wanted =
-        r->flush_wanted || r->unflushed_bytes >= r->options.log_unflushed_max;
+    const bool wanted = r->flush_wanted || replica_space_wants_flush(r) ||
+                        r->unflushed_bytes >= r->options.log_unflushed_max;
     r->flush_wanted = false;
     if (!all && !wanted && !has_grown && !store_has_garbage(r->store)) {
         return NULL;
@@ -671,7 +681,8 @@ bool replica_trim_point(struct replica *r, uint64_t *ret_index,
 {
     const uint64_t durable = store_durable_index(r->store);
     must(durable <= store_applied_index(r->store));
-    const uint64_t keep = replica_entries_kept(r);
+    const uint64_t keep =
+        r->space.disk.wal_is_tight ? 0 : replica_entries_kept(r);
     /* What memory has forgotten (entries may be large) no follower can get, so
      * the disk has no use for it either. */
     const uint64_t forgotten = raft_memory_storage_first_index(r->log) - 1;

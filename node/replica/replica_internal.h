@@ -12,6 +12,7 @@
 #include "node/replica/reads/cache_leases.h"
 #include "node/replica/reads/range_leases.h"
 #include "node/replica/replica.h"
+#include "node/replica/space.h"
 #include "node/replica/throttle.h"
 
 struct member_urls {
@@ -149,6 +150,7 @@ struct replica {
     bool unstage_out;
 
     struct budget budget;
+    struct space space;
     struct throttle throttle;
 
     /* Alarms that this member raises and clears by its own judgement. */

@@ -222,7 +222,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         .applied = s.applied,
         .members = r->members,
         .members_count = list_members(r),
-        .disk_full = r->disk_full || log.is_full,
+        .disk_full = r->disk_full || log.is_full || r->space.refused_bytes > 0,
         .no_space = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE),
         .corrupt = replica_may_serve(r) != ST_OK,
         .damaged = replica_is_damaged(r),

@@ -2,6 +2,7 @@
  * compacted behind what is applied. */
 
 #include "lib/base/must.h"
+#include "node/replica/repair.h"
 #include "node/replica/replica_internal.h"
 
 #define LOG_SLACK_ENTRIES  64   /* compact in such steps at least */
@@ -227,6 +228,8 @@ void replica_compact_log(struct replica *r)
                     : store_durable_index(r->store);
         const uint64_t retained = replica_retained_index(r);
         until = retained < until ? retained : until;
+        const uint64_t base = replica_repair_base(r);
+        until = base < until ? base : until;
     }
     const uint64_t first = raft_memory_storage_first_index(r->log);
     if (until < first + keep / 4 + LOG_SLACK_ENTRIES) {

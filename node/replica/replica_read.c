@@ -7,6 +7,7 @@
 #include "lib/base/must.h"
 #include "node/replica/reads/read_lease.h"
 #include "node/replica/replica_internal.h"
+#include "store/backend/damage.h"
 
 #define READ_RETRY_NS (500 * INT64_C(1000000)) /* as etcd */
 #define CONTEXT_SIZE  16
@@ -97,6 +98,7 @@ static void run(struct replica *r, struct pending *p)
     }
     fault.text[0] = '\0'; /* who may not be judged says nothing */
     store_results_clear(r->results);
+    store_revive_view(r->store);
     if ((st = replica_allows(r, p)) != ST_OK) {
         /* nothing is told */
     } else if (p->kind == PENDING_AUTH) {

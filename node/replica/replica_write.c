@@ -17,7 +17,11 @@ enum status replica_check_room(struct replica *r, const struct kv_txn_spec *txn)
     if (r->disk_full && store_is_full(r->store)) {
         return ST_NO_SPACE;
     }
-    const enum status st = store_check_room(r->store, txn);
+    const enum status st =
+        r->space.is_near &&
+                !replica_fits_disks(r, store_txn_room(r->store, txn))
+            ? ST_NO_SPACE
+            : store_check_room(r->store, txn);
     if (st == ST_NO_SPACE) {
         replica_no_room(r, store_txn_room(r->store, txn));
     }
@@ -144,7 +148,8 @@ static void refuse(struct replica *r, struct list *batch, enum status st)
 bool replica_delays_writes(const struct replica *r)
 {
     return !list_is_empty(&r->pending.queued_writes) &&
-           throttle_delays(&r->throttle, r->clock.now_ns);
+           (throttle_delays(&r->throttle, r->clock.now_ns) ||
+            replica_space_delays_writes(r));
 }
 
 /* Everything queued becomes one run of entries, hence one write and one sync
@@ -155,7 +160,7 @@ void replica_propose_queued(struct replica *r)
     throttle_update(&r->throttle, store_is_flushing(r->store) && !r->disk_full,
                     store_fullness_ppm(r->store), r->clock.now_ns);
     if (list_is_empty(&r->pending.queued_writes) || !replica_has_way(r) ||
-        replica_is_paused(r) ||
+        replica_is_paused(r) || replica_space_delays_writes(r) ||
         !throttle_admit(&r->throttle, r->clock.now_ns)) {
         return;
     }
@@ -165,7 +170,8 @@ void replica_propose_queued(struct replica *r)
     struct list batch;
     list_init(&batch);
     while (!list_is_empty(&r->pending.queued_writes) &&
-           bytes < PROPOSALS_BYTES_MAX &&
+           bytes <
+               (r->space.is_near ? SPACE_PROPOSED_MAX : PROPOSALS_BYTES_MAX) &&
            (!store_is_full(r->store) || r->disk_full)) {
         struct list *link = r->pending.queued_writes.next;
         struct pending *p = container_of(link, struct pending, link);
@@ -202,6 +208,9 @@ void replica_propose_queued(struct replica *r)
     if (count == 0) {
         return;
     }
+    r->space.proposed_bytes =
+        bytes +
+        (pending_has_proposals(&r->pending) ? r->space.proposed_bytes : 0);
     enum status st = replica_propose(r, r->proposals, count);
     st = st == ST_NOT_LEADER ? ST_NO_LEADER : st; /* removed, yet it leads */
     for (size_t i = 0; i < count; i++) {

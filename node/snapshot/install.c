@@ -24,6 +24,7 @@
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
+#include "node/replica/repair.h"
 #include "raft/wal/wal.h"
 
 /* Keys of each of the two states that one turn looks at: a millisecond, about,
@@ -47,6 +48,7 @@ void node_stop_install(struct node *n)
     worker_free(n->wal_worker);
     n->wal_worker = NULL;
     store_close(j->opened);
+    raft_entries_fini(&j->missed);
     /* The WAL no longer belongs to the open store. */
     n->broken |= j->phase != INSTALL_OPENING;
 }
@@ -58,9 +60,13 @@ static void job_done(struct worker_job *job)
     if (j->phase == INSTALL_OPENING) {
         n->fresh = j->opened;
         j->opened = NULL;
+        raft_entries_fini(&j->missed);
     }
     j->phase = j->phase == INSTALL_OPENING ? INSTALL_IDLE : INSTALL_WRITTEN;
-    if (j->status != ST_OK) {
+    if (j->status == ST_NO_SPACE && j->phase == INSTALL_IDLE) {
+        log_warn("discarding the received snapshot: %s", j->fault.text);
+        receiver_drop(n->receiver);
+    } else if (j->status != ST_OK) {
         node_fail(n, j->status, &j->fault);
     }
 }
@@ -78,8 +84,12 @@ static void open_store(struct worker_job *job)
 {
     struct node *n = container_of(job, struct node, install.job);
     struct install_job *j = &n->install;
-    j->status = store_open(store_import_path(j->import), &n->store_options,
-                           &j->opened, &j->fault);
+    const char *path = store_import_path(j->import);
+    j->status =
+        repair_apply_entries(path, &n->store_options, &j->missed, &j->fault);
+    if (j->status == ST_OK) {
+        j->status = store_open(path, &n->store_options, &j->opened, &j->fault);
+    }
 }
 
 /* The next step; true when nothing is left to do. */
@@ -107,7 +117,9 @@ bool node_compare(struct node *n)
         return false;
     }
     if (n->fresh == NULL) {
-        if (!worker_is_busy(n->wal_worker)) {
+        if (!worker_is_busy(n->wal_worker) &&
+            replica_advance_snapshot(n->replica, receiver_snapshot(n->receiver),
+                                     &n->install.missed)) {
             start_job(n, INSTALL_OPENING, open_store);
         }
         return false;

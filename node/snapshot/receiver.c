@@ -153,17 +153,22 @@ static void complete(struct receiver *r)
     must(r->arrived == NULL);
     r->arrived = r->import;
     r->import = NULL;
-    r->arrived_index = r->message.snapshot->index;
     r->told = false;
     r->taking = false;
     log_info("the download of the Raft snapshot at index %llu is complete",
-             (unsigned long long)r->arrived_index);
+             (unsigned long long)r->message.snapshot->index);
     answer_nearly(r, r->received);
 }
 
 struct store_import *receiver_complete(const struct receiver *r)
 {
     return r->arrived;
+}
+
+struct raft_snapshot **receiver_snapshot(struct receiver *r)
+{
+    must(r->arrived != NULL && !r->told);
+    return &r->message.snapshot;
 }
 
 bool receiver_has_told(const struct receiver *r)
@@ -176,6 +181,7 @@ void receiver_tell(struct receiver *r)
     struct raft_message m;
     must(r->arrived != NULL && !r->told);
     r->told = true;
+    r->arrived_index = r->message.snapshot->index;
     say(r, TOPIC_STATE_TAKEN, r->from, r->id, r->received);
     raft_message_take(&m, &r->message);
     r->options.arrived(r->options.arg, &m);

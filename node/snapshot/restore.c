@@ -16,6 +16,7 @@
 #include "node/bootstrap/join.h"
 #include "node/snapshot/restore_members.h"
 #include "node/snapshot/snapshot_file.h"
+#include "node/snapshot/store_file.h"
 #include "node/snapshot/temp_data_dir.h"
 #include "store/auth_state.h"
 
@@ -166,7 +167,9 @@ static enum status import_stream(struct restore *r, struct restore_result *ret,
     store_options_default(&so);
     enum status st =
         store_import_begin(r->building.dir.store, &so, 0, &r->import, reterr);
-    if (st == ST_OK) {
+    if (st == ST_OK && r->file.is_store) {
+        st = store_file_each(&r->file, r->building.dir.store, take, r, reterr);
+    } else if (st == ST_OK) {
         st = snapshot_file_each(&r->file, BACKUP_HEAD_SIZE, r->file.stream_size,
                                 take, r, reterr);
     }
@@ -369,7 +372,7 @@ static enum status restore(struct restore *r, struct restore_result *ret,
     if (st == ST_OK) {
         st = snapshot_file_open(&r->file, o->file, reterr);
     }
-    if (st == ST_OK && !o->skip_hash_check) {
+    if (st == ST_OK && !o->skip_hash_check && !r->file.is_store) {
         st = snapshot_file_verify(&r->file, NULL, reterr);
     }
     if (st == ST_OK && !is_identified(r) && r->file.info.is_db) {
@@ -380,6 +383,9 @@ static enum status restore(struct restore *r, struct restore_result *ret,
         return st;
     }
     st = build(r, ret, reterr);
+    ret->store_revision = st == ST_OK && r->file.is_store
+                              ? ret->revision - (int64_t)o->bump_revision
+                              : 0;
     ret->made_ns = r->file.info.head.made_ns;
     ret->cluster_id = r->identity.cluster_id;
     ret->member_id = r->identity.member_id;

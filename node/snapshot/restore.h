@@ -77,6 +77,7 @@ struct restore_result {
     uint64_t keys_count;
     int64_t revision; /* after the bump */
     int64_t made_ns;  /* Unix time of the snapshot; 0 if it is not known */
+    int64_t store_revision; /* of a data.mdb; 0 for a snapshot */
 };
 
 /* Those of snapshot_file_check(), and

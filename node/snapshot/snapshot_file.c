@@ -11,6 +11,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/file.h"
 #include "lib/base/must.h"
+#include "node/snapshot/store_file.h"
 
 #define PIECE_BYTES ((size_t)1 << 20)
 
@@ -118,6 +119,11 @@ static enum status open_kind(struct snapshot_file *f, struct fault *reterr)
         return st;
     }
     const struct bytes begin = {head, sizeof head};
+    if (store_file_is_magic(begin)) {
+        f->is_store = true;
+        f->stream_size = f->info.size; /* an estimate */
+        return ST_OK;
+    }
     return store_backup_is_magic(begin) ? open_stream(f, begin, reterr)
                                         : open_db(f, reterr);
 }
@@ -250,7 +256,12 @@ enum status snapshot_file_check(const char *path,
     if (st != ST_OK) {
         return st;
     }
-    if (f.has_digest) {
+    if (f.is_store) {
+        st = fault_set(reterr, ST_INVALID,
+                       "'%s' is a member's store, not a snapshot; 'keelfs "
+                       "snapshot restore' verifies and restores it",
+                       path);
+    } else if (f.has_digest) {
         st = snapshot_file_verify(&f, progress, reterr);
     }
     if (st == ST_OK && f.info.is_db) {

@@ -10,6 +10,7 @@ struct snapshot_file {
     struct snapshot_file_info info;
     uint8_t digest[SHA256_SIZE]; /* as the file says at its end */
     bool has_digest;             /* else it was copied from a member */
+    bool is_store;               /* a data.mdb (store_file.h) */
     struct etcd_db db;           /* when info.is_db; reads from this struct */
     uint64_t stream_size;        /* else */
 };

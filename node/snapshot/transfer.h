@@ -94,6 +94,8 @@ void receiver_on_tick(struct receiver *r, int64_t now_ns);
  * is none.  Until it is taken or dropped nothing new is begun, and until raft
  * is told of it the sender waits. */
 struct store_import *receiver_complete(const struct receiver *r);
+/* Its description, which may be replaced until receiver_tell(). */
+struct raft_snapshot **receiver_snapshot(struct receiver *r);
 bool receiver_has_told(const struct receiver *r);
 /* Raft is to hear of it: arrived(). */
 void receiver_tell(struct receiver *r);

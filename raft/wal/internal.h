@@ -31,7 +31,7 @@ struct wal {
     uint32_t erased_below; /* a segment with a lower id is never recycled */
 
     struct disk_file *making; /* MAKING_NAME while it is being filled */
-    uint64_t made;            /* bytes of it */
+    _Atomic uint64_t made;    /* bytes of it */
     bool making_is_there;     /* the name, until it is renamed or removed */
 
     struct disk_file *file; /* of the last live segment */

@@ -151,6 +151,7 @@ static enum status finish_making(struct wal *w, struct fault *why)
     }
     wal_add_spare(w, id);
     wal_publish_room(w);
+    w->made = 0;
     return ST_OK;
 }
 
@@ -168,6 +169,7 @@ static enum status give_up_making(struct wal *w, enum status st,
     }
     if (w->making_is_there) {
         w->making_is_there = false;
+        w->made = 0;
         struct fault removal = {{0}};
         const enum status removed =
             w->disk->ops->remove(w->disk, MAKING_NAME, &removal);

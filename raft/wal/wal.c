@@ -115,6 +115,7 @@ void wal_stats(const struct wal *w, struct wal_stats *ret)
         .bytes_written = atomic_load(&w->bytes_written),
         .segments = atomic_load(&w->segments),
         .bytes_on_disk = atomic_load(&w->bytes_on_disk),
+        .bytes_in_making = atomic_load(&w->made),
         .is_full = atomic_load(&w->lacks_room) &&
                    !wal_has_room(w, LARGE_ENTRY, LARGE_ENTRY),
     };

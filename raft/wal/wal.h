@@ -186,6 +186,7 @@ enum status wal_erase(struct wal *w, struct wal_erasure *e, uint64_t bytes_max,
 struct wal_stats {
     uint64_t syncs, writes, bytes_written;
     uint64_t segments, bytes_on_disk;
+    uint64_t bytes_in_making; /* of an unfinished segment, in addition */
     bool is_full; /* the disk has no room, and the log none for a large entry */
 };
 void wal_stats(const struct wal *w, struct wal_stats *ret);

@@ -108,12 +108,14 @@ static uint64_t tree_bytes(const struct store *s, int tree)
     return lmdb_env_tree_bytes(&s->env, s->view.txn, tree);
 }
 
-bool store_history_bytes(struct store *s, struct store_history_bytes *ret)
+bool store_history_bytes(struct store *s, uint64_t limit,
+                         struct store_history_bytes *ret)
 {
     const uint64_t shared = tree_bytes(s, TREE_LEASES);
     *ret = (struct store_history_bytes){.rows = tree_bytes(s, TREE_HISTORY) +
                                                 tree_bytes(s, TREE_EVENTS)};
-    if (shared <= s->options.quota_bytes / NEGLIGIBLE_PART) {
+    if (shared <= s->options.quota_bytes / NEGLIGIBLE_PART &&
+        shared <= limit / NEGLIGIBLE_PART) {
         return true;
     }
     if (s->survey.phase != SURVEY_DONE) {

@@ -21,9 +21,8 @@
 #include "store/snapshot/incoming.h"
 #include "store/snapshot/stream.h"
 
-#define INCOMING_NAME "incoming"
-#define BATCH_BYTES   ((size_t)16 << 20)
-#define SPARE_BYTES   ((uint64_t)1 << 20)
+#define BATCH_BYTES ((size_t)16 << 20)
+#define SPARE_BYTES ((uint64_t)1 << 20)
 
 enum phase { PREAMBLE, STATE, ROWS, ENDED, FINISHED, INSTALLED };
 

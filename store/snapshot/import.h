@@ -7,6 +7,7 @@
 #include "store/snapshot/transfer.h"
 
 /* Where a defragmentation builds the new file, below the store's directory. */
+#define INCOMING_NAME   "incoming"
 #define DEFRAGMENT_NAME "defragment"
 
 /* As store_import_begin(), in the directory of that name. */

@@ -418,7 +418,10 @@ static void hear_frame(void)
 {
     struct buf frame = {0};
     const uint8_t what = fuzz_byte(&in);
-    if (what < 56) {
+    if (what == 55) {
+        buf_append_byte(&frame, TOPIC_CAPACITY);
+        buf_append(&frame, fuzz_bytes(&in, 10));
+    } else if (what < 56) {
         buf_append(&frame, fuzz_bytes(&in, what));
     } else if (what < 64) {
         buf_append_byte(&frame, TOPIC_REPAIR);

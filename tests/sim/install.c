@@ -8,6 +8,7 @@
  * (store/watch/difference.h). */
 
 #include "lib/base/must.h"
+#include "node/replica/repair.h"
 #include "tests/sim/internal.h"
 
 static void go_on(struct sim *s, struct event *e);
@@ -36,7 +37,8 @@ void install_forget(struct member *m)
 }
 
 /* The state is complete and verified before anything else. */
-static bool import(struct member *m, struct bytes state)
+static bool import(struct member *m, struct bytes state,
+                   const struct raft_entries *missed)
 {
     struct fault fault = {{0}};
     const struct store_options so = member_store_options(m->sim);
@@ -46,6 +48,8 @@ static bool import(struct member *m, struct bytes state)
             ST_OK ||
         store_import_write(m->incoming, state, &fault) != ST_OK ||
         store_import_finish(m->incoming, &identity, &fault) != ST_OK ||
+        repair_apply_entries(store_import_path(m->incoming), &so, missed,
+                             &fault) != ST_OK ||
         store_open(store_import_path(m->incoming), &so, &m->fresh, &fault) !=
             ST_OK) {
         sim_fail(m->sim, "member %u cannot take a state: %s", member_number(m),
@@ -71,7 +75,13 @@ bool install_offer(struct member *m, struct member *from,
                    struct raft_message *take, struct bytes state)
 {
     install_turn(m);
-    if (m->incoming != NULL || !import(m, state)) {
+    struct raft_entries missed = {0};
+    const bool is_taken =
+        m->incoming == NULL &&
+        replica_advance_snapshot(m->replica, &take->snapshot, &missed) &&
+        import(m, state, &missed);
+    raft_entries_fini(&missed);
+    if (!is_taken) {
         return false; /* the one before is on its way into place */
     }
     raft_message_take(&m->offered, take);

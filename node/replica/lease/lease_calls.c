@@ -142,9 +142,10 @@ static enum status encode_grant(struct replica *r,
             : lease->ttl_s;
     int64_t id = lease->id;
     enum status st = r->disk_full && store_is_full(r->store) ? ST_NO_SPACE
-                     : lease->call.essential
-                         ? ST_OK
-                         : store_check_room_for_lease(r->store);
+                     : lease->call.essential                 ? ST_OK
+                     : replica_fits_disks(r, STORE_LEASE_ROOM)
+                         ? store_check_room_for_lease(r->store)
+                         : ST_NO_SPACE;
     if (st == ST_OK && id == 0) {
         st = choose_id(r, &id);
     }

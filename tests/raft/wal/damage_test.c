@@ -166,7 +166,7 @@ TEST(damage, a_segment_without_its_head_is_no_spare)
     struct disk_sim *sim = make_log(&log, 10, &o);
     EXPECT(disk_sim_contents(sim, "00000002.wal").data != NULL);
     wipe(sim, "00000002.wal", 0);
-    expect_damage(sim, &o, (struct rig_entry){0}, 0,
+    expect_damage(sim, &o, (struct rig_entry){.index = 1}, 0,
                   "segment 00000002 at offset 0, its first sector is missing");
     rig_log_fini(&log);
     disk_sim_free(sim);

@@ -158,6 +158,47 @@ static unsigned u16_at(const uint8_t *at)
     return at[0] | (unsigned)at[1] << 8;
 }
 
+/* A flipped bit can turn an entry of the directory of tables, or the root that
+ * it names, into the previous commit's, whose rows have valid checksums. */
+TEST(damage, an_older_copy_of_one_table_is_not_taken_for_the_newest)
+{
+    for (int moves_entry = 0; moves_entry <= 1; moves_entry++) {
+        struct rig r;
+        closed_store(&r);
+        const int fd = open_file(&r);
+        const size_t size = (size_t)lseek(fd, 0, SEEK_END);
+        uint8_t *file = xmalloc(size);
+        must(pread(fd, file, size, 0) == (ssize_t)size);
+        const size_t newest =
+            get_u64(file + 4096 + META_TXN) > get_u64(file + META_TXN);
+        uint8_t *page = file + 4096 * get_u64(file + newest * 4096 + META_ROOT);
+        const uint8_t *old =
+            file + 4096 * get_u64(file + (1 - newest) * 4096 + META_ROOT);
+        const unsigned entry = u16_at(page + FREE_FIRST);
+        EXPECT(memcmp(page + entry + 8, "current", 7) == 0);
+        if (moves_entry) {
+            /* Offsets point forward, so put both pages at the end. */
+            const uint64_t number = size / 4096;
+            put_u64(file + newest * 4096 + META_ROOT, number);
+            put_u64(file + newest * 4096 + META_TXN - 8, number + 1);
+            put_u64(page, number);
+            page[FREE_FIRST + 1] ^= 0x10;
+            must(pwrite(fd, page, 4096, (off_t)size) == 4096);
+            must(pwrite(fd, old, 4096, (off_t)size + 4096) == 4096);
+        } else {
+            const unsigned root = entry + 8 + 7 + 40;
+            memcpy(page + root, old + root, 8);
+        }
+        must(pwrite(fd, file, size, 0) == (ssize_t)size);
+        (void)close(fd);
+        free(file);
+        EXPECT_INT(store_open(r.path, &r.options, &r.store, &r.fault),
+                   ST_CORRUPT);
+        EXPECT(strstr(r.fault.text, "directory of tables") != NULL);
+        rig_end(&r);
+    }
+}
+
 /* Opens the store and writes to it: the signal that ended this, or 0. */
 static int signal_of_writing(struct rig *r)
 {

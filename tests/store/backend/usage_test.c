@@ -48,7 +48,7 @@ TEST(usage, old_chunks_are_told_from_live_chunks)
     r.options.quota_bytes = 16 << 20;
     r.options.sweep_rows_max = 1;
     rig_restart(&r);
-    for (; !store_history_bytes(r.store, &history); flushes++) {
+    for (; !store_history_bytes(r.store, UINT64_MAX, &history); flushes++) {
         write_files(&r, &chance, 3, 3000);
     }
     EXPECT(flushes > 1);
@@ -56,7 +56,7 @@ TEST(usage, old_chunks_are_told_from_live_chunks)
     (void)rig_do(&r, "del /19-300000");
     (void)rig_do(&r, "move /18-300000 /moved");
     rig_flush(&r);
-    EXPECT(store_history_bytes(r.store, &history));
+    EXPECT(store_history_bytes(r.store, UINT64_MAX, &history));
 
     const int64_t before = used_bytes(&r);
     EXPECT_INT(rig_compact(&r, store_revision(r.store)), ST_OK);

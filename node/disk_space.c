@@ -1,0 +1,120 @@
+/* Divides the disk among the WAL, the store and a reserve (replica/space.h).
+ * The store thread measures it between two flushes. */
+
+#include <linux/magic.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+
+#include "lib/base/must.h"
+#include "node/node_internal.h"
+#include "store/snapshot/import.h"
+
+#define MIB         (UINT64_C(1) << 20)
+#define INTERVAL_NS INT64_C(1000000000)
+
+/* LMDB needs free pages even to delete. The reserve is a quarter of the space,
+ * within these bounds. */
+#define RESERVE_MIN   (16 * MIB)
+#define RESERVE_MAX   (64 * MIB)
+#define BTRFS_RESERVE (48 * MIB) /* in addition, for overwriting the WAL */
+
+/* The WAL keeps to two segments rather than leave less than this free. */
+#define WAL_FREE_MIN (256 * MIB)
+/* A disk below this size has no space for two segments of the usual size. */
+#define TINY_DISK    (192 * MIB)
+#define TINY_SEGMENT (16 * MIB)
+
+static uint64_t minus(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b : 0;
+}
+
+/* Some filesystems, such as ramfs, report no size. */
+static bool read_disk(const char *path, struct statfs *ret)
+{
+    return statfs(path, ret) == 0 && ret->f_blocks > 0;
+}
+
+static uint64_t free_bytes(const struct statfs *fs)
+{
+    return fs->f_bavail * (uint64_t)fs->f_frsize;
+}
+
+void node_size_wal(struct node *n, const struct node_options *o,
+                   struct wal_options *to)
+{
+    struct statfs fs;
+    if (read_disk(n->dir.wal, &fs) &&
+        fs.f_blocks * (uint64_t)fs.f_frsize < TINY_DISK &&
+        o->request_bytes_max <= TINY_SEGMENT / 4) {
+        to->segment_size = TINY_SEGMENT;
+    }
+    to->free_bytes_min = WAL_FREE_MIN;
+    n->space.segment_bytes = to->segment_size;
+}
+
+/* The space on the store's disk that the WAL will still take. */
+static uint64_t wal_claim(const struct node *n, const struct statfs *fs)
+{
+    struct stat store, wal;
+    struct wal_stats stats;
+    if (stat(n->dir.store, &store) != 0 || stat(n->dir.wal, &wal) != 0 ||
+        store.st_dev != wal.st_dev) {
+        return 0;
+    }
+    wal_stats(n->wal, &stats);
+    return minus(2 * n->space.segment_bytes,
+                 stats.bytes_on_disk + stats.bytes_in_making) +
+           (fs->f_type == BTRFS_SUPER_MAGIC ? BTRFS_RESERVE : 0);
+}
+
+static uint64_t file_bytes(const struct node *n, const char *directory)
+{
+    char path[DATA_DIR_PATH_MAX + 64];
+    struct stat file;
+    (void)snprintf(path, sizeof path, "%s/%s/data.mdb", n->dir.store,
+                   directory);
+    return stat(path, &file) == 0 ? (uint64_t)file.st_size : 0;
+}
+
+static void measure(struct worker_job *job)
+{
+    struct node *n = container_of(job, struct node, space.job);
+    struct space_job *j = &n->space;
+    struct statfs fs;
+    j->disk = (struct disk_space){
+        .free_bytes = UINT64_MAX,
+        .capacity = UINT64_MAX,
+        .wal_is_tight = read_disk(n->dir.wal, &fs) &&
+                        free_bytes(&fs) < WAL_FREE_MIN + 2 * j->segment_bytes};
+    if (read_disk(n->dir.store, &fs)) {
+        j->disk.free_bytes = free_bytes(&fs);
+        /* A new copy will replace the file, so it costs no history. */
+        const uint64_t files = file_bytes(n, ".") +
+                               file_bytes(n, INCOMING_NAME) +
+                               file_bytes(n, DEFRAGMENT_NAME);
+        const uint64_t all =
+            minus(files + j->disk.free_bytes, wal_claim(n, &fs));
+        const uint64_t reserve = all / 4 < RESERVE_MAX ? all / 4 : RESERVE_MAX;
+        j->disk.capacity =
+            minus(all, reserve > RESERVE_MIN ? reserve : RESERVE_MIN);
+    }
+}
+
+static void measured(struct worker_job *job)
+{
+    struct node *n = container_of(job, struct node, space.job);
+    n->space.due_ns = loop_now_ns() + INTERVAL_NS;
+    if (!n->broken) {
+        replica_set_disk_space(n->replica, &n->space.disk);
+    }
+}
+
+void node_measure_space(struct node *n, int64_t now_ns)
+{
+    if (now_ns >= n->space.due_ns && !worker_is_busy(n->store_worker)) {
+        n->space.job = (struct worker_job){.run = measure, .done = measured};
+        worker_run(n->store_worker, &n->space.job);
+    }
+}

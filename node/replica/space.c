@@ -1,0 +1,147 @@
+#include "node/replica/space.h"
+
+#include "lib/base/must.h"
+#include "node/replica/replica_internal.h"
+
+#define SPACE_VERSION 6                          /* of the peer protocol */
+#define EXPIRY_NS     (10 * INT64_C(1000000000)) /* of an announcement */
+
+#define MIB (UINT64_C(1) << 20)
+/* A smaller store is not what fills the disk, and compacting it gains nothing.
+ */
+#define LIMIT_MIN (4 * MIB)
+/* About what the largest flush and the proposals in flight can add. */
+#define NEAR_BYTES      (256 * MIB)
+#define NEAR_FLUSH_PPM  (STORE_DUE_PPM / 8)
+#define TIGHT_UNFLUSHED (6 * MIB)
+
+void space_init(struct space *s)
+{
+    *s = (struct space){
+        .disk = {.free_bytes = UINT64_MAX, .capacity = UINT64_MAX},
+        .limit = UINT64_MAX};
+}
+
+static uint64_t capacity_of(const struct replica *r, uint64_t member)
+{
+    for (size_t i = 0; i < count_of(r->space.peers); i++) {
+        const struct peer_capacity *p = &r->space.peers[i];
+        if (p->member == member && r->clock.now_ns < p->until_ns) {
+            return p->bytes;
+        }
+    }
+    return member == r->options.member_id ? r->space.disk.capacity : UINT64_MAX;
+}
+
+static uint64_t quorum_capacity(const struct replica *r)
+{
+    const struct membership_conf *conf = &r->membership->conf;
+    uint64_t all[MEMBERSHIP_MAX];
+    uint64_t best = conf->voters_count > 0 ? LIMIT_MIN : UINT64_MAX;
+    for (size_t i = 0; i < conf->voters_count; i++) {
+        all[i] = capacity_of(r, conf->voters[i]);
+    }
+    for (size_t i = 0; i < conf->voters_count; i++) {
+        size_t count = 0;
+        for (size_t k = 0; k < conf->voters_count; k++) {
+            count += all[k] >= all[i];
+        }
+        if (count > conf->voters_count / 2 && all[i] > best) {
+            best = all[i];
+        }
+    }
+    return best;
+}
+
+void replica_tick_space(struct replica *r)
+{
+    struct space *s = &r->space;
+    struct store_stats stats;
+    store_stats(r->store, &stats);
+    s->limit = quorum_capacity(r);
+    s->is_near = stats.used_bytes + NEAR_BYTES > s->limit ||
+                 stats.used_bytes + NEAR_BYTES > s->disk.capacity;
+    if (replica_fits_disks(r, s->refused_bytes)) {
+        s->refused_bytes = 0;
+    }
+}
+
+void replica_set_disk_space(struct replica *r, const struct disk_space *disk)
+{
+    struct store_stats stats;
+    store_stats(r->store, &stats);
+    const uint64_t small = stats.used_bytes + 4 * NEAR_BYTES;
+    const bool announces =
+        disk->capacity < small || r->space.disk.capacity < small;
+    r->space.disk = *disk;
+    replica_tick_space(r);
+    for (size_t i = 0; announces && i < r->membership->count; i++) {
+        const uint64_t to = r->membership->members[i].id;
+        if (to != r->options.member_id &&
+            replica_peer_version(r, to) >= SPACE_VERSION) {
+            struct buf frame = {0};
+            write_u8(&frame, TOPIC_CAPACITY);
+            write_varint(&frame, disk->capacity);
+            r->options.say(r->options.host, to, &frame);
+        }
+    }
+}
+
+void replica_hear_about_space(struct replica *r, uint64_t from,
+                              struct reader *in)
+{
+    const uint64_t bytes = read_varint(in);
+    struct peer_capacity *slot = &r->space.peers[0];
+    for (size_t i = 1; i < count_of(r->space.peers) && slot->member != from;
+         i++) {
+        struct peer_capacity *p = &r->space.peers[i];
+        slot = p->member == from || p->until_ns < slot->until_ns ? p : slot;
+    }
+    if (reader_ok(in)) {
+        *slot =
+            (struct peer_capacity){from, bytes, r->clock.now_ns + EXPIRY_NS};
+    }
+}
+
+bool replica_fits_disks(const struct replica *r, uint64_t bytes)
+{
+    struct store_stats stats;
+    if (bytes == 0) {
+        return true;
+    }
+    store_stats(r->store, &stats);
+    return stats.used_bytes + bytes <= r->space.limit;
+}
+
+bool replica_overdraws_disks(const struct replica *r)
+{
+    struct store_stats stats;
+    store_stats(r->store, &stats);
+    return stats.used_bytes > r->space.limit &&
+           stats.used_bytes - r->space.limit > 4 * SPACE_PROPOSED_MAX;
+}
+
+void replica_note_refused(struct replica *r, uint64_t bytes)
+{
+    /* One large write that does not fit does not make the disk full. */
+    bytes = bytes < SPACE_PROPOSED_MAX ? bytes : SPACE_PROPOSED_MAX;
+    if (!replica_fits_disks(r, bytes)) {
+        r->space.refused_bytes = bytes;
+    }
+}
+
+bool replica_space_wants_flush(const struct replica *r)
+{
+    return (r->space.is_near &&
+            store_fullness_ppm(r->store) >= NEAR_FLUSH_PPM) ||
+           (r->space.disk.wal_is_tight &&
+            r->unflushed_bytes >= TIGHT_UNFLUSHED);
+}
+
+bool replica_space_delays_writes(const struct replica *r)
+{
+    return r->space.is_near && !r->disk_full &&
+           ((r->space.proposed_bytes >= SPACE_PROPOSED_MAX &&
+             pending_has_proposals(&r->pending)) ||
+            (store_is_flushing(r->store) && replica_space_wants_flush(r)));
+}

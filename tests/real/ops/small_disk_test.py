@@ -1,0 +1,116 @@
+#!/usr/bin/env python3
+"""Members on disks that are smaller than their quota."""
+
+import concurrent.futures
+import contextlib
+import os
+import subprocess
+import urllib.request
+
+import harness  # noqa: F401
+import calls
+import gateway
+import rig
+import served
+import tap
+from tap import expect, expect_equal, test
+
+SIZE = 500000
+
+
+def resize(m, megabytes):
+    subprocess.run(["mount", "-o", "remount,size=%dm" % megabytes, m.data], check=True)
+
+
+@contextlib.contextmanager
+def on_disks(base, megabytes, arguments=()):
+    """Of 64 MiB, the WAL takes half, and the reserve a quarter."""
+    rig.need_root("mounting a tmpfs")
+    members = served.members_of(base, len(megabytes), arguments)
+    with contextlib.ExitStack() as stack:
+        for m, size in zip(members, megabytes):
+            os.makedirs(m.data, exist_ok=True)
+            if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=%dm,mode=700" % size, "disk", m.data]).returncode:
+                raise tap.Skip("a tmpfs cannot be mounted")
+            stack.callback(rig.unmount, m.data)
+        yield stack.enter_context(served.Running(members))
+
+
+def write(m, count, key=lambda n: "/file"):
+    """Returns how many writes succeeded before the first failure."""
+    return next((n for n in range(count) if not gateway.put(m, key(n), os.urandom(SIZE))), count)
+
+
+def revision(m):
+    return served.status(m)["header"]["revision"]
+
+
+@test(limit=120)
+def the_budget_compacts_only_what_a_small_disk_needs(base):
+    with on_disks(base, [64]) as (m,):
+        expect_equal(write(m, 70), 70, "writes")
+        expect(gateway.get(m, "/file", revision=revision(m) - 20), "two thirds of what fits were not kept")
+        with urllib.request.urlopen(m.url + "/health") as response:
+            expect(b"running out of space" in response.read(), "the warning")
+        count = write(m, 100, lambda n: "/live/%d" % n)
+        expect(25 < count < 40, "%d files fit into 16 MiB" % count)
+        served.ctl(m, "del", "--prefix", "/live/")
+        expect_equal(write(m, 10), 10, "writes after the deletion")
+
+
+@test(limit=120)
+def the_reserve_lets_a_full_member_delete_and_compact(base):
+    with on_disks(base, [64], ["--history-min-age", "1h"]) as (m,):
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            expect(sum(pool.map(lambda n: write(m, 20, lambda _: "/%d" % n), range(8))) < 60, "no write was refused")
+        expect(gateway.get(m, "/0", revision=2) is not None, "history below the minimum age was compacted")
+        m.kill()
+        m.start(30)
+        served.ctl(m, "del", "/0")
+        served.ctl(m, "compaction", "--physical", str(revision(m)))
+        served.ctl(m, "defrag")
+        expect_equal(write(m, 15), 15, "writes after the compaction")
+
+
+@test(limit=300, soak="writes 60 MB to each of three members")
+def only_the_disks_of_a_quorum_compact_history(base):
+    with on_disks(base, [64, 150, 150]) as (small, shrunk, large):
+        expect_equal(write(small, 40), 40, "writes beyond the capacity of one member")
+        expect(gateway.get(large, "/file", revision=2), "a minority has compacted the history")
+        resize(shrunk, 64)
+        tap.wait_until(lambda: gateway.put(large, "/tiny", b"1") and not gateway.get(large, "/file", revision=2), 20,
+                       "the compaction", pause=0.2)
+        expect_equal(write(large, 80), 80, "writes")
+        expect(small.alive() and shrunk.alive(), "a member has stopped")
+
+
+@test(limit=120)
+def a_repair_waits_for_space_and_catches_up_with_the_writes_during_its_transfer(base):
+    with on_disks(base, [50, 150, 150]) as (m, other, _):
+        gateway.put(m, "/victim", b"precious")
+        expect_equal(write(m, 20), 20, "writes")
+        m.stop()
+        path = m.data + "/store/data.mdb"
+        calls.put(path, calls.read(path).replace(b"precious", b"qrecious"))
+        m.start(30)
+        expect_equal(gateway.get(m, "/victim"), None, "the damaged value")
+        tap.wait_until(lambda: "cannot repair the damaged store" in m.output(), 20, "the message")
+        expect("downloading" not in m.output(), "a transfer has begun")
+        resize(m, 150)
+
+        def is_repaired():
+            value = os.urandom(8)
+            expect(gateway.put(other, "/intact", value), "a write")
+            expect_equal(gateway.get(m, "/intact"), value, "a read at the damaged member")
+            return "the store is repaired" in m.output()
+        tap.wait_until(is_repaired, 30, "the repair", pause=0.005)
+        expect_equal(m.output().count("downloading"), 1, "transfers")
+        m.kill()
+        m.start(30)
+        expect_equal(gateway.get(m, "/victim"), b"precious", "the repaired value")
+        expect_equal(served.hash_of(m), served.hash_of(other), "the hash")
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
