@@ -206,9 +206,23 @@ def damage_that_ends_the_process_is_repaired_at_the_next_start(base):
             for at in places(m, VALUE):  # a branch page with one child, which LMDB asserts against
                 os.pwrite(f.fileno(), struct.pack("<HH", 1, 18), at // PAGE * PAGE + 10)
         calls.errno_of(calls.read, m.root + "/victim")
-        m.reap()
-        expect("failed an internal check" in m.output(), m.output()[-1500:])
-        m.spawn()
+        await_repair(m)  # a read survives that
+        # A write does not. The first flush gives the new file a list of free pages.
+        calls.put(m.root + "/other", b"1")
+        flush(m)
+        with open(store_of(m), "r+b", buffering=0) as f:
+            metas = [os.pread(f.fileno(), PAGE, n * PAGE) for n in (0, 1)]
+            root, = struct.unpack_from("<Q", max(metas, key=lambda meta: struct.unpack_from("<Q", meta, 144)), 80)
+            row, = struct.unpack("<H", os.pread(f.fileno(), 2, root * PAGE + 16))
+            os.pwrite(f.fileno(), b"\4", root * PAGE + row + 4)  # with this flag, LMDB follows a null pointer
+        calls.errno_of(calls.put, m.root + "/other", b"2")
+        served.keelfs("endpoint", "hashkv", "--endpoints", m.client_url)
+        tap.wait_until(lambda: not m.alive() or m.output().count("the store is repaired") == 2, 30, "the flush")
+        if not m.alive():  # otherwise the background check came first
+            expect_equal(m.reap(), 1, "the exit status")
+            expect(os.path.exists(store_of(m, "damaged")), m.output()[-1500:])
+            tap.note("the flush has ended the process")
+            m.spawn()
         await_repair(m)
 
 

@@ -184,11 +184,16 @@ def no_bad_block_of_a_store_crashes_a_single_node(base):
 @test(limit=120)
 def a_single_node_outlives_unreadable_history_and_a_compaction_heals_it(base):
     with single_node(base) as (m, eio):
-        eio(store_of(m), block_with(store_of(m), b"only-in-the-history"))
+        for block in (block_with(store_of(m), b"only-in-the-history"), block_with(store_of(m), b"value 07") + 1):
+            eio(store_of(m), block)
         eio(m.data + "/store/lock.mdb", 0)
+        m.mounts = [os.path.join(base, "m")]
+        os.mkdir(m.mounts[0])
         m.start(30)
         tap.wait_until(lambda: "the store is damaged: a value" in m.output(), 30, "the background check")
-        expect_equal(readable(m), len(VALUES), "readable values")
+        expect_equal(readable(m), len(VALUES) - 1, "readable values")
+        served.ctl(m, "del", "/d1/key07")
+        calls.put(m.mounts[0] + "/d1/key07", VALUES["/d1/key07"])
         served.ctl(m, "compaction", "--physical", str(served.status(m)["header"]["revision"]))
         served.ctl(m, "defrag")
         tap.wait_until(lambda: not served.status(m).get("errors"), 10, "a healthy status")

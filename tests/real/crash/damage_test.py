@@ -232,21 +232,17 @@ def a_lost_file_of_the_data_directory_is_not_taken_for_an_empty_store(base):
 
 @test(limit=60)
 def a_store_that_cannot_be_read_ends_the_process_with_a_message(base):
-    """A page that was truncated away fails as one that the disk cannot read: with SIGBUS, on whichever thread."""
-    for name, words in (("loop", ["get", "flushed"]), ("worker", ["endpoint", "hashkv"])):
-        node = served.members_of(os.path.join(base, name), 1)[0]
-        node.mounts = [os.path.join(base, name, "m")]
-        os.mkdir(node.mounts[0])
-        with served.Running([node]):
-            served.ctl(node, "put", "flushed", "v")
-            served.hash_of(node)
-            served.ctl(node, "put", "unflushed", "v")  # the next hash begins with a flush, on the store's thread
-            path = os.path.join(node.data, "store", "data.mdb")
-            os.truncate(path, 2 * os.sysconf("SC_PAGESIZE"))  # LMDB's meta pages
-            served.ctl(node, *words, check=False, timeout=1)
-            expect_equal(node.reap(), 1, "exit status (%s)" % node.output()[-300:])
-            expect("I/O error on " + path in node.output(), node.output()[-500:])
-            expect_equal(rig.mounts_at(node.mounts[0]), [], "mounts left behind")
+    """A page that was truncated away raises SIGBUS, as an unreadable one does. No guard covers LMDB's meta pages."""
+    node = served.members_of(base, 1)[0]
+    node.mounts = [os.path.join(base, "m")]
+    os.mkdir(node.mounts[0])
+    with served.Running([node]):
+        path = os.path.join(node.data, "store", "data.mdb")
+        os.truncate(path, 0)
+        expect_equal(node.reap(), 1, "exit status (%s)" % node.output()[-300:])
+        expect("I/O error on " + path in node.output(), node.output()[-500:])
+        expect(os.path.exists(os.path.join(node.data, "store", "damaged")), "the store is not marked for repair")
+        expect_equal(rig.mounts_at(node.mounts[0]), [], "mounts left behind")
 
 
 if __name__ == "__main__":
