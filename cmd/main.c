@@ -21,6 +21,7 @@
 #include "cmd/server/server.h"
 #include "lib/base/comma_list.h"
 #include "lib/base/log.h"
+#include "store/backend/page_guard.h"
 
 /* A descriptor below 3 that is closed would be given to the first file that is
  * opened, and messages would be written into the data. */
@@ -167,7 +168,7 @@ int main(int argc, char **argv)
     }
     child_init();
     static_link_prepare();
-    bus_error_catch(mounts_detach);
+    bus_error_catch(page_guard_fault, mounts_detach);
     int exit_status = 0;
     if (mount_helper_is(argv[0])) {
         argv = mount_helper_words(argc, argv, &argc, &exit_status);

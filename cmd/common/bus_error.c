@@ -14,8 +14,8 @@
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
-#include "store/backend/page_guard.h"
 
+static bool (*report_fault)(const char *path);
 static void (*run_before_exit)(void);
 
 static const int signals[] = {SIGBUS, SIGSEGV, SIGFPE};
@@ -78,8 +78,8 @@ static void on_fault(int number, siginfo_t *info, void *context)
                            ? file_at((uintptr_t)info->si_addr, &lines)
                            : NULL;
     /* Any other SIGBUS, such as one for faulty memory, is not due to a file. */
-    const bool is_damage = !is_sent && (number != SIGBUS || path != NULL) &&
-                           page_guard_fault(path);
+    const bool is_damage =
+        !is_sent && (number != SIGBUS || path != NULL) && report_fault(path);
     if (!is_damage && path == NULL) {
         for (size_t i = 0; i < count_of(signals); i++) {
             (void)sigaction(signals[i], &previous[i], NULL);
@@ -110,12 +110,13 @@ static void on_fault(int number, siginfo_t *info, void *context)
     _exit(1);
 }
 
-void bus_error_catch(void (*before_exit)(void))
+void bus_error_catch(bool (*guard)(const char *path), void (*before_exit)(void))
 {
     /* A guarded read jumps out of the handler, and restores no signal mask. */
     const struct sigaction action = {.sa_sigaction = on_fault,
                                      .sa_flags = SA_SIGINFO | SA_NODEFER};
     sigset_t caught;
+    report_fault = guard;
     run_before_exit = before_exit;
     must(sigemptyset(&caught) == 0);
     for (size_t i = 0; i < count_of(signals); i++) {

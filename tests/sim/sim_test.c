@@ -55,6 +55,16 @@ TEST(sim, mounts_go_on_in_other_processes)
     }
 }
 
+/* With this seed, a flipped bit once led to an older copy of a table. */
+TEST(sim, rot_in_the_directory_of_tables_is_seen)
+{
+    struct sim_options o = options_of(1798546273033, 3);
+    struct sim_report r;
+    o.lessees = 3;
+    o.handovers = o.read_leases = o.edits = true;
+    run_options(&o, &r);
+}
+
 TEST(sim, edited_files_keep_their_bytes)
 {
     struct sim_options o = options_of(17, 3);

@@ -4,6 +4,7 @@
 import concurrent.futures
 import contextlib
 import os
+import random
 import subprocess
 import urllib.request
 
@@ -70,6 +71,17 @@ def the_reserve_lets_a_full_member_delete_and_compact(base):
         served.ctl(m, "compaction", "--physical", str(revision(m)))
         served.ctl(m, "defrag")
         expect_equal(write(m, 15), 15, "writes after the compaction")
+
+
+@test(limit=300, soak="writes 100,000 keys")
+def scattered_small_writes_stay_within_the_reserve(base):
+    """Each key of a flush makes LMDB copy a page."""
+    chance = random.Random(tap.SEED)
+    with on_disks(base, [64]) as (m,):
+        for _ in range(800):
+            puts = [{"request_put": {"key": b"/%d" % n, "value": bytes(200)}} for n in chance.sample(range(20000), 125)]
+            expect(gateway.post(m, "kv/txn", success=puts), m.output()[-1500:])
+        expect("compacted" in m.output() and "the store is out of space" not in m.output(), m.output()[-1500:])
 
 
 @test(limit=300, soak="writes 60 MB to each of three members")
