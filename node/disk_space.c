@@ -106,6 +106,9 @@ static void measured(struct worker_job *job)
 {
     struct node *n = container_of(job, struct node, space.job);
     n->space.due_ns = loop_now_ns() + INTERVAL_NS;
+    if (n->space.disk.wal_is_tight) {
+        n->idle_ns = 0; /* the WAL takes its share before the store can */
+    }
     if (!n->broken) {
         replica_set_disk_space(n->replica, &n->space.disk);
     }

@@ -64,6 +64,10 @@ struct store_history_bytes {
 bool store_history_bytes(struct store *s, uint64_t limit,
                          struct store_history_bytes *ret);
 
+/* The bytes of all versions without the chunks of large values. A flush copies
+ * these when it changes or deletes keys. */
+uint64_t store_version_bytes(const struct store *s);
+
 /* Returns the free space that store_check_room() requires for the
  * transaction. */
 uint64_t store_txn_room(const struct store *s, const struct kv_txn_spec *txn);

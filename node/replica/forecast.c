@@ -11,7 +11,8 @@ void replica_encode_forecast(struct kv *kv, const struct kv_caller *caller,
     struct store_stats stats;
     store_stats(r->store, &stats);
     kv_forecast_add(to, KV_FORECAST_USED, none, stats.used_bytes);
-    if (r->disk_full || store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE)) {
+    if (r->disk_full || r->space.refused_bytes > 0 ||
+        store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE)) {
         kv_forecast_add(to, KV_FORECAST_FULL, none, 0);
     }
     store_write_limits(r->store, caller->user, to);
@@ -23,7 +24,8 @@ static enum status check_history(struct replica *r,
                                  uint64_t missing)
 {
     struct store_history_bytes history;
-    const bool is_known = store_history_bytes(r->store, &history);
+    const bool is_known =
+        store_history_bytes(r->store, r->space.limit, &history);
     const uint64_t excess = r->budget.excess_bytes;
     if (missing <=
         history.rows +

@@ -13,6 +13,7 @@
 /* About what the largest flush and the proposals in flight can add. */
 #define NEAR_BYTES      (256 * MIB)
 #define NEAR_FLUSH_PPM  (STORE_DUE_PPM / 8)
+#define COPIES_MAX      (128 * MIB)
 #define TIGHT_UNFLUSHED (6 * MIB)
 
 void space_init(struct space *s)
@@ -66,6 +67,18 @@ void replica_tick_space(struct replica *r)
     }
 }
 
+/* A flush of scattered keys copies a page for each, so small values need a
+ * larger reserve. Returns the size that they will have when the store is full.
+ */
+static uint64_t copy_reserve(const struct replica *r, uint64_t used,
+                             uint64_t capacity)
+{
+    const uint64_t versions = store_version_bytes(r->store);
+    const uint64_t all = (used > capacity / 2 ? used : capacity / 2) + versions;
+    const uint64_t bytes = capacity / 1024 * (1024 * versions / (all + 1));
+    return bytes < COPIES_MAX ? bytes : COPIES_MAX;
+}
+
 void replica_set_disk_space(struct replica *r, const struct disk_space *disk)
 {
     struct store_stats stats;
@@ -74,6 +87,7 @@ void replica_set_disk_space(struct replica *r, const struct disk_space *disk)
     const bool announces =
         disk->capacity < small || r->space.disk.capacity < small;
     r->space.disk = *disk;
+    r->space.disk.capacity -= copy_reserve(r, stats.used_bytes, disk->capacity);
     replica_tick_space(r);
     for (size_t i = 0; announces && i < r->membership->count; i++) {
         const uint64_t to = r->membership->members[i].id;
@@ -81,7 +95,7 @@ void replica_set_disk_space(struct replica *r, const struct disk_space *disk)
             replica_peer_version(r, to) >= SPACE_VERSION) {
             struct buf frame = {0};
             write_u8(&frame, TOPIC_CAPACITY);
-            write_varint(&frame, disk->capacity);
+            write_varint(&frame, r->space.disk.capacity);
             r->options.say(r->options.host, to, &frame);
         }
     }

@@ -108,6 +108,11 @@ static uint64_t tree_bytes(const struct store *s, int tree)
     return lmdb_env_tree_bytes(&s->env, s->view.txn, tree);
 }
 
+uint64_t store_version_bytes(const struct store *s)
+{
+    return tree_bytes(s, TREE_CURRENT) + tree_bytes(s, TREE_HISTORY);
+}
+
 bool store_history_bytes(struct store *s, uint64_t limit,
                          struct store_history_bytes *ret)
 {

@@ -79,8 +79,11 @@ def scattered_small_writes_stay_within_the_reserve(base):
     chance = random.Random(tap.SEED)
     with on_disks(base, [64]) as (m,):
         for _ in range(800):
-            puts = [{"request_put": {"key": b"/%d" % n, "value": bytes(200)}} for n in chance.sample(range(20000), 125)]
+            puts = [{"request_put": {"key": b"/%d" % n, "value": bytes(200)}} for n in chance.sample(range(10000), 125)]
             expect(gateway.post(m, "kv/txn", success=puts), m.output()[-1500:])
+        served.ctl(m, "del", "--prefix", "/")
+        served.ctl(m, "compaction", "--physical", str(revision(m)))
+        tap.note("the store's file has %d of 32 MiB" % (os.path.getsize(m.data + "/store/data.mdb") >> 20))
         expect("compacted" in m.output() and "the store is out of space" not in m.output(), m.output()[-1500:])
 
 
