@@ -57,7 +57,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 
 static void put_command(size_t n, struct buf *to)
 {
-    const struct store_stamp stamp = {1700000000000000000, 7, 1, 0};
+    const struct store_stamp stamp = {
+        .time_ns = 1700000000000000000, .ticket = 7, .member = 1};
     const struct store_lease lease = {7, 60, 1000, false};
     const struct kv_compare compare = {.keys = {.key = bytes_of("/a")}};
     const struct kv_op ops[2] = {

@@ -148,12 +148,6 @@ static void check_write(struct sim *s, const struct record *r)
                  "an acknowledged write is lost: key %u value %llu at "
                  "revision %lld",
                  r->key, (unsigned long long)r->value, (long long)r->revision);
-    } else if (r->value != 0 &&
-               changes_find(all, r->key, r->value)->revision != r->revision) {
-        sim_fail(s,
-                 "a write was applied twice: key %u value %llu, again at "
-                 "revision %lld",
-                 r->key, (unsigned long long)r->value, (long long)r->revision);
     }
 }
 

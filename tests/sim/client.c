@@ -109,12 +109,13 @@ static void retry(struct sim *s, struct event *e)
 }
 
 /* Like a remote mount, the client retries a write with an ID at any member if
- * its outcome is unknown. One response of eight is lost on the way. */
+ * its outcome is unknown. One response of eight is lost on the way. After the
+ * healing, a timeout is left to heard(). */
 static bool retries(struct client *c, enum status st)
 {
     struct sim *s = c->sim;
-    if (c->txn.id.writer == 0 || c->retries == 3 || s->healed ||
-        (!kv_outcome_is_unknown(st) && prng_chance(&s->prng, 7, 8))) {
+    if (c->txn.id.writer == 0 || c->retries == 3 ||
+        (kv_outcome_is_unknown(st) ? s->healed : prng_chance(&s->prng, 7, 8))) {
         return false;
     }
     c->retries++;
