@@ -96,7 +96,8 @@ static bool exceeds_store(const struct kv_status *s, struct bytes key,
 
 static bool may_be_full(const struct kv_status *s, const struct kv_forecast *f)
 {
-    return s->no_space || s->disk_full || f->may_be_full;
+    return s->no_space || s->disk_full || s->history.disk == KV_DISK_SHORT ||
+           f->may_be_full;
 }
 
 /* A member knows that without a probe. */
