@@ -69,6 +69,9 @@ struct fs_options {
     bool xattrs_hidden;
     bool control_visible; /* .keelfs is listed */
     bool read_only;
+    /* The store is the mounting user's own copy of a backup. That user reads
+     * every file, and locks stay in the kernel. */
+    bool is_backup;
     bool no_open;            /* read-only and serializable: fs/noopen/ */
     struct bytes no_open_at; /* the one mount point that is to be so */
     bool allow_other;

@@ -38,7 +38,7 @@ struct node_options {
     struct kv_budget_change budget_flags; /* set for the cluster at the start */
     const char *backup_dir;               /* NULL: no scheduled backups */
     int64_t backup_interval_s;
-    size_t backups_kept;
+    size_t backups_kept, backups_daily, backups_weekly;
     uint64_t backups_bytes_max; /* 0: no limit */
     bool backups_await_ca;      /* they start after node_note_ca() */
     int64_t compare_ms; /* between comparisons of members' states, beside those
@@ -54,6 +54,7 @@ struct node_options {
     size_t learners_max;  /* at once; 1 */
     struct peer_tls peer_tls; /* borrowed until node_stop(); none */
     int bcrypt_cost;          /* of new passwords, 4 to 31; 10 */
+    bool keeps_leases;        /* none expires: the store is a mounted backup */
     bool keeps_last_known;    /* a mount reads without a quorum: lib/kv/kv.h */
     bool read_leases; /* it answers reads itself, if all voters have this */
     bool read_leases_by_default; /* the same if the cluster was created with

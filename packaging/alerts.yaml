@@ -91,6 +91,12 @@ groups:
         for: 15m
         annotations: {summary: "the backups of {{ $labels.instance }} fail; its log says why"}
 
+      # One member's copies are enough. The age is +Inf before the first copy.
+      - alert: BackupCopyOld
+        expr: min(keelfs_backup_copy_age_seconds{job="etcd"} - 2 * keelfs_backup_interval_seconds{job="etcd"}) > 3600
+        for: 15m
+        annotations: {summary: "no recent backup has been copied to another machine"}
+
       - alert: BackupWithoutCA
         expr: min(keelfs_backup_has_ca{job="etcd"}) == 0
         for: 1h

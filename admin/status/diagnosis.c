@@ -16,6 +16,7 @@
 #define DAY_S            INT64_C(86400)
 #define CLIENT_WARNING_S (30 * DAY_S)
 #define BACKUP_DELAY_S   600
+#define COPY_DELAY_S     3600
 /* A message about many machines or users lists only this many names. */
 #define NAMES_MAX 5
 /* Restarting several members at once could lose the quorum. */
@@ -389,10 +390,74 @@ static void diagnose_foreign_backups(struct overview *o)
     }
 }
 
+static void diagnose_retention(struct overview *o)
+{
+    struct names thinned = {.count = 0};
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        const int64_t count = fields_number(&m->report, "backup_count");
+        const int64_t age_s = fields_number(&m->report, "backup_oldest_age");
+        char text[256];
+        if (count > 0 && age_s > o->oldest_backup_age_s) {
+            o->oldest_backup_age_s = age_s;
+            o->oldest_backup_holder = m->name;
+        }
+        if (fields_number(&m->report, "backup_thinned")) {
+            (void)snprintf(text, sizeof text, "%" PRId64 " on %s", count,
+                           m->name);
+            add_name(&thinned, text);
+        }
+    }
+    if (thinned.count > 0) {
+        note(o, "backups_thinned",
+             "not all backups fit into their space, which holds %s\nraise "
+             "KEELFS_BACKUP_MAX_BYTES, free space on their disk, or discard "
+             "history with 'keelfs compaction REVISION'",
+             take_names(o, &thinned));
+    }
+}
+
+/* One member's copies are enough for the cluster. */
+static void diagnose_copies(struct overview *o)
+{
+    const char *copiers = members_with(o, "backup_copies");
+    const char *sharers = members_with(o, "backup_shares_disk");
+    int64_t limit_s = 0;
+    char age[32];
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        const int64_t age_s = fields_number(&m->report, "backup_copy_age");
+        if (!fields_has(&m->report, "backup_copy_age", "") &&
+            (o->copy_age_s == OVERVIEW_UNKNOWN || age_s < o->copy_age_s)) {
+            o->copy_age_s = age_s;
+            o->copy_holder = m->name;
+            limit_s =
+                2 * fields_number(&m->report, "backup_interval") + COPY_DELAY_S;
+        }
+    }
+    if (copiers == NULL && sharers != NULL) {
+        note(o, "backups_share_disk",
+             "backups are on the same disk as the data on %s\ncopy them to "
+             "another machine regularly: see \"Copies\" in the manual's "
+             "BACKUP.md",
+             sharers);
+    } else if (copiers != NULL && o->copy_age_s == OVERVIEW_UNKNOWN) {
+        warning(o, "backup_copy_overdue",
+                "no copy of a backup has succeeded yet\non %s: journalctl -u "
+                "keelfs-backup-copy",
+                copiers);
+    } else if (copiers != NULL && o->copy_age_s > limit_s) {
+        warning(o, "backup_copy_overdue",
+                "the last backup that was copied is %s old\non %s: journalctl "
+                "-u keelfs-backup-copy; if you have stopped copying, remove "
+                "the file 'copied' from the backup directory",
+                overview_duration(o->copy_age_s, age), copiers);
+    }
+}
+
 static void diagnose_backups(struct overview *o)
 {
     struct names off = {.count = 0};
-    const char *names;
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];
         if (m->backup_age_s != OVERVIEW_UNKNOWN &&
@@ -413,12 +478,8 @@ static void diagnose_backups(struct overview *o)
              "/etc/default/keelfs; " RESTART_EACH,
              take_names(o, &off));
     }
-    if ((names = members_with(o, "backup_shares_disk")) != NULL) {
-        note(o, "backups_share_disk",
-             "backups are on the same disk as the data on %s\ncopy them to "
-             "another machine regularly",
-             names);
-    }
+    diagnose_retention(o);
+    diagnose_copies(o);
     if (members_with(o, "ca_unsealed") != NULL) {
         note(o, "no_recovery_key",
              "backups lack the CA, because there is no recovery key\non a "
@@ -545,6 +606,7 @@ void overview_diagnose(struct overview *o)
 {
     o->used_bytes = o->quota_bytes = OVERVIEW_UNKNOWN;
     o->backup_age_s = o->expires_s = OVERVIEW_UNKNOWN;
+    o->oldest_backup_age_s = o->copy_age_s = OVERVIEW_UNKNOWN;
     o->backup_holder = o->expiry_holder = "";
     diagnose_quorum(o);
     if (o->state == CLUSTER_REFUSES || o->state == CLUSTER_FOREIGN) {

@@ -80,6 +80,10 @@ struct overview {
      * certificate. */
     int64_t backup_age_s, expires_s;
     const char *backup_holder, *expiry_holder;
+    /* The ages of the oldest backup, and of the newest one that was copied to
+     * another machine. */
+    int64_t oldest_backup_age_s, copy_age_s;
+    const char *oldest_backup_holder, *copy_holder;
 };
 
 /* Asks all members at once, with the credentials in the PKI directory. It

@@ -45,6 +45,8 @@ void overview_write_json(const struct overview *o, struct buf *to)
     put_number(w, "used_bytes", o->used_bytes);
     put_number(w, "quota_bytes", o->quota_bytes);
     put_number(w, "backup_age_seconds", o->backup_age_s);
+    put_number(w, "oldest_backup_age_seconds", o->oldest_backup_age_s);
+    put_number(w, "backup_copy_age_seconds", o->copy_age_s);
     put_number(w, "certificate_expiry", o->expires_s);
     json_open_array(w, "machines");
     for (size_t i = 0; i < o->machines_count; i++) {

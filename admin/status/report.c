@@ -212,6 +212,15 @@ static void describe_backups(const struct admin_backups *b, bool is_member,
     if (b->last_s != 0) {
         fields_set_number(to, "backup_age", b->age_s);
     }
+    if (b->count > 0) {
+        fields_set_number(to, "backup_count", (int64_t)b->count);
+        fields_set_number(to, "backup_oldest_age", b->oldest_age_s);
+    }
+    fields_set_number(to, "backup_thinned", b->is_thinned);
+    fields_set_number(to, "backup_copies", b->copies != ADMIN_COPIES_OFF);
+    if (b->copies == ADMIN_COPIES_MADE) {
+        fields_set_number(to, "backup_copy_age", b->copy_age_s);
+    }
     if (is_member) {
         fields_set(to, "backup_foreign", b->foreign);
     }

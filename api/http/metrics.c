@@ -268,16 +268,28 @@ static void add_links(struct api *a, struct buf *b)
     }
 }
 
+/* A negative age stands for an event that has never happened. */
+static void add_age(struct buf *b, const char *name, int64_t age_s,
+                    const char *help)
+{
+    head(b, name, "gauge", help);
+    if (age_s < 0) {
+        buf_printf(b, "%s +Inf\n", name);
+    } else {
+        buf_printf(b, "%s %" PRId64 "\n", name, age_s);
+    }
+}
+
 static void add_backups(struct buf *b, const struct admin_backups *s)
 {
-    static const char age[] = "keelfs_backup_age_seconds";
-    head(b, age, "gauge",
-         "Seconds since the last successful scheduled backup; +Inf if no "
-         "backup has succeeded.");
-    if (s->last_s == 0) {
-        buf_printf(b, "%s +Inf\n", age);
-    } else {
-        buf_printf(b, "%s %" PRId64 "\n", age, s->age_s);
+    add_age(b, "keelfs_backup_age_seconds", s->last_s != 0 ? s->age_s : -1,
+            "Seconds since the last successful scheduled backup; +Inf if no "
+            "backup has succeeded.");
+    if (s->copies != ADMIN_COPIES_OFF) {
+        add_age(b, "keelfs_backup_copy_age_seconds",
+                s->copies == ADMIN_COPIES_MADE ? s->copy_age_s : -1,
+                "Age of the last backup that was copied to another machine; "
+                "+Inf if no copy has succeeded.");
     }
     counter(b, "keelfs_backup_failures_total", s->failures,
             "Scheduled backups that failed.");

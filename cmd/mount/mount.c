@@ -1,4 +1,5 @@
-/* `keelfs mount ENDPOINTS DIR` mounts a cluster over the network.
+/* `keelfs mount ENDPOINTS DIR` mounts a cluster over the network, and
+ * `keelfs mount BACKUP DIR` a snapshot file (backup.h).
  *
  * Like other mount programs, it returns once the filesystem is mounted. A
  * background process then serves the mount until it is unmounted. */
@@ -26,6 +27,7 @@
 #include "cmd/ctl/setup/mount_options.h"
 #include "cmd/ctl/setup/renewal.h"
 #include "cmd/ctl/tls.h"
+#include "cmd/mount/backup.h"
 #include "cmd/mount/commands.h"
 #include "cmd/mount/mount_health.h"
 #include "cmd/server/expiry.h"
@@ -84,6 +86,7 @@ const struct ctl_flag ctl_mount_flags[] = {
 
 struct mounting {
     struct loop *loop;
+    struct mounted_backup *backup; /* takes the place of the next three */
     struct client *client;
     struct mirror *mirror;
     struct cache *cache; /* NULL without a cache */
@@ -149,7 +152,9 @@ static void warnings(void *arg, struct buf *to)
 {
     const struct mounting *m = arg;
     const struct expiry_set certificates = certificates_of(m);
-    mount_health(m->client, m->renewal, to);
+    if (m->client != NULL) {
+        mount_health(m->client, m->renewal, to);
+    }
     expiry_warnings(&certificates, to);
     if (m->cache != NULL) {
         cache_warnings(m->cache, to);
@@ -320,6 +325,15 @@ static void on_startup_timeout(void *arg)
     }
 }
 
+static void detach(struct mounting *m)
+{
+    (void)setsid();
+    if (m->tls != NULL) {
+        tls_anchor_paths(m->tls);
+    }
+    (void)!chdir("/");
+}
+
 /* Redirects standard input and output to /dev/null, and standard error to the
  * log file. This must happen before the mount's workers copy those
  * descriptors. */
@@ -327,6 +341,9 @@ static void leave_terminal(struct mounting *m)
 {
     if (m->ready < 0) {
         return;
+    }
+    if (m->options.is_backup) {
+        detach(m);
     }
     const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
     m->terminal = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
@@ -405,19 +422,19 @@ static bool after_iteration(void *arg)
         }
         return false;
     }
-    m->options.original = client_kv(m->client);
     if (m->waiting.count > 0) {
         take_waiting(m);
     }
     if (!can_mount(m)) {
         return false;
     }
+    struct kv *kv =
+        m->backup != NULL ? mounted_backup_kv(m->backup) : mirror_kv(m->mirror);
     leave_terminal(m);
     log_start_threads();
-    if ((m->mounts != NULL
-             ? mounts_serve(m->mounts, &fault)
-             : mounts_open(m->loop, mirror_kv(m->mirror), &m->path, 1,
-                           &m->options, &m->mounts, &fault)) != ST_OK) {
+    if ((m->mounts != NULL ? mounts_serve(m->mounts, &fault)
+                           : mounts_open(m->loop, kv, &m->path, 1, &m->options,
+                                         &m->mounts, &fault)) != ST_OK) {
         log_error("%s", fault.text);
         if (m->terminal >= 0) {
             (void)dprintf(m->terminal, "keelfs mount: %s\n", fault.text);
@@ -533,6 +550,7 @@ static enum status begin(struct mounting *m, const struct args *a,
         m->renewal =
             renewal_start(args_text(a, "pki-dir"), m->loop, on_copy, m);
     }
+    m->options.original = client_kv(m->client);
     m->mirrored_keys = keys_of_prefix(m);
     const struct mirror_options mo = {
         .keys = &m->mirrored_keys,
@@ -563,6 +581,35 @@ static enum status begin(struct mounting *m, const struct args *a,
     return ST_OK;
 }
 
+static void on_backup_state(void *arg, enum status st)
+{
+    struct mounting *m = arg;
+    m->loaded = st == ST_OK;
+    if (st != ST_OK) {
+        stop(m, 1);
+    }
+}
+
+/* Until the backup is unpacked, a signal simply ends the process. */
+static enum status begin_backup(struct mounting *m, struct fault *reterr)
+{
+    enum status st =
+        loop_new(&(struct loop_options){.spin_us = SPIN_US}, &m->loop, reterr);
+    if (st == ST_OK) {
+        st = mounted_backup_open(m->loop, m->options.source, on_backup_state, m,
+                                 &m->backup, reterr);
+    }
+    if (st == ST_OK) {
+        st = signals_watch(m->loop, on_signal, m, mounts_detach, reterr);
+    }
+    if (st == ST_OK) {
+        m->manager = m->ready < 0 ? notify_new(m->loop) : NULL;
+        m->hook = (struct loop_hook){.run = after_iteration, .arg = m};
+        loop_hook_add(m->loop, &m->hook);
+    }
+    return st;
+}
+
 /* After SIGTERM, leaves the mount to the next process. */
 static void suspend(struct mounting *m)
 {
@@ -585,8 +632,11 @@ static void end(struct mounting *m)
     notify_free(m->manager);
     if (m->mirror != NULL) {
         mirror_stop(m->mirror);
+    }
+    if (m->hook.run != NULL) {
         loop_hook_remove(&m->hook);
     }
+    mounted_backup_free(m->backup);
     client_free(m->client);
     cache_free(m->cache);
     buf_fini(&m->cache_owner);
@@ -605,7 +655,8 @@ static void end(struct mounting *m)
 static int serve(struct mounting *m, const struct args *a)
 {
     struct fault fault;
-    if (begin(m, a, &fault) != ST_OK) {
+    if ((m->options.is_backup ? begin_backup(m, &fault)
+                              : begin(m, a, &fault)) != ST_OK) {
         log_error("%s", fault.text);
         m->exit_status = 1;
     } else {
@@ -659,11 +710,10 @@ static int serve_in_background(struct mounting *m, const struct args *a)
         return wait_for_child(child, pipes[0]);
     }
     (void)close(pipes[0]);
-    (void)setsid();
-    if (m->tls != NULL) {
-        tls_anchor_paths(m->tls);
+    /* While a backup is unpacked, Ctrl-C and relative paths must work. */
+    if (!m->options.is_backup) {
+        detach(m);
     }
-    (void)!chdir("/");
     m->ready = pipes[1];
     m->log = log;
     log_set_level(LOG_WARN);
@@ -715,15 +765,35 @@ static enum status find_place(struct mounting *m, const struct args *a,
                                               .user = name};
     m->path = strdup(
         paths_resolve(given, path, sizeof path, NULL) == ST_OK ? path : given);
-    if (args_bool(a, "foreground")) {
+    if (args_bool(a, "foreground") && !m->options.is_backup) {
         restart_receive(&settings, false, &m->waiting);
     }
-    if (fdstore_is_possible()) {
+    if (fdstore_is_possible() && !m->options.is_backup) {
         restart_identity(&settings, &m->identity);
         m->options.identity = buf_bytes(&m->identity);
     }
     free(name);
     return m->waiting.count > 0 ? ST_OK : fs_mount_check(given, reterr);
+}
+
+static enum status parse_options(struct mounting *m, const struct args *a,
+                                 struct fault *reterr)
+{
+    struct fs_options *o = &m->options;
+    /* A backup does not record the mount options and user map that protected
+     * its keys. */
+    o->allow_other &= !o->is_backup;
+    const enum status st =
+        mount_options_parse(args_text(a, "options"), &m->own, o, reterr);
+    if (st != ST_OK || !o->is_backup) {
+        return st;
+    }
+    o->read_only = true;
+    o->kernel_cache = false; /* its leases are recorded in the data directory */
+    return m->own.cache_dir == NULL
+               ? ST_OK
+               : fault_set(reterr, ST_INVALID,
+                           "a backup needs no cache: remove cache_dir");
 }
 
 static void free_settings(struct mounting *m)
@@ -746,7 +816,8 @@ int ctl_mount(const struct args *a)
                 ? "keelfs mount: with --pki-dir, give exactly one argument: "
                   "the directory to mount on\n"
                 : "keelfs mount: give two arguments: the cluster's endpoints, "
-                  "separated by commas, and the directory to mount on\n",
+                  "separated by commas, or a backup, and the directory to "
+                  "mount on\n",
             stderr);
         return 2;
     }
@@ -766,8 +837,8 @@ int ctl_mount(const struct args *a)
     m.host = host_of(metrics, &m);
     m.host.warnings = warnings;
     m.options.host = &m.host;
-    if (mount_options_parse(args_text(a, "options"), &m.own, &m.options,
-                            &fault) != ST_OK) {
+    m.options.is_backup = !has_joined && mounted_backup_is_named(a->words[0]);
+    if (parse_options(&m, a, &fault) != ST_OK) {
         free_settings(&m);
         (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
         return 2;
@@ -784,10 +855,12 @@ int ctl_mount(const struct args *a)
                                                    m.cache_directory < 0)
                                  : strdup(a->words[0]);
     m.options.source = endpoints;
-    m.tls = tls_from_args(a, "", endpoints, true);
-    m.book = connection_book(a, "", endpoints);
-    read_credentials(&m, a);
-    if (m.waiting.count == 0) {
+    if (!m.options.is_backup) {
+        m.tls = tls_from_args(a, "", endpoints, true);
+        m.book = connection_book(a, "", endpoints);
+        read_credentials(&m, a);
+    }
+    if (m.waiting.count == 0 && !m.options.is_backup) {
         immutable_protect_in_container(m.path);
     }
     /* A background process would be killed together with the container. */

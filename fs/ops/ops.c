@@ -21,6 +21,9 @@ static void init(void *userdata, struct fuse_conn_info *conn)
         conn->want |=
             conn->capable & (FUSE_CAP_READDIRPLUS | FUSE_CAP_READDIRPLUS_AUTO);
     }
+    if (fs->options.is_backup) {
+        conn->want &= ~(unsigned)(FUSE_CAP_FLOCK_LOCKS | FUSE_CAP_POSIX_LOCKS);
+    }
     if (conn->max_write > FS_WRITE_MAX) {
         conn->max_write = FS_WRITE_MAX;
     }

@@ -196,6 +196,12 @@ struct admin_backups {
      * saved, or "" if there are none. */
     const char *foreign;
     bool shares_disk; /* `dir` is on the filesystem of the store or the WAL */
+    size_t count;
+    int64_t oldest_age_s;
+    bool is_thinned; /* there is no space for all that the counts would keep */
+    /* Copies to another machine, and the age of the last copied backup. */
+    enum { ADMIN_COPIES_OFF, ADMIN_COPIES_NONE, ADMIN_COPIES_MADE } copies;
+    int64_t copy_age_s;
     enum admin_backup_ca ca; /* set even if no backups are scheduled */
 };
 

@@ -24,13 +24,19 @@
 #include "lib/base/must.h"
 #include "node/admin/backup_file.h"
 #include "node/admin/backup_process.h"
+#include "node/admin/backup_retention.h"
 #include "node/admin/upkeep.h"
 
-#define SECOND_NS     INT64_C(1000000000)
-#define RETRY_S       60
-#define TIME_FORM     "%Y%m%dT%H%M%SZ"
-#define NAME_START    "keelfs-"
-#define NAME_SIZE_MAX 96
+#define SECOND_NS  INT64_C(1000000000)
+#define RETRY_S    60
+#define TIME_FORM  "%Y%m%dT%H%M%SZ"
+#define NAME_START "keelfs-"
+/* Other programs copy backups and move them away, so the directory is scanned
+ * this often. */
+#define SCAN_S 60
+/* This file's modification time is that of the last backup that was copied to
+ * another machine, or 0 if none was (docs/operations/BACKUP.md). */
+#define COPIED_NAME "copied"
 /* The space that backups leave free on a disk that also holds the member's
  * data: enough for a few WAL segments. */
 #define RESERVE_BYTES (UINT64_C(256) << 20)
@@ -45,7 +51,7 @@ struct backup_schedule {
     struct upkeep *upkeep;
     char *dir;
     int64_t interval_s;
-    size_t keep;
+    struct backup_retention retention;
     uint64_t bytes_max; /* limit on the backups' total size; 0: none */
 
     bool busy;       /* a scan or a save is in progress */
@@ -57,22 +63,28 @@ struct backup_schedule {
      * the last save began, and when the last successful save began. */
     uint64_t changes, saving_changes, saved_changes;
     uint64_t store_bytes; /* the store's size when the last save began */
-    bool shares_disk;
+    bool shares_disk, is_thinned;
+    int64_t oldest_s, copied_s; /* as in `found` */
+    size_t count;
     uint64_t failures;
     struct fault error; /* why the last attempt failed; "" if it succeeded */
     struct backup_file save;
-    char path[PATH_MAX + NAME_SIZE_MAX];
+    char path[PATH_MAX + BACKUP_NAME_SIZE];
     /* A glob pattern that matches another cluster's backups; "" if there are
      * none. Reported as admin_backups.foreign. */
-    char foreign[PATH_MAX + NAME_SIZE_MAX];
+    char foreign[PATH_MAX + BACKUP_NAME_SIZE];
 
     /* The worker thread owns the fields below during a scan. */
     struct lane_job job;
+    int64_t scan_s;    /* the Unix time at which the scan began */
     uint64_t *members; /* the IDs of the cluster's current members */
     size_t members_count, members_capacity;
     struct {
         /* The Unix time of this member's newest backup. */
         int64_t newest_s;
+        int64_t oldest_s, copied_s; /* the latter is -1 without its file */
+        size_t count;
+        bool is_thinned; /* a backup was removed for lack of space */
         /* The member ID of a backup that another cluster saved, or 0 if none
          * was found. */
         uint64_t foreign_id;
@@ -90,29 +102,32 @@ static int64_t unix_now_s(void)
     return now.tv_sec;
 }
 
-static void name_of(uint64_t member_id, int64_t time_s, char ret[NAME_SIZE_MAX])
+static void name_of(uint64_t member_id, const struct tm *utc,
+                    char ret[BACKUP_NAME_SIZE])
 {
-    const time_t t = time_s;
-    struct tm utc;
-    char text[40] = "";
-    if (gmtime_r(&t, &utc) != NULL) {
-        (void)strftime(text, sizeof text, TIME_FORM, &utc);
-    }
-    (void)snprintf(ret, NAME_SIZE_MAX, NAME_START "%016llx-%s.snapshot",
-                   (unsigned long long)member_id, text);
+    (void)snprintf(ret, BACKUP_NAME_SIZE,
+                   NAME_START "%016llx-%04d%02d%02dT%02d%02d%02dZ.snapshot",
+                   (unsigned long long)member_id, utc->tm_year + 1900,
+                   utc->tm_mon + 1, utc->tm_mday, utc->tm_hour, utc->tm_min,
+                   utc->tm_sec);
 }
 
 /* --- in the child process --- */
-
-struct backup {
-    uint64_t member_id;
-    int64_t time_s;
-};
 
 struct backups {
     struct backup *list;
     size_t count, capacity;
 };
+
+/* Like timegm(), which would wait for ever in this process if another thread
+ * held the time zone's lock at the fork. strptime() has set tm_yday. */
+static int64_t unix_time_of(const struct tm *utc)
+{
+    const int64_t year = utc->tm_year;
+    const int64_t days = utc->tm_yday + (year - 70) * 365 + (year - 69) / 4 -
+                         (year - 1) / 100 + (year + 299) / 400;
+    return ((days * 24 + utc->tm_hour) * 60 + utc->tm_min) * 60 + utc->tm_sec;
+}
 
 /* If `name` begins with the name of a backup, returns the rest of it. Otherwise
  * returns NULL. */
@@ -120,16 +135,15 @@ static const char *read_name(const char *name, struct backup *ret)
 {
     const char *dash = strrchr(name, '-');
     struct tm utc = {0};
-    char exact[NAME_SIZE_MAX];
     if (dash == NULL || strptime(dash + 1, TIME_FORM, &utc) == NULL ||
         strncmp(name, NAME_START, strlen(NAME_START)) != 0) {
         return NULL;
     }
     ret->member_id = strtoull(name + strlen(NAME_START), NULL, 16);
-    ret->time_s = timegm(&utc);
-    name_of(ret->member_id, ret->time_s, exact);
-    return strncmp(name, exact, strlen(exact)) == 0 ? name + strlen(exact)
-                                                    : NULL;
+    ret->time_s = unix_time_of(&utc);
+    name_of(ret->member_id, &utc, ret->name);
+    const size_t size = strlen(ret->name);
+    return strncmp(name, ret->name, size) == 0 ? name + size : NULL;
 }
 
 /* Returns the ID of the cluster that saved the file, or 0 if it is unknown. */
@@ -151,11 +165,10 @@ static uint64_t cluster_of(DIR *dir, const char *name)
     return is_valid ? head.identity.cluster_id : 0;
 }
 
-/* Returns true if this member may remove the backup file to keep within its
- * limits on the number and size of backups. If the file belongs to another
- * cluster, sets s->found.foreign_id. */
-static bool is_managed(struct backup_schedule *s, DIR *dir, const char *name,
-                       uint64_t member_id)
+/* Returns true if this member or a former member of its cluster saved the file.
+ * If another cluster did, sets s->found.foreign_id. */
+static bool is_ours(struct backup_schedule *s, DIR *dir, const char *name,
+                    uint64_t member_id)
 {
     const struct node *n = s->upkeep->node;
     if (member_id == n->member_id) {
@@ -170,10 +183,31 @@ static bool is_managed(struct backup_schedule *s, DIR *dir, const char *name,
     if (cluster_id != 0 && cluster_id != n->cluster_id) {
         s->found.foreign_id = member_id;
     }
-    /* Remove a former member's backups only after this member has saved a
-     * backup of its own. A lagging member saves none, so this proves that its
-     * list of members is up to date. */
-    return cluster_id == n->cluster_id && s->bytes_max > 0 && s->saved;
+    return cluster_id == n->cluster_id;
+}
+
+/* Remove a former member's backups only after this member has saved a backup of
+ * its own. A lagging member saves none, so this proves that its list of members
+ * is up to date. */
+static bool is_managed(const struct backup_schedule *s, const struct backup *b)
+{
+    return b->member_id == s->upkeep->node->member_id ||
+           (s->bytes_max > 0 && s->saved);
+}
+
+static void count_backup(struct backup_schedule *s, const struct backup *b)
+{
+    if (s->found.count++ == 0 || b->time_s < s->found.oldest_s) {
+        s->found.oldest_s = b->time_s;
+    }
+}
+
+static uint64_t size_of(DIR *dir, const char *name)
+{
+    struct stat file;
+    return fstatat(dirfd(dir), name, &file, AT_SYMLINK_NOFOLLOW) == 0
+               ? (uint64_t)file.st_size
+               : 0;
 }
 
 /* Collects the backups that this member manages, and removes the partial files
@@ -182,7 +216,6 @@ static bool is_managed(struct backup_schedule *s, DIR *dir, const char *name,
 static enum status list_backups(struct backup_schedule *s, DIR *dir,
                                 struct backups *to)
 {
-    const int64_t now_s = unix_now_s();
     for (;;) {
         errno = 0;
         const struct dirent *entry = readdir(dir);
@@ -191,45 +224,28 @@ static enum status list_backups(struct backup_schedule *s, DIR *dir,
                               : fault_sys(&s->found.fault, errno,
                                           "cannot list '%s'", s->dir);
         }
-        struct backup b;
+        struct backup b = {.size = 0};
         const char *rest = read_name(entry->d_name, &b);
-        if (rest == NULL || !is_managed(s, dir, entry->d_name, b.member_id)) {
+        if (rest == NULL || !is_ours(s, dir, entry->d_name, b.member_id)) {
             continue;
         }
-        if (strcmp(rest, ".part") == 0) {
+        const bool is_complete = rest[0] == '\0' && b.time_s <= s->scan_s;
+        if (strcmp(rest, ".part") == 0 && is_managed(s, &b)) {
             (void)unlinkat(dirfd(dir), entry->d_name, 0);
-        } else if (rest[0] == '\0' && b.time_s <= now_s) {
+        } else if (is_complete && !is_managed(s, &b)) {
+            count_backup(s, &b);
+        } else if (is_complete) {
+            b.size = size_of(dir, entry->d_name);
             array_grow(to->list, to->count, to->capacity);
             to->list[to->count++] = b;
         }
     }
 }
 
-/* Sorts this member's backups before those of former members, and each group
- * from the newest to the oldest. */
-static int compare_backups(const void *a, const void *b, void *own_id)
-{
-    const struct backup *x = a, *y = b;
-    const uint64_t *own = own_id;
-    const int by_member = (y->member_id == *own) - (x->member_id == *own);
-    return by_member != 0 ? by_member
-                          : (x->time_s < y->time_s) - (x->time_s > y->time_s);
-}
-
-static uint64_t size_of(DIR *dir, struct backup b)
-{
-    char name[NAME_SIZE_MAX];
-    struct stat file;
-    name_of(b.member_id, b.time_s, name);
-    return fstatat(dirfd(dir), name, &file, AT_SYMLINK_NOFOLLOW) == 0
-               ? (uint64_t)file.st_size
-               : 0;
-}
-
 /* Returns the limit on the total size of the backups. After a successful save,
  * the limit also leaves space on the disk for the next backup, even if the
  * store doubles. */
-static uint64_t size_limit(const struct backup_schedule *s, DIR *dir,
+static uint64_t size_limit(const struct backup_schedule *s,
                            const struct backups *t)
 {
     if (s->bytes_max == 0 || !s->saved) {
@@ -238,7 +254,7 @@ static uint64_t size_limit(const struct backup_schedule *s, DIR *dir,
     const uint64_t needed = s->found.reserve_bytes + 2 * s->store_bytes;
     uint64_t available = s->found.free_bytes;
     for (size_t i = 0; i < t->count; i++) {
-        available += size_of(dir, t->list[i]);
+        available += t->list[i].size;
     }
     available = available > needed ? available - needed : 0;
     return available < s->bytes_max ? available : s->bytes_max;
@@ -251,21 +267,30 @@ static void prune(struct backup_schedule *s, DIR *dir, struct backups *t)
     if (t->count == 0) {
         return;
     }
-    uint64_t own_id = s->upkeep->node->member_id;
-    qsort_r(t->list, t->count, sizeof *t->list, compare_backups, &own_id);
+    const uint64_t own_id = s->upkeep->node->member_id;
+    struct backup_retention retention = s->retention;
+    retention.bytes_max = size_limit(s, t);
+    backup_retention_apply(&retention, own_id, t->list, t->count);
     s->found.newest_s = t->list[0].member_id == own_id ? t->list[0].time_s : 0;
-    const uint64_t limit = size_limit(s, dir, t);
-    uint64_t total = size_of(dir, t->list[0]);
-    for (size_t i = 1; i < t->count; i++) {
-        char name[NAME_SIZE_MAX];
-        name_of(t->list[i].member_id, t->list[i].time_s, name);
-        total += size_of(dir, t->list[i]);
-        if ((i >= s->keep || total > limit) &&
-            unlinkat(dirfd(dir), name, 0) != 0 && errno != ENOENT) {
+    for (size_t i = 0; i < t->count; i++) {
+        const struct backup *b = &t->list[i];
+        s->found.is_thinned |= b->state == BACKUP_DOES_NOT_FIT;
+        if (b->state == BACKUP_KEPT) {
+            count_backup(s, b);
+        } else if (unlinkat(dirfd(dir), b->name, 0) != 0 && errno != ENOENT) {
             (void)!fault_sys(&s->found.fault, errno, "cannot remove '%s/%s'",
-                             s->dir, name);
+                             s->dir, b->name);
         }
     }
+}
+
+/* Returns the modification time of a file, or -1 if it is missing. */
+static int64_t time_of(DIR *dir, const char *name)
+{
+    struct stat file;
+    return fstatat(dirfd(dir), name, &file, AT_SYMLINK_NOFOLLOW) == 0
+               ? file.st_mtime
+               : -1;
 }
 
 static bool is_on_device(const char *path, dev_t device)
@@ -306,9 +331,7 @@ static void scan_directory(void *arg)
 {
     struct backup_schedule *s = arg;
     struct backups all = {0};
-    s->found.newest_s = 0;
-    s->found.foreign_id = 0;
-    s->found.fault.text[0] = '\0';
+    memset(&s->found, 0, sizeof s->found);
     if (mkdir(s->dir, 0700) == 0) {
         (void)!disk_sync_parent(s->dir, &s->found.fault);
     } else if (errno != EEXIST) {
@@ -322,6 +345,7 @@ static void scan_directory(void *arg)
             fault_sys(&s->found.fault, errno, "cannot open '%s'", s->dir);
         return;
     }
+    s->found.copied_s = time_of(dir, COPIED_NAME);
     s->found.status = list_backups(s, dir, &all);
     if (s->found.status == ST_OK) {
         measure_disk(s, dir);
@@ -424,8 +448,11 @@ static enum status check_member(struct backup_schedule *s, struct fault *reterr)
 
 static void begin_save(struct backup_schedule *s, int64_t now_s)
 {
-    char name[NAME_SIZE_MAX];
-    name_of(s->upkeep->node->member_id, now_s, name);
+    char name[BACKUP_NAME_SIZE];
+    const time_t now = now_s;
+    struct tm utc = {0};
+    (void)gmtime_r(&now, &utc);
+    name_of(s->upkeep->node->member_id, &utc, name);
     (void)snprintf(s->path, sizeof s->path, "%s/%s", s->dir, name);
     s->saving_changes = s->changes;
     s->save =
@@ -450,6 +477,10 @@ static void scan_done(struct lane_job *job)
         log_warn("--backup-dir: %s", s->found.fault.text);
     }
     s->shares_disk = s->found.shares_disk;
+    s->is_thinned = s->found.is_thinned || (s->is_thinned && !saved);
+    s->count = s->found.count;
+    s->oldest_s = s->found.oldest_s;
+    s->copied_s = s->found.copied_s;
     s->foreign[0] = '\0';
     if (s->found.foreign_id != 0) {
         (void)snprintf(s->foreign, sizeof s->foreign,
@@ -470,12 +501,7 @@ static void scan_done(struct lane_job *job)
     struct fault why;
     if (s->last_s != 0 && wait_s > 0) {
         s->error.text[0] = '\0';
-        /* While the directory holds another cluster's backups, scan it more
-         * often, so that the warning about them ends soon after they are moved
-         * away. */
-        const int64_t max_s = s->foreign[0] != '\0' && s->interval_s > RETRY_S
-                                  ? RETRY_S
-                                  : s->interval_s;
+        const int64_t max_s = s->interval_s < SCAN_S ? s->interval_s : SCAN_S;
         idle_for(s, wait_s < max_s ? wait_s : max_s);
     } else if (loop_now_ns() < s->held_ns) {
         s->busy = false;
@@ -514,6 +540,7 @@ void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns)
         return;
     }
     s->busy = true;
+    s->scan_s = unix_now_s();
     copy_members(s);
     s->job = (struct lane_job){.run = scan, .done = scan_done};
     if (lane_run(&s->upkeep->files, &s->job, &fault) != ST_OK) {
@@ -521,15 +548,28 @@ void backup_schedule_tick(struct backup_schedule *s, int64_t now_ns)
     }
 }
 
+static int64_t age_of(int64_t time_s)
+{
+    const int64_t now_s = unix_now_s();
+    return time_s < now_s ? now_s - time_s : 0;
+}
+
 struct admin_backups backup_schedule_status(const struct backup_schedule *s)
 {
     if (s == NULL) {
         return (struct admin_backups){.scheduled = false};
     }
-    const int64_t age_s = unix_now_s() - s->last_s;
     return (struct admin_backups){.scheduled = true,
                                   .last_s = s->last_s,
-                                  .age_s = age_s > 0 ? age_s : 0,
+                                  .age_s = age_of(s->last_s),
+                                  .count = s->count,
+                                  .oldest_age_s = age_of(s->oldest_s),
+                                  .is_thinned = s->is_thinned,
+                                  .copies = s->copied_s < 0 ? ADMIN_COPIES_OFF
+                                            : s->copied_s == 0
+                                                ? ADMIN_COPIES_NONE
+                                                : ADMIN_COPIES_MADE,
+                                  .copy_age_s = age_of(s->copied_s),
                                   .failures = s->failures,
                                   .interval_s = s->interval_s,
                                   .dir = s->dir,
@@ -550,7 +590,10 @@ struct backup_schedule *backup_schedule_new(struct upkeep *u,
     s->dir = strdup(o->backup_dir);
     must(s->dir != NULL);
     s->interval_s = o->backup_interval_s;
-    s->keep = o->backups_kept;
+    s->retention = (struct backup_retention){.newest = o->backups_kept,
+                                             .daily = o->backups_daily,
+                                             .weekly = o->backups_weekly};
+    s->copied_s = -1;
     s->bytes_max = o->backups_bytes_max;
     s->held_ns =
         o->backups_await_ca ? loop_now_ns() + CA_WAIT_S * SECOND_NS : 0;

@@ -1,5 +1,5 @@
-/* Scheduled backups: saves compact snapshots in a directory, and keeps the
- * newest N that fit into the size limit.
+/* Scheduled backups: saves compact snapshots in a directory, and keeps those
+ * that backup_retention.h chooses.
  *
  * Files are named keelfs-MEMBER-TIME.snapshot. A member removes its own files
  * and, if it has a size limit, those of its cluster's former members. It never

@@ -58,6 +58,7 @@ struct replica_options {
     uint64_t undone_adds; /* replica_undone_adds() of the last run */
     bool strict;          /* no change of members may cost the quorum */
     size_t learners_max;  /* at once */
+    bool keeps_leases;    /* none expires */
     bool keeps_last_known; /* kv_status.has_last_known, at the cost of a
                               sync of the commit index (last_known.c) */
     uint32_t election_ticks, heartbeat_ticks;

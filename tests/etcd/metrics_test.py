@@ -222,11 +222,11 @@ def failing(line: dict[str, str]) -> dict[str, str]:
 
 
 GOOD_BACKUPS = {"history_budget": 1, "backup_age_seconds": 3600, "backup_interval_seconds": 3600, "backup_failing": 0,
-                "backup_has_ca": 1, "ca_retired": 0}
+                "backup_has_ca": 1, "ca_retired": 0, "backup_copy_age_seconds": 5000}
 # The value of a metric that triggers each rule; None removes the metric.
 BACKUP_ALERTS = {"BackupsOff": ("backup_age_seconds", None), "BackupOld": ("backup_age_seconds", 3 * 3600),
                  "BackupsFail": ("backup_failing", 1), "BackupWithoutCA": ("backup_has_ca", 0),
-                 "CARetired": ("ca_retired", 1)}
+                 "CARetired": ("ca_retired", 1), "BackupCopyOld": ("backup_copy_age_seconds", 4 * 3600)}
 
 
 @tap.test(limit=200)

@@ -131,8 +131,9 @@ int ctl_erase_history(const struct args *a)
     (void)printf(
         "Erased the history before revision %" PRId64 " from the data "
         "directories of %zu member%s.\n"
-        "Deleted values may still be in:\n"
-        "  backups (--backup-dir) and saved snapshots\n"
+        "Earlier backups (--backup-dir), their copies and saved snapshots "
+        "still hold the deleted values. Members may keep backups for weeks.\n"
+        "The values may also be in:\n"
         "  the caches of remote mounts (cache_dir), and mirrors\n"
         "  releases below /deploy/, and agents' copies in "
         "/var/lib/keelfs-agent\n"

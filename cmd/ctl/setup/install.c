@@ -333,6 +333,8 @@ static void member_settings(const struct install *i, const struct buf *grant,
     if (i->backup_dir[0] != '\0') {
         settings_add(text, "KEELFS_BACKUP_DIR", i->backup_dir);
         settings_add(text, "KEELFS_BACKUP_MAX_BYTES", BACKUPS_BYTES);
+        settings_add(text, "KEELFS_BACKUP_KEEP_DAILY", "7");
+        settings_add(text, "KEELFS_BACKUP_KEEP_WEEKLY", "6");
     }
     add_url(text, "ETCD_LISTEN_CLIENT_URLS", i->host, i->port);
     add_url(text, "ETCD_ADVERTISE_CLIENT_URLS", i->host, i->port);

@@ -320,6 +320,15 @@ static void print_totals(const struct overview *o)
     } else {
         (void)puts("Last backup:  none on the members that responded");
     }
+    if (o->oldest_backup_age_s != OVERVIEW_UNKNOWN) {
+        (void)printf("Backups:      reach back %s, on %s\n",
+                     overview_duration(o->oldest_backup_age_s, age),
+                     o->oldest_backup_holder);
+    }
+    if (o->copy_age_s != OVERVIEW_UNKNOWN) {
+        (void)printf("Last copy:    a backup of %s ago, from %s\n",
+                     overview_duration(o->copy_age_s, age), o->copy_holder);
+    }
     const int64_t left_s = o->expires_s - pki_now_s();
     if (o->expires_s != OVERVIEW_UNKNOWN) {
         (void)printf("Certificates: the first %s %s%s (%s)\n",

@@ -166,7 +166,7 @@ static void put_file(struct installer *in, const struct packaged_file *f)
     char dir[PATH_MAX];
     const struct bytes text = bytes_of(f->text);
     if (strstr(f->name, ".service") != NULL ||
-        strstr(f->name, ".path") != NULL) {
+        strstr(f->name, ".path") != NULL || strstr(f->name, ".timer") != NULL) {
         put_unit(in, f);
     } else if (strcmp(f->name, "keelfs.sysusers") == 0) {
         put(in, path_of(in, "/etc/sysusers.d", "", dir), "keelfs.conf", 0644,

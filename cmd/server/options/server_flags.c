@@ -59,8 +59,12 @@ const struct flag server_flags[] = {
     USED(COUNT, "backup-keep", "24", "",
          "Keep this many of this member's newest backups in --backup-dir, and "
          "delete older ones"),
+    USED(COUNT, "backup-keep-daily", "0", "",
+         "Also keep the first backup of each of this many days"),
+    USED(COUNT, "backup-keep-weekly", "0", "",
+         "Also keep the first backup of each of this many weeks"),
     USED(SIZE, "backup-max-bytes", "0", "",
-         "Delete this member's oldest backups, but never its newest, when "
+         "Delete some of this member's backups, but never its newest, when "
          "their total size exceeds this limit or the disk is nearly full; 0 "
          "means no limit"),
     USED(COUNT, "loop-spin", "50", "",

@@ -237,7 +237,9 @@ static enum status backups_from(const struct flags *f, struct server_options *o,
     const struct flag_setting *mounts = flags_setting(f, "mount");
     if (dir[0] == '\0') {
         if (flags_given(f, "backup-interval") ||
-            flags_given(f, "backup-keep")) {
+            flags_given(f, "backup-keep") ||
+            flags_given(f, "backup-keep-daily") ||
+            flags_given(f, "backup-keep-weekly")) {
             note(o, "--backup-dir is not set, so no backups are saved");
         }
         return ST_OK;
@@ -251,6 +253,8 @@ static enum status backups_from(const struct flags *f, struct server_options *o,
         }
     }
     o->backup_dir = dir;
+    o->backups_daily = flags_int(f, "backup-keep-daily");
+    o->backups_weekly = flags_int(f, "backup-keep-weekly");
     o->backups_bytes_max = flags_int(f, "backup-max-bytes");
     const enum status st =
         seconds_from(f, "backup-interval", 1, &o->backup_interval_s, reterr);
@@ -580,6 +584,8 @@ void server_options_to_node(const struct server_options *o,
     ret->backup_dir = o->backup_dir;
     ret->backup_interval_s = o->backup_interval_s;
     ret->backups_kept = (size_t)o->backups_kept;
+    ret->backups_daily = (size_t)o->backups_daily;
+    ret->backups_weekly = (size_t)o->backups_weekly;
     ret->backups_bytes_max = (uint64_t)o->backups_bytes_max;
     ret->backups_await_ca = o->pki_dir[0] != '\0';
     ret->compare_ms = o->compare_ms;

@@ -48,6 +48,7 @@ struct server_options {
     struct kv_budget_change budget_flags;
     const char *backup_dir; /* NULL: none */
     int64_t backup_interval_s, backups_kept, backups_bytes_max;
+    int64_t backups_daily, backups_weekly;
 
     /* Comma-separated URLs; "" for none. */
     const char *listen_client_urls;

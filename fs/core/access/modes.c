@@ -114,6 +114,9 @@ static struct fs_credentials with_capabilities(const struct fs_asker *who)
         (!fs->system.capabilities(who->thread, &c) && fs->options.trusts_root);
     if (trusts && who->uid == 0) {
         c.capabilities = FS_CAPABILITIES_ALL;
+    } else if (fs->options.is_backup && !fs->options.allow_other) {
+        /* The kernel admits only the user who has mounted the backup. */
+        c.capabilities |= 1U << CAP_DAC_READ_SEARCH;
     }
     return c;
 }

@@ -18,7 +18,7 @@
 
 void lease_tick(struct replica *r)
 {
-    r->leases.budget = LEASE_REVOKES_TICK;
+    r->leases.budget = r->options.keeps_leases ? 0 : LEASE_REVOKES_TICK;
 }
 
 /* --- confirmations --- */

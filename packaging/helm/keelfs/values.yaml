@@ -20,8 +20,15 @@ members:
   # Default: the chart generates one, which 'helm template' changes each time.
   existingSecret: ""
   storage:
-    size: 10Gi  # for the data, and up to 4 GiB of hourly backups
+    size: 10Gi  # for the data, and up to 4 GiB of backups
     className: ""  # default: the cluster's default class
+  # With an image, a sidecar runs the command for each new backup, whose path is
+  # in $BACKUP. The image needs sh. The Secret's keys become variables.
+  backupCopy:
+    image: ""
+    command: ""  # such as: rclone copy "$BACKUP" "vault:"
+    secret: ""
+    resources: {}
   # required: one member on a node. preferred: members may share a node.
   antiAffinity: required
   # Settings of 'keelfs server', such as {ETCD_QUOTA_BACKEND_BYTES: "4294967296"}.

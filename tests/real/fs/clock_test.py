@@ -25,7 +25,7 @@ class Clock:
         found = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
         if not found:
             raise tap.Skip("libfaketime is missing")
-        if b"libasan" in calls.read(rig.keelfs()):
+        if b"__asan_init" in calls.read(rig.keelfs()):
             raise tap.Skip("libfaketime does not work with AddressSanitizer")
         self.path = path
         self.environment = dict(LD_PRELOAD=found[0], FAKETIME_TIMESTAMP_FILE=path, FAKETIME_NO_CACHE="1",

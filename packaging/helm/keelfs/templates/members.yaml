@@ -1,5 +1,6 @@
 {{- if .Values.members.enabled }}
 {{- $name := include "keelfs.fullname" . }}
+{{- $copy := .Values.members.backupCopy | default dict }}
 {{- if not (has .Values.members.antiAffinity (list "required" "preferred")) }}
 {{- fail "members.antiAffinity must be required or preferred" }}
 {{- end }}
@@ -107,6 +108,31 @@ spec:
         volumeMounts:
         - {name: data, mountPath: /var/lib/keelfs}
         - {name: tmp, mountPath: /tmp}
+      {{- if $copy.image }}
+      - name: backup-copy
+        image: {{ quote $copy.image }}
+        # A failure must not end the container, which would make the member unready.
+        command:
+        - sh
+        - -c
+        - trap 'exit 0' TERM; while :; do { timeout -s KILL 2700 sh -c "$0" backup-copy; sleep 60; } & wait; done
+        - {{ .Files.Get "files/backup-copy" | quote }}
+        env:
+        - {name: COMMAND, value: {{ required "members.backupCopy.command is missing" $copy.command | quote }}}
+        - {name: KEELFS_BACKUP_DIR, value: /var/lib/keelfs/backups}
+        - {name: HOME, value: /tmp}
+        {{- with $copy.secret }}
+        envFrom: [{secretRef: {name: {{ quote . }}, optional: true}}]
+        {{- end }}
+        resources: {{ $copy.resources | default dict | toJson }}
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities: {drop: [ALL]}
+        volumeMounts:
+        - {name: data, mountPath: /var/lib/keelfs}
+        - {name: tmp, mountPath: /tmp}
+      {{- end }}
 {{- if and .Values.members.create .Release.IsInstall }}
 ---
 # The permission to create the cluster. It is used up when this Job completes,
