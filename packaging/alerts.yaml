@@ -107,6 +107,12 @@ groups:
         for: 5m
         annotations: {summary: "{{ $labels.instance }} runs on a CA that the cluster has retired: run 'keelfs ca rotate'"}
 
+      # Every member reports the whole cluster's problems.
+      - alert: StatusProblem
+        expr: max by (code, severity) (keelfs_status_problems{job="etcd", severity!="note"}) > 0
+        for: 10m
+        annotations: {summary: "the cluster has the problem {{ $labels.code }}: run 'keelfs status'"}
+
       - alert: DeploymentIncomplete
         expr: max by (problem) (keelfs_deploy_problems{job="etcd"}) > 0
         for: 15m

@@ -5,6 +5,7 @@
  * and the state is reloaded from that record. */
 
 #include "lib/base/must.h"
+#include "lib/kv/auth_limits.h"
 #include "store/auth_state.h"
 #include "store/command.h"
 #include "store/internal.h"
@@ -343,14 +344,30 @@ static enum status login(const struct store *s, const struct command *c,
     return ST_OK;
 }
 
+/* Clients cannot add anything to the reserve. They can still delete, and change
+ * a password, while it is in use. */
+static size_t size_limit(const struct command *c)
+{
+    enum { BCRYPT_SIZE = 60 };
+    const enum auth_op op = c->auth.op;
+    const bool adds = op == AUTH_USER_ADD || op == AUTH_USER_GRANT ||
+                      op == AUTH_ROLE_ADD || op == AUTH_ROLE_GRANT ||
+                      c->auth.secret.size > BCRYPT_SIZE;
+    return c->format >= AUTH_RESERVE_FORMAT &&
+                   (c->by == COMMAND_BY_MEMBER || !adds)
+               ? AUTH_BYTES_MAX + AUTH_RESERVE_BYTES
+               : AUTH_BYTES_MAX;
+}
+
 /* Stores `next` as the `auth` record, and reloads the store's state from it. */
 static enum status save_state(struct store *s, const struct auth_state *next,
-                              struct store_outcome *ret, struct fault *reterr)
+                              size_t size_max, struct store_outcome *ret,
+                              struct fault *reterr)
 {
     struct buf record = {0};
     enum status st = ST_OK;
     auth_state_write(next, &record);
-    if (record.size > STATE_RECORD_MAX) {
+    if (record.size > size_max) {
         ret->status = ST_TOO_LARGE;
     } else {
         st = store_set_record(s, "auth", buf_bytes(&record), reterr);
@@ -379,7 +396,7 @@ enum status auth_apply(struct store *s, const struct command *c,
     ret->status = change(&next, &c->auth, &same, &counts);
     if (ret->status == ST_OK && !same) {
         next.revision += counts;
-        st = save_state(s, &next, ret, reterr);
+        st = save_state(s, &next, size_limit(c), ret, reterr);
     }
     arena_fini(&next.arena);
     return st;

@@ -176,8 +176,7 @@ static enum status create_user(struct agent *a, const char *user,
     struct buf record = {0};
     const enum status st =
         registry_get(a->registry, RECORD_CLIENT, user, &record, NULL);
-    const bool revives =
-        st == ST_OK && fields_number(&record, "expires") > pki_now_s();
+    const bool revives = st == ST_OK && clients_has_valid_cert(a, &record);
     buf_fini(&record);
     if (revives) {
         return fault_set(reterr, ST_INVALID,

@@ -62,6 +62,19 @@ enum status access_sync(struct agent *a, const char *id,
                         struct buf *ret_record) MUST_USE;
 bool access_allows_writing(const struct buf *access, struct bytes key);
 
+/* --- clients.c: the records of client certificates --- */
+
+struct operation;
+
+/* Updates a user's record, which may be empty, for the certificate that the
+ * request "issue" gets from the CA of this generation. */
+void clients_note_issue(int64_t generation, struct operation *op,
+                        struct buf *record);
+/* Whether the record shows an unexpired certificate from a trusted CA. */
+bool clients_has_valid_cert(const struct agent *a, const struct buf *record);
+/* Deletes some of the obsolete records and roles of deleted users. */
+enum status clients_purge(struct agent *a) MUST_USE;
+
 /* --- uses.c: the uses of a counted token --- */
 
 /* Reserves one of the token's `count` uses for the machine, or finds the one

@@ -127,19 +127,12 @@ enum status operation_issue(struct agent *a, struct operation *op)
         st = machine_addresses(a, &op->response);
     }
     add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
-    /* Record the latest expiry of the user's certificates from this CA: an
-     * earlier one may outlast the new one. */
-    int64_t expires = pki_now_s() + subject.lifetime_s;
-    if (registry_get(a->registry, RECORD_CLIENT, subject.name, &record, NULL) ==
-            ST_OK &&
-        fields_number(&record, "generation") == pki_ca_generation(a->ca) &&
-        fields_number(&record, "expires") > expires) {
-        expires = fields_number(&record, "expires");
-    }
-    buf_clear(&record);
-    fields_set_number(&record, "generation", pki_ca_generation(a->ca));
-    fields_set_number(&record, "expires", expires);
     if (st == ST_OK) {
+        st = registry_get(a->registry, RECORD_CLIENT, subject.name, &record,
+                          NULL);
+    }
+    if (st == ST_OK || st == ST_NOT_FOUND) {
+        clients_note_issue(pki_ca_generation(a->ca), op, &record);
         st = registry_create(a->registry, RECORD_CLIENT, subject.name, &record);
     }
     if (st == ST_USER_EXISTS) {
@@ -309,6 +302,7 @@ static enum status retire(struct agent *a, int64_t generation)
                 fields_number(&record, "generation") < generation) {
                 st = registry_delete(a->registry, prefixes[i], id);
             }
+            st = st == ST_NOT_FOUND ? ST_OK : st; /* purged meanwhile */
         }
     }
     buf_fini(&ids);

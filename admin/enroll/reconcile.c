@@ -411,6 +411,33 @@ static bool has_expired(const struct buf *token, const void *arg)
     return fields_number(token, "expires") <= pki_now_s();
 }
 
+static bool lacks_lifetime(const struct buf *token, const void *arg)
+{
+    (void)arg;
+    return !fields_has(token, "count", "") && fields_has(token, "lifetime", "");
+}
+
+/* 0.5.0 did not record a token's lifetime, which decides when `keelfs status`
+ * warns. The remaining time stands in for it. */
+static enum status add_lifetimes(struct agent *a)
+{
+    struct buf ids = {0}, record = {0};
+    enum status st =
+        registry_select(a->registry, RECORD_TOKEN, lacks_lifetime, NULL, &ids);
+    registry_each (id, &ids) {
+        if (st == ST_OK && registry_get(a->registry, RECORD_TOKEN, id, &record,
+                                        NULL) == ST_OK) {
+            fields_set_number(&record, "lifetime",
+                              fields_number(&record, "expires") - pki_now_s());
+            st = registry_update(a->registry, RECORD_TOKEN, id, &record);
+        }
+    }
+    buf_fini(&ids);
+    buf_fini(&record);
+    /* Before the format switch, a full table has no space for the field. */
+    return st == ST_TOO_LARGE ? ST_OK : st;
+}
+
 enum status reconcile_cluster(struct agent *a)
 {
     struct buf ids = {0}, record = {0};
@@ -435,5 +462,7 @@ enum status reconcile_cluster(struct agent *a)
     buf_fini(&ids);
     buf_fini(&record);
     st = st == ST_OK ? uses_purge(a) : st;
+    st = st == ST_OK ? clients_purge(a) : st;
+    st = st == ST_OK ? add_lifetimes(a) : st;
     return st == ST_OK ? purge_removed(a) : st;
 }

@@ -8,6 +8,8 @@
 #include "lib/base/codec.h"
 #include "lib/base/hmap.h"
 #include "lib/base/text.h"
+#include "lib/kv/auth_limits.h"
+#include "node/users.h"
 
 /* Holds the arguments and results of the one call in flight. They are copied
  * here because registry_stop() lets the calling thread return while the loop
@@ -182,6 +184,21 @@ enum status registry_get(struct registry *r, const char *prefix, const char *id,
     return st;
 }
 
+static void copy_auth(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    buf_append(&r->bytes, node_auth_record(r->node));
+    finish(r, ST_OK);
+}
+
+enum status registry_copy_auth(struct registry *r, struct buf *ret)
+{
+    const enum status st = begin(r) ? run(r, copy_auth) : ST_STOPPED;
+    buf_clear(ret);
+    buf_append(ret, st == ST_OK ? buf_bytes(&r->bytes) : BYTES_NONE);
+    return st;
+}
+
 static void note_ca(struct loop_post *p)
 {
     struct registry *r = container_of(p, struct registry, post);
@@ -327,10 +344,38 @@ static void auth_done(struct kv_call *call)
     finish(r, call->status);
 }
 
+/* The store lets every change from this file use the reserve. It is kept for
+ * members, CAs, and the certificates of existing users (admin-E15). */
+static bool may_use_reserve(const struct registry *r,
+                            const struct auth_spec *spec)
+{
+    if (spec->op != AUTH_USER_ADD) {
+        return spec->op != AUTH_ROLE_GRANT;
+    }
+    struct auth_facts facts;
+    struct buf record = {0};
+    auth_facts(node_auth(r->node), spec->user, &facts);
+    buf_append(&record, spec->secret);
+    const bool is_member = fields_has(&record, "kind", "member");
+    buf_fini(&record);
+    return facts.is_known || is_member ||
+           bytes_starts_with(spec->user, bytes_of(RECORD_CA)) ||
+           bytes_starts_with(spec->user, bytes_of(RECORD_REMOVED)) ||
+           bytes_starts_with(spec->user, bytes_of(RECORD_CLIENT));
+}
+
 static void submit_auth(struct loop_post *p)
 {
     struct registry *r = container_of(p, struct registry, post);
-    auth_submit(node_auth(r->node), &r->auth);
+    const struct auth_spec *spec = &r->auth.spec;
+    const size_t size = node_auth_record(r->node).size + spec->user.size +
+                        spec->secret.size + spec->permission.keys.key.size +
+                        spec->permission.keys.end.size;
+    if (size > AUTH_BYTES_MAX && !may_use_reserve(r, spec)) {
+        finish(r, ST_TOO_LARGE);
+    } else {
+        auth_submit(node_auth(r->node), &r->auth);
+    }
 }
 
 static enum status auth_request(struct registry *r,

@@ -42,6 +42,9 @@ enum status registry_status(struct registry *r,
 enum status registry_get(struct registry *r, const char *prefix, const char *id,
                          struct buf *ret, bool *ret_is_root) MUST_USE;
 
+/* Copies node_auth_record(). *ret is empty after an error. */
+enum status registry_copy_auth(struct registry *r, struct buf *ret) MUST_USE;
+
 /* Passes the state of the CA to the backup scheduler, through
  * node_note_ca(). */
 enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,

@@ -24,6 +24,8 @@ static enum status describe_counted(struct operation *op, struct buf *record)
     fields_set(record, "hash", "");
     fields_set(record, "counted-hash", fields_get(&op->request, "hash"));
     fields_set_number(record, "count", count);
+    fields_set_number(record, "lifetime",
+                      fields_number(record, "expires") - pki_now_s());
     fields_set(record, "ephemeral", fields_get(&op->request, "ephemeral"));
     return ST_OK;
 }

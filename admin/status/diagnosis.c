@@ -6,17 +6,18 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "admin/status/exhaustion.h"
 #include "admin/status/overview.h"
 #include "lib/base/text.h"
 #include "lib/kv/budget.h"
 #include "lib/net/peer/peer_address.h"
+#include "lib/net/tls/tls_expiry.h"
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
 
-#define DAY_S            INT64_C(86400)
-#define CLIENT_WARNING_S (30 * DAY_S)
-#define BACKUP_DELAY_S   600
-#define COPY_DELAY_S     3600
+#define DAY_S          INT64_C(86400)
+#define BACKUP_DELAY_S 600
+#define COPY_DELAY_S   3600
 /* A message about many machines or users lists only this many names. */
 #define NAMES_MAX 5
 /* Restarting several members at once could lose the quorum. */
@@ -64,6 +65,17 @@ char *overview_duration(int64_t seconds, char ret[32])
     }
     (void)snprintf(ret, 32, "%" PRId64 " %s", seconds / units[i].size_s,
                    units[i].name);
+    return ret;
+}
+
+char *overview_flag_duration(int64_t seconds, char ret[32])
+{
+    static const int64_t sizes_s[] = {DAY_S, 3600, 60, 1};
+    size_t i = 0;
+    while (i + 1 < count_of(sizes_s) && seconds % sizes_s[i] != 0) {
+        i++;
+    }
+    (void)snprintf(ret, 32, "%" PRId64 "%c", seconds / sizes_s[i], "dhms"[i]);
     return ret;
 }
 
@@ -497,27 +509,66 @@ static void note_expiry(struct overview *o, int64_t expires_s,
     }
 }
 
+static bool is_due(const struct client_row *c)
+{
+    const struct tls_expiry validity = {
+        .not_before_s = c->lifetime_s > 0 ? c->expires_s - c->lifetime_s : 0,
+        .not_after_s = c->expires_s};
+    return tls_expiry_is_near(&validity, pki_now_s());
+}
+
+static bool is_secret(const struct client_row *c)
+{
+    return strncmp(c->user, "k8s.", 4) == 0;
+}
+
+/* Makes one problem of the certificates that the same command renews. */
+static void diagnose_clients(struct overview *o)
+{
+    bool *is_named = arena_get_zeroed(&o->arena, o->clients_count + 1);
+    for (size_t i = 0; i < o->clients_count; i++) {
+        const struct client_row *first = &o->clients[i];
+        struct names due = {.count = 0};
+        char lifetime[32] = "DURATION";
+        note_expiry(o, first->expires_s, first->user);
+        if (is_named[i] || !is_due(first)) {
+            continue;
+        }
+        for (size_t k = i; k < o->clients_count; k++) {
+            const struct client_row *c = &o->clients[k];
+            if (c->lifetime_s == first->lifetime_s &&
+                is_secret(c) == is_secret(first) && is_due(c)) {
+                add_name(&due, c->user);
+                is_named[k] = true;
+            }
+        }
+        if (first->lifetime_s > 0) {
+            (void)overview_flag_duration(first->lifetime_s, lifetime);
+        }
+        if (is_secret(first)) {
+            warning(o, "client_certificate_expires",
+                    "Secrets of pods have expired, or will soon: %s\nkeelfs "
+                    "secret NAMESPACE/NAME --lifetime %s, with the other flags "
+                    "as before, and apply its output; if it is no longer "
+                    "needed: keelfs user delete USER",
+                    take_names(o, &due), lifetime);
+        } else {
+            warning(o, "client_certificate_expires",
+                    "client certificates have expired, or will soon: "
+                    "%s\nkeelfs cert issue USER DIRECTORY --lifetime %s; if it "
+                    "is no longer needed: keelfs user delete USER",
+                    take_names(o, &due), lifetime);
+        }
+    }
+}
+
 static void diagnose_certificates(struct overview *o)
 {
-    struct names due = {.count = 0};
     const char *retired = members_with(o, "ca_retired");
     for (size_t i = 0; i < o->machines_count; i++) {
         note_expiry(o, o->machines[i].expires_s, o->machines[i].name);
     }
-    for (size_t i = 0; i < o->clients_count; i++) {
-        const struct client_row *c = &o->clients[i];
-        note_expiry(o, c->expires_s, c->user);
-        if (c->expires_s - pki_now_s() < CLIENT_WARNING_S) {
-            add_name(&due, c->user);
-        }
-    }
-    if (due.count > 0) {
-        warning(o, "client_certificate_expires",
-                "client certificates have expired, or will within 30 days: "
-                "%s\nkeelfs cert issue USER DIRECTORY; if it is no longer "
-                "needed: keelfs user delete USER",
-                take_names(o, &due));
-    }
+    diagnose_clients(o);
     if (retired != NULL) {
         critical(o, "ca_retired",
                  "a CA that the cluster has retired is in use on %s\non a "
@@ -624,6 +675,7 @@ void overview_diagnose(struct overview *o)
     diagnose_mounts(o);
     diagnose_deployments(o);
     diagnose_clocks(o);
+    exhaustion_diagnose(o);
     diagnose_backups(o);
     diagnose_foreign_backups(o);
 }

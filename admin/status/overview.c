@@ -399,7 +399,8 @@ static void add_clients(struct overview *o, const struct reply *from)
         const struct buf *row = &from->rows[i];
         if (fields_has(row, "kind", "client")) {
             o->clients[o->clients_count++] = (struct client_row){
-                fields_get(row, "name"), fields_number(row, "expires")};
+                fields_get(row, "name"), fields_number(row, "expires"),
+                fields_number(row, "lifetime")};
         }
     }
 }

@@ -46,6 +46,7 @@ struct machine_row {
 struct client_row {
     const char *user;
     int64_t expires_s;
+    int64_t lifetime_s; /* 0 if a release before 0.6.0 issued it */
 };
 
 /* The values are the exit statuses of `keelfs status`. */
@@ -107,9 +108,12 @@ void overview_add_problem(struct overview *o, enum severity severity,
 enum severity overview_severity(const struct overview *o);
 /* Formats a duration, such as "5 min". Returns `ret`. */
 char *overview_duration(int64_t seconds, char ret[32]);
+/* Formats a duration exactly, as the value of a flag, such as "90d". */
+char *overview_flag_duration(int64_t seconds, char ret[32]);
 
-/* --- JSON output (overview_json.c) --- */
+/* --- JSON and metrics (overview_json.c) --- */
 
 void overview_write_json(const struct overview *o, struct buf *to);
+void overview_write_metrics(const struct overview *o, struct buf *to);
 
 #endif

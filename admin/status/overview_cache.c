@@ -10,9 +10,12 @@
 
 #define REFRESH_NS INT64_C(1000000000)
 #define STALE_NS   (10 * REFRESH_NS)
+/* A scrape gets the result that the previous one requested. */
+#define METRICS_REFRESH_NS (3 * REFRESH_NS)
+#define METRICS_STALE_NS   (900 * REFRESH_NS)
 
 struct result {
-    struct buf json;
+    struct buf json, metrics;
     int64_t at_ns;
 };
 
@@ -30,29 +33,44 @@ static void *collect(void *arg)
     struct overview o;
     overview_collect(c->dir, c->peer_url, OVERVIEW_TIMEOUT_MS, &o);
     overview_write_json(&o, &c->next.json);
+    overview_write_metrics(&o, &c->next.metrics);
     overview_fini(&o);
     c->next.at_ns = loop_now_ns();
     return NULL;
 }
 
-void overview_cache_read(struct overview_cache *c, struct buf *to)
+/* Starts a collection if the last result is too old. Returns its age. */
+static int64_t refresh(struct overview_cache *c, int64_t age_max_ns)
 {
     if (c->has_thread && pthread_tryjoin_np(c->thread, NULL) == 0) {
         c->has_thread = false;
         buf_fini(&c->last.json);
+        buf_fini(&c->last.metrics);
         c->last = c->next;
         c->next = (struct result){.at_ns = 0};
     }
     const int64_t age_ns = loop_now_ns() - c->last.at_ns;
-    if (age_ns < STALE_NS) {
-        buf_append(to, buf_bytes(&c->last.json));
-    }
-    if (!c->has_thread && age_ns > REFRESH_NS) {
+    if (!c->has_thread && age_ns > age_max_ns) {
         sigset_t all, old;
         (void)sigfillset(&all);
         must(pthread_sigmask(SIG_SETMASK, &all, &old) == 0);
         c->has_thread = pthread_create(&c->thread, NULL, collect, c) == 0;
         must(pthread_sigmask(SIG_SETMASK, &old, NULL) == 0);
+    }
+    return age_ns;
+}
+
+void overview_cache_read(struct overview_cache *c, struct buf *to)
+{
+    if (refresh(c, REFRESH_NS) < STALE_NS) {
+        buf_append(to, buf_bytes(&c->last.json));
+    }
+}
+
+void overview_cache_metrics(struct overview_cache *c, struct buf *to)
+{
+    if (refresh(c, METRICS_REFRESH_NS) < METRICS_STALE_NS) {
+        buf_append(to, buf_bytes(&c->last.metrics));
     }
 }
 
@@ -74,5 +92,7 @@ void overview_cache_free(struct overview_cache *c)
     }
     buf_fini(&c->last.json);
     buf_fini(&c->next.json);
+    buf_fini(&c->last.metrics);
+    buf_fini(&c->next.metrics);
     free(c);
 }

@@ -16,5 +16,7 @@ void overview_cache_free(struct overview_cache *c);
 /* Appends the last overview as JSON if it is recent, and starts collecting the
  * next one. */
 void overview_cache_read(struct overview_cache *c, struct buf *to);
+/* The same for its problems, as a Prometheus metric. */
+void overview_cache_metrics(struct overview_cache *c, struct buf *to);
 
 #endif

@@ -1,8 +1,11 @@
-/* The JSON form of an overview, which docs/operations/MONITORING.md
- * describes. An unknown value is null. */
+/* The JSON form and the metric of an overview, which
+ * docs/operations/MONITORING.md describes. An unknown value is null. */
 
 #include "admin/status/overview.h"
 #include "lib/base/json_writer.h"
+#include "lib/base/text.h"
+
+static const char *const severities[] = {"note", "warning", "critical"};
 
 static void put_number(struct json_writer *w, const char *name, int64_t value)
 {
@@ -32,7 +35,6 @@ static void put_machine(struct json_writer *w, const struct machine_row *m)
 
 void overview_write_json(const struct overview *o, struct buf *to)
 {
-    static const char *const severities[] = {"note", "warning", "critical"};
     const enum severity worst = overview_severity(o);
     struct json_writer *w = &(struct json_writer){.to = to};
     json_add_optional(w, "status",
@@ -73,4 +75,27 @@ void overview_write_json(const struct overview *o, struct buf *to)
         json_close(w);
     }
     json_finish(w);
+}
+
+void overview_write_metrics(const struct overview *o, struct buf *to)
+{
+    buf_puts(to, "# HELP keelfs_status_problems The problems that 'keelfs "
+                 "status' lists.\n"
+                 "# TYPE keelfs_status_problems gauge\n");
+    for (size_t i = 0; i < o->problems_count; i++) {
+        const struct problem *p = &o->problems[i];
+        size_t count = 0, last = 0;
+        for (size_t k = 0; k < o->problems_count; k++) {
+            if (o->problems[k].severity == p->severity &&
+                strcmp(o->problems[k].code, p->code) == 0) {
+                count++;
+                last = k;
+            }
+        }
+        if (i == last) {
+            buf_printf(
+                to, "keelfs_status_problems{code=\"%s\",severity=\"%s\"} %zu\n",
+                p->code, severities[p->severity], count);
+        }
+    }
 }

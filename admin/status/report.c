@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "admin/deploy/survey.h"
+#include "admin/status/exhaustion.h"
 #include "lib/net/tls/tls_expiry.h"
 #include "lib/pki/files.h"
 #include "lib/pki/records.h"
@@ -34,6 +35,7 @@ struct reporter {
     struct node *node;
     struct tls *tls;
     const struct survey *survey;
+    struct exhaustion *exhaustion;
     const char *version;
     char id[PKI_ID_SIZE];
     int64_t started_ns;
@@ -365,7 +367,11 @@ static void write_clients(const struct reporter *r, struct buf *to)
             read_record(r, RECORD_CLIENT, user, &record)) {
             fields_set(&row, "kind", "client");
             fields_set(&row, "name", user);
-            fields_set(&row, "expires", fields_get(&record, "expires"));
+            fields_set(&row, "expires",
+                       fields_get(&record, fields_has(&record, "due", "")
+                                               ? "expires"
+                                               : "due"));
+            fields_set(&row, "lifetime", fields_get(&record, "lifetime"));
             end_group(&row, to);
         }
     }
@@ -428,6 +434,7 @@ enum status reporter_write(struct reporter *r, const char *id, const char *key,
     describe_backups(&s.backups, is_member, &self);
     if (is_member) {
         survey_describe(r->survey, &self);
+        exhaustion_describe(r->exhaustion, r->id, &self);
     }
     end_group(&self, to);
     write_machines(r, &s.kv, is_member ? NULL : id, to);
@@ -446,6 +453,7 @@ struct reporter *reporter_new(struct loop *loop, struct node *node,
     r->node = node;
     r->tls = tls;
     r->survey = survey;
+    r->exhaustion = exhaustion_new(loop, node);
     r->version = version;
     (void)snprintf(r->id, sizeof r->id, "%s", id);
     r->started_ns = loop_now_ns();
@@ -458,6 +466,7 @@ void reporter_free(struct reporter *r)
 {
     if (r != NULL) {
         loop_timer_free(r->timer);
+        exhaustion_free(r->exhaustion);
         free(r->members);
         free(r->mounts);
         free(r);

@@ -165,6 +165,9 @@ static void more_metrics(void *arg, struct buf *to)
     const struct clients *c = arg;
     host_log_metrics(to);
     survey_metrics(c->survey, to);
+    if (c->overview != NULL) {
+        overview_cache_metrics(c->overview, to);
+    }
     expiry_metrics(&c->certificates, to);
     if (c->mounts != NULL) {
         mounts_metrics(c->mounts, to);

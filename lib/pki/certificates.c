@@ -556,3 +556,17 @@ int64_t pki_cert_expiry(struct bytes cert)
     sk_X509_pop_free(all, X509_free);
     return ok ? timegm(&utc) : 0;
 }
+
+int64_t pki_cert_lifetime(struct bytes cert)
+{
+    STACK_OF(X509) *all = read_certs(cert);
+    const X509 *leaf = sk_X509_value(all, 0);
+    int days = 0, seconds = 0;
+    const bool ok = leaf != NULL &&
+                    ASN1_TIME_diff(&days, &seconds, X509_get0_notBefore(leaf),
+                                   X509_get0_notAfter(leaf)) == 1;
+    sk_X509_pop_free(all, X509_free);
+    const int64_t span_s = ok ? days * INT64_C(86400) + seconds : 0;
+    /* begin_cert() has dated the certificate back. */
+    return span_s - (span_s / 11 < SKEW_S ? span_s / 11 : SKEW_S);
+}

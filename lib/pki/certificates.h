@@ -84,5 +84,7 @@ bool pki_is_current(const struct pki_ca *ca, const struct pki_subject *s,
 bool pki_cert_name(struct bytes cert, char ret[PKI_NAME_SIZE]) MUST_USE;
 /* Returns the Unix time at which the first certificate expires, or 0. */
 int64_t pki_cert_expiry(struct bytes cert);
+/* Returns the lifetime that it was issued for, or 0. */
+int64_t pki_cert_lifetime(struct bytes cert);
 
 #endif

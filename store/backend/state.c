@@ -14,6 +14,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
+#include "lib/kv/auth_limits.h"
 #include "store/backend/page_guard.h"
 
 static const char row_name[] = "state";
@@ -64,7 +65,10 @@ enum status state_records_set(struct state_records *r, const char *name,
                               struct bytes value)
 {
     const size_t size = strlen(name);
-    if (size == 0 || size >= STATE_NAME_MAX || value.size > STATE_RECORD_MAX) {
+    const size_t max = strcmp(name, "auth") == 0
+                           ? AUTH_BYTES_MAX + AUTH_RESERVE_BYTES
+                           : STATE_RECORD_MAX;
+    if (size == 0 || size >= STATE_NAME_MAX || value.size > max) {
         return ST_INVALID;
     }
     const size_t i = records_place(r, name);

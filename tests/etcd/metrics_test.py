@@ -250,6 +250,16 @@ def one_failed_save_raises_an_alert(addresses: list[str]) -> None:
         "exp_samples": [{"labels": '{instance="now"}', "value": 1}]}]}, ALERTS)
 
 
+@tap.test(limit=200)
+def a_problem_of_status_raises_one_alert_unless_it_is_a_note(addresses: list[str]) -> None:
+    rig.need_program("promtool")
+    inputs = [{"series": 'keelfs_status_problems{job="etcd",instance="%s",code="c",severity="%s"}' % (instance, severity),
+               "values": "1+0x130"} for instance in "ab" for severity in ("note", "warning")]
+    promtool(inputs, {"promql_expr_test": [{
+        "expr": 'count by (code, severity) (ALERTS{alertname="StatusProblem",alertstate="firing"})', "eval_time": times_of(130),
+        "exp_samples": [{"labels": '{code="c",severity="warning"}', "value": 1}]}]}, ALERTS)
+
+
 # How to trigger each rule of alerts.yaml: the prefix of the series to change, and the change.
 BAD: dict[str, tuple[str, Change]] = {
     "MemberDown": ("up", always(0)),
@@ -282,7 +292,8 @@ def alert_rules_are_silent_until_something_is_wrong(addresses: list[str]) -> Non
     path = ALERTS
     with open(path) as f:
         text = f.read()
-    expect_equal(set(re.findall(r"- alert: (\w+)", text)), {*BAD, *BACKUP_ALERTS, *CERTIFICATE_ALERTS, "SaveFailed"}, "rules")
+    expect_equal(set(re.findall(r"- alert: (\w+)", text)),
+                 {*BAD, *BACKUP_ALERTS, *CERTIFICATE_ALERTS, "SaveFailed", "StatusProblem"}, "rules")
     inputs = watched(addresses)
     asked = set(re.findall(r"\b(?:up|(?:etcd|grpc)_[a-z_]+)(?=\{)", text))
     missing = asked - {line["series"].partition("{")[0] for line in inputs}

@@ -129,6 +129,7 @@ real_tests = {
   'ops/space': [500, []],
   'ops/backup': [500, []],
   'ops/backup_use': [500, []],
+  'ops/exhaustion': [500, []],
   'ops/restore': [600, []],
   'ops/status': [600, []],
   'ops/budget': [1800, []],

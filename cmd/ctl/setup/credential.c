@@ -5,14 +5,17 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "admin/status/overview.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/admin.h"
 #include "cmd/ctl/setup/machine.h"
+#include "lib/base/comma_list.h"
 #include "lib/base/file.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
@@ -27,6 +30,17 @@ static void check_request(const struct credential_request *q)
     if (q->lifetime_s < PKI_LIFETIME_S_MIN ||
         q->lifetime_s > PKI_LIFETIME_S_MAX) {
         ctl_fail(CTL_ERROR, "--lifetime must be from 10 seconds to 10 years");
+    }
+}
+
+static void report_lifetime(int64_t old_s, int64_t new_s)
+{
+    char old_text[32], new_text[32];
+    if (old_s > 0 && llabs(new_s - old_s) > 1) {
+        (void)overview_flag_duration(old_s, old_text);
+        ctl_warn("the certificate's lifetime has changed from %s to %s; to "
+                 "keep it, repeat the command with --lifetime %s",
+                 old_text, overview_flag_duration(new_s, new_text), old_text);
     }
 }
 
@@ -52,7 +66,17 @@ void credential_issue(const struct credential_request *q, struct credential *c)
         !fields_has(&request, "deploys", "")) {
         (void)admin_request("grant", &request);
     }
+    const bool has_old = q->old_cert != NULL && q->old_cert->size > 0;
+    if (has_old) {
+        fields_set_number(&request, "replaces",
+                          pki_cert_expiry(buf_bytes(q->old_cert)));
+    } else if (q->old_cert == NULL) {
+        fields_set(&request, "replaces", "all");
+    }
     const struct buf *r = admin_request("issue", &request);
+    report_lifetime(has_old ? pki_cert_lifetime(buf_bytes(q->old_cert))
+                            : fields_number(r, "previous-lifetime"),
+                    q->lifetime_s);
     buf_puts(&c->cert, fields_get(r, PKI_CERT));
     buf_puts(&c->trusted, fields_get(r, PKI_TRUSTED));
     buf_puts(&c->endpoints, fields_get(r, PKI_ENDPOINTS));
@@ -87,17 +111,44 @@ const struct ctl_flag ctl_cert_issue_flags[] = {
 #define CLIENT_KEY   "client.key"
 #define CLIENT_CERT  "client.crt"
 
+/* Reads a file of the current directory, `dir`, if it exists. */
+static void read_file(const char *dir, const char *name, struct buf *ret)
+{
+    struct fault why;
+    int fd;
+    if (!pki_exists(".", name)) {
+        return;
+    }
+    machine_check(safe_path_open(name, O_RDONLY | O_NONBLOCK, 0, &fd, &why),
+                  &why);
+    if (file_read_rest(fd, ret, KEY_FILE_MAX) != 0) {
+        ctl_fail(CTL_ERROR, "cannot read '%s/%s'", dir, name);
+    }
+    (void)close(fd);
+}
+
+static void add_endpoints(const char *list, struct buf *to)
+{
+    size_t size;
+    while (to->size > 0 && to->data[to->size - 1] <= ' ') {
+        to->size--; /* an editor's newline */
+    }
+    for (const char *url; (url = comma_list_next(&list, &size)) != NULL;) {
+        if (!comma_list_has(fields_text(to), url, size)) {
+            buf_printf(to, "%s%.*s", to->size > 0 ? "," : "", (int)size, url);
+        }
+    }
+}
+
 /* Checks that `dir` has this user's certificate, and reads its private key. A
  * renewal reuses the key, so that key and certificate match at every moment,
  * and the key file keeps its owner and mode. */
 static void read_key_to_renew(const char *user, const char *dir,
-                              struct buf *ret_key)
+                              struct buf *ret_cert, struct buf *ret_key)
 {
     char name[PKI_NAME_SIZE];
-    struct buf cert = {0};
-    struct fault why;
-    if (pki_read(".", CLIENT_CERT, &cert, NULL) != ST_OK ||
-        !pki_cert_name(buf_bytes(&cert), name)) {
+    if (pki_read(".", CLIENT_CERT, ret_cert, NULL) != ST_OK ||
+        !pki_cert_name(buf_bytes(ret_cert), name)) {
         ctl_fail(CTL_ERROR,
                  "'%s' is not empty, and has no certificate to renew: give a "
                  "new directory",
@@ -109,17 +160,7 @@ static void read_key_to_renew(const char *user, const char *dir,
                  "directory",
                  dir, name);
     }
-    if (pki_exists(".", CLIENT_KEY)) {
-        int fd;
-        machine_check(
-            safe_path_open(CLIENT_KEY, O_RDONLY | O_NONBLOCK, 0, &fd, &why),
-            &why);
-        if (file_read_rest(fd, ret_key, KEY_FILE_MAX) != 0) {
-            ctl_fail(CTL_ERROR, "cannot read '%s/" CLIENT_KEY "'", dir);
-        }
-        (void)close(fd);
-    }
-    buf_fini(&cert);
+    read_file(dir, CLIENT_KEY, ret_key);
 }
 
 /* Makes the directory the current one, and creates it if necessary. It may
@@ -147,13 +188,14 @@ static void write_public(const char *name, const struct buf *text)
 
 int ctl_cert_issue(const struct args *a)
 {
-    struct buf prefixes = {0}, deploys = {0};
+    struct buf prefixes = {0}, deploys = {0}, old_cert = {0}, endpoints = {0};
     struct credential c = {0};
     struct fault why;
     admin_expect_arguments(a, 2);
     const char *user = a->words[0], *dir = a->words[1];
     const struct credential_request q = {
         .user = user,
+        .old_cert = &old_cert,
         .lifetime_s = args_ms(a, "lifetime") / 1000,
         .prefixes = admin_read_prefixes(a, &prefixes),
         .deploys = admin_read_services(a, "deploy", &deploys),
@@ -168,14 +210,19 @@ int ctl_cert_issue(const struct args *a)
     }
     enter_directory(dir);
     if (!machine_is_empty(".")) {
-        read_key_to_renew(user, dir, &c.key);
+        read_key_to_renew(user, dir, &old_cert, &c.key);
+    }
+    /* A plain renewal keeps the file's entries, which may name a proxy. */
+    if (prefixes.size == 0 && deploys.size == 0) {
+        read_file(dir, PKI_ENDPOINTS, &endpoints);
     }
     const bool keeps_key = c.key.size > 0;
     credential_issue(&q, &c);
     write_public(PKI_TRUSTED, &c.trusted);
     machine_check(pki_write(".", CLIENT_KEY, 0600, buf_bytes(&c.key), &why),
                   &why);
-    write_public(PKI_ENDPOINTS, &c.endpoints);
+    add_endpoints(fields_text(&c.endpoints), &endpoints);
+    write_public(PKI_ENDPOINTS, &endpoints);
     write_public(CLIENT_CERT, &c.cert);
     (void)printf(keeps_key ? "Renewed client.crt and ca.crt for the user '%s' "
                              "in %s; client.key is unchanged\n"
@@ -192,6 +239,8 @@ int ctl_cert_issue(const struct args *a)
     result_bool("renewed", keeps_key);
     result_words("endpoints", fields_text(&c.endpoints));
     credential_fini(&c);
+    buf_fini(&old_cert);
+    buf_fini(&endpoints);
     buf_fini(&prefixes);
     buf_fini(&deploys);
     return 0;

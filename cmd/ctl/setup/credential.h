@@ -14,6 +14,9 @@ struct credential_request {
      * access replaces that of its earlier certificates. */
     const char *prefixes, *deploys;
     bool is_read_only; /* applies to the prefixes */
+    /* The certificate that is renewed, which is empty for a further one. If it
+     * is NULL, the new certificate takes the place of all the user's others. */
+    const struct buf *old_cert;
 };
 
 struct credential {

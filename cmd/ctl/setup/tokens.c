@@ -104,6 +104,37 @@ static const char *list_addresses(const struct buf *response, struct buf *ret)
     return fields_text(ret);
 }
 
+static void print_access(const struct buf *request)
+{
+    const char *first = fields_get(request, "prefix");
+    const char *others = fields_get(request, "prefixes");
+    const char *agents = fields_get(request, "agents");
+    const bool writes = !fields_has(request, "kind", "read-only mount");
+    struct buf text = {0};
+    const bool writes_all =
+        writes && (first[0] == '\0' || strcmp(first, "/") == 0 ||
+                   comma_list_has(others, "/", 1));
+    if (writes_all) {
+        buf_puts(&text, "all keys");
+    } else if (writes) {
+        buf_printf(&text, "the keys below %s%s%s", first,
+                   others[0] != '\0' ? "," : "", others);
+    }
+    if (agents[0] != '\0' && !writes_all) {
+        buf_printf(&text, "%s its own reports for %s",
+                   writes ? ", and" : "only", agents);
+    }
+    (void)fprintf(stderr, "A %s that joins with this token may write %s.\n",
+                  fields_has(request, "kind", "member") ? "member" : "machine",
+                  text.size > 0 ? fields_text(&text) : "nothing");
+    if (agents[0] != '\0' && writes_all) {
+        ctl_warn("this agent's token may change the releases of every service; "
+                 "to limit it, revoke it, and create one without --mount-only, "
+                 "or with --prefix or --read-only");
+    }
+    buf_fini(&text);
+}
+
 int ctl_token_create(const struct args *a)
 {
     const bool is_read_only = args_bool(a, "read-only");
@@ -147,6 +178,7 @@ int ctl_token_create(const struct args *a)
     (void)snprintf(token.ca_hash, sizeof token.ca_hash, "%s",
                    fields_get(r, "hash"));
     pki_token_write(&token, &text);
+    print_access(&request);
     (void)fprintf(
         stderr, "On %s new machine, run: keelfs join %s%s TOKEN\n",
         is_counted ? "each" : "the", token.is_member ? "" : "--mount-only ",

@@ -144,7 +144,7 @@ def a_mount_learns_nothing_about_others_and_its_text_is_not_trusted(_):
     mount_only(web, n1, "--read-only", "--prefix", "/web/")
     mount_only(other, n1)
     n1.run("user", "add", "alice", "--no-password")
-    n1.run("cert", "issue", "alice", n1.root + "/alice", "--lifetime", "24h")
+    n1.run("cert", "issue", "alice", n1.root + "/alice", "--lifetime", "10s")
     await_status(n1, ["client_certificate_expires"], web="up", other="up")
     expect_equal(states(await_status(web, [])), {"n1": "up", "web": "up"})
     with contextlib.closing(Command(environment=web.environment)) as ui:
