@@ -27,12 +27,27 @@ static bool allows_sparse(const struct fs *fs, const struct fs_node *n)
            n->local == NULL && has_no_reader(n) && fs_status(fs).patches;
 }
 
+/* Whether this remote mount takes turns with other writers of the file. Even a
+ * small value then costs each open up to two round trips. A file with a lease
+ * needs its value, to be recreated if it expires. */
+static bool is_shared_log(const struct fs *fs, const struct fs_node *n)
+{
+    if (n->state != FS_NODE_STORED || n->lease != 0 ||
+        n->file->published == 0 || n->file->published == n->mod_revision ||
+        !has_no_reader(n)) {
+        return false;
+    }
+    const struct kv_status status = fs_status(fs);
+    return status.edits && status.role == KV_ROLE_UNKNOWN;
+}
+
 bool fs_open_needs_no_value(const struct fs *fs, const struct fs_node *n,
                             int flags)
 {
     const int mode = flags & O_ACCMODE;
     if (mode == O_RDONLY || !fs_value_is_large(fs, n->size)) {
-        return false;
+        return mode == O_WRONLY && (flags & O_APPEND) != 0 &&
+               is_shared_log(fs, n);
     }
     if (mode == O_WRONLY) {
         return (flags & O_APPEND) != 0 || allows_sparse(fs, n);

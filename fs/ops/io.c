@@ -151,9 +151,11 @@ static void write_step(struct fs_call *c)
         return;
     }
     w = fs_writing_begin(h, &c->who);
-    if (append ? w->before.size > 0 && (fs_writing_is_sparse(w) ||
-                                        !fs_value_is_large(fs, w->before.size))
-               : !fs_writing_takes_edit(w)) {
+    if (append
+            ? w->before.size > 0 && (fs_writing_is_sparse(w) ||
+                                     (!fs_value_is_large(fs, w->before.size) &&
+                                      !fs_status(fs).edits))
+            : !fs_writing_takes_edit(w)) {
         fs_handle_fetch(c, h, write_step);
         return;
     }

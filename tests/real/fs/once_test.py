@@ -183,6 +183,22 @@ def an_open_file_shows_what_others_wrote_before_its_save(base):
             expect_equal(os.pread(file.fileno(), 100, 0), b"far.NEAR")
 
 
+@test(limit=90)
+def appending_to_a_shared_log_does_not_fetch_it(base):
+    with intercepted(base) as (near, far, relay):
+        calls.put(far + "/log", b"one\n")
+        append(near + "/log", b"theirs\n")
+        responses = []
+        relay.on_response = responses.append
+        with open(far + "/log", "ab", buffering=0) as log:
+            log.write(b"two\n")
+            os.fsync(log.fileno())
+            log.write(b"three\n")
+            expect(b"theirs" not in b"".join(responses), "the value was fetched")
+            expect_equal(calls.read(far + "/log"), b"one\ntheirs\ntwo\nthree\n")
+        expect_equal(calls.read(near + "/log"), b"one\ntheirs\ntwo\nthree\n")
+
+
 APPENDER = 'i=0; until [ -e "$3" ]; do i=$((i + 1)); echo "$1 $i" >>"$2" && echo "$1 $i"; sleep .02; done'
 
 
