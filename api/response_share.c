@@ -12,6 +12,9 @@
 #define CALL_BYTES 4096
 /* The least that a write reserves for each of its results. */
 #define RESULT_BYTES 1024
+/* A list within these bounds does not wait for longer ones. */
+#define PAGE_KEYS  16384
+#define PAGE_BYTES (2 << 20)
 
 /* --- the limits --- */
 
@@ -77,11 +80,9 @@ static void submit_lease(struct grpc_claim *claim)
 }
 
 /* Returns false if the call now waits for `submit`, or has failed. */
-static bool has_memory(struct api_call *c, uint64_t bytes, bool is_part,
+static bool has_memory(struct api_call *c, struct grpc_need need,
                        void (*submit)(struct grpc_claim *))
 {
-    struct grpc_need need = {
-        .kind = is_part ? GRPC_NEED_PART : GRPC_NEED_RESPONSE, .bytes = bytes};
     grpc_call_set_user(c->grpc, c->identity.caller.user);
     if (grpc_claim_try(&c->claim, c->grpc, need)) {
         return true;
@@ -132,9 +133,33 @@ static uint64_t txn_bytes(const struct kv_txn_result *t)
 static bool takes_range(struct api_call *c, bool is_part)
 {
     const struct kv_range_result *r = &c->range.result;
-    const uint64_t bytes = items_bytes(r->items, r->items_count);
-    return check_size(c, bytes, false) &&
-           has_memory(c, bytes, is_part, submit_range);
+    const struct grpc_need need = {
+        .kind = is_part                                   ? GRPC_NEED_PART
+                : c->range.spec.slice_bytes == PAGE_BYTES ? GRPC_NEED_PAGE
+                                                          : GRPC_NEED_RESPONSE,
+        .bytes = items_bytes(r->items, r->items_count),
+        .is_read = true};
+    return check_size(c, need.bytes, false) &&
+           has_memory(c, need, submit_range);
+}
+
+/* Before a list waits for other lists, one larger slice shows whether it is
+ * long at all. Returns true if that slice is now being read. */
+static bool retries_as_page(struct api_call *c)
+{
+    struct kv_range_spec *spec = &c->range.spec;
+    const struct kv_range_result *r = &c->range.result;
+    const struct grpc_need need = {
+        .kind = GRPC_NEED_PART, .bytes = items_bytes(r->items, r->items_count)};
+    grpc_call_set_user(c->grpc, c->identity.caller.user);
+    if (spec->slice_bytes == PAGE_BYTES ||
+        grpc_claim_try(&c->claim, c->grpc, need)) {
+        return false;
+    }
+    spec->slice_keys = PAGE_KEYS;
+    spec->slice_bytes = PAGE_BYTES;
+    submit_range(&c->claim);
+    return true;
 }
 
 bool api_share_takes_range(struct api_call *c)
@@ -158,7 +183,8 @@ bool api_share_takes_slice(struct api_call *c)
         return true; /* the first slice has reserved the memory */
     }
     const bool is_part = !is_first || (r->next.size > 0 && !is_full);
-    if (!takes_range(c, is_part)) {
+    if ((is_first && is_part && retries_as_page(c)) ||
+        !takes_range(c, is_part)) {
         return false;
     }
     if (!is_part && r->next.size > 0) {
@@ -174,7 +200,8 @@ bool api_share_takes_lease(struct api_call *c)
     for (size_t i = 0; i < r->keys_count; i++) {
         bytes += r->keys[i].size + sizeof(uint32_t);
     }
-    return has_memory(c, bytes, false, submit_lease);
+    return has_memory(c, (struct grpc_need){.bytes = bytes, .is_read = true},
+                      submit_lease);
 }
 
 static bool is_incomplete(const struct kv_txn_result *t)
@@ -195,7 +222,12 @@ bool api_share_takes_txn(struct api_call *c)
         return false;
     }
     if (!c->is_write) {
-        return has_memory(c, bytes, is_incomplete(&c->txn.result), submit_txn);
+        const struct grpc_need need = {.kind = is_incomplete(&c->txn.result)
+                                                   ? GRPC_NEED_PART
+                                                   : GRPC_NEED_RESPONSE,
+                                       .bytes = bytes,
+                                       .is_read = true};
+        return has_memory(c, need, submit_txn);
     }
     grpc_call_set_user(c->grpc, c->identity.caller.user);
     if (grpc_call_force(c->grpc, bytes)) {
@@ -213,7 +245,7 @@ bool api_share_takes_txn(struct api_call *c)
 bool api_share_takes_events(struct grpc_claim *claim, struct grpc_call *grpc,
                             const struct kv_event *events, size_t count)
 {
-    struct grpc_need need = {.kind = GRPC_NEED_EVENTS};
+    struct grpc_need need = {.kind = GRPC_NEED_EVENTS, .is_read = true};
     for (size_t i = 0; i < count; i++) {
         need.bytes +=
             items_bytes(&events[i].item, 1) + items_bytes(events[i].prev, 1);
@@ -288,7 +320,7 @@ static bool add_results(struct api *a, struct estimate *e,
 static void reserve_and_submit(struct api_call *c, uint64_t bytes)
 {
     bytes = lower(bytes, c->api->options.memory_bytes / 8);
-    if (has_memory(c, bytes, false, submit_txn)) {
+    if (has_memory(c, (struct grpc_need){.bytes = bytes}, submit_txn)) {
         grpc_claim_reserve(&c->claim);
         submit_txn(&c->claim);
     }

@@ -8,8 +8,10 @@ import os
 import re
 import resource
 import shutil
+import signal
 import socket
 import struct
+import subprocess
 import time
 
 import harness  # noqa: F401
@@ -110,6 +112,77 @@ def an_unread_stream_does_not_stop_its_connection(base):
         call.receive(1)
         expect(call.unary(h2.RANGE, h2.bytes_field(1, b"/none")), "no response")
         expect_equal(metric(server, "stalled_response"), 0)
+
+
+@test(limit=180)
+def short_lists_and_pages_do_not_wait_for_long_lists(base):
+    with member(base, 64 * MIB) as server, contextlib.closing(Client(server.endpoint)) as client:
+        fill(client, 13)
+        for n in range(20):
+            puts = [Message("PutRequest", key=b"/small/%d-%d" % (n, k)) for k in range(128)]
+            client.ask("KV/Txn", "TxnRequest", success=[Message("RequestOp", request_put=one) for one in puts])
+        call = Call(server, "KV/Range", LIST)
+        call.receive(1)
+        for prefix, limit, size, count in ((b"/small", 0, 2560, 2560), (b"/list", 3, 3, 26)):
+            response = client.ask("KV/Range", "RangeRequest", key=prefix + b"/", range_end=prefix + b"0", limit=limit)
+            expect_equal((len(response["kvs"]), response["count"]), (size, count))
+        expect_equal(metric(server, "response_memory"), 0)
+
+
+@test(limit=180)
+def streams_that_take_turns_on_a_slow_connection_are_not_stalled(base):
+    with member(base, 128 * MIB) as server, contextlib.closing(Client(server.endpoint)) as client:
+        put(client, b"/value", 20000)
+        with contextlib.closing(h2.Connection(server.port)) as connection:
+            connection.send(b"".join(h2.call(2 * n + 1, h2.RANGE, h2.bytes_field(1, b"/value")) for n in range(150)))
+            left, slow_until = 150, time.monotonic() + 7
+            while left > 0:
+                kind, flags, _, _ = connection.read()
+                expect(kind != h2.RST_STREAM, "a response was ended")
+                left -= kind == h2.HEADERS and flags & h2.END_STREAM
+                if kind == h2.DATA and time.monotonic() < slow_until:
+                    time.sleep(0.2)
+
+
+@test(limit=180)
+def only_an_ended_read_may_be_repeated(base):
+    refused_stream, internal_error = 7, 2
+    with member(base, 64 * MIB) as server, contextlib.closing(Client(server.endpoint)) as client:
+        put(client, b"/value", MIB)
+        write = Message("RequestOp", request_put=Message("PutRequest", key=b"/count"))
+        stalled = []
+        for operations in ([], [write]):
+            stalled.append(Call(server, "KV/Txn", Message("TxnRequest", success=[get(b"/value"), *operations])))
+            stalled[-1].receive(1)
+        waiting = [Call(server, "KV/Range", Message("RangeRequest", key=b"/value")) for _ in range(2)]
+        for call, code in zip(stalled, (refused_stream, internal_error)):
+            reset = next(frame for frame in iter(call.read, None) if frame[0] == h2.RST_STREAM)
+            expect_equal(int.from_bytes(reset[3], "big"), code)
+        expect(all(len(call.response()) > MIB for call in waiting), "a response is incomplete")
+
+
+@test(limit=180)
+def the_watch_command_resumes_after_its_stream_was_ended(base):
+    with member(base, 16 * MIB) as server, contextlib.closing(Client(server.endpoint)) as client, open(base + "/o", "wb") as out:
+        put(client, b"/policy", 1)
+        with subprocess.Popen([rig.keelfs(), "--endpoints", server.endpoint, "watch", "--rev=1", "/policy"], stdout=out) as watch:
+            try:
+                tap.wait_until(lambda: calls.read(out.name), 30, "the first event")
+                watch.send_signal(signal.SIGSTOP)
+                for _ in range(10):
+                    put(client, b"/policy", MIB)
+                others = [Call(server, "Watch/Watch", WATCH) for _ in range(8)]
+                for other in others:
+                    other.response()
+                put(client, b"/policy", MIB)
+                tap.wait_until(lambda: metric(server, "stalled_response") >= 4, 60, "the end of the oldest streams")
+                for other in others:
+                    other.close()
+                watch.send_signal(signal.SIGCONT)
+                tap.wait_until(lambda: watch.poll() is not None or os.path.getsize(out.name) > 11 * MIB, 60, "the events")
+                expect_equal((watch.poll(), calls.read(out.name).count(b"PUT")), (None, 12))
+            finally:
+                watch.kill()
 
 
 @test(limit=180)

@@ -52,8 +52,10 @@ void grpc_call_count_waiting(struct grpc_call *c)
 
 void grpc_call_tick(struct http2_stream *stream)
 {
-    grpc_output_tick(&call_of(stream)->output);
-    grpc_call_count_waiting(call_of(stream));
+    struct grpc_call *c = call_of(stream);
+    grpc_output_tick(&c->output, c->session->has_sent && stream->waiting > 0 &&
+                                     http2_has_window(stream));
+    grpc_call_count_waiting(c);
 }
 
 static bool is_writable(const struct grpc_call *c)
@@ -211,8 +213,10 @@ void grpc_call_discard(struct grpc_call *c)
         cancel(c);
     }
     grpc_page_gone(c);
-    /* After this code, etcd's clients resume their watches. */
-    http2_discard(&c->stream, HTTP2_INTERNAL_ERROR);
+    /* Clients take a refusal as UNAVAILABLE, and resume their watches. It also
+     * lets them repeat the call, so a write must never get it. */
+    http2_discard(&c->stream,
+                  c->is_read ? HTTP2_REFUSED_STREAM : HTTP2_INTERNAL_ERROR);
     c->pieces_left = 0;
     grpc_call_count_waiting(c);
     grpc_session_wake(c->session);
@@ -300,6 +304,7 @@ static void half_closed(struct http2_stream *stream)
 static void sent(struct http2_stream *stream)
 {
     struct grpc_call *c = call_of(stream);
+    c->session->has_sent = true;
     grpc_call_count_waiting(c);
     if (!list_is_empty(&c->throttled) && is_writable(c)) {
         c->session->work = true;

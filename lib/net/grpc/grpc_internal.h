@@ -91,6 +91,7 @@ struct grpc_call {
     size_t held;            /* see grpc_call_set_held() */
     size_t waiting_counted; /* its part of session.waiting */
     struct grpc_output output;
+    bool is_read; /* from its last grpc_need */
 
     struct grpc_http_request page; /* when it is no call: grpc_page.c */
     struct grpc_local local;       /* of this process: grpc_local.c */
@@ -126,6 +127,7 @@ struct grpc_session {
     struct grpc_queue queues[GRPC_CLASSES];
     struct grpc_output output; /* of `out` */
     unsigned slow_ticks; /* for so long, none of its responses is stalled */
+    bool has_sent;       /* response data of any stream, since the last tick */
     bool is_discarded;   /* it is closed without sending the rest */
     const struct grpc_http *http; /* &host->http, unless it serves no gRPC */
     bool is_local_root;
@@ -167,7 +169,8 @@ void grpc_session_shed(struct grpc_session *s);
 /* --- grpc_memory.c --- */
 void grpc_output_count(struct grpc_output *o, struct grpc_session *s,
                        size_t unsent);
-void grpc_output_tick(struct grpc_output *o);
+/* awaits_turn: only other streams, which are being read, hold it back. */
+void grpc_output_tick(struct grpc_output *o, bool awaits_turn);
 /* The session is being freed, and has no calls left. */
 void grpc_memory_leave(struct grpc_session *s);
 

@@ -29,7 +29,8 @@ static size_t lower(size_t a, size_t b)
 /* A connection may use half of a client's share, and all clients two shares. */
 static size_t share_of(const struct grpc_host *h, enum grpc_class k)
 {
-    return h->limits.client_send_max / (k == GRPC_SHORT ? 4 : 1);
+    return h->limits.client_send_max /
+           (k == GRPC_SHORT || k == GRPC_PAGES ? 4 : 1);
 }
 
 /* --- counting --- */
@@ -126,10 +127,12 @@ void grpc_output_count(struct grpc_output *o, struct grpc_session *s,
     }
 }
 
-void grpc_output_tick(struct grpc_output *o)
+void grpc_output_tick(struct grpc_output *o, bool awaits_turn)
 {
     if (o->unsent > 0) {
-        set_idle(o, o->charge.session->slow_ticks > 0 ? 0 : o->idle_ticks + 1);
+        set_idle(o, awaits_turn || o->charge.session->slow_ticks > 0
+                        ? 0
+                        : o->idle_ticks + 1);
     }
 }
 
@@ -226,6 +229,9 @@ static void make_idle(struct grpc_claim *claim)
 
 static enum grpc_class class_of(struct grpc_need need)
 {
+    if (need.kind == GRPC_NEED_PAGE && need.bytes <= 2 * GRPC_SHORT_MAX) {
+        return GRPC_PAGES;
+    }
     return need.kind == GRPC_NEED_PART || need.bytes > GRPC_SHORT_MAX
                ? GRPC_LONG
            : need.kind == GRPC_NEED_EVENTS ? GRPC_EVENTS
@@ -241,6 +247,7 @@ bool grpc_claim_try(struct grpc_claim *claim, struct grpc_call *c,
     make_idle(claim);
     open_charge(&claim->charge, grpc_call_session(c));
     claim->need = need;
+    c->is_read = need.is_read;
     claim->charge.size_class = class_of(need);
     if (!is_reserved && obstacle_of(claim) != NONE) {
         return false;

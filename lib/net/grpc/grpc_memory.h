@@ -12,9 +12,15 @@
 
 /* Each class has its own memory, so that lists and events delay no other
  * request. */
-enum grpc_class { GRPC_SHORT, GRPC_LONG, GRPC_EVENTS, GRPC_CLASSES };
+enum grpc_class {
+    GRPC_SHORT,
+    GRPC_PAGES,
+    GRPC_LONG,
+    GRPC_EVENTS,
+    GRPC_CLASSES
+};
 
-/* Any larger response is GRPC_LONG. */
+/* Any larger response is GRPC_LONG. A page may be twice as large. */
 #define GRPC_SHORT_MAX ((size_t)2 << 20)
 
 #define GRPC_MEMORY_SETTING                                                    \
@@ -24,9 +30,11 @@ struct grpc_need {
     enum {
         GRPC_NEED_RESPONSE,
         GRPC_NEED_EVENTS,
-        GRPC_NEED_PART /* of a response whose size is not known yet */
+        GRPC_NEED_PAGE, /* a short list, for which long ones leave no room */
+        GRPC_NEED_PART  /* of a response whose size is not known yet */
     } kind;
     size_t bytes;
+    bool is_read; /* if its response is ended, the client may repeat the call */
     bool is_root; /* other clients' responses do not delay it */
 };
 

@@ -291,10 +291,11 @@ bool grpc_session_tick(struct grpc_session *s, int64_t now_ns)
 {
     const int64_t handshake_ns = s->host->limits.handshake_ms * NS_PER_MS;
     s->now_ns = now_ns;
-    grpc_output_tick(&s->output);
+    grpc_output_tick(&s->output, false);
     if (s->h2 != NULL) {
         http2_visit(s->h2, grpc_call_tick);
     }
+    s->has_sent = false;
     s->slow_ticks -= s->slow_ticks > 0;
     switch (s->mode) {
     case GRPC_MODE_UNKNOWN:

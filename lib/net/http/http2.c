@@ -243,6 +243,12 @@ void http2_discard(struct http2_stream *s, uint32_t code)
     s->waiting = s->body_sent = 0;
 }
 
+bool http2_has_window(const struct http2_stream *s)
+{
+    return nghttp2_session_get_stream_remote_window_size(s->h->session, s->id) >
+           0;
+}
+
 void http2_hold_window(struct http2_stream *s, bool hold)
 {
     s->hold = hold;

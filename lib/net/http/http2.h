@@ -140,6 +140,8 @@ void http2_end(struct http2_stream *s, const struct http2_field *trailers,
 void http2_reset(struct http2_stream *s, uint32_t code);
 /* Like http2_reset(), and frees the unsent body at once. */
 void http2_discard(struct http2_stream *s, uint32_t code);
+/* Whether the stream's own flow-control window lets it send. */
+bool http2_has_window(const struct http2_stream *s);
 /* Holding: what arrives is not given back to the window. */
 void http2_hold_window(struct http2_stream *s, bool hold);
 
