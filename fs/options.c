@@ -80,18 +80,25 @@ static bool parse_number(const char *text, unsigned base, uint64_t max,
     return text_number(bytes_of(text), base, max, ret);
 }
 
-/* A number without a unit means seconds. */
+/* Besides a flag's syntax, accepts one number as strtod() reads it, such as
+ * 1e3, with a unit or in seconds. */
 static bool parse_duration(const char *text, int64_t *ret_ms)
 {
-    char full[520];
+    char *end, unit[8];
     int64_t ns;
-    (void)snprintf(full, sizeof full, "%s%s", text,
-                   text[strspn(text, "0123456789.")] == '\0' ? "s" : "");
-    if (!duration_parse(full, &ns) || ns < 0 || ns / 1000000 > 86400000) {
-        return false;
+    double count = 1;
+    if (!duration_parse(text, &ns)) {
+        count = strtod(text, &end);
+        (void)snprintf(unit, sizeof unit, "1%.4s", *end != '\0' ? end : "s");
+        if (end == text || strpbrk(end, "0123456789.") != NULL ||
+            !duration_parse(unit, &ns)) {
+            return false;
+        }
     }
-    *ret_ms = ns / 1000000;
-    return true;
+    const double ms = count * ((double)ns / 1e6);
+    const bool is_valid = ms >= 0 && ms <= 86400000;
+    *ret_ms = is_valid ? (int64_t)ms : 0;
+    return is_valid;
 }
 
 static bool parse_size(const char *text, uint64_t *ret)

@@ -10,7 +10,6 @@
 #include <string.h>
 
 #include "api/auth/auth.h"
-#include "lib/base/duration.h"
 #include "lib/base/input.h"
 #include "lib/base/json.h"
 #include "lib/base/must.h"
@@ -77,18 +76,26 @@ static bool read_base64(struct bytes from, struct buf *to)
 
 /* --- parsing the options and loading the keys --- */
 
-/* Reads a duration of at least a second. Blanks in it are ignored. */
+/* Reads a duration of at least a second. Blanks in it are ignored. It may
+ * exceed the 292 years of duration_parse(). */
 static bool read_duration(const char *text, int64_t *ret_s)
 {
+    static const struct text_unit units[] = {
+        {"s", 1}, {"m", 60}, {"h", 3600}, {"d", 86400}, {NULL, 0}};
     char packed[64] = "";
-    int64_t ns = 0;
     for (size_t size = 0; *text != '\0' && size < sizeof packed - 1; text++) {
         if (strchr("+ \t\n\v\f\r", *text) == NULL) {
             packed[size++] = *text;
         }
     }
-    *ret_s = *text == '\0' && duration_parse(packed, &ns) ? ns / 1000000000 : 0;
-    return *ret_s > 0;
+    const char *rest = packed;
+    *ret_s = 0;
+    while (*rest != '\0') {
+        if (!text_add_duration(&rest, units, ret_s)) {
+            return false;
+        }
+    }
+    return *text == '\0' && *ret_s > 0 && *ret_s < INT64_MAX / 2;
 }
 
 struct options {
