@@ -30,6 +30,30 @@ static enum status describe_counted(struct operation *op, struct buf *record)
     return ST_OK;
 }
 
+/* Any member may admit the machine, and one before 0.6.0 would grant it only
+ * the token's first prefix. */
+static enum status check_versions(struct agent *a, struct operation *op)
+{
+    struct buf ids = {0}, record = {0};
+    enum status st = registry_list_members(a->registry, &ids);
+    registry_each (id, &ids) {
+        if (st == ST_OK &&
+            registry_get(a->registry, RECORD_MACHINE, id, &record, NULL) ==
+                ST_OK &&
+            strverscmp(fields_get(&record, "version"), "0.6.0") < 0) {
+            st = fault_set(
+                &op->why, ST_INVALID,
+                "a token with several prefixes needs 0.6.0 or later on every "
+                "member: upgrade and start '%s', or give one prefix now and "
+                "the others with 'keelfs machine set'",
+                fields_get(&record, "name"));
+        }
+    }
+    buf_fini(&ids);
+    buf_fini(&record);
+    return st;
+}
+
 enum status operation_token_create(struct agent *a, struct operation *op)
 {
     static const char *const copied[] = {"hash",   "expires",  "kind",
@@ -50,6 +74,9 @@ enum status operation_token_create(struct agent *a, struct operation *op)
     }
     if (st == ST_OK && !fields_has(&op->request, "count", "")) {
         st = describe_counted(op, &record);
+    }
+    if (st == ST_OK && !fields_has(&record, "prefixes", "")) {
+        st = check_versions(a, op);
     }
     st = st == ST_OK ? machine_addresses(a, &op->response) : st;
     if (st == ST_OK) {
