@@ -17,6 +17,8 @@
 #include <stdlib.h>
 
 #include "lib/kv/author.h"
+#include "lib/proto/member_poll.h"
+#include "lib/proto/wire.h"
 
 #define MS_NS          INT64_C(1000000)
 #define BACKOFF_MIN_NS (50 * MS_NS)
@@ -126,6 +128,11 @@ static void begin_round(struct channel *ch)
     }
 }
 
+static void poll_in(struct channel *ch, int64_t ms)
+{
+    loop_timer_at(ch->members_timer, loop_now_ns() + ms * MS_NS);
+}
+
 static bool uses_proxy(const struct channel *ch)
 {
     const char *endpoint = ch->endpoints[ch->endpoint];
@@ -211,6 +218,9 @@ static void advance(struct channel *ch, bool skips)
 
 void channel_next(struct channel *ch)
 {
+    if (ch->state == CHANNEL_READY && ch->book != NULL) {
+        poll_in(ch, MEMBERS_POLL_MS); /* which reconnects an idle owner */
+    }
     if (ch->state == CHANNEL_READY && uses_proxy(ch)) {
         ch->proxy_until_ns = loop_now_ns() + PROXY_GRACE_NS;
     }
@@ -409,9 +419,18 @@ void channel_ask(struct channel *ch, struct channel_call *q, const char *path,
 
 /* --- following the member list --- */
 
-static void poll_in(struct channel *ch, int64_t ms)
+static int64_t poll_interval_ms(const struct channel *ch, struct bytes response)
 {
-    loop_timer_at(ch->members_timer, loop_now_ns() + ms * MS_NS);
+    struct wire_reader r = wire_reader_of(response);
+    struct wire_field f;
+    int64_t ms = ch->book->trust == ADDRESS_TRUST_ALWAYS ? ch->idle_poll_ms : 0;
+    while (wire_next(&r, &f)) {
+        if (f.number == MEMBER_POLL_FIELD && f.type == WIRE_VARINT &&
+            f.value <= MEMBER_POLL_MAX_MS && (int64_t)f.value > ms) {
+            ms = (int64_t)f.value;
+        }
+    }
+    return ms > MEMBERS_POLL_MS ? ms : MEMBERS_POLL_MS;
 }
 
 static void members_received(struct channel_call *q)
@@ -434,10 +453,7 @@ static void members_received(struct channel_call *q)
         ch->endpoints_count != ch->order.count) {
         order_endpoints(ch, endpoint);
     }
-    if (ch->book->trust == ADDRESS_TRUST_ALWAYS &&
-        ch->idle_poll_ms > MEMBERS_POLL_MS) {
-        poll_in(ch, ch->idle_poll_ms);
-    }
+    poll_in(ch, poll_interval_ms(ch, buf_bytes(&q->reply)));
     if (ch->state == CHANNEL_OPENING) {
         greet(ch);
     }
@@ -455,7 +471,7 @@ static void request_members(struct channel *ch)
         reset_call(&ch->members);
         grpc_client_start(client, &ch->members.call,
                           "/etcdserverpb.Cluster/MemberList", 0, NULL, 0);
-        send_request(&ch->members, BYTES_NONE);
+        send_request(&ch->members, MEMBER_POLL_REQUEST);
     }
 }
 

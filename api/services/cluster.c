@@ -4,8 +4,11 @@
 
 #include "api/internal.h"
 #include "lib/proto/kv_response.h"
+#include "lib/proto/member_poll.h"
 #include "lib/proto/rpc.pb-c.h"
 #include "lib/proto/wire.h"
+
+#define POLL_GAP_MS 20
 
 /* --- answers --- */
 
@@ -33,7 +36,20 @@ static void add_header(struct buf *b, const struct kv_call *call)
     kv_response_header(b, &h);
 }
 
-static void changed(struct kv_call *call)
+/* Gives each polling client the next free turn, so that a larger fleet polls
+ * less often. */
+static uint64_t next_turn_ms(void)
+{
+    static int64_t last_turn_ms;
+    const int64_t now_ms = loop_now_ns() / 1000000;
+    int64_t ms =
+        POLL_GAP_MS + (last_turn_ms > now_ms ? last_turn_ms - now_ms : 0);
+    ms = ms < MEMBER_POLL_MAX_MS ? ms : MEMBER_POLL_MAX_MS;
+    last_turn_ms = now_ms + ms;
+    return (uint64_t)ms;
+}
+
+static void respond(struct kv_call *call, bool is_poll)
 {
     struct api_call *c = container_of(call, struct api_call, members.call);
     /* A linearizable list has waited for the present users and tokens. */
@@ -49,7 +65,18 @@ static void changed(struct kv_call *call)
     for (size_t i = 0; i < c->members.members_count; i++) {
         add_member(b, is_add ? 3 : 2, &c->members.members[i]);
     }
+    wire_add_number(b, MEMBER_POLL_FIELD, is_poll ? next_turn_ms() : 0);
     api_send_end(c);
+}
+
+static void changed(struct kv_call *call)
+{
+    respond(call, false);
+}
+
+static void polled(struct kv_call *call)
+{
+    respond(call, true);
 }
 
 static void submit(struct api_call *c)
@@ -137,7 +164,11 @@ void api_member_list(struct api_call *c, struct bytes message)
     if (q != NULL) {
         c->members = (struct admin_members){.op = ADMIN_MEMBER_LIST,
                                             .linearizable = q->linearizable};
-        submit(c);
+        if (api_submit_admin(
+                c, &c->members.call,
+                bytes_equal(message, MEMBER_POLL_REQUEST) ? polled : changed)) {
+            admin_members(c->api->admin, &c->members);
+        }
     }
 }
 

@@ -181,5 +181,26 @@ def a_learned_address_must_belong_to_the_same_cluster(_):
     expect("foreign" not in watch.output() and "Reconnected to " + n1.url in watch.output(), watch.output())
 
 
+@test(limit=90)
+def a_member_spreads_out_the_polls_of_a_fleet(_):
+    try:
+        import grpc
+    except ImportError:
+        raise tap.Skip("python3-grpcio is not installed")
+    n1, = machines("n1")
+    n1.init()
+    files = (n1.read(n1.pki + name).encode() for name in ("/ca.crt", "/machine.key", "/machine.crt"))
+    with grpc.secure_channel("127.0.0.1:%d" % n1.port, grpc.ssl_channel_credentials(*files),
+                             [("grpc.enable_http_proxy", 0)]) as channel:
+        ask, tag = channel.unary_unary("/etcdserverpb.Cluster/MemberList"), b"\xb0\x4a"  # field 1190
+        plain, began = ask(b""), time.monotonic()
+        for call in [ask.future(tag + b"\1") for _ in range(400)]:
+            call.result()
+        last = ask(tag + b"\1")
+    expect(last.startswith(plain + tag), "only a poll gets the field")
+    wait_ms = sum((byte & 127) << 7 * i for i, byte in enumerate(last[len(plain + tag):]))
+    expect(8000 - (time.monotonic() - began) * 1000 <= wait_ms <= 8020, "the turn after 400 others: %d ms" % wait_ms)
+
+
 if __name__ == "__main__":
     raise SystemExit(1 if tap.run(tap.parse(__doc__), rig.NoNode()) else 0)
