@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/message.h"
 #include "lib/base/json.h"
 #include "lib/base/quote.h"
@@ -197,11 +198,6 @@ void print_quoted_to(FILE *to, struct bytes text)
 void print_quoted(struct bytes text)
 {
     print_quoted_to(stdout, text);
-}
-
-static struct bytes bytes_in(ProtobufCBinaryData data)
-{
-    return (struct bytes){data.data, data.len};
 }
 
 void print_kv_fields(const char *prefix, const Mvccpb__KeyValue *kv)

@@ -19,6 +19,7 @@
 #include "cmd/common/child.h"
 #include "cmd/common/container.h"
 #include "lib/base/codec.h"
+#include "lib/base/file.h"
 #include "lib/base/must.h"
 
 #define VARIABLE     "HANDOVER_OF_KEELFS"
@@ -128,13 +129,8 @@ static int receive_message(int fd, int fds[FDS_MAX], size_t *ret_count)
 static char **own_arguments(struct buf *text)
 {
     const int fd = open("/proc/self/cmdline", O_RDONLY | O_CLOEXEC);
-    ssize_t size = 0;
-    do {
-        text->size += (size_t)size;
-        (void)buf_reserve(text, 4096);
-        size = fd < 0 ? 0 : read(fd, text->data + text->size, 4096);
-    } while (size > 0);
     if (fd >= 0) {
+        (void)file_read_rest(fd, text, SIZE_MAX);
         (void)close(fd);
     }
     char **arguments = (char **)xcalloc(text->size + 1, sizeof *arguments);
@@ -198,8 +194,7 @@ static int spawn_orphan(pid_t *ret, const posix_spawn_file_actions_t *actions,
     if (intermediate < 0) {
         result.error = errno;
     } else {
-        while (waitpid(intermediate, NULL, 0) < 0 && errno == EINTR) {
-        }
+        (void)child_wait(intermediate);
         /* If the read fails, result.error stays ECHILD. */
         (void)!read(ends[0], &result, sizeof result);
     }
@@ -344,14 +339,10 @@ static int serialize_mounts(const struct handover *h)
             write_varint(&text, h->mounts[i].device);
         }
     }
-    for (size_t at = 0; fd >= 0 && at < text.size;) {
-        const ssize_t size = write(fd, text.data + at, text.size - at);
-        if (size <= 0 && errno != EINTR) {
-            (void)close(fd);
-            buf_fini(&text);
-            return -1;
-        }
-        at += size > 0 ? (size_t)size : 0;
+    if (fd >= 0 && file_write_all(fd, buf_bytes(&text)) != 0) {
+        (void)close(fd);
+        buf_fini(&text);
+        return -1;
     }
     buf_fini(&text);
     return fd;

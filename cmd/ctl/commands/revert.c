@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/revert_plan.h"
 #include "cmd/ctl/result.h"
@@ -47,11 +48,6 @@ enum outcome { COMMITTED, TOO_LARGE, CONFLICT, FAILED };
 
 /* The plan is never freed, nor are the responses that it points into. */
 static struct revert_plan plan;
-
-static ProtobufCBinaryData data_of(struct bytes b)
-{
-    return (ProtobufCBinaryData){b.size, (uint8_t *)b.data};
-}
 
 /* Copies bytes for a request. Freeing the request with protobuf-c frees the
  * copy. */

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/commands/revert_inode.h"
 #include "cmd/ctl/session.h"
@@ -16,11 +17,6 @@
 #include "lib/kv/xattr_codec.h"
 
 #define PAGE 10000 /* keys in one response, without their values */
-
-static struct bytes bytes_in(ProtobufCBinaryData data)
-{
-    return (struct bytes){data.data, data.len};
-}
 
 /* --- attribute records --- */
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/print.h"
@@ -75,11 +76,6 @@ static void read_text(const struct args *a, struct txn_text *ret)
 }
 
 /* --- building the request, which is never freed --- */
-
-static ProtobufCBinaryData data_of(struct bytes b)
-{
-    return (ProtobufCBinaryData){b.size, (uint8_t *)(uintptr_t)b.data};
-}
 
 static Etcdserverpb__Compare *compare_of(const struct kv_compare *from)
 {

@@ -4,6 +4,7 @@
 #include <sys/random.h>
 
 #include "cmd/common/progress.h"
+#include "cmd/ctl/binary_data.h"
 #include "lib/kv/prefix.h"
 #include "lib/proto/extension.h"
 
@@ -16,11 +17,6 @@
 struct sites sites;
 
 /* --- keys and names --- */
-
-static struct bytes bytes_in(ProtobufCBinaryData data)
-{
-    return (struct bytes){data.data, data.len};
-}
 
 ProtobufCBinaryData site_key(enum site site, struct bytes name, struct buf *to)
 {

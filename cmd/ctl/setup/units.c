@@ -12,7 +12,7 @@
 #include "cmd/common/child.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/session.h"
-#include "lib/base/file.h"
+#include "lib/base/input.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
 
@@ -66,20 +66,6 @@ static const char *find_prefix(const struct installer *in)
     return prefixes[0];
 }
 
-/* Returns 0 or an errno value. */
-static int read_file(const char *path, struct buf *ret, struct stat *ret_file)
-{
-    const int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    if (fd < 0) {
-        return errno;
-    }
-    const int error = fstat(fd, ret_file) == 0
-                          ? file_read_rest(fd, ret, PROGRAM_SIZE_MAX)
-                          : errno;
-    (void)close(fd);
-    return error;
-}
-
 /* Writes a file unless it is up to date. A file that another user could change
  * is replaced too, because the service runs it as root. */
 static void put(struct installer *in, const char *dir, const char *name,
@@ -90,7 +76,8 @@ static void put(struct installer *in, const char *dir, const char *name,
     struct stat file = {0};
     struct fault why;
     const bool is_current =
-        read_file(pki_path(dir, name, path), &old, &file) == 0 &&
+        stat(pki_path(dir, name, path), &file) == 0 && S_ISREG(file.st_mode) &&
+        input_read_file(path, "file", PROGRAM_SIZE_MAX, &old, &why) == ST_OK &&
         bytes_equal(buf_bytes(&old), contents) && file.st_uid == geteuid() &&
         (file.st_mode & 0777) == mode;
     buf_fini(&old);
@@ -116,12 +103,10 @@ static void put_program(struct installer *in)
 {
     char dir[PATH_MAX];
     struct buf program = {0};
-    struct stat file;
-    const int error = read_file("/proc/self/exe", &program, &file);
-    if (error != 0) {
-        ctl_fail(CTL_ERROR, "cannot read this program from /proc/self/exe: %s",
-                 strerror(error));
-    }
+    struct fault why;
+    machine_check(input_read_file("/proc/self/exe", "program", PROGRAM_SIZE_MAX,
+                                  &program, &why),
+                  &why);
     put(in, path_of(in, in->prefix, "/bin", dir), "keelfs", 0755,
         buf_bytes(&program));
     buf_fini(&program);
