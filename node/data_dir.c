@@ -19,6 +19,7 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "node/data_names.h"
 
 /* A new file system's own directory is nobody's data; "fixtures" are
  * certificates of our own making (cmd/server/server_tls.c). */
@@ -44,6 +45,12 @@ static bool is_ours(const char *name)
         }
     }
     return false;
+}
+
+bool data_dir_holds_state(const char *name)
+{
+    return is_ours(name) && strcmp(name, ".") != 0 && strcmp(name, "..") != 0 &&
+           strcmp(name, "lost+found") != 0;
 }
 
 /* A directory that others write to, with their files and no member's data, is

@@ -13,12 +13,14 @@
 
 #include "lib/base/disk.h"
 #include "lib/base/must.h"
+#include "node/data_names.h"
 #include "raft/wal/wal.h"
 
 static bool is_content(const char *name)
 {
     return strcmp(name, ".") != 0 && strcmp(name, "..") != 0 &&
            strcmp(name, "lost+found") != 0 &&
+           strncmp(name, DATA_DIR_LEFT, strlen(DATA_DIR_LEFT)) != 0 &&
            strcmp(name, DATA_DIR_RESTORING) != 0;
 }
 

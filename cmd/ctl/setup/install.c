@@ -89,7 +89,9 @@ void install_open(struct install *i, const struct args *a, bool is_member)
                           .mount_options = args_text(a, "mount-options"),
                           .port = args_int(a, "port")};
     machine_open(&i->machine);
-    settings_find_directories(&i->machine);
+    if (is_member) {
+        settings_find_directories(&i->machine);
+    }
     i->starts = i->machine.has_systemd && !args_bool(a, "no-start");
     if (name[0] == '\0') {
         (void)gethostname(i->name, sizeof i->name - 1);
@@ -137,10 +139,12 @@ static void check_overrides(const struct machine *m)
         setting = settings_override(m, "ETCD_NAME|ETCD_*_CLIENT_URLS");
     }
     if (setting != NULL) {
-        ctl_fail(CTL_ERROR,
-                 "'%s/" OVERRIDES "' already has cluster settings "
-                 "(%s): remove those lines, then run this command again",
-                 m->root, setting);
+        ctl_fail(
+            CTL_ERROR,
+            "'%s/" OVERRIDES
+            "' or a drop-in of keelfs.service already has cluster settings "
+            "(%s): remove those lines, then run this command again",
+            m->root, setting);
     }
 }
 

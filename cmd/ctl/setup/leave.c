@@ -23,6 +23,7 @@
 #include "fs/fs.h"
 #include "lib/base/text.h"
 #include "lib/pki/copy.h"
+#include "node/data_names.h"
 
 #define REQUEST_MS 15000
 
@@ -104,27 +105,37 @@ static void leave_cluster(const struct machine *m, const struct buf *settings,
     buf_fini(&own);
 }
 
-/* Moves the WAL's files into a subdirectory, which the next member ignores. The
- * directory itself is often a mount point. */
-static void keep_wal(const struct machine *m)
+/* Moves files into a subdirectory, which the next member ignores, because a
+ * mount point cannot be renamed. Returns false if it has moved none. */
+static bool move_aside(const char *from, bool (*is_wanted)(const char *name),
+                       char ret[PATH_MAX])
 {
-    char name[32], aside[PATH_MAX], path[PATH_MAX];
-    DIR *dir = opendir(m->wal);
-    (void)snprintf(name, sizeof name, "left-%" PRId64, pki_now_s());
-    (void)pki_path(m->wal, name, aside);
+    char name[32], path[PATH_MAX];
+    DIR *dir = opendir(from);
+    (void)snprintf(name, sizeof name, DATA_DIR_LEFT "%" PRId64, pki_now_s());
+    (void)pki_path(from, name, ret);
     for (const struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
-        if (fnmatch("@(????????.wal|making.tmp|LOCK)", e->d_name,
-                    FNM_EXTMATCH) != 0) {
-            continue;
-        }
-        (void)mkdir(aside, 0700); /* renameat() reports a failure */
-        if (renameat(dirfd(dir), e->d_name, AT_FDCWD,
-                     pki_path(aside, e->d_name, path)) != 0) {
-            ctl_warn("cannot move the WAL file '%s/%s' aside: %s", m->wal,
-                     e->d_name, strerror(errno));
+        if (is_wanted(e->d_name) &&
+            ((mkdir(ret, 0700) != 0 && errno != EEXIST) ||
+             renameat(dirfd(dir), e->d_name, AT_FDCWD,
+                      pki_path(ret, e->d_name, path)) != 0)) {
+            ctl_warn("cannot move '%s/%s' aside (%s): move it elsewhere before "
+                     "this machine joins a cluster again",
+                     from, e->d_name, strerror(errno));
         }
     }
-    if (dir == NULL || closedir(dir) != 0 || machine_is_empty(aside)) {
+    return dir != NULL && closedir(dir) == 0 && !machine_is_empty(ret);
+}
+
+static bool is_wal_file(const char *name)
+{
+    return fnmatch("@(????????.wal|making.tmp|LOCK)", name, FNM_EXTMATCH) == 0;
+}
+
+static void keep_wal(const struct machine *m)
+{
+    char aside[PATH_MAX], path[PATH_MAX];
+    if (!move_aside(m->wal, is_wal_file, aside)) {
         return;
     }
     (void)printf("The member's WAL is now in %s.\n", aside);
@@ -137,9 +148,8 @@ static void keep_wal(const struct machine *m)
 
 static void keep_data(const struct machine *m, int64_t until_ns)
 {
-    char real[PATH_MAX];
+    char real[PATH_MAX], aside[PATH_MAX + 32];
     struct stat link;
-    struct buf aside = {0};
     while (enroll_is_running(m->data)) { /* a removed member stops by itself */
         if (loop_now_ns() > until_ns) {
             ctl_fail(CTL_ERROR,
@@ -153,21 +163,16 @@ static void keep_data(const struct machine *m, int64_t until_ns)
     if (machine_is_empty(m->data) || realpath(m->data, real) == NULL) {
         return;
     }
-    buf_printf(&aside, "%s.left-%" PRId64, real, pki_now_s());
-    if (rename(real, fields_text(&aside)) == 0) {
+    (void)snprintf(aside, sizeof aside, "%s.left-%" PRId64, real, pki_now_s());
+    if (rename(real, aside) == 0 ||
+        move_aside(real, data_dir_holds_state, aside)) {
         (void)printf("The member's data is now in %s; delete that directory "
                      "when you no longer need the data.\n",
-                     fields_text(&aside));
-    } else {
-        (void)printf("The member's data directory %s could not be renamed "
-                     "(%s); move its contents elsewhere before this machine "
-                     "joins a cluster again.\n",
-                     m->data, strerror(errno));
+                     aside);
     }
     if (lstat(m->data, &link) == 0 && S_ISLNK(link.st_mode)) {
         machine_make_directory(real, 0700); /* or the link would dangle */
     }
-    buf_fini(&aside);
 }
 
 /* Deletes the mount's cache file, which holds the prefix's values
@@ -256,6 +261,9 @@ int ctl_leave(const struct args *a)
                  strerror(errno));
     }
     (void)settings_read(&m, SETTINGS_EFFECTIVE, &settings);
+    if (m.is_member) {
+        settings_find_directories(&m);
+    }
     if (has_joined && !is_forced) {
         original_check(&m);
         leave_cluster(&m, &settings, loop_now_ns() + timeout_ns);
@@ -271,7 +279,6 @@ int ctl_leave(const struct args *a)
         guard_remove(&m, unit);
     }
     if (m.is_member) {
-        settings_find_directories(&m);
         keep_data(&m, is_forced ? 0 : loop_now_ns() + timeout_ns);
     } else if (m.is_mount) {
         if (!m.has_systemd) {

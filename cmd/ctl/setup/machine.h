@@ -50,8 +50,9 @@ void machine_sleep_ms(int64_t ms);
 /* --- settings.c, the only reader of the settings files --- */
 
 enum settings_view {
-    /* As the service sees them: with /etc/default/keelfs, a container's
-       variables, and the directories and addresses in ETCD_CONFIG_FILE. */
+    /* As the service sees them: with /etc/default/keelfs, the unit's edits, a
+       container's variables, and the name, directories and addresses in
+       ETCD_CONFIG_FILE. */
     SETTINGS_EFFECTIVE,
     SETTINGS_JOINED, /* only member.env or mount.env */
     SETTINGS_CLIENT
@@ -63,8 +64,9 @@ bool settings_read(const struct machine *m, enum settings_view view,
 /* Replaces the defaults in m->data and m->wal with the effective directories.
  */
 void settings_find_directories(struct machine *m);
-/* Returns the NAME=VALUE in /etc/default/keelfs whose name matches the extended
- * pattern, or NULL. The result is valid until the next call. */
+/* Returns the NAME=VALUE from /etc/default/keelfs or the unit's edits whose
+ * name matches the extended pattern, or NULL. It is valid until the next call.
+ */
 const char *settings_override(const struct machine *m, const char *pattern);
 /* Sets these fields in a file of m->etc, and keeps its other lines. */
 enum status settings_change(const struct machine *m, const char *file,

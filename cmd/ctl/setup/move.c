@@ -51,10 +51,18 @@ static struct place read_place(const struct machine *m,
     struct peer_addresses urls;
     struct place p;
     struct fault why;
+    if (!fields_has(settings, "ETCD_CONFIG_FILE", "")) {
+        ctl_fail(
+            CTL_ERROR,
+            "this member's addresses are in '%s', which this command cannot "
+            "edit: change them there and in '%s/%s', then restart the member",
+            fields_get(settings, "ETCD_CONFIG_FILE"), m->etc, CLIENT_SETTINGS);
+    }
     for (size_t i = 0; i < count_of(url_settings); i++) {
         if (settings_override(m, url_settings[i]) != NULL) {
             ctl_fail(CTL_ERROR,
-                     "'%s/etc/default/keelfs' overrides %s: move that line to "
+                     "'%s/etc/default/keelfs' or a drop-in overrides %s: move "
+                     "that line to "
                      "'%s/%s', then run this command again",
                      m->root, url_settings[i], m->etc, MEMBER_SETTINGS);
         }

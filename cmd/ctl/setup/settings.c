@@ -1,6 +1,7 @@
 /* Reads and changes a machine's settings files; see machine.h. */
 
 #include <fnmatch.h>
+#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -8,11 +9,15 @@
 #include "cmd/common/container.h"
 #include "cmd/ctl/message.h"
 #include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/unit_edits.h"
 #include "cmd/server/options/paths.h"
 #include "cmd/server/options/server_flags.h"
 #include "lib/base/text.h"
 #include "lib/pki/env_file.h"
 #include "lib/pki/records.h"
+
+/* The name of a field that says why ETCD_CONFIG_FILE cannot be read. */
+#define CONFIG_ERROR "configuration error"
 
 static bool read_file(const char *dir, const char *name, struct buf *ret)
 {
@@ -21,6 +26,48 @@ static bool read_file(const char *dir, const char *name, struct buf *ret)
     env_file_parse(is_read ? fields_text(&text) : "", ret);
     buf_fini(&text);
     return is_read;
+}
+
+static void add_fields(struct buf *all, const struct buf *more)
+{
+    registry_each (field, more) {
+        char *name = strndup(field, strcspn(field, "="));
+        fields_set(all, name, fields_get(more, name));
+        free(name);
+    }
+}
+
+/* Adds what the service gets besides the file that `init` or `join` writes. */
+static void add_overrides(const struct machine *m, struct buf *all)
+{
+    const bool is_member = m->is_member || !m->is_mount;
+    char path[PATH_MAX];
+    struct unit_edits u = {0};
+    if (is_member) {
+        buf_puts(&u.files, "/" OVERRIDES);
+        buf_append_byte(&u.files, 0);
+    }
+    unit_edits_read(m->root,
+                    is_member ? "keelfs.service" : "keelfs-mount.service", &u);
+    add_fields(&u.variables, all);
+    buf_fini(all);
+    *all = u.variables;
+    registry_each (pattern, &u.files) {
+        glob_t found;
+        if (strchr(pattern, '%') != NULL) {
+            fields_set(all, UNIT_UNEXPANDED, pattern);
+        } else if (strcmp(pattern, "/etc/keelfs/" MEMBER_SETTINGS) != 0 &&
+                   glob(pki_path(m->root, pattern, path), GLOB_NOCHECK, NULL,
+                        &found) == 0) {
+            for (size_t i = 0; i < found.gl_pathc; i++) {
+                (void)read_file("", found.gl_pathv[i], all);
+            }
+            globfree(&found);
+        }
+    }
+    add_fields(all, &u.flags);
+    buf_fini(&u.files);
+    buf_fini(&u.flags);
 }
 
 /* Adds the container's variables. Images before 0.5.0 ignored ETCD_DATA_DIR, so
@@ -41,20 +88,28 @@ static void add_variables(struct buf *all)
     }
 }
 
-/* A file that cannot be read is left for the server to report. */
+/* The file replaces etcd's variables, even those for which it has no line. */
 static void add_config_file(struct buf *all)
 {
     char variable[64], *path = strdup(fields_get(all, "ETCD_CONFIG_FILE"));
     struct flags f;
-    struct fault unused;
+    struct fault why;
     flags_init(&f, server_flags, server_flags_count);
     const bool is_read =
-        path[0] != '\0' && flags_read_file(&f, path, &unused) == ST_OK;
+        path[0] != '\0' && flags_read_file(&f, path, &why) == ST_OK;
+    if (is_read) {
+        char usual[PATH_MAX];
+        (void)snprintf(usual, sizeof usual, "%s.etcd", flags_text(&f, "name"));
+        fields_set(all, "ETCD_DATA_DIR", usual);
+        fields_set(all, "ETCD_WAL_DIR", "");
+    } else if (path[0] != '\0') {
+        fields_set(all, CONFIG_ERROR, why.text);
+    }
     for (size_t i = 0; is_read && i < f.count; i++) {
         const char *name = f.table[i].name;
-        if (fnmatch("@(data-dir|wal-dir|*advertise-*-urls)", name,
+        if (fnmatch("@(name|data-dir|wal-dir|*advertise-*-urls)", name,
                     FNM_EXTMATCH) == 0 &&
-            flags_given(&f, name)) {
+            flags_given(&f, name) && flags_text(&f, name)[0] != '\0') {
             (void)flag_variable(&f.table[i], variable, sizeof variable);
             fields_set(all, variable, flags_text(&f, name));
         }
@@ -75,9 +130,7 @@ bool settings_read(const struct machine *m, enum settings_view view,
     if (view != SETTINGS_EFFECTIVE) {
         return is_read;
     }
-    if (!is_mount) {
-        (void)read_file(m->root, OVERRIDES, ret);
-    }
+    add_overrides(m, ret);
     if (getenv(CONTAINER_STATE_DIR) != NULL) {
         add_variables(ret);
     }
@@ -106,6 +159,19 @@ void settings_find_directories(struct machine *m)
     char data[PATH_MAX], wal[PATH_MAX];
     struct buf all = {0};
     (void)settings_read(m, SETTINGS_EFFECTIVE, &all);
+    if (!fields_has(&all, UNIT_UNEXPANDED, "")) {
+        ctl_fail(
+            CTL_ERROR,
+            "cannot find the member's directories, because only systemd can "
+            "expand '%s': write the path in full with 'systemctl edit keelfs'",
+            fields_get(&all, UNIT_UNEXPANDED));
+    }
+    if (!fields_has(&all, CONFIG_ERROR, "")) {
+        ctl_fail(CTL_ERROR,
+                 "cannot find the member's directories (%s): correct or remove "
+                 "ETCD_CONFIG_FILE",
+                 fields_get(&all, CONFIG_ERROR));
+    }
     resolve(m, fields_get(&all, "ETCD_DATA_DIR"), m->data);
     /* Without the setting, the server follows the link DATA/wal. */
     if (realpath(pki_path(m->data, "wal", wal), m->wal) == NULL) {
@@ -126,7 +192,7 @@ const char *settings_override(const struct machine *m, const char *pattern)
     char full[256];
     (void)snprintf(full, sizeof full, "@(%s)=?*", pattern);
     buf_clear(&all);
-    (void)read_file(m->root, OVERRIDES, &all);
+    add_overrides(m, &all);
     registry_each (setting, &all) {
         if (fnmatch(full, setting, FNM_EXTMATCH) == 0) {
             return setting;

@@ -9,6 +9,7 @@ import shlex
 import subprocess
 
 import harness  # noqa: F401
+import release
 import rig
 import tap
 from joined import machines
@@ -57,6 +58,103 @@ def leave_finds_the_data_in_systemds_syntax_and_in_a_configuration_file(_):
         m.write("yaml", "data-dir: %s/big disk\n" % m.root)
         override(m, line % m.root)
         expect("big disk.left-" in m.run("leave", "--force"), line)
+
+
+def edit_unit(machine, text, name="etc/systemd/system/keelfs.service.d/override.conf"):
+    os.makedirs(os.path.dirname(os.path.join(machine.root, name)), exist_ok=True)
+    machine.write(name, "[Service]\n" + text.format(machine.root))
+
+
+@test(limit=60)
+def drop_ins_count_in_systemds_order(_):
+    m, = machines("m")
+    m.write("more.env", "ETCD_DATA_DIR=%s/b\n" % m.root)
+    edit_unit(m, "Environment=ETCD_WAL_DIR=%S/hidden", "usr/lib/systemd/system/keelfs.service.d/override.conf")
+    for text, file, moved in (
+            ('Environment=A=1 \\\n# note\n "ETCD_WAL_DIR={}/a a"\n', "a a/00000001.wal", "/a a/left-"),
+            ("EnvironmentFile = -/mor*.env \n", "b/store", "/b.left-"),
+            ("ExecStart=\nExecStart=/bin/keelfs server --data-dir '{}/c'", "c/store", "/c.left-"),
+            ("Environment=ETCD_DATA_DIR={}/overridden", "var/lib/keelfs/store", "/keelfs.left-")):
+        edit_unit(m, "")
+        m.set_up("init", "--address=127.0.0.1")
+        os.makedirs(os.path.dirname(m.root + "/" + file), exist_ok=True)
+        m.write(file, "")
+        edit_unit(m, text)
+        expect(moved in m.run("leave", "--force"), text)
+    m.write("yaml", "name: other\n")
+    for text, reason in (("ETCD_WAL_DIR=%S/wal", "%S/wal"), ("ETCD_CONFIG_FILE={}/yaml", "cluster settings")):
+        edit_unit(m, "Environment=" + text)
+        expect(reason in m.set_up("init", "--address=127.0.0.1", status=1), text)
+
+
+@test()
+def a_configuration_file_replaces_the_variables(_):
+    m, = machines("m")
+    m.set_up("init", "--address=127.0.0.1")
+    override(m, "ETCD_CONFIG_FILE={0}/yaml\nETCD_WAL_DIR={0}\n".format(m.root))
+    expect("/yaml" in m.run("leave", "--force", status=1), "a missing file")
+    m.write("yaml", "name: other\n")
+    m.write("00000001.wal", "not this member's")
+    os.makedirs(m.root + "/other.etcd/store")
+    expect("cannot edit" in m.run("move", "--address=127.0.0.2", status=1), "a move")
+    said = m.run("leave", "--force")
+    expect("other.etcd.left-" in said and "WAL" not in said, said)
+
+
+@test(limit=120)
+def the_directories_may_be_mount_points(_):
+    m, = machines("m")
+    disks = [m.root + "/data", m.root + "/wal"]
+    override(m, "ETCD_DATA_DIR=%s\nETCD_WAL_DIR=%s\n" % tuple(disks))
+    try:
+        for disk in disks:
+            os.makedirs(disk + "/lost+found")
+            if subprocess.run(["mount", "--bind", disk, disk]).returncode != 0:
+                raise tap.Skip("cannot mount")
+        m.init()
+        m.write("cluster/f", "good")
+        m.run("snapshot", "save", m.root + "/backup")
+        m.stop()
+        m.write("data/foreign", "")
+        expect("/data/left-" in m.run("leave", "--force"), "the data was not moved")
+        expect(glob.glob(m.root + "/data/left-*/wal/*.wal"), "the old data has lost its WAL")
+        os.remove(m.root + "/data/foreign")
+        m.set_up("restore", m.root + "/backup", "--address=127.0.0.1")
+        m.start()
+        expect_equal(m.read("cluster/f"), "good")
+        m.stop()
+    finally:
+        subprocess.run(["umount", "--lazy", *disks])
+
+
+@test()
+def durations_of_earlier_releases_are_accepted(_):
+    """Each line has a second mistake, which is reported only if the duration is valid."""
+    m, = machines("m")
+    for values, culprit in (("1e3 1e3ms 2.5E-1s 0x10 0x1p1m 1. 1d 007 1m30s", "'ro=1'"),
+                            ("1e9 nan inf -1 s 1e3x 1e1m5s 1..s 1m30", "timeout takes")):
+        for value in values.split():
+            expect(culprit in m.run("mount", m.url, m.root, "-o", "timeout=%s,ro=1" % value, status=2), value)
+    said = m.attempt("server", "--listen-client-urls=http://127.0.0.1:%d" % m.port, "--data-dir", m.root + "/data",
+                     "--auth-token=jwt,sign-method=HS256,ttl=9999999h,priv-key=%s/none" % m.root).stderr
+    expect("cannot read" in said, said)
+
+
+@test(limit=120)
+def several_prefixes_need_new_members(_):
+    old, new = machines("old", "new")
+    try:
+        old.binary = release.build(os.path.dirname(os.path.dirname(rig.keelfs())), "0.5.0")
+    except release.Unavailable as reason:
+        raise tap.Skip(str(reason))
+    new.join(old, old.init()[0])
+    words = ("token", "create", "--mount-only", "--prefix=/a/", "--prefix=/b/")
+    new.run(*words[:-1])
+    expect("'old'" in new.run(*words, status=1), "the refusal names the member")
+    old.stop()
+    old.command = old.command.replace(os.path.realpath(old.binary), new.binary)
+    old.start()
+    tap.wait_until(lambda: new.attempt(*words).returncode == 0, 30, "a token after the upgrade", pause=0.3)
 
 
 @test(limit=60)

@@ -1,0 +1,13 @@
+/* Tells a member's files from the others in its data directory. */
+#ifndef NODE_DATA_NAMES_H
+#define NODE_DATA_NAMES_H
+
+#include <stdbool.h>
+
+/* Begins the name of a subdirectory in which `keelfs leave` keeps old files. */
+#define DATA_DIR_LEFT "left-"
+
+/* Whether a member may have created this entry. Defined in data_dir.c. */
+bool data_dir_holds_state(const char *name);
+
+#endif
