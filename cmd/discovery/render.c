@@ -57,9 +57,8 @@ struct renderer {
     int64_t reported; /* skipped keys up to this revision were reported */
     int64_t retry_ns; /* when to repeat a failed update, or NEVER_NS */
     struct backoff backoff;
-    struct fault failure; /* of the last update, if it failed */
-    struct fault loss;    /* why the file could not be restored */
-    int64_t interval_ns;
+    struct fault failure;    /* of the last update, if it failed */
+    struct fault loss;       /* why the file could not be restored */
     struct backoff restores; /* slows a fight with another writer of the file */
     struct fault shown;      /* the text in `systemctl status` */
 };
@@ -194,8 +193,10 @@ static void update_or_report(struct renderer *r, const struct response *keys)
 static void restore(struct renderer *r)
 {
     bool has_changed;
-    ctl_warn("%s was deleted or overwritten, and is being restored",
-             r->target.path);
+    if (target_is_lost(&r->target)) {
+        ctl_warn("%s was deleted or overwritten, and is being restored",
+                 r->target.path);
+    }
     if (target_update(&r->target, buf_bytes(&r->target.good), &has_changed,
                       &r->loss) == ST_OK) {
         r->loss.text[0] = '\0';
@@ -251,11 +252,9 @@ static void follow(struct renderer *r)
     (void)signal(SIGHUP, SIG_IGN);
     while (!f->service.is_stopping) {
         const int64_t due_ns = read_due_ns(f), now_ns = loop_now_ns();
-        const int64_t allowed_ns = r->target.reloaded_ns + r->interval_ns;
+        const bool may_reload = now_ns >= r->target.allowed_ns;
         show_status(r, outage);
-        if (r->target.reloaded_ns != 0 && now_ns < allowed_ns) {
-            service_wait(&f->service, allowed_ns);
-        } else if (now_ns >= due_ns) {
+        if (may_reload && now_ns >= due_ns) {
             arena_fini(&arena);
             arena = (struct arena){0};
             r->retry_ns = NEVER_NS;
@@ -268,14 +267,17 @@ static void follow(struct renderer *r)
                 ctl_note("the cluster responds again");
             }
             update_or_report(r, &keys);
-        } else if (now_ns >= r->retry_ns) {
+        } else if (may_reload && now_ns >= r->retry_ns) {
             update_or_report(r, &keys);
         } else if (now_ns >= r->restores.due_ns &&
-                   (r->loss.text[0] != '\0' || target_is_lost(&r->target))) {
+                   ((may_reload &&
+                     (r->loss.text[0] != '\0' || r->target.owes_reload)) ||
+                    target_is_lost(&r->target))) {
             restore(r);
         } else {
-            service_wait(&f->service, earlier(earlier(due_ns, r->retry_ns),
-                                              now_ns + INSPECT_NS));
+            const int64_t next_ns = may_reload ? earlier(due_ns, r->retry_ns)
+                                               : r->target.allowed_ns;
+            service_wait(&f->service, earlier(next_ns, now_ns + INSPECT_NS));
         }
     }
     arena_fini(&arena);
@@ -296,16 +298,17 @@ int ctl_render(const struct args *a)
     static struct renderer r;
     struct arena arena = {0};
     struct fault why;
-    r = (struct renderer){.target = {.service = &r.follower.service,
-                                     .path = args_text(a, "to"),
-                                     .check = args_text(a, "check"),
-                                     .reload = args_text(a, "reload"),
-                                     .command_ms = args_ms(a, "timeout")},
-                          .each = args_text(a, "each"),
-                          .command = args_text(a, "command"),
-                          .count_min = args_int(a, "min"),
-                          .interval_ns = args_ms(a, "interval") * MS_NS,
-                          .retry_ns = NEVER_NS};
+    r = (struct renderer){
+        .target = {.service = &r.follower.service,
+                   .path = args_text(a, "to"),
+                   .check = args_text(a, "check"),
+                   .reload = args_text(a, "reload"),
+                   .interval_ns = args_ms(a, "interval") * MS_NS,
+                   .command_ms = args_ms(a, "timeout")},
+        .each = args_text(a, "each"),
+        .command = args_text(a, "command"),
+        .count_min = args_int(a, "min"),
+        .retry_ns = NEVER_NS};
     if (a->words_count != 1 || a->words[0][0] == '\0' ||
         r.target.path[0] == '\0' ||
         (r.each[0] == '\0') == (r.command[0] == '\0')) {
@@ -315,7 +318,7 @@ int ctl_render(const struct args *a)
     if (r.each[0] != '\0' && !template_has_field(r.each)) {
         ctl_fail(CTL_BAD_ARGS, "--each must contain {name}, {value} or {key}");
     }
-    if (r.interval_ns < 0 || r.interval_ns > NEVER_NS / 2) {
+    if (r.target.interval_ns < 0 || r.target.interval_ns > NEVER_NS / 2) {
         ctl_fail(CTL_BAD_ARGS, "--interval is negative or too long");
     }
     if (target_prepare(&r.target, &why) != ST_OK) {

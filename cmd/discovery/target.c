@@ -303,7 +303,7 @@ static enum status reload(const struct update *u, struct fault *reterr)
     struct command c = {.name = "--reload", .text = u->target->reload};
     const enum status st =
         c.text[0] != '\0' ? target_run(u->target, &c, reterr) : ST_OK;
-    u->target->reloaded_ns = loop_now_ns();
+    u->target->allowed_ns = loop_now_ns() + u->target->interval_ns;
     if (st == ST_OK) {
         (void)!ftruncate(u->lock, 0);
     }
@@ -328,8 +328,10 @@ enum status target_update(struct target *t, struct bytes contents,
         buf_append(&t->good, contents);
         t->has_good = true;
     }
-    if (st == ST_OK && *ret_changed && is_reload_due(&u)) {
-        st = reload(&u, reterr);
+    if (st == ST_OK) {
+        const bool is_due = *ret_changed && is_reload_due(&u);
+        t->owes_reload = is_due && loop_now_ns() < t->allowed_ns;
+        st = is_due && !t->owes_reload ? reload(&u, reterr) : ST_OK;
     }
     end(&u);
     return st;

@@ -21,10 +21,12 @@ struct target {
     /* Set by the caller. A command is "" if there is none. */
     struct service *service;
     const char *path, *check, *reload;
-    int64_t command_ms; /* the time limit of each command */
+    int64_t command_ms;  /* the time limit of each command */
+    int64_t interval_ns; /* the shortest pause between two reloads */
 
-    int64_t reloaded_ns; /* when the last reload ended, or 0 */
-    struct buf good;     /* the last contents that were installed */
+    int64_t allowed_ns; /* when the next reload may begin */
+    bool owes_reload;   /* the last update came before that time */
+    struct buf good;    /* the last contents that were installed */
 
     /* The fields below are private to target.c. */
     bool has_good;

@@ -50,8 +50,22 @@ def reloads_keep_their_interval(base):
         for count in (1, 2):
             site.run("put", "/web/a", str(count))
             until(lambda: len((read_or_none(site.reloads) or b"").split()) == count, "a reload")
-        first, second = map(float, read(site.reloads).split())
-        expect(second - first > 1.98, "the reloads came at %s and %s" % (first, second))
+        os.unlink(site.file)
+        until(lambda: len(read(site.reloads).split()) == 3, "the reload of the restored file")
+        first, second, third = times = list(map(float, read(site.reloads).split()))
+        expect(min(second - first, third - second) > 1.98, "the reloads came at %s" % times)
+
+
+@test(limit=60)
+def a_file_is_restored_during_the_interval(base):
+    with site_of(base) as site:
+        site.run("put", "/web/a", "1")
+        site.render("--each", LINE, "--interval=1h", "--reload", "echo >>" + site.reloads)
+        until(lambda: read_or_none(site.reloads), "a reload")
+        for spoil in (os.unlink, lambda path: put(path, b"server a 2\n")):
+            spoil(site.file)
+            site.lists("server a 1")
+        expect_equal(read(site.reloads), b"\n", "the reloads")
 
 
 @test(limit=60, needs=("setfacl",))
