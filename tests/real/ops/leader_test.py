@@ -23,6 +23,7 @@ import tap
 from package_test import TOP, build_directory, wires
 from systemd_test import boot, eventually, main_pid, reboot, say
 from tap import expect, expect_equal, test
+from units_test import make_machines
 
 tap.TESTS.clear()  # those of the imported files
 
@@ -44,21 +45,30 @@ Restart=always
 """
 
 
-def install(m):
+def debian():
+    return os.environ.get("KEELFS_LEADER_ROOT") or machines.debian(
+        os.path.join(build_directory(), "debian-leader"), "trixie", PROGRAMS)
+
+
+def copy_program(m, program, to):
     """The program may have been built on another release, so it brings the libraries that the machine lacks."""
-    for path in re.findall(r"=> (/\S+)", subprocess.run(["ldd", rig.keelfs()], capture_output=True, text=True).stdout):
+    for path in re.findall(r"=> (/\S+)", subprocess.run(["ldd", program], capture_output=True, text=True).stdout):
         if not any(os.path.lexists(layer + path) for layer in m.lower.split(":")):
             m.put(path, pathlib.Path(path).read_bytes())
-    m.put("/root/keelfs", pathlib.Path(rig.keelfs()).read_bytes())
-    say(m, "chmod +x /root/keelfs && /root/keelfs install")
+    m.put(to, pathlib.Path(program).read_bytes())
+    m.run("chmod +x " + to)
+
+
+def install(m):
+    copy_program(m, rig.keelfs(), "/root/keelfs")
+    say(m, "/root/keelfs install")
 
 
 class Site:
     """Three members, and a judge that looks from outside at which machines have the service or its address."""
 
     def __init__(self, base, stack, service):
-        lower = os.environ.get("KEELFS_LEADER_ROOT") or machines.debian(
-            os.path.join(build_directory(), "debian-leader"), "trixie", PROGRAMS)
+        lower = debian()
         self.net = stack.enter_context(contextlib.closing(wires.Wires(3)))
         self.stack, self.service, self.unit = stack, service, "keelfs-leader@" + service
         self.ms, self.overlaps = [], set()
@@ -213,6 +223,38 @@ def a_service_that_does_not_stop_is_killed_in_time(base):
             site.leader(other_than=leader)
             say(leader, "rm /run/cleaned")
             expect(not site.is_active(leader) and not site.overlaps, "two machines ran the service")
+
+
+def lone_machine(base, units):
+    m, = make_machines(base, debian(), "n1")
+    install(m)
+    for name, text in units.items():
+        m.put("/etc/systemd/system/%s.service" % name, text)
+    say(m, KEELFS + " init --tokens 0 >/dev/null")
+    return m
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def a_unit_that_only_groups_others_is_refused(base):
+    """The units have the structure of Debian's PostgreSQL."""
+    m = lone_machine(base, {
+        "db": "[Unit]\nWants=db@17-main.service\n[Service]\nType=oneshot\nRemainAfterExit=on\nExecStart=/bin/true\n",
+        "db@": "[Unit]\nPartOf=db.service\nBefore=db.service\n[Service]\nExecStart=sleep 1d\n"})
+    say(m, "! systemctl enable --now keelfs-leader@db")
+    eventually(m, "journalctl | grep 'enable keelfs-leader@db@17-main.service'")
+    say(m, "systemctl -q disable --now keelfs-leader@db && systemctl -q enable --now keelfs-leader@db@17-main")
+    eventually(m, "systemctl is-active db@17-main")
+    say(m, "systemctl stop keelfs-leader@db@17-main && systemctl restart db && ! systemctl is-active db@17-main")
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def the_dead_daemon_of_an_init_script_hands_over(base):
+    """The units are like those of systemd-sysv-generator. The second has no daemon."""
+    unit = "[Service]\nType=forking\nGuessMainPID=no\nRemainAfterExit=yes\nExecStart=sh -c 'echo >>/run/%%N; %s'\n"
+    m = lone_machine(base, {"daemon": unit % "sleep 6 &", "setting": unit % ""})
+    say(m, "systemctl -q enable --now keelfs-leader@setting keelfs-leader@daemon")
+    eventually(m, "test $(wc -l </run/daemon) -ge 2", 25)
+    say(m, "systemctl is-active setting && test $(wc -l </run/setting) = 1")
 
 
 if __name__ == "__main__":
