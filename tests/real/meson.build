@@ -149,6 +149,7 @@ real_tests = {
   'fs/mount_users': [120, []],
   'ops/install': [1100, []], # builds the packages first
   'ops/install_commands': [2200, []], # compiles the program again
+  'ops/share_failures': [1800, []], # makes a Debian first
   'ops/units': [5400, []], # builds the packages and a Debian first
   'ops/leader': [3600, []], # makes a Debian first
   'ops/lone_program': [180, []],
@@ -179,7 +180,7 @@ soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names 
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs',
   'page_race on two nodes', 'nfs', 'growth']
 # So do these, which download a Debian.
-online = ['units', 'leader', 'deploy_services', 'deploy_crashes', 'chart', 'volumes', 'dist']
+online = ['units', 'share_failures', 'leader', 'deploy_services', 'deploy_crashes', 'chart', 'volumes', 'dist']
 
 foreach path, how : real_tests
   name = path.split('/')[1]

@@ -1,0 +1,87 @@
+#!/usr/bin/env python3
+"""keelfs-share@.service under a real systemd on Debian 13, when it cannot share its directory. The output is a
+transcript. The machine uses the Debian of leader_test.py, which lacks inotifywait."""
+
+import shutil
+
+import harness  # noqa: F401
+import rig
+import tap
+from leader_test import KEELFS, copy_program, debian, install
+from systemd_test import eventually, reboot, say
+from tap import expect_equal, test
+from units_test import make_machines
+
+tap.TESTS.clear()  # those of the imported files
+
+SHARE = "keelfs-share@app"
+# It records the configuration of each start, and that of the last reload.
+APP = """[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=sh -c 'cat /etc/app/conf >>/run/starts'
+ExecReload=cp /etc/app/conf /run/reloaded
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def expect_waiting(m, cause):
+    eventually(m, "systemctl show -P StatusText %s | grep '%s'" % (SHARE, cause))
+    say(m, "test ! -e /run/starts && systemctl list-jobs app.service | grep 'start *waiting'")
+
+
+def expect_start(m, configuration):
+    eventually(m, "systemctl is-active app")
+    expect_equal(say(m, "cat /run/starts && rm /run/starts"), configuration + "\n", "the files at each start")
+
+
+def set_source(m, source):
+    m.put("/etc/systemd/system/%s.service.d/override.conf" % SHARE, "[Service]\nEnvironment=SOURCE=%s\n" % source)
+    say(m, "systemctl daemon-reload")
+
+
+@test(limit=900, needs=("ip", "nsenter", "unshare", "inotifywait"), soak="boots a machine")
+def a_service_waits_until_its_directory_is_shared(base):
+    rig.need_root("to boot a machine")
+    m, = make_machines(base, debian(), "n1")
+    install(m)
+    copy_program(m, shutil.which("inotifywait"), "/root/inotifywait")
+    m.put("/etc/systemd/system/app.service", APP)
+    m.put("/etc/app/conf", "local\n")
+    say(m, KEELFS + " init --tokens 0 >/dev/null && mkdir -p /cluster/etc/app && echo shared >/cluster/etc/app/conf")
+
+    tap.note("=== without inotifywait")
+    say(m, "systemctl -q enable app && ! systemctl -q enable --now %s && systemctl start --no-block app" % SHARE)
+    expect_waiting(m, "inotifywait is missing")
+    say(m, "systemctl stop " + SHARE)
+    expect_start(m, "local")
+    say(m, "systemctl restart --no-block app")
+    expect_waiting(m, "inotifywait is missing")
+    reboot(m)
+    expect_waiting(m, "inotifywait is missing")
+    say(m, "mv /root/inotifywait /usr/bin/")
+    expect_start(m, "shared")
+    say(m, "echo changed >/cluster/etc/app/conf")
+    eventually(m, "grep changed /run/reloaded")
+
+    tap.note("=== SOURCE is a file")
+    say(m, "touch /cluster/other && cp -a /cluster/etc/app /cluster/next")
+    set_source(m, "/cluster/other")
+    reboot(m)
+    expect_waiting(m, "waits: .*/cluster/other")
+    say(m, "systemctl kill -s STOP {0} && rm /cluster/other && mv /cluster/next /cluster/other && "
+           "systemctl kill -s CONT {0}".format(SHARE))
+    expect_start(m, "changed")
+
+    tap.note("=== SOURCE is mistyped")
+    set_source(m, "/clustr/etc/app")
+    say(m, "systemctl stop app %s && systemctl start --no-block app" % SHARE)
+    expect_waiting(m, "/clustr/etc/app")
+    set_source(m, "/cluster/etc/app")
+    say(m, "systemctl restart " + SHARE)
+    expect_start(m, "changed")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
