@@ -205,6 +205,7 @@ struct fs_handle {
     /* The opener has closed no descriptor. A shell's redirection always does.
      */
     bool has_original;
+    bool retries_fsync; /* its last wait for a replacement ended with EINTR */
 
     /* Thread groups known to have the description: the opener, and the last
      * writers. 0: of another pid namespace. */

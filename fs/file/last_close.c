@@ -109,6 +109,15 @@ static bool has_data(const struct fs_handle *h)
     return h->writing != NULL && h->writing->wrote != FS_WROTE_NOTHING;
 }
 
+/* Whether the data is the opener's own. A shell that happens to open the file
+ * as the wanted descriptor (`3>f`) closes no copy while only children write. */
+static bool opener_has_written(const struct fs_handle *h)
+{
+    return h->has_original && has_data(h) &&
+           (h->users_count == 1 ||
+            fs_group_of(h->fs, h->writing->author_thread) == h->users[0]);
+}
+
 /* Returns false if the descriptors could not be read. */
 static bool scan_descriptors(struct search *s, uint32_t group, uint32_t waits)
 {
@@ -126,7 +135,7 @@ static bool scan_descriptors(struct search *s, uint32_t group, uint32_t waits)
     const bool is_idle = s->by_program && !fs_handle_has_user(s->of, group);
     const bool is_hidden = count == FS_UNSEEN && s->budget >= FS_FILE_COST;
     if (count >= count_of(some) &&
-        !(is_idle && is_hidden && s->of->has_original && has_data(s->of))) {
+        !(is_idle && is_hidden && opener_has_written(s->of))) {
         s->incomplete = true;
         s->has_large_child |= is_idle && !is_hidden;
     }

@@ -4,7 +4,8 @@
  * continued while an fsync waits for it. If the wait lasted until publish_max,
  * readers would get a part of the value. The fsync therefore waits only while
  * the writers are idle, and otherwise fails with EINTR, which most runtimes
- * retry. sync(1) does not, so it waits in its open, which locks nothing. */
+ * retry. sync(1) does not, so it waits in its open, which locks nothing. Only
+ * its name tells that open from a reader's, which must not wait. */
 
 #include "fs/ops/other_writers.h"
 
@@ -18,6 +19,11 @@
 
 /* A reader waits this long for appends, and then gets the committed value. */
 #define APPENDS_MS 2000
+/* An fsync checks the writers after this fraction of their idle time, so that
+ * its retries cost them a small part of publish_max. */
+#define IDLE_DIVISOR 16
+/* A retry does not wait at all if the last write is more recent than this. */
+#define BUSY_MS 8
 
 static struct fs_writing *replacement_of(const struct fs_call *c,
                                          const struct fs_node *n)
@@ -80,7 +86,14 @@ void fs_fsync_await_replacements(struct fs_call *c)
     const struct fs_node *n = c->handle->node;
     const struct fs_writing *w = replacement_of(c, n);
     if (w == NULL || w->untold != ST_OK) {
+        c->handle->retries_fsync = false;
         fs_reply_status(c, w != NULL ? w->untold : fs_save_missing(c->fs, n));
+        return;
+    }
+    const int64_t idle_ms = (c->fs->now_ns - w->last_ns) / 1000000;
+    if (c->handle->retries_fsync && idle_ms < BUSY_MS &&
+        !fs_writing_is_publishing(w)) {
+        fs_reply_errno(c, EINTR);
         return;
     }
     /* One sighting may be a brief wait for something else. */
@@ -89,10 +102,12 @@ void fs_fsync_await_replacements(struct fs_call *c)
             ? c->pauses.blocked + 1
             : 0;
     if (c->pauses.blocked > 1 || c->fs->phase != FS_PHASE_SERVING) {
+        c->handle->retries_fsync = true;
         fs_reply_errno(c, EINTR);
     } else if (has_waited_enough(c)) {
         fs_reply_status(c, ST_TIMEOUT);
     } else {
-        fs_call_pause(c, fs_fsync_await_replacements);
+        fs_call_pause_for(c, idle_ms / IDLE_DIVISOR,
+                          fs_fsync_await_replacements);
     }
 }

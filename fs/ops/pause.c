@@ -2,7 +2,7 @@
 
 #include <stdlib.h>
 
-#define DOUBLINGS_MAX 6
+#define DELAY_MS_MAX 64
 
 struct pause {
     struct fs_call *call;
@@ -30,11 +30,10 @@ static void on_time(struct fs *fs, struct fs_timer *timer)
     }
 }
 
-void fs_call_pause(struct fs_call *c, fs_step *next)
+void fs_call_pause_for(struct fs_call *c, int64_t delay_ms, fs_step *next)
 {
     struct fs *fs = c->fs;
-    const unsigned count = c->pauses.count++;
-    if (count == 0) {
+    if (c->pauses.count++ == 0) {
         c->pauses.began_ns = fs->now_ns;
         c->pauses.uses = fs->uses;
     }
@@ -45,8 +44,12 @@ void fs_call_pause(struct fs_call *c, fs_step *next)
                         .timer = {.fire = on_time}};
     fs_request_stop(&c->request);
     fs_call_keep(c, p, pause_free);
+    delay_ms = delay_ms < DELAY_MS_MAX ? delay_ms : DELAY_MS_MAX;
     fs_timer_set(fs, &p->timer,
-                 fs->now_ns +
-                     (INT64_C(1000000)
-                      << (count < DOUBLINGS_MAX ? count : DOUBLINGS_MAX)));
+                 fs->now_ns + (delay_ms > 1 ? delay_ms : 1) * 1000000);
+}
+
+void fs_call_pause(struct fs_call *c, fs_step *next)
+{
+    fs_call_pause_for(c, fs_call_paused_ms(c) + 1, next);
 }

@@ -8,6 +8,8 @@
 /* Continues with `next` after a delay that doubles from 1 to 64 ms. The delay
  * does not count against the call's timeout. Uses c->kept. */
 void fs_call_pause(struct fs_call *c, fs_step *next);
+/* The same with this delay, which is limited to that range. */
+void fs_call_pause_for(struct fs_call *c, int64_t delay_ms, fs_step *next);
 
 /* Returns the time since the call's first pause. */
 static inline int64_t fs_call_paused_ms(const struct fs_call *c)

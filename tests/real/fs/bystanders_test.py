@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
 """Processes beside a writer: children that inherit its descriptor, and programs that sync or copy its open file."""
 
+import ctypes
 import os
 import subprocess
+import time
 
 import harness  # noqa: F401
+import remote
 import rig
 import tap
 from calls import put, read
-from hidden import HIDEPID, NO_PTRACE, published, run, served
+from hidden import HIDEPID, NO_PTRACE, Sidecar, published, run, served, started
 from tap import expect, expect_equal, test
 
 # Closes a file beside a child of the kind in argv[1], and prints how many closes have returned early.
@@ -69,6 +72,17 @@ def a_subshells_saved_descriptor_keeps_a_redirection_whole(base):
             expect_equal(published(node, [], shell, "-c", script), ["a\nb\n"], shell)
 
 
+@test(limit=60, needs=("dash", "nsenter", "setpriv"))
+def a_redirection_of_descriptor_3_waits_for_a_hidden_child(base):
+    """The shell opens the file as descriptor 3, so its first close is the one that ends the redirection."""
+    child = "setpriv --reuid=1000 sh -c 'echo >ready; read x <go; echo b >&3'"
+    script = "cd %s; { sh -c 'echo a >&3'; %s & read x <ready; } 3>$0; echo >go; wait" % (base, child)
+    run([], "mkfifo", "-m666", base + "/ready", base + "/go")
+    with served(base, NO_PTRACE, "publish_idle=0," + rig.PATIENT) as (node, _):
+        for shell in ("dash", "bash"):
+            expect_equal(published(node, NO_PTRACE, shell, "-c", script), ["a\nb\n"], shell)
+
+
 def writer(script, path):
     """Starts a shell, and waits until it prints a line."""
     shell = subprocess.Popen(["bash", "-c", script, path], stdin=subprocess.PIPE, stderr=subprocess.PIPE)
@@ -95,6 +109,28 @@ def an_fsync_waits_for_the_replacement_of_another_process(base):
     with served(base, options="publish_max=1s," + rig.PATIENT) as (_, mount):
         with writer('{ echo idle; echo >&2; read x; } >"$0"', mount + "/f"):
             expect_equal((run(FSYNC, mount + "/f"), read(mount + "/f")), ("", b"idle\n"))
+
+
+@test(limit=120, soak="it depends on the machine's speed")
+def a_retried_fsync_does_not_hold_up_a_replacement(base):
+    script = '{ echo >&2; sleep .3; for ((i = 0; i < 10000; i++)); do echo; done; } >"$0"'
+    with served(base, options=rig.PATIENT) as (_, mount):
+        put(mount + "/f", b"old")
+        with writer(script, mount + "/f"):
+            expect_equal((run(FSYNC, mount + "/f"), len(read(mount + "/f"))), ("", 10000))
+
+
+@test(limit=60, needs=("unshare",))
+def a_retried_fsync_does_not_spin_beside_an_idle_hidden_writer(base):
+    rig.need_root("for a pid namespace")
+    with started(remote.Server(base)) as server, started(Sidecar(server, options="publish_max=600s," + rig.PATIENT)) as mount:
+        path = mount.root + "/f"
+        put(path, b"old")
+        with writer('{ echo a; echo >&2; read x; } >"$0"', path), open(path) as file:
+            time.sleep(1)
+            began = time.monotonic()
+            expect_equal({ctypes.CDLL(None).fsync(file.fileno()) for _ in range(10)}, {-1})
+            expect(time.monotonic() - began > .2, "the calls did not wait")
 
 
 @test(limit=60)
