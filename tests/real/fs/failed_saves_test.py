@@ -8,12 +8,14 @@ import os
 import re
 import shlex
 import subprocess
+import types
 
 import harness  # noqa: F401
+import group
 import remote
 import rig
 import tap
-from calls import errno_of, put, read, read_or_none
+from calls import attribute, errno_of, put, read, read_or_none
 from hidden import Sidecar, append, started
 from tap import expect, expect_equal, test
 
@@ -40,9 +42,10 @@ WRITERS = {"dash": lambda way: ["dash", "-c", WAYS[way], "sh"], "bash": lambda w
            "careless": lambda way: ["/usr/bin/python3", "-ISc", CARELESS, way]}
 OPTIONS = "publish_idle=0," + rig.PATIENT
 LOGIN = ("--user", "app:a")
-REMOTES = {"remote": lambda s: remote.Remote(s.base, s.endpoint, "remote", OPTIONS, LOGIN),
-           "serializable": lambda s: remote.Remote(s.base, s.endpoint, "stale", "consistency=serializable," + OPTIONS, LOGIN),
-           "hidden": lambda s: Sidecar(s, "hidden", OPTIONS, LOGIN)}
+REMOTES = {"remote": lambda s, login: remote.Remote(s.base, s.endpoint, "remote", OPTIONS, login),
+           "serializable": lambda s, login: remote.Remote(s.base, s.endpoint, "stale",
+                                                          "consistency=serializable," + OPTIONS, login),
+           "hidden": lambda s, login: Sidecar(s, "hidden", OPTIONS, login)}
 GRANT, REVOKE = "role grant-permission app readwrite /d/ --prefix", "role revoke-permission app /d/ --prefix"
 
 
@@ -70,7 +73,8 @@ def cluster(base, kinds=("remote",), quota=4_000_000):
         stack.enter_context(started(server))
         os.mkdir(server.root + "/d")
         add_users(server)
-        yield server, {"member": server, **{kind: stack.enter_context(started(REMOTES[kind](server))) for kind in kinds}}
+        mounts = {kind: stack.enter_context(started(REMOTES[kind](server, LOGIN))) for kind in kinds}
+        yield server, {"member": server, **mounts}
 
 
 def failed_saves(mount):
@@ -165,6 +169,37 @@ def each_save_succeeds_or_is_refused_or_is_logged(base):
 @test(limit=400, needs=("dash", "busybox"), soak="the same table for more kinds of mount")
 def that_holds_for_serializable_mounts_and_hidden_writers(base):
     cross(base, ("serializable", "hidden"))
+
+
+def cross_with_failing_member(base, kinds):
+    """The mount's member leads, and fails between the last writes and the closes."""
+    put(base + "/small", NEW)
+    with group.Group(base) as g:
+        g.together(["n1", "n2", "n3"])
+        os.mkdir(g.all[0].root + "/d")
+        servers = types.SimpleNamespace(base=base, endpoint=",".join(m.client_url for m in g.all))
+        for kind, fault in itertools.product(kinds, ("kill", "freeze")):
+            with started(REMOTES[kind](servers, ())) as mount:
+                number = attribute(mount.root, "member_id")
+                victim, survivor, _ = sorted(g.all, key=lambda m: attribute(m.root, "member_id") != number)
+                expect_equal(attribute(victim.root, "member_id"), number)
+                g.led_by(victim)
+                for _, way, name, status, text, value in run_cells(survivor, {kind: mount}, lambda: None, base + "/small",
+                                                                   late=getattr(victim, fault)):
+                    expect_equal((status, value), (0, OLD * (way == "append") + NEW), "%s, %s %s" % (fault, name, text))
+                expect_equal(failed_saves(mount), 0)
+            victim.start(30) if fault == "kill" else victim.thaw()
+
+
+@test(limit=200, needs=("dash", "busybox", "etcdctl"))
+def each_save_succeeds_if_its_member_dies_or_hangs(base):
+    cross_with_failing_member(base, ("remote",))
+
+
+@test(limit=400, needs=("dash", "busybox", "etcdctl"), soak="the same table for more kinds of mount")
+def serializable_mounts_and_hidden_writers_outlast_their_member_too(base):
+    rig.need_root("for a pid namespace")
+    cross_with_failing_member(base, ("serializable", "hidden"))
 
 
 @test(limit=120)
