@@ -37,7 +37,11 @@ bool mounted_backup_is_named(const char *source)
     struct stat file;
     const bool is_path = strchr(source, '/') != NULL;
     const char *port = strrchr(source, ':');
-    if (port == NULL && is_path) {
+    const char *suffix = strrchr(source, '.');
+    const bool has_suffix =
+        suffix != NULL &&
+        (strcmp(suffix, ".snapshot") == 0 || strcmp(suffix, ".db") == 0);
+    if (port == NULL && (is_path || has_suffix)) {
         return true; /* even if it is missing, for the sake of the message */
     }
     /* A file in the working directory must not stand in for HOST:PORT. */
@@ -119,6 +123,9 @@ static enum status start(struct mounted_backup *b, struct loop *loop,
     struct restore_result unused;
     node_options_default(&o);
     o.data_dir = b->directory;
+    /* With a default single node's cluster ID, `keelfs log PATH` and `keelfs
+     * revert PATH` would take this mount for one of that node. */
+    o.cluster_token = "keelfs-mounted-backup";
     o.quota_bytes = QUOTA_BYTES;
     o.budget_flags.mode = KV_BUDGET_OFF;
     o.keeps_leases = true;

@@ -327,6 +327,7 @@ static void on_startup_timeout(void *arg)
 
 static void detach(struct mounting *m)
 {
+    (void)prctl(PR_SET_PDEATHSIG, 0);
     (void)setsid();
     if (m->tls != NULL) {
         tls_anchor_paths(m->tls);
@@ -700,6 +701,7 @@ static int serve_in_background(struct mounting *m, const struct args *a)
         (void)fprintf(stderr, "keelfs mount: %s\n", why.text);
         return 1;
     }
+    const pid_t parent = getpid();
     const pid_t child = fork();
     if (child < 0) {
         (void)fprintf(stderr, "keelfs mount: %s\n", strerror(errno));
@@ -710,9 +712,12 @@ static int serve_in_background(struct mounting *m, const struct args *a)
         return wait_for_child(child, pipes[0]);
     }
     (void)close(pipes[0]);
-    /* While a backup is unpacked, Ctrl-C and relative paths must work. */
+    /* While a backup is unpacked, Ctrl-C and relative paths must work, and
+     * killing the command must not leave a mount that appears later. */
     if (!m->options.is_backup) {
         detach(m);
+    } else if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && getppid() != parent) {
+        return 1;
     }
     m->ready = pipes[1];
     m->log = log;

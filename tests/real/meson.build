@@ -152,6 +152,7 @@ real_tests = {
   'ops/share_failures': [1800, []], # makes a Debian first
   'ops/units': [5400, []], # builds the packages and a Debian first
   'ops/leader': [3600, []], # makes a Debian first
+  'ops/backup_copy': [3600, []], # makes a Debian first
   'ops/lone_program': [180, []],
   'ops/dist': [7200, []], # builds the archives and two Debians first
   'ops/image': [600, []],

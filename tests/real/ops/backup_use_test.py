@@ -9,6 +9,7 @@ import lzma
 import os
 import pathlib
 import shutil
+import signal
 import subprocess
 import time
 
@@ -116,15 +117,38 @@ def a_backup_that_cannot_be_mounted_gets_its_reason_and_leaves_nothing(base):
     calls.put(base + "/flipped", data)
     refused("flipped", "damaged")
     refused("./missing", "No such file")
+    refused("missing.snapshot", "No such file")
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "none", temporary], check=True)
     refused("backup", "set TMPDIR")
     rig.unmount(temporary)
 
 
 @test(limit=120)
+def killing_the_command_while_it_unpacks_leaves_nothing(base):
+    rig.need_fuse()
+    os.mkdir(base + "/old")
+    temporary, file = scratch(base), unpacked(base, TOP / "tests/compat/5/snapshot.db.xz")
+    os.truncate(file, (1 << 40) + 32)  # a hole and a checksum, whose verification outlasts the test
+    command = subprocess.Popen([rig.keelfs(), "mount", file, base + "/old"], stderr=subprocess.PIPE)
+    tap.wait_until(lambda: os.listdir(temporary), 30, "the temporary directory")
+    command.kill()
+    expect_equal(command.communicate(timeout=5 * tap.SLOW)[1], b"", "the errors")
+    expect_equal((command.returncode, os.listdir(temporary), rig.mounts_at(base + "/old")), (-signal.SIGKILL, [], []))
+
+
+@test(limit=120)
+def a_mounted_backup_is_not_taken_for_a_single_node(base):
+    with contextlib.closing(rig.Node(base, ("m",))) as node:
+        node.start()
+        with mounted(base, unpacked(base, TOP / "tests/compat/5/snapshot.db.xz")) as mount:
+            ids = {os.getxattr(root, "user.keelfs.cluster_id") for root in (node.mounts[0], mount.root)}
+    expect_equal(len(ids), 2, "the number of cluster IDs")
+
+
+@test(limit=120)
 def status_notices_a_copy_that_never_worked_or_is_overdue(base):
-    def copy(command):
-        return subprocess.run([TOP / "packaging/helm/keelfs/files/backup-copy"], capture_output=True,
+    def copy(command, *shell):
+        return subprocess.run([*shell, TOP / "packaging/helm/keelfs/files/backup-copy"], capture_output=True,
                               env=dict(os.environ, KEELFS_BACKUP_DIR=folder, COMMAND=command)).returncode
 
     def shows(*wanted):
@@ -142,6 +166,7 @@ def status_notices_a_copy_that_never_worked_or_is_overdue(base):
     for name in ("20200101T000000Z.snapshot", "29990101T000000Z.snapshot"):
         calls.put(folder + "/keelfs-ffffffffffffffff-" + name, b"neither is the newest")
     expect_equal(copy("false | cat"), 1, "the status of a failed pipeline")
+    expect_equal(copy("false | cat", "sh"), 1, "the same in a sidecar")
     shows("backup_copy_overdue")
     expect_equal(copy('cp "$BACKUP" %s/copy' % base), 0)
     n1.run("snapshot", "status", base + "/copy")
