@@ -35,6 +35,7 @@ static const char *const ours[] = {".",
                                    "member",
                                    "taking",
                                    "promoting",
+                                   DATA_DIR_OLD_STORE,
                                    DATA_DIR_ETCD_MARKER};
 
 static bool is_ours(const char *name)

@@ -35,6 +35,8 @@
 /* etcd refuses a data directory that has this name beside "member". As it is a
  * file, etcd also fails once "member" is gone, and does not start empty. */
 #define DATA_DIR_ETCD_MARKER "proxy"
+/* The store that a repeated migration has replaced. */
+#define DATA_DIR_OLD_STORE "store.old"
 
 struct data_dir {
     char wal[DATA_DIR_PATH_MAX];

@@ -365,6 +365,10 @@ static enum status open_log(struct node *n, const struct node_options *o,
         log_warn("repaired the WAL by discarding an incomplete last write: %s",
                  recovery.torn_text);
     }
+    n->directories.may_be_restored =
+        directories_are_untagged(&n->directories) &&
+        n->directories.count == 0 && !recovery.has_first_segment &&
+        replica_is_alone(n->replica);
     st = take_up_mending(n, reterr);
     if (st == ST_OK) {
         st = node_finish_install(n, reterr);
@@ -491,6 +495,9 @@ static enum status identify_directory(struct node *n,
     struct buf encoded = {0};
     *d = directories_new(who->cluster_id, who->member_id, node_random_seed(),
                          false);
+    if (has_log && n->save.origin.state != ETCD_ORIGIN_UNWRITTEN) {
+        d->own = node_random_seed() | 1; /* an earlier release created it */
+    }
     directories_write(d, &encoded);
     st = data_dir_set_directories(&n->dir, buf_bytes(&encoded), reterr);
     buf_fini(&encoded);
@@ -604,6 +611,13 @@ enum status node_open_data(struct node *n, const struct node_options *o,
     enum status st = check_flags_of_new(o, reterr);
     if (st == ST_OK) {
         st = data_dir_open(o->data_dir, &n->dir, reterr);
+    }
+    if (st == ST_OK) {
+        struct wal_options wo;
+        wal_options_default(&wo);
+        node_size_wal(n, o, &wo);
+        etcd_origin_load(&n->dir, &n->save.origin);
+        st = etcd_origin_verify(&n->save.origin, &wo, reterr);
     }
     if (st == ST_OK) {
         st = takeover_run(o, &n->dir, &n->save.origin, &taken, reterr);

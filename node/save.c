@@ -102,6 +102,7 @@ static void carry_out(struct worker_job *job)
         j->synced_ns = loop_now_ns() - began_ns;
     }
     if (j->status == ST_OK && j->trim) {
+        etcd_origin_note_trim(&j->origin, j->trim_index);
         j->status = wal_trim(j->wal, j->trim_index, j->trim_term, &j->fault);
     }
     j->erasure_step_status = ST_OK;

@@ -13,7 +13,7 @@
 #include "store/command.h"
 
 #define RECORD_NAME "etcd-origin"
-#define RECORD_SIZE 73
+#define RECORD_SIZE 81
 #define PATH_SIZE   (DATA_DIR_PATH_MAX + 16)
 
 static const char marker_text[] =
@@ -57,6 +57,26 @@ static enum status overwrite(const char *directory, const char *name,
                       : fault_sys(reterr, error, "cannot write '%s'", path);
 }
 
+bool etcd_origin_read(struct bytes record, struct etcd_origin *to)
+{
+    const struct bytes body = {record.data, RECORD_SIZE - 4};
+    if (record.size != RECORD_SIZE ||
+        get_u32(record.data + body.size) != crc32c(0, body) ||
+        record.data[0] > ETCD_ORIGIN_OUTDATED) {
+        return false;
+    }
+    struct reader r = reader_of(body);
+    to->state = read_u8(&r);
+    to->converted = etcd_position_read(&r);
+    to->stamp = read_u64(&r);
+    to->cluster_id = read_u64(&r);
+    to->last = etcd_position_read(&r);
+    to->change = etcd_position_read(&r);
+    to->change_crc = read_u32(&r);
+    to->checked_index = read_u64(&r);
+    return true;
+}
+
 void etcd_origin_load(const struct data_dir *dir, struct etcd_origin *ret)
 {
     char path[PATH_SIZE];
@@ -69,23 +89,13 @@ void etcd_origin_load(const struct data_dir *dir, struct etcd_origin *ret)
     }
     const ssize_t size = read(fd, record, sizeof record);
     (void)close(fd);
-    const struct bytes body = {record, sizeof record - 4};
-    if (size != sizeof record ||
-        get_u32(record + body.size) != crc32c(0, body) ||
-        record[0] > ETCD_ORIGIN_OUTDATED) {
+    if (size < 0 ||
+        !etcd_origin_read((struct bytes){record, (size_t)size}, ret)) {
         log_warn("'%s' is damaged, so keelfs cannot tell whether etcd has run "
                  "since the migration",
                  path);
         return;
     }
-    struct reader r = reader_of(body);
-    ret->state = read_u8(&r);
-    ret->converted = etcd_position_read(&r);
-    ret->stamp = read_u64(&r);
-    ret->cluster_id = read_u64(&r);
-    ret->last = etcd_position_read(&r);
-    ret->change = etcd_position_read(&r);
-    ret->change_crc = read_u32(&r);
     if (etcd_origin_has_marker(dir)) {
         ret->state = ETCD_ORIGIN_WRITTEN;
     }
@@ -102,6 +112,7 @@ enum status etcd_origin_save(const struct etcd_origin *o,
     etcd_position_write(&b, o->last);
     etcd_position_write(&b, o->change);
     write_u32(&b, o->change_crc);
+    write_u64(&b, o->checked_index);
     write_u32(&b, crc32c(0, buf_bytes(&b)));
     must(b.size == RECORD_SIZE);
     const enum status st =
@@ -194,6 +205,72 @@ static bool is_write(const struct raft_entry *e)
     return writes;
 }
 
+static bool is_unwritten(const struct etcd_origin *o)
+{
+    return o->state == ETCD_ORIGIN_UNWRITTEN ||
+           o->state == ETCD_ORIGIN_OUTDATED;
+}
+
+static void note_file(void *arg, const char *name)
+{
+    (void)name;
+    *(bool *)arg = true;
+}
+
+static void note_write(void *arg, const struct raft_entry *e)
+{
+    bool *has_write = arg;
+    *has_write = *has_write || is_write(e);
+}
+
+enum status etcd_origin_verify(struct etcd_origin *o,
+                               const struct wal_options *options,
+                               struct fault *reterr)
+{
+    if (!is_unwritten(o)) {
+        return ST_OK;
+    }
+    struct disk *disk;
+    const enum status st = disk_open(o->dir->wal, &disk, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    /* The member's start reports a WAL that is missing or damaged. */
+    struct wal *wal = NULL;
+    struct wal_recovery found = {0};
+    struct fault why;
+    bool has_log = false, has_write = false, is_complete = false;
+    if (disk->ops->list(disk, note_file, &has_log, &why) != ST_OK || !has_log) {
+        disk->ops->free(disk);
+    } else if (wal_open(disk, options, note_write, &has_write, &found, &wal,
+                        &why) == ST_OK) {
+        is_complete = found.start_index <= o->checked_index;
+        wal_close(wal);
+    }
+    if (found.torn) {
+        log_warn("repaired the WAL by discarding an incomplete last write: %s",
+                 found.torn_text);
+    }
+    if (has_write) {
+        return etcd_origin_set_written(o, reterr);
+    }
+    if (!is_complete) {
+        o->state = ETCD_ORIGIN_UNKNOWN;
+    }
+    return ST_OK;
+}
+
+void etcd_origin_note_trim(struct etcd_origin *o, uint64_t index)
+{
+    struct fault why;
+    if (is_unwritten(o) && index > o->checked_index) {
+        o->checked_index = index;
+        if (etcd_origin_save(o, o->dir, &why) != ST_OK) {
+            log_warn("%s", why.text); /* the next start assumes writes */
+        }
+    }
+}
+
 enum status etcd_origin_check_save(struct etcd_origin *o,
                                    const struct raft_message *save,
                                    struct fault *reterr)
@@ -205,6 +282,9 @@ enum status etcd_origin_check_save(struct etcd_origin *o,
                   save->snapshot->index > o->unwritten_index;
     for (size_t i = 0; !writes && i < save->entries.count; i++) {
         writes = is_write(&save->entries.list[i]);
+    }
+    if (!writes && save->snapshot != NULL) {
+        etcd_origin_note_trim(o, save->snapshot->index);
     }
     return writes ? etcd_origin_set_written(o, reterr) : ST_OK;
 }

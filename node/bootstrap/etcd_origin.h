@@ -8,6 +8,7 @@
 
 #include "node/data_dir.h"
 #include "raft/message.h"
+#include "raft/wal/wal.h"
 #include "store/etcd/log.h"
 
 /* These numbers are stored, and sent to other members. */
@@ -15,7 +16,7 @@ enum etcd_origin_state {
     ETCD_ORIGIN_NONE = 0,      /* the member was not migrated */
     ETCD_ORIGIN_UNWRITTEN = 1, /* no client has written to keelfs */
     ETCD_ORIGIN_WRITTEN = 2,
-    ETCD_ORIGIN_UNKNOWN = 3, /* either: an earlier release migrated it */
+    ETCD_ORIGIN_UNKNOWN = 3, /* either: an earlier release has run here */
     ETCD_ORIGIN_OUTDATED = 4 /* unwritten, and another member's etcd has more */
 };
 
@@ -27,6 +28,8 @@ struct etcd_origin {
     uint64_t stamp, cluster_id;
     struct etcd_position last, change;
     uint32_t change_crc;
+    /* If UNWRITTEN: none of keelfs's entries up to this index is a write. */
+    uint64_t checked_index;
     /* Not stored: the leader has reported no write up to this log index. */
     _Atomic uint64_t unwritten_index;
 };
@@ -37,6 +40,15 @@ struct etcd_position etcd_position_read(struct reader *r);
 
 /* The state is NONE if there is no intact record. `dir` is borrowed. */
 void etcd_origin_load(const struct data_dir *dir, struct etcd_origin *ret);
+/* Returns false, and changes nothing, if the record is damaged. */
+bool etcd_origin_read(struct bytes record, struct etcd_origin *to);
+/* Releases before 0.6.0 write without updating the record. So a state without
+ * writes stays only if the WAL proves it. Call this before the WAL is open. */
+enum status etcd_origin_verify(struct etcd_origin *o,
+                               const struct wal_options *options,
+                               struct fault *reterr) MUST_USE;
+/* Call this before the WAL drops its entries up to `index`. */
+void etcd_origin_note_trim(struct etcd_origin *o, uint64_t index);
 enum status etcd_origin_save(const struct etcd_origin *o,
                              const struct data_dir *to,
                              struct fault *reterr) MUST_USE;

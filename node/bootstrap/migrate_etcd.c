@@ -190,7 +190,8 @@ static void set_origin(const struct migration *t, enum etcd_origin_state state,
                                       .cluster_id = t->info.cluster_id,
                                       .last = end_of_log(t),
                                       .change = t->info.change,
-                                      .change_crc = t->info.change_crc};
+                                      .change_crc = t->info.change_crc,
+                                      .checked_index = converted.index};
 }
 
 static bool is_other_voter(const struct migration *t,
@@ -679,12 +680,16 @@ static enum status was_migrated(const struct data_dir *dir, bool *ret,
     return st == ST_CORRUPT ? ST_OK : st;
 }
 
-/* The store goes first, in one step with the record of its origin. */
-static enum status discard_data(const struct data_dir *dir,
-                                struct fault *reterr)
+/* The store goes first, in one step with the record of its origin. That of an
+ * earlier migration is kept, since nothing proves that etcd's files still have
+ * all its data. */
+static enum status discard_data(const struct migration *t, struct fault *reterr)
 {
+    const struct data_dir *dir = t->dir;
+    const bool keeps = t->kind == MIGRATION_REPEATED;
     char path[DATA_DIR_PATH_MAX + 16];
-    (void)snprintf(path, sizeof path, "%s/taking", dir->path);
+    (void)snprintf(path, sizeof path, "%s/%s", dir->path,
+                   keeps ? DATA_DIR_OLD_STORE : "taking");
     if (data_dir_is_in_use(dir->path)) {
         return fault_set(reterr, ST_BUSY,
                          "another keelfs process is using '%s'", dir->path);
@@ -694,7 +699,13 @@ static enum status discard_data(const struct data_dir *dir,
         if (rename(dir->store, path) != 0) {
             return fault_sys(reterr, errno, "cannot remove '%s'", dir->store);
         }
-        building_remove_tree(path);
+        if (keeps) {
+            log_warn("the store of the earlier migration is kept in '%s'; "
+                     "delete it once you have checked the data",
+                     path);
+        } else {
+            building_remove_tree(path);
+        }
     }
     building_remove_tree(dir->wal);
     const enum status st = data_dir_unmark(dir, reterr);
@@ -715,7 +726,7 @@ static enum status run(struct migration *t, struct takeover *ret,
         free(all);
     }
     if (st == ST_OK) {
-        st = discard_data(t->dir, reterr);
+        st = discard_data(t, reterr);
     }
     if (st != ST_OK) {
         return st;
@@ -783,13 +794,21 @@ static enum status review(struct migration *t, struct takeover *ret,
                                                   : t->info.write,
                                       o->converted)) {
         log_warn("etcd's data has changed since the migration%s",
-                 may_discard
+                 may_discard && !were_replaced(t)
                      ? "; migrating again, unless a member has writes to keelfs"
                      : "");
-        t->kind = may_discard ? MIGRATION_REPEATED : MIGRATION_REFUSED;
+        if (were_replaced(t)) {
+            log_warn("'%s' does not continue the files that were migrated: "
+                     "etcd was restored, or has started empty",
+                     t->member);
+        }
+        t->kind = may_discard && !were_replaced(t) ? MIGRATION_REPEATED
+                                                   : MIGRATION_REFUSED;
         return run(t, ret, reterr);
     } else {
+        const uint64_t checked_index = o->checked_index;
         set_origin(t, o->state, o->converted);
+        t->origin->checked_index = checked_index;
     }
     if (!data_dir_is_in_use(t->dir->path) &&
         etcd_origin_save(o, t->dir, &why) != ST_OK) {
@@ -830,17 +849,15 @@ static enum status start(struct migration *t, struct takeover *ret,
 }
 
 enum status takeover_run(const struct node_options *o,
-                         const struct data_dir *dir,
-                         struct etcd_origin *ret_origin, struct takeover *ret,
-                         struct fault *reterr)
+                         const struct data_dir *dir, struct etcd_origin *origin,
+                         struct takeover *ret, struct fault *reterr)
 {
     struct stat there;
-    etcd_origin_load(dir, ret_origin);
     *ret = (struct takeover){.joins = false};
     struct migration *t = xcalloc(1, sizeof *t);
     t->options = o;
     t->dir = dir;
-    t->origin = ret_origin;
+    t->origin = origin;
     t->db_fd = -1;
     t->building.lock_fd = -1;
     const int size =
@@ -848,9 +865,9 @@ enum status takeover_run(const struct node_options *o,
     const bool has_etcd = size > 0 && (size_t)size < sizeof t->member &&
                           stat(t->member, &there) == 0;
     const enum status st = has_etcd ? start(t, ret, reterr) : ST_OK;
-    if (ret_origin->state == ETCD_ORIGIN_OUTDATED) {
+    if (origin->state == ETCD_ORIGIN_OUTDATED) {
         /* It has no files to migrate, so it keeps keelfs's data. */
-        ret_origin->state = ETCD_ORIGIN_UNKNOWN;
+        origin->state = ETCD_ORIGIN_UNKNOWN;
     }
     etcd_log_free(t->log);
     for (size_t i = 0; i < t->count; i++) {

@@ -27,14 +27,14 @@ struct takeover {
 void takeover_fini(struct takeover *t); /* accepts a zeroed struct */
 
 /* Migrates if the directory has an etcd member whose data keelfs lacks. A
- * member that joins must save *ret_origin once it has a store. ST_BUSY     etcd
- * is running in the directory ST_INVALID  etcd's data has something that keelfs
- * cannot store, or both etcd and keelfs have accepted writes since the
- * migration ST_CORRUPT, ST_NO_SPACE, ST_IO */
+ * member that joins must save *origin once it has a store.
+ *   ST_BUSY     etcd is running in the directory
+ *   ST_INVALID  etcd's data has something that keelfs cannot store, or both
+ *               etcd and keelfs have accepted writes since the migration
+ *   ST_CORRUPT, ST_NO_SPACE, ST_IO */
 enum status takeover_run(const struct node_options *o,
-                         const struct data_dir *dir,
-                         struct etcd_origin *ret_origin, struct takeover *ret,
-                         struct fault *reterr) MUST_USE;
+                         const struct data_dir *dir, struct etcd_origin *origin,
+                         struct takeover *ret, struct fault *reterr) MUST_USE;
 
 /* For a running member: if the request is from one that is migrating, writes
  * what precedes join_answer()'s response. Fails if this member must stop,

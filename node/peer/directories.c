@@ -3,17 +3,30 @@
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 
+/* The low bits of an ID. In 0.5.0 they were random, and odd. */
+#define TAG_BITS       20
+#define TAG_ORDINARY   1u
+#define TAG_DELIBERATE 2u
+
 struct directories directories_new(uint64_t cluster_id, uint64_t member_id,
                                    uint64_t random, bool is_deliberate)
 {
-    return (struct directories){.cluster_id = cluster_id,
-                                .member_id = member_id,
-                                .own = random << 2 | (is_deliberate ? 2 : 1)};
+    return (struct directories){
+        .cluster_id = cluster_id,
+        .member_id = member_id,
+        .own = random << TAG_BITS |
+               (is_deliberate ? TAG_DELIBERATE : TAG_ORDINARY)};
 }
 
 bool directories_are_deliberate(const struct directories *d)
 {
-    return d->own != 0 && d->own % 2 == 0;
+    return d->may_be_restored || (d->own != 0 && d->own % 2 == 0);
+}
+
+bool directories_are_untagged(const struct directories *d)
+{
+    const uint64_t tag = d->own % (UINT64_C(1) << TAG_BITS);
+    return tag != TAG_ORDINARY && tag != TAG_DELIBERATE;
 }
 
 /* Returns 0 if there is no record of that member. */

@@ -26,6 +26,9 @@ struct directories {
         uint64_t member, id;
     } others[DIRECTORIES_MAX];
     bool is_changed; /* since the host last stored it */
+    /* Not stored: a single member's directory from before 0.6.0, whose WAL does
+     * not show that it began empty. It counts as deliberate. */
+    bool may_be_restored;
 };
 
 /* Returns a new record. is_deliberate: the operator has asked for a new history
@@ -33,6 +36,8 @@ struct directories {
 struct directories directories_new(uint64_t cluster_id, uint64_t member_id,
                                    uint64_t random, bool is_deliberate);
 bool directories_are_deliberate(const struct directories *d);
+/* Whether the ID does not say how the directory began, as before 0.6.0. */
+bool directories_are_untagged(const struct directories *d);
 
 /* Returns what this member presents to that one. */
 struct peer_directories directories_for(const struct directories *d,

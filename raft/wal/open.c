@@ -335,6 +335,8 @@ enum status wal_open(struct disk *disk, const struct wal_options *options,
     enum status st = directory_read(disk, &d, reterr);
     if (st == ST_OK) {
         st = open_what_is_there(w, &d, entry, arg, ret_recovery, reterr);
+        ret_recovery->has_first_segment =
+            w->live_count > 0 && w->live[0].id == 1;
         memcpy(ret_recovery->unknown_file, d.foreign, sizeof d.foreign);
         directory_fini(&d);
     }

@@ -70,6 +70,7 @@ struct wal_recovery {
     uint64_t start_term;  /* ... which had this term (0, 0: from the start) */
     bool torn;            /* a tail was cut: torn_text says where */
     char torn_text[160];
+    bool has_first_segment; /* so wal_restart_at() has never been called */
     char unknown_file[64]; /* "", or a file in the directory that was ignored */
     uint64_t damaged_index; /* 0, or the first entry that is damaged below a
                                synced point; it and what follows was not

@@ -28,6 +28,7 @@ fuzz_targets = {
   'text': [[], [fs_dep, cmd_dep, node_dep]],
   'flags': [[], [cmd_dep, node_dep]],
   'membership': [[], [node_dep]],
+  'migration': [[], [node_dep]],
   'member': ['directory.c', [node_dep]],
   'kv_request': [[], [proto_dep, client_dep]],
   'deploy': [files('../../admin/deploy/records.c', '../../cmd/deploy/release.c'), [pki_dep, libarchive]],

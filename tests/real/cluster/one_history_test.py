@@ -4,13 +4,14 @@
 import os
 import shutil
 import socket
+import subprocess
 
 import harness  # noqa: F401
 import calls
 import rig
 import tap
 from group import Group, Member, etcdctl, id_of
-from served import keelfs
+from served import keelfs, released
 from tap import expect, expect_equal, test
 
 FORCE = "--force-new-cluster"
@@ -121,6 +122,33 @@ def former_members_do_not_stop_a_restored_member(base):
         await_line(second, "different histories")
         expect_equal(value(first), "saved", "the restored value")
         expect(second.alive(), second.output()[-1500:])
+
+
+@test(limit=600)
+def an_upgrade_tells_a_restored_member_from_an_emptied_one(base):
+    old = released("0.5.0")
+    with Group(base) as g:
+        first = g.first()
+        etcdctl([first], "snapshot", "save", base + "/saved.db")
+        grow(g)
+
+        def run_and_upgrade():
+            first.binary = old
+            first.start(30)
+            etcdctl([first], "put", "k", "own")
+            first.stop()
+            first.binary = None
+            first.spawn()
+        replace_data(first)
+        subprocess.run([old, "snapshot", "restore", base + "/saved.db", "--data-dir", first.data, "--name", "n1",
+                        "--initial-cluster-token", "test"], check=True, capture_output=True)
+        run_and_upgrade()
+        tap.wait_until(lambda: "different histories" in first.output() or not first.alive(), 30, "the former member")
+        expect(first.alive(), first.output()[-1500:])
+        expect_equal(value(first), "own", "the value")
+        replace_data(first)
+        run_and_upgrade()
+        expect_contradicted(first)
 
 
 @test(limit=120)

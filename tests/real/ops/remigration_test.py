@@ -9,7 +9,7 @@ import harness  # noqa: F401
 import rig
 import tap
 from ports import free_ports
-from served import Running, ctl
+from served import Running, ctl, released
 from stock_etcd import Etcd, Taken, sums, versions
 from tap import expect, expect_equal, test
 
@@ -96,6 +96,41 @@ def neither_program_hides_the_writes_of_the_other(base):
         shutil.rmtree(one.data + "/member")
         expect_etcd_to_exit(one)
         tap.note("etcd " + version)
+
+
+@test(limit=600)
+def writes_under_an_earlier_release_are_not_discarded(base):
+    """After a kill they are only in the WAL, and after a restart only in the store."""
+    for ends in (["kill"], ["stop", "stop"]):
+        one, = group = members(os.path.join(base, ends[0]), 1)
+        in_etcd(group, "put", "k", "first")
+        in_keelfs(group, "first")
+        with contextlib.closing(Taken(one)) as old:
+            old.binary = released("0.5.0")
+            for end, words in zip(ends, (["put", "k", "of 0.5.0"], ["defrag"])):
+                old.start(30)
+                ctl(old, *words)
+                getattr(old, end)()
+        in_etcd(group, "put", "k", "second")
+        expect_refusal(group, "both etcd and keelfs have accepted writes")
+        shutil.rmtree(one.data + "/member")
+        in_keelfs(group, "of 0.5.0")
+
+
+@test(limit=120)
+def an_empty_etcd_does_not_replace_the_only_copy(base):
+    one, = group = members(base, 1)
+    in_etcd(group, "put", "k", "first")
+    with Running([Taken(one)]) as (node,):
+        ctl(node, "defrag")  # trims the WAL, which must not look like a write
+    in_etcd(group, "put", "k", "second")
+    in_keelfs(group, "second")
+    shutil.rmtree(one.data + "/member")
+    in_etcd(group, "get", "k")
+    expect_refusal(group, "has started empty")
+    shutil.rmtree(one.data + "/member")
+    in_keelfs(group, "second")
+    expect(os.path.exists(one.data + "/store.old/data.mdb"), "the first store was deleted")
 
 
 @test(limit=120, soak="needs a lease of 3 s to outlast etcd")
