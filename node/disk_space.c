@@ -21,7 +21,11 @@
 
 /* The WAL keeps to two segments rather than leave less than this free. */
 #define WAL_FREE_MIN (256 * MIB)
-/* A disk below this size has no space for two segments of the usual size. */
+/* The member prepares for that this much earlier. */
+#define WAL_TIGHT_MARGIN (128 * MIB)
+/* Below SMALL_DISK, smaller segments make up for the reserve. The WAL's margin
+ * on btrfs is half a segment, so there they are used only below TINY_DISK. */
+#define SMALL_DISK   (1280 * MIB)
 #define TINY_DISK    (192 * MIB)
 #define TINY_SEGMENT (16 * MIB)
 
@@ -46,7 +50,8 @@ void node_size_wal(struct node *n, const struct node_options *o,
 {
     struct statfs fs;
     if (read_disk(n->dir.wal, &fs) &&
-        fs.f_blocks * (uint64_t)fs.f_frsize < TINY_DISK &&
+        fs.f_blocks * (uint64_t)fs.f_frsize <
+            (fs.f_type == BTRFS_SUPER_MAGIC ? TINY_DISK : SMALL_DISK) &&
         o->request_bytes_max <= TINY_SEGMENT / 4) {
         to->segment_size = TINY_SEGMENT;
     }
@@ -54,16 +59,21 @@ void node_size_wal(struct node *n, const struct node_options *o,
     n->space.segment_bytes = to->segment_size;
 }
 
-/* The space on the store's disk that the WAL will still take. */
-static uint64_t wal_claim(const struct node *n, const struct statfs *fs)
+/* The space on the store's disk that the WAL will still take. *ret_surplus:
+ * what it frees once its earlier, larger segments are trimmed. */
+static uint64_t wal_claim(const struct node *n, const struct statfs *fs,
+                          uint64_t *ret_surplus)
 {
     struct stat store, wal;
     struct wal_stats stats;
+    *ret_surplus = 0;
     if (stat(n->dir.store, &store) != 0 || stat(n->dir.wal, &wal) != 0 ||
         store.st_dev != wal.st_dev) {
         return 0;
     }
     wal_stats(n->wal, &stats);
+    *ret_surplus =
+        minus(stats.bytes_on_disk, stats.segments * n->space.segment_bytes);
     return minus(2 * n->space.segment_bytes,
                  stats.bytes_on_disk + stats.bytes_in_making) +
            (fs->f_type == BTRFS_SUPER_MAGIC ? BTRFS_RESERVE : 0);
@@ -86,17 +96,20 @@ static void measure(struct worker_job *job)
     j->disk = (struct disk_space){
         .free_bytes = UINT64_MAX,
         .capacity = UINT64_MAX,
+        .with_copies = UINT64_MAX,
         .wal_is_tight = read_disk(n->dir.wal, &fs) &&
-                        free_bytes(&fs) < WAL_FREE_MIN + 2 * j->segment_bytes};
+                        free_bytes(&fs) < WAL_FREE_MIN + WAL_TIGHT_MARGIN};
     if (read_disk(n->dir.store, &fs)) {
         j->disk.free_bytes = free_bytes(&fs);
         /* A new copy will replace the file, so it costs no history. */
         const uint64_t files = file_bytes(n, ".") +
                                file_bytes(n, INCOMING_NAME) +
                                file_bytes(n, DEFRAGMENT_NAME);
+        uint64_t surplus;
         const uint64_t all =
-            minus(files + j->disk.free_bytes, wal_claim(n, &fs));
+            minus(files + j->disk.free_bytes, wal_claim(n, &fs, &surplus));
         const uint64_t reserve = all / 4 < RESERVE_MAX ? all / 4 : RESERVE_MAX;
+        j->disk.with_copies = minus(all + surplus, RESERVE_MIN);
         j->disk.capacity =
             minus(all, reserve > RESERVE_MIN ? reserve : RESERVE_MIN);
     }

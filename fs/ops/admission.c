@@ -314,6 +314,24 @@ static bool renews_forecast(const struct fs_call *c,
            fs_handle_size(h) <= small && c->admission.end > small;
 }
 
+/* Small disks limit the store below its quota. A forecast gives their space as
+ * that of the empty prefix. */
+static bool may_exceed_disks(const struct fs_call *c, const struct kv_status *s)
+{
+    struct kv *kv = c->fs->kv;
+    struct kv_forecast f = kv_forecast(kv, BYTES_NONE);
+    if (kv->ops->encode_forecast != NULL && s->history.disk != KV_DISK_AMPLE) {
+        struct buf encoded = {0};
+        kv->ops->encode_forecast(kv, &(struct kv_caller){.user = BYTES_NONE},
+                                 &encoded);
+        f = kv_forecast_read(buf_bytes(&encoded), BYTES_NONE);
+        buf_fini(&encoded);
+    }
+    return f.is_known && fs_node_key(c->handle->node).size + space_needed(c) +
+                                 PUT_BYTES + RECORD_BYTES >
+                             f.quota_left;
+}
+
 /* Checks the limits that the mount itself knows. */
 static enum status check_limits(const struct fs_handle *h, uint64_t offset,
                                 uint64_t size)
@@ -361,7 +379,8 @@ bool fs_admits_growth(struct fs_call *c, uint64_t offset, uint64_t size,
     }
     /* The right may have been revoked since the open. */
     const bool must_ask =
-        may_be_full(&s, &f) || renews_forecast(c, &f) ||
+        may_be_full(&s, &f) || may_exceed_disks(c, &s) ||
+        renews_forecast(c, &f) ||
         (h->writing == NULL && ((f.is_known && f.may_be_denied) ||
                                 !fs_users_may_use(n, &c->who, W_OK)));
     return (!must_ask && !exceeds_store(&s, fs_node_key(n), size_after(c))) ||

@@ -15,6 +15,12 @@ void replica_encode_forecast(struct kv *kv, const struct kv_caller *caller,
         store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE)) {
         kv_forecast_add(to, KV_FORECAST_FULL, none, 0);
     }
+    if (r->space.limit < stats.quota_bytes) {
+        kv_forecast_add(to, KV_FORECAST_QUOTA, none,
+                        r->space.limit > stats.used_bytes
+                            ? r->space.limit - stats.used_bytes
+                            : 0);
+    }
     store_write_limits(r->store, caller->user, to);
 }
 

@@ -60,7 +60,8 @@ void replica_tick_space(struct replica *r)
     struct store_stats stats;
     store_stats(r->store, &stats);
     s->limit = quorum_capacity(r);
-    s->is_near = stats.used_bytes + NEAR_BYTES > s->limit ||
+    s->is_near = s->disk.wal_is_tight ||
+                 stats.used_bytes + NEAR_BYTES > s->limit ||
                  stats.used_bytes + NEAR_BYTES > s->disk.capacity;
     if (replica_fits_disks(r, s->refused_bytes)) {
         s->refused_bytes = 0;
@@ -87,7 +88,9 @@ void replica_set_disk_space(struct replica *r, const struct disk_space *disk)
     const bool announces =
         disk->capacity < small || r->space.disk.capacity < small;
     r->space.disk = *disk;
-    r->space.disk.capacity -= copy_reserve(r, stats.used_bytes, disk->capacity);
+    const uint64_t rest = disk->with_copies -
+                          copy_reserve(r, stats.used_bytes, disk->with_copies);
+    r->space.disk.capacity = rest < disk->capacity ? rest : disk->capacity;
     replica_tick_space(r);
     for (size_t i = 0; announces && i < r->membership->count; i++) {
         const uint64_t to = r->membership->members[i].id;

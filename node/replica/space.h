@@ -17,7 +17,8 @@
 struct disk_space {
     uint64_t free_bytes;
     uint64_t capacity;
-    bool wal_is_tight; /* the WAL must fit into two segments */
+    uint64_t with_copies; /* for the store and the pages that a flush copies */
+    bool wal_is_tight;    /* the WAL must fit into two segments */
 };
 
 struct space {

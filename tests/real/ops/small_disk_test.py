@@ -3,6 +3,7 @@
 
 import concurrent.futures
 import contextlib
+import json
 import os
 import random
 import subprocess
@@ -11,6 +12,8 @@ import urllib.request
 import harness  # noqa: F401
 import calls
 import gateway
+import joined
+import remote
 import rig
 import served
 import tap
@@ -24,12 +27,13 @@ def resize(m, megabytes):
 
 
 @contextlib.contextmanager
-def on_disks(base, megabytes, arguments=()):
+def on_disks(base, megabytes, arguments=(), binary=None):
     """Of 64 MiB, the WAL takes half, and the reserve a quarter."""
     rig.need_root("mounting a tmpfs")
     members = served.members_of(base, len(megabytes), arguments)
     with contextlib.ExitStack() as stack:
         for m, size in zip(members, megabytes):
+            m.binary = binary
             os.makedirs(m.data, exist_ok=True)
             if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=%dm,mode=700" % size, "disk", m.data]).returncode:
                 raise tap.Skip("a tmpfs cannot be mounted")
@@ -71,6 +75,65 @@ def the_reserve_lets_a_full_member_delete_and_compact(base):
         served.ctl(m, "compaction", "--physical", str(revision(m)))
         served.ctl(m, "defrag")
         expect_equal(write(m, 15), 15, "writes after the compaction")
+
+
+@test(limit=120)
+def a_file_that_exceeds_the_disk_fails_before_its_close(base):
+    rig.need_fuse()
+    os.mkdir(base + "/local")
+    with on_disks(base, [53], ["--mount", base + "/local"]) as (m,), contextlib.closing(remote.Remote(base, m.url)) as far:
+        m.mounts = [base + "/local"]
+        far.start(30)
+        for root in (m.mounts[0], far.root):
+            fd = os.open(root + "/large", os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
+            try:
+                errors = [calls.errno_of(os.write, fd, os.urandom(1 << 20)) for _ in range(7)]
+            finally:
+                calls.errno_of(os.close, fd)
+            expect(errors[:3] == ["ok"] * 3 and errors[-1] == "ENOSPC", "%s: %s" % (root, errors))
+            calls.errno_of(os.unlink, root + "/large")
+            calls.put(root + "/small", b"1")
+
+
+@test(limit=120)
+def status_notes_a_small_disk_and_warns_when_it_runs_short(base):
+    rig.need_root("mounting a tmpfs")
+    n1, = joined.machines("n1")
+    disk = n1.root + "/var/lib"
+    os.makedirs(disk)
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=53m,mode=755", "disk", disk]).returncode:
+        raise tap.Skip("a tmpfs cannot be mounted")
+
+    def await_codes(*expected):
+        def codes():
+            problems = json.loads(n1.attempt("status", "-w", "json").stdout)["problems"]
+            return tuple(p["code"] for p in problems if p["code"].startswith("disk"))
+        tap.wait_until(lambda: codes() == expected, 40, "the codes %s" % (expected,), pause=0.5)
+    n1.init()
+    await_codes("disk_below_quota")
+    calls.put(n1.mount + "/large", os.urandom(4200000))
+    await_codes("disk_nearly_full")
+    subprocess.run(["mount", "-o", "remount,size=16g", disk], check=True)
+    await_codes()
+    n1.stop()
+
+
+@test(limit=600, soak="writes 400 MB")
+def a_small_volume_of_an_earlier_release_still_takes_writes(base):
+    def fill(m, numbers):
+        for n in numbers:
+            puts = [{"request_put": {"key": b"/%d/%d" % (n, i), "value": bytes(32000)}} for i in range(32)]
+            expect(gateway.post(m, "kv/txn", success=puts), "MiB %d: %s" % (n, m.output()[-1500:]))
+    for size, used in ((256, 80), (512, 260)):
+        with on_disks("%s/%d" % (base, size), [size], binary=served.released("0.5.0")) as (m,):
+            fill(m, range(used))
+            m.stop()
+            m.binary = None
+            m.start(30)
+            fill(m, range(used, used + 15))
+            served.ctl(m, "del", "--prefix", "/1")
+            served.ctl(m, "compaction", "--physical", str(revision(m)))
+            fill(m, range(15))
 
 
 @test(limit=300, soak="writes 100,000 keys")
