@@ -138,6 +138,8 @@ struct fs_writing {
         FS_LIKENESS_DIFFERENT
     } likeness;
     bool is_reported; /* as a failed save (fs/file/failed_saves.h) */
+    /* When an fsync last gave way to its writers with EINTR, or 0. */
+    int64_t interrupted_ns;
 
     uint32_t sources; /* FS_FROM_..., of the edits that are not committed */
     /* Nonzero if a publication has failed and shared memory depends on the
@@ -205,7 +207,6 @@ struct fs_handle {
     /* The opener has closed no descriptor. A shell's redirection always does.
      */
     bool has_original;
-    bool retries_fsync; /* its last wait for a replacement ended with EINTR */
 
     /* Thread groups known to have the description: the opener, and the last
      * writers. 0: of another pid namespace. */

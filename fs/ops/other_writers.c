@@ -24,6 +24,8 @@
 #define IDLE_DIVISOR 16
 /* A retry does not wait at all if the last write is more recent than this. */
 #define BUSY_MS 8
+/* An fsync within this time of an interrupted one counts as its retry. */
+#define RETRY_NS INT64_C(100000000)
 
 static struct fs_writing *replacement_of(const struct fs_call *c,
                                          const struct fs_node *n)
@@ -84,15 +86,19 @@ bool fs_open_awaits_writers(struct fs_call *c, fs_step *again)
 void fs_fsync_await_replacements(struct fs_call *c)
 {
     const struct fs_node *n = c->handle->node;
-    const struct fs_writing *w = replacement_of(c, n);
+    struct fs_writing *w = replacement_of(c, n);
     if (w == NULL || w->untold != ST_OK) {
-        c->handle->retries_fsync = false;
         fs_reply_status(c, w != NULL ? w->untold : fs_save_missing(c->fs, n));
         return;
     }
     const int64_t idle_ms = (c->fs->now_ns - w->last_ns) / 1000000;
-    if (c->handle->retries_fsync && idle_ms < BUSY_MS &&
+    const int64_t since_ns = c->fs->now_ns - w->interrupted_ns;
+    if (since_ns < RETRY_NS && idle_ms < BUSY_MS &&
         !fs_writing_is_publishing(w)) {
+        /* Taking turns with the retries makes a writer about four times as
+         * slow, which must not use up its publish_max. */
+        w->first_ns += since_ns * 3 / 4;
+        w->interrupted_ns = c->fs->now_ns;
         fs_reply_errno(c, EINTR);
         return;
     }
@@ -102,7 +108,7 @@ void fs_fsync_await_replacements(struct fs_call *c)
             ? c->pauses.blocked + 1
             : 0;
     if (c->pauses.blocked > 1 || c->fs->phase != FS_PHASE_SERVING) {
-        c->handle->retries_fsync = true;
+        w->interrupted_ns = c->fs->now_ns;
         fs_reply_errno(c, EINTR);
     } else if (has_waited_enough(c)) {
         fs_reply_status(c, ST_TIMEOUT);
