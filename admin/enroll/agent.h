@@ -39,6 +39,11 @@ struct agent {
      * generation (sequence number). recovery_report() compares the current hash
      * with this saved one to detect a change of the CAs. */
     char recovery_version[PKI_HASH_SIZE];
+
+    /* The state of old_clients.c: how the newest CA's name begins, and the last
+     * users that were connected with another CA's certificate. */
+    char issuer[PKI_NAME_SIZE], old_clients[2048];
+    int64_t old_clients_until_ns;
 };
 
 /* --- identity.c: this member's key, CA and certificate files --- */
@@ -74,6 +79,11 @@ void clients_note_issue(int64_t generation, struct operation *op,
 bool clients_has_valid_cert(const struct agent *a, const struct buf *record);
 /* Deletes some of the obsolete records and roles of deleted users. */
 enum status clients_purge(struct agent *a) MUST_USE;
+
+/* --- old_clients.c: clients that are connected with an older CA --- */
+
+/* Asks all members, and sets a->old_clients to " USER USER", or to "". */
+enum status old_clients_find(struct agent *a) MUST_USE;
 
 /* --- uses.c: the uses of a counted token --- */
 
@@ -218,6 +228,7 @@ OPERATION(issue);
 OPERATION(ca_key);
 OPERATION(rotate_begin);
 OPERATION(rotate_finish);
+OPERATION(old_clients);
 /* Responds with the public half of the cluster's recovery key as it was before
  * the request. If the request has a new public half, stores it; overwriting an
  * existing key needs the field "replace" (recovery.c). */

@@ -436,6 +436,9 @@ static void set_gates(struct enroll *e, const struct enroll_tls *t)
     t->clients_gate->admits = admits_client;
     t->peers_gate->admits = admits_peer;
     t->clients_gate->arg = t->peers_gate->arg = e;
+    if (t->clients_gate->sessions.next == NULL) { /* kept by a failed reload */
+        list_init(&t->clients_gate->sessions);
+    }
     if (t->clients != NULL) {
         tls_set_gate(t->clients, t->clients_gate);
     }

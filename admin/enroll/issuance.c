@@ -327,9 +327,14 @@ enum status operation_rotate_finish(struct agent *a, struct operation *op)
     if (st == ST_OK) {
         st = list_pending(a, generation, &op->response);
     }
-    if (st == ST_OK && (fields_has(&op->request, "force", "true") ||
-                        (fields_has(&op->response, "machines", "") &&
-                         fields_has(&op->response, "clients", "")))) {
+    bool retires = fields_has(&op->request, "force", "true");
+    if (st == ST_OK && !retires && fields_has(&op->response, "machines", "") &&
+        fields_has(&op->response, "clients", "")) {
+        st = old_clients_find(a);
+        fields_set(&op->response, "connected", a->old_clients);
+        retires = a->old_clients[0] == '\0';
+    }
+    if (st == ST_OK && retires) {
         st = retire(a, generation);
         fields_set(&op->response, "retired", "true");
     }

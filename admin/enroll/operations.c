@@ -52,6 +52,7 @@ static const struct row {
     {"status", MACHINE, false, status},
     {"renew", MACHINE, false, operation_renew},
     {"ca-key", MACHINE, false, operation_ca_key}, /* checks membership */
+    {"old-clients", MACHINE, false, operation_old_clients}, /* members only */
     {"locate", MACHINE, false, operation_locate},
     {"leave", MACHINE, true, operation_leave},
     {"token-create", LOCAL, true, operation_token_create},

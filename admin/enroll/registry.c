@@ -26,6 +26,8 @@ struct registry {
     struct bytes peer_url;
     enum admin_backup_ca ca_state;
     bool ca_is_changed;
+    registry_reader *read;
+    void *read_arg;
 
     enum status result;
     struct buf bytes;
@@ -118,6 +120,29 @@ void registry_free(struct registry *r)
 }
 
 /* --- reading this member's local state --- */
+
+static void run_reader(struct loop_post *p)
+{
+    struct registry *r = container_of(p, struct registry, post);
+    r->read(r->read_arg, &r->bytes);
+    finish(r, ST_OK);
+}
+
+enum status registry_read(struct registry *r, registry_reader *read, void *arg,
+                          struct buf *ret)
+{
+    if (!begin(r)) {
+        return ST_STOPPED;
+    }
+    r->read = read;
+    r->read_arg = arg;
+    const enum status st = run(r, run_reader);
+    buf_clear(ret);
+    if (st == ST_OK) {
+        buf_append(ret, buf_bytes(&r->bytes));
+    }
+    return st;
+}
 
 static void read_status(struct loop_post *p)
 {

@@ -50,6 +50,12 @@ enum status registry_copy_auth(struct registry *r, struct buf *ret) MUST_USE;
 enum status registry_note_ca(struct registry *r, enum admin_backup_ca state,
                              bool is_changed) MUST_USE;
 
+/* Runs `read` on the loop, and copies its output to *ret. `arg` must outlive
+ * the registry. */
+typedef void registry_reader(void *arg, struct buf *to);
+enum status registry_read(struct registry *r, registry_reader *read, void *arg,
+                          struct buf *ret) MUST_USE;
+
 struct registry_member {
     uint64_t id;
     char name[256], peer_url[300], client_url[300];

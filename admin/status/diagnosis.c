@@ -8,6 +8,7 @@
 
 #include "admin/status/exhaustion.h"
 #include "admin/status/overview.h"
+#include "admin/status/remedies.h"
 #include "lib/base/text.h"
 #include "lib/kv/budget.h"
 #include "lib/net/peer/peer_address.h"
@@ -44,8 +45,8 @@ void overview_add_problem(struct overview *o, enum severity severity,
     for (; at > 0 && o->problems[at - 1].severity < severity; at--) {
         o->problems[at] = o->problems[at - 1];
     }
-    o->problems[at] =
-        (struct problem){severity, code, text, fix != NULL ? fix : ""};
+    o->problems[at] = (struct problem){
+        severity, code, text, fix != NULL ? remedy_adapt(&o->arena, fix) : ""};
 }
 
 enum severity overview_severity(const struct overview *o)

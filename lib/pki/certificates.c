@@ -276,7 +276,7 @@ static X509 *begin_ca_cert(const X509_NAME *name, EVP_PKEY *key)
 struct pki_ca *pki_ca_new(const struct pki_ca *previous, int64_t generation)
 {
     char text[PKI_NAME_SIZE];
-    (void)snprintf(text, sizeof text, "keelfs CA %" PRId64 " %s", generation,
+    (void)snprintf(text, sizeof text, PKI_CA_NAME "%" PRId64 " %s", generation,
                    pki_token_new(false).id);
     X509_NAME *name = name_of(text);
     struct pki_ca *ca = xcalloc(1, sizeof *ca);

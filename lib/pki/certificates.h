@@ -29,6 +29,9 @@ bool pki_key_self_sign(struct bytes key, struct buf *to) MUST_USE;
 
 /* --- creating, storing and rotating the CA --- */
 
+/* A CA's common name is this text, its generation, a space and a random ID. */
+#define PKI_CA_NAME "keelfs CA "
+
 /* The newest CA with its key, the older CAs that are still trusted, and for
  * each recent CA a cross certificate signed by its predecessor. With the cross
  * certificates, a machine that trusts only an older CA can verify certificates

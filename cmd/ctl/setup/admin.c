@@ -42,6 +42,11 @@ const struct buf *admin_request(const char *operation,
                  "this member's server runs an earlier release, which lacks "
                  "this feature: upgrade and restart it, or use another member");
     }
+    if (st == ST_BUSY && strcmp(why.text, status_text(ST_NO_LEADER)) == 0) {
+        ctl_fail(CTL_ERROR,
+                 "%s; this command needs a quorum: see 'keelfs status'",
+                 why.text);
+    }
     machine_check(st, &why);
     return &response;
 }
@@ -248,7 +253,8 @@ int ctl_machine_set(const struct args *a)
 const struct ctl_flag ctl_ca_rotate_flags[] = {
     {"timeout", 0, CTL_TIME, "2m",
      "Wait at most this long for all of the cluster's machines to get a "
-     "certificate from the new CA"},
+     "certificate from the new CA, and then for connected clients to present "
+     "theirs"},
     {"force", 0, CTL_BOOL, "false",
      "Make the cluster stop trusting the old CA when --timeout expires, even "
      "if some machines or clients still use certificates from the old CA"},
@@ -256,7 +262,7 @@ const struct ctl_flag ctl_ca_rotate_flags[] = {
 };
 
 /* Repeats the request "rotate-finish" until the response's `field`, a list of
- * machines that are not ready, is empty, or until the timeout expires. */
+ * those that are not ready, is empty, or until the timeout expires. */
 static const struct buf *wait_for(const struct buf *request, const char *field,
                                   int64_t timeout_ms)
 {
@@ -287,6 +293,15 @@ static void print_pending(const struct buf *r)
             "Users that need a new certificate (keelfs cert issue):%s\n",
             fields_get(r, "clients"));
     }
+    if (strstr(fields_get(r, "clients"), " k8s.") != NULL) {
+        (void)printf("For a user k8s.NAMESPACE.NAME, apply a new Secret "
+                     "instead (keelfs secret).\n");
+    }
+    if (!fields_has(r, "connected", "")) {
+        (void)printf(
+            "Users that still connect with a certificate from the old CA:%s\n",
+            fields_get(r, "connected"));
+    }
 }
 
 static void add_pending(int64_t generation, const struct buf *r)
@@ -300,7 +315,9 @@ static void add_pending(int64_t generation, const struct buf *r)
         result_text(NULL, admin_take(&rest, ")"));
     }
     result_close();
-    result_words("pending_users", fields_get(r, "clients"));
+    result_words(
+        "pending_users",
+        fields_get(r, fields_has(r, "clients", "") ? "connected" : "clients"));
     free(list);
 }
 
@@ -316,6 +333,9 @@ int ctl_ca_rotate(const struct args *a)
     (void)fflush(stdout);
     fields_set_number(&request, "generation", generation);
     const struct buf *r = wait_for(&request, "machines", timeout_ms);
+    if (!fields_has(r, "connected", "")) {
+        r = wait_for(&request, "connected", timeout_ms);
+    }
     print_pending(r);
     add_pending(generation, r);
     if (!fields_has(r, "retired", "true") && !args_bool(a, "force")) {

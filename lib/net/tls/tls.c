@@ -176,7 +176,7 @@ void tls_free(struct tls *t)
     }
 }
 
-void tls_set_gate(struct tls *t, const struct tls_gate *gate)
+void tls_set_gate(struct tls *t, struct tls_gate *gate)
 {
     t->gate = gate;
 }

@@ -20,6 +20,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
+#include "lib/base/list.h"
 
 struct tls;
 struct tls_session;
@@ -101,9 +102,19 @@ struct tls_gate {
     /* When a CA was last removed from ca_file, as loop_now_ns(). Sessions that
      * began earlier are TLS_STALE for a few seconds, and then TLS_REVOKED. */
     _Atomic int64_t distrust_ns;
+    /* If the owner initializes this list, it has the open sessions, which must
+     * then all belong to one thread. */
+    struct list sessions;
 };
 /* Call before the first session.  The gate is borrowed while sessions exist. */
-void tls_set_gate(struct tls *t, const struct tls_gate *gate);
+void tls_set_gate(struct tls *t, struct tls_gate *gate);
+/* Calls `ends` for each listed session, with the common names of the client's
+ * certificate and of its issuer. If that returns true, the session becomes
+ * TLS_STALE, and then TLS_REVOKED. */
+void tls_gate_review(struct tls_gate *gate,
+                     bool (*ends)(void *arg, const char *name,
+                                  const char *issuer, int64_t age_ns),
+                     void *arg);
 
 enum tls_standing { TLS_GOOD, TLS_STALE, TLS_REVOKED };
 /* Returns whether the configuration's tls_gate still allows the session. Once

@@ -55,15 +55,17 @@ struct tls {
     struct offload check;
     /* Each file's stat(), taken just before it was last read. */
     struct stat seen[TLS_FILES];
-    struct tls_context *newer;   /* loaded from changed files, or NULL */
-    struct fault refusal;        /* why changed files are unusable, or "" */
-    const struct tls_gate *gate; /* set by tls_set_gate(), or NULL */
+    struct tls_context *newer; /* loaded from changed files, or NULL */
+    struct fault refusal;      /* why changed files are unusable, or "" */
+    struct tls_gate *gate;     /* set by tls_set_gate(), or NULL */
 };
 
 struct tls_session {
     struct tls_context *context;
-    const struct tls_gate *gate; /* may revoke the session; can be NULL */
+    struct tls_gate *gate; /* may revoke the session; can be NULL */
+    struct list link;      /* in gate->sessions, or alone */
     int64_t began_ns;
+    int64_t stale_ns; /* when tls_gate_review() ended it, or 0 */
     SSL *ssl;
     struct bytes in; /* unread input of tls_session_receive() */
     /* The output buffer during tls_session_send(). While it is NULL, output is

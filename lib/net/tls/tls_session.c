@@ -127,6 +127,7 @@ struct tls_session *tls_session_new(struct tls *t, const char *host)
     must(pthread_once(&once, make_method) == 0);
     struct tls_session *s = xcalloc(1, sizeof *s);
     s->gate = t->gate;
+    list_init(&s->link);
     /* Read the clock before checking the CA file. If a CA is removed
      * concurrently, the time of the removal is then later than began_ns, which
      * causes this session to be revoked. */
@@ -162,6 +163,7 @@ void tls_session_free(struct tls_session *s)
          * close_notify alert. */
         SSL_set_shutdown(s->ssl, SSL_SENT_SHUTDOWN | SSL_RECEIVED_SHUTDOWN);
     }
+    list_remove(&s->link);
     SSL_free(s->ssl);
     tls_context_release(s->context);
     buf_fini(&s->out);
@@ -281,6 +283,9 @@ static void opened(struct tls_session *s)
     } else if ((s->context->takes_names || s->gate != NULL) && cert != NULL) {
         tls_name_of(cert, s->name, sizeof s->name);
     }
+    if (cert != NULL && s->gate != NULL && s->gate->sessions.next != NULL) {
+        list_push(&s->gate->sessions, &s->link);
+    }
 }
 
 /* The peer does not present its certificate again when it resumes a session, so
@@ -386,11 +391,31 @@ enum tls_standing tls_session_standing(const struct tls_session *s)
     if (!tls_gate_admits(s, s->name)) {
         return TLS_REVOKED;
     }
-    const int64_t distrust_ns = s->gate->distrust_ns;
+    const int64_t distrust_ns =
+        s->stale_ns != 0 ? s->stale_ns : s->gate->distrust_ns;
     if (s->began_ns > distrust_ns) {
         return TLS_GOOD;
     }
     return loop_now_ns() - distrust_ns < STALE_NS ? TLS_STALE : TLS_REVOKED;
+}
+
+void tls_gate_review(struct tls_gate *gate,
+                     bool (*ends)(void *arg, const char *name,
+                                  const char *issuer, int64_t age_ns),
+                     void *arg)
+{
+    const int64_t now_ns = loop_now_ns();
+    list_each (link, &gate->sessions) {
+        struct tls_session *s = container_of(link, struct tls_session, link);
+        char issuer[128] = "";
+        (void)X509_NAME_get_text_by_NID(
+            X509_get_issuer_name(SSL_get0_peer_certificate(s->ssl)),
+            NID_commonName, issuer, sizeof issuer);
+        if (ends(arg, s->name, issuer, now_ns - s->began_ns) &&
+            tls_session_standing(s) == TLS_GOOD) {
+            s->stale_ns = now_ns;
+        }
+    }
 }
 
 bool tls_session_was_resumed(const struct tls_session *s)

@@ -1,0 +1,77 @@
+#include "admin/status/remedies.h"
+
+#include <stdlib.h>
+
+#include "lib/base/text.h"
+
+/* The first row that matches applies. */
+static const struct phrase {
+    const char *host, *container;
+    const char *pod;   /* NULL: as in a container */
+    bool needs_roster; /* applies only to members with KEELFS_MEMBERS */
+} phrases[] = {
+    {"systemctl start keelfs-mount",
+     .container = "start the mount's service or container"},
+    {"systemctl restart keelfs-mount", .container = "restart the container"},
+    {"journalctl -u keelfs-mount", .container = "read the container's log"},
+    {"systemctl start keelfs", "start its container",
+     .pod = "kubectl describe pod POD, and kubectl logs POD"},
+    {"run: systemctl restart keelfs", .container = "restart the container"},
+    {"systemctl restart keelfs", "restart the container",
+     .pod = "kubectl delete pod POD"},
+    {"journalctl -u keelfs -g", "search the container's log for",
+     .pod = "kubectl logs POD | grep"},
+    {"journalctl -u keelfs", "read the container's log",
+     .pod = "kubectl logs POD"},
+    {"journalctl -k", .container = "read the kernel log of its host"},
+    {"timedatectl set-ntp true", .container = "synchronize the host's clock"},
+    {"timedatectl", .container = "run date on the host"},
+    {"df -h /var/lib/keelfs", .container = "check the size of its volume"},
+    {"/etc/default/keelfs", "the container's variables",
+     .pod = "the chart's members.env"},
+    {"/var/backups/keelfs", .container = "/var/lib/keelfs/backups"},
+    {"/etc/keelfs/pki", .container = "/var/lib/keelfs/etc/pki"},
+    {"keelfs leave --force, and join again",
+     "empty its volume; then on another member: keelfs machine replace NAME",
+     .needs_roster = true},
+    {"if it is gone for good, on a member",
+     "if its volume is empty: keelfs machine replace NAME; if it is gone for "
+     "good",
+     .needs_roster = true},
+    {"\"The quorum is lost\" in the manual's TROUBLESHOOTING.md",
+     "\"Backup and restore\" in the manual's CONTAINERS.md",
+     "\"Two volumes are lost\" in the manual's KUBERNETES.md", true},
+};
+
+static const struct phrase *phrase_at(const char *text)
+{
+    for (size_t i = 0; i < count_of(phrases); i++) {
+        const struct phrase *p = &phrases[i];
+        if (strncmp(text, p->host, strlen(p->host)) == 0 &&
+            (!p->needs_roster || getenv("KEELFS_MEMBERS") != NULL)) {
+            return p;
+        }
+    }
+    return NULL;
+}
+
+const char *remedy_adapt(struct arena *arena, const char *fix)
+{
+    if (getenv("KEELFS_STATE_DIR") == NULL) {
+        return fix;
+    }
+    const bool is_pod = getenv("KUBERNETES_SERVICE_HOST") != NULL;
+    struct buf text = {0};
+    while (*fix != '\0') {
+        const struct phrase *p = phrase_at(fix);
+        if (p != NULL) {
+            buf_puts(&text, is_pod && p->pod != NULL ? p->pod : p->container);
+            fix += strlen(p->host);
+        } else {
+            buf_append_byte(&text, (uint8_t)*fix++);
+        }
+    }
+    fix = arena_text(arena, buf_bytes(&text));
+    buf_fini(&text);
+    return fix;
+}
