@@ -102,6 +102,9 @@ enum client_reach client_reach(const struct client *c, const char **ret_why);
  * had none. */
 const char *client_member_error(const struct client *c);
 bool client_is_refused(const struct client *c);
+/* Replaces the connection, so that a changed certificate is presented. Requests
+ * in flight finish. Returns false if the client is not connected. */
+bool client_reconnect(struct client *c);
 
 /* --- for a cache of the keys --- */
 

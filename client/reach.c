@@ -114,3 +114,10 @@ bool client_is_refused(const struct client *c)
 {
     return c->refusal != ST_OK;
 }
+
+bool client_reconnect(struct client *c)
+{
+    const bool is_connected = c->channel.state == CHANNEL_READY;
+    member_renew(c);
+    return is_connected;
+}

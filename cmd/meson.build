@@ -104,6 +104,7 @@ programs_lib = static_library('programs',
   'mount/mount.c',
   'mount/mount_health.c',
   'mount/mount_helper.c',
+  'mount/volume.c',
   c_args: '-Wno-cast-qual', # in protobuf-c's macros
   include_directories: root,
   dependencies: [client_dep, fs_dep, net_dep, pki_dep, proto_dep, libarchive, math])

@@ -115,6 +115,7 @@ struct fs_options {
     /* Not empty if the mount may outlive the process. It is stored in the
      * journal, for the next process to compare with its own settings. */
     struct bytes identity;
+    bool is_volume; /* of a Kubernetes pod */
 };
 
 static inline bool fs_reads_without_quorum(const struct fs_options *o)

@@ -389,6 +389,7 @@ static void report_failure(struct mirror *m, enum status st)
      * callback reports that a watch has started. */
     if (st == ST_DENIED || st == ST_USER_EMPTY) {
         m->denied_until_ns = loop_now_ns() + (RETRY_MAX_MS + 1000) * NS_PER_MS;
+        mirror_refuse_waiting(m, st);
     }
     if (m->gate != NULL) {
         m->gate->on_response(m->gate, st);

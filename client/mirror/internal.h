@@ -470,4 +470,7 @@ void mirror_feed_verify(struct mirror *m);
  * create no revision and no event. */
 void mirror_feed_attrs(struct mirror *m, struct mirror_request *req);
 
+/* Ends the requests that wait for a load which the cluster has refused. */
+void mirror_refuse_waiting(struct mirror *m, enum status st);
+
 #endif

@@ -520,6 +520,18 @@ void mirror_abort_request(struct mirror_request *req, enum status st)
     }
 }
 
+void mirror_refuse_waiting(struct mirror *m, enum status st)
+{
+    list_each_safe (at, &m->requests) {
+        struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
+        if (!m->is_loaded && req->call != NULL && !req->done &&
+            req->stage <= REQUEST_WAITING && !can_run(req)) {
+            mirror_abort_request(req, st);
+        }
+    }
+}
+
 void mirror_on_time(void *arg)
 {
     struct mirror *m = arg;

@@ -29,12 +29,14 @@ enum { ENTRY_KEY = 1, ENTRY_VALUE = 2 };
 
 /* The mount options that a pod may set. None names a path on the node, an
  * endpoint or a user of the store. */
-static const char *const attributes[] = {
-    "prefix", "consistency", "events", "uid", "gid", "fmode", "dmode"};
+static const char *const attributes[] = {"prefix", "consistency", "events",
+                                         "uid",    "gid",         "fmode",
+                                         "dmode",  "lost_locks"};
 #define VALUES                                                                 \
     "prefix ends with a slash, consistency is linearizable, available or "     \
     "serializable, events is auto, write, rename or off, uid and gid are "     \
-    "numbers, and fmode and dmode are octal permissions"
+    "numbers, fmode and dmode are octal permissions, and lost_locks is "       \
+    "error or kill"
 
 /* Returns a field with the number 0 if there is none. */
 static struct wire_field find(struct bytes message, uint32_t number,

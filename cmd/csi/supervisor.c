@@ -10,6 +10,7 @@
 #include "cmd/csi/daemon.h"
 #include "cmd/csi/keeper_client.h"
 #include "cmd/csi/spawn.h"
+#include "cmd/mount/commands.h"
 #include "lib/base/log.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
@@ -76,6 +77,9 @@ static void handle(struct supervisor *s, const struct buf *fields,
     if (has_started && s->o.on_ready != NULL) {
         s->o.on_ready(s->o.arg);
     }
+    if (s->o.on_access != NULL && !fields_has(fields, MOUNT_ACCESS, "")) {
+        s->o.on_access(s->o.arg, fields_get(fields, MOUNT_ACCESS));
+    }
 }
 
 static void on_notification(void *arg, int fd)
@@ -106,15 +110,22 @@ static void wait_for_restart(struct supervisor *s)
         s->pause_ns < PAUSE_NS_MAX / 2 ? 2 * s->pause_ns : PAUSE_NS_MAX;
 }
 
+static bool has_mounts(const struct supervisor *s)
+{
+    return s->stored.count > 1 ||
+           (s->stored.count == 1 &&
+            strcmp(s->stored.names[0], MOUNT_CACHE) != 0);
+}
+
 static void start(struct supervisor *s)
 {
-    if (s->stored.count > 0 && loop_now_ns() - s->served_ns > s->o.timeout_ns) {
+    if (has_mounts(s) && loop_now_ns() - s->served_ns > s->o.timeout_ns) {
         log_error("no process has served '%s' for %lld s, so calls on its "
                   "mounts now fail",
                   s->o.name, (long long)(s->o.timeout_ns / SECOND_NS));
         close_stored(s);
     }
-    if (s->stored.count == 0 && s->o.on_new_mount != NULL) {
+    if (!has_mounts(s) && s->o.on_new_mount != NULL) {
         s->o.on_new_mount(s->o.arg);
     }
     const pid_t pid = spawn_keelfs(

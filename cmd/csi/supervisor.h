@@ -30,6 +30,8 @@ struct supervisor_options {
     /* Called before a start for which no mount waits. May be NULL. */
     void (*on_new_mount)(void *arg);
     void (*on_ready)(void *arg); /* may be NULL */
+    /* Called with the value of MOUNT_ACCESS. May be NULL. */
+    void (*on_access)(void *arg, const char *result);
     /* Called with the status of wait(2) whenever the process has exited. It is
      * restarted unless the supervisor is stopped. */
     void (*on_exit)(void *arg, int status);

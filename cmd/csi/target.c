@@ -44,15 +44,17 @@ void csi_target_prepare(const char *path)
            umount2(bind, MNT_FORCE | MNT_DETACH | UMOUNT_NOFOLLOW) == 0) {
     }
     unmount(path);
+    (void)csi_target_protect(path);
+}
+
+bool csi_target_protect(const char *path)
+{
+    char space[PATH_MAX];
+    path = canonical(path, space);
     (void)mkdir(path, 0755); /* the mount reports a missing directory */
     /* Not every filesystem has the attribute. */
     (void)immutable_set(path, true);
-}
-
-void csi_target_mounted(const char *path)
-{
-    char space[PATH_MAX];
-    (void)immutable_set(canonical(path, space), false);
+    return immutable_cover(path);
 }
 
 enum status csi_target_remove(const char *path, struct fault *reterr)
@@ -62,8 +64,11 @@ enum status csi_target_remove(const char *path, struct fault *reterr)
     unmount(path);
     (void)immutable_set(path, false); /* or rmdir() reports it */
     if (rmdir(path) != 0 && errno != ENOENT) {
-        return fault_set(reterr, ST_IO, "cannot remove '%s': %s", path,
-                         strerror(errno));
+        return fault_set(
+            reterr, ST_IO, "cannot remove '%s': %s%s", path, strerror(errno),
+            errno == ENOTEMPTY ? "; these files are on the node's disk and not "
+                                 "in the store: move them away"
+                               : "");
     }
     return ST_OK;
 }

@@ -3,14 +3,16 @@
 #ifndef CMD_CSI_TARGET_H
 #define CMD_CSI_TARGET_H
 
+#include <stdbool.h>
+
 #include "lib/base/fault.h"
 
-/* Removes any keelfs mount there, with its bind mounts, and creates the
- * directory. It is immutable until csi_target_mounted(), so that a container
- * that restarts meanwhile cannot write to the node's disk in the volume's
- * place. */
+/* Replaces any keelfs mount there with a placeholder whose calls fail, and
+ * removes its bind mounts. */
 void csi_target_prepare(const char *path);
-void csi_target_mounted(const char *path);
+/* Makes the directory immutable, creating it if necessary. If nothing is
+ * mounted there, mounts the placeholder and returns true (cmd-K6). */
+bool csi_target_protect(const char *path);
 /* Unmounts and removes the directory. A missing one is not an error. */
 enum status csi_target_remove(const char *path, struct fault *reterr) MUST_USE;
 

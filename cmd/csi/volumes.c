@@ -2,6 +2,7 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -43,6 +44,7 @@ struct volume {
     void *call;          /* waits for the mount or its removal; may be NULL */
     enum status failure; /* why it is abandoned, with `why` */
     struct fault why;
+    bool is_prepared; /* the target has the placeholder */
     struct buf record;
     struct buf options; /* the record's, and "ro" for a read-only Secret */
     char name[NAME_SIZE];
@@ -124,15 +126,49 @@ static void remove_directory(const char *path)
 
 static void on_new_mount(void *arg)
 {
-    csi_target_prepare(field(arg, "target"));
+    struct volume *v = arg;
+    if (!v->is_prepared) {
+        csi_target_prepare(field(v, "target"));
+    }
+    v->is_prepared = true;
 }
 
 static void on_ready(void *arg)
 {
     struct volume *v = arg;
-    csi_target_mounted(field(v, "target"));
-    v->phase = PUBLISHED;
-    reply(v, ST_OK, NULL);
+    v->is_prepared = false;
+    if (v->phase == CREATING) {
+        v->phase = PUBLISHED;
+        reply(v, ST_OK, NULL);
+    } else if (v->call != NULL) {
+        supervisor_signal(v->supervisor, SIGUSR2);
+    }
+}
+
+static enum status explain_refusal(const struct volume *v, const char *error,
+                                   struct fault *reterr)
+{
+    const char *options = strstr(field(v, "options"), "prefix=");
+    const char *prefix = options != NULL ? strchr(options, '=') + 1 : "";
+    return fault_set(reterr, ST_DENIED,
+                     "%.*s; the volume's Secret must allow the prefix "
+                     "'%.*s': correct the prefix, or apply a Secret from "
+                     "'keelfs secret NAMESPACE/NAME --prefix PREFIX'",
+                     (int)strcspn(error, ";"), error, (int)strcspn(prefix, ","),
+                     prefix);
+}
+
+/* The kubelet turns the error into an event of the pod. */
+static void on_access(void *arg, const char *result)
+{
+    struct volume *v = arg;
+    if (strcmp(result, "ok") == 0) {
+        reply(v, ST_OK, NULL);
+        return;
+    }
+    (void)!explain_refusal(v, result, &v->why); /* cmd-K5 */
+    log_warn("pod %s: %s", field(v, "pod"), v->why.text);
+    reply(v, ST_TIMEOUT, v->why.text);
 }
 
 static enum status explain_exit(const struct volume *v, int status,
@@ -145,14 +181,7 @@ static enum status explain_exit(const struct volume *v, int status,
                          WTERMSIG(status));
     }
     if (bytes_starts_with(bytes_of(error), bytes_of(MOUNT_REFUSED))) {
-        const char *options = strstr(field(v, "options"), "prefix=");
-        const char *prefix = options != NULL ? strchr(options, '=') + 1 : "";
-        return fault_set(reterr, ST_DENIED,
-                         "%.*s; the volume's Secret must allow the prefix "
-                         "'%.*s': correct the prefix, or apply a Secret from "
-                         "'keelfs secret NAMESPACE/NAME --prefix PREFIX'",
-                         (int)strcspn(error, ";"), error,
-                         (int)strcspn(prefix, ","), prefix);
+        return explain_refusal(v, error, reterr);
     }
     return fault_set(reterr, ST_TIMEOUT,
                      "%s; check that the members run, and that the driver has "
@@ -164,6 +193,7 @@ static void on_mount_exit(void *arg, int status)
 {
     struct volume *v = arg;
     mount_log_read(&v->log);
+    (void)csi_target_protect(field(v, "target"));
     if (v->phase == CREATING) {
         v->failure = explain_exit(v, status, &v->why);
         v->phase = ABANDONING;
@@ -203,6 +233,7 @@ static enum status supervise(struct volume *v, struct fault *reterr)
                field(v, SECRET_READ_ONLY)[0] != '\0' ? ",ro" : "");
     const char *const arguments[] = {"mount",
                                      "--foreground",
+                                     "--volume",
                                      "--startup-timeout",
                                      all->startup_timeout,
                                      "--options",
@@ -225,6 +256,7 @@ static enum status supervise(struct volume *v, struct fault *reterr)
                                    .start_ns = all->o.timeout_ns,
                                    .on_new_mount = on_new_mount,
                                    .on_ready = on_ready,
+                                   .on_access = on_access,
                                    .on_exit = on_mount_exit,
                                    .on_stopped = on_stopped,
                                    .arg = v};
@@ -292,9 +324,16 @@ static enum status repeat(struct volume *v, const struct csi_request *r,
         secret_install(v->dir, &r->secret, reterr) != ST_OK) {
         return ST_TIMEOUT; /* cmd-K5 */
     }
+    if (supervisor_is_ready(v->supervisor) &&
+        csi_target_protect(field(v, "target"))) {
+        /* The process ends with the last container that has the old mount. */
+        return fault_set(
+            reterr, ST_TIMEOUT,
+            "the volume was unmounted on the node: restart the pod");
+    }
     v->call = call;
     if (supervisor_is_ready(v->supervisor)) {
-        reply(v, ST_OK, NULL);
+        supervisor_signal(v->supervisor, SIGUSR2); /* on_access() follows */
     } else {
         supervisor_hurry(v->supervisor);
     }
@@ -355,6 +394,7 @@ static enum status resume(struct volumes *all, const char *name,
     if (st == ST_OK && fields_get(&record, "target")[0] == '/') {
         struct volume *v = volume_new(all, &record);
         v->phase = PUBLISHED;
+        (void)csi_target_protect(field(v, "target"));
         st = supervise(v, reterr);
     } else if (st == ST_OK || st == ST_NOT_FOUND) {
         remove_directory(dir);

@@ -8,6 +8,12 @@
  */
 #define MOUNT_REFUSED "access to the cluster was refused"
 
+/* With --volume, a mount responds to SIGUSR2 with this field in a notification.
+ * The value is "ok", or the reason why the cluster refuses the mount. */
+#define MOUNT_ACCESS "X_ACCESS"
+/* The name under which such a mount stores the descriptor of its cache. */
+#define MOUNT_CACHE "cache"
+
 CTL_COMMAND(mount);
 CTL_FLAGS(mount);
 

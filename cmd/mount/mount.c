@@ -30,6 +30,7 @@
 #include "cmd/mount/backup.h"
 #include "cmd/mount/commands.h"
 #include "cmd/mount/mount_health.h"
+#include "cmd/mount/volume.h"
 #include "cmd/server/expiry.h"
 #include "cmd/server/fdstore.h"
 #include "cmd/server/host.h"
@@ -75,6 +76,8 @@ const struct ctl_flag ctl_mount_flags[] = {
     {"patience", 0, CTL_TIME, "30s",
      "Wait at most this long for the cluster to respond when the mount starts "
      "(this flag is the old name of --startup-timeout)"},
+    {"volume", 0, CTL_BOOL, "false",
+     "Serve a pod's volume; only 'keelfs csi' sets this flag"},
     {0},
 };
 
@@ -105,7 +108,8 @@ struct mounting {
      * NULL unless the filesystem is to stay mounted for the next process. */
     struct loop_timer *quiet_timeout;
     struct renewal *renewal;
-    struct notify *manager; /* NULL without a service manager */
+    struct volume_check *check; /* NULL without --volume */
+    struct notify *manager;     /* NULL without a service manager */
     struct loop_timer *startup_timer;
     struct expiry_log *expiry_log;
     struct loop_hook hook;
@@ -242,8 +246,8 @@ static bool awaits_renewal(void *arg)
 }
 
 /* Called when the cluster refuses access. If the mount is still starting, the
- * process exits. A running mount stays mounted, because its credentials can be
- * repaired. */
+ * process exits. A mount that runs, or waits after a restart, stays mounted,
+ * because its credentials can be repaired. */
 static void on_refused(void *arg, const char *why)
 {
     struct mounting *m = arg;
@@ -254,7 +258,7 @@ static void on_refused(void *arg, const char *why)
     if (m->cache != NULL) {
         cache_refuse(m->cache);
     }
-    if (m->mounts == NULL && !m->stopping) {
+    if (m->mounts == NULL && m->waiting.count == 0 && !m->stopping) {
         log_error(MOUNT_REFUSED
                   ": %s; check the user name, "
                   "the password, the user's roles, and the certificates given "
@@ -293,6 +297,10 @@ static void on_quiet_timeout(void *arg)
 static void on_signal(void *arg, int signal)
 {
     struct mounting *m = arg;
+    if (signal == SIGUSR2 && m->check != NULL) {
+        volume_check_start(m->check);
+        return;
+    }
     if (signal == SIGUSR2) {
         log_warn("SIGUSR2 was ignored, because 'keelfs mount' does not support "
                  "reloading; to run a new version of keelfs, unmount and mount "
@@ -386,7 +394,14 @@ static void take_waiting(struct mounting *m)
     const int64_t limit_ns = client_reach(m->client, NULL) == CLIENT_CONNECTED
                                  ? LOADING_START_NS
                                  : UNREACHABLE_START_NS;
-    if (!m->loaded && loop_now_ns() - m->started_ns < limit_ns) {
+    const bool is_refused = m->load_status == ST_DENIED ||
+                            m->load_status == ST_USER_EMPTY ||
+                            client_is_refused(m->client);
+    if (is_refused && !awaits_renewal(m)) {
+        log_warn(MOUNT_REFUSED ", so calls on '%s' fail until the mount's "
+                               "credentials or roles are repaired",
+                 m->path);
+    } else if (!m->loaded && loop_now_ns() - m->started_ns < limit_ns) {
         return;
     }
     mirror_skip_first_revision(m->mirror);
@@ -397,6 +412,9 @@ static void take_waiting(struct mounting *m)
     if (mounts_alive(m->mounts) == 0) {
         mounts_free(m->mounts);
         m->mounts = NULL;
+        if (m->options.is_volume) {
+            (void)immutable_cover(m->path);
+        }
     }
 }
 
@@ -553,6 +571,10 @@ static enum status begin(struct mounting *m, const struct args *a,
     }
     m->options.original = client_kv(m->client);
     m->mirrored_keys = keys_of_prefix(m);
+    if (m->options.is_volume) {
+        m->check = volume_check_new(m->loop, m->client, m->mirrored_keys,
+                                    args_text(a, "cert"));
+    }
     const struct mirror_options mo = {
         .keys = &m->mirrored_keys,
         .keys_count = 1,
@@ -640,6 +662,7 @@ static void end(struct mounting *m)
     mounted_backup_free(m->backup);
     client_free(m->client);
     cache_free(m->cache);
+    volume_check_free(m->check);
     buf_fini(&m->cache_owner);
     buf_fini(&m->cache_endpoints);
     mirror_free(m->mirror);
@@ -778,6 +801,10 @@ static enum status find_place(struct mounting *m, const struct args *a,
         m->options.identity = buf_bytes(&m->identity);
     }
     free(name);
+    if (m->options.is_volume) { /* the placeholder stays until the mount */
+        (void)immutable_cover(m->path);
+        return ST_OK;
+    }
     return m->waiting.count > 0 ? ST_OK : fs_mount_check(given, reterr);
 }
 
@@ -847,6 +874,10 @@ int ctl_mount(const struct args *a)
         free_settings(&m);
         (void)fprintf(stderr, "keelfs mount: %s\n", fault.text);
         return 2;
+    }
+    m.options.is_volume = args_bool(a, "volume");
+    if (m.options.is_volume && m.options.available) {
+        m.cache_directory = volume_open_cache();
     }
     if (find_place(&m, a, &fault) != ST_OK ||
         (m.own.cache_dir != NULL &&

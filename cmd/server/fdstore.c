@@ -82,6 +82,21 @@ static int *place_of(const char *name, struct fdstore_mount **all,
                                      : &fds->requests;
 }
 
+int fdstore_find(const char *name)
+{
+    const char *text = getenv("LISTEN_FDNAMES");
+    int found = -1;
+    if (text == NULL || number_in("LISTEN_PID") != getpid()) {
+        return -1;
+    }
+    char *names = strdup(text), *rest = names;
+    for (int fd = FIRST_FD; rest != NULL; fd++) {
+        found = strcmp(strsep(&rest, ":"), name) == 0 ? fd : found;
+    }
+    free(names);
+    return found;
+}
+
 static size_t receive(struct fdstore_mount **ret)
 {
     const char *text = getenv("LISTEN_FDNAMES");

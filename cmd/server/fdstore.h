@@ -47,4 +47,8 @@ bool fdstore_add(dev_t device, enum fdstore_role role, int fd);
 void fdstore_remove(dev_t device, enum fdstore_role role);
 void fdstore_remove_all(dev_t device);
 
+/* Returns the passed descriptor with this name, or -1. Call it before
+ * fdstore_init(). */
+int fdstore_find(const char *name);
+
 #endif

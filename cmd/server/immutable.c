@@ -82,6 +82,29 @@ int immutable_set(const char *path, bool is_wanted)
     return error;
 }
 
+bool immutable_cover(const char *path)
+{
+    char options[96];
+    if (immutable_has_mount(path)) {
+        return false;
+    }
+    const int device = open("/dev/fuse", O_RDWR | O_CLOEXEC);
+    (void)snprintf(options, sizeof options,
+                   "fd=%d,rootmode=40000,user_id=0,group_id=0,allow_other",
+                   device);
+    if (device < 0 ||
+        syscall(SYS_mount, "keelfs", path, "fuse.keelfs",
+                (unsigned long)(MS_NOSUID | MS_NODEV), options) != 0) {
+        log_warn("cannot hide the directory '%s' while keelfs is not mounted "
+                 "there: %s",
+                 path, strerror(errno));
+    }
+    if (device >= 0) {
+        (void)close(device);
+    }
+    return true;
+}
+
 void immutable_protect_in_container(const char *path)
 {
     if (!container_is_main()) {

@@ -12,6 +12,11 @@ bool immutable_has_mount(const char *path);
  * a mistyped mount point such as /etc would break the machine. */
 int immutable_set(const char *path, bool is_wanted);
 
+/* Unless keelfs is mounted at the path, mounts a placeholder there: a mount
+ * without a process, whose calls fail with ENOTCONN. fs_mount() replaces it.
+ * Returns false if there was a mount. A failure is logged. */
+bool immutable_cover(const char *path);
+
 /* In a container's main process, does what `keelfs guard` does for a service.
  * The directory stays immutable after the process has exited. A failure is
  * logged. */

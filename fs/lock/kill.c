@@ -8,6 +8,7 @@
  * holder. A process whose descriptors are hidden is a holder only if it opened
  * the file for the lock. The holders' descendants are killed too. */
 
+#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -51,12 +52,22 @@ static bool descends(const struct fs *fs, uint32_t id, const struct groups *g)
 }
 
 /* Returns 1 if the process has the file open, 0 if not, or FS_UNSEEN if its
- * descriptors are hidden. */
-static size_t has_open(const struct fs *fs, uint32_t id, uint64_t number)
+ * descriptors are hidden. A descriptor with O_PATH, such as the kubelet's of a
+ * subPath, cannot have a lock. A process that is unrelated to the lock needs a
+ * descriptor that is certainly on this mount. */
+static size_t has_open(const struct fs *fs, uint32_t id, uint64_t number,
+                       bool is_related)
 {
     const struct fs_file file = {.number = number, .device = fs->device};
-    struct fs_descriptor any;
-    return fs->system.descriptors(id, &file, &any, 1);
+    struct fs_descriptor all[16];
+    const size_t count = fs->system.descriptors(id, &file, all, count_of(all));
+    for (size_t i = 0; count != FS_UNSEEN && i < count; i++) {
+        if ((all[i].flags & O_PATH) == 0 &&
+            (is_related || !all[i].is_unplaced)) {
+            return 1;
+        }
+    }
+    return count == FS_UNSEEN ? FS_UNSEEN : 0;
 }
 
 static void all_processes(struct groups *ret)
@@ -129,7 +140,7 @@ static void kill_holders(const struct fs_locked *l)
     const uint64_t number = classify_users(l, &holders, &others);
     for (size_t i = 0; number != 0 && i < l->own.count; i++) {
         const uint32_t id = l->own.locks[i].opener;
-        if (has(&all, id) && has_open(fs, id, number) == FS_UNSEEN &&
+        if (has(&all, id) && has_open(fs, id, number, true) == FS_UNSEEN &&
             has_opened(l, id)) {
             add(&found, id);
         }
@@ -140,7 +151,7 @@ static void kill_holders(const struct fs_locked *l)
             const uint32_t id = all.ids[i];
             if ((handed_on != 0 ? !descends(fs, id, &others)
                                 : descends(fs, id, &holders)) &&
-                has_open(fs, id, number) == 1) {
+                has_open(fs, id, number, handed_on == 0) == 1) {
                 add(&found, id);
             }
         }

@@ -275,7 +275,12 @@ static void choose(struct fs *fs)
         if (l->look.count < FS_LOOK_MAX &&
             n->empty.until_ns - n->empty.period_ns / 2 <= fs->now_ns &&
             name_of(fs, n, &name)) {
-            fs_holders_add(&l->look, n->id, fs_name_bytes(&name));
+            struct buf path = {0};
+            (void)fs_path_of(buf_bytes(&fs->prefix), fs_node_key(n), false,
+                             &path); /* it has a name */
+            fs_holders_add(&l->look, n->id, fs_name_bytes(&name),
+                           buf_bytes(&path));
+            buf_fini(&path);
             list_remove(at);
             list_push(&l->scanned, at);
         }

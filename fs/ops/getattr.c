@@ -123,6 +123,14 @@ static bool reply_unconfirmed(struct fs_call *c)
     return true;
 }
 
+/* Before the kubelet unmounts a subPath, it calls stat on that bind mount. It
+ * continues after EHOSTDOWN, but keeps the pod after ETIMEDOUT. */
+static bool reply_host_down(struct fs_call *c)
+{
+    fs_reply_errno(c, EHOSTDOWN);
+    return true;
+}
+
 static void ask(struct fs_call *c)
 {
     const bool is_virtual =
@@ -287,6 +295,9 @@ void fs_getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
     fs_call_hold_node(c, n);
     c->by_path = by_path;
+    if (fs->options.is_volume && file == NULL) {
+        c->fallback = reply_host_down;
+    }
     if (moves && !waits) {
         fs_handle_move(c, h, use, fs_getattr_reply);
     } else if (h != NULL) {

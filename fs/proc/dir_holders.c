@@ -17,18 +17,22 @@
 #include "fs/proc/procfs.h"
 #include "lib/base/array.h"
 #include "lib/base/hmap.h"
+#include "lib/base/mount_table.h"
+#include "lib/base/text.h"
 
 #define PAUSE_NS   2000000
 #define PAUSES_MAX 250 /* per scan */
 
-void fs_holders_add(struct fs_look *look, uint64_t id, struct bytes name)
+void fs_holders_add(struct fs_look *look, uint64_t id, struct bytes name,
+                    struct bytes path)
 {
     if (look->count == look->capacity) {
         array_grow(look->at, look->count, look->capacity);
         look->names =
             xrealloc(look->names, look->capacity * sizeof *look->names);
     }
-    look->at[look->count] = (struct fs_looked_at){.id = id};
+    look->at[look->count] =
+        (struct fs_looked_at){.id = id, .path = hash_bytes(path, 0)};
     look->names[look->count++] = hash_bytes(name, 0);
 }
 
@@ -126,6 +130,63 @@ static void check_process(struct fs_look *look, dev_t device, uint32_t process)
     fs_proc_close(&fds);
 }
 
+/* Marks the directory at `root` followed by `rest` as held. `root` is from a
+ * mount table, where a name that the kernel has dropped ends in "//deleted". */
+static void found_path(struct fs_look *look, const char *root, const char *rest)
+{
+    char path[PATH_MAX];
+    const char *mark = strstr(root, "//");
+    (void)snprintf(path, sizeof path, "/%.*s%s",
+                   mark != NULL ? (int)(mark - root) : PATH_MAX, root, rest);
+    if (!ends_in_name(look, path)) {
+        return;
+    }
+    const uint64_t hash = hash_bytes(bytes_of(path + strspn(path, "/")), 0);
+    for (size_t i = 0; i < look->count; i++) {
+        if (look->at[i].path == hash) {
+            found(look, look->at[i].id);
+        }
+    }
+}
+
+/* `seen` lists the mount namespaces that this scan has read. */
+static void check_mounts(struct fs_look *look, uint32_t process,
+                         struct buf *seen)
+{
+    struct stat space;
+    if (!fs_proc_stat(process, "ns/mnt", &space) ||
+        (seen->size > 0 && memmem(seen->data, seen->size, &space.st_ino,
+                                  sizeof space.st_ino) != NULL)) {
+        return;
+    }
+    struct buf own = {0}; /* the mount point and root of each of our mounts */
+    struct fs_proc table = fs_proc_open(process, "mountinfo");
+    struct mount_entry e;
+    for (char *line; (line = fs_proc_next(&table, '\n')) != NULL &&
+                     mount_entry_parse(line, &e);) {
+        for (size_t at = 0; at < own.size;) {
+            const char *point = (const char *)own.data + at;
+            const size_t size = strlen(point);
+            const char *root = point + size + 1;
+            if (strncmp(e.point, point, size) == 0 && e.point[size] == '/') {
+                found_path(look, root, e.point + size);
+            }
+            at += size + strlen(root) + 2;
+        }
+        if (e.device == look->device) {
+            found_path(look, e.root, "");
+            buf_printf(&own, "%s%c%s%c", e.point, 0, e.root, 0);
+        }
+        /* A process in a chroot sees only a part of its namespace. */
+        if (strcmp(e.point, "/") == 0) {
+            buf_append(seen, (struct bytes){(const uint8_t *)&space.st_ino,
+                                            sizeof space.st_ino});
+        }
+    }
+    fs_proc_close(&table);
+    buf_fini(&own);
+}
+
 static int64_t thread_cpu_ns(void)
 {
     struct timespec t = {0};
@@ -142,6 +203,7 @@ void fs_holders_look(struct fs_look *look)
     const long hung = look->hung;
     const int64_t began_ns = thread_cpu_ns();
     struct fs_proc all = fs_proc_open(0, "");
+    struct buf namespaces = {0};
     unsigned pauses = 0;
     size_t most = 0;
     qsort(look->at, look->count, sizeof *look->at, compare);
@@ -158,6 +220,7 @@ void fs_holders_look(struct fs_look *look)
         }
         if (look->hung == 0) {
             check_process(look, look->device, id);
+            check_mounts(look, id, &namespaces);
         }
         if (look->held_count - before > most) {
             most = look->held_count - before;
@@ -168,5 +231,6 @@ void fs_holders_look(struct fs_look *look)
         look->at[i].held = true;
     }
     fs_proc_close(&all);
+    buf_fini(&namespaces);
     look->cpu_ns = thread_cpu_ns() - began_ns;
 }

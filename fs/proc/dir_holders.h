@@ -1,6 +1,6 @@
 /* Finds out which directories of a mount are held by a process: as its working
- * directory or root, by an open descriptor, or by an inotify or fanotify
- * mark. */
+ * directory or root, by an open descriptor, by an inotify or fanotify mark,
+ * or as the source or target of a mount in its mount namespace. */
 #ifndef FS_PROC_DIR_HOLDERS_H
 #define FS_PROC_DIR_HOLDERS_H
 
@@ -22,12 +22,15 @@ struct fs_look {
     size_t count, capacity, held_count;
     struct fs_looked_at {
         uint64_t id;
+        uint64_t path; /* a hash */
         bool held;
     } * at;          /* the scan sorts them by ID */
     uint64_t *names; /* hashes */
 };
 
-void fs_holders_add(struct fs_look *look, uint64_t id, struct bytes name);
+/* `path` is relative to the mount's root. */
+void fs_holders_add(struct fs_look *look, uint64_t id, struct bytes name,
+                    struct bytes path);
 /* Finds out which of the directories are held. It scans all processes, so it
  * must not run on the event loop, which must leave `look` alone meanwhile. */
 void fs_holders_look(struct fs_look *look);

@@ -436,7 +436,7 @@ static uint64_t read_fdinfo(struct fs_proc *p, struct fs_descriptor *ret)
 {
     ret->offset = strtoll(fs_proc_find(p, "pos:"), NULL, 10);
     ret->flags = (int)strtol(fs_proc_find(p, "flags:"), NULL, 8);
-    ret->is_unsure = false;
+    ret->is_unsure = ret->is_unplaced = false;
     return strtoull(fs_proc_find(p, "mnt_id:"), NULL, 10);
 }
 
@@ -493,6 +493,8 @@ static size_t is_of(const struct sighting *s, const struct fs_file *file,
     }
     const uint64_t device =
         file->device == 0 || s->number != 0 ? 0 : device_of(thread, mount);
+    ret->is_unplaced = device == 0 && file->device != 0 && s->number == 0 &&
+                       device_of((uint32_t)getpid(), mount) != file->device;
     return (device == 0 || device == file->device) &&
            (file->rights == 0 || fs_rights_of(ret->flags) == file->rights);
 }

@@ -28,6 +28,8 @@ struct fs_descriptor {
     int flags; /* as passed to open(2) */
     int64_t offset;
     bool is_unsure; /* it may be another file's; only before Linux 5.14 */
+    /* No mount table shows its mount, so only the inode number matches. */
+    bool is_unplaced;
 };
 #define FS_UNSEEN       SIZE_MAX
 #define FS_OPENS_UNSEEN (-1)

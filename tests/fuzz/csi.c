@@ -10,8 +10,8 @@ static void check_options(const char *options)
 {
     for (const char *at = options;; at++) {
         must(comma_list_has(
-            "prefix,consistency,events,uid,gid,fmode,dmode,ro,rw", at,
-            strcspn(at, "=,")));
+            "prefix,consistency,events,uid,gid,fmode,dmode,lost_locks,ro,rw",
+            at, strcspn(at, "=,")));
         at += strcspn(at, ",");
         if (*at == '\0') {
             return;

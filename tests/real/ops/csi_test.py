@@ -2,6 +2,7 @@
 """`keelfs csi` through its socket, with `keelfs keep` and `keelfs secret`. Field numbers and status codes are those
 of the CSI specification. tests/real/kubernetes has the tests with a real kubelet."""
 
+import concurrent.futures
 import contextlib
 import errno
 import fcntl
@@ -10,6 +11,7 @@ import re
 import signal
 import stat
 import subprocess
+import sys
 import textwrap
 import time
 
@@ -336,10 +338,135 @@ def calls_fail_without_a_driver_and_a_volume_can_always_be_removed(base):
         n.start_driver()
         expect_refusal(n.publish("c", secret, prefix="/app/"), "UNAVAILABLE")
         expect(not os.path.exists(base + "/c"), "the target is left")
-        # The dead mount is gone, and nothing may land on the node's disk in its place.
+        # Nothing may land on the node's disk in place of the dead mount.
+        n.driver.logs("restarting the mount", 3)
+        tap.wait_until(lambda: error_of(os.listdir, b) == "ENOTCONN", 30, "the placeholder")
         if subprocess.run(["lsattr", "-d", base], capture_output=True).returncode == 0:
-            tap.wait_until(lambda: error_of(calls.put, b + "/f", b"x") == "EPERM", 30, "an immutable target")
+            rig.unmount(b)
+            expect(error_of(calls.put, b + "/f", b"x") in ("EPERM", "ENOTCONN"), "a write beneath the mount")
         n.unpublish("b")
+
+
+def restart_driver(n, how=signal.SIGTERM):
+    n.await_keeper()
+    stop(n.driver, how)
+    n.start_driver()
+
+
+@test(120)
+def a_refused_volume_stays_mounted_and_recovers(base):
+    with node(base) as n:
+        a = n.mount("a", n.secret("shop/app", "--prefix", "/app/"), prefix="/app/")
+        container = "/proc/self/fd/%d" % os.open(a, os.O_PATH)
+        wrong = n.secret("shop/app", "--prefix", "/typo/")
+        for name in "app", "new":  # a wrong prefix, and then a revoked Secret
+            restart_driver(n)
+            n.driver.logs("mounted at")
+            expect_refusal(n.publish("a", wrong, prefix="/app/"), "UNAVAILABLE", "was refused", "keelfs secret")
+            expect(error_of(calls.put, container + "/f", b"x"), "the write succeeded")
+            tap.wait_until(lambda: error_of(read, container + "/f") == "EACCES", 30, "a refused read")
+            n.mount("a", n.secret("shop/" + name, "--prefix", "/app/"), prefix="/app/")
+            tap.wait_until(lambda: error_of(calls.put, container + "/f", name.encode()) is None, 30, "a write")
+            expect_equal(n.member.read("cluster/app/f"), name)
+            n.member.run("user", "delete", "k8s.shop." + name)
+        n.unpublish("a")
+
+
+def cache_of(n):
+    """Returns the directory that the keeper holds, or None."""
+    fds = "/proc/%d/fd/" % n.keeper.pid
+    return next((fds + fd for fd in os.listdir(fds) if os.path.isdir(fds + fd)), None)
+
+
+@test(120)
+def a_volume_is_read_and_removed_in_an_outage(base):
+    with node(base) as n:
+        secret = n.secret("shop/app", "--prefix", "/app/")
+        n.put("/app/d/f", "one")
+        a, b = n.mount("a", secret, prefix="/app/", consistency="available"), n.mount("b", secret, prefix="/app/")
+        subpaths = [os.open(b + name, os.O_PATH) for name in ("/d", "/d/f")]
+        n.member.stop()
+        restart_driver(n)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            # k8s.io/mount-utils takes this error for a broken mount, which the kubelet may unmount.
+            expect_equal(list(pool.map(lambda fd: error_of(os.stat, fd), subpaths)), ["EHOSTDOWN"] * 2)
+        n.unpublish("b")
+        expect_equal(read(n.mount("a", secret, prefix="/app/", consistency="available") + "/d/f"), "one")
+        expect_equal(subprocess.check_output(["stat", "-f", "-c%T", cache_of(n) + "/cache.mdb"]), b"tmpfs\n")
+        n.member.start()
+        n.member.run("user", "delete", "k8s.shop.app")
+        tap.wait_until(lambda: os.listdir(cache_of(n)) == [], 30, "the erasure of the cache")
+        expect(error_of(read, a + "/d/f"), "the read succeeded")
+        n.unpublish("a")
+        expect_equal(cache_of(n), None)
+
+
+@contextlib.contextmanager
+def running(*command, **more):
+    """Starts a command that prints a line when it is ready, and ends with its input."""
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, **more) as process:
+        expect(process.stdout.readline(), "%s failed" % (command,))
+        yield process
+
+
+@test(60)
+def a_mounted_directory_outlives_its_last_key(base):
+    with node(base) as n:
+        names = ["x/sub path", "x/inner", "y/inner"]
+        for name in names:
+            n.put("/app/%s/f" % name, "one")
+        a = n.mount("a", n.secret("shop/app", "--prefix", "/app/"), prefix="/app/")
+        os.mkdir(base + "/view")
+        with running("unshare", "--mount", "sh", "-ec", "mount --bind 'a/x/sub path' view; mount -t tmpfs none a/x/inner;"
+                     "touch a/x/inner/own; ls a/y/inner; cat", cwd=base) as container:
+            n.member.run("del", "--prefix", "/app/")
+            tap.wait_until(lambda: not os.path.exists(a + "/y/inner"), 30, "the end of the unused directory")
+            n.put("/app/x/sub path/g", "two")
+            inside = "/proc/%d/cwd/" % container.pid
+            expect_equal((read(inside + "view/g"), os.listdir(inside + "a/x/inner")), ("two", ["own"]))
+
+
+@test(60)
+def a_lost_lock_kills_only_its_holder(base):
+    with node(base) as n:
+        secret = n.secret("shop/app", "--prefix", "/app/")
+        a, b = (n.mount(name, secret, prefix="/app/", lost_locks="kill") for name in "ab")
+        with contextlib.ExitStack() as stack:
+            holder, ended, *others = (stack.enter_context(running(*command)) for command in (
+                ["flock", "-F", a + "/f", "sh", "-c", "echo; read _"], ["flock", "-F", a + "/g", "sh", "-c", "echo; read _"],
+                *(["sh", "-c", "exec 3<$0/f 4<$0/g; echo; read _", path] for path in (a, b)),
+                # No table shows this descriptor's mount, and its inode number is that of the locked file.
+                ["unshare", "--mount", "sh", "-ec", "exec 3<$0/g; umount -l $0; echo; read _", b],
+                [sys.executable, "-uSc", "import os; print(os.open('%s/g', os.O_PATH)); os.read(0, 1)" % a]))
+            n.await_keeper()
+            stop(n.driver, signal.SIGKILL)
+            ended.kill()  # its lock has no holder any more
+            n.start_driver()
+            expect_equal(tap.ended(holder, 30), -signal.SIGKILL, "the holder's exit status")
+            expect_equal((read(a + "/f"), [p.poll() for p in others]), ("", [None] * 4), "the other processes")
+
+
+@test(120)
+def a_ca_rotation_waits_until_the_pod_has_its_new_secret(base):
+    with node(base, driver=False) as n:
+        second = joined.Machine(base, "second")
+        second.join(n.member, n.member.token())
+        try:
+            n.start_driver()
+            a = n.mount("a", n.secret("shop/app", "--prefix", "/app/"), prefix="/app/")
+            expect("keelfs secret" in n.member.run("ca", "rotate", status=1), "no advice")
+            renewed = n.secret("shop/app", "--prefix", "/app/")
+            for member in n.member, second:  # only one of them has the connection
+                output = member.run("ca", "rotate", "--timeout", "0s", status=1)
+                expect("from the old CA: k8s.shop.app\n" in output, output)
+            n.mount("a", renewed, prefix="/app/")
+            expect("no longer trusted" in second.run("ca", "rotate"), "the rotation did not finish")
+            calls.put(a + "/f", b"one")
+            n.member.run("ca", "rotate", status=1)
+            n.secret("shop/app", "--prefix", "/app/")
+            expect("no longer trusted" in n.member.run("ca", "rotate", "--timeout", "0s", "--force"), "it was not forced")
+        finally:
+            second.stop(signal.SIGKILL)
 
 
 @test(120, soak="it waits for time limits")
