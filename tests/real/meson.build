@@ -52,7 +52,7 @@ real_tests = {
   'ops/start': [180, []],
   'ops/late_network': [400, []],
   'ops/guard': [160, []],
-  'ops/csi': [600, []],
+  'ops/csi': [1100, []],
   'ops/certificates': [330, []],
   'ops/erase': [400, []],
   'ops/input': [360, []],
@@ -157,7 +157,7 @@ real_tests = {
   'ops/dist': [7200, []], # builds the archives and two Debians first
   'ops/image': [600, []],
   'ops/roster': [1100, []],
-  'kubernetes/chart': [5400, []],
+  'kubernetes/chart': [9900, []],
   'kubernetes/volumes': [5400, []],
   'ops/compat': [900, []], # may build the released commit
   'ops/authors': [400, []],

@@ -1,7 +1,13 @@
 #!/usr/bin/env python3
 """The members of the Helm chart, on a real Kubernetes node. The tests build on each other."""
 
+import os
+import re
+import subprocess
+import textwrap
+
 import kube
+import release
 import tap
 from tap import expect, expect_equal, test
 
@@ -35,6 +41,11 @@ def eventually(c, script):
     c.run("until { %s; } >/dev/null 2>&1; do [ $SECONDS -lt 240 ] || { %s; exit; }; sleep 1; done" % (script, script))
 
 
+def noted(c, text):
+    """Returns the command in the release's notes that has the text."""
+    return c.run("helm get notes keelfs -n store | grep '^  .*%s'" % text).strip()
+
+
 def await_voters(c):
     eventually(c, "[ $(%s | grep -c ', started, .*false$') = 3 ]" % at(1, "member list"))
     c.run(K + "wait --for=condition=Ready --timeout=4m pod/keelfs-{0,1,2}")
@@ -57,12 +68,49 @@ def expect_waiting(c, *members):
 
 
 @test(limit=900, soak="starts a Kubernetes node")
-def one_helm_install_gives_three_secure_members(c):
+def the_output_of_helm_template_runs_in_its_namespace(c):
+    template = ("helm template keelfs %s -n three --set members.antiAffinity=preferred,driver.enabled=false,"
+                "members.existingSecret=setup,members.replicas=%%d | kubectl apply -f -" % kube.CHART)
+    c.run("kubectl create namespace three\n"
+          "kubectl -n three create secret generic setup --from-literal secret=$(openssl rand -hex 16)")
+    c.run(template % 1)
+    c.run("kubectl -n three wait --for=condition=Complete --timeout=5m job/keelfs-create")
+    c.run(template % 2)
+    eventually(c, "kubectl -n three exec keelfs-0 -- keelfs machine replace keelfs-1")
+    c.run("kubectl delete namespace three")
+
+
+@test(limit=900, soak="starts a Kubernetes node")
+def the_notes_correct_a_failed_installation(c):
     c.run(NAMESPACE)
+    c.run(HELM % "install" + ",members.antiAffinity=required --timeout 20s", any_status=True)
+    c.run(noted(c, "helm uninstall"))
+    c.run(HELM % "install")
+    await_voters(c)
+    c.run(noted(c, "helm uninstall") + "\n" + K + "delete pvc --all")
+
+
+@test(limit=900, soak="starts a Kubernetes node")
+def an_upgrade_from_the_previous_chart_fails_no_retried_write(c):
+    build = os.path.dirname(os.path.dirname(os.environ["KEELFS"]))
+    program = subprocess.check_output([release.__file__, build], text=True).strip()
+    subprocess.run([*release.GIT, "archive", "--prefix=previous/", "-o", c.work + "/previous.tar",
+                    release.COMMITS[release.PREVIOUS], "packaging", "Containerfile", "meson.build"], check=True)
+    subprocess.run(["tar", "-xf", "previous.tar"], cwd=c.work, check=True)
+    subprocess.check_output([c.work + "/previous/packaging/image.py", program, "--output", c.work + "/previous.tar"])
+    c.run("ctr -n k8s.io images import /w/previous.tar")
+    c.run((HELM % "install").replace("/src/", "/w/previous/"))
+    await_voters(c)
+    upgrade_while_writing(c, " --reuse-values")
+    c.run(noted(c, "helm uninstall") + "\n" + K + "delete pvc --all; rm -rf /w/writer /w/volumes/*/writer")
+
+
+@test(limit=900, soak="starts a Kubernetes node")
+def one_helm_install_gives_three_secure_members(c):
     c.run(HELM % "install")
     await_voters(c)
     c.run(K + "wait --for=condition=Complete --timeout=1m job/keelfs-create")
-    c.run(at(0, "recovery-key create") + " >/w/recovery.key")
+    c.run("cd /w; " + noted(c, "recovery-key create"))
     c.run(at(0, "status"))
     expect("true" in c.run(at(2, "auth status")), "authentication")
     said = c.run("keelfs --endpoints %s --insecure-skip-tls-verify put /k v" % ENDPOINTS, any_status=True)
@@ -70,14 +118,13 @@ def one_helm_install_gives_three_secure_members(c):
     eventually(c, "[ $(%s) = 1 ]" % (K + "get pdb keelfs -o jsonpath='{.status.disruptionsAllowed}'"))
 
 
-@test(limit=900, soak="starts a Kubernetes node")
-def a_rolling_upgrade_fails_no_retried_write(c):
+def upgrade_while_writing(c, flags):
     c.run(at(0, "cert issue root /var/lib/keelfs/writer") + "\ncp -r /w/volumes/*/writer /w")
     c.run("cat >/w/writer/run; setsid bash /w/writer/run >/w/writer/log 2>&1 </dev/null &", stdin=WRITER)
     eventually(c, "test -s /w/writer/written")
     pods = K + "get pod keelfs-{0,1,2} -o jsonpath='{.items[*].metadata.uid}'"
     old = c.run(pods).split()
-    c.run(HELM % "upgrade" + ",members.env.ETCD_QUOTA_BACKEND_BYTES=4294967296")
+    c.run(HELM % "upgrade" + flags)
     c.run(K + "rollout status statefulset/keelfs --timeout=5m")
     c.run("touch /w/writer/stop")
     eventually(c, "test -e /w/writer/stopped")
@@ -86,6 +133,11 @@ def a_rolling_upgrade_fails_no_retried_write(c):
     expect_equal(sorted(c.run(at(2, "get /w/ --prefix --keys-only"), say=False).split()),
                  sorted(c.run("cat /w/writer/written", say=False).split()), "the keys")
     expect_equal(c.run(K + "get jobs -o name"), "", "jobs after the upgrade")
+
+
+@test(limit=900, soak="starts a Kubernetes node")
+def a_rolling_upgrade_fails_no_retried_write(c):
+    upgrade_while_writing(c, ",members.env.ETCD_QUOTA_BACKEND_BYTES=4294967296")
 
 
 @test(limit=900, soak="starts a Kubernetes node")
@@ -114,15 +166,42 @@ def a_member_is_added_and_removed(c):
 
 
 @test(limit=900, soak="starts a Kubernetes node")
+def a_rollback_of_the_count_restarts_no_member(c):
+    pods = K + "get pod keelfs-{0,1,2} -o jsonpath='{.items[*].metadata.uid}'"
+    old = c.run(pods)
+    c.run((HELM % "upgrade").replace("--wait ", "") + ",members.replicas=5")
+    for n in 3, 4:
+        eventually(c, at(0, "machine replace keelfs-%d" % n))
+    c.run("helm rollback keelfs -n store --wait")
+    for n in 4, 3:
+        eventually(c, at(0, "machine remove keelfs-%d" % n))
+    c.run(K + "delete pvc data-keelfs-{3,4}")
+    expect_equal(c.run(pods), old, "the pods")
+
+
+@test(limit=900, soak="starts a Kubernetes node")
+def the_manuals_pod_fetches_a_backup(c):
+    with open(os.path.join(release.TOP, "docs/guides/KUBERNETES.md")) as f:
+        pod = re.search(r"(    .*\n){2}.*name: keelfs-files.*\n(    .*\n)+", f.read())[0]
+    c.run(K + "apply -f -", stdin=textwrap.dedent(pod).replace("busybox", "localhost/tools:1"))
+    eventually(c, K + "cp keelfs-files:/data/backups /w/backups && keelfs snapshot status $(ls /w/backups/*.snapshot | tail -1)")
+    c.run(K + "delete pod keelfs-files")
+
+
+@test(limit=900, soak="starts a Kubernetes node")
 def a_new_installation_on_the_old_volumes_keeps_the_cluster(c):
     c.run("helm uninstall keelfs -n store --wait --cascade foreground")
     c.run(HELM % "install" + " --wait-for-jobs")
     expect("Nothing to do" in c.run(K + "logs job/keelfs-create"), "the Job's log")
+    c.run("cd /w; " + noted(c, "recovery-key create"), any_status=True)
+    c.run(at(0, "recovery-key check -") + " </w/recovery.key")
     expect_equal(c.run(at(0, "get /k --print-value-only")), "kept\n")
 
 
 @test(limit=900, soak="starts a Kubernetes node")
 def three_emptied_volumes_wait_until_a_backup_is_restored(c):
+    lose_volumes(c, 1, 2)
+    eventually(c, "{ %s || true; } | grep KUBERNETES.md" % at(0, "status"))
     c.run(at(0, "snapshot save --compact -") + " >/w/backup.snapshot")
     lose_volumes(c, 0, 1, 2)
     expect_waiting(c, 0, 1, 2)

@@ -164,6 +164,36 @@ def a_renewed_secret_needs_no_restart(c):
     delete_pods(c)
 
 
+def restart_driver(c):
+    c.run("kubectl delete pod %s; kubectl rollout status daemonset/keelfs-driver --timeout 5m" % DRIVER)
+
+
+@test(900)
+def an_expired_secret_and_a_new_driver_leave_the_volume_mounted(c):
+    apply_secret(c, "shop/brief", "--prefix /shop/ --lifetime 60s")
+    create(c, pod("orders", volume("/shop/", "brief"), "while ls /config; do sleep 2; done"))
+    await_event(c, "orders", "has expired")
+    restart_driver(c)
+    c.run("sleep 90; grep '%s fuse.keelfs' /proc/mounts" % mount_of(c, "orders"))
+    apply_secret(c, "shop/brief", "--prefix /shop/")
+    await_output(c, "kubectl -n shop exec orders -- sh -ec 'echo one >/config/order; cat /config/order' && echo works",
+                 "works", limit=300)
+    expect("one" in c.run(KEELFS + " get /shop/order"), "the write was not stored")
+    c.run(KEELFS + " user delete k8s.shop.brief")
+    await_event(c, "orders", "was refused")
+    delete_pods(c)
+
+
+@test(900)
+def a_ca_rotation_fails_no_read(c):
+    create(c, pod("reader", volume("/shop/"), "while ls /config >/dev/null; do sleep 0.2; done"))
+    for namespace, name in set(re.findall(r"k8s\.([a-z]+)\.([a-z]+)", c.run(KEELFS + " ca rotate", any_status=True))):
+        apply_secret(c, namespace + "/" + name, "--prefix /%s/" % namespace)
+    c.run(KEELFS + " ca rotate --timeout 5m; sleep 15")
+    expect_equal(get(c, "reader", ".status.containerStatuses[0].restartCount"), "0")
+    delete_pods(c)
+
+
 @test(1500)
 def kills_and_an_upgrade_of_the_driver_lose_no_write_and_no_event(c):
     create(c, pod("watcher", volume("/shop/load/"), "exec inotifywait -m -e close_write --format 'saw %f' /config"))
@@ -237,7 +267,16 @@ def a_volume_works_while_a_member_with_an_emptied_volume_is_replaced(c):
 @test(600)
 def a_pod_can_be_deleted_while_no_member_runs(c):
     create(c, pod("busy", volume("/shop/"), "while true; do echo x >/config/busy; sleep 0.1; done"))
+    c.run(KEELFS + " put /shop/backends/a one")
+    part, available = pod("part", volume("/shop/")), volume("/shop/")
+    part["spec"]["containers"][0]["volumeMounts"][0]["subPath"] = "backends"
+    available["csi"]["volumeAttributes"]["consistency"] = "available"
+    create(c, part, pod("available", available))
+    c.run("%s del /shop/backends/a; sleep 10; %s put /shop/backends/b two" % (KEELFS, KEELFS))
+    expect_equal(c.run("kubectl -n shop exec part -- cat /config/b"), "two")
     c.run("kubectl scale statefulset keelfs --replicas 0; kubectl wait --for delete --timeout 2m pod/keelfs-{0,1,2}")
+    restart_driver(c)
+    await_output(c, "kubectl -n shop exec available -- cat /config/backends/b", "two")
     delete_pods(c)
     c.run("helm uninstall keelfs --wait; kubectl delete namespace shop bank; kubectl delete pvc --all")
 

@@ -49,7 +49,9 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 env:
-- {name: KEELFS_MEMBERS, value: {{ include "keelfs.hosts" . | quote }}}
+- name: KEELFS_MEMBERS
+  valueFrom:
+    configMapKeyRef: {name: {{ include "keelfs.fullname" . }}-members, key: hosts}
 - name: KEELFS_SETUP_SECRET
   valueFrom:
     secretKeyRef:

@@ -24,6 +24,7 @@ apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: {{ $name }}-{{ $role }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "keelfs.labels" $ | nindent 4 }}
 spec:
   selector:

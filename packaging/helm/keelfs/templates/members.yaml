@@ -14,15 +14,27 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}-setup
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "keelfs.memberLabels" . | nindent 4 }}
 data:
   secret: {{ dig "data" "secret" (randAlphaNum 32 | b64enc) $old | quote }}
 ---
 {{- end }}
+# Kept out of the pods' template, so that a change of the count restarts no member.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-members
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{- include "keelfs.memberLabels" . | nindent 4 }}
+data:
+  hosts: {{ include "keelfs.hosts" . | quote }}
+---
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "keelfs.memberLabels" . | nindent 4 }}
 spec:
   clusterIP: None
@@ -39,6 +51,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "keelfs.memberLabels" . | nindent 4 }}
 spec:
   maxUnavailable: 1
@@ -49,6 +62,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "keelfs.memberLabels" . | nindent 4 }}
 spec:
   serviceName: {{ $name }}
@@ -142,6 +156,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   name: {{ $name }}-create
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- include "keelfs.labels" . | nindent 4 }}
 spec:
   template:
