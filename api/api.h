@@ -70,6 +70,7 @@ struct api_auth_options {
     /* Clients cannot add or delete users with this prefix, or change their
      * passwords.  Borrowed; may be NULL. */
     const char *reserved;
+    bool legacy_auth; /* --legacy-auth */
 };
 /* Before the first api_listen(), once: there are users and roles.  Without it
  * Auth's calls end with UNIMPLEMENTED.  auth and jwt are borrowed until

@@ -130,10 +130,11 @@ static void on_writable(struct grpc_call *grpc)
     }
 }
 
-static void note_time(const struct api_call *c)
+static void note_time(const struct api_call *c, bool has_succeeded)
 {
     const struct api_options *o = &c->api->options;
     const int64_t took_ns = loop_now_ns() - c->began_ns;
+    times_note(&c->method->durations[has_succeeded], took_ns);
     if (o->times) {
         api_times_note(&c->method->times, took_ns);
     }
@@ -150,7 +151,7 @@ static void on_cancel(struct grpc_call *grpc)
     grpc_claim_release(&c->claim);
     c->grpc = NULL;
     c->method->handled[GRPC_CANCELLED]++;
-    note_time(c);
+    note_time(c, false);
     if (c->gone != NULL) {
         c->gone(c);
     } else if (c->waiting == NULL) {
@@ -447,7 +448,7 @@ static void finish(struct api_call *c, struct api_error how)
     struct grpc_call *grpc = c->grpc;
     grpc_claim_release(&c->claim);
     c->grpc = NULL;
-    note_time(c);
+    note_time(c, how.code == GRPC_OK);
     if (how.code != GRPC_OK) {
         grpc_call_set_user(grpc, c->identity.caller.user);
     }

@@ -50,7 +50,8 @@ struct api_method {
     const struct api_rpc *rpc;
     uint64_t started, received, sent;
     uint64_t handled[GRPC_CODES_COUNT];
-    struct api_times times; /* of calls with one request */
+    struct api_times times;    /* of calls with one request */
+    struct times durations[2]; /* of those that failed, and that succeeded */
 };
 
 struct api_counts {

@@ -66,7 +66,7 @@ const struct api_rpc api_rpcs[] = {
 
     UNARY(CHECKED, "/etcdserverpb.Auth/AuthEnable", api_auth_enable),
     UNARY(CHECKED, "/etcdserverpb.Auth/AuthDisable", api_auth_disable),
-    UNARY(CONFIRMED, "/etcdserverpb.Auth/AuthStatus", api_auth_status),
+    UNARY(ALL, "/etcdserverpb.Auth/AuthStatus", api_auth_status),
     UNARY(ALL, "/etcdserverpb.Auth/Authenticate", api_authenticate),
     UNARY(CHECKED, "/etcdserverpb.Auth/UserAdd", api_user_add),
     UNARY(CONFIRMED, "/etcdserverpb.Auth/UserGet", api_user_get),

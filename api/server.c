@@ -239,6 +239,8 @@ static void make_methods(struct api *a)
     for (size_t i = 0; i < api_rpcs_count; i++) {
         const struct api_rpc *r = &api_rpcs[i];
         a->methods[i] = (struct api_method){.api = a, .rpc = r};
+        a->methods[i].durations[false] = a->methods[i].durations[true] =
+            times_of(NS_PER_MS, 15);
         a->grpc_methods[i] = (struct grpc_method){
             .path = r->path,
             .client_streams = r->client_streams,

@@ -24,6 +24,7 @@ static void submit(struct api_call *c, const struct auth_spec *spec,
         return;
     }
     c->auth = (struct auth_call){.spec = *spec};
+    c->is_authorized = spec->op == AUTH_STATUS; /* as from etcd 3.7 */
     api_submit_auth(c, done);
 }
 

@@ -75,6 +75,11 @@ bool api_auth_admit(struct api_call *c);
  * it may run. */
 bool api_auth_needs_barrier(const struct api_call *c);
 
+/* For MemberList and LeaseKeepAlive, which etcd 3.4 serves to anyone. Returns
+ * true if the caller has no valid login and --legacy-auth is set. Without that
+ * flag, the log names it once an hour. */
+bool api_auth_waives_login(struct api *a, const struct api_identity *i);
+
 /* Like api_auth_admit(), for a stream. */
 bool api_auth_admit_stream(struct api_method *m, struct grpc_call *grpc);
 /* Returns ST_OK if the caller may read the keys or authentication is

@@ -398,6 +398,24 @@ static enum status access_of(struct api_auth *u, const struct api_identity *i,
     return needed != API_ACCESS_USER && !facts.is_root ? ST_DENIED : ST_OK;
 }
 
+bool api_auth_waives_login(struct api *a, const struct api_identity *i)
+{
+    struct api_auth *u = a->auth;
+    if (i->session != NULL || api_auth_revision(a) == 0) {
+        return false;
+    }
+    if (!u->legacy_auth && a->options.limited != NULL &&
+        loop_now_ns() >= u->advice_ns) {
+        u->advice_ns = loop_now_ns() + INT64_C(3600000) * NS_PER_MS;
+        a->options.limited(
+            a->options.slow_arg,
+            "refused the member list or a lease renewal to a client without a "
+            "valid login; if the client does not log in for these, like older "
+            "versions of Patroni, set --legacy-auth (KEELFS_LEGACY_AUTH=true)");
+    }
+    return u->legacy_auth;
+}
+
 bool api_auth_admit(struct api_call *c)
 {
     if (c->api->auth == NULL) {
@@ -406,6 +424,11 @@ bool api_auth_admit(struct api_call *c)
     api_identify(c->api, c->grpc, &c->identity);
     const enum status st =
         access_of(c->api->auth, &c->identity, c->method->rpc->access);
+    if (c->method->rpc->run == api_member_list &&
+        api_auth_waives_login(c->api, &c->identity)) {
+        c->is_authorized = true;
+        return true;
+    }
     if (st != ST_OK) {
         api_fail_status(c, st);
     }
@@ -473,6 +496,7 @@ void api_use_auth(struct api *a, struct auth *auth,
     must(a->auth == NULL);
     u->jwt = options->jwt;
     u->reserved = options->reserved;
+    u->legacy_auth = options->legacy_auth;
     u->auth = auth;
     u->ttl_ns = options->ttl_s * 1000 * NS_PER_MS;
     u->listener.on_login = on_login;

@@ -13,6 +13,8 @@ struct api_auth {
     const char *reserved;  /* prefix of user names reserved for keelfs */
     struct hmap sessions;  /* by the token's digest */
     struct list by_use;
+    bool legacy_auth;
+    int64_t advice_ns; /* the earliest time to name that setting again */
     /* The calls that wait for their login to be applied (struct api_early). */
     struct list early;
     size_t early_size; /* total size of the messages in `early` */

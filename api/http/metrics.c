@@ -132,6 +132,29 @@ static void add_durations(struct buf *b, const char *name, const char *help,
     add_rows(b, name, NULL, NULL, t);
 }
 
+static void add_leases(struct buf *b, const struct admin_lease_figures *f)
+{
+    static const char name[] = "etcd_debugging_lease_ttl_total";
+    uint64_t below = 0;
+    counter(b, "etcd_debugging_lease_granted_total", f->granted,
+            "Leases granted.");
+    counter(b, "etcd_debugging_lease_revoked_total", f->revoked,
+            "Leases revoked, including expired ones.");
+    counter(b, "etcd_debugging_lease_renewed_total", f->renewed,
+            "Lease renewals that this member handled as the leader.");
+    counter(b, "etcd_debugging_server_lease_expired_total", f->expired,
+            "Leases that expired while this member was the leader.");
+    head(b, name, "histogram", "TTL of each granted lease, in seconds.");
+    for (size_t row = 0; row + 1 < count_of(f->ttls); row++) {
+        below += f->ttls[row];
+        buf_printf(b, "%s_bucket{le=\"%u\"} %" PRIu64 "\n", name, 1U << row,
+                   below);
+    }
+    buf_printf(b, "%s_bucket{le=\"+Inf\"} %" PRIu64 "\n", name, f->granted);
+    buf_printf(b, "%s_sum %" PRIu64 "\n", name, f->ttl_sum_s);
+    buf_printf(b, "%s_count %" PRIu64 "\n", name, f->granted);
+}
+
 static void add_figures(struct buf *b, const struct admin_figures *f)
 {
     counter(b, "etcd_mvcc_range_total", f->ranges, "Range requests served.");
@@ -339,6 +362,12 @@ static void add_upkeep(struct api *a, struct buf *b)
     counter(b, "keelfs_store_repairs_total", s.figures.repairs,
             "Damaged stores that this member has replaced with a snapshot.");
     add_figures(b, &s.figures);
+    add_leases(b, &s.figures.leases);
+    gauge(b, "etcd_disk_defrag_inflight", s.figures.is_defragmenting,
+          "1 while the store is being defragmented, otherwise 0.");
+    add_durations(b, "etcd_disk_backend_defrag_duration_seconds",
+                  "Seconds taken by each defragmentation of the store.",
+                  &s.figures.defragmentations);
     if (s.backups.scheduled) {
         add_backups(b, &s.backups);
     }
@@ -496,6 +525,45 @@ static void add_times(struct api *a, struct buf *b)
     }
 }
 
+/* The label "type" is the method's name, with the start of its path replaced.
+ * As in etcd, only requests to the store are included. */
+static void add_request(struct buf *b, const char *name,
+                        const struct api_method *m)
+{
+    static const char *const types[][2] = {
+        {"/etcdserverpb.KV/Compact", "Compaction"},
+        {"/etcdserverpb.KV/", ""},
+        {"/etcdserverpb.Lease/", ""},
+        {"/etcdserverpb.Maintenance/Alarm", "Alarm"},
+        {"/etcdserverpb.Auth/Auth", "Auth"},
+        {"/etcdserverpb.Auth/", "Auth"},
+        {"/keelfspb.Mount/", "Mount"}};
+    static const char *const labels[] = {"success=\"false\",type",
+                                         "success=\"true\",type"};
+    char type[48] = "";
+    for (size_t i = 0; i < count_of(types) && type[0] == '\0'; i++) {
+        const size_t size = strlen(types[i][0]);
+        if (strncmp(m->rpc->path, types[i][0], size) == 0) {
+            (void)snprintf(type, sizeof type, "%s%s", types[i][1],
+                           m->rpc->path + size);
+        }
+    }
+    for (size_t i = 0; i < count_of(labels) && type[0] != '\0'; i++) {
+        if (m->durations[i].sum_ns > 0) {
+            add_rows(b, name, labels[i], type, &m->durations[i]);
+        }
+    }
+}
+
+static void add_requests(const struct api *a, struct buf *b)
+{
+    static const char name[] = "etcd_server_request_duration_seconds";
+    head(b, name, "histogram", "Seconds taken by each request, by its type.");
+    for (size_t i = 0; i < api_rpcs_count; i++) {
+        add_request(b, name, &a->methods[i]);
+    }
+}
+
 static void add_messages(struct api *a, struct buf *b, const char *name,
                          const char *help, size_t offset)
 {
@@ -513,6 +581,7 @@ static void add_rpcs(struct api *a, struct buf *b)
     add_messages(a, b, "grpc_server_started_total", "RPCs started.",
                  offsetof(struct api_method, started));
     add_handled(a, b);
+    add_requests(a, b);
     if (a->options.times) {
         add_times(a, b);
     }

@@ -169,6 +169,9 @@ static void take(struct grpc_call *grpc, struct bytes message)
         .call = {.done = renewed, .caller = &r->identity.caller},
         .op = KV_LEASE_KEEPALIVE,
         .id = ((Etcdserverpb__LeaseKeepAliveRequest *)m)->id};
+    if (api_auth_waives_login(a, &r->identity)) {
+        r->lease.call.caller = NULL;
+    }
     proto_free(&budget, m);
     list_push(&s->renewals, &r->link);
     s->renewals_count++;

@@ -125,3 +125,14 @@ const char *container_data_dir(const char *dir, char room[PATH_MAX])
     }
     return exists(root, "var/lib/etcd") ? memcpy(room, newer, PATH_MAX) : dir;
 }
+
+const char *container_bitnami_dir(char room[PATH_MAX])
+{
+    const char *root = getenv("KEELFS_ROOT");
+    root = root != NULL ? root : "";
+    return getenv(CONTAINER_STATE_DIR) != NULL && exists(root, "bitnami") &&
+                   snprintf(room, PATH_MAX, "%s/bitnami/etcd/data", root) <
+                       PATH_MAX
+               ? room
+               : NULL;
+}

@@ -29,6 +29,10 @@ bool container_has_data(const char *dir);
  * Otherwise, and outside the image, returns `dir`. */
 const char *container_data_dir(const char *dir, char room[PATH_MAX]);
 
+/* If this is the image and a volume is mounted where Bitnami's etcd image has
+ * its data, returns that data directory in `room`. Otherwise returns NULL. */
+const char *container_bitnami_dir(char room[PATH_MAX]);
+
 /* Returns true if this is the image, and `keelfs start` has data in its
  * volume. */
 bool container_has_own_data(void);

@@ -258,6 +258,7 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
     c->api = api_new(loop, kv, admin, &api_options);
     const struct api_auth_options auth_options = {
         .jwt = tls->jwt,
+        .legacy_auth = options->legacy_auth,
         .ttl_s = options->auth_token_ttl_s,
         .reserved = options->pki_dir[0] != '\0' ? RECORD_ANY : NULL};
     api_use_auth(c->api, auth, &auth_options);

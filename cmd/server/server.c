@@ -48,6 +48,7 @@
 #include "cmd/server/options/server_options.h"
 #include "cmd/server/reload_check.h"
 #include "cmd/server/restart.h"
+#include "cmd/server/root_password.h"
 #include "cmd/server/wal_dir.h"
 #include "node/isolation.h"
 
@@ -73,6 +74,7 @@ struct server {
     struct admin_defragment defragment;
     struct initial_check *check;
     bool is_checked;
+    struct root_password *root_password;
     struct loop_hook hook;
     struct loop_timer *patience; /* with calls in progress when stopping */
     struct handover *mounted;    /* mounts that are there already */
@@ -502,6 +504,9 @@ static bool turn_over(void *arg)
         return false;
     }
     s->ready = false;
+    if (!root_password_apply(s->root_password, node_is_ready, s)) {
+        return false;
+    }
     if (s->options->initial_check && !s->is_checked) {
         s->check = initial_check_start(s->loop, node_admin(s->node),
                                        s->tls->asking, checked, s);
@@ -604,7 +609,11 @@ static enum status start_node(struct server *s, struct fault *reterr)
             node_note_reload(s->node, were_stale);
         }
     }
-    if (st == ST_OK && !s->options->initial_check) {
+    if (st == ST_OK && s->enroll == NULL) { /* which enables authentication */
+        st = root_password_new(s->loop, s->node, &s->root_password, reterr);
+        s->mounts_early &= s->root_password == NULL;
+    }
+    if (st == ST_OK && !s->options->initial_check && s->root_password == NULL) {
         st = open_clients(s, reterr);
     }
     if (st != ST_OK) {
@@ -625,6 +634,7 @@ static void finish(struct server *s)
     enroll_stop(s->enroll);
     survey_stop(s->survey);
     node_stop(s->node);
+    root_password_free(s->root_password);
     survey_free(s->survey);
     enroll_free(s->enroll);
     clients_free(s->clients);
@@ -832,7 +842,9 @@ static void warn_line(void *arg, const char *line)
 static void warn_unknown(void *arg, const char *name)
 {
     (void)arg;
-    log_warn("%s: unknown environment variable, ignored", name);
+    if (!root_password_reads(name)) {
+        log_warn("%s: unknown environment variable, ignored", name);
+    }
 }
 
 /* Such a mount point must not be looked at. */

@@ -164,6 +164,15 @@ struct admin_figures {
     struct times store_commits; /* with all that they write */
     /* Of the defragmentation under way: bytes copied, and in all, about. */
     uint64_t defragmented, to_defragment;
+    bool is_defragmenting;
+    struct times defragmentations;
+    struct admin_lease_figures {
+        uint64_t granted, revoked; /* applied by this member */
+        uint64_t renewed, expired; /* by this member as the leader */
+        /* Grants with a TTL of up to 1, 2, 4... seconds, and all longer ones.
+         */
+        uint64_t ttls[25], ttl_sum_s;
+    } leases;
 };
 
 /* Between this member and another one. */

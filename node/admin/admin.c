@@ -251,8 +251,7 @@ static void status(struct admin *a, struct admin_status *ret)
     ret->figures.late_heartbeats = n->late_heartbeats;
     ret->backups = backup_schedule_status(upkeep_of(a)->backups);
     ret->backups.ca = upkeep_of(a)->ca;
-    upkeep_defragmented(upkeep_of(a), &ret->figures.defragmented,
-                        &ret->figures.to_defragment);
+    upkeep_defragmented(upkeep_of(a), &ret->figures);
 }
 
 static bool link_to(struct admin *a, uint64_t member, struct admin_link *ret)
@@ -285,6 +284,7 @@ struct upkeep *upkeep_new(struct node *n, const struct node_options *o)
     u->node = n;
     list_init(&u->finished);
     list_init(&u->ops);
+    u->defragmentations = times_of(100000000, 14);
     lane_init(&u->slow, n->loop, "keelfs-upkeep");
     lane_init(&u->pieces, n->loop, "keelfs-pieces");
     lane_init(&u->files, n->loop, "keelfs-backup");

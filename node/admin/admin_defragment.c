@@ -151,6 +151,7 @@ static void switch_files(struct defragment_op *d)
              "(%llu before); took %.1f s",
              (unsigned long long)size, (unsigned long long)d->size_before,
              (double)(loop_now_ns() - d->began_ns) / 1e9);
+    times_note(&u->defragmentations, loop_now_ns() - d->began_ns);
     d->switched = true;
     d->job = (struct lane_job){.run = release, .done = worked};
     d->works = lane_run(&u->slow, &d->job, &d->fault) == ST_OK;
@@ -237,16 +238,16 @@ static const struct upkeep_op_kind defragment_kind = {.begin = begin,
                                                       .disk_full = disk_full,
                                                       .free = free_op};
 
-void upkeep_defragmented(const struct upkeep *u, uint64_t *ret_done,
-                         uint64_t *ret_all)
+void upkeep_defragmented(const struct upkeep *u, struct admin_figures *to)
 {
-    *ret_done = *ret_all = 0;
+    to->defragmentations = u->defragmentations;
     list_each (link, &u->ops) {
         struct upkeep_op *op = container_of(link, struct upkeep_op, link);
         if (op->kind == &defragment_kind &&
             defragment_of(op)->defragment != NULL) {
-            store_defragment_progress(defragment_of(op)->defragment, ret_done,
-                                      ret_all);
+            store_defragment_progress(defragment_of(op)->defragment,
+                                      &to->defragmented, &to->to_defragment);
+            to->is_defragmenting = true;
         }
     }
 }

@@ -68,6 +68,8 @@ struct upkeep {
     struct lane pieces; /* of snapshots */
     struct lane files;  /* backups, whose disk may stall by itself */
 
+    struct times defragmentations;
+
     struct compactor compactor;
     struct kv_compact auto_compact; /* under way when auto_compact_out */
     bool auto_compact_out;
@@ -115,9 +117,8 @@ void upkeep_give_up(struct upkeep *u, struct upkeep_op *op, enum status st);
 
 /* admin_defragment.c */
 void upkeep_defragment(struct admin *a, struct admin_defragment *call);
-/* Bytes copied, and in all; zeros when none is under way. */
-void upkeep_defragmented(const struct upkeep *u, uint64_t *ret_done,
-                         uint64_t *ret_all);
+/* Sets the figures of defragmentation, which must be zero. */
+void upkeep_defragmented(const struct upkeep *u, struct admin_figures *to);
 /* No flush is to begin now, unless the memtables are full. */
 bool upkeep_holds_flushes(const struct upkeep *u);
 

@@ -284,6 +284,7 @@ void replica_admin_status(struct replica *r, struct admin_status *ret)
                                .slow_reads = r->pending.reads_expired,
                                .proposed = r->pending.tickets.count};
     replica_tell_read_leases(r, &ret->figures);
+    ret->figures.leases = r->leases.figures;
     replica_status(&r->kv, &ret->kv);
     for (size_t i = 0; i < ret->kv.members_count; i++) {
         if (r->members[i].is_self) {

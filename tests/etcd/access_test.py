@@ -88,7 +88,7 @@ def rows() -> dict[str, tuple[str, Any]]:
         upkeep + "Downgrade": ("root", pb.DowngradeRequest(version="3.5")),
         auth + "AuthEnable": ("root", pb.AuthEnableRequest()),
         auth + "AuthDisable": ("root", None),  # only for callers that are refused, since it would end the test
-        auth + "AuthStatus": ("root", pb.AuthStatusRequest()),
+        auth + "AuthStatus": ("all", pb.AuthStatusRequest()),
         auth + "Authenticate": ("all", pb.AuthenticateRequest(name="other", password="wrong")),
         auth + "UserAdd": ("root", pb.AuthUserAddRequest(name="other", password="x")),
         auth + "UserGet": ("root", pb.AuthUserGetRequest(name="nobody")),

@@ -176,6 +176,28 @@ def kinds_and_labels_are_those_of_etcd(addresses: list[str]) -> None:
 
 
 @tap.test(limit=60)
+def leases_defragmentations_and_requests_are_counted(addresses: list[str]) -> None:
+    def ctl(*words: str) -> str:
+        return subprocess.run([rig.keelfs(), "--endpoints", addresses[0], *words], capture_output=True, text=True).stdout
+
+    def totals() -> list[float]:
+        scrapes = [scrape(address)[1] for address in addresses]
+        return [sum(s.get("etcd_" + name, 0) for s in scrapes) for name in wanted]
+    # As in etcd, every member counts a grant or revocation, and only the leader a renewal or expiry.
+    wanted = {"debugging_lease_granted_total": 6, "debugging_lease_revoked_total": 6, "debugging_lease_renewed_total": 1,
+              "debugging_server_lease_expired_total": 1, 'debugging_lease_ttl_total_bucket{le="512"}': 3,
+              "disk_backend_defrag_duration_seconds_count": 1,
+              'server_request_duration_seconds_count{success="true",type="LeaseGrant"}': 2,
+              'server_request_duration_seconds_count{success="false",type="LeaseRevoke"}': 1}
+    expected = [before + more for before, more in zip(totals(), wanted.values())]
+    lease = ctl("lease", "grant", "600").split()[1]
+    for words in ("grant", "2"), ("keep-alive", "--once", lease), ("revoke", lease), ("revoke", lease):
+        ctl("lease", *words)
+    ctl("defrag")
+    tap.wait_until(lambda: totals() == expected, 30, "the counts", pause=0.5)
+
+
+@tap.test(limit=60)
 def prometheus_reads_every_line(addresses: list[str]) -> None:
     rig.need_program("promtool")
     text = scrape(addresses[0])[0]

@@ -5,11 +5,14 @@ cluster of three; without PostgreSQL.
     KEELFS=build/cmd/keelfs tests/etcd/patroni_test.py [NAME...]"""
 
 import os
+import subprocess
 import sys
+import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import servers  # noqa: E402
+import rig  # noqa: E402
 import tap  # noqa: E402
 from tap import expect, expect_equal  # noqa: E402
 
@@ -21,10 +24,10 @@ except ImportError:
 TTL_S = 6
 
 
-def patroni(addresses: list[str], name: str) -> "Etcd3":
+def patroni(addresses: list[str], name: str, **more: object) -> "Etcd3":
     """Returns the client of one Patroni process, with its lease, its watch and its view of the cluster."""
     return Etcd3({"hosts": addresses, "name": name, "scope": "demo", "ttl": TTL_S, "loop_wait": 1,
-                  "retry_timeout": 10 * tap.SLOW, "patronictl": False})
+                  "retry_timeout": 10 * tap.SLOW, "patronictl": False, **more})
 
 
 def members_of(p: "Etcd3") -> list[str]:
@@ -53,6 +56,39 @@ def one_leads_and_the_other_follows_when_it_goes(addresses: list[str]) -> None:
         b.watch(None, 1)
     expect(b.attempt_to_acquire_leader(), "the lock is free again")
     expect_equal(members_of(b), ["b"])
+
+
+@tap.test(limit=120, soak="it waits for a token to expire")
+def a_leader_with_a_password_survives_a_migration_and_an_expired_token(_: list[str]) -> None:
+    server = servers.Etcd(["--auth-token-ttl=2", "--bcrypt-cost=4"])
+
+    def ctl(*words: str) -> int:
+        return subprocess.run([rig.keelfs(), "--endpoints", server.address, *words], capture_output=True).returncode
+
+    def replace_server(*flags: str) -> None:
+        server.process.terminate()
+        server.process.wait()
+        server.command = [rig.keelfs(), *server.command[1:], "--log-level=warn", *flags]
+        server.start()
+        server.wait()
+    try:
+        server.start()
+        server.wait()
+        expect_equal([ctl("user", "add", "root:r"), ctl("auth", "enable")], [0, 0])
+        a = patroni([server.address], "a", username="root", password="r", ttl=60)
+        expect(a.touch_member({"role": "master"}) and a.attempt_to_acquire_leader(), "the lock is free")
+        replace_server()
+        expect(ctl("member", "list") != 0, "the list is public by default")
+        tap.wait_until(lambda: "--legacy-auth" in server.output(), 10, "the advice")
+        replace_server("--legacy-auth")
+        for _attempt in range(2):
+            time.sleep(4)
+            expect_equal(a.get_cluster().leader.name, "a")
+            expect(a.update_leader(None) and a.touch_member({"time": time.time()}), "a cannot write")
+        b = patroni([server.address], "b", username="root", password="r")
+        expect_equal((bool(b.attempt_to_acquire_leader()), b.get_cluster().leader.name), (False, "a"))
+    finally:
+        server.close()
 
 
 if __name__ == "__main__":

@@ -117,14 +117,16 @@ static void prepare_member(const struct machine *m)
     buf_fini(&settings);
 }
 
-/* Returns true if etcd's default, NAME.etcd, has data or was mounted. */
+/* Returns true if etcd's default, NAME.etcd, or Bitnami's has data or was
+ * mounted. */
 static bool has_etcds_default(void)
 {
     char dir[PATH_MAX], room[PATH_MAX];
     const char *name = variable("ETCD_NAME");
     return snprintf(dir, sizeof dir, "%s.etcd",
                     name[0] != '\0' ? name : "default") < PATH_MAX &&
-           (container_has_data(dir) || container_data_dir(dir, room) != dir);
+           (container_has_data(dir) || container_data_dir(dir, room) != dir ||
+            container_bitnami_dir(room) != NULL);
 }
 
 /* Without settings, etcd's variables configure the server. */

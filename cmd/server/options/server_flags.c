@@ -42,6 +42,9 @@ const struct flag server_flags[] = {
          "section \"Mount options\" lists them"),
     USED(SIZE, "max-value-bytes", "67108864", "",
          "Limit the size of a file written through a mount to this many bytes"),
+    USED(BOOL, "legacy-auth", "false", "",
+         "Let clients list the members and renew leases without a valid login, "
+         "as etcd 3.4 does; older versions of Patroni need this"),
     USED(CHOICE, "history-budget", "auto", "auto on off",
          "Discard the oldest revisions automatically when the store nears its "
          "size quota ('on'), or do not ('off'). The setting is saved for the "

@@ -92,6 +92,7 @@ static enum status read_auth(const struct flags *f, struct server_options *o,
     int64_t cost;
     const enum status st = check_range(f, "auth-token-ttl", 1, INT32_MAX,
                                        &o->auth_token_ttl_s, reterr);
+    o->legacy_auth = flags_bool(f, "legacy-auth");
     o->auth_token = flags_text(f, "auth-token");
     cost = flags_int(f, "bcrypt-cost");
     o->bcrypt_cost = (int)cost;
@@ -327,6 +328,27 @@ static enum status check_own_urls(const struct flags *f,
                      o->initial_cluster, o->name);
 }
 
+static void consider_bitnami(struct server_options *o, bool is_default)
+{
+    char used[PATH_MAX];
+    const char *dir =
+        container_bitnami_dir(server_options_own(o, xmalloc(PATH_MAX)));
+    if (dir == NULL) {
+        return;
+    }
+    if (is_default && !container_has_data(o->data_dir) &&
+        !container_has_own_data()) {
+        o->data_dir = dir;
+    } else if (container_has_data(dir) &&
+               (realpath(o->data_dir, used) == NULL ||
+                strcmp(used, dir) != 0)) {
+        note(o,
+             "the data in '%s' is ignored, because this member uses '%s': to "
+             "serve that data instead, set ETCD_DATA_DIR=%s",
+             dir, o->data_dir, dir);
+    }
+}
+
 static enum status cluster_from(const struct flags *f, struct server_options *o,
                                 struct fault *reterr)
 {
@@ -350,6 +372,7 @@ static enum status cluster_from(const struct flags *f, struct server_options *o,
     }
     o->data_dir = container_data_dir(o->data_dir,
                                      server_options_own(o, xmalloc(PATH_MAX)));
+    consider_bitnami(o, is_default);
     if (is_default && !container_has_data(o->data_dir) &&
         container_has_own_data()) {
         return fault_set(reterr, ST_INVALID,

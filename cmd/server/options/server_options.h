@@ -64,6 +64,7 @@ struct server_options {
     int64_t cert_lifetime_s;
     const char *cors, *host_whitelist; /* lists of who may ask over HTTP */
     int bcrypt_cost;
+    bool legacy_auth;
     const char *auth_token;
     int64_t auth_token_ttl_s;
     int64_t progress_interval_ms;

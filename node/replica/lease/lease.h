@@ -42,6 +42,7 @@
 #include "lib/base/heap.h"
 #include "lib/base/hmap.h"
 #include "lib/base/prng.h"
+#include "lib/kv/admin.h"
 #include "node/replica/leader_rpc.h"
 
 #define LEASE_AGE_NS       (4500 * INT64_C(1000000))
@@ -69,6 +70,7 @@ struct leases {
     struct prng prng; /* ids */
     int64_t turn_ns;  /* of the latest turn */
     int64_t pauses_ns;
+    struct admin_lease_figures figures;
 
     /* --- the leader's table --- */
     bool leads;

@@ -106,6 +106,7 @@ static enum status consider(struct replica *r, struct question *q,
     }
     lease_renew(r, l, r->leases.confirm_from_ns);
     q->renewed = true;
+    r->leases.figures.renewed++;
     if (l->record == LEASE_FRESH) {
         question_answer(r, q);
     } else {
@@ -207,6 +208,7 @@ static void expire(struct replica *r)
         payload_drop(commands[i]);
     }
     t->revoking_count += taken ? count : 0;
+    t->figures.expired += taken ? count : 0;
     t->budget -= taken ? (uint32_t)count : t->budget; /* the next tick again */
 }
 
@@ -271,9 +273,26 @@ enum status lease_turn(struct replica *r, bool *ret_more, struct fault *reterr)
     return ST_OK;
 }
 
+static void count_change(struct admin_lease_figures *f,
+                         const struct store_outcome *outcome)
+{
+    f->revoked += outcome->lease_change == STORE_LEASE_REVOKED;
+    if (outcome->lease_change == STORE_LEASE_GRANTED) {
+        size_t row = 0;
+        while (row + 1 < count_of(f->ttls) &&
+               outcome->lease_ttl_s > INT64_C(1) << row) {
+            row++;
+        }
+        f->granted++;
+        f->ttls[row]++;
+        f->ttl_sum_s += (uint64_t)outcome->lease_ttl_s;
+    }
+}
+
 void lease_applied(struct replica *r, const struct store_outcome *outcome)
 {
     struct leases *t = &r->leases;
+    count_change(&t->figures, outcome);
     if (!t->leads) {
         return;
     }

@@ -249,6 +249,50 @@ def another_command_does_not_start_an_empty_member_beside_the_data(base):
 
 
 @test()
+def bitnamis_directory_is_used_unless_the_images_own_has_data(base):
+    c, theirs = plain_container(base), base + "/bitnami/etcd/data"
+    os.makedirs(base + "/bitnami/etcd")
+    for command in "start", "etcd":
+        expect_equal((data_dir_of(c, command), "is ignored" in c.log()), (theirs, False))
+    own = data_dir_of(c, "etcd", "--data-dir", c.volume + "/data")
+    expect_equal(data_dir_of(c, "start"), own)
+    expect("the data in '%s' is ignored" % theirs in c.log(), c.log())
+
+
+@test(limit=60)
+def the_root_password_protects_a_new_cluster(base):
+    urls = ["http://127.0.0.1:%d" % port for port in free_ports(4)]
+    calls.put(base + "/password", b"secret\n")
+    with Containers(base, 0) as cluster:
+        for i, given in enumerate(({"ETCD_ROOT_PASSWORD": "secret"}, {"ETCD_ROOT_PASSWORD_FILE": base + "/password"})):
+            cluster.append(Container(
+                base, "n%d" % i, ETCD_INITIAL_CLUSTER="n0=%s,n1=%s" % tuple(urls[2:]),
+                ETCD_LISTEN_CLIENT_URLS=urls[i], ETCD_ADVERTISE_CLIENT_URLS=urls[i], ETCDCTL_ENDPOINTS=urls[i],
+                ETCD_LISTEN_PEER_URLS=urls[2 + i], ETCD_INITIAL_ADVERTISE_PEER_URLS=urls[2 + i], **given))
+            cluster[i].start()
+        for c in cluster:
+            c.await_line("ready to serve")
+            expect(b"user name is empty" in c.run("put", "k", "v", status=1), "a write without a login")
+            c.run("--user", "root:secret", "put", "k", "v")
+        c.run("--user", "root:secret", "auth", "disable")
+        c.stop(signal.SIGTERM)
+        c.start("ready to serve")
+        expect("ETCD_ROOT_PASSWORD is ignored" in c.log() and b"false" in c.run("auth", "status"), c.log())
+    expect_refusal(plain_container(base + "/long", ETCD_ROOT_PASSWORD="x" * 73), "1 to 72 bytes", "start")
+
+
+@test()
+def status_gives_the_remedies_of_a_container(base):
+    c = Container(base, "n1")
+    c.run("init", "--address", "127.0.0.1", "--port", str(four_ports()), "--mount", "", "--name", "n1")
+    c.environment.pop("KUBERNETES_SERVICE_HOST", None)
+    for more, remedy in ({}, "start its container"), ({"KUBERNETES_SERVICE_HOST": "127.0.0.1"}, "kubectl describe pod"):
+        output = subprocess.run([rig.keelfs(), "status", "-w", "json"], env={**c.environment, **more},
+                                capture_output=True, text=True).stdout
+        expect(remedy in output and "systemctl" not in output, output)
+
+
+@test()
 def no_new_cluster_starts_after_leave_or_a_failed_join(base):
     c = plain_container(base)
     c.run("init", "--address", "127.0.0.1", "--port", str(four_ports()), "--mount", "", "--name", "n1")
