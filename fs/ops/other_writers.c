@@ -83,6 +83,23 @@ bool fs_open_awaits_writers(struct fs_call *c, fs_step *again)
     return true;
 }
 
+static bool is_retry(const struct fs_writing *w)
+{
+    return w->fs->now_ns - w->interrupted_ns < RETRY_NS;
+}
+
+/* Taking turns with the retries makes a busy writer about four times as slow,
+ * which must not use up its publish_max. */
+static void interrupt(struct fs_call *c, struct fs_writing *w)
+{
+    const int64_t now_ns = c->fs->now_ns;
+    if (is_retry(w) && now_ns - w->last_ns < RETRY_NS) {
+        w->first_ns += (now_ns - w->interrupted_ns) * 3 / 4;
+    }
+    w->interrupted_ns = now_ns;
+    fs_reply_errno(c, EINTR);
+}
+
 void fs_fsync_await_replacements(struct fs_call *c)
 {
     const struct fs_node *n = c->handle->node;
@@ -92,14 +109,8 @@ void fs_fsync_await_replacements(struct fs_call *c)
         return;
     }
     const int64_t idle_ms = (c->fs->now_ns - w->last_ns) / 1000000;
-    const int64_t since_ns = c->fs->now_ns - w->interrupted_ns;
-    if (since_ns < RETRY_NS && idle_ms < BUSY_MS &&
-        !fs_writing_is_publishing(w)) {
-        /* Taking turns with the retries makes a writer about four times as
-         * slow, which must not use up its publish_max. */
-        w->first_ns += since_ns * 3 / 4;
-        w->interrupted_ns = c->fs->now_ns;
-        fs_reply_errno(c, EINTR);
+    if (is_retry(w) && idle_ms < BUSY_MS && !fs_writing_is_publishing(w)) {
+        interrupt(c, w);
         return;
     }
     /* One sighting may be a brief wait for something else. */
@@ -108,8 +119,7 @@ void fs_fsync_await_replacements(struct fs_call *c)
             ? c->pauses.blocked + 1
             : 0;
     if (c->pauses.blocked > 1 || c->fs->phase != FS_PHASE_SERVING) {
-        w->interrupted_ns = c->fs->now_ns;
-        fs_reply_errno(c, EINTR);
+        interrupt(c, w);
     } else if (has_waited_enough(c)) {
         fs_reply_status(c, ST_TIMEOUT);
     } else {
