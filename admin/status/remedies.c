@@ -14,6 +14,8 @@ static const struct phrase {
      .container = "start the mount's service or container"},
     {"systemctl restart keelfs-mount", .container = "restart the container"},
     {"journalctl -u keelfs-mount", .container = "read the container's log"},
+    {"journalctl -u keelfs-backup-copy", "read the copy command's log",
+     .pod = "kubectl logs POD -c backup-copy"},
     {"systemctl start keelfs", "start its container",
      .pod = "kubectl describe pod POD, and kubectl logs POD"},
     {"run: systemctl restart keelfs", .container = "restart the container"},
