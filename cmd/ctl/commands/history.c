@@ -28,7 +28,8 @@ static const ProtobufCBinaryData no_end = {0, NULL};
 const struct ctl_flag ctl_log_flags[] = {
     {"prefix", 0, CTL_BOOL, "false",
      "Show the changes to all keys that start with KEY"},
-    {"values", 'p', CTL_BOOL, "false", "Print the values too"},
+    {"values", 'p', CTL_BOOL, "false",
+     "Print the values too; JSON output always contains the values"},
     {"limit", 'n', CTL_COUNT, "0",
      "Show at most this many changes, starting with the newest"},
     {"authors", 0, CTL_BOOL, "false",

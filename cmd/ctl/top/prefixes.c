@@ -7,57 +7,89 @@
 #include "lib/base/hmap.h"
 #include "lib/proto/wire.h"
 
-/* Limit for the tracked folders; further ones are not counted. */
-#define COUNT_MAX 10000
-#define COLD      0.5
+/* Limit for the tracked folders, and for writers; further ones are not counted.
+ */
+#define COUNT_MAX  10000
+#define COLD       0.5
+#define COMMON_MAX 256 /* bytes of a writer's prefix */
 
-struct folder {
+/* The changes in one folder, or by one writer. */
+struct counter {
     struct hmap_node node;
     struct prefix seen;
     double heat; /* count of changes, halved at each sample */
-    uint8_t name[];
+    struct bytes name;
+    uint8_t data[]; /* the name, and then a writer's prefix */
 };
+
+static struct ranking {
+    struct hmap by_name;
+    struct counter **all;
+    size_t count;
+} folders, writers;
 
 static struct {
     struct grpc_client_call call;
     bool open, refused, has_user, has_token;
     char why[320];
-    struct hmap folders;
-    struct folder **all;
-    size_t count;
 } watched;
 
-static void count(struct bytes key)
+static struct bytes folder_of(struct bytes key)
 {
     const uint8_t *slash =
         key.size > 0 ? memrchr(key.data, '/', key.size) : NULL;
-    struct bytes name = {key.data,
-                         slash == NULL ? 0 : (size_t)(slash - key.data) + 1};
+    return (struct bytes){key.data,
+                          slash == NULL ? 0 : (size_t)(slash - key.data) + 1};
+}
+
+/* Returns NULL if the ranking is full. */
+static struct counter *count(struct ranking *r, struct bytes name, size_t extra)
+{
     const uint64_t hash = hash_bytes(name, 0);
-    struct hmap_node *node = hmap_first(&watched.folders, hash);
+    struct hmap_node *node = hmap_first(&r->by_name, hash);
     while (node != NULL &&
-           !bytes_equal(container_of(node, struct folder, node)->seen.name,
-                        name)) {
+           !bytes_equal(container_of(node, struct counter, node)->name, name)) {
         node = hmap_next(node);
     }
-    if (node == NULL && watched.count == COUNT_MAX) {
-        return;
+    if (node == NULL && r->count == COUNT_MAX) {
+        return NULL;
     }
     if (node == NULL) {
-        struct folder *f = xcalloc(1, sizeof *f + name.size);
+        struct counter *f = xcalloc(1, sizeof *f + name.size + extra);
         if (name.size > 0) {
-            memcpy(f->name, name.data, name.size);
+            memcpy(f->data, name.data, name.size);
         }
-        f->seen.name = (struct bytes){f->name, name.size};
-        watched.all = (struct folder **)xrealloc(
-            (void *)watched.all, (watched.count + 1) * sizeof watched.all[0]);
-        watched.all[watched.count++] = f;
-        hmap_insert(&watched.folders, &f->node, hash);
+        f->name = f->seen.name = (struct bytes){f->data, name.size};
+        r->all = (struct counter **)xrealloc((void *)r->all,
+                                             (r->count + 1) * sizeof r->all[0]);
+        r->all[r->count++] = f;
+        hmap_insert(&r->by_name, &f->node, hash);
         node = &f->node;
     }
-    struct folder *f = container_of(node, struct folder, node);
+    struct counter *f = container_of(node, struct counter, node);
     f->seen.changes++;
     f->heat++;
+    return f;
+}
+
+static void count_writer(struct bytes author, struct bytes key)
+{
+    struct counter *w =
+        author.size > 0 ? count(&writers, author, COMMON_MAX) : NULL;
+    if (w == NULL) {
+        return;
+    }
+    uint8_t *common = w->data + author.size;
+    const bool is_first = w->seen.changes == 1;
+    const size_t most = is_first ? COMMON_MAX : w->seen.name.size;
+    size_t size = 0;
+    for (; size < most && size < key.size &&
+           (is_first || common[size] == key.data[size]);
+         size++) {
+        common[size] = key.data[size];
+    }
+    w->seen.name = folder_of((struct bytes){common, size});
+    w->seen.author = w->name;
 }
 
 /* --- watching all keys --- */
@@ -89,15 +121,30 @@ static void refuse(struct bytes reason)
                    (const char *)reason.data);
 }
 
+/* A WatchResponse has one author for each event, or none at all. */
+static struct bytes next_author(struct wire_reader *r)
+{
+    struct wire_field f;
+    while (wire_next(r, &f)) {
+        if (f.number == 1010 && f.type == WIRE_BYTES) {
+            return field(f.bytes, 1); /* Author.text */
+        }
+    }
+    return BYTES_NONE;
+}
+
 static void on_message(struct grpc_client_call *call, struct bytes message)
 {
     struct wire_reader r = wire_reader_of(message);
     struct wire_field f;
+    struct wire_reader authors = r;
     (void)call;
     watched.why[0] = '\0';
     while (wire_next(&r, &f)) {
         if (f.number == 11 && f.type == WIRE_BYTES) { /* WatchResponse.events */
-            count(field(field(f.bytes, 2), 1));       /* Event.kv.key */
+            const struct bytes key = field(field(f.bytes, 2), 1); /* kv.key */
+            (void)count(&folders, folder_of(key), 0);
+            count_writer(next_author(&authors), key);
         } else if (f.number == 4 && f.value != 0) {
             refuse(channel_reason(field(message, 6)));
             return;
@@ -121,6 +168,7 @@ void prefixes_watch(struct channel *ch)
         ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
     static uint8_t all_keys[1];
     create.key = create.range_end = (ProtobufCBinaryData){1, all_keys};
+    create.no_values = create.authors = true; /* etcd ignores both */
     watched.call =
         (struct grpc_client_call){.on_message = on_message, .on_end = ended};
     watched.open = true;
@@ -140,46 +188,54 @@ const char *prefixes_why(void)
     return watched.why[0] != '\0' ? watched.why : NULL;
 }
 
-/* --- ranking the folders by their changes --- */
+/* --- ranking by changes --- */
 
 static int hotter(const void *a, const void *b)
 {
-    const struct folder *const *x = a, *const *y = b;
-    return (*x)->heat > (*y)->heat ? -1
-           : (*x)->heat < (*y)->heat
-               ? 1
-               : bytes_compare((*x)->seen.name, (*y)->seen.name);
+    const struct counter *const *x = a, *const *y = b;
+    return (*x)->heat > (*y)->heat   ? -1
+           : (*x)->heat < (*y)->heat ? 1
+                                     : bytes_compare((*x)->name, (*y)->name);
 }
 
-static void drop_idle_folders(void)
+static void drop_idle(struct ranking *r)
 {
     size_t kept = 0;
-    for (size_t i = 0; i < watched.count; i++) {
-        struct folder *f = watched.all[i];
+    for (size_t i = 0; i < r->count; i++) {
+        struct counter *f = r->all[i];
         if (f->heat < COLD) {
-            hmap_remove(&watched.folders, &f->node);
+            hmap_remove(&r->by_name, &f->node);
             free(f);
         } else {
-            watched.all[kept++] = f;
+            r->all[kept++] = f;
         }
     }
-    watched.count = kept;
+    r->count = kept;
 }
 
-size_t prefixes_sample(struct prefix *ret, size_t most)
+static size_t sample(struct ranking *r, struct prefix *ret, size_t most)
 {
-    drop_idle_folders();
-    if (watched.count > 0) {
-        qsort((void *)watched.all, watched.count, sizeof watched.all[0],
-              hotter);
+    drop_idle(r);
+    if (r->count > 0) {
+        qsort((void *)r->all, r->count, sizeof r->all[0], hotter);
     }
-    for (size_t i = 0; i < watched.count; i++) {
-        struct folder *f = watched.all[i];
+    for (size_t i = 0; i < r->count; i++) {
+        struct counter *f = r->all[i];
         if (i < most) {
             ret[i] = f->seen;
         }
         f->seen.changes = 0;
         f->heat /= 2;
     }
-    return watched.count < most ? watched.count : most;
+    return r->count < most ? r->count : most;
+}
+
+size_t prefixes_sample(struct prefix *ret, size_t most)
+{
+    return sample(&folders, ret, most);
+}
+
+size_t prefixes_sample_writers(struct prefix *ret, size_t most)
+{
+    return sample(&writers, ret, most);
 }

@@ -20,8 +20,8 @@ const struct ctl_flag ctl_top_flags[] = {
      "limit on a terminal (press q to quit), and one report otherwise"},
     {"once", 0, CTL_BOOL, "false", "Print one report and exit"},
     {"prefixes", 0, CTL_COUNT, "10",
-     "List this many key prefixes, those with the most writes per second (0 "
-     "hides the list); requires permission to read all keys"},
+     "List this many key prefixes and writers, those with the most writes per "
+     "second (0 hides both lists); requires permission to read all keys"},
     {0},
 };
 
@@ -29,10 +29,10 @@ const struct ctl_flag ctl_top_flags[] = {
 #define PREFIXES_MAX   1000
 #define NAME_WIDTH_MIN 10
 
-/* The busiest prefixes of one report. */
+/* The busiest prefixes and writers of one report. */
 struct busy {
-    struct prefix list[PREFIXES_MAX];
-    size_t count;
+    struct prefix list[PREFIXES_MAX], writers[PREFIXES_MAX];
+    size_t count, writers_count;
     double passed_s;
 };
 
@@ -341,6 +341,23 @@ static void add_prefixes(struct screen_text *to, const struct busy *b)
     }
 }
 
+static void add_writers(struct screen_text *to, const struct busy *b)
+{
+    char text[32];
+    if (b->writers_count > 0) {
+        screen_add(to, SCREEN_PLAIN, "%s", "");
+        screen_add(to, SCREEN_TITLE, "CHANGES/S  %-12s  AUTHOR", "BELOW");
+    }
+    for (size_t i = 0; i < b->writers_count; i++) {
+        const struct prefix *p = &b->writers[i];
+        const struct bytes name = p->name.size > 0 ? p->name : bytes_of("-");
+        screen_add(to, SCREEN_PLAIN, "%9s  %-12.*s  %.*s",
+                   rate_text((double)p->changes / b->passed_s, text),
+                   (int)name.size, (const char *)name.data, (int)p->author.size,
+                   (const char *)p->author.data);
+    }
+}
+
 static void write_report(struct screen_text *to, const struct busy *b)
 {
     static const char *const activity_titles[] = {"MEMBER",  "STATE",    "LAG",
@@ -367,6 +384,7 @@ static void write_report(struct screen_text *to, const struct busy *b)
     table_clear(&storage);
     if (b != NULL) {
         add_prefixes(to, b);
+        add_writers(to, b);
     }
 }
 
@@ -414,6 +432,16 @@ static void json_prefixes(struct json_writer *w, const struct busy *b)
         json_open_object(w, NULL);
         json_add_base64(w, "prefix", b->list[i].name);
         json_add_real(w, "changes", (double)b->list[i].changes / b->passed_s);
+        json_close(w);
+    }
+    json_close(w);
+    json_open_array(w, "writers");
+    for (size_t i = 0; i < b->writers_count; i++) {
+        const struct prefix *p = &b->writers[i];
+        json_open_object(w, NULL);
+        json_add_text(w, "author", p->author);
+        json_add_base64(w, "prefix", p->name);
+        json_add_real(w, "changes", (double)p->changes / b->passed_s);
         json_close(w);
     }
     json_close(w);
@@ -484,6 +512,7 @@ static void sample_prefixes(struct busy *b, size_t most, bool has_user)
     const int64_t now_ns = loop_now_ns();
     b->passed_s = (double)(now_ns - last_ns) / 1e9;
     b->count = prefixes_sample(b->list, most);
+    b->writers_count = prefixes_sample_writers(b->writers, most);
     last_ns = now_ns;
     if (!prefixes_need_watch() || summarize().leader == 0) {
         return;
