@@ -140,9 +140,9 @@ void log_line(enum log_level level, const char *format, ...)
     for (size_t i = 0; i < outputs_count; i++) {
         char line[LINE_SIZE_MAX];
         const size_t size = write_as(outputs[i].format, &e, line, sizeof line);
-        if (queues[i] == NULL) {
-            log_output_write(&outputs[i], line, size);
-        } else if (!log_queue_add(queues[i], level, line, size)) {
+        if (queues[i] != NULL) {
+            log_queue_add(queues[i], level, line, size);
+        } else if (!log_output_write(&outputs[i], line, size)) {
             dropped++;
         }
     }
@@ -162,7 +162,8 @@ static ssize_t write_lines(void *cookie, const char *data, size_t size)
             end != NULL ? (size_t)(end - data) - at : size - at;
         (void)snprintf(e.text, sizeof e.text, "%.*s", (int)length, data + at);
         replace_controls(e.text);
-        log_output_write(output, line, write_json(&e, line, sizeof line));
+        dropped +=
+            !log_output_write(output, line, write_json(&e, line, sizeof line));
         at += length + 1;
     }
     return (ssize_t)size;
@@ -188,17 +189,17 @@ void log_use_json(void)
     stderr = open_json_stream(&standard[1], buffers[1]);
 }
 
-static void report_dropped(const struct log_output *output, uint64_t count)
+static bool report_dropped(const struct log_output *output, uint64_t count)
 {
     struct event e = {.level = LOG_WARN};
     char line[LINE_SIZE_MAX];
     (void)clock_gettime(CLOCK_REALTIME, &e.now);
     (void)snprintf(e.text, sizeof e.text,
                    "%llu log lines were dropped, because the log's reader or "
-                   "disk did not keep up",
+                   "disk did not keep up, or the disk was full",
                    (unsigned long long)count);
-    log_output_write(output, line,
-                     write_as(output->format, &e, line, sizeof line));
+    return log_output_write(output, line,
+                            write_as(output->format, &e, line, sizeof line));
 }
 
 static void forget_threads(void)
@@ -215,7 +216,8 @@ void log_start_threads(void)
     }
     for (size_t i = 0; i < outputs_count; i++) {
         if (queues[i] == NULL) {
-            queues[i] = log_queue_start(&outputs[i], report_dropped);
+            queues[i] =
+                log_queue_start(&outputs[i], LOG_QUEUE_LINES, report_dropped);
         }
     }
 }
@@ -245,5 +247,9 @@ bool log_drain(void)
 
 uint64_t log_dropped(void)
 {
-    return dropped;
+    uint64_t sum = dropped;
+    for (size_t i = 0; i < outputs_count; i++) {
+        sum += queues[i] != NULL ? log_queue_dropped(queues[i]) : 0;
+    }
+    return sum;
 }

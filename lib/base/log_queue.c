@@ -3,8 +3,7 @@
 
 #include "lib/base/log_queue.h"
 
-#include <errno.h>
-#include <poll.h>
+#include <limits.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -14,49 +13,44 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "lib/base/stderr.h"
+#include "lib/base/log_file.h"
 
 /* The end of each buffer is reserved for errors, because an error may explain
  * why the process exits. */
 #define ERRORS_SIZE ((size_t)64 << 10)
 
+#define BULK_SIZE     (4 * LOG_QUEUE_SIZE)
+#define BULK_PAUSE_US 5000
+
 struct batch {
     size_t size;
     uint64_t dropped; /* number of lines dropped after those in `lines` */
     bool flushes_stdout;
-    char lines[LOG_QUEUE_SIZE]; /* each line ends with a NUL */
+    char *lines; /* in LOG_QUEUE_LINES, a NUL follows each line */
 };
 
 struct log_queue {
     struct log_output output;
-    void (*report_dropped)(const struct log_output *, uint64_t);
-    _Atomic uint64_t written; /* number of lines written so far */
+    enum log_queue_kind kind;
+    size_t capacity; /* of a batch */
+    log_gap_writer *report_dropped;
+    _Atomic uint64_t written; /* number of writes so far */
+    _Atomic uint64_t dropped;
+    _Atomic int64_t dropped_s; /* the monotonic time of the last drop */
+    uint64_t gap; /* lines that the thread has yet to report as dropped */
 
     pthread_mutex_t mutex;
     pthread_cond_t filled, emptied;
     struct batch *filling;
     bool is_writing;
     struct batch batches[2];
+    char space[];
 };
 
-void log_output_write(const struct log_output *output, const char *line,
+bool log_output_write(const struct log_output *output, const char *line,
                       size_t size)
 {
-    while (size > 0) {
-        const int fd = output->fd == STDERR_FILENO ? stderr_fd() : output->fd;
-        const ssize_t done = write(fd, line, size);
-        if (done > 0) {
-            line += done;
-            size -= (size_t)done;
-        } else if (done < 0 && errno == EAGAIN) {
-            /* The descriptor was inherited with O_NONBLOCK, so wait until it is
-             * writable. */
-            struct pollfd writable = {.fd = fd, .events = POLLOUT};
-            (void)poll(&writable, 1, -1);
-        } else if (done == 0 || errno != EINTR) {
-            return; /* a failure of the log cannot be logged */
-        }
-    }
+    return log_file_write(output->fd, line, size) == size;
 }
 
 static struct timespec in_seconds(int seconds)
@@ -72,17 +66,54 @@ static bool is_empty(const struct batch *b)
     return b->size == 0 && b->dropped == 0 && !b->flushes_stdout;
 }
 
-/* Writes each line separately, because the journal needs one datagram per line,
- * and other processes may write to the same pipe. */
+static void count_drop(struct log_queue *q)
+{
+    q->dropped_s = in_seconds(0).tv_sec;
+    q->dropped++;
+}
+
+/* Returns false while a gap is unreported. No line may follow until then. */
+static bool close_gap(struct log_queue *q)
+{
+    if (q->gap > 0 && q->report_dropped(&q->output, q->gap)) {
+        q->gap = 0;
+    }
+    return q->gap == 0;
+}
+
+/* Returns the size of the next write. The journal needs one datagram per line,
+ * and a pipe that has other writers keeps only PIPE_BUF bytes together. */
+static size_t next_size(const struct log_queue *q, const char *lines,
+                        size_t left)
+{
+    if (q->kind == LOG_QUEUE_LINES) {
+        return strlen(lines);
+    }
+    const char *end = memrchr(lines, '\n', left < PIPE_BUF ? left : PIPE_BUF);
+    end = end != NULL ? end : memchr(lines, '\n', left);
+    return (size_t)(end - lines) + 1;
+}
+
 static void write_batch(struct log_queue *q, struct batch *b)
 {
+    const bool has_file = log_file_reopen(q->output.fd);
     for (size_t at = 0; at < b->size; q->written++) {
-        const size_t size = strlen(b->lines + at);
-        log_output_write(&q->output, b->lines + at, size);
-        at += size + 1;
+        const char *lines = b->lines + at;
+        const size_t size = next_size(q, lines, b->size - at);
+        const size_t done = has_file && close_gap(q)
+                                ? log_file_write(q->output.fd, lines, size)
+                                : 0;
+        for (size_t i = done; i < size; i++) {
+            if (q->kind == LOG_QUEUE_BULK ? lines[i] == '\n' : i == done) {
+                count_drop(q);
+                q->gap++;
+            }
+        }
+        at += size + (q->kind == LOG_QUEUE_LINES);
     }
-    if (b->dropped > 0) {
-        q->report_dropped(&q->output, b->dropped);
+    q->gap += b->dropped;
+    if (has_file) {
+        (void)close_gap(q);
     }
     if (b->flushes_stdout) {
         (void)fflush(stdout); /* fails if stdout has no reader */
@@ -92,9 +123,8 @@ static void write_batch(struct log_queue *q, struct batch *b)
     b->flushes_stdout = false;
 }
 
-/* Waits for lines, and returns their batch. If the output has a tend()
- * callback, it returns an empty batch after one second, so that tend() can
- * run. */
+/* Waits for lines, and returns their batch. If the output has periodic work, it
+ * returns an empty batch after one second. */
 static struct batch *next_batch(struct log_queue *q)
 {
     const struct timespec tend_at = in_seconds(1);
@@ -102,7 +132,8 @@ static struct batch *next_batch(struct log_queue *q)
     q->is_writing = false;
     (void)pthread_cond_broadcast(&q->emptied);
     for (int error = 0; error == 0 && is_empty(q->filling);) {
-        error = q->output.tend == NULL
+        error = q->output.tend == NULL && q->gap == 0 &&
+                        !log_file_is_followed(q->output.fd)
                     ? pthread_cond_wait(&q->filled, &q->mutex)
                     : pthread_cond_clockwait(&q->filled, &q->mutex,
                                              CLOCK_MONOTONIC, &tend_at);
@@ -124,21 +155,29 @@ static void *thread_main(void *arg)
             tended_s = in_seconds(0).tv_sec;
             q->output.tend();
         }
+        if (q->kind == LOG_QUEUE_BULK) {
+            (void)usleep(BULK_PAUSE_US);
+        }
     }
     return NULL;
 }
 
-struct log_queue *
-log_queue_start(const struct log_output *output,
-                void (*report_dropped)(const struct log_output *, uint64_t))
+struct log_queue *log_queue_start(const struct log_output *output,
+                                  enum log_queue_kind kind,
+                                  log_gap_writer *report_dropped)
 {
     pthread_t thread;
     sigset_t all, before;
-    struct log_queue *q = calloc(1, sizeof *q);
+    const size_t capacity = kind == LOG_QUEUE_BULK ? BULK_SIZE : LOG_QUEUE_SIZE;
+    struct log_queue *q = calloc(1, sizeof *q + 2 * capacity);
     if (q == NULL) {
         return NULL;
     }
     q->output = *output;
+    q->kind = kind;
+    q->capacity = capacity;
+    q->batches[0].lines = q->space;
+    q->batches[1].lines = q->space + capacity;
     q->report_dropped = report_dropped;
     q->filling = &q->batches[0];
     (void)pthread_mutex_init(&q->mutex, NULL);
@@ -159,25 +198,35 @@ log_queue_start(const struct log_output *output,
     return q;
 }
 
-bool log_queue_add(struct log_queue *q, enum log_level level, const char *line,
+void log_queue_add(struct log_queue *q, enum log_level level, const char *line,
                    size_t size)
 {
     (void)pthread_mutex_lock(&q->mutex);
     struct batch *b = q->filling;
     const bool fits =
         level == LOG_ERROR
-            ? b->size + size < LOG_QUEUE_SIZE
-            : b->size + size < LOG_QUEUE_SIZE - ERRORS_SIZE && b->dropped == 0;
+            ? b->size + size < q->capacity
+            : b->size + size < q->capacity - ERRORS_SIZE && b->dropped == 0;
     if (fits) {
         (void)memcpy(b->lines + b->size, line, size);
         b->lines[b->size + size] = '\0';
-        b->size += size + 1;
+        b->size += size + (q->kind == LOG_QUEUE_LINES);
     } else {
         b->dropped++;
+        count_drop(q);
     }
     (void)pthread_mutex_unlock(&q->mutex);
     (void)pthread_cond_signal(&q->filled);
-    return fits;
+}
+
+uint64_t log_queue_dropped(const struct log_queue *q)
+{
+    return q->dropped;
+}
+
+bool log_queue_dropped_within(const struct log_queue *q, int seconds)
+{
+    return q->dropped > 0 && in_seconds(-seconds).tv_sec < q->dropped_s;
 }
 
 void log_queue_flush_stdout(struct log_queue *q)

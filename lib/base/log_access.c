@@ -1,0 +1,232 @@
+/* Records are formatted by hand: with json_writer.h and printf(), a record
+ * would cost a large part of the request that it describes. */
+
+#include "lib/base/log_access.h"
+
+#include <time.h>
+#include <unistd.h>
+
+#include "lib/base/log_queue.h"
+#include "lib/base/text.h"
+
+#define TEXT_MAX 4096
+#define RECENT_S 3600
+
+bool access_log_is_on;
+static struct log_queue *queue;
+static struct buf member_field;
+
+static void add_name(struct buf *to, const char *name)
+{
+    const struct bytes text = bytes_of(name);
+    uint8_t *at = buf_extend(to, text.size + 4);
+    at[0] = ',';
+    at[1] = at[text.size + 2] = '"';
+    memcpy(at + 2, text.data, text.size);
+    at[text.size + 3] = ':';
+}
+
+static void add_digits(struct buf *to, uint64_t number, size_t width)
+{
+    uint8_t digits[20];
+    size_t count = 0;
+    for (; number > 0 || count < width; number /= 10) {
+        digits[sizeof digits - ++count] = (uint8_t)('0' + number % 10);
+    }
+    buf_append(to, (struct bytes){digits + sizeof digits - count, count});
+}
+
+static void add_escape(struct buf *to, const char *prefix, uint8_t byte)
+{
+    static const uint8_t hex[] = "0123456789abcdef";
+    buf_puts(to, prefix);
+    buf_append_byte(to, hex[byte >> 4]);
+    buf_append_byte(to, hex[byte & 15]);
+}
+
+/* Appends the first character of the text, and returns its size. */
+static size_t add_character(struct buf *to, struct bytes text)
+{
+    const uint8_t *c = text.data;
+    const size_t size = text_character(c, text.size);
+    if (size == 0 || c[0] == '\\') {
+        add_escape(to, "\\\\x", c[0]);
+        return 1;
+    }
+    if (size == 1 || (c[0] == 0xc2 && c[1] < 0xa0)) { /* quote or control */
+        add_escape(to, "\\u00", c[size - 1]);
+    } else if (c[0] == 0xe2 && c[1] == 0x80 && (c[2] | 1) == 0xa9) {
+        add_escape(to, "\\u20", c[2] & 0x3f); /* line or paragraph separator */
+    } else {
+        buf_append(to, (struct bytes){c, size});
+    }
+    return size;
+}
+
+static bool is_plain(uint8_t c)
+{
+    return c >= ' ' && c <= '~' && c != '"' && c != '\\';
+}
+
+void access_log_text(struct buf *to, const char *name, struct bytes text)
+{
+    const size_t end = text.size < TEXT_MAX ? text.size : TEXT_MAX;
+    size_t at = 0;
+    if (end == 0) {
+        return;
+    }
+    add_name(to, name);
+    buf_append_byte(to, '"');
+    while (at < end) {
+        const size_t start = at;
+        while (at < end && is_plain(text.data[at])) {
+            at++;
+        }
+        buf_append(to, (struct bytes){text.data + start, at - start});
+        at += at < end ? add_character(to, bytes_after(text, at)) : 0;
+    }
+    buf_puts(to, at < text.size ? "\\\\...\"" : "\"");
+}
+
+void access_log_number(struct buf *to, const char *name, uint64_t number)
+{
+    add_name(to, name);
+    add_digits(to, number, 1);
+}
+
+static void begin_line(struct buf *to)
+{
+    static _Thread_local char text[48];
+    static _Thread_local time_t text_s = -1;
+    struct timespec now;
+    (void)clock_gettime(CLOCK_REALTIME, &now); /* cannot fail for this clock */
+    if (now.tv_sec != text_s) {
+        struct tm parts;
+        text_s = now.tv_sec;
+        (void)strftime(text, sizeof text, "{\"time\":\"%Y-%m-%dT%H:%M:%S.",
+                       gmtime_r(&text_s, &parts));
+    }
+    buf_clear(to);
+    buf_puts(to, text);
+    add_digits(to, (uint64_t)now.tv_nsec / 1000000, 3);
+    buf_puts(to, "Z\"");
+    buf_append(to, buf_bytes(&member_field));
+}
+
+static void add_outcome(struct buf *to, const struct access_record *r)
+{
+    access_log_text(to, "result", bytes_of(r->result));
+    if (r->error != NULL) {
+        access_log_text(to, "error", bytes_of(r->error));
+    }
+    if (r->revision > 0) {
+        access_log_number(to, "revision", r->revision);
+    }
+    if (r->size > 0) {
+        access_log_number(to, "bytes", r->size);
+    }
+    access_log_number(to, "ms", (uint64_t)r->took_ns / 1000000);
+    buf_append_byte(to, '.');
+    add_digits(to, (uint64_t)r->took_ns / 1000 % 1000, 3);
+    buf_puts(to, "}\n");
+}
+
+static struct bytes take_line(struct bytes *rest)
+{
+    const uint8_t *end = memchr(rest->data, '\n', rest->size);
+    const struct bytes line = {
+        rest->data, end != NULL ? (size_t)(end - rest->data) : rest->size};
+    *rest = bytes_after(*rest, line.size + (end != NULL));
+    return line;
+}
+
+uint64_t access_log_write(const struct access_record *r)
+{
+    static struct buf line;
+    static uint64_t requests;
+    const uint64_t request = r->request != 0 ? r->request : ++requests;
+    struct bytes rest = r->fields;
+    begin_line(&line);
+    access_log_number(&line, "request", request);
+    buf_append(&line, take_line(&rest));
+    const size_t shared = line.size;
+    do {
+        line.size = shared;
+        buf_append(&line, take_line(&rest));
+        add_outcome(&line, r);
+        log_queue_add(queue, LOG_INFO, (const char *)line.data, line.size);
+    } while (rest.size > 0);
+    return request;
+}
+
+void access_log_refusal(struct bytes address, const char *call,
+                        const char *error)
+{
+    struct buf fields = {0};
+    access_log_text(&fields, "address", address);
+    access_log_text(&fields, "call", bytes_of(call));
+    (void)access_log_write(&(struct access_record){
+        .fields = buf_bytes(&fields), .result = "failed", .error = error});
+    buf_fini(&fields);
+}
+
+/* --- gaps --- */
+
+static bool report_lost(const struct log_output *output, uint64_t count)
+{
+    static struct buf line; /* belongs to the log's thread */
+    begin_line(&line);
+    buf_printf(&line, ",\"event\":\"lost\",\"lost\":%llu}\n",
+               (unsigned long long)count);
+    return log_output_write(output, (const char *)line.data, line.size);
+}
+
+static void write_event(const char *event)
+{
+    struct buf line = {0};
+    begin_line(&line);
+    buf_printf(&line, ",\"event\":\"%s\",\"pid\":%d}\n", event, (int)getpid());
+    log_queue_add(queue, LOG_ERROR, (const char *)line.data, line.size);
+    buf_fini(&line);
+}
+
+bool access_log_start(int fd, const char *member)
+{
+    access_log_text(&member_field, "member", bytes_of(member));
+    queue = log_queue_start(&(struct log_output){.fd = fd}, LOG_QUEUE_BULK,
+                            report_lost);
+    access_log_is_on = queue != NULL;
+    if (access_log_is_on) {
+        write_event("start");
+    }
+    return access_log_is_on;
+}
+
+void access_log_stop(void)
+{
+    if (!access_log_is_on) {
+        return;
+    }
+    access_log_is_on = false;
+    write_event("stop");
+    if (!log_queue_drain(queue)) {
+        log_warn("the last records of the access log are lost, because its "
+                 "disk or reader does not respond");
+    }
+    if (access_log_lost() > 0) {
+        log_warn("the access log has lost %llu records since the start",
+                 (unsigned long long)access_log_lost());
+    }
+}
+
+uint64_t access_log_lost(void)
+{
+    return queue != NULL ? log_queue_dropped(queue) : 0;
+}
+
+uint64_t access_log_lost_recently(void)
+{
+    return queue != NULL && log_queue_dropped_within(queue, RECENT_S)
+               ? log_queue_dropped(queue)
+               : 0;
+}

@@ -1,0 +1,135 @@
+#include "lib/base/log_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "lib/base/log.h"
+#include "lib/base/must.h"
+#include "lib/base/stderr.h"
+
+static struct followed {
+    int fd;
+    mode_t mode;
+    char path[PATH_MAX];
+} followed[LOG_OUTPUTS_MAX + 1]; /* one more for the access log */
+static size_t followed_count;
+
+static int real_fd(int fd)
+{
+    return fd == STDERR_FILENO ? stderr_fd() : fd;
+}
+
+static size_t write_all(int fd, const char *data, size_t size)
+{
+    size_t at = 0;
+    while (at < size) {
+        const ssize_t done = write(real_fd(fd), data + at, size - at);
+        if (done > 0) {
+            at += (size_t)done;
+        } else if (done < 0 && errno == EAGAIN) {
+            /* The descriptor was inherited with O_NONBLOCK. */
+            struct pollfd writable = {.fd = real_fd(fd), .events = POLLOUT};
+            (void)poll(&writable, 1, -1);
+        } else if (done == 0 || errno != EINTR) {
+            break;
+        }
+    }
+    return at;
+}
+
+/* Removes the bytes just written, unless another process has appended more. */
+static bool remove_tail(int fd, off_t size)
+{
+    struct stat info;
+    const off_t end = lseek(fd, 0, SEEK_CUR);
+    return fstat(fd, &info) == 0 && info.st_size == end &&
+           ftruncate(fd, end - size) == 0 && lseek(fd, 0, SEEK_END) >= 0;
+}
+
+size_t log_file_write(int fd, const char *lines, size_t size)
+{
+    static _Thread_local int torn_fd = -1; /* each output has its own thread */
+    if (torn_fd == fd && write_all(fd, "\n", 1) == 0) {
+        return 0;
+    }
+    const size_t done = write_all(fd, lines, size);
+    const char *last = memrchr(lines, '\n', done);
+    const size_t whole = last != NULL ? (size_t)(last - lines) + 1 : 0;
+    const bool is_clean =
+        whole == done || remove_tail(real_fd(fd), (off_t)(done - whole));
+    torn_fd = is_clean ? -1 : fd;
+    return whole;
+}
+
+int log_file_open(const char *path, mode_t mode)
+{
+    struct stat info;
+    const int fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, mode);
+    if (fd < 0 || fstat(fd, &info) != 0 || info.st_size == 0) {
+        return fd;
+    }
+    /* A crash may have left half a line. */
+    const int reader = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    if (reader >= 0) {
+        char last;
+        if (pread(reader, &last, 1, info.st_size - 1) == 1 && last != '\n') {
+            (void)write_all(fd, "\n", 1);
+        }
+        (void)close(reader);
+    }
+    return fd;
+}
+
+static struct followed *find(int fd)
+{
+    for (size_t i = 0; i < followed_count; i++) {
+        if (followed[i].fd == fd) {
+            return &followed[i];
+        }
+    }
+    return NULL;
+}
+
+void log_file_follow(int fd, const char *path, mode_t mode)
+{
+    struct stat info;
+    /* What /dev/stderr names changes during a capture (stderr.h). */
+    if (fstat(fd, &info) == 0 && S_ISREG(info.st_mode) &&
+        strcmp(path, "/dev/stderr") != 0) {
+        must(followed_count < count_of(followed));
+        struct followed *f = &followed[followed_count++];
+        f->fd = fd;
+        f->mode = mode;
+        (void)snprintf(f->path, sizeof f->path, "%s", path);
+    }
+}
+
+bool log_file_is_followed(int fd)
+{
+    return find(fd) != NULL;
+}
+
+bool log_file_reopen(int fd)
+{
+    const struct followed *f = find(fd);
+    struct stat old, named;
+    if (f == NULL || fstat(real_fd(fd), &old) != 0 ||
+        (stat(f->path, &named) == 0 && named.st_ino == old.st_ino &&
+         named.st_dev == old.st_dev)) {
+        return true;
+    }
+    const int next = log_file_open(f->path, f->mode);
+    if (next < 0) {
+        return old.st_nlink > 0;
+    }
+    const int result =
+        fd == STDERR_FILENO ? stderr_replace(next) : dup3(next, fd, O_CLOEXEC);
+    (void)close(next);
+    return result >= 0 || old.st_nlink > 0;
+}

@@ -1,0 +1,26 @@
+/* Writes whole lines to a log's file, and follows the file's rotation. All of
+ * these functions may block. */
+#ifndef LIB_BASE_LOG_FILE_H
+#define LIB_BASE_LOG_FILE_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+/* Opens or creates a file for appending. Returns -1 and sets errno on failure.
+ */
+int log_file_open(const char *path, mode_t mode);
+
+/* Registers an open file for log_file_reopen(), unless it is a pipe or a
+ * device. Call it before the log's threads start. */
+void log_file_follow(int fd, const char *path, mode_t mode);
+bool log_file_is_followed(int fd);
+
+/* If the file was renamed or deleted, makes `fd` refer to the file that now has
+ * its path. Returns false if `fd` is left with a deleted file. */
+bool log_file_reopen(int fd);
+
+/* Returns the size of the leading lines that were written whole. A line that
+ * was written in part is removed, or else ended before the next one. */
+size_t log_file_write(int fd, const char *lines, size_t size);
+
+#endif
