@@ -51,9 +51,12 @@ struct api_options {
     void (*overview)(void *arg, struct buf *to);
     /* Told of each call with one request that took longer than slow_ms; not of
      * those that wait for somebody else, as locks do.  NULL: nobody. */
-    void (*slow)(void *arg, const char *path, int64_t took_ms);
+    void (*slow)(void *arg, const char *path, const char *client,
+                 int64_t took_ms);
     void *slow_arg;
     int64_t slow_ms; /* --warning-unary-request-duration */
+    void (*login_failed)(const char *client); /* may be NULL */
+    const char *log_prefixes; /* --access-log-prefix; NULL: all keys */
 };
 void api_options_default(struct api_options *ret);
 

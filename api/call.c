@@ -52,6 +52,8 @@ void api_release(struct api_call *c)
     api_identity_drop(&c->identity);
     api_early_drop(&c->early);
     buf_fini(&c->unconfirmed);
+    free(c->record.fields.data);
+    c->record = (struct api_record){.request = 0};
     free(c->large);
     c->large = NULL;
     c->unpacked = NULL;
@@ -115,6 +117,7 @@ static void on_message(struct grpc_call *grpc, struct bytes message)
 {
     struct api_call *c = grpc_call_state(grpc);
     c->method->received++;
+    c->record.has_request = true;
     if (c->api->is_learner && !c->method->rpc->for_learners) {
         api_fail_status(c, ST_LEARNER);
         return;
@@ -141,7 +144,9 @@ static void note_time(const struct api_call *c, bool has_succeeded)
     /* Who has `gone` waits for others. */
     if (o->slow != NULL && took_ns > o->slow_ms * NS_PER_MS &&
         c->gone == NULL && !c->method->rpc->server_streams) {
-        o->slow(o->slow_arg, c->method->rpc->path, took_ns / NS_PER_MS);
+        char client[API_CLIENT_SIZE];
+        o->slow(o->slow_arg, c->method->rpc->path, api_client_text(c, client),
+                took_ns / NS_PER_MS);
     }
 }
 
@@ -149,9 +154,10 @@ static void on_cancel(struct grpc_call *grpc)
 {
     struct api_call *c = grpc_call_state(grpc);
     grpc_claim_release(&c->claim);
-    c->grpc = NULL;
     c->method->handled[GRPC_CANCELLED]++;
     note_time(c, false);
+    API_RECORD(end, c, api_error_of(ST_CANCELED));
+    c->grpc = NULL;
     if (c->gone != NULL) {
         c->gone(c);
     } else if (c->waiting == NULL) {
@@ -254,17 +260,20 @@ static void again_lease(struct api_call *c)
 
 void api_submit_range(struct api_call *c, void (*done)(struct kv_call *))
 {
+    API_RECORD(range, c);
     submit(c, &c->range.call, done, again_range);
 }
 
 void api_submit_txn(struct api_call *c, void (*done)(struct kv_call *))
 {
+    API_RECORD(txn, c);
     c->txn.call.author = api_author(c);
     submit(c, &c->txn.call, done, again_txn);
 }
 
 void api_submit_compact(struct api_call *c, void (*done)(struct kv_call *))
 {
+    API_RECORD(compact, c);
     submit(c, &c->compact.call, done, again_compact);
 }
 
@@ -275,6 +284,7 @@ void api_submit_lease(struct api_call *c, void (*done)(struct kv_call *))
         return;
     }
     c->lease.call.author = api_author(c);
+    API_RECORD(lease, c);
     submit(c, &c->lease.call, done, again_lease);
 }
 
@@ -284,6 +294,7 @@ void api_submit_auth(struct api_call *c, void (*done)(struct kv_call *))
         api_fail(c, API_NOT_SUPPORTED);
         return;
     }
+    API_RECORD(auth, c);
     submit(c, &c->auth.call, done, again_auth);
 }
 
@@ -385,6 +396,9 @@ bool api_submit_admin(struct api_call *c, struct kv_call *call,
         api_fail(c, API_NOT_SUPPORTED);
         return false;
     }
+    if (done != after_barrier) {
+        API_RECORD(admin, c);
+    }
     submit(c, call, done, NULL);
     return true;
 }
@@ -395,6 +409,7 @@ bool api_call_returned(struct api_call *c)
     if (api_call_hold(c, c->waiting)) {
         return false;
     }
+    API_RECORD(result, c, c->again == again_txn);
     c->waiting = NULL;
     c->api->held--;
     if (c->grpc == NULL) {
@@ -439,6 +454,7 @@ struct buf *api_begin(struct api_call *c)
 
 bool api_send(struct api_call *c)
 {
+    API_RECORD(response, c);
     c->method->sent++;
     return grpc_end_message(c->grpc);
 }
@@ -447,12 +463,13 @@ static void finish(struct api_call *c, struct api_error how)
 {
     struct grpc_call *grpc = c->grpc;
     grpc_claim_release(&c->claim);
-    c->grpc = NULL;
     note_time(c, how.code == GRPC_OK);
+    API_RECORD(end, c, how);
+    c->grpc = NULL;
     if (how.code != GRPC_OK) {
         grpc_call_set_user(grpc, c->identity.caller.user);
     }
-    api_finish(c->method, grpc, how);
+    api_finish_recorded(c->method, grpc, how);
     api_release(c);
 }
 

@@ -2,6 +2,7 @@
 #ifndef API_INTERNAL_H
 #define API_INTERNAL_H
 
+#include "api/access_log.h"
 #include "api/api.h"
 #include "api/auth/auth.h"
 #include "api/errors.h"
@@ -26,6 +27,7 @@ struct api_rpc {
     bool client_streams, server_streams;
     bool for_learners; /* a learner answers it too */
     enum api_access access;
+    enum api_log_rule log;
     /* One request message: run() with the whole of it. */
     void (*run)(struct api_call *c, struct bytes message);
     /* Several: the stream's own. */
@@ -122,6 +124,9 @@ bool api_admit(struct api_method *m, struct grpc_call *c);
 /* Counts and ends. */
 void api_finish(struct api_method *m, struct grpc_call *c,
                 struct api_error why);
+/* The same for a call that the access log has seen already. */
+void api_finish_recorded(struct api_method *m, struct grpc_call *c,
+                         struct api_error why);
 bool api_wants_leader(const struct grpc_call *c);
 void api_leader_timer_start(struct api *a);
 
@@ -139,6 +144,7 @@ struct api_call {
     bool waiting_admin, waiting_auth;
     struct api_identity identity; /* who calls */
     struct api_early early;
+    struct api_record record;
     struct buf unconfirmed; /* the request, during a read barrier */
     /* Until there is a leader, instead of being refused. */
     struct list hold_link;             /* in api->leaderless_calls */

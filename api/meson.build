@@ -1,5 +1,6 @@
 json_c = dependency('json-c', include_type: 'system')
 api_lib = static_library('api',
+  'access_log.c',
   'author.c',
   'call.c',
   'errand.c',

@@ -353,6 +353,7 @@ static void ranges_measured(struct kv_call *call)
 void api_share_submit_txn(struct api_call *c, void (*done)(struct kv_call *))
 {
     struct estimate e = {.bytes = 0};
+    API_RECORD(txn, c);
     c->txn.call.done = done;
     c->is_write = add_results(c->api, NULL, &c->txn.spec);
     if (c->is_write) {

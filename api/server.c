@@ -177,6 +177,15 @@ static void report_limit(const struct grpc_call *c, struct api_error why)
 
 void api_finish(struct api_method *m, struct grpc_call *c, struct api_error why)
 {
+    if (why.code != GRPC_OK) {
+        API_RECORD(refusal, m, c, why);
+    }
+    api_finish_recorded(m, c, why);
+}
+
+void api_finish_recorded(struct api_method *m, struct grpc_call *c,
+                         struct api_error why)
+{
     must(why.code >= 0);
     must(why.code < GRPC_CODES_COUNT);
     m->handled[why.code]++;

@@ -156,8 +156,6 @@ static void password_done(struct lane_job *job)
         w->step = WORK_CHANGE;
         start_password_job(w);
     } else if (w->step == WORK_LOGIN && !w->is_right) {
-        log_info(
-            "a client's authentication failed: wrong password or unknown user");
         finish(w, ST_AUTH_FAILED);
     } else if (w->status != ST_OK) {
         finish(w, w->status);

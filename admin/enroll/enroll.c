@@ -10,10 +10,12 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "admin/enroll/access_log.h"
 #include "admin/enroll/agent.h"
 #include "admin/status/report.h"
 #include "lib/base/capacity.h"
 #include "lib/net/grpc/grpc.h"
+#include "lib/net/grpc/grpc_clients.h"
 #include "lib/pki/request.h"
 #include "node/data_dir.h"
 
@@ -38,6 +40,8 @@ struct job {
     struct grpc_http_request *http;
     struct list queue_link; /* in enroll.jobs; used only by the loop */
     uint64_t client;
+    char address[GRPC_HTTP_ADDRESS_SIZE];
+    bool has_own_key; /* the caller has this member's key */
     struct operation op;
     enum status status;
 };
@@ -210,6 +214,8 @@ static void *work(void *arg)
     while (next_job(e, &j)) {
         maintain(e);
         if (j != NULL) {
+            j->has_own_key =
+                j->op.key[0] != '\0' && strcmp(j->op.key, e->agent.key) == 0;
             j->status = operation_run(&e->agent, &j->op);
             must(pthread_mutex_lock(&e->lock) == 0);
             list_push(&e->finished, &j->link);
@@ -226,6 +232,8 @@ static void finish(struct enroll *e, struct job *j)
 {
     struct operation *op = &j->op;
     const bool has_text = op->why.text[0] != '\0';
+    operation_record(op, j->status, j->address,
+                     j->has_own_key ? e->user : NULL);
     if (j->status != ST_OK) {
         buf_clear(&op->response);
         fields_set(&op->response, "error",
@@ -317,6 +325,7 @@ static void on_request(void *arg, struct grpc_http_request *r,
     grpc_http_set_state(r, j);
     j->op.received_ns = loop_now_ns();
     j->client = grpc_http_origin(r);
+    grpc_http_address(r, j->address);
     list_push(&e->jobs, &j->queue_link);
     e->jobs_count++;
     if (bytes_equal(target, bytes_of("/site"))) {
@@ -348,6 +357,7 @@ static void on_request(void *arg, struct grpc_http_request *r,
         finish(e, j);
         return;
     }
+    j->status = ST_STOPPED; /* unless the thread runs it */
     must(pthread_mutex_lock(&e->lock) == 0);
     list_insert_before(
         grpc_http_is_local_root(r) ? e->waiting.next : &e->waiting, &j->link);

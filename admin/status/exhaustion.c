@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "admin/deploy/records.h"
+#include "lib/base/log_access.h"
 #include "lib/base/text.h"
 #include "lib/kv/auth_limits.h"
 #include "lib/net/tls/tls_expiry.h"
@@ -264,6 +265,8 @@ void exhaustion_describe(const struct exhaustion *e, const char *id,
         fields_set(report, kinds[k].code, fields_text(&f->names));
         buf_fini(&f->names);
     }
+    fields_set_number(report, "access_log_lost",
+                      (int64_t)access_log_lost_recently());
     fields_set_number(report, "checks_exhaustion", 1); /* 0.5.0 does not */
 }
 
@@ -272,6 +275,14 @@ void exhaustion_diagnose(struct overview *o)
     const struct buf *newest = NULL;
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct buf *r = &o->machines[i].report;
+        const int64_t lost = fields_number(r, "access_log_lost");
+        if (lost > 0) {
+            overview_add_problem(
+                o, SEVERITY_WARNING, "access_log_lost",
+                "the access log of %s has lost %" PRId64 " records\n"
+                "check its disk, or narrow it with --access-log-prefix",
+                o->machines[i].name, lost);
+        }
         if (fields_number(r, "checks_exhaustion") &&
             (newest == NULL ||
              fields_number(r, "applied") > fields_number(newest, "applied"))) {

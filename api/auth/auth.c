@@ -17,13 +17,14 @@ static void submit(struct api_call *c, const struct auth_spec *spec,
                    void (*done)(struct kv_call *))
 {
     const char *reserved = c->api->auth->reserved;
+    c->auth = (struct auth_call){.spec = *spec};
     if (reserved != NULL && bytes_starts_with(spec->user, bytes_of(reserved)) &&
         (spec->op == AUTH_USER_ADD || spec->op == AUTH_USER_DELETE ||
          spec->op == AUTH_USER_PASSWORD)) {
+        API_RECORD(auth, c);
         api_fail(c, API_RESERVED_USER);
         return;
     }
-    c->auth = (struct auth_call){.spec = *spec};
     c->is_authorized = spec->op == AUTH_STATUS; /* as from etcd 3.7 */
     api_submit_auth(c, done);
 }
@@ -105,7 +106,12 @@ static void make_token(struct login *l)
 
 static void logged_in(struct kv_call *call)
 {
-    struct api_call *c;
+    struct api_call *c = container_of(call, struct api_call, auth.call);
+    if ((call->status == ST_AUTH_FAILED || call->status == ST_NO_PASSWORD) &&
+        c->grpc != NULL && c->api->options.login_failed != NULL) {
+        char client[API_CLIENT_SIZE];
+        c->api->options.login_failed(api_client_text(c, client));
+    }
     struct buf *b = begin(call, &c);
     if (b == NULL) {
         return;

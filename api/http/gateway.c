@@ -13,6 +13,7 @@
 #include "api/http/json.h"
 #include "api/internal.h"
 #include "lib/base/json.h"
+#include "lib/net/grpc/grpc_clients.h"
 #include "lib/net/http/http1.h"
 #include "lib/proto/election.pb-c.h"
 #include "lib/proto/lock.pb-c.h"
@@ -438,6 +439,18 @@ static size_t rpc_of(const struct route *route)
     return i;
 }
 
+/* The parser's own message is not recorded, because it may quote a value. */
+static void record_refusal(const struct grpc_http_request *r,
+                           const struct route *route, const char *error)
+{
+    char address[GRPC_HTTP_ADDRESS_SIZE];
+    if (access_log_is_on) {
+        grpc_http_address(r, address);
+        access_log_refusal(bytes_of(address), strrchr(route->rpc, '.') + 1,
+                           error);
+    }
+}
+
 static void read_and_call(struct api *a, struct grpc_http_request *r,
                           const struct route *route, struct bytes body)
 {
@@ -446,6 +459,10 @@ static void read_and_call(struct api *a, struct grpc_http_request *r,
     const size_t rpc = rpc_of(route);
     const bool streams = api_rpcs[rpc].client_streams;
     const enum status st = json_read(&body, route->request, &first, &fault);
+    if ((st != ST_OK && st != ST_NOT_FOUND) ||
+        first.size > api_proto_limits(a).size_max) {
+        record_refusal(r, route, "the request was too large or malformed");
+    }
     if (check_first(a, r, streams, st, &fault, first.size)) {
         call(a, r, route, rpc, st == ST_OK || !streams ? &first : NULL, body);
     }
@@ -499,6 +516,7 @@ bool api_gateway(struct api *a, struct grpc_http_request *r,
     }
     if (route != NULL && bytes_equal(method, bytes_of("POST"))) {
         if (api_http_is_forged(a, r)) {
+            record_refusal(r, route, "cross-origin request refused");
             respond_error(r, GRPC_PERMISSION_DENIED,
                           "cross-origin request refused: send the content type "
                           "application/json, or add the origin to --cors");

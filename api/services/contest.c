@@ -161,6 +161,7 @@ void contest_start(struct api_call *c, struct bytes name, int64_t lease,
     t->lease = lease;
     t->value = value;
     contest_prefix(name, &t->prefix, &t->prefix_end);
+    API_RECORD(contest, c, buf_bytes(&t->prefix), buf_bytes(&t->prefix_end));
     c->own = t;
     c->free_own = contest_free;
     c->gone = gone;

@@ -200,6 +200,7 @@ void api_mount_range(struct api_call *c, struct bytes message)
                          requested.limit <= EXTENSION_PAGE_MAX;
     spec->keys_only = requested.keys_only;
     extension_read_mount(c->message, spec);
+    API_RECORD(range, c);
     st = may_read_first_group(c);
     if (st != ST_OK) {
         api_fail_status(c, st);

@@ -188,6 +188,7 @@ static void send_some(struct api_call *c)
         /* After the last byte, an empty piece would be a second response. */
         if (p->bytes.size > 0) {
             buf_append(api_begin(c), buf_bytes(&p->bytes));
+            API_RECORD(response, c);
             room = grpc_end_message(c->grpc);
         }
         free_piece(p);

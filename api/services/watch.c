@@ -105,6 +105,19 @@ static void refuse(struct watch_stream *s, const char *reason)
                                            .cancel_reason = reason});
 }
 
+static void record(struct watch_stream *s,
+                   const Etcdserverpb__WatchCreateRequest *q,
+                   struct api_error how)
+{
+    const struct kv_watch watch = {
+        .keys = {{q->key.data, q->key.len},
+                 {q->range_end.data, q->range_end.len}},
+        .start_revision = q->start_revision,
+        .prev_kv = q->prev_kv,
+        .no_values = q->no_values};
+    API_RECORD(watch, s->method, s->grpc, &watch, how);
+}
+
 /* --- permissions --- */
 
 #define REASON_SIZE 160
@@ -133,6 +146,7 @@ static bool may_create(struct watch_stream *s,
     const enum status st = api_auth_may_read(api_of(s), &who, &keys);
     api_identity_drop(&who);
     if (st != ST_OK) {
+        record(s, q, api_error_of(st));
         refuse(s, reason_of(st, text));
     }
     return st == ST_OK;
@@ -148,6 +162,7 @@ static void check(struct watcher *w)
     if (st == ST_OK) {
         return;
     }
+    API_RECORD(watch, s->method, s->grpc, &w->watch, api_error_of(st));
     const int64_t id = w->id;
     watch_drop(w);
     const int64_t revision = api_status(a)->header.revision;
@@ -192,16 +207,19 @@ static void create(struct watch_stream *s,
     if (!may_create(s, q)) {
         return;
     }
+    const char *error = NULL;
     if (q->start_revision < 0) {
-        refuse(s, status_text(ST_COMPACTED));
-        return;
+        error = status_text(ST_COMPACTED);
+    } else if (is_empty(q)) {
+        error = "mvcc: watcher range is empty";
+    } else if (q->watch_id != 0 && watch_find(s, q->watch_id) != NULL) {
+        error = "mvcc: duplicate watch ID provided on the WatchStream";
     }
-    if (is_empty(q)) {
-        refuse(s, "mvcc: watcher range is empty");
-        return;
-    }
-    if (q->watch_id != 0 && watch_find(s, q->watch_id) != NULL) {
-        refuse(s, "mvcc: duplicate watch ID provided on the WatchStream");
+    record(s, q,
+           (struct api_error){error != NULL ? GRPC_INVALID_ARGUMENT : GRPC_OK,
+                              error});
+    if (error != NULL) {
+        refuse(s, error);
         return;
     }
     struct watcher *w = watcher_new(s, q);

@@ -14,6 +14,7 @@
 #include "cmd/server/host.h"
 #include "lib/base/hmap.h"
 #include "lib/base/log.h"
+#include "lib/base/log_access.h"
 #include "lib/base/log_limit.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
@@ -109,14 +110,22 @@ static bool may_tell(struct told *t, char untold[64])
     return true;
 }
 
-static void slow(void *arg, const char *path, int64_t took_ms)
+static void slow(void *arg, const char *path, const char *client,
+                 int64_t took_ms)
 {
     struct clients *c = arg;
     char untold[64];
     if (may_tell(&c->slow, untold)) {
-        log_warn("slow request: %s, %lld ms%s", path + 1, (long long)took_ms,
-                 untold);
+        log_warn("slow request: %s, %lld ms" GRPC_CLIENT_TEXT "%s%s", path + 1,
+                 (long long)took_ms, client, untold);
     }
+}
+
+static void login_failed(const char *client)
+{
+    log_info("a client's authentication failed: wrong password or unknown "
+             "user" GRPC_CLIENT_TEXT "%s",
+             client);
 }
 
 /* A machine that was removed from the cluster retries for as long as it runs.
@@ -130,6 +139,13 @@ static void refused(void *arg, const char *from, const char *why)
                                port != NULL ? (size_t)(port - from) : 0};
     const uint64_t key = hash_bytes(bytes_of(why), hash_bytes(host, 0));
     const int64_t now_ns = loop_now_ns();
+    if (access_log_is_on) {
+        const struct bytes bare =
+            from[0] == '[' && host.size > 2
+                ? (struct bytes){host.data + 1, host.size - 2}
+                : host;
+        access_log_refusal(bare, "Connect", why);
+    }
     if (now_ns - c->refused.at_ns < INT64_C(1000000000) ||
         !log_limit_allows(&c->refusals, key, 3, now_ns)) {
         c->refused.untold++;
@@ -164,6 +180,11 @@ static void more_metrics(void *arg, struct buf *to)
 {
     const struct clients *c = arg;
     host_log_metrics(to);
+    static const char lost[] = "keelfs_access_log_records_lost_total";
+    buf_printf(to,
+               "# HELP %s Records that are missing from the access log.\n"
+               "# TYPE %s counter\n%s %llu\n",
+               lost, lost, lost, (unsigned long long)access_log_lost());
     survey_metrics(c->survey, to);
     if (c->overview != NULL) {
         overview_cache_metrics(c->overview, to);
@@ -185,6 +206,12 @@ void clients_warnings(void *c, struct buf *to)
     struct admin_status s;
     expiry_warnings(&clients->certificates, to);
     addresses_warnings(clients->loop, to);
+    if (access_log_lost_recently() > 0) {
+        buf_printf(to,
+                   "warning: the access log has lost %llu records: check its "
+                   "disk, or narrow it with --access-log-prefix\n",
+                   (unsigned long long)access_log_lost());
+    }
     if (clients->overview != NULL) {
         admin_status(clients->admin, &s);
         if (s.backups.ca == ADMIN_CA_RETIRED) {
@@ -222,6 +249,7 @@ static struct api_options options_of(const struct server_options *o)
     a.reuse_port = o->reuse_port;
     a.times = o->extensive_metrics;
     a.slow_ms = o->slow_ms;
+    a.log_prefixes = o->access_prefixes;
     a.cors = o->cors;
     a.host_whitelist = o->host_whitelist;
     a.ping_interval_min_ms = o->ping_interval_min_ms;
@@ -240,6 +268,7 @@ enum status clients_open(struct loop *loop, struct kv *kv, struct admin *admin,
     struct clients *c = xcalloc(1, sizeof *c);
     c->loop = loop;
     api_options.slow = slow;
+    api_options.login_failed = login_failed;
     api_options.slow_arg = c;
     api_options.refused = refused;
     api_options.limited = limited;

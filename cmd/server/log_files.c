@@ -21,6 +21,8 @@
 
 #include "cmd/flags/flag_value.h"
 #include "lib/base/log.h"
+#include "lib/base/log_access.h"
+#include "lib/base/log_file.h"
 #include "lib/base/must.h"
 #include "lib/base/stderr.h"
 
@@ -28,6 +30,8 @@
 #define STAMP_SIZE  sizeof "-2026-01-31T23-59-59.123"
 #define DAY_S       86400
 #define BACKUPS_MAX 1000
+#define LOG_MODE    0640
+#define ACCESS_MODE 0600
 
 struct log_files {
     struct log_rotation rotation;
@@ -36,6 +40,8 @@ struct log_files {
     atomic_bool rotates;
     pid_t compressing; /* the running gzip; 0 if none */
     int gzip_errors;   /* a memfd that is gzip's standard error */
+    int access_fd;
+    const char *member; /* NULL without --access-log */
 };
 
 /* Static, because the log's thread uses it until the process exits. */
@@ -60,11 +66,6 @@ static int journal_open(void)
     return fd;
 }
 
-static int file_open(const char *path)
-{
-    return open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0640);
-}
-
 static int output_open(const char *name, struct log_output *ret)
 {
     if (strcmp(name, "default") == 0 || strcmp(name, "stderr") == 0) {
@@ -75,7 +76,7 @@ static int output_open(const char *name, struct log_output *ret)
         ret->format = LOG_JOURNAL;
         ret->fd = journal_open();
     } else {
-        ret->fd = file_open(name);
+        ret->fd = log_file_open(name, LOG_MODE);
     }
     return ret->fd;
 }
@@ -115,7 +116,22 @@ enum status log_files_open(const struct server_options *o, struct fault *reterr)
             file = i;
         }
     }
+    if (o->access_log[0] != '\0') {
+        files.access_fd = log_file_open(o->access_log, ACCESS_MODE);
+        if (files.access_fd < 0) {
+            return fault_sys(reterr, errno,
+                             "cannot write the access log to '%s'",
+                             o->access_log);
+        }
+        log_file_follow(files.access_fd, o->access_log, ACCESS_MODE);
+        files.member = o->name;
+    }
     redirect_stderr(list, o->log_outputs_count);
+    for (size_t i = 0; i < o->log_outputs_count; i++) {
+        if (server_options_is_log_file(o->log_outputs[i])) {
+            log_file_follow(list[i].fd, o->log_outputs[i], LOG_MODE);
+        }
+    }
     if (o->log_rotation.is_on) {
         must(file != SIZE_MAX);
         files.rotation = o->log_rotation;
@@ -278,7 +294,7 @@ static void rotate(struct log_files *f)
         rename(f->path, backup) != 0) {
         return; /* the file keeps growing until a retry succeeds */
     }
-    const int fd = file_open(f->path);
+    const int fd = log_file_open(f->path, LOG_MODE);
     if (fd < 0) {
         (void)rename(backup, f->path);
         return;
@@ -305,10 +321,16 @@ static void tend(void)
     }
 }
 
-void log_files_start(void)
+enum status log_files_start(struct fault *reterr)
 {
     files.rotates = true;
     log_start_threads();
+    if (files.member != NULL && !access_log_is_on &&
+        !access_log_start(files.access_fd, files.member)) {
+        return fault_set(reterr, ST_IO,
+                         "cannot create the thread of the access log");
+    }
+    return ST_OK;
 }
 
 void log_files_stop(void)

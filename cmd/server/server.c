@@ -50,6 +50,7 @@
 #include "cmd/server/restart.h"
 #include "cmd/server/root_password.h"
 #include "cmd/server/wal_dir.h"
+#include "lib/base/log_access.h"
 #include "node/isolation.h"
 
 #define SECOND_NS INT64_C(1000000000)
@@ -690,11 +691,11 @@ static int serve(const struct server_options *given,
                        .mounted = mounted};
     struct fault fault;
     const struct loop_options loop_options = {.spin_us = o.spin_us};
-    if (loop_new(&loop_options, &s.loop, &fault) != ST_OK) {
+    if (log_files_start(&fault) != ST_OK ||
+        loop_new(&loop_options, &s.loop, &fault) != ST_OK) {
         log_error("cannot start: %s", fault.text);
         return 1;
     }
-    log_files_start();
     addresses_allow_waiting(s.loop, &o);
     s.expiry_log = expiry_log_new(s.loop, server_tls_expiry(tls));
     s.notify = notify_new(s.loop);
@@ -738,6 +739,10 @@ static int serve(const struct server_options *given,
         handover_cancel(&s.successor);
     }
     if ((mounts_stay || s.exit_status != 0) && mounts_are_stored(s.mounts)) {
+        if (access_log_is_on) {
+            clients_close(s.clients); /* records the calls in progress */
+            access_log_stop();
+        }
         mounts_abandon(s.mounts, s.exit_status);
     }
     /* systemd has been told of the stop, and restarts the service itself. */
@@ -857,7 +862,7 @@ static bool is_mounted(const struct handover *waiting, const char *path)
 static enum status check_places(const struct server_options *o,
                                 struct handover *waiting, struct fault *reterr)
 {
-    struct path_needed needed[LOG_OUTPUTS_MAX + 1 + SERVER_TLS_FILES_MAX];
+    struct path_needed needed[LOG_OUTPUTS_MAX + 2 + SERVER_TLS_FILES_MAX];
     const char *files[SERVER_TLS_FILES_MAX];
     const size_t files_count = server_tls_files(o, files);
     size_t count = 0;
@@ -873,6 +878,12 @@ static enum status check_places(const struct server_options *o,
                                  .path = o->wal_dir,
                                  .advice = "give another --wal-dir",
                                  .is_data = true};
+    }
+    if (o->access_log[0] != '\0') {
+        needed[count++] =
+            (struct path_needed){.what = "the access log",
+                                 .path = o->access_log,
+                                 .advice = "give another --access-log"};
     }
     for (size_t i = 0; i < o->log_outputs_count; i++) {
         if (server_options_is_log_file(o->log_outputs[i])) {
@@ -998,6 +1009,7 @@ static int run(const struct flags *f, const struct server_options *o,
     warn_about_places(o, &mounted);
     server_tls_warn(o);
     const int exit_status = serve_on(o, &fs_options, &mounted);
+    access_log_stop();
     handover_fini(&mounted);
     return exit_status;
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/base/must.h"
+#include "lib/net/grpc/grpc_clients.h"
 #include "lib/net/grpc/grpc_memory.h"
 
 /* --- loop --- */
@@ -326,6 +327,13 @@ bool grpc_call_force(struct grpc_call *c, size_t bytes)
     (void)c;
     (void)bytes;
     return true;
+}
+
+void grpc_http_address(const struct grpc_http_request *r,
+                       char ret[GRPC_HTTP_ADDRESS_SIZE])
+{
+    (void)r;
+    ret[0] = '\0';
 }
 
 void grpc_call_set_user(struct grpc_call *c, struct bytes user)

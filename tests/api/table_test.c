@@ -82,6 +82,18 @@ TEST(table, every_rpc_has_a_row_and_one_way_to_run)
     }
 }
 
+TEST(table, every_rpc_has_a_rule_for_the_access_log)
+{
+    for (size_t i = 0; i < api_rpcs_count; i++) {
+        const struct api_rpc *r = &api_rpcs[i];
+        EXPECT(r->log != API_LOG_UNSET);
+        EXPECT(r->access != API_ACCESS_ROOT || r->log == API_LOG_CHANGE);
+        EXPECT_INT(r->log == API_LOG_QUIET,
+                   r->begin == api_keepalive_begin ||
+                       strstr(r->path, ".Health/") != NULL);
+    }
+}
+
 TEST(table, peer_urls_are_as_etcd_takes_them)
 {
     static const struct {

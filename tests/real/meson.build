@@ -205,6 +205,9 @@ test('real sizes', find_program('/usr/bin/python3', 'python3'),
 test('real tls', find_program('/usr/bin/python3', 'python3'),
   args: [files('ops/tls_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 600, priority: 600)
+test('real access_log', find_program('/usr/bin/python3', 'python3'),
+  args: [files('ops/access_log_test.py')], env: real_env, depends: real_needs,
+  protocol: 'tap', suite: 'real', timeout: 240, priority: 240)
 test('real event_loop', find_program('/usr/bin/python3', 'python3'),
   args: [files('ops/event_loop_test.py')], env: real_env, depends: real_needs,
   protocol: 'tap', suite: 'real', timeout: 240, priority: 240)

@@ -149,6 +149,14 @@ enum status server_options_log(const struct flags *f, struct server_options *o,
                        : level_of(flags_text(f, "log-level"));
     o->log_format =
         strcmp(flags_text(f, "log-format"), "json") == 0 ? LOG_JSON : LOG_TEXT;
+    const char *prefixes = flags_text(f, "access-log-prefix");
+    o->access_log = flags_text(f, "access-log");
+    o->access_prefixes =
+        prefixes[strspn(prefixes, ", \t")] != '\0' ? prefixes : NULL;
+    if (o->access_prefixes != NULL && o->access_log[0] == '\0') {
+        return fault_set(reterr, ST_INVALID,
+                         "--access-log-prefix needs --access-log FILE");
+    }
     enum status st = outputs_from(f, o, reterr);
     if (st == ST_OK && flags_bool(f, "enable-log-rotation")) {
         st = rotation_from(f, o, reterr);

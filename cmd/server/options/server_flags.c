@@ -54,6 +54,13 @@ const struct flag server_flags[] = {
          "Prevent --history-budget from discarding revisions younger than this "
          "age, even if the store fills up as a result. The setting applies to "
          "the whole cluster"),
+    USED(TEXT, "access-log", "", "",
+         "Append a line of JSON to this file for each API request, with its "
+         "user, address, keys and result, but without values"),
+    USED(JOINED, "access-log-prefix", "", "",
+         "Limit the access log to requests that overlap these comma-separated "
+         "key prefixes; refusals, logins, snapshots and administrative changes "
+         "are always recorded"),
     USED(TEXT, "backup-dir", "", "",
          "Save a backup of the store in this directory every "
          "--backup-interval, and check each backup for damage"),

@@ -87,6 +87,8 @@ struct server_options {
     const char *log_outputs[LOG_OUTPUTS_MAX]; /* "stderr", …, or a path */
     size_t log_outputs_count;
     struct log_rotation log_rotation;
+    const char *access_log;      /* "": none */
+    const char *access_prefixes; /* separated by commas; NULL: all keys */
 
     /* What is done otherwise than the flags say, one line each: to warn with.
      */

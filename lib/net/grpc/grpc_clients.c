@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "lib/base/hmap.h"
+#include "lib/net/grpc/grpc_clients.h"
 #include "lib/net/grpc/grpc_internal.h"
 
 void grpc_session_set_origin(struct grpc_session *s, uint64_t key, bool is_root)
@@ -22,6 +23,13 @@ bool grpc_http_is_local_root(const struct grpc_http_request *r)
 uint64_t grpc_http_origin(const struct grpc_http_request *r)
 {
     return r->session->origin;
+}
+
+void grpc_http_address(const struct grpc_http_request *r,
+                       char ret[GRPC_HTTP_ADDRESS_SIZE])
+{
+    (void)snprintf(ret, GRPC_HTTP_ADDRESS_SIZE, "%.*s",
+                   (int)r->session->address.size, r->session->address.text);
 }
 
 void grpc_call_set_user(struct grpc_call *c, struct bytes user)
