@@ -138,6 +138,8 @@ struct fs_options fs_options_of_mount(const struct fs_options *all,
                                       bool is_no_open);
 /* Whether this process and kernel can mount with no_open. */
 bool fs_no_open_is_possible(void);
+/* Whether a mount has found FUSE to be older than that of Linux 6.1. */
+bool fs_kernel_is_old(void);
 
 /* What fs_mount() would find wrong with the place, before there is anything to
  * mount; a dead mount is taken away already. */

@@ -111,12 +111,22 @@ static op_table of_file(fuse_req_t req, bool control,
     }
 FS_OPERATIONS(ROUTE)
 
+/* Distributions backport FUSE, so its version says more than uname(2). */
+#define PROTOCOL_OF_LINUX_6_1 37
+static unsigned kernel_protocol = PROTOCOL_OF_LINUX_6_1;
+
+bool fs_kernel_is_old(void)
+{
+    return kernel_protocol < PROTOCOL_OF_LINUX_6_1;
+}
+
 static void init(void *userdata, struct fuse_conn_info *conn)
 {
     of_programs(userdata, false)->init(userdata, conn);
     /* This capability is not recorded in fs->wants, so that a reload can take
      * over a mount of 0.3.0, which did not request it. */
     conn->want |= conn->capable & FUSE_CAP_EXPORT_SUPPORT;
+    kernel_protocol = conn->proto_minor;
 }
 
 static void forget_one(struct fs *fs, fuse_ino_t id, uint64_t lookups)

@@ -121,8 +121,9 @@ static enum status start_worker(struct fs_helpers *all, struct fs_worker *w,
     if (!w->isolated) {
         return fault_set(reterr, ST_DENIED,
                          "cannot generate inotify events, because the unshare "
-                         "or close_range system call failed: allow both calls "
-                         "in the seccomp filter, or mount with events=off");
+                         "or close_range system call failed: use Linux 5.9 or "
+                         "later and allow both calls in the seccomp filter, or "
+                         "mount with events=off");
     }
     return ST_OK;
 }
