@@ -151,9 +151,10 @@ def restored(base: str, packed_file: str) -> Stored:
     return restored_from(base, file)
 
 
-def restored_from(base: str, file: str) -> Stored:
+def restored_from(base: str, file: str, binary: str | None = None) -> Stored:
     node = Stored(base, "restored", 1, 1)
-    done = subprocess.run([rig.keelfs(), "snapshot", "restore", file, "--data-dir", node.data, "--name", "n1",
+    node.binary = binary or rig.keelfs()
+    done = subprocess.run([node.binary, "snapshot", "restore", file, "--data-dir", node.data, "--name", "n1",
                            "--initial-cluster", "n1=http://127.0.0.1:36101",
                            "--initial-advertise-peer-urls", "http://127.0.0.1:36101"],
                           capture_output=True, text=True)
@@ -457,6 +458,19 @@ def a_standby_of_the_previous_release_continues_and_is_promoted(base):
         copy(rig.keelfs(), "/new")
         run(standby, "standby", "promote")
         expect_equal(run(standby, "get", "/", "--prefix").split(), ["/new", "1", "/old", "1"])
+
+
+@test(limit=600, needs=NEEDS)
+def the_previous_release_restores_a_snapshot_from_after_the_upgrade(base):
+    own_network()
+    with contextlib.closing(Stored(base, "data", 1, 1)) as node:
+        node.start(60)
+        subprocess.run(["sh", "-ec", "echo 1 >f; echo 2 >>f; chmod 640 f; ln f g"], cwd=node.mounts[0], check=True)
+        etcdctl(node, "snapshot", "save", base + "/snapshot")
+    with contextlib.closing(restored_from(base, base + "/snapshot", built())) as node:
+        node.start(60)
+        found = os.stat(node.mounts[0] + "/g")
+        expect_equal((calls.read(node.mounts[0] + "/g"), stat.S_IMODE(found.st_mode), found.st_nlink), (b"1\n2\n", 0o640, 2))
 
 
 if __name__ == "__main__":
