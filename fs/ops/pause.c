@@ -26,6 +26,8 @@ static void on_time(struct fs *fs, struct fs_timer *timer)
         fs_reply_status(c, c->request.canceled);
     } else {
         fs_request_start(&c->request, fs->now_ns + p->left_ns);
+        /* Meanwhile, another call may have selected another hard link. */
+        fs_call_use_name(c, c->name_id);
         p->next(c);
     }
 }
