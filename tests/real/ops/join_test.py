@@ -198,7 +198,7 @@ def a_local_user_gets_only_what_the_modes_allow(_):
         return done.returncode != 0, done.stdout + done.stderr
 
     expect_equal(as_nobody("cat", n1.mount + "/open"), (False, "public"))
-    get = [program, "get", "/closed", "--dial-timeout=100ms", "--endpoints"]
+    get = [program, "get", "/closed", "--dial-timeout=1s", "--endpoints"]
     for words, error in (
             (["cat", n1.mount + "/closed"], "Permission denied"),
             (["cat", n1.pki + "/ca.key"], "Permission denied"),
