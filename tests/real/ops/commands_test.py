@@ -42,7 +42,7 @@ def users_text_stays_text_on_a_terminal(_):
     n1.run("del", name)
     for words in (["log", "--prefix", "/a/", "-p"], ["log", "--prefix", "/a/", "--authors"], ["log", name + "!"],
                   ["diff", empty, full, "/a/"], ["diff", "--name-only", empty, full, "/a/"],
-                  ["revert", name + "!", "--to", full], ["revert", "--prefix", "/a/", "--to", full]):
+                  ["revert", name + "!", "--to", full], ["revert", name, "--to", full]):
         shown = on_terminal(n1, *words).decode()
         expect("9 deleted y" in shown, "%s does not show the name: %r" % (words, shown))
         expect(not re.search("[\x1b\x07\r\u009b\u202e]|^9 deleted", shown, re.M), "%s shows %r" % (words, shown))
