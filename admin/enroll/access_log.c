@@ -13,13 +13,20 @@ static bool is_poll(const struct operation *op)
            fields_get(&op->response, PKI_CERT)[0] == '\0';
 }
 
+/* `keelfs ca rotate` repeats this request until the old CA can be retired. */
+static bool is_waiting(const struct operation *op)
+{
+    return strcmp(op->name, "rotate-finish") == 0 &&
+           !fields_has(&op->response, "retired", "true");
+}
+
 static void add_targets(struct buf *to, const struct buf *request)
 {
-    static const char *const names[][2] = {{"user", "target_user"},
-                                           {"machine", "machine"},
-                                           {"name", "name"},
-                                           {"kind", "kind"},
-                                           {"prefix", "prefix"}};
+    static const char *const names[][2] = {
+        {"user", "target_user"}, {"machine", "machine"},
+        {"name", "name"},        {"kind", "kind"},
+        {"prefix", "prefix"},    {"prefixes", "prefixes"},
+        {"deploys", "deploys"},  {"agents", "agents"}};
     const char *token = fields_get(request, "token");
     const char *id = token[0] != '\0' ? token : fields_get(request, "id");
     access_log_text(to, "id", bytes_of(pki_is_id(id) ? id : ""));
@@ -46,7 +53,7 @@ void operation_record(const struct operation *op, enum status st,
     char call[sizeof "Enroll/" + sizeof op->name], user[RECORD_NAME_SIZE] = "";
     struct buf fields = {0};
     if (!access_log_is_on || op->name[0] == '\0' ||
-        strcmp(op->name, "heartbeat") == 0 ||
+        strcmp(op->name, "heartbeat") == 0 || (st == ST_OK && is_waiting(op)) ||
         (is_poll(op) && st != ST_DENIED && st != ST_MEMBER_NOT_FOUND)) {
         return;
     }

@@ -13,6 +13,9 @@
 #include "lib/base/must.h"
 #include "lib/base/stderr.h"
 
+#define CREATE_WAIT_MS 200
+#define CREATE_POLL_MS 10
+
 static struct followed {
     int fd;
     mode_t mode;
@@ -115,6 +118,16 @@ bool log_file_is_followed(int fd)
     return find(fd) != NULL;
 }
 
+/* After the rename, logrotate creates the next file. If that exists already, it
+ * fails, and moves the file's lines out of the rotation. */
+static void await_creation(const char *path)
+{
+    for (int ms = 0; ms < CREATE_WAIT_MS && access(path, F_OK) != 0;
+         ms += CREATE_POLL_MS) {
+        (void)poll(NULL, 0, CREATE_POLL_MS);
+    }
+}
+
 bool log_file_reopen(int fd)
 {
     const struct followed *f = find(fd);
@@ -124,6 +137,7 @@ bool log_file_reopen(int fd)
          named.st_dev == old.st_dev)) {
         return true;
     }
+    await_creation(f->path);
     const int next = log_file_open(f->path, f->mode);
     if (next < 0) {
         return old.st_nlink > 0;

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import subprocess
+import time
 import urllib.error
 import urllib.request
 from pathlib import Path
@@ -210,6 +211,17 @@ def both_logs_survive_a_full_disk_and_a_rename(base):
             await_records(path)
 
 
+@test()
+def logrotate_gets_time_to_create_the_next_file(base):
+    with logging(base) as (m, log):
+        for key in "a", "b", "c":
+            began = time.monotonic()
+            os.rename(log, log + key)
+            post(m, "kv/range", key=key.encode())
+            await_records(log, key=key)
+            expect(time.monotonic() - began >= 0.2, "the member created the file at once")
+
+
 @test(limit=90)
 def the_enrollment_port_is_recorded_and_status_reports_losses(base):
     n1, web = joined.machines("n1", "web")
@@ -227,6 +239,12 @@ def the_enrollment_port_is_recorded_and_status_reports_losses(base):
         for key in "/old", "/new":
             expect("program=" in await_records(log, op="move", key=key, to="/new")[0]["reported"], "no program")
         expect(token not in Path(log).read_text() and not records(log, call="Enroll/heartbeat"), "too much")
+        n1.run("cert", "issue", "app", base + "/app", "--prefix", "/app/", "--deploy", "shop")
+        n1.run("ca", "rotate", "--timeout=1s", status=1)
+        n1.run("machine", "list")
+        await_records(log, call="Enroll/machine-list")
+        expect_equal(([(r.get("prefixes"), r.get("deploys")) for r in records(log, call="Enroll/grant")],
+                      records(log, call="Enroll/rotate-finish")), ([("/app/", "shop")], []))
         fill(disk)
         tap.wait_until(lambda: n1.attempt("get", "\1" * 4000) and "access_log_lost" in n1.attempt(
             "status", "-w", "json").stdout, 30, "the warning")
