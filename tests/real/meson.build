@@ -157,7 +157,7 @@ real_tests = {
   'ops/dist': [7200, []], # builds the archives and two Debians first
   'ops/image': [600, []],
   'ops/roster': [1100, []],
-  'kubernetes/chart': [9900, []],
+  'kubernetes/chart': [10800, []],
   'kubernetes/volumes': [5400, []],
   'ops/compat': [900, []], # may build the released commit
   'ops/authors': [400, []],

@@ -3,7 +3,6 @@
 
 import os
 import re
-import subprocess
 import textwrap
 
 import kube
@@ -46,6 +45,11 @@ def noted(c, text):
     return c.run("helm get notes keelfs -n store | grep '^  .*%s'" % text).strip()
 
 
+def uninstall(c):
+    c.run(noted(c, "helm uninstall") + "\n" + noted(c, "kubectl delete pod"))
+    expect_equal(c.run(K + "get statefulsets,jobs,pods -o name"), "", "what is left")
+
+
 def await_voters(c):
     eventually(c, "[ $(%s | grep -c ', started, .*false$') = 3 ]" % at(1, "member list"))
     c.run(K + "wait --for=condition=Ready --timeout=4m pod/keelfs-{0,1,2}")
@@ -84,25 +88,20 @@ def the_output_of_helm_template_runs_in_its_namespace(c):
 def the_notes_correct_a_failed_installation(c):
     c.run(NAMESPACE)
     c.run(HELM % "install" + ",members.antiAffinity=required --timeout 20s", any_status=True)
-    c.run(noted(c, "helm uninstall"))
+    uninstall(c)
     c.run(HELM % "install")
     await_voters(c)
-    c.run(noted(c, "helm uninstall") + "\n" + K + "delete pvc --all")
+    uninstall(c)
+    c.run(K + "delete pvc --all")
 
 
 @test(limit=900, soak="starts a Kubernetes node")
 def an_upgrade_from_the_previous_chart_fails_no_retried_write(c):
-    build = os.path.dirname(os.path.dirname(os.environ["KEELFS"]))
-    program = subprocess.check_output([release.__file__, build], text=True).strip()
-    subprocess.run([*release.GIT, "archive", "--prefix=previous/", "-o", c.work + "/previous.tar",
-                    release.COMMITS[release.PREVIOUS], "packaging", "Containerfile", "meson.build"], check=True)
-    subprocess.run(["tar", "-xf", "previous.tar"], cwd=c.work, check=True)
-    subprocess.check_output([c.work + "/previous/packaging/image.py", program, "--output", c.work + "/previous.tar"])
-    c.run("ctr -n k8s.io images import /w/previous.tar")
-    c.run((HELM % "install").replace("/src/", "/w/previous/"))
+    c.run((HELM % "install").replace(kube.CHART, c.previous_chart()))
     await_voters(c)
     upgrade_while_writing(c, " --reuse-values")
-    c.run(noted(c, "helm uninstall") + "\n" + K + "delete pvc --all; rm -rf /w/writer /w/volumes/*/writer")
+    uninstall(c)
+    c.run(K + "delete pvc --all; rm -rf /w/writer /w/volumes/*/writer")
 
 
 @test(limit=900, soak="starts a Kubernetes node")
@@ -189,8 +188,21 @@ def the_manuals_pod_fetches_a_backup(c):
 
 
 @test(limit=900, soak="starts a Kubernetes node")
+def a_sidecar_with_busybox_copies_a_backup(c):
+    c.run(K + "create secret generic copy --from-literal TO=/tmp/vault")
+    c.run(HELM % "upgrade" + " -f -", stdin="""members:
+      backupCopy: {image: "localhost/tools:1", secret: copy, command: 'gzip <"$BACKUP" >"$TO/copy.gz"'}""")
+    c.run(K + "rollout status statefulset/keelfs --timeout=5m")
+    sidecar = " keelfs-2 -c backup-copy "
+    eventually(c, K + "logs" + sidecar + "| grep /tmp/vault/copy.gz")  # the directory is missing
+    c.run(K + "exec" + sidecar + "-- mkdir /tmp/vault")
+    eventually(c, K + "logs" + sidecar + "| grep ^copied")
+    c.run(K + "exec" + sidecar + "-- zcat /tmp/vault/copy.gz >/w/copy; keelfs snapshot status /w/copy")
+
+
+@test(limit=900, soak="starts a Kubernetes node")
 def a_new_installation_on_the_old_volumes_keeps_the_cluster(c):
-    c.run("helm uninstall keelfs -n store --wait --cascade foreground")
+    uninstall(c)
     c.run(HELM % "install" + " --wait-for-jobs")
     expect("Nothing to do" in c.run(K + "logs job/keelfs-create"), "the Job's log")
     c.run("cd /w; " + noted(c, "recovery-key create"), any_status=True)

@@ -9,6 +9,7 @@ import tempfile
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.dirname(HERE))
 
+import release  # noqa: E402
 import tap  # noqa: E402
 
 NODE = os.path.join(HERE, "node")
@@ -41,6 +42,18 @@ class Cluster:
                         self.work + "/image.tar"], stdout=sys.stderr, check=True)
         self.run("ctr -n k8s.io images import /w/image.tar", say=False)
         self.image = re.search(r"\S+/keelfs:\S+", self.run("ctr -n k8s.io images list -q", say=False))[0]
+
+    def previous_chart(self):
+        """Imports the previous release's image, and returns the path of its chart on the node."""
+        if not os.path.exists(self.work + "/previous"):
+            program = release.build(os.path.dirname(os.path.dirname(os.environ["KEELFS"])))
+            archive = self.work + "/previous.tar"
+            subprocess.run([*release.GIT, "archive", "--prefix=previous/", "-o", archive,
+                            release.COMMITS[release.PREVIOUS], "packaging", "Containerfile", "meson.build"], check=True)
+            subprocess.run(["tar", "-xf", archive], cwd=self.work, check=True)
+            subprocess.check_output([self.work + "/previous/packaging/image.py", program, "--output", archive])
+            self.run("ctr -n k8s.io images import /w/previous.tar", say=False)
+        return CHART.replace("/src/", "/w/previous/")
 
     def run(self, script, stdin="", any_status=False, say=True):
         """Runs a shell script on the node, and returns its output. With `say`, both go into the transcript."""

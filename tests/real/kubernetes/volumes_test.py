@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Pods with keelfs volumes, on a real Kubernetes node. The output is a transcript.
 
-The first test installs the chart, and the others use that installation."""
+The second test installs the chart, and the later ones use that installation."""
 
 import json
 import re
@@ -85,6 +85,23 @@ def await_event(c, name, text):
 
 def apply_secret(c, name, flags):
     c.run("%s secret %s %s | kubectl apply -f -" % (KEELFS, name, flags))
+
+
+@test(900)
+def an_upgrade_from_the_previous_chart_keeps_a_volume(c):
+    c.run(INSTALL.replace(kube.CHART, c.previous_chart()) + " --wait-for-jobs; kubectl create namespace shop")
+    apply_secret(c, "shop/config", "--prefix /shop/")
+    await_output(c, "kubectl -n shop get serviceaccounts", "default")
+    create(c, pod("writer", volume("/shop/upgrade/"), WRITER))
+    c.run(INSTALL + "; kubectl rollout status statefulset/keelfs --timeout 5m")
+    c.run("kubectl -n shop exec writer -- sh -ec 'cp /tmp/n /config/last; touch /tmp/stop'")
+    await_output(c, "kubectl -n shop logs writer", "stopped")
+    log, listed = log_of(c, "writer"), c.run(KEELFS + " get --prefix /shop/upgrade/", say=False)
+    expect_equal(re.findall(r".*\nfailed .*", log), [], "failed writes")
+    expect_equal(set(re.findall(r"^/shop/upgrade/(\d+)\n\1$", listed, re.M)), set(re.findall(r"stored (\d+)", log)))
+    tap.note("%d writes were stored" % log.count("stored"))
+    delete_pods(c)
+    c.run("helm uninstall keelfs; kubectl delete namespace shop; kubectl delete pods,pvc --all")
 
 
 @test(900)
