@@ -22,6 +22,15 @@ FAKE(registry_select);
 FAKE(registry_list_members);
 FAKE(registry_members);
 FAKE(registry_delete);
+FAKE(registry_copy_auth);
+
+/* There are no clients whose records could be purged. */
+enum status fake_registry_copy_auth(struct registry *r, struct buf *ret)
+{
+    (void)r;
+    buf_clear(ret);
+    return ST_OK;
+}
 
 enum status fake_registry_get(struct registry *r, const char *prefix,
                               const char *id, struct buf *ret,

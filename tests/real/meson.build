@@ -181,7 +181,8 @@ soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names 
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs',
   'page_race on two nodes', 'nfs', 'growth']
 # So do these, which download a Debian.
-online = ['units', 'share_failures', 'leader', 'deploy_services', 'deploy_crashes', 'chart', 'volumes', 'dist']
+online = ['units', 'share_failures', 'leader', 'deploy_services', 'deploy_crashes', 'chart', 'volumes', 'dist',
+  'backup_copy']
 
 foreach path, how : real_tests
   name = path.split('/')[1]
