@@ -3,10 +3,14 @@
  *
  *   bench-load WORK --endpoints HOST:PORT[,...] [options]
  *
- * WORK: put, get, get-serializable, txn, mixed, keepalive, watch, fill
+ * WORK: put, get, get-serializable, txn, batch, list, count, lock, mixed,
+ *       keepalive, watch, fill. All keys begin with "key-".
  *   --clients N      loops of request and answer (1)
  *   --conns N        connections they share (as many as clients, at most 100)
  *   --watchers N     of `watch`: streams that watch the key (1)
+ *   --puts N         of `batch`: adjacent keys in each transaction (50)
+ *   --limit N        of `list`: return only the first N keys
+ *   --user NAME:PASSWORD   log in first
  *   --seconds S      measured (1), after --warm S (0.2); or --count N
  *                    operations; SIGTERM ends it early
  *   --value-size N   (256)       --keys N   key space (10000)
@@ -25,15 +29,15 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
-#include <unistd.h>
+#include <time.h>
 
 #include "lib/base/must.h"
 
 #define ENDING_NS INT64_C(10000000000) /* for what is still under way */
 
-static const char *const work_names[] = {"put",   "get",   "get-serializable",
-                                         "txn",   "mixed", "keepalive",
-                                         "watch", "fill"};
+static const char *const work_names[] = {
+    "put",  "get",   "get-serializable", "txn",   "batch", "list", "count",
+    "lock", "mixed", "keepalive",        "watch", "fill"};
 
 /* CPU time in microseconds. */
 struct spent {
@@ -47,25 +51,13 @@ static double servers_us(const struct load_options *o)
 {
     double total = 0;
     for (size_t i = 0; i < o->pids_count; i++) {
-        char path[64], text[1024];
-        (void)snprintf(path, sizeof path, "/proc/%d/stat", o->pids[i]);
-        FILE *file = fopen(path, "r");
-        if (file == NULL) {
-            fail("%s", path);
+        clockid_t clock;
+        struct timespec used;
+        if (clock_getcpuclockid(o->pids[i], &clock) != 0 ||
+            clock_gettime(clock, &used) != 0) {
+            fail("cannot read the CPU time of process %d", o->pids[i]);
         }
-        const size_t size = fread(text, 1, sizeof text - 1, file);
-        (void)fclose(file); /* only read */
-        text[size] = 0;
-        /* Fields are counted behind the name, which may hold anything. */
-        char *at = strrchr(text, ')');
-        for (int field = 2; at != NULL && field < 14; field++) {
-            at = strchr(at + 1, ' ');
-        }
-        if (at == NULL) {
-            fail("%s is not what it was", path);
-        }
-        const double user = strtod(at, &at), system = strtod(at, NULL);
-        total += (user + system) * 1e6 / (double)sysconf(_SC_CLK_TCK);
+        total += (double)used.tv_sec * 1e6 + (double)used.tv_nsec / 1e3;
     }
     return total;
 }
@@ -94,10 +86,11 @@ void load_sample(struct load *l, int64_t begun_ns)
 void load_error(struct load *l, const struct grpc_outcome *how)
 {
     if (l->errors++ == 0) {
-        (void)snprintf(l->first_error, sizeof l->first_error, "%d %.*s",
-                       how != NULL ? how->code : 0,
-                       how != NULL ? (int)how->text.size : 0,
-                       how != NULL ? (const char *)how->text.data : "");
+        const int code = how != NULL ? how->code : GRPC_OK;
+        const struct bytes text =
+            code != GRPC_OK ? how->text : bytes_of("wrong response");
+        (void)snprintf(l->first_error, sizeof l->first_error, "%d %.*s", code,
+                       (int)text.size, (const char *)text.data);
     }
     /* A server that died would be asked for ever. */
     if (l->errors > 1000 && (l->samples.count == 0 ||
@@ -219,6 +212,7 @@ static void timer_fired(void *arg)
 static bool needs_keys(const struct load_options *o)
 {
     return !o->filled && (o->work == WORK_GET || o->work == WORK_MIXED ||
+                          o->work == WORK_LIST || o->work == WORK_COUNT ||
                           o->work == WORK_GET_SERIALIZABLE);
 }
 
@@ -228,6 +222,15 @@ static void conn_up(void *arg)
     if (++l->conns_up < l->options.conns) {
         return;
     }
+    if (l->options.user != NULL) {
+        load_log_in(l);
+    } else {
+        load_logged_in(l);
+    }
+}
+
+void load_logged_in(struct load *l)
+{
     loop_timer_clear(l->timer);
     if (l->options.work == WORK_FILL || needs_keys(&l->options)) {
         l->phase = PHASE_FILLING;
@@ -312,6 +315,7 @@ static void run(struct load *l)
     free(l->clients);
     free(l->watchers);
     free(l->value);
+    buf_fini(&l->token);
 }
 
 static void report(struct load *l)
@@ -370,6 +374,9 @@ static const struct option flags[] = {
     {"count", required_argument, NULL, 'o'},
     {"value-size", required_argument, NULL, 'v'},
     {"keys", required_argument, NULL, 'k'},
+    {"puts", required_argument, NULL, 'P'},
+    {"limit", required_argument, NULL, 'l'},
+    {"user", required_argument, NULL, 'u'},
     {"filled", no_argument, NULL, 'f'},
     {"pids", required_argument, NULL, 'p'},
     {"cacert", required_argument, NULL, 'C'},
@@ -408,6 +415,16 @@ static void take_flag(struct load_options *o, int flag, char *value)
     case 'k':
         o->keys = number("keys", value);
         break;
+    case 'P':
+        o->puts = number("puts", value);
+        break;
+    case 'l':
+        o->limit = number("limit", value);
+        break;
+    case 'u':
+        o->user = strsep(&value, ":");
+        o->password = value != NULL ? value : "";
+        break;
     case 'f':
         o->filled = true;
         break;
@@ -439,7 +456,7 @@ static void read_arguments(struct load_options *o, int count, char **words)
     }
     if (optind + 1 != count || work == count_of(work_names) ||
         o->endpoints_count == 0 || o->clients == 0 || o->keys == 0 ||
-        o->value_size > 1 << 20) {
+        o->puts == 0 || o->value_size > 1 << 20) {
         take_flag(o, '?', NULL);
     }
     o->work = (enum work)work;
@@ -457,6 +474,7 @@ int main(int count, char **words)
                                  .seconds = 1,
                                  .warm_seconds = 0.2,
                                  .value_size = 256,
+                                 .puts = 50,
                                  .keys = 10000}};
     read_arguments(&l.options, count, words);
     must(signal(SIGTERM, tell_to_end) != SIG_ERR);

@@ -12,6 +12,10 @@ enum work {
     WORK_GET,
     WORK_GET_SERIALIZABLE,
     WORK_TXN,
+    WORK_BATCH, /* a transaction of many puts */
+    WORK_LIST,
+    WORK_COUNT,
+    WORK_LOCK, /* a sample is one Lock and its Unlock */
     WORK_MIXED,
     WORK_KEEPALIVE,
     WORK_WATCH, /* one writer; a sample lasts until the last watcher knows */
@@ -23,6 +27,7 @@ enum work {
 struct load_options {
     /* Certificates: then the endpoints are spoken to over TLS. */
     const char *ca_file, *cert_file, *key_file;
+    const char *user, *password; /* NULL: no login */
     enum work work;
     const char *endpoints[LOAD_SERVERS_MAX];
     size_t endpoints_count;
@@ -33,7 +38,9 @@ struct load_options {
     uint64_t count; /* 0: by time */
     size_t value_size;
     uint64_t keys;
-    bool filled; /* the keys are there already */
+    uint64_t limit; /* of a list; 0: none */
+    uint64_t puts;  /* in a batch */
+    bool filled;    /* the keys are there already */
 };
 
 struct load;
@@ -46,7 +53,8 @@ struct load_client {
     struct prng chance;
     int64_t begun_ns;
     int64_t lease;
-    uint64_t key;  /* the next to fill */
+    char lock_key[32];
+    uint64_t key;  /* the next to fill, or the one being read */
     bool reads;    /* this time, of WORK_MIXED */
     bool answered; /* with what was asked for */
 };
@@ -86,6 +94,7 @@ struct load {
     uint64_t errors, started;
     char first_error[256];
     uint8_t *value;
+    struct buf token;
 };
 
 /* --- load.c --- */
@@ -96,8 +105,10 @@ bool load_goes_on(struct load *l); /* may another operation begin? */
 /* A client has nothing under way any more. */
 void load_client_ended(struct load *l);
 void load_prepared(struct load *l); /* one of l->preparing is there */
+void load_logged_in(struct load *l);
 
 /* --- load_work.c --- */
+void load_log_in(struct load *l);
 void load_begin_fill(struct load *l);
 /* Grants leases and creates watches: counts l->preparing down. */
 void load_prepare(struct load *l);
@@ -112,15 +123,23 @@ struct load_put {
 };
 void load_write_put(struct buf *to, const struct load_put *put);
 void load_write_range(struct buf *to, uint64_t key, bool serializable);
+/* A range over the whole key space, for WORK_LIST and WORK_COUNT. */
+void load_write_list(struct buf *to, const struct load_options *o);
 /* Puts when the key's version is not negative, which is always. */
 void load_write_txn(struct buf *to, const struct load_put *put);
 void load_write_fill(struct buf *to, uint64_t first, size_t count,
                      struct bytes value);
 void load_write_watch(struct buf *to, uint64_t key);
 void load_write_number(struct buf *to, unsigned field, uint64_t value);
+void load_write_field(struct buf *to, unsigned field, struct bytes value);
 /* The last varint of that field on the top level; 0 when it is not there, or
  * not well formed. */
 uint64_t load_number(struct bytes message, unsigned field);
 bool load_has_field(struct bytes message, unsigned field);
+size_t load_count_fields(struct bytes message, unsigned field);
+/* The first string or message of that field; empty if there is none. */
+struct bytes load_field(struct bytes message, unsigned field);
+/* Whether a RangeResponse holds exactly `count` keys from `first`, in order. */
+bool load_has_keys(struct bytes message, uint64_t first, uint64_t count);
 
 #endif

@@ -11,7 +11,7 @@ static void write_tag(struct buf *to, unsigned field, unsigned type)
     write_varint(to, field << 3 | type);
 }
 
-static void write_field(struct buf *to, unsigned field, struct bytes value)
+void load_write_field(struct buf *to, unsigned field, struct bytes value)
 {
     write_tag(to, field, 2);
     write_sized(to, value);
@@ -25,13 +25,19 @@ void load_write_number(struct buf *to, unsigned field, uint64_t value)
     }
 }
 
-static void write_key(struct buf *to, unsigned field, uint64_t key)
+static struct bytes key_of(uint8_t text[LOAD_KEY_SIZE], uint64_t key)
 {
-    uint8_t text[LOAD_KEY_SIZE] = "key-";
+    memcpy(text, "key-", sizeof "key-");
     for (int i = LOAD_KEY_SIZE - 1; i >= 4; i--, key /= 10) {
         text[i] = (uint8_t)('0' + key % 10);
     }
-    write_field(to, field, (struct bytes){text, sizeof text});
+    return (struct bytes){text, LOAD_KEY_SIZE};
+}
+
+static void write_key(struct buf *to, unsigned field, uint64_t key)
+{
+    uint8_t text[LOAD_KEY_SIZE];
+    load_write_field(to, field, key_of(text, key));
 }
 
 static size_t varint_size(uint64_t value)
@@ -53,7 +59,7 @@ static size_t put_size(const struct load_put *put)
 void load_write_put(struct buf *to, const struct load_put *put)
 {
     write_key(to, 1, put->key);
-    write_field(to, 2, put->value);
+    load_write_field(to, 2, put->value);
     load_write_number(to, 3, (uint64_t)put->lease);
 }
 
@@ -61,6 +67,14 @@ void load_write_range(struct buf *to, uint64_t key, bool serializable)
 {
     write_key(to, 1, key);
     load_write_number(to, 7, serializable);
+}
+
+void load_write_list(struct buf *to, const struct load_options *o)
+{
+    write_key(to, 1, 0);
+    write_key(to, 2, o->keys);
+    load_write_number(to, 3, o->limit);
+    load_write_number(to, 9, o->work == WORK_COUNT);
 }
 
 /* A RequestOp in `success` that puts. */
@@ -102,7 +116,7 @@ void load_write_watch(struct buf *to, uint64_t key)
 
 /* The next field of the top level; *ret_number of a varint, else 0. */
 static bool next_field(struct reader *r, unsigned *ret_field,
-                       uint64_t *ret_number)
+                       uint64_t *ret_number, struct bytes *ret_value)
 {
     if (r->left.size == 0) {
         return false;
@@ -110,10 +124,11 @@ static bool next_field(struct reader *r, unsigned *ret_field,
     const uint64_t tag = read_varint(r);
     *ret_field = (unsigned)(tag >> 3);
     *ret_number = 0;
+    *ret_value = (struct bytes){0};
     if ((tag & 7) == 0) {
         *ret_number = read_varint(r);
     } else if ((tag & 7) == 2) {
-        (void)read_sized(r); /* a failed reader is noticed below */
+        *ret_value = read_sized(r); /* a failed reader is noticed below */
     } else {
         return false;
     }
@@ -125,7 +140,8 @@ uint64_t load_number(struct bytes message, unsigned field)
     struct reader r = reader_of(message);
     uint64_t number, found = 0;
     unsigned at;
-    while (next_field(&r, &at, &number)) {
+    struct bytes value;
+    while (next_field(&r, &at, &number, &value)) {
         found = at == field ? number : found;
     }
     return found;
@@ -136,10 +152,54 @@ bool load_has_field(struct bytes message, unsigned field)
     struct reader r = reader_of(message);
     uint64_t number;
     unsigned at;
-    while (next_field(&r, &at, &number)) {
+    struct bytes value;
+    while (next_field(&r, &at, &number, &value)) {
         if (at == field) {
             return true;
         }
     }
     return false;
+}
+
+size_t load_count_fields(struct bytes message, unsigned field)
+{
+    struct reader r = reader_of(message);
+    uint64_t number;
+    unsigned at;
+    struct bytes value;
+    size_t count = 0;
+    while (next_field(&r, &at, &number, &value)) {
+        count += at == field;
+    }
+    return count;
+}
+
+struct bytes load_field(struct bytes message, unsigned field)
+{
+    struct reader r = reader_of(message);
+    uint64_t number;
+    unsigned at;
+    struct bytes value;
+    while (next_field(&r, &at, &number, &value)) {
+        if (at == field) {
+            return value;
+        }
+    }
+    return (struct bytes){0};
+}
+
+bool load_has_keys(struct bytes message, uint64_t first, uint64_t count)
+{
+    struct reader r = reader_of(message);
+    uint64_t number, found = 0;
+    unsigned at;
+    struct bytes kv;
+    uint8_t text[LOAD_KEY_SIZE];
+    while (next_field(&r, &at, &number, &kv)) {
+        if (at == 2 &&
+            !bytes_equal(load_field(kv, 1), key_of(text, first + found++))) {
+            return false;
+        }
+    }
+    return found == count;
 }

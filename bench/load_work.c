@@ -1,9 +1,12 @@
 /* The kinds of work: what is asked, and when an operation is over. */
 
+#include <stdio.h>
+
 #include "bench/load.h"
 #include "lib/base/must.h"
 
 #define FILL_PUTS   100
+#define LOCK_NAME   "key-lock"
 #define LEASE_TTL_S 600
 #define WATCHED_KEY 99999999 /* nobody else writes it */
 
@@ -23,10 +26,17 @@ static void nothing(struct grpc_client_call *call, struct bytes message)
     (void)message;
 }
 
+static void start(struct load *l, struct grpc_client *conn,
+                  struct grpc_client_call *call, const char *path)
+{
+    const struct grpc_metadata token = {"token", buf_bytes(&l->token)};
+    grpc_client_start(conn, call, path, 0, &token, l->token.size > 0);
+}
+
 static void send(struct load_client *c, const char *path)
 {
     c->answered = false;
-    grpc_client_start(c->conn, &c->call, path, 0, NULL, 0);
+    start(c->load, c->conn, &c->call, path);
     c->load->started++;
 }
 
@@ -34,6 +44,38 @@ static void sent(struct load_client *c)
 {
     grpc_client_end_message(&c->call);
     grpc_client_half_close(&c->call);
+}
+
+/* --- logging in --- */
+
+static void got_token(struct grpc_client_call *call, struct bytes message)
+{
+    struct load_client *c = container_of(call, struct load_client, call);
+    buf_append(&c->load->token, load_field(message, 2));
+}
+
+static void login_ended(struct grpc_client_call *call,
+                        const struct grpc_outcome *how)
+{
+    struct load *l = container_of(call, struct load_client, call)->load;
+    if (how->code != GRPC_OK || l->token.size == 0) {
+        load_error(l, how);
+        fail("cannot log in: %s", l->first_error);
+    }
+    load_logged_in(l);
+}
+
+void load_log_in(struct load *l)
+{
+    struct load_client *c = &l->clients[0];
+    c->conn = conn_of(l, 0);
+    c->call.on_message = got_token;
+    c->call.on_end = login_ended;
+    send(c, "/etcdserverpb.Auth/Authenticate");
+    struct buf *to = grpc_client_begin_message(&c->call);
+    load_write_field(to, 1, bytes_of(l->options.user));
+    load_write_field(to, 2, bytes_of(l->options.password));
+    sent(c);
 }
 
 /* --- filling --- */
@@ -91,8 +133,21 @@ static void request_next(struct load_client *c);
 static void got_answer(struct grpc_client_call *call, struct bytes message)
 {
     struct load_client *c = container_of(call, struct load_client, call);
-    /* A read must bring a kv, an own header is in every answer. */
-    c->answered = load_has_field(message, c->reads ? 2 : 1);
+    const struct load_options *o = &c->load->options;
+    if (o->work == WORK_LIST || o->work == WORK_COUNT) {
+        const uint64_t listed =
+            o->limit > 0 && o->limit < o->keys ? o->limit : o->keys;
+        c->answered =
+            load_number(message, 4) == o->keys &&
+            load_has_keys(message, 0, o->work == WORK_LIST ? listed : 0);
+    } else if (o->work == WORK_BATCH) {
+        c->answered = load_number(message, 2) == 1 &&
+                      load_count_fields(message, 3) == o->puts;
+    } else if (c->reads) {
+        c->answered = load_has_keys(message, c->key, 1);
+    } else {
+        c->answered = load_number(load_field(message, 1), 3) > 0; /* revision */
+    }
 }
 
 static void request_ended(struct grpc_client_call *call,
@@ -121,9 +176,18 @@ static void request_next(struct load_client *c)
     c->reads = work == WORK_GET || work == WORK_GET_SERIALIZABLE ||
                (work == WORK_MIXED && prng_chance(&c->chance, 1, 2));
     if (c->reads) {
+        c->key = put.key;
         send(c, "/etcdserverpb.KV/Range");
         load_write_range(grpc_client_begin_message(&c->call), put.key,
                          work == WORK_GET_SERIALIZABLE);
+    } else if (work == WORK_LIST || work == WORK_COUNT) {
+        send(c, "/etcdserverpb.KV/Range");
+        load_write_list(grpc_client_begin_message(&c->call), &l->options);
+    } else if (work == WORK_BATCH) {
+        send(c, "/etcdserverpb.KV/Txn");
+        load_write_fill(grpc_client_begin_message(&c->call),
+                        put.key - put.key % l->options.puts, l->options.puts,
+                        put.value);
     } else if (work == WORK_TXN) {
         send(c, "/etcdserverpb.KV/Txn");
         load_write_txn(grpc_client_begin_message(&c->call), &put);
@@ -191,6 +255,59 @@ static void grant(struct load_client *c)
     c->call.on_end = granted;
     send(c, "/etcdserverpb.Lease/LeaseGrant");
     load_write_number(grpc_client_begin_message(&c->call), 1, LEASE_TTL_S);
+    sent(c);
+}
+
+/* --- one lock, for which all clients contend --- */
+
+static void lock_next(struct load_client *c);
+
+static void unlocked(struct grpc_client_call *call,
+                     const struct grpc_outcome *how)
+{
+    struct load_client *c = container_of(call, struct load_client, call);
+    if (how->code == GRPC_OK) {
+        load_sample(c->load, c->begun_ns);
+    } else {
+        load_error(c->load, how);
+    }
+    lock_next(c);
+}
+
+static void got_lock_key(struct grpc_client_call *call, struct bytes message)
+{
+    struct load_client *c = container_of(call, struct load_client, call);
+    c->answered = bytes_equal(load_field(message, 2), bytes_of(c->lock_key));
+}
+
+static void locked(struct grpc_client_call *call,
+                   const struct grpc_outcome *how)
+{
+    struct load_client *c = container_of(call, struct load_client, call);
+    if (how->code != GRPC_OK || !c->answered) {
+        load_error(c->load, how);
+    }
+    c->call.on_message = nothing;
+    c->call.on_end = unlocked;
+    send(c, "/v3lockpb.Lock/Unlock");
+    load_write_field(grpc_client_begin_message(&c->call), 1,
+                     bytes_of(c->lock_key));
+    sent(c);
+}
+
+static void lock_next(struct load_client *c)
+{
+    if (!load_goes_on(c->load)) {
+        load_client_ended(c->load);
+        return;
+    }
+    c->begun_ns = clock_ns();
+    c->call.on_message = got_lock_key;
+    c->call.on_end = locked;
+    send(c, "/v3lockpb.Lock/Lock");
+    struct buf *to = grpc_client_begin_message(&c->call);
+    load_write_field(to, 1, bytes_of(LOCK_NAME));
+    load_write_number(to, 2, (uint64_t)c->lease);
     sent(c);
 }
 
@@ -266,8 +383,7 @@ static void begin_watch(struct load *l, size_t which)
     w->load = l;
     w->call.on_message = event_came;
     w->call.on_end = watch_ended;
-    grpc_client_start(conn_of(l, which + 1), &w->call,
-                      "/etcdserverpb.Watch/Watch", 0, NULL, 0);
+    start(l, conn_of(l, which + 1), &w->call, "/etcdserverpb.Watch/Watch");
     load_write_watch(grpc_client_begin_message(&w->call), WATCHED_KEY);
     grpc_client_end_message(&w->call);
 }
@@ -276,7 +392,7 @@ static void begin_watch(struct load *l, size_t which)
 
 void load_prepare(struct load *l)
 {
-    if (l->options.work == WORK_KEEPALIVE) {
+    if (l->options.work == WORK_KEEPALIVE || l->options.work == WORK_LOCK) {
         l->preparing = l->options.clients;
         for (unsigned i = 0; i < l->options.clients; i++) {
             l->clients[i].conn = conn_of(l, i);
@@ -296,9 +412,12 @@ void load_begin(struct load_client *c)
     if (l->options.work == WORK_KEEPALIVE) {
         c->call.on_message = kept_alive;
         c->call.on_end = stream_ended;
-        grpc_client_start(c->conn, &c->call,
-                          "/etcdserverpb.Lease/LeaseKeepAlive", 0, NULL, 0);
+        start(l, c->conn, &c->call, "/etcdserverpb.Lease/LeaseKeepAlive");
         ask_keepalive(c);
+    } else if (l->options.work == WORK_LOCK) {
+        (void)snprintf(c->lock_key, sizeof c->lock_key, LOCK_NAME "/%llx",
+                       (unsigned long long)c->lease);
+        lock_next(c);
     } else if (l->options.work == WORK_WATCH) {
         c->conn = conn_of(l, 0);
         c->call.on_message = nothing;

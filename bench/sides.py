@@ -99,6 +99,7 @@ class Api:
         self.name, self.options, self.binary = kind, options, binary
         self.clients, self.peers = cluster.free_ports(size), cluster.free_ports(size)
         self.processes, self.logs, self.mounts = [], [], []
+        self.login = []
         self.tls, flags, scheme = [], list(arguments), "http"
         if getattr(options, "tls", False):  # the same certificates for both
             import certs
@@ -140,6 +141,15 @@ class Api:
                     self.give_up()
                 time.sleep(0.1)
 
+    def enable_auth(self) -> None:
+        """From now on, load() logs in as a user who may only read and write its keys."""
+        for words in ("user add root:root", "role add root", "user grant-role root root", "user add bench:bench",
+                      "role add bench", "role grant-permission --prefix bench readwrite key-", "user grant-role bench bench",
+                      "auth enable"):
+            subprocess.run(["etcdctl", "--endpoints", self.endpoints(0), *self.tls, *words.split()], check=True,
+                           stdout=subprocess.DEVNULL, timeout=30, env=dict(os.environ, ETCDCTL_API="3"))
+        self.login = ["--user", "bench:bench"]
+
     def find_leader(self):
         """Index of the member that leads."""
         end = time.monotonic() + 30
@@ -175,7 +185,7 @@ class Api:
     def load(self, work, *arguments, member=None, limit=120):
         """One run of the load generator; its CPU figures are of all members."""
         return measured(tool(self.options, "load"), work, "--endpoints", self.endpoints(member),
-                        "--pids", ",".join(map(str, self.pids())), *self.tls, *arguments, limit=limit)
+                        "--pids", ",".join(map(str, self.pids())), *self.tls, *self.login, *arguments, limit=limit)
 
     def close(self):
         for p in self.processes:
