@@ -122,6 +122,12 @@ static void add_range(struct long_answer *l, struct part *p,
     struct buf *b = end_of(&p->items);
     const size_t before = b->size;
     kv_response_range(b, NULL, some);
+    /* Spare capacity would double the heap's growth, which the allocator then
+     * returns to the kernel after each response. */
+    if (b->size >= PIECE_BYTES) {
+        b->data = xrealloc(b->data, b->size);
+        b->capacity = b->size;
+    }
     count_bytes(l, p, b->size - before);
 }
 
