@@ -31,6 +31,9 @@
  * resident. */
 #define BIG_BYTES ((size_t)128 << 10)
 
+#define CACHE_LINE   64u
+#define LEAVES_AHEAD 3u
+
 static uint32_t get_u16(const uint8_t *at)
 {
     return (uint32_t)at[0] | (uint32_t)at[1] << 8;
@@ -68,8 +71,8 @@ static const uint8_t *page_at(const struct file_map *m, uint64_t number)
 /* --- B-tree nodes --- */
 
 /* Returns NULL if the node lies outside its page. */
-static const uint8_t *node_at(const struct file_map *m, const uint8_t *page,
-                              uint32_t i)
+static inline const uint8_t *node_at(const struct file_map *m,
+                                     const uint8_t *page, uint32_t i)
 {
     const size_t at = get_u16(page + PAGE_HEAD + 2 * (size_t)i);
     return at + NODE_HEAD <= m->page_size &&
@@ -160,13 +163,13 @@ static bool descend(struct glance *g, uint64_t number, unsigned depth_max,
         if (page == NULL || g->depth == GLANCE_DEPTH_MAX) {
             return stop_probe(g);
         }
-        if (!is_resident(m, page, m->page_size)) {
+        if (m->memory != NULL && !is_resident(m, page, m->page_size)) {
             return false;
         }
         const uint32_t table = get_u16(page + 12);
         const uint32_t flags = get_u16(page + 10);
         const bool is_leaf = (flags & PAGE_LEAF) != 0;
-        if (get_u64(page) != number || table <= PAGE_HEAD ||
+        if (get_u64(page) != number || table < PAGE_HEAD + 2 ||
             table > m->page_size || (flags & (PAGE_LEAF | PAGE_BRANCH)) == 0) {
             return stop_probe(g);
         }
@@ -299,11 +302,69 @@ bool glance_seek(struct glance *g, const struct file_map *m, uint64_t root,
            (before.depth == 0 || row_is_resident(&before));
 }
 
-bool glance_next(struct glance *g)
+/* Prefetches the first row_bytes of each row in the cursor's leaf into the
+ * processor's cache, and the node table of a later leaf. */
+static void warm_leaf(const struct glance *g, size_t row_bytes)
+{
+    const struct file_map *m = g->map;
+    const struct glance_level *l = &g->levels[g->depth - 1], *parent = l - 1;
+    const uint32_t ahead = parent->at + LEAVES_AHEAD;
+    const uint8_t *later =
+        ahead < parent->count ? node_at(m, parent->page, ahead) : NULL;
+    if (later != NULL) {
+        __builtin_prefetch(page_at(m, child_of(later)));
+    }
+    const size_t average = m->page_size / l->count;
+    const size_t size =
+        NODE_HEAD + row_bytes < average ? NODE_HEAD + row_bytes : average;
+    for (size_t i = 0; i < l->count; i++) {
+        const uint8_t *node = l->page + get_u16(l->page + PAGE_HEAD + 2 * i);
+        for (size_t at = 0; at < size; at += CACHE_LINE) {
+            __builtin_prefetch(node + at);
+        }
+        __builtin_prefetch(node + size - 1);
+    }
+    /* GCC drops a call to a function that does nothing but prefetch. */
+    __asm__ volatile("");
+}
+
+bool glance_next(struct glance *g, size_t row_bytes)
 {
     if (g->depth == 0 || g->map->memory == NULL) {
         return true;
     }
-    g->levels[g->depth - 1].at++;
+    if (g->levels[g->depth - 1].at++ == 0 && g->depth > 1) {
+        warm_leaf(g, row_bytes);
+    }
     return probe_row(g);
+}
+
+uint32_t glance_warm(struct glance *g, const struct file_map *m, uint64_t root,
+                     struct bytes key, size_t row_bytes)
+{
+    bool exact;
+    if (g->depth == 0 && m != NULL && m->base != NULL) {
+        g->map = m;
+        (void)descend(g, root, GLANCE_DEPTH_MAX, SIDE_KEY, key, &exact);
+    }
+    if (m == NULL || g->depth < 2) {
+        return UINT32_MAX;
+    }
+    const struct glance_level leaf = g->levels[g->depth - 1];
+    g->levels[g->depth - 1].at = leaf.count;
+    if (!move_sideways(g, g->depth, true) || g->depth < 2) {
+        return UINT32_MAX;
+    }
+    warm_leaf(g, row_bytes);
+    /* The previous call has loaded the numbers of these overflow pages. */
+    for (uint32_t i = leaf.at; i < leaf.count; i++) {
+        const uint8_t *node = node_at(m, leaf.page, i);
+        if (node != NULL && (get_u16(node + 4) & NODE_BIG) != 0) {
+            const uint8_t *at = node + NODE_HEAD + get_u16(node + 6);
+            if (at + 8 <= leaf.page + m->page_size) {
+                __builtin_prefetch(page_at(m, get_u64(at)));
+            }
+        }
+    }
+    return leaf.at < leaf.count ? leaf.count - leaf.at : 1;
 }

@@ -42,7 +42,14 @@ bool file_map_has(const struct file_map *m, struct bytes bytes);
  * resident. If `key` is absent, the previous row must be resident too. */
 bool glance_seek(struct glance *g, const struct file_map *m, uint64_t root,
                  struct bytes key);
-/* Moves to the next row. Returns false if it is not resident. */
-bool glance_next(struct glance *g);
+/* Moves to the next row. Returns false if it is not resident. The caller will
+ * read about row_bytes of each row's key and data. */
+bool glance_next(struct glance *g, size_t row_bytes);
+
+/* For a scan that may block and is at `key`: prefetches the next leaf's rows
+ * into the processor's cache. Returns the number of rows after which to call
+ * it again. `m` may be NULL. */
+uint32_t glance_warm(struct glance *g, const struct file_map *m, uint64_t root,
+                     struct bytes key, size_t row_bytes);
 
 #endif

@@ -19,6 +19,9 @@
 #include "store/backend/page_guard.h"
 
 #define ROW_FIXED 24u
+/* A cursor that has passed this many rows since its seek is taken for a scan.
+ */
+#define SCAN_ROWS 16u
 
 uint32_t tree_link_of(struct bytes key)
 {
@@ -205,6 +208,7 @@ enum status tree_cursor_open(struct tree_cursor *c, const struct tree *t,
     c->at_end = false;
     c->row = (struct row){0};
     c->glance.depth = 0;
+    c->warm_rows = SCAN_ROWS;
     const int rc = mdb_cursor_open(t->txn, t->dbi, &c->mc);
     if (rc != MDB_SUCCESS) {
         c->mc = NULL;
@@ -292,6 +296,8 @@ static enum status seek(void *arg, struct fault *reterr)
     const struct bytes key = ((struct seek *)arg)->key;
     MDB_val found_key, found_data;
     c->at_end = false;
+    c->glance.depth = 0;
+    c->warm_rows = SCAN_ROWS;
     if (lacks(c->tree, &c->glance, key)) {
         return ST_BUSY;
     }
@@ -328,39 +334,74 @@ enum status tree_cursor_seek(struct tree_cursor *c, struct bytes key,
                            &(struct seek){c, key}, reterr);
 }
 
+struct advance {
+    struct tree_cursor *cursor;
+    struct bytes end;
+    uint32_t rows, rows_max;
+};
+
+/* Each row's link verifies the key before it, and the row at which the cursor
+ * stops is verified by its checksum. */
 static enum status advance(void *arg, struct fault *reterr)
 {
-    struct tree_cursor *c = arg;
+    struct advance *a = arg;
+    struct tree_cursor *c = a->cursor;
+    const struct tree *t = c->tree;
     must(!c->at_end);
-    const struct bytes before = c->row.key;
-    const uint32_t link = tree_link_of(before);
+    struct bytes before, at = c->row.key;
     MDB_val key, data;
-    if (!glance_next(&c->glance)) {
-        return ST_BUSY;
+    const size_t row_bytes =
+        at.size + ROW_FIXED +
+        (a->rows_max > 1 ? 0 : c->row.head.size + c->row.value.size);
+    bool is_linked;
+    do {
+        before = at;
+        const uint32_t link = tree_link_of(before);
+        if (t->map != NULL && t->map->memory != NULL) {
+            if (!glance_next(&c->glance, row_bytes)) {
+                return ST_BUSY;
+            }
+        } else if (--c->warm_rows == 0) {
+            c->warm_rows =
+                glance_warm(&c->glance, t->map, t->root, before, row_bytes);
+        }
+        a->rows++;
+        const int rc = mdb_cursor_get(c->mc, &key, &data, MDB_NEXT);
+        if (rc == MDB_NOTFOUND) {
+            c->at_end = true;
+            return link == t->end_link
+                       ? ST_OK
+                       : tree_corrupt(t, before, "rows are missing", reterr);
+        }
+        if (rc != MDB_SUCCESS) {
+            return tree_fault(t, reterr, rc, "cannot read the store");
+        }
+        is_linked = row_key(&key, &data, &at) &&
+                    get_u32((const uint8_t *)data.mv_data + 4) == link;
+    } while (is_linked && a->rows < a->rows_max &&
+             (a->end.size == 0 || bytes_compare(at, a->end) < 0));
+    const enum status st = row_decode(t, &key, &data, &c->row, reterr);
+    if (st == ST_OK && (!is_linked || bytes_compare(before, at) >= 0)) {
+        return tree_corrupt(t, before, "rows are missing", reterr);
     }
-    const int rc = mdb_cursor_get(c->mc, &key, &data, MDB_NEXT);
-    if (rc == MDB_NOTFOUND) {
-        c->at_end = true;
-        return link == c->tree->end_link
-                   ? ST_OK
-                   : tree_corrupt(c->tree, before, "rows are missing", reterr);
-    }
-    if (rc != MDB_SUCCESS) {
-        return tree_fault(c->tree, reterr, rc, "cannot read the store");
-    }
-    const enum status st = row_decode(c->tree, &key, &data, &c->row, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    if (c->row.link != link || bytes_compare(before, c->row.key) >= 0) {
-        return tree_corrupt(c->tree, before, "rows are missing", reterr);
-    }
-    return ST_OK;
+    return st;
 }
 
 enum status tree_cursor_next(struct tree_cursor *c, struct fault *reterr)
 {
-    return page_guard_read(c->tree->damage, "a page", advance, c, reterr);
+    struct advance a = {.cursor = c, .rows_max = 1};
+    return page_guard_read(c->tree->damage, "a page", advance, &a, reterr);
+}
+
+enum status tree_cursor_skip(struct tree_cursor *c, struct bytes end,
+                             uint32_t rows_max, uint32_t *ret_rows,
+                             struct fault *reterr)
+{
+    struct advance a = {.cursor = c, .end = end, .rows_max = rows_max};
+    const enum status st =
+        page_guard_read(c->tree->damage, "a page", advance, &a, reterr);
+    *ret_rows = a.rows;
+    return st;
 }
 
 /* Not found, or a long key: with a cursor, which verifies. */

@@ -65,6 +65,7 @@ struct tree_cursor {
     bool at_end;
     struct row row;       /* when not at_end */
     struct glance glance; /* at the same row */
+    uint32_t warm_rows;   /* to pass before the next glance_warm() */
 };
 
 enum status tree_cursor_open(struct tree_cursor *c, const struct tree *t,
@@ -75,6 +76,12 @@ enum status tree_cursor_seek(struct tree_cursor *c, struct bytes key,
                              struct fault *reterr) MUST_USE;
 /* To the next row; not at the end already. */
 enum status tree_cursor_next(struct tree_cursor *c,
+                             struct fault *reterr) MUST_USE;
+/* Moves to the first row at or after `end` (empty: no end), but by at least one
+ * row and at most rows_max. Of the rows in between, it verifies only the keys
+ * and that none is missing. */
+enum status tree_cursor_skip(struct tree_cursor *c, struct bytes end,
+                             uint32_t rows_max, uint32_t *ret_rows,
                              struct fault *reterr) MUST_USE;
 
 /* Where a change is about to happen: the row at or behind its key. */

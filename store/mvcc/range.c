@@ -4,6 +4,7 @@
 #include "lib/kv/prefix.h"
 #include "store/budget.h"
 #include "store/large/chunks.h"
+#include "store/mvcc/count.h"
 #include "store/mvcc/sort.h"
 #include "store/mvcc/steps.h"
 
@@ -235,6 +236,8 @@ static enum status walk(struct ranging *r, struct merge *m)
         bool found, passed = false;
         if (r->spec->grouped) {
             st = pass_group(r, m, &passed);
+        } else if (r->spec->count_only || r->more) {
+            return count_rest(m, &r->count, r->reterr);
         }
         if (st != ST_OK || passed) {
             st = st == ST_OK ? steps_pass(r->store, 1) : st;

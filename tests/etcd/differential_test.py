@@ -71,6 +71,15 @@ def long_ranges_are_those_that_etcd_gives(left, right):
     finish(run, "long ranges")
 
 
+# Danger: a count skips rows, and misses a change in a memtable, in the history or between two slices.
+@tap.test(limit=300)
+def counts_are_those_of_etcd_at_old_revisions_and_during_writes(left, right):
+    import counting
+    run = runner_of(left, right, salt=5)
+    counting.compare_counts(run, rounds=300 if tap.SOAK else 12)
+    finish(run, "counts are")
+
+
 # Danger: an event that is lost, doubled, invented or out of order, or a watch
 # that ends otherwise than a client's library understands.
 @tap.test(limit=300)

@@ -16,6 +16,7 @@
 #include "model.h"
 #include "rig.h"
 #include "store/budget.h"
+#include "store/mvcc/count.h"
 #include "store/snapshot/transfer.h"
 
 #define WATCHES 4
@@ -245,7 +246,10 @@ static void take_slice(struct run *r, struct kv_range_spec *slice,
     store_results_clear(results);
     AGREE(r, store_range(r->rig.store, slice, results, ret, &r->rig.fault) ==
                  ST_OK);
-    AGREE(r, slice->slice_keys == 0 || ret->count <= slice->slice_keys);
+    const int64_t read = (int64_t)ret->items_count;
+    AGREE(r, slice->slice_keys == 0 ||
+                 ret->count - read <=
+                     (slice->slice_keys - read) * COUNT_ROWS_PER_KEY);
     AGREE(r, slice->slice_keys > 0 || slice->slice_bytes > 0 ||
                  ret->next.size == 0);
     AGREE(r,
