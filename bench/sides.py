@@ -99,7 +99,7 @@ class Api:
         self.name, self.options, self.binary = kind, options, binary
         self.clients, self.peers = cluster.free_ports(size), cluster.free_ports(size)
         self.processes, self.logs, self.mounts = [], [], []
-        self.login = []
+        self.login, self.remote_pids = [], []
         self.tls, flags, scheme = [], list(arguments), "http"
         if getattr(options, "tls", False):  # the same certificates for both
             import certs
@@ -181,6 +181,11 @@ class Api:
 
     def pids(self):
         return [p.pid for p in self.processes]
+
+    def cpu_us(self) -> float:
+        """The CPU time so far of the members and of `remote_pids`, including threads that have ended."""
+        clocks = [~pid << 3 | 2 for pid in self.pids() + self.remote_pids]  # as clock_getcpuclockid() computes them
+        return sum(map(time.clock_gettime, clocks)) * 1e6
 
     def load(self, work, *arguments, member=None, limit=120):
         """One run of the load generator; its CPU figures are of all members."""

@@ -24,7 +24,7 @@ class Unavailable(Exception):
     """The release cannot be built here; the text says why."""
 
 
-def compile_commit(commit: str, place: str, binary: str, optimization: int) -> None:
+def compile_commit(commit: str, place: str, binary: str, optimization: int, lto: bool) -> None:
     for program in ("git", "tar", "meson", "ninja"):
         if shutil.which(program) is None:
             raise Unavailable("%s is not installed" % program)
@@ -38,7 +38,8 @@ def compile_commit(commit: str, place: str, binary: str, optimization: int) -> N
     for folder in ("tests", "bench"):  # only the program is needed
         with open(os.path.join(source, folder, "meson.build"), "w"):
             pass
-    for command in (["meson", "setup", "--buildtype=plain", "-Doptimization=%d" % optimization, "-Dwerror=false", out, source],
+    for command in (["meson", "setup", "--buildtype=plain", "-Doptimization=%d" % optimization, "-Dwerror=false",
+                     "-Db_lto=%s" % str(lto).lower(), out, source],
                     ["ninja", "-C", out, "-j%d" % len(os.sched_getaffinity(0)), "cmd/keelfs"]):
         done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if done.returncode != 0:
@@ -46,16 +47,17 @@ def compile_commit(commit: str, place: str, binary: str, optimization: int) -> N
     os.rename(os.path.join(out, "cmd", "keelfs"), binary)
 
 
-def build(build_dir: str, version: str = PREVIOUS, optimization: int = 0) -> str:
+def build(build_dir: str, version: str = PREVIOUS, optimization: int = 0, lto: bool = False) -> str:
     """Returns the path of that release's binary, and builds it if it is missing."""
     commit = COMMITS[version]
     place = os.path.join(os.path.abspath(build_dir), "released", commit + ("-O%d" % optimization if optimization else ""))
+    place += "-lto" if lto else ""
     binary = os.path.join(place, "keelfs")
     os.makedirs(os.path.dirname(place), exist_ok=True)
     with open(place + ".lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # a test may ask while the test command is building
         if not os.path.exists(binary):
-            compile_commit(commit, place, binary, optimization)
+            compile_commit(commit, place, binary, optimization, lto)
     return binary
 
 
