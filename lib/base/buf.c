@@ -35,27 +35,35 @@ static void grow(struct buf *b, size_t capacity)
     b->capacity = capacity;
 }
 
-static void grow_for(struct buf *b, size_t size)
+/* Out of line, so that an append that fits saves no registers. */
+__attribute__((noinline)) static uint8_t *grow_for(struct buf *b, size_t size)
 {
+    must(size <= SIZE_MAX / 4 && b->size <= SIZE_MAX / 4);
     size_t capacity = b->capacity > 0 ? b->capacity * 2 : BUF_CAPACITY_MIN;
     while (capacity < b->size + size) {
         capacity *= 2;
     }
     grow(b, capacity > LARGE && capacity < LARGE_ROOM ? LARGE_ROOM : capacity);
+    return b->data + b->size;
 }
 
-uint8_t *buf_reserve(struct buf *b, size_t size)
+static inline uint8_t *reserve(struct buf *b, size_t size)
 {
-    must(size <= SIZE_MAX / 4 && b->size <= SIZE_MAX / 4);
-    if (b->size + size > b->capacity) {
-        grow_for(b, size);
+    size_t end;
+    if (__builtin_add_overflow(b->size, size, &end) || end > b->capacity) {
+        return grow_for(b, size);
     }
     return b->data == NULL ? NULL : b->data + b->size;
 }
 
+uint8_t *buf_reserve(struct buf *b, size_t size)
+{
+    return reserve(b, size);
+}
+
 uint8_t *buf_extend(struct buf *b, size_t size)
 {
-    uint8_t *begin = buf_reserve(b, size);
+    uint8_t *begin = reserve(b, size);
     b->size += size;
     return begin;
 }
@@ -63,13 +71,16 @@ uint8_t *buf_extend(struct buf *b, size_t size)
 void buf_append(struct buf *b, struct bytes more)
 {
     if (more.size > 0) {
-        memcpy(buf_extend(b, more.size), more.data, more.size);
+        uint8_t *to = reserve(b, more.size);
+        b->size += more.size;
+        memcpy(to, more.data, more.size);
     }
 }
 
 void buf_append_byte(struct buf *b, uint8_t byte)
 {
-    *buf_extend(b, 1) = byte;
+    *reserve(b, 1) = byte;
+    b->size++;
 }
 
 void buf_resize(struct buf *b, size_t size)

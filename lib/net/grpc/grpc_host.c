@@ -166,17 +166,21 @@ void grpc_host_call_free(struct grpc_host *h, struct grpc_call *c)
     must(!heap_has(&c->deadline));
     h->counts.calls_now--;
     /* Everything zero but for the memory of small buffers. */
-    const struct grpc_call clean = {
-        .stream = {.body = kept(&c->stream.body),
-                   .trailer_text = kept(&c->stream.trailer_text)},
-        .in = kept(&c->in),
-        .metadata = kept(&c->metadata),
-        .path = kept(&c->path),
-        .http_method = kept(&c->http_method),
-        .encoding_name = kept(&c->encoding_name),
-        .content_type = kept(&c->content_type),
+    const struct buf body = kept(&c->stream.body),
+                     trailer_text = kept(&c->stream.trailer_text),
+                     in = kept(&c->in), metadata = kept(&c->metadata),
+                     path = kept(&c->path), http_method = kept(&c->http_method),
+                     encoding_name = kept(&c->encoding_name),
+                     content_type = kept(&c->content_type);
+    *c = (struct grpc_call){
+        .stream = {.body = body, .trailer_text = trailer_text},
+        .in = in,
+        .metadata = metadata,
+        .path = path,
+        .http_method = http_method,
+        .encoding_name = encoding_name,
+        .content_type = content_type,
     };
-    *c = clean;
     h->calls_free_count++;
     list_init(&c->spare);
     /* The last one is the warmest. */

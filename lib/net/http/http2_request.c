@@ -34,16 +34,19 @@ static bool is_name(struct bytes name)
 static bool is_value(struct bytes value)
 {
     const uint64_t ones = UINT64_MAX / 255, tops = ones << 7;
-    while (value.size >= 8) {
+    const size_t size = value.size;
+    while (size >= 8 && value.size > 0) {
+        /* The last eight bytes may overlap those before them. */
+        const size_t step = value.size < 8 ? value.size : 8;
         uint64_t eight;
-        memcpy(&eight, value.data, 8);
+        memcpy(&eight, value.data + step - 8, 8);
         const uint64_t low = eight & ~tops;
         const uint64_t from_space = (low + ones * 0x60) | eight;
         const uint64_t no_del = ((low ^ ones * 0x7f) + ones * 0x7f) | eight;
         if ((from_space & no_del & tops) != tops) {
             break; /* look at them one by one */
         }
-        value = bytes_after(value, 8);
+        value = bytes_after(value, step);
     }
     for (size_t i = 0; i < value.size; i++) {
         const uint8_t byte = value.data[i];

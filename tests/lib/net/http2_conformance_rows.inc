@@ -163,6 +163,7 @@
 {"+4", "DEL in a value", "HEADERS 1 SH post+x-a:1234567890\x7f""1234567890", "stream 1 PROTOCOL"},
 {"+5", "a control byte in a value", "HEADERS 1 SH post+x-a:1234567890\x1f""1234567890", "stream 1 PROTOCOL"},
 {"+6", "a control byte at the end of a value", "HEADERS 1 SH post+x-a:1234567\x01", "stream 1 PROTOCOL"},
+{"+6a", "a control byte at the end of a longer value", "HEADERS 1 SH post+x-a:1234567890\x01", "stream 1 PROTOCOL"},
 {"+7", "tab, blanks and bytes above ASCII in a value", "HEADERS 1 SH post+x-a:1234\t567\xc3\xa4\xff\x80~1234", "answer 1 & alive"},
 {"+8", "an empty name", "HEADERS 1 SH post+x00000161", "stream 1 PROTOCOL"},
 {"+9", "a blank in a name", "HEADERS 1 SH post+x0003612062""0161", "stream 1 PROTOCOL"},
