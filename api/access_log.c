@@ -100,7 +100,8 @@ static void add_keys(struct api_record *r, const struct api *a, const char *op,
 
 static void add_reading(struct api_record *r, bool has_values, int64_t revision)
 {
-    buf_puts(&r->fields, has_values ? ",\"values\":true" : ",\"values\":false");
+    buf_append(&r->fields, has_values ? bytes_of(",\"values\":true")
+                                      : bytes_of(",\"values\":false"));
     if (revision > 0) {
         access_log_number(&r->fields, "from_revision", (uint64_t)revision);
     }

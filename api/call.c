@@ -14,7 +14,8 @@
 
 #include "api/auth/internal.h"
 
-#define POOL_MAX 1024
+#define POOL_MAX        1024
+#define RECORD_KEPT_MAX 512 /* bytes of access log buffer in a pooled call */
 
 static struct api_call *call_new(struct api_method *m, struct grpc_call *grpc)
 {
@@ -52,8 +53,12 @@ void api_release(struct api_call *c)
     api_identity_drop(&c->identity);
     api_early_drop(&c->early);
     buf_fini(&c->unconfirmed);
-    free(c->record.fields.data);
-    c->record = (struct api_record){.request = 0};
+    if (c->record.fields.capacity > RECORD_KEPT_MAX ||
+        a->pool_count == POOL_MAX) {
+        buf_fini(&c->record.fields);
+    }
+    buf_clear(&c->record.fields);
+    c->record = (struct api_record){.fields = c->record.fields};
     free(c->large);
     c->large = NULL;
     c->unpacked = NULL;

@@ -434,7 +434,9 @@ void api_free(struct api *a)
     api_page_counts_free(a);
     struct list *node;
     while ((node = list_pop(&a->pool)) != NULL) {
-        free(container_of(node, struct api_call, link));
+        struct api_call *c = container_of(node, struct api_call, link);
+        buf_fini(&c->record.fields);
+        free(c);
     }
     loop_timer_free(a->leader_timer);
     loop_timer_free(a->retry_timer);

@@ -9,31 +9,54 @@
 #include "lib/base/log_queue.h"
 #include "lib/base/text.h"
 
-#define TEXT_MAX 4096
-#define RECENT_S 3600
+#define TEXT_MAX   4096
+#define DIGITS_MAX ((size_t)20)
+#define RECENT_S   3600
 
 bool access_log_is_on;
 static struct log_queue *queue;
 static struct buf member_field;
 
-static void add_name(struct buf *to, const char *name)
+/* The put functions write into reserved space, and return the next position. */
+
+static inline uint8_t *put(uint8_t *at, struct bytes text)
 {
-    const struct bytes text = bytes_of(name);
-    uint8_t *at = buf_extend(to, text.size + 4);
-    at[0] = ',';
-    at[1] = at[text.size + 2] = '"';
-    memcpy(at + 2, text.data, text.size);
-    at[text.size + 3] = ':';
+    return mempcpy(at, text.data, text.size);
 }
 
-static void add_digits(struct buf *to, uint64_t number, size_t width)
+static inline uint8_t *put_digits(uint8_t *at, uint64_t number)
 {
-    uint8_t digits[20];
-    size_t count = 0;
-    for (; number > 0 || count < width; number /= 10) {
-        digits[sizeof digits - ++count] = (uint8_t)('0' + number % 10);
+    uint8_t *end = at + 1;
+    for (uint64_t power = 1; power <= number / 10; power *= 10) {
+        end++;
     }
-    buf_append(to, (struct bytes){digits + sizeof digits - count, count});
+    for (uint8_t *digit = end; digit > at; number /= 10) {
+        *--digit = (uint8_t)('0' + number % 10);
+    }
+    return end;
+}
+
+static inline uint8_t *put_thousandths(uint8_t *at, unsigned number)
+{
+    at[0] = '.';
+    at[1] = (uint8_t)('0' + number / 100);
+    at[2] = (uint8_t)('0' + number / 10 % 10);
+    at[3] = (uint8_t)('0' + number % 10);
+    return at + 4;
+}
+
+/* Writes a field's name, and reserves `more` bytes for its value. */
+static inline uint8_t *begin_field(struct buf *to, const char *name,
+                                   size_t more)
+{
+    const struct bytes text = bytes_of(name);
+    uint8_t *at = put(buf_reserve(to, text.size + 4 + more), bytes_of(",\""));
+    return put(put(at, text), bytes_of("\":"));
+}
+
+static void end_at(struct buf *to, const uint8_t *end)
+{
+    to->size = (size_t)(end - to->data);
 }
 
 static void add_escape(struct buf *to, const char *prefix, uint8_t byte)
@@ -68,70 +91,101 @@ static bool is_plain(uint8_t c)
     return c >= ' ' && c <= '~' && c != '"' && c != '\\';
 }
 
-void access_log_text(struct buf *to, const char *name, struct bytes text)
+/* Returns the number of leading bytes that need no escape. */
+static inline size_t plain_size(const uint8_t *text, size_t size)
 {
-    const size_t end = text.size < TEXT_MAX ? text.size : TEXT_MAX;
+    const uint64_t ones = UINT64_MAX / 255;
     size_t at = 0;
-    if (end == 0) {
-        return;
-    }
-    add_name(to, name);
-    buf_append_byte(to, '"');
-    while (at < end) {
-        const size_t start = at;
-        while (at < end && is_plain(text.data[at])) {
-            at++;
+    for (uint64_t eight; at + 8 <= size; at += 8) {
+        memcpy(&eight, text + at, 8);
+        /* The lowest byte that is not plain gets its top bit set. */
+        const uint64_t marks = eight | (eight + ones) | (eight - ones * ' ') |
+                               ((eight ^ ones * '"') - ones) |
+                               ((eight ^ ones * '\\') - ones);
+        if ((marks & ones << 7) != 0) {
+            break;
         }
-        buf_append(to, (struct bytes){text.data + start, at - start});
+    }
+    while (at < size && is_plain(text[at])) {
+        at++;
+    }
+    return at;
+}
+
+static void add_escaped(struct buf *to, struct bytes text, size_t end)
+{
+    size_t at = 0;
+    while (at < end) {
+        const size_t size = plain_size(text.data + at, end - at);
+        buf_append(to, (struct bytes){text.data + at, size});
+        at += size;
         at += at < end ? add_character(to, bytes_after(text, at)) : 0;
     }
     buf_puts(to, at < text.size ? "\\\\...\"" : "\"");
 }
 
+void access_log_text(struct buf *to, const char *name, struct bytes text)
+{
+    if (text.size == 0) {
+        return;
+    }
+    const size_t end = text.size < TEXT_MAX ? text.size : TEXT_MAX;
+    uint8_t *at = put(begin_field(to, name, end + 2), bytes_of("\""));
+    if (plain_size(text.data, end) == text.size) {
+        end_at(to, put(put(at, text), bytes_of("\"")));
+    } else {
+        end_at(to, at);
+        add_escaped(to, text, end);
+    }
+}
+
 void access_log_number(struct buf *to, const char *name, uint64_t number)
 {
-    add_name(to, name);
-    add_digits(to, number, 1);
+    end_at(to, put_digits(begin_field(to, name, DIGITS_MAX), number));
 }
 
 static void begin_line(struct buf *to)
 {
     static _Thread_local char text[48];
+    static _Thread_local size_t size;
     static _Thread_local time_t text_s = -1;
     struct timespec now;
     (void)clock_gettime(CLOCK_REALTIME, &now); /* cannot fail for this clock */
     if (now.tv_sec != text_s) {
         struct tm parts;
         text_s = now.tv_sec;
-        (void)strftime(text, sizeof text, "{\"time\":\"%Y-%m-%dT%H:%M:%S.",
-                       gmtime_r(&text_s, &parts));
+        size = strftime(text, sizeof text, "{\"time\":\"%Y-%m-%dT%H:%M:%S",
+                        gmtime_r(&text_s, &parts));
     }
     buf_clear(to);
-    buf_puts(to, text);
-    add_digits(to, (uint64_t)now.tv_nsec / 1000000, 3);
-    buf_puts(to, "Z\"");
+    uint8_t *at = buf_reserve(to, sizeof text + sizeof ".000Z\"");
+    memcpy(at, text, sizeof text);
+    at = put_thousandths(at + size, (unsigned)now.tv_nsec / 1000000);
+    end_at(to, put(at, bytes_of("Z\"")));
     buf_append(to, buf_bytes(&member_field));
 }
 
 static void add_outcome(struct buf *to, const struct access_record *r)
 {
+    const uint64_t took_us = (uint64_t)r->took_ns / 1000;
     access_log_text(to, "result", bytes_of(r->result));
     if (r->error != NULL) {
         access_log_text(to, "error", bytes_of(r->error));
     }
+    uint8_t *at = buf_reserve(to, sizeof ",'revision':,'bytes':,'ms':.000}\n" +
+                                      3 * DIGITS_MAX);
     if (r->revision > 0) {
-        access_log_number(to, "revision", r->revision);
+        at = put_digits(put(at, bytes_of(",\"revision\":")), r->revision);
     }
     if (r->size > 0) {
-        access_log_number(to, "bytes", r->size);
+        at = put_digits(put(at, bytes_of(",\"bytes\":")), r->size);
     }
-    access_log_number(to, "ms", (uint64_t)r->took_ns / 1000000);
-    buf_append_byte(to, '.');
-    add_digits(to, (uint64_t)r->took_ns / 1000 % 1000, 3);
-    buf_puts(to, "}\n");
+    at = put_digits(put(at, bytes_of(",\"ms\":")), took_us / 1000);
+    at = put_thousandths(at, (unsigned)(took_us % 1000));
+    end_at(to, put(at, bytes_of("}\n")));
 }
 
-static struct bytes take_line(struct bytes *rest)
+static inline struct bytes take_line(struct bytes *rest)
 {
     const uint8_t *end = memchr(rest->data, '\n', rest->size);
     const struct bytes line = {
@@ -147,7 +201,8 @@ uint64_t access_log_write(const struct access_record *r)
     const uint64_t request = r->request != 0 ? r->request : ++requests;
     struct bytes rest = r->fields;
     begin_line(&line);
-    access_log_number(&line, "request", request);
+    end_at(&line,
+           put_digits(begin_field(&line, "request", DIGITS_MAX), request));
     buf_append(&line, take_line(&rest));
     const size_t shared = line.size;
     do {

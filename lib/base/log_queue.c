@@ -19,8 +19,9 @@
  * why the process exits. */
 #define ERRORS_SIZE ((size_t)64 << 10)
 
-#define BULK_SIZE     (4 * LOG_QUEUE_SIZE)
-#define BULK_PAUSE_US 5000
+#define BULK_SIZE      (4 * LOG_QUEUE_SIZE)
+#define FILE_WRITE_MAX ((size_t)256 << 10)
+#define BULK_PAUSE_US  5000
 
 struct batch {
     size_t size;
@@ -82,14 +83,17 @@ static bool close_gap(struct log_queue *q)
 }
 
 /* Returns the size of the next write. The journal needs one datagram per line,
- * and a pipe that has other writers keeps only PIPE_BUF bytes together. */
+ * and a pipe that has other writers keeps only PIPE_BUF bytes together. A
+ * followed output is a regular file. */
 static size_t next_size(const struct log_queue *q, const char *lines,
                         size_t left)
 {
     if (q->kind == LOG_QUEUE_LINES) {
         return strlen(lines);
     }
-    const char *end = memrchr(lines, '\n', left < PIPE_BUF ? left : PIPE_BUF);
+    const size_t most =
+        log_file_is_followed(q->output.fd) ? FILE_WRITE_MAX : PIPE_BUF;
+    const char *end = memrchr(lines, '\n', left < most ? left : most);
     end = end != NULL ? end : memchr(lines, '\n', left);
     return (size_t)(end - lines) + 1;
 }
@@ -203,6 +207,7 @@ void log_queue_add(struct log_queue *q, enum log_level level, const char *line,
 {
     (void)pthread_mutex_lock(&q->mutex);
     struct batch *b = q->filling;
+    const bool was_empty = is_empty(b);
     const bool fits =
         level == LOG_ERROR
             ? b->size + size < q->capacity
@@ -216,7 +221,9 @@ void log_queue_add(struct log_queue *q, enum log_level level, const char *line,
         count_drop(q);
     }
     (void)pthread_mutex_unlock(&q->mutex);
-    (void)pthread_cond_signal(&q->filled);
+    if (was_empty) {
+        (void)pthread_cond_signal(&q->filled);
+    }
 }
 
 uint64_t log_queue_dropped(const struct log_queue *q)

@@ -2,6 +2,7 @@
 
 #include "lib/base/fatal.h"
 #include "lib/base/log.h"
+#include "lib/base/log_access.h"
 #include "lib/base/log_limit.h"
 #include "lib/base/must.h"
 #include "tests/support/test.h"
@@ -271,4 +272,43 @@ TEST(log, a_recurring_event_is_logged_less_and_less_often)
     EXPECT_INT(hourly, 1);
     EXPECT(log_limit_allows(&l, 3, 1, 100 * second));
     EXPECT(log_limit_allows(&l, 2, LOG_LIMIT_HOURLY, 161 * second));
+}
+
+TEST(log, an_access_record_escapes_every_byte_at_every_position)
+{
+    static const char plain[] = " !#[]~ !#[]~ !#[]~ ";
+    for (unsigned byte = 0; byte < 256; byte++) {
+        char shown[16], expected[80];
+        (void)snprintf(shown, sizeof shown,
+                       byte > 0x7f || byte == '\\'                 ? "\\\\x%02x"
+                       : byte < ' ' || byte == '"' || byte == 0x7f ? "\\u%04x"
+                                                                   : "%c",
+                       byte);
+        for (int at = 0; plain[at] != '\0'; at++) {
+            struct buf found = {0};
+            uint8_t key[sizeof plain - 1];
+            memcpy(key, plain, sizeof key);
+            key[at] = (uint8_t)byte;
+            access_log_text(&found, "key", (struct bytes){key, sizeof key});
+            buf_append_byte(&found, 0);
+            (void)snprintf(expected, sizeof expected, ",\"key\":\"%.*s%s%s\"",
+                           at, plain, shown, plain + at + 1);
+            EXPECT_TEXT((const char *)found.data, expected);
+            buf_fini(&found);
+        }
+    }
+}
+
+TEST(log, an_access_record_has_numbers_of_any_length)
+{
+    static const uint64_t numbers[] = {0, 9, 10, 99, 100, UINT64_MAX};
+    struct buf found = {0};
+    for (size_t i = 0; i < count_of(numbers); i++) {
+        access_log_number(&found, "n", numbers[i]);
+    }
+    buf_append_byte(&found, 0);
+    EXPECT_TEXT((const char *)found.data,
+                ",\"n\":0,\"n\":9,\"n\":10,\"n\":99,\"n\":100,\"n\":"
+                "18446744073709551615");
+    buf_fini(&found);
 }
