@@ -209,3 +209,16 @@ enum status fs_append_resolve(struct fs_writing *w, enum status st)
         return st;
     }
 }
+
+bool fs_append_delays(struct fs_call *c, struct fs_writing *w, uint64_t size,
+                      fs_step *next)
+{
+    if (w == NULL || w->publication.doubt == NULL || !w->draft.appended ||
+        w->draft.cut || !fs_node_exists(w->node) ||
+        size <= fs_writing_offset(w) + w->draft.tail_from) {
+        return false;
+    }
+    fs_call_locks(c, c->node);
+    fs_publish_or_fail(c, w, next);
+    return true;
+}

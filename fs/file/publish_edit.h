@@ -21,4 +21,11 @@ bool fs_append_asks(struct fs_writing *w);
 /* Takes that query's outcome. ST_OK: the publication can continue. */
 enum status fs_append_resolve(struct fs_writing *w, enum status st) MUST_USE;
 
+/* Called before a write at an offset, or with `size` before a truncation
+ * (otherwise UINT64_MAX). An append of unknown outcome is recognized by its
+ * bytes, so it is published before they change. Returns true if the call waits
+ * for that; it then fails, or continues with `next`. */
+bool fs_append_delays(struct fs_call *c, struct fs_writing *w, uint64_t size,
+                      fs_step *next);
+
 #endif

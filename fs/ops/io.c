@@ -9,6 +9,7 @@
 #include "fs/core/target.h"
 #include "fs/file/handle.h"
 #include "fs/file/pages.h"
+#include "fs/file/publish_edit.h"
 #include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
@@ -111,7 +112,7 @@ static void reply_written(struct fs_call *c)
 }
 
 /* True: a publication is under way, behind which `next` is called. */
-static bool waits(struct fs_call *c, void (*next)(struct fs_call *c))
+static bool waits(struct fs_call *c, bool appends, fs_step *next)
 {
     fs_working_copy_join(c->handle);
     struct fs_writing *w = fs_writing_of(c->handle, c->who.thread);
@@ -123,7 +124,8 @@ static bool waits(struct fs_call *c, void (*next)(struct fs_call *c))
     if (fs_node_is_mapped(c->node)) {
         fs_call_locks(c, c->node);
     }
-    return fs_pages_wait_for_edits(c, w, next) || fs_edit_waits(c, w, next);
+    return fs_pages_wait_for_edits(c, w, next) || fs_edit_waits(c, w, next) ||
+           (!appends && fs_append_delays(c, w, UINT64_MAX, next));
 }
 
 static void write_step(struct fs_call *c)
@@ -135,11 +137,11 @@ static void write_step(struct fs_call *c)
                              : fs_reply_status(c, fs_handle_tells(h));
         return;
     }
-    if (waits(c, write_step)) {
+    const bool append = (c->flags & O_APPEND) != 0;
+    if (waits(c, append, write_step)) {
         return;
     }
     struct fs_writing *w = h->writing;
-    const bool append = (c->flags & O_APPEND) != 0;
     const uint64_t offset = append ? fs_handle_size(h) : (uint64_t)c->offset;
     if (!fs_admits_write(c, offset, c->size, write_step)) {
         return;
@@ -208,7 +210,7 @@ static void reply_allocated(struct fs_call *c)
 static void fallocate_step(struct fs_call *c)
 {
     const uint64_t offset = (uint64_t)c->offset;
-    if (waits(c, fallocate_step) ||
+    if (waits(c, false, fallocate_step) ||
         ((c->flags & FALLOC_FL_KEEP_SIZE) == 0 &&
          !fs_admits_growth(c, offset, c->size, fallocate_step))) {
         return;

@@ -21,6 +21,7 @@
 #include "fs/file/orphans.h"
 #include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/publish_edit.h"
 #include "fs/file/sparse.h"
 #include "fs/file/working_copy.h"
 #include "fs/ops/admission.h"
@@ -56,7 +57,8 @@ static void truncate_handle(struct fs_call *c)
     fs_working_copy_join(h);
     struct fs_writing *w = fs_writing_of(h, c->who.thread);
     if (fs_edit_waits(c, w, truncate_handle) ||
-        fs_pages_wait_for_edits(c, w, truncate_handle)) {
+        fs_pages_wait_for_edits(c, w, truncate_handle) ||
+        fs_append_delays(c, w, c->size, truncate_handle)) {
         return;
     }
     const uint64_t size = fs_handle_size(h);
@@ -175,7 +177,8 @@ static void truncate_path(struct fs_call *c)
     struct fs_writing *w = buffer_for_path(c);
     if (fs_publish_waits(c, n, NULL, truncate_path) ||
         fs_edit_waits(c, w, truncate_path) ||
-        fs_pages_wait_for_edits(c, w, truncate_path)) {
+        fs_pages_wait_for_edits(c, w, truncate_path) ||
+        fs_append_delays(c, w, c->size, truncate_path)) {
         return;
     }
     if (w != NULL) {
