@@ -42,6 +42,7 @@ enum status store_defragment_begin(struct store *s,
     }
     struct store_defragment *d = xcalloc(1, sizeof *d);
     d->s = s;
+    d->local.identity = s->state.local.identity; /* flushes overwrite that */
     d->old_fd = -1;
     d->directories = (struct incoming_directories){-1, -1, -1};
     list_init(&d->kept.list);
@@ -132,7 +133,7 @@ enum status store_defragment_copy(struct store_defragment *d,
         st = copy_rows(d, reterr);
     }
     if (st == ST_OK) {
-        st = store_import_finish(d->import, &s->state.local.identity, reterr);
+        st = store_import_finish(d->import, &d->local.identity, reterr);
     }
     /* The view goes: the old file may use its free pages again. */
     store_export_free(d->export);
