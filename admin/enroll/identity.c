@@ -103,7 +103,11 @@ static enum status write_trusted(struct agent *a, struct fault *reterr)
         strstr(fields_text(&trusted), fields_text(&old)) == NULL;
     const enum status st =
         pki_write(a->dir, PKI_TRUSTED, 0644, buf_bytes(&trusted), reterr);
-    if (st == ST_OK && shrinks && a->tls != NULL) {
+    /* If only the directory's sync has failed, the new list is in use, and the
+     * next call will see no change. */
+    if (shrinks && a->tls != NULL &&
+        (st == ST_OK || (pki_read(a->dir, PKI_TRUSTED, &old, NULL) == ST_OK &&
+                         bytes_equal(buf_bytes(&old), buf_bytes(&trusted))))) {
         log_info("the cluster's certificate authority (CA) was replaced, and "
                  "the old CA is no longer trusted; closing the existing TLS "
                  "connections");
