@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/message.h"
 #include "cmd/ctl/result.h"
 #include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/original.h"
@@ -115,6 +116,21 @@ static void create(const struct install *i, int64_t lifetime_s)
     buf_fini(&key);
 }
 
+/* Completes a run that wrote the settings, but may have ended before it showed
+ * the recovery key. */
+static void complete(const struct machine *m)
+{
+    if (pki_exists(m->data, "store")) { /* the store may have the key */
+        ctl_warn("an earlier attempt was interrupted: if it showed no recovery "
+                 "key, run 'keelfs recovery-key create --replace'");
+        return;
+    }
+    const struct pki_recovery_key recovery = recovery_key_install(m);
+    (void)printf("An earlier attempt was interrupted. Discard any recovery key "
+                 "that it showed.\n");
+    recovery_key_print(&recovery);
+}
+
 void init_make_token(const struct machine *m, int64_t ttl_s, struct buf *ret)
 {
     struct buf text = {0}, record = {0};
@@ -207,6 +223,9 @@ int ctl_init(const struct args *a)
                      "cluster. The settings in %s/%s are unchanged. For join "
                      "tokens, run 'keelfs token create'.\n",
                      i.machine.etc, MEMBER_SETTINGS);
+        if (pki_exists(i.machine.pki, UNFINISHED)) {
+            complete(&i.machine);
+        }
     } else if (i.machine.is_member || i.machine.is_mount) {
         ctl_fail(CTL_ERROR, "this machine already belongs to a cluster, and "
                             "nothing was changed; only if you mean to take it "

@@ -71,6 +71,7 @@ void recovery_key_print(const struct pki_recovery_key *key)
                  result_is_wanted()
                      ? "(see \"recovery_key\" in the JSON output)"
                      : key->text);
+    (void)fflush(stdout); /* the command may yet be killed */
 }
 
 /* --- the `recovery-key` commands --- */
