@@ -202,6 +202,13 @@ enum status restoration_check_directory(const char *data_dir,
                                         struct fault *reterr)
 {
     const enum status st = building_check_free(data_dir, reterr);
+    if (st == ST_EXISTS && pki_exists(data_dir, DATA_DIR_RESTORING)) {
+        return fault_set(reterr, st,
+                         "an earlier restore into '%s' has not finished: "
+                         "unless it is still running, move that directory "
+                         "away, then run this command again",
+                         data_dir);
+    }
     return st != ST_EXISTS
                ? st
                : fault_set(reterr, st,
@@ -234,6 +241,7 @@ enum status restoration_run(struct restoration *r, struct fault *reterr)
         .arg = &v,
         .bump_revision = r->bump_revision,
         .mark_compacted = r->bump_revision > 0,
+        .stays_unfinished = true,
         .progress = {.moved = r->on_progress}};
     enum status st = read_local_ca(&v, reterr);
     if (st == ST_OK) {
@@ -247,4 +255,10 @@ enum status restoration_run(struct restoration *r, struct fault *reterr)
     buf_fini(&v.peer_urls);
     buf_fini(&cluster);
     return st;
+}
+
+enum status restoration_finish(const struct restoration *r,
+                               struct fault *reterr)
+{
+    return restore_finish(r->data_dir, reterr);
 }

@@ -42,5 +42,9 @@ enum status restoration_check_directory(const char *data_dir,
  * directory. */
 enum status restoration_run(struct restoration *r,
                             struct fault *reterr) MUST_USE;
+/* Allows a member to start on the restored data. Call it once the machine's
+ * certificates and settings match that data. */
+enum status restoration_finish(const struct restoration *r,
+                               struct fault *reterr) MUST_USE;
 
 #endif

@@ -57,6 +57,15 @@ static enum status begin_building(struct restore *r, struct fault *reterr)
     return st == ST_OK ? building_begin(&r->building, path, reterr) : st;
 }
 
+enum status restore_finish(const char *data_dir, struct fault *reterr)
+{
+    char path[DATA_DIR_PATH_MAX + sizeof DATA_DIR_RESTORING];
+    (void)snprintf(path, sizeof path, "%s/" DATA_DIR_RESTORING, data_dir);
+    return rmdir(path) == 0
+               ? disk_sync_directory(data_dir, reterr)
+               : fault_sys(reterr, errno, "cannot remove '%s'", path);
+}
+
 /* Moves the store and the log into the existing data directory. The removal of
  * the subdirectory completes the restore. */
 static enum status move_up(struct restore *r, struct fault *reterr)
@@ -78,13 +87,13 @@ static enum status move_up(struct restore *r, struct fault *reterr)
     if (st == ST_OK) {
         st = disk_sync_directory(dir, reterr);
     }
-    if (st == ST_OK && rmdir(r->building.path) != 0) {
-        st = fault_sys(reterr, errno, "cannot remove '%s'", r->building.path);
+    if (st == ST_OK && !r->options->stays_unfinished) {
+        st = restore_finish(dir, reterr);
     }
     while (st != ST_OK && moved > 0) {
         building_remove_tree(to[--moved]);
     }
-    return st == ST_OK ? disk_sync_directory(dir, reterr) : st;
+    return st;
 }
 
 /* rename(2) takes the place of an empty directory, and of nothing else. */
@@ -94,6 +103,11 @@ static enum status give_name(struct restore *r, struct fault *reterr)
     (void)snprintf(to, sizeof to, "%.*s",
                    (int)(strlen(r->building.path) - (sizeof SUFFIX - 1)),
                    r->building.path);
+    if (r->options->stays_unfinished &&
+        mkdirat(r->building.lock_fd, DATA_DIR_RESTORING, 0700) != 0) {
+        return fault_sys(reterr, errno, "cannot write to '%s'",
+                         r->building.path);
+    }
     const enum status st = disk_sync_directory(r->building.path, reterr);
     if (st != ST_OK) {
         return st;

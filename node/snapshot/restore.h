@@ -69,6 +69,7 @@ struct restore_options {
                                checksums of its own, which are verified */
     uint64_t bump_revision; /* the next revision is so much higher */
     bool mark_compacted;    /* history before that is gone: watches end */
+    bool stays_unfinished;  /* no member starts before restore_finish() */
     struct restore_progress progress;
 };
 
@@ -88,5 +89,6 @@ struct restore_result {
 enum status restore_snapshot(const struct restore_options *o,
                              struct restore_result *ret,
                              struct fault *reterr) MUST_USE;
+enum status restore_finish(const char *data_dir, struct fault *reterr) MUST_USE;
 
 #endif

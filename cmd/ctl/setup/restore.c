@@ -276,6 +276,7 @@ int ctl_restore(const struct args *a)
     progress_end();
     machine_check(st, &why);
     write_files(&i, &r, args_ms(a, "cert-lifetime") / 1000);
+    machine_check(restoration_finish(&r, &why), &why);
     if (i.machine.wal[0] != '\0') {
         machine_check(wal_dir_move(i.machine.data, i.machine.wal, &why), &why);
     }
