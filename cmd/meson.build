@@ -115,8 +115,14 @@ static_runtimes = []
 if get_option('b_sanitize') != 'none' and meson.get_compiler('c').get_id() == 'gcc'
   static_runtimes = ['-static-libasan', '-static-libubsan']
 endif
+thread_sanitizer = []
+if get_option('b_sanitize') == 'thread'
+  wraps = ['pthread_clockjoin_np', 'sem_clockwait', 'read', 'write', 'open64', 'openat64', 'dup3', 'close']
+  thread_sanitizer = declare_dependency(sources: 'thread_sanitizer.c',
+    link_args: ['-Wl,--wrap=' + ',--wrap='.join(wraps)])
+endif
 keelfs_exe = executable('keelfs', 'main.c', link_whole: [programs_lib, ctl_lib],
-  dependencies: [cmd_dep, node_dep, fs_dep, api_dep, client_dep, libarchive, math], install: true,
+  dependencies: [cmd_dep, node_dep, fs_dep, api_dep, client_dep, libarchive, math, thread_sanitizer], install: true,
   pie: true, link_args: ['-Wl,-z,relro,-z,now', static_runtimes])
 # mount -t fuse.keelfs, and lines of /etc/fstab: cmd/mount/mount_helper.h.
 foreach name : ['mount.keelfs', 'mount.fuse.keelfs']
