@@ -87,12 +87,9 @@ static const struct auth_rights *rights_of(struct auth_state *a,
     return u->rights;
 }
 
-static bool covers(const struct auth_spans *spans, const struct kv_keys *keys)
+static const struct auth_span *span_around(const struct auth_spans *spans,
+                                           struct bytes key)
 {
-    /* No key is empty, so a range from "" really begins at "\0". */
-    static const uint8_t zero[1] = {0};
-    const struct bytes key =
-        keys->key.size > 0 ? keys->key : (struct bytes){zero, 1};
     size_t from = 0, to = spans->count;
     while (from < to) {
         const size_t middle = from + (to - from) / 2;
@@ -103,14 +100,32 @@ static bool covers(const struct auth_spans *spans, const struct kv_keys *keys)
         }
     }
     if (from == 0) {
-        return false;
+        return NULL;
     }
     const struct auth_span *s = &spans->list[from - 1];
-    if (s->open) {
-        return true;
+    return s->open || bytes_compare(key, s->to) < 0 ? s : NULL;
+}
+
+static bool covers(const struct auth_spans *spans, const struct kv_keys *keys)
+{
+    /* No key is empty, so a range from "" really begins at "\0". */
+    static const uint8_t zero[1] = {0};
+    const struct auth_span *s = span_around(
+        spans, keys->key.size > 0 ? keys->key : (struct bytes){zero, 1});
+    if (s == NULL || s->open) {
+        return s != NULL;
     }
-    return bytes_compare(key, s->to) < 0 && !keys_unbounded(keys) &&
+    return !keys_unbounded(keys) &&
            (keys_single(keys) || bytes_compare(keys->end, s->to) <= 0);
+}
+
+const struct auth_span *auth_span_around(const struct auth_context *c,
+                                         enum auth_access access,
+                                         struct bytes key)
+{
+    must(access != AUTH_READWRITE);
+    const struct auth_rights *r = rights_of(c->state, c->user);
+    return span_around(access == AUTH_READ ? &r->read : &r->write, key);
 }
 
 /* --- checking a caller's identity and permissions --- */

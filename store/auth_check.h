@@ -28,6 +28,11 @@ static inline MUST_USE enum status auth_allows_key(const struct auth_context *c,
 {
     return auth_allows_keys(c, access, &(struct kv_keys){.key = key});
 }
+/* Returns the range around `key` in which c->user has `access`, or NULL.
+ * `access` is AUTH_READ or AUTH_WRITE. */
+const struct auth_span *auth_span_around(const struct auth_context *c,
+                                         enum auth_access access,
+                                         struct bytes key);
 bool auth_is_read_only(const struct auth_context *c);
 /* The keys that the user, who must exist, may write. */
 const struct auth_spans *auth_writable(const struct store *s,

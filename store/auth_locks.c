@@ -317,6 +317,24 @@ static enum status allows_sharing(const struct store *s,
                                 : ST_OK;
 }
 
+static enum status allows_next_key(struct lease_scan *scan,
+                                   const struct auth_context *c,
+                                   enum auth_access access)
+{
+    struct lease_row row;
+    struct bytes name;
+    bool found;
+    enum status st = lease_scan_next(scan, &found, &name, &row, NULL);
+    if (st != ST_OK || !found) {
+        return st;
+    }
+    const struct bytes key = bytes_after(name, LEASE_NAME_SIZE);
+    st = auth_allows_key(c, access, key);
+    return st == ST_DENIED && access == AUTH_WRITE
+               ? allows_leased_lock(scan->store, c, key)
+               : st;
+}
+
 enum status auth_allows_lease(const struct store *s,
                               const struct auth_context *c,
                               enum auth_access access, int64_t id)
@@ -324,19 +342,31 @@ enum status auth_allows_lease(const struct store *s,
     if (c->user == NULL || id == 0) {
         return ST_OK;
     }
-    struct store_results results = {0};
-    const struct bytes *keys = NULL;
-    size_t count = 0;
+    uint8_t prefix[LEASE_NAME_SIZE];
+    lease_name_write(prefix, id);
+    struct lease_scan scan = {0};
+    struct bytes name;
+    struct buf from = {0};
+    buf_append(&from, (struct bytes){prefix, sizeof prefix});
+    buf_append_byte(&from, 0); /* the smallest key */
     enum status st = access == AUTH_WRITE ? allows_sharing(s, c, id) : ST_OK;
-    if (st == ST_OK) {
-        st = store_lease_keys(s, id, &results, &keys, &count, NULL);
-    }
-    for (size_t i = 0; i < count && st == ST_OK; i++) {
-        st = auth_allows_key(c, access, keys[i]);
-        if (st == ST_DENIED && access == AUTH_WRITE) {
-            st = allows_leased_lock(s, c, keys[i]);
+    st = st == ST_OK ? lease_scan_open(&scan, s, buf_bytes(&from), NULL) : st;
+    scan.prefix = (struct bytes){prefix, sizeof prefix};
+    /* The rows are in key order, so one seek skips a whole permitted range. */
+    while (st == ST_OK && lease_scan_peek(&scan, &name)) {
+        const struct auth_span *span =
+            auth_span_around(c, access, bytes_after(name, sizeof prefix));
+        if (span == NULL) {
+            st = allows_next_key(&scan, c, access);
+        } else if (span->open) {
+            break;
+        } else {
+            from.size = sizeof prefix;
+            buf_append(&from, span->to);
+            st = lease_scan_seek(&scan, buf_bytes(&from), NULL);
         }
     }
-    arena_fini(&results.arena);
+    lease_scan_close(&scan);
+    buf_fini(&from);
     return st;
 }

@@ -41,6 +41,8 @@ enum status lease_scan_open(struct lease_scan *scan, const struct store *s,
 void lease_scan_close(struct lease_scan *scan); /* a zeroed one is fine */
 enum status lease_scan_seek(struct lease_scan *scan, struct bytes from,
                             struct fault *reterr) MUST_USE;
+/* The name of the next row, even if that row is deleted; false at the end. */
+bool lease_scan_peek(const struct lease_scan *scan, struct bytes *ret);
 /* Names are borrowed from memtables and map. */
 enum status lease_scan_next(struct lease_scan *scan, bool *ret_found,
                             struct bytes *ret_name, struct lease_row *ret,

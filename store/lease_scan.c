@@ -131,13 +131,18 @@ static enum status take(struct lease_scan *scan, struct bytes name,
     return tree_cursor_next(&scan->cursor, reterr);
 }
 
+bool lease_scan_peek(const struct lease_scan *scan, struct bytes *ret)
+{
+    return least_name(scan, ret) && bytes_starts_with(*ret, scan->prefix);
+}
+
 enum status lease_scan_next(struct lease_scan *scan, bool *ret_found,
                             struct bytes *ret_name, struct lease_row *ret,
                             struct fault *reterr)
 {
     struct bytes name;
     *ret_found = false;
-    while (least_name(scan, &name) && bytes_starts_with(name, scan->prefix)) {
+    while (lease_scan_peek(scan, &name)) {
         enum status st = take(scan, name, ret, reterr);
         if (st == ST_OK) {
             st = steps_pass(scan->store, 1);

@@ -264,6 +264,46 @@ TEST(auth, a_lease_is_given_and_revoked_by_who_may_write_all_its_keys)
     rig_end(&r);
 }
 
+/* The check skips permitted ranges, and must not skip a key next to one. */
+TEST(auth, one_forbidden_key_among_permitted_ranges_denies_a_lease)
+{
+    static const char *const permitted[] = {"b", "c", "czz", "f", "x", "zz"};
+    static const char *const forbidden[] = {"a", "d", "e", "f\1", "r", "wz"};
+    struct rig r;
+    struct kv_op put = {.type = KV_OP_PUT, .put.lease = 9};
+    const struct kv_txn_spec spec = {.success = &put, .success_count = 1};
+    begin(&r);
+    EXPECT_INT(op(&r, AUTH_DISABLE, "", ""), ST_OK);
+    EXPECT_INT(rig_grant(&r, 9, 60), ST_OK);
+    EXPECT_INT(rig_grant(&r, 10, 60), ST_OK);
+    EXPECT_INT(op(&r, AUTH_ENABLE, "", ""), ST_OK);
+    EXPECT_INT(grant(&r, "app", AUTH_READWRITE, "b", "d"), ST_OK);
+    EXPECT_INT(grant(&r, "app", AUTH_READWRITE, "f", ""), ST_OK);
+    EXPECT_INT(grant(&r, "app", AUTH_READ, "r", ""), ST_OK);
+    EXPECT_INT(grant(&r, "app", AUTH_READWRITE, "x", ">"), ST_OK);
+    const struct kv_caller alice = caller_of(&r, "alice");
+    for (size_t i = 0; i < count_of(permitted); i++) {
+        put.put.key = bytes_of(permitted[i]);
+        EXPECT_INT(txn(&r, &alice, &spec), ST_OK);
+    }
+    for (size_t i = 0; i < 2 * count_of(forbidden); i++) {
+        const char *key = forbidden[i / 2];
+        put.put = (struct kv_put){.key = bytes_of(key), .lease = 9};
+        EXPECT_INT(txn(&r, NULL, &spec), ST_OK);
+        if (i % 2 == 1) {
+            rig_flush(&r);
+        }
+        EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_WRITE, 9),
+                   ST_DENIED);
+        EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_READ, 9),
+                   *key == 'r' ? ST_OK : ST_DENIED);
+        put.put.lease = 10;
+        EXPECT_INT(txn(&r, NULL, &spec), ST_OK);
+        EXPECT_INT(store_allows_lease(r.store, &alice, AUTH_WRITE, 9), ST_OK);
+    }
+    rig_end(&r);
+}
+
 /* Danger: a restart, a flush or a snapshot loses users or roles, or members
  * with different users have the same hash. */
 TEST(auth, users_are_kept_and_hashed)
