@@ -17,6 +17,7 @@
 #include "fs/core/path.h"
 #include "fs/core/quorum.h"
 #include "fs/file/pages.h"
+#include "fs/lock/holders.h"
 #include "fs/lock/joiners.h"
 #include "fs/lock/limits.h"
 #include "lib/base/must.h"
@@ -54,6 +55,8 @@ struct fs_locked *fs_locked_of(struct fs *fs, uint64_t number)
         list_init(&l->changed_link);
         list_init(&l->others);
         list_init(&l->queue);
+        list_init(&l->holdings);
+        list_push(&fs->locks->unindexed, &l->index_link);
         hmap_insert(&fs->locks->files, &l->by_number, hash_u64(number));
         list_push(&fs->locks->all, &l->link);
     }
@@ -80,6 +83,7 @@ void fs_locked_free(struct fs_locked *l)
 {
     must(!l->request.sent && list_is_empty(&l->queue));
     fs_locked_forget_others(l);
+    fs_holders_forget(l);
     fs_request_stop(&l->request);
     hmap_remove(&l->fs->locks->files, &l->by_number);
     list_remove(&l->link);

@@ -12,6 +12,7 @@
 #include "fs/core/quorum.h"
 #include "fs/core/serialize.h"
 #include "fs/file/handle.h"
+#include "fs/lock/holders.h"
 #include "fs/lock/joiners.h"
 #include "fs/lock/limits.h"
 #include "lib/base/hash/crc32c.h"
@@ -361,6 +362,7 @@ void fs_locked_lose(struct fs_locked *l)
     l->fs->locks->losses += l->own.count > 0;
     l->fs->locks->may_have_lost |= l->own.count > 0;
     fs_lock_table_fini(&l->own);
+    fs_holders_forget(l);
     l->mod_revision = l->create_revision = 0;
     l->all = l->dirty = l->unwritten = l->must_write = false;
     l->accepted_size = 0;
@@ -569,6 +571,8 @@ struct fs_locks *fs_locks_new(struct fs *fs)
     list_init(&s->places);
     list_init(&s->users);
     list_init(&s->all);
+    list_init(&s->unindexed);
+    list_init(&s->indexed);
     list_init(&s->changed);
     list_init(&s->awaiting);
     s->renew.fire = on_renew;
@@ -622,6 +626,8 @@ void fs_locks_free(struct fs *fs)
     buf_fini(&s->fetch_key);
     buf_fini(&s->awaited);
     hmap_fini(&s->files);
+    hmap_fini(&s->by_process);
+    hmap_fini(&s->by_opener);
     free(s);
 }
 

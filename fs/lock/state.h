@@ -131,6 +131,10 @@ struct fs_locked {
         bool is_reader;
     } last; /* the last requester, whose rate limit is charged for commits */
 
+    /* The file's entries in the index of holders (holders.h). */
+    struct list holdings, index_link;
+    uint64_t updated; /* the value of fs_locks.updates when it was indexed */
+
     /* This mount's lock record. */
     int64_t mod_revision, create_revision; /* 0 if there is no record */
     /* The record says that no other mount uses the file's locks, so this mount
@@ -180,6 +184,16 @@ struct fs_locks {
     struct list places; /* interrupted waiters' queue positions, oldest first */
     size_t places_count;
 
+    /* The following fields are maintained by holders.c. */
+    struct hmap by_process, by_opener;
+    struct list unindexed; /* files whose locks have changed */
+    struct list indexed;   /* files with holders, by fs_locked.updated */
+    uint64_t updates;
+
+    /* The last process that fence.c found to have inherited no lock, as a hash
+     * of its lineage, and the value of `updates` at that time. */
+    uint64_t stranger, stranger_updates;
+
     /* The following fields are maintained by cached_names.c. */
     /* The sequence number (fs_op.added) of the last replay that was checked for
      * a grant. */
@@ -220,11 +234,13 @@ static inline bool fs_locks_are_scoped(const struct fs *fs)
            !bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"));
 }
 
-/* Marks the file's journal record as outdated. Call it when the file's locks
- * change. */
+/* Marks the file's journal record and holders as outdated. Call it when the
+ * file's locks change. */
 static inline void fs_locked_touch(struct fs_locked *l)
 {
     fs_journal_touch(l->fs, FS_JOURNAL_LOCKS, &l->journal);
+    list_remove(&l->index_link);
+    list_push(&l->fs->locks->unindexed, &l->index_link);
 }
 
 /* Call it after changing l->own without a transaction. */

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "fs/proc/procfs.h"
+#include "fs/proc/sightings.h"
 #include "fs/proc/system.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/must.h"
@@ -420,6 +421,16 @@ static const struct sighting *sightings_of(const struct buf *seen,
         }
     }
     return NULL;
+}
+
+bool fs_sightings_numbers(const struct buf *seen, struct buf *ret)
+{
+    const struct sighting *s = (const void *)seen->data;
+    for (; seen->size > 0 && s->number != 0; s++) {
+        buf_append(
+            ret, (struct bytes){(const uint8_t *)&s->number, sizeof s->number});
+    }
+    return seen->size > 0 && s->descriptor < 0;
 }
 
 mode_t fs_rights_of(int flags)

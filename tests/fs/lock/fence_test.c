@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "fs/lock/state.h"
 #include "tests/fs/rig.h"
@@ -315,6 +316,91 @@ TEST(fence, an_orphan_with_the_descriptor_is_stopped_but_no_other_opener)
     EXPECT_INT(change_mode(), 0);
     r.pid = GRANDCHILD;
     EXPECT_INT(unlink_file(), EIO);
+    rig_end(&r);
+}
+
+TEST(fence, a_change_stays_fenced_while_any_of_its_locks_is_held)
+{
+    struct fs_fence kept = {0}, released = {0};
+    const struct fs_asker who = {.thread = GRANDCHILD};
+    begin("");
+    const uint64_t node = lock_node, handle = lock_handle;
+    r.pid = HOLDER;
+    take_lock("/second");
+    fs_lock_note(r.fs, &released, &who);
+    EXPECT_INT(flock_file(lock_node, lock_handle, F_UNLCK), 0);
+    EXPECT_INT(fs_lock_check(r.fs, &released), FS_FENCE_HELD);
+    take_lock("/later");
+    EXPECT_INT(flock_file(node, handle, F_UNLCK), 0);
+    EXPECT_INT(fs_lock_check(r.fs, &released), FS_FENCE_NONE);
+
+    /* The loss of any one lock is noticed, but not that of another holder. */
+    const uint64_t later = lock_node;
+    take_lock("/last");
+    r.pid = PID_B;
+    take_lock("/unrelated");
+    fs_lock_note(r.fs, &kept, &who);
+    for (int i = 0; i < 2; i++) {
+        const struct fs_node *n =
+            fs_node_numbered(r.fs, i == 0 ? lock_node : later);
+        fs_locked_lose(fs_locked_find(r.fs, fs_lock_number(n)));
+        EXPECT_INT(fs_lock_check(r.fs, &kept),
+                   i == 0 ? FS_FENCE_HELD : FS_FENCE_LOST);
+    }
+    fs_fence_fini(&kept);
+    fs_fence_fini(&released);
+    rig_end(&r);
+}
+
+static uint64_t inherited_node;
+static size_t searches;
+
+/* Runs the real search on this process's descriptors, and reports the inode
+ * number of /proc/self/exe as `inherited_node`. */
+static size_t inherited_descriptors(uint32_t group, const struct fs_file *f,
+                                    struct fs_descriptor *ret, size_t max)
+{
+    const uint32_t self = (uint32_t)getpid();
+    searches++;
+    if (f->seen != NULL && f->seen->size == 0) {
+        struct stat exe;
+        const int fd = open("/proc/self/exe", O_RDONLY | O_CLOEXEC);
+        EXPECT_INT(fstat(fd, &exe), 0);
+        const struct fs_file own = {
+            .number = exe.st_ino, .waits = self, .seen = f->seen};
+        EXPECT_INT(fs_system_real.descriptors(self, &own, ret, max), 1);
+        EXPECT_INT(close(fd), 0);
+        void *number = memmem(f->seen->data, f->seen->size, &own.number,
+                              sizeof own.number);
+        must(number != NULL);
+        memcpy(number, &inherited_node, sizeof inherited_node);
+    }
+    return group == GRANDCHILD && f->number == inherited_node;
+}
+
+TEST(fence, an_inherited_lock_is_found_without_checking_every_locked_file)
+{
+    begin("");
+    inherited_node = lock_node;
+    rig_processes[1].parent = 0;
+    r.pid = HOLDER;
+    for (int i = 0; i < 100; i++) {
+        char key[32];
+        (void)snprintf(key, sizeof key, "/lock%d", i);
+        take_lock(key);
+    }
+    r.fs->system.descriptors = inherited_descriptors;
+    for (int i = 0; i < 4; i++) {
+        struct fs_fence f = {0};
+        const struct fs_asker who = {.req = (fuse_req_t)(void *)&r,
+                                     .thread = i < 2 ? PID_B : GRANDCHILD};
+        searches = 0;
+        fs_lock_note(r.fs, &f, &who);
+        EXPECT_INT(fs_lock_check(r.fs, &f),
+                   i < 2 ? FS_FENCE_NONE : FS_FENCE_HELD);
+        EXPECT(searches < 20);
+        fs_fence_fini(&f);
+    }
     rig_end(&r);
 }
 
