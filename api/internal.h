@@ -6,6 +6,7 @@
 #include "api/api.h"
 #include "api/auth/auth.h"
 #include "api/errors.h"
+#include "lib/base/hmap.h"
 #include "lib/base/list.h"
 #include "lib/kv/author.h"
 #include "lib/net/grpc/grpc_memory.h"
@@ -86,6 +87,8 @@ struct api {
     struct list pool;  /* calls to be used again */
     size_t pool_count;
     struct api_page_counts *page_counts; /* services/page_counts.h; or NULL */
+    struct hmap contenders;              /* services/contenders.h */
+    size_t contenders_bytes;
     struct list watch_streams;
     struct list lease_streams;
     struct list leaderless_calls;   /* writes that wait for a leader */

@@ -432,6 +432,7 @@ void api_free(struct api *a)
     must(!has_streams(a));
     api_auth_free(a);
     api_page_counts_free(a);
+    hmap_fini(&a->contenders);
     struct list *node;
     while ((node = list_pop(&a->pool)) != NULL) {
         struct api_call *c = container_of(node, struct api_call, link);

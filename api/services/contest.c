@@ -22,10 +22,16 @@ static void stop_watching(struct contest *t)
     }
 }
 
+static void stop_waiting(struct contest *t)
+{
+    stop_watching(t);
+    contenders_leave(&t->contender);
+}
+
 static void contest_free(void *own)
 {
     struct contest *t = own;
-    stop_watching(t);
+    stop_waiting(t);
     loop_timer_free(t->renewals);
     buf_fini(&t->prefix);
     buf_fini(&t->prefix_end);
@@ -69,7 +75,7 @@ static void withdraw(struct contest *t)
 
 void contest_fail(struct contest *t, struct api_error why)
 {
-    stop_watching(t);
+    stop_waiting(t);
     withdraw(t);
     api_fail(t->call, why);
 }
@@ -77,7 +83,7 @@ void contest_fail(struct contest *t, struct api_error why)
 static void gone(struct api_call *c)
 {
     struct contest *t = contest_of(c);
-    stop_watching(t);
+    stop_waiting(t);
     if (c->waiting == NULL) {
         withdraw(t);
         api_release(c);
@@ -214,6 +220,11 @@ struct kv_range_spec contest_oldest(struct bytes prefix, struct bytes end)
 
 /* --- waiting --- */
 
+static struct kv_keys keys_of(const struct contest *t)
+{
+    return (struct kv_keys){buf_bytes(&t->prefix), buf_bytes(&t->prefix_end)};
+}
+
 static void on_events(struct kv_watch *watch, const struct kv_event *events,
                       size_t count, struct kv_header header)
 {
@@ -253,6 +264,8 @@ static void looked(struct kv_call *call)
         t->won(t);
         return;
     }
+    (void)contenders_join(&t->contender, c->api, keys_of(t),
+                          c->range.result.count);
     buf_clear(&t->awaited);
     buf_append(&t->awaited, c->range.result.items[0].key);
     t->watch =
@@ -264,7 +277,7 @@ static void looked(struct kv_call *call)
     kv_watch(c->api->kv, &t->watch);
 }
 
-void contest_wait(struct contest *t)
+static void look(struct contest *t)
 {
     struct api_call *c = t->call;
     must(!t->watching);
@@ -275,4 +288,47 @@ void contest_wait(struct contest *t)
                  .sort_target = KV_SORT_CREATE,
                  .max_create_revision = t->create_revision - 1}};
     api_submit_range(c, looked);
+}
+
+bool contest_has_queue(struct contest *t)
+{
+    return contenders_join(&t->contender, t->call->api, keys_of(t), 0);
+}
+
+static void wake(struct contender *who)
+{
+    contest_wait(container_of(who, struct contest, contender));
+}
+
+void contest_wait_authorized(struct contest *t)
+{
+    t->contender.key = buf_bytes(&t->key);
+    t->contender.create_revision = t->create_revision;
+    t->contender.wake = wake;
+    const enum contender_place place = contenders_wait(&t->contender);
+    if (place == CONTENDER_FIRST) {
+        t->won(t);
+    } else if (place == CONTENDER_UNKNOWN) {
+        look(t);
+    }
+}
+
+static void probed(struct kv_call *call)
+{
+    struct contest *t =
+        contest_of(container_of(call, struct api_call, range.call));
+    if (contest_back(t)) {
+        contest_wait_authorized(t);
+    }
+}
+
+void contest_wait(struct contest *t)
+{
+    if (!contest_has_queue(t)) {
+        look(t);
+        return;
+    }
+    t->call->range = (struct kv_range){.spec = contenders_probe(keys_of(t))};
+    t->call->range.spec.serializable = t->won_reads;
+    api_submit_range(t->call, probed);
 }

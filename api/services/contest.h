@@ -12,7 +12,7 @@
 #ifndef API_SERVICES_CONTEST_H
 #define API_SERVICES_CONTEST_H
 
-#include "api/internal.h"
+#include "api/services/contenders.h"
 #include "lib/base/buf.h"
 
 struct contest {
@@ -36,6 +36,9 @@ struct contest {
     /* No older key is left. */
     void (*won)(struct contest *t);
 
+    bool won_reads; /* won() begins with a linearizable read */
+
+    struct contender contender;
     struct kv_watch watch;
     bool watching;
     struct buf awaited;          /* the key that is watched */
@@ -54,6 +57,11 @@ void contest_enter(struct contest *t, size_t success_count,
 /* kv is done with the call's request: false when the contest is over. */
 bool contest_back(struct contest *t);
 void contest_wait(struct contest *t);
+/* Like contest_wait(), if the caller's permission to read all keys of the name
+ * has just been checked. */
+void contest_wait_authorized(struct contest *t);
+/* Whether the member has a queue of the name's keys (contenders.h). */
+bool contest_has_queue(struct contest *t);
 /* Gives up, and says why. */
 void contest_fail(struct contest *t, struct api_error why);
 
@@ -67,5 +75,17 @@ struct kv_range_spec contest_oldest(struct bytes prefix, struct bytes end);
 
 /* "name/" and the end of the range of all keys that begin so. */
 void contest_prefix(struct bytes name, struct buf *prefix, struct buf *end);
+
+/* The search for an election's leader. The call's `own` must point to it. */
+struct electorate {
+    struct buf prefix, end;
+    struct contender contender;
+    struct buf candidate;
+    int64_t create_revision; /* of `candidate` */
+    void (*done)(struct kv_call *call);
+};
+/* Reads the oldest key into c->range, as api_submit_range() does. */
+void electorate_find_leader(struct api_call *c, void (*done)(struct kv_call *));
+void electorate_fini(struct electorate *e);
 
 #endif

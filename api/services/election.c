@@ -196,16 +196,73 @@ void api_resign(struct api_call *c, struct bytes message)
 
 /* --- Leader --- */
 
-struct electorate {
-    struct buf prefix, end;
-};
+void electorate_fini(struct electorate *e)
+{
+    contenders_leave(&e->contender);
+    buf_fini(&e->prefix);
+    buf_fini(&e->end);
+    buf_fini(&e->candidate);
+}
 
 static void electorate_free(void *own)
 {
-    struct electorate *e = own;
-    buf_fini(&e->prefix);
-    buf_fini(&e->end);
-    free(e);
+    electorate_fini(own);
+    free(own);
+}
+
+static void read_all(struct api_call *c)
+{
+    const struct electorate *e = c->own;
+    c->range = (struct kv_range){
+        .spec = contest_oldest(buf_bytes(&e->prefix), buf_bytes(&e->end))};
+    api_submit_range(c, e->done);
+}
+
+/* A key that was the oldest remains so for as long as it exists. */
+static void candidate_read(struct kv_call *call)
+{
+    struct api_call *c = container_of(call, struct api_call, range.call);
+    const struct electorate *e = c->own;
+    const struct kv_range_result *r = &c->range.result;
+    if (call->status == ST_OK && r->items_count > 0 &&
+        r->items[0].create_revision == e->create_revision) {
+        e->done(call);
+    } else if (api_call_back(c)) {
+        read_all(c);
+    }
+}
+
+static void probed(struct kv_call *call)
+{
+    struct api_call *c = container_of(call, struct api_call, range.call);
+    struct electorate *e = c->own;
+    if (!api_call_back(c)) {
+        return;
+    }
+    buf_clear(&e->candidate);
+    e->create_revision = contenders_oldest(&e->contender, &e->candidate);
+    if (e->create_revision == 0) {
+        read_all(c);
+        return;
+    }
+    /* The probe was linearizable, so this member is up to date. */
+    c->range = (struct kv_range){
+        .spec = {.keys.key = buf_bytes(&e->candidate), .serializable = true}};
+    api_submit_range(c, candidate_read);
+}
+
+void electorate_find_leader(struct api_call *c, void (*done)(struct kv_call *))
+{
+    struct electorate *e = c->own;
+    const struct kv_keys keys = {buf_bytes(&e->prefix), buf_bytes(&e->end)};
+    e->done = done;
+    if (contenders_join(&e->contender, c->api, keys, 0)) {
+        c->range = (struct kv_range){.spec = contenders_probe(keys)};
+        c->range.spec.keys_only = false; /* the access log records this read */
+        api_submit_range(c, probed);
+    } else {
+        read_all(c);
+    }
 }
 
 static void leader_found(struct kv_call *call)
@@ -235,7 +292,5 @@ void api_leader(struct api_call *c, struct bytes message)
     c->own = e;
     c->free_own = electorate_free;
     contest_prefix(bytes_in(&q->name), &e->prefix, &e->end);
-    c->range = (struct kv_range){
-        .spec = contest_oldest(buf_bytes(&e->prefix), buf_bytes(&e->end))};
-    api_submit_range(c, leader_found);
+    electorate_find_leader(c, leader_found);
 }

@@ -51,17 +51,19 @@ static void entered(struct kv_call *call)
         return;
     }
     const struct kv_txn_result *r = &c->txn.result;
-    must(r->results_count == 2);
+    must(r->results_count > 0);
     t->header = call->header;
     t->create_revision = r->succeeded
                              ? call->header.revision
                              : r->results[0].range.items[0].create_revision;
-    const struct kv_range_result *owner = &r->results[1].range;
-    if (owner->items_count == 0 ||
-        owner->items[0].create_revision == t->create_revision) {
+    const struct kv_range_result *owner =
+        r->results_count > 1 ? &r->results[1].range : NULL;
+    if (owner != NULL &&
+        (owner->items_count == 0 ||
+         owner->items[0].create_revision == t->create_revision)) {
         answer(t);
     } else {
-        contest_wait(t);
+        contest_wait_authorized(t);
     }
 }
 
@@ -75,11 +77,15 @@ static void enter(struct contest *t)
     t->ops[0] =
         (struct kv_op){.type = KV_OP_PUT,
                        .put = {.key = buf_bytes(&t->key), .lease = t->lease}};
+    /* With a queue, a new key need not read the others. The failure branch
+     * still requires the permission to read them. */
+    const size_t count = contest_has_queue(t) ? 1 : 2;
     t->ops[1] = owner;
-    t->ops[2] = (struct kv_op){.type = KV_OP_RANGE,
-                               .range.keys.key = buf_bytes(&t->key)};
-    t->ops[3] = owner;
-    contest_enter(t, 2, 2, entered);
+    t->ops[count] = (struct kv_op){.type = KV_OP_RANGE,
+                                   .range.keys.key = buf_bytes(&t->key)};
+    t->ops[count + 1] = owner;
+    t->won_reads = true;
+    contest_enter(t, count, 2, entered);
 }
 
 void api_lock(struct api_call *c, struct bytes message)

@@ -14,8 +14,8 @@
 #include "lib/proto/kv_response.h"
 
 struct observer {
+    struct electorate all; /* must be first */
     struct api_call *call;
-    struct buf prefix, end;
     struct buf key; /* the leader's; empty: none is known */
     struct kv_watch watch;
     bool watching;
@@ -36,8 +36,7 @@ static void observer_free(void *own)
 {
     struct observer *o = own;
     stop_watching(o);
-    buf_fini(&o->prefix);
-    buf_fini(&o->end);
+    electorate_fini(&o->all);
     buf_fini(&o->key);
     free(o);
 }
@@ -76,7 +75,8 @@ static void tell(struct observer *o, struct kv_header header,
 static bool may_go_on(struct observer *o)
 {
     struct api_call *c = o->call;
-    const struct kv_keys all = {buf_bytes(&o->prefix), buf_bytes(&o->end)};
+    const struct kv_keys all = {buf_bytes(&o->all.prefix),
+                                buf_bytes(&o->all.end)};
     const enum status st = api_auth_may_continue(c->api, &c->identity, &all);
     if (st != ST_OK) {
         api_fail_status(c, st);
@@ -129,7 +129,8 @@ static void on_end(struct kv_watch *w, enum status why,
 
 static void watch(struct observer *o)
 {
-    const struct kv_keys all = {buf_bytes(&o->prefix), buf_bytes(&o->end)};
+    const struct kv_keys all = {buf_bytes(&o->all.prefix),
+                                buf_bytes(&o->all.end)};
     const struct kv_keys one = {buf_bytes(&o->key), BYTES_NONE};
     o->watch = (struct kv_watch){.keys = o->key.size > 0 ? one : all,
                                  .start_revision = o->next_revision,
@@ -146,6 +147,10 @@ static void looked(struct kv_call *call)
         return;
     }
     struct observer *o = c->own;
+    const struct kv_keys all = {buf_bytes(&o->all.prefix),
+                                buf_bytes(&o->all.end)};
+    (void)contenders_join(&o->all.contender, c->api, all,
+                          c->range.result.count);
     o->look = false;
     buf_clear(&o->key);
     if (c->range.result.items_count > 0) {
@@ -158,10 +163,7 @@ static void looked(struct kv_call *call)
 
 static void look(struct observer *o)
 {
-    struct api_call *c = o->call;
-    c->range = (struct kv_range){
-        .spec = contest_oldest(buf_bytes(&o->prefix), buf_bytes(&o->end))};
-    api_submit_range(c, looked);
+    electorate_find_leader(o->call, looked);
 }
 
 static void resume(struct api_call *c)
@@ -181,8 +183,8 @@ void api_observe(struct api_call *c, struct bytes message)
     struct observer *o = xcalloc(1, sizeof *o);
     o->call = c;
     o->look = true;
-    contest_prefix((struct bytes){q->name.data, q->name.len}, &o->prefix,
-                   &o->end);
+    contest_prefix((struct bytes){q->name.data, q->name.len}, &o->all.prefix,
+                   &o->all.end);
     c->own = o;
     c->free_own = observer_free;
     c->resume = resume;

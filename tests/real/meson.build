@@ -122,6 +122,7 @@ real_tests = {
   'fs/lock': [500, []],
   'fs/lock_limits': [420, []],
   'cluster/lock_cluster': [500, []],
+  'cluster/contenders': [300, []],
   'cluster/members': [700, []],
   'cluster/one_history': [600, []],
   'ops/operations': [2750, []],
