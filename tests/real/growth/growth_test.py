@@ -223,7 +223,7 @@ def lock_files(m, member, root, n):
             fcntl.flock(fds[-1], fcntl.LOCK_EX)
     with m.step("holding them for 4 seconds"):
         time.sleep(4)
-    with m.step("100 writes under them"):  # a write is checked against every lock of the mount (LIMITS.md)
+    with m.step("100 writes under them", CONSTANT):
         run("sh", "-c", 'for i in $(seq 100); do echo $i >"$0"; done', root + "/other")
     with m.step("unlocking"):
         for fd in fds:
@@ -253,6 +253,35 @@ def many_file_locks(m, n):
 def many_file_locks_on_a_remote_mount(m, n):
     member = m.member()
     lock_files(m, member, m.remote(member).root, n)
+
+
+@job(400)
+def writes_beside_unrelated_locks(m, n):
+    def hold():
+        for i in range(n):
+            fcntl.flock(os.open("%s/files/%d" % (member.root, i), os.O_RDWR), fcntl.LOCK_EX)
+        locked.set()
+        time.sleep(600)
+
+    member, context = m.member(), multiprocessing.get_context("fork")
+    member.fill("/files/%d", n)
+    locked, holder = context.Event(), context.Process(target=hold)
+    holder.start()
+    m.callback(holder.join)
+    m.callback(holder.kill)
+    tap.expect(locked.wait(300), "the files were not locked")
+    for name, root in (("the same mount", member.root), ("another mount", m.remote(member).root)):
+        with m.step("100 writes, renames and deletes on " + name, CONSTANT):
+            for _ in range(100):
+                path = pathlib.Path(root, "new")
+                path.write_text("x\n")
+                path.rename(path.with_name("renamed")).unlink()
+        with m.step("an old and 30 new processes writing in turn on " + name, CONSTANT):
+            for _ in range(30):
+                run("sh", "-c", 'echo x >"$0"', root + "/other")
+                pathlib.Path(root, "other").write_text("y\n")
+    with m.step("300 puts", CONSTANT):
+        member.fill("/key%d", 300, batch=1)
 
 
 @job(40)
@@ -295,7 +324,49 @@ def many_waiters_for_a_lock(m, n):
             stream.close()
 
 
+@job(2000)
+def handovers_in_a_long_queue(m, n):
+    """The first 100 contenders use the service. The others are keys, as those of client-side mutexes are."""
+    member = m.member()
+    for method in ("lock/lock", "election/campaign"):
+        name, streams = encoded(method), []
+        for _ in range(100):
+            streams.append(member.stream(method, name=name, lease=member.call("lease/grant", TTL=3600)["ID"]))
+            tap.wait_until(lambda: member.count(method + "/") == len(streams), 300, "the waiter's key")
+        member.fill(method + "/waiter%d", n)
+        observer = m.enter_context(member.stream("election/observe", name=name).getresponse())
+        with m.step("100 observed handovers of " + method, CONSTANT):
+            for stream in streams:
+                won = json.load(stream.getresponse())
+                key = won.get("leader", won)["key"]
+                expect_equal(json.loads(observer.readline())["result"]["kv"]["key"], key)
+                expect_equal(member.call("election/leader", name=name)["kv"]["key"], key)
+                member.call("lock/unlock", key=key)
+                stream.close()
+
+
 # --- leases and registrations ---
+
+@job(2000)
+def many_keys_on_a_lease(m, n):
+    member = m.member()
+    lease = member.call("lease/grant", TTL=3600)["ID"]
+    puts = [{"request_put": {"key": encoded("/app/%d" % i), "lease": lease}} for i in range(n)]
+    for at in range(0, n, 1000):
+        member.call("kv/txn", success=puts[at:at + 1000])
+    for name in ("root", "app"):
+        member.call("auth/role/add", name=name)
+        member.call("auth/user/add", name=name, password="secret")
+        member.call("auth/user/grant", user=name, role=name)
+    member.call("auth/role/grant", name="app", perm=dict(prefix_range("/app/"), permType="READWRITE"))
+    member.call("auth/enable")
+    member.headers["Authorization"] = member.call("auth/authenticate", name="app", password="secret")["token"]
+    for method, request in (("kv/put", puts[0]["request_put"]), ("kv/txn", {"success": puts[:5]}),
+                            ("lease/keepalive", {"ID": lease}), ("lease/leases", {})):
+        with m.step("100 calls of %s by a user" % method, CONSTANT):
+            for _ in range(100):
+                member.call(method, **request)
+
 
 @job(1000)
 def many_leases(m, n):

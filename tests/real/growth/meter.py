@@ -49,13 +49,14 @@ class Member(remote.Server):
         self.arguments += ["--mount-options", "timeout=10m"]
         os.mkdir(self.root)
         self.connection = None
+        self.headers = {}
 
     def connect(self):
         return http.client.HTTPConnection("127.0.0.1", self.port)
 
     def call(self, method, **request):
         self.connection = self.connection or self.connect()
-        self.connection.request("POST", "/v3/" + method, json.dumps(request))
+        self.connection.request("POST", "/v3/" + method, json.dumps(request), self.headers)
         response = self.connection.getresponse()
         body = response.read()
         tap.expect_equal(response.status, 200, "the status of %s: %s" % (method, body[:300]))
