@@ -215,6 +215,56 @@ TEST(lock, it_waits_for_all_older_keys_and_looks_again)
     }
 }
 
+static void answer_range(struct rig *r, struct kv_range *range,
+                         const struct kv_item *items, size_t count)
+{
+    range->result = (struct kv_range_result){
+        .items = items, .items_count = count, .count = 50};
+    rig_done(r, &range->call, ST_OK);
+}
+
+static void report_deletion(struct rig *r, size_t watch, struct kv_item item)
+{
+    struct kv_watch *w = rig_watch(r, watch);
+    const struct kv_event del = {.type = KV_EVENT_DELETE, .item = item};
+    w->on_events(w, &del, 1, r->status.header);
+}
+
+TEST(lock, a_long_queue_is_read_again_only_when_its_watch_ends)
+{
+    const struct kv_item keys[] = {
+        {.key = bytes_of("l/9"), .create_revision = 4},
+        {.key = bytes_of("l/7"), .create_revision = 5, .mod_revision = 11},
+        {.key = bytes_of("l/5a"), .create_revision = 10}};
+    struct rig r;
+    struct grpc_call c = {0};
+    rig_begin(&r);
+    ask_lock(&c, 0x5a);
+    answer_entry(&r, 4);
+    answer_range(&r, take_range(&r), &keys[1], 1);
+    answer_range(&r, take_range(&r), keys, 3); /* loads the queue */
+    /* The predecessor's watch reports its deletion, and later the queue's. */
+    for (int i = 0; i < 2; i++) {
+        report_deletion(&r, 0, keys[1]);
+        struct kv_range *probe = take_range(&r);
+        EXPECT_INT(probe->spec.slice_keys, 1);
+        answer_range(&r, probe, NULL, 0);
+        EXPECT(rig_take(&r) == NULL && !c.finished);
+    }
+    struct kv_watch *w = rig_watch(&r, 0);
+    list_remove(&w->link);
+    w->on_end(w, ST_COMPACTED, 12);
+    struct kv_range *look = take_range(&r);
+    EXPECT_INT(look->spec.max_create_revision, 9);
+    answer_range(&r, look, NULL, 0);
+    answer_range(&r, take_range(&r), &keys[2], 1);
+    EXPECT(c.finished);
+    EXPECT_INT(c.code, 0);
+    EXPECT_INT(rig_watches(&r), 0);
+    call_fini(&c);
+    rig_end(&r);
+}
+
 /* A key left behind would block everybody until its lease ends. */
 TEST(lock, who_goes_away_takes_the_key_along)
 {
