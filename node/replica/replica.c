@@ -9,6 +9,7 @@
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
 #include "store/backend/damage.h"
+#include "store/fullness.h"
 
 #define COMMITTED_BYTES_MAX   (4 * 1024 * 1024)
 #define UNCOMMITTED_BYTES_MAX (64 * 1024 * 1024)
@@ -614,6 +615,17 @@ static uint64_t grows_to(const struct replica *r)
                                      : STORE_DUE_PPM;
 }
 
+/* For this long after a flush has begun, the next one waits for more keys that
+ * share its pages. */
+#define BURST_NS INT64_C(1000000000)
+
+static uint64_t fullness_for_flush(const struct replica *r)
+{
+    return r->clock.now_ns - r->throttle.began_ns < BURST_NS
+               ? store_fullness_ppm(r->store)
+               : store_unshared_fullness_ppm(r->store);
+}
+
 struct store_flush *replica_flush_begin(struct replica *r, bool all)
 {
     if (store_is_applying(r->store) || replica_is_halted(r)) {
@@ -623,7 +635,7 @@ struct store_flush *replica_flush_begin(struct replica *r, bool all)
         store_applied_index(r->store) < r->recovery.last_index) {
         return NULL; /* a failure now would keep the member from starting */
     }
-    const bool has_grown = store_fullness_ppm(r->store) >= grows_to(r);
+    const bool has_grown = fullness_for_flush(r) >= grows_to(r);
     /* Entries that leave nothing in the memtable (refused transactions, say)
      * are in the log too. */
     const bool wanted = r->flush_wanted || replica_space_wants_flush(r) ||

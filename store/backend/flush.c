@@ -18,6 +18,7 @@
 #include "store/backend/record.h"
 #include "store/backend/table_check.h"
 #include "store/backend/write_pacing.h"
+#include "store/fullness.h"
 #include "store/hash/hash_compacted.h"
 #include "store/large/refcount.h"
 #include "store/mvcc/steps.h"
@@ -575,11 +576,32 @@ void flush_free(struct store_flush *f)
 #define FLUSH_COST_FACTOR 16 /* of memtable_bytes_max */
 #define FLUSH_SIZE_FACTOR 5
 
-uint64_t store_fullness_ppm(const struct store *s)
+/* Sharing never lowers the cost below this, so that the early flushes on a
+ * nearly full disk stay small. */
+#define SHARED_COST_MIN (UINT64_C(16) << 20)
+
+/* A key changes about one page of `current` and one of `history`. If such a
+ * tree has fewer pages than the memtable has keys, the keys must share them. */
+static uint64_t shared_cost_of_keys(const struct store *s)
+{
+    const uint64_t most = memtable_keys(s->active) * FLUSH_KEY_BYTES;
+    if (most <= SHARED_COST_MIN || s->view.txn == NULL) {
+        return most;
+    }
+    const uint64_t flushing = s->frozen == NULL ? 0 : memtable_bytes(s->frozen);
+    const uint64_t current =
+        flushing + lmdb_env_tree_bytes(&s->env, s->view.txn, TREE_CURRENT);
+    const uint64_t history =
+        flushing + lmdb_env_tree_bytes(&s->env, s->view.txn, TREE_HISTORY);
+    const uint64_t cost = (current < most ? current : most) / 2 +
+                          (history < most ? history : most) / 2;
+    return cost > SHARED_COST_MIN ? cost : SHARED_COST_MIN;
+}
+
+static uint64_t fullness_ppm(const struct store *s, uint64_t cost_of_keys)
 {
     const uint64_t bytes = memtable_bytes(s->active);
-    const uint64_t cost =
-        memtable_keys(s->active) * FLUSH_KEY_BYTES + bytes + bytes / 2;
+    const uint64_t cost = cost_of_keys + bytes + bytes / 2;
     const uint64_t by_cost = cost / FLUSH_COST_FACTOR;
     const uint64_t by_size = bytes / FLUSH_SIZE_FACTOR;
     const uint64_t most = by_cost > by_size ? by_cost : by_size;
@@ -589,9 +611,19 @@ uint64_t store_fullness_ppm(const struct store *s)
            s->options.memtable_bytes_max;
 }
 
+uint64_t store_fullness_ppm(const struct store *s)
+{
+    return fullness_ppm(s, shared_cost_of_keys(s));
+}
+
+uint64_t store_unshared_fullness_ppm(const struct store *s)
+{
+    return fullness_ppm(s, memtable_keys(s->active) * FLUSH_KEY_BYTES);
+}
+
 bool store_wants_flush(const struct store *s)
 {
-    return store_fullness_ppm(s) >= STORE_DUE_PPM;
+    return store_unshared_fullness_ppm(s) >= STORE_DUE_PPM;
 }
 
 bool store_is_flushing(const struct store *s)

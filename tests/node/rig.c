@@ -184,7 +184,7 @@ enum status rig_try_start(struct rig *r, struct fault *reterr)
     }
     struct store_options so;
     store_options_default(&so);
-    so.map_size = 64 * 1024 * 1024;
+    so.map_size = UINT64_C(256) << 20;
     so.quota_bytes = r->quota_bytes;
     so.apply_keys_max = r->apply_keys_max;
     if (r->memtable_bytes_max > 0) {
@@ -210,7 +210,8 @@ enum status rig_try_start(struct rig *r, struct fault *reterr)
         .message_bytes_max = 1024 * 1024,
         .log_keep_entries = r->log_keep_entries,
         .log_keep_bytes = 1024 * 1024,
-        .log_unflushed_max = 1024 * 1024,
+        .log_unflushed_max =
+            r->log_unflushed_max > 0 ? r->log_unflushed_max : 1024 * 1024,
         .reserve = reserve,
         .unreserve = unreserve,
         .send = send,

@@ -23,8 +23,9 @@ struct rig {
     uint64_t quota_bytes;     /* 0: the store's default, as here: */
     uint64_t memtable_bytes_max;
     uint64_t log_keep_entries;
-    uint64_t large_bytes_min; /* 0: as ever */
-    uint32_t apply_keys_max;  /* likewise */
+    uint64_t log_unflushed_max; /* 0: 1 MiB */
+    uint64_t large_bytes_min;   /* 0: as ever */
+    uint32_t apply_keys_max;    /* likewise */
 
     /* What reads are told of memory: while there is one; its has() is the
      * test's. The numbers of those that wait. */

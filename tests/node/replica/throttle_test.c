@@ -249,3 +249,64 @@ TEST(throttle, a_leader_does_not_let_forwarded_writes_outrun_its_flush)
     rig_elect(&r);
     expect_bounded_memory(&r, RAFT_MSG_PROPOSE);
 }
+
+/* --- the size of flushes in a burst --- */
+
+#define BURST_KEYS 6000 /* more than fit if each takes a page */
+
+static void put_keys(struct rig *r, const char *value)
+{
+    for (int i = 0; i < BURST_KEYS; i++) {
+        struct rig_put put;
+        char key[16];
+        (void)snprintf(key, sizeof key, "k%d", i);
+        rig_put(r, &put, key, value);
+        rig_settle(r);
+        (void)rig_trace(r);
+        EXPECT_INT(put.calls, 1);
+        EXPECT_INT(put.txn.call.status, ST_OK);
+    }
+}
+
+static void begin_burst(struct rig *r, const char *old_value)
+{
+    r->memtable_bytes_max = 1280 * 1024;
+    r->log_unflushed_max = UINT64_MAX;
+    rig_start(r);
+    rig_settle(r);
+    for (int version = 0; version < 2; version++) {
+        put_keys(r, old_value);
+        rig_flush(r);
+    }
+    put_keys(r, "new");
+}
+
+static void expect_flush(struct load *l)
+{
+    struct store_flush *f = replica_flush_begin(l->rig.replica, false);
+    EXPECT(f != NULL);
+    end_flush(l, f);
+}
+
+TEST(burst, keys_that_share_pages_wait_a_second_for_more)
+{
+    struct load l = {.started = 0};
+    begin_burst(&l.rig, "small");
+    l.rig.clock.now_ns += 999 * MS;
+    rig_turn(&l.rig);
+    EXPECT(replica_flush_begin(l.rig.replica, false) == NULL);
+    l.rig.clock.now_ns += MS;
+    rig_turn(&l.rig);
+    expect_flush(&l);
+    rig_end(&l.rig);
+}
+
+TEST(burst, keys_with_pages_of_their_own_are_flushed_at_once)
+{
+    struct load l = {.started = 0};
+    char value[3900] = "";
+    memset(value, 'v', sizeof value - 1);
+    begin_burst(&l.rig, value);
+    expect_flush(&l);
+    rig_end(&l.rig);
+}
