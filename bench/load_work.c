@@ -51,7 +51,9 @@ static void sent(struct load_client *c)
 static void got_token(struct grpc_client_call *call, struct bytes message)
 {
     struct load_client *c = container_of(call, struct load_client, call);
-    buf_append(&c->load->token, load_field(message, 2));
+    if (c->load->token.size == 0) {
+        buf_append(&c->load->token, load_field(message, 2));
+    }
 }
 
 static void login_ended(struct grpc_client_call *call,
@@ -62,13 +64,19 @@ static void login_ended(struct grpc_client_call *call,
         load_error(l, how);
         fail("cannot log in: %s", l->first_error);
     }
-    load_logged_in(l);
+    /* An etcd follower refuses a token until it has applied that login. A later
+     * login at each member shows that it has. */
+    if (l->started < l->options.endpoints_count) {
+        load_log_in(l);
+    } else {
+        load_logged_in(l);
+    }
 }
 
 void load_log_in(struct load *l)
 {
     struct load_client *c = &l->clients[0];
-    c->conn = conn_of(l, 0);
+    c->conn = conn_of(l, l->started);
     c->call.on_message = got_token;
     c->call.on_end = login_ended;
     send(c, "/etcdserverpb.Auth/Authenticate");
