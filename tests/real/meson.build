@@ -97,6 +97,7 @@ real_tests = {
   'fs/callers': [200, []],
   'fs/private': [200, []],
   'crash/power': [400, []],
+  'crash/disk_faults': [900, []],
   'crash/blocks': [1800, []],
   'crash/damage': [240, []],
   'cluster/fsx': [450, []],
@@ -167,6 +168,10 @@ real_tests = {
   'growth/shortcuts': [150, []],
   'cluster/mixed': [1200, []], # builds the released commit first
 }
+
+if get_option('b_sanitize') == 'thread'
+  real_tests += {'cluster/threads': [300, []]}
+endif
 
 # The tree of another server, through `keelfs mount`; reading_test.py takes long there, and is run by hand.
 foreach name, seconds : {'writing': 300, 'names': 300, 'events': 400, 'saves': 400, 'txn': 240}
