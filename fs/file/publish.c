@@ -126,7 +126,7 @@ static void finish(struct fs_writing *w, enum status st, bool lost_lock)
             fs_handle_renew(h);
         }
         if (lost_lock && h->shows == FS_SHOWS_EDITED &&
-            h->untold != FS_HANDLE_LOST && list_is_empty(&waiters)) {
+            h->untold != FS_HANDLE_LOST) {
             h->untold = st; /* the write buffer cannot keep the error */
         }
         if (ends || fs_handle_is_released(h)) {

@@ -30,6 +30,9 @@
 
 static void published(struct fs_call *c)
 {
+    if (c->outcome != ST_OK && c->outcome == c->handle->untold) {
+        c->outcome = fs_handle_tells(c->handle); /* report it only once */
+    }
     fs_reply_status(c, c->outcome);
 }
 

@@ -529,3 +529,17 @@ TEST(fence, a_lock_updates_the_open_files_of_a_child_that_has_a_reused_id)
         bytes_equal((struct bytes){read->body, read->size}, bytes_of("wer")));
     rig_end(&r);
 }
+
+TEST(fence, writes_discarded_at_the_unlock_fail_the_close)
+{
+    uint64_t handle;
+    begin("");
+    r.pid = HOLDER;
+    EXPECT_INT(rig_open(&r, file, O_WRONLY, &handle), 0);
+    EXPECT_INT(rig_write(&r, file, handle, 0, "new", 0), 0);
+    lose_locks();
+    EXPECT_INT(rig_release(&r, lock_node, lock_handle), 0);
+    EXPECT_INT(rig_flush(&r, file, handle), EIO);
+    EXPECT_INT(rig_release(&r, file, handle), 0);
+    rig_end(&r);
+}
