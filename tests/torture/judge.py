@@ -128,6 +128,12 @@ def _had_draft(calls, c):
                for w in calls)
 
 
+def _saw_unsaved_write(calls, c):
+    """Whether a write of the value was in progress on the reader's own mount. That write is judged by itself."""
+    return any(w.kind == "write" and (w.key, w.value, w.where) == (c.key, c.value, c.where)
+               and w.begin < c.end and w.end > c.begin for w in calls)
+
+
 def _by_file(model, c, since, until, replacements, calls):
     if c.kind == "unlink" and c.took_place:
         if not model.was_one_of((None,), c.key, since, until) and not (
@@ -140,8 +146,9 @@ def _by_file(model, c, since, until, replacements, calls):
         return
     if c.value not in model.of_value:
         # Written to a file that somebody unlinked meanwhile, or renamed another over.
-        if c.kind == "write" and (model.was_absent(c.key, since, until)
-                                  or model.was_one_of(replacements, c.key, since, until)):
+        # As on a local disk, a reader that has the same file open sees that write.
+        is_gone = model.was_absent(c.key, since, until) or model.was_one_of(replacements, c.key, since, until)
+        if is_gone and (c.kind == "write" or (c.kind == "read" and _saw_unsaved_write(calls, c))):
             return
         raise Wrong("%s: %s" % ("acknowledged and lost" if c.kind != "read" else "read and never written", c))
     revision, key = model.of_value[c.value]

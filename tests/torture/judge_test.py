@@ -58,6 +58,16 @@ def each_kind_of_lie_is_found(*_):
 
 
 @test(plain=True)
+def a_write_to_a_removed_file_is_seen_only_on_its_mount_and_in_its_time(*_):
+    def reading(key, where, begin):
+        return verdict(call("put", "a", "3", 0, 1, 4), call("write", key, "9", 2, 6, where="m1", state="unknown"),
+                       call("read", key, "9", begin, 8, where=where))
+    expect(reading("a", "m1", 3) is None, "it was refused")
+    for wrong in ("a", "m2", 3), ("a", "m1", 7), ("b", "m1", 3):
+        expect(reading(*wrong), "%s was accepted" % (wrong,))
+
+
+@test(plain=True)
 def a_watch_that_goes_back_or_repeats_is_found(*_):
     expect(verdict(changes=[(3, "a", "1"), (2, "b", "2")]), "order")
     expect(verdict(changes=[(3, "a", "1"), (4, "b", "1")]), "twice")
