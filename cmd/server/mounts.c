@@ -276,9 +276,10 @@ static void say_trouble(struct mount *m)
     static bool has_named_kernel;
     if (!has_named_kernel && fs_kernel_is_old()) {
         has_named_kernel = true;
-        log_warn("this kernel's FUSE is older than that of Linux 6.1: "
-                 "O_TMPFILE fails, a rename over a watched file may raise no "
-                 "DELETE_SELF, and SEEK_END may stall during a rewrite");
+        log_warn(
+            "this kernel's FUSE is older than that of Linux 6.1: "
+            "O_TMPFILE fails, a rename on this mount over a watched file may "
+            "raise no DELETE_SELF, and SEEK_END may stall during a rewrite");
     }
     if (!m->refused_nfs && fs_refused_nfs(m->fs)) {
         m->refused_nfs = true;

@@ -20,6 +20,12 @@ static void keep_link(struct stat *attr)
     attr->st_nlink = attr->st_nlink > 0 ? attr->st_nlink : 1;
 }
 
+static bool has_replaced(const struct fs_op *op, const struct fs_node *n)
+{
+    return op->told && ((op->type == FS_OP_RENAME && n == op->other_node) ||
+                        (op->type == FS_OP_REPLACE && n == op->node));
+}
+
 static void reply_entry(struct fs *fs, fuse_req_t req, struct fs_node *n)
 {
     struct fuse_entry_param entry;
@@ -129,7 +135,9 @@ static void reply_attr(fuse_req_t req, fuse_ino_t id, bool is_setattr)
         return;
     }
     fs_attr_of(fs, n, &attr);
-    keep_link(&attr);
+    if (is_setattr || !has_replaced(op_of(req), n)) {
+        keep_link(&attr);
+    }
     const bool exact =
         !n->directory && !fs->hooks->adjust_attr(n, FS_WORKER_THREAD, &attr);
     /* The worker's LOOKUP has set the kernel's size, unless it has changed. */

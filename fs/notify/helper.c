@@ -18,6 +18,7 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/utsname.h>
 #include <unistd.h>
 
 #include "fs/notify/empty_dirs.h"
@@ -269,6 +270,30 @@ static bool create(int at, const char *name, const struct fs_order *order)
     return order->special != 0 || modify(at, name, O_CREAT | O_EXCL, events);
 }
 
+/* Before Linux 5.16, FUSE keeps the link count of a file that a rename
+ * replaces, and so raises no DELETE_SELF. */
+static bool kernel_keeps_link_count(void)
+{
+    struct utsname kernel;
+    return uname(&kernel) == 0 && strverscmp(kernel.release, "5.16") < 0;
+}
+
+/* Renames, and makes such a kernel ask for the replaced file's link count. */
+static bool rename_over(int at, const char *name, int to, const char *new_name)
+{
+    const int old = kernel_keeps_link_count()
+                        ? openat(to, new_name, O_PATH | O_NOFOLLOW | O_CLOEXEC)
+                        : -1;
+    const bool is_renamed = renameat(at, name, to, new_name) == 0;
+    if (old >= 0) {
+        struct statx stx;
+        (void)statx(old, "", AT_EMPTY_PATH | AT_STATX_FORCE_SYNC, STATX_NLINK,
+                    &stx);
+        (void)close(old);
+    }
+    return is_renamed;
+}
+
 /* The old file stays open across the rename, so that its own watchers get
  * MODIFY and CLOSE_WRITE once the name leads to the new value. */
 static void replace(int at, const char *name, const struct fs_order *order)
@@ -278,7 +303,7 @@ static void replace(int at, const char *name, const struct fs_order *order)
         writes && (events_of(order) & FS_RAISES_CLOSE_WRITE) != 0
             ? openat(at, name, O_WRONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
             : -1;
-    const bool replaced = renameat(at, FS_SOURCE_NAME, at, name) == 0;
+    const bool replaced = rename_over(at, FS_SOURCE_NAME, at, name);
     if (replaced && old >= 0) {
         raise_on(old, FS_RAISES_MODIFY);
     } else if (replaced && writes) {
@@ -318,8 +343,12 @@ static void rename_to(const struct fs_worker_root *root, int at,
             refresh(at, name);
             refresh(other, order->other.name);
         }
-        (void)renameat2(at, name, other, order->other.name,
-                        order->type == FS_OP_EXCHANGE ? RENAME_EXCHANGE : 0);
+        if (order->type == FS_OP_EXCHANGE) {
+            (void)renameat2(at, name, other, order->other.name,
+                            RENAME_EXCHANGE);
+        } else {
+            (void)rename_over(at, name, other, order->other.name);
+        }
         if (order->evicts) {
             refresh(other, order->other.name);
         }
