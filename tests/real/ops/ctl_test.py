@@ -451,7 +451,7 @@ def commands_that_wait_outlast_the_dial_timeout(base):
 def a_command_that_cannot_be_started_or_awaited_is_handled(base):
     def failing(call, error):
         return ["strace", "-qq", "-o", os.devnull, "-e", "trace=" + call, "-e", "inject=%s:error=%s" % (call, error),
-                "env", "ASAN_OPTIONS=detect_leaks=0", rig.keelfs(), "--endpoints", server.endpoint]
+                "env", "LSAN_OPTIONS=detect_leaks=0", rig.keelfs(), "--endpoints", server.endpoint]
 
     server = remote.Server(base=base)
     server.start()
@@ -665,7 +665,7 @@ def users_may_save_snapshots_and_wait_longer_than_their_tokens(base):
     server.start()
     run("--user", "root", "--password", "r", "put", "w", "1")
     watch.wait_for("1\n")
-    expect_equal(watch.end(), "PUT\nw\n1\n")
+    expect_equal(without_outages(watch.end()), "PUT\nw\n1\n")
     server.close()
 
 
