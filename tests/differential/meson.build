@@ -1,6 +1,6 @@
 # The differential test against itself: it needs no keelfs.
 test('differential self-check', python3, args: [files('selfcheck_test.py')],
-  env: {'PYTHONDONTWRITEBYTECODE': '1'}, protocol: 'tap', suite: 'slow', timeout: 600)
+  env: {'PYTHONDONTWRITEBYTECODE': '1'}, protocol: 'tap', suite: ['slow', 'soak'], timeout: 600)
 
 differential = files('differential.py')
 test('real differential', python3, args: [differential, '--tap', '--calls', '3000'],

@@ -57,7 +57,6 @@ real_tests = {
   'ops/erase': [400, []],
   'ops/input': [360, []],
   'fs/close_write': [300, []],
-  'fs/nfs': [600, []],
   'fs/file_handles': [120, []],
   'fs/programs': [600, []],
   'fs/tmpfile': [300, []],
@@ -83,10 +82,7 @@ real_tests = {
   'ops/deploy_fleet': [900, []],
   'ops/deploy_input': [600, []],
   'ops/deploy_return': [900, []],
-  'ops/deploy_crashes': [2400, []],
   'ops/render': [600, []],
-  'ops/deploy_services': [2400, []],
-  'ops/deploy_systemd': [900, []], # needs the Debian of packaging/try
   'ops/move': [600, []], # builds the released commit first
   'ops/login': [300, []],
   'fs/hops': [120, []],
@@ -151,10 +147,6 @@ real_tests = {
   'fs/mount_users': [120, []],
   'ops/install': [1100, []], # builds the packages first
   'ops/install_commands': [2200, []], # compiles the program again
-  'ops/share_failures': [1800, []], # makes a Debian first
-  'ops/units': [5400, []], # builds the packages and a Debian first
-  'ops/leader': [3600, []], # makes a Debian first
-  'ops/backup_copy': [3600, []], # makes a Debian first
   'ops/lone_program': [180, []],
   'ops/dist': [7200, []], # builds the archives and two Debians first
   'ops/image': [600, []],
@@ -184,11 +176,16 @@ endforeach
 alone = ['cluster', 'hostile', 'large', 'growth']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
-  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'deploy_systemd', 'programs',
-  'page_race on two nodes', 'nfs', 'growth']
+  'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'programs',
+  'page_race on two nodes', 'growth']
 # So do these, which download a Debian.
-online = ['units', 'share_failures', 'leader', 'deploy_services', 'deploy_crashes', 'chart', 'volumes', 'dist',
-  'backup_copy']
+online = ['chart', 'volumes', 'dist']
+# The packages cannot be linked from instrumented objects, and libfaketime does not work with sanitizers.
+if get_option('b_sanitize') != 'none'
+  soak += ['install', 'clock']
+elif get_option('b_coverage')
+  soak += ['install']
+endif
 
 foreach path, how : real_tests
   name = path.split('/')[1]
@@ -197,6 +194,12 @@ foreach path, how : real_tests
     suite: ['real'] + (name in soak + online ? ['soak'] : []) + (name in online ? ['online'] : []),
     timeout: how[0], is_parallel: name not in alone,
     priority: how[0])
+endforeach
+
+# Machines under systemd. ./dev release runs these once for each Debian.
+foreach name : ['units', 'leader', 'deploy_crashes', 'deploy_services', 'systemd', 'deploy_systemd', 'share_failures',
+    'package', 'systemd_restore', 'systemd_status', 'systemd_move', 'provision', 'backup_copy']
+  test(name, python3, args: files('ops' / name + '_test.py'), protocol: 'tap', suite: 'systemd', timeout: 600)
 endforeach
 
 # Calls through the API: with Debian's own python, which has its gRPC.

@@ -20,7 +20,8 @@ OWN_PROCESSES = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "
 OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 GRACE_SECONDS = 10  # between SIGINT and SIGKILL
 # Commands exit without freeing their memory, so only the unit tests are checked for leaks.
-SANITIZERS = {"ASAN_OPTIONS": "detect_leaks=0:quarantine_size_mb=16", "UBSAN_OPTIONS": "print_stacktrace=1",
+SANITIZERS = {"ASAN_OPTIONS": "detect_leaks=0:quarantine_size_mb=16:verify_asan_link_order=0",
+              "UBSAN_OPTIONS": "print_stacktrace=1",
               "TSAN_OPTIONS": "atexit_sleep_ms=0:report_thread_leaks=0"}
 FINDING = re.compile(r"Sanitizer|runtime error")
 
@@ -108,7 +109,30 @@ def execute_sanitized(job, stop):
     return {**entry, "reports": "".join(filter(FINDING.search, texts))}
 
 
-def run(jobs, finished, may_start=lambda: True):
+class SpareCpu:
+    """A may_start() for tests that check elapsed times, and that range from waiting to using every core. Beyond one
+    job for each core, it starts another only if the machine was partly idle since the last."""
+
+    SECONDS, IDLE_CORES = 3, 0.3
+
+    def __init__(self):
+        self.since, self.idle = time.monotonic(), self.idle_seconds()
+
+    @staticmethod
+    def idle_seconds():
+        names = {"cpu%d" % number for number in os.sched_getaffinity(0)}
+        rows = map(str.split, pathlib.Path("/proc/stat").read_text().splitlines())
+        return sum(int(row[4]) + int(row[5]) for row in rows if row[0] in names) / os.sysconf("SC_CLK_TCK")
+
+    def __call__(self, _job, running):
+        elapsed, has_core = time.monotonic() - self.since, running < len(os.sched_getaffinity(0))
+        if not has_core and elapsed < self.SECONDS:
+            return False
+        before, self.since, self.idle = self.idle, time.monotonic(), self.idle_seconds()
+        return has_core or self.idle - before > self.IDLE_CORES * elapsed
+
+
+def run(jobs, finished, may_start=lambda job, running: True):
     """Runs the jobs in their order, as far as lanes and builds allow, and calls
     finished(job, entry) for each. Returns those that may_start() held back."""
     waiting, running, done = list(jobs), {}, set()
@@ -127,14 +151,14 @@ def run(jobs, finished, may_start=lambda: True):
         try:
             while True:
                 for job in list(waiting):
-                    if can_start(job) and may_start():
+                    if can_start(job) and may_start(job, len(running)):
                         waiting.remove(job)
                         running[pool.submit(execute_sanitized if job.sanitized else execute, job, stop)] = job
                     elif job.alone:
                         break  # otherwise it would wait until all the others end
                 if not running:
                     return waiting
-                for future in concurrent.futures.wait(running, return_when=concurrent.futures.FIRST_COMPLETED).done:
+                for future in concurrent.futures.wait(running, 1, return_when=concurrent.futures.FIRST_COMPLETED).done:
                     job = running.pop(future)
                     done.add(id(job))
                     finished(job, future.result())

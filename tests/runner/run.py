@@ -157,7 +157,7 @@ def soak(options, log):
     """One round of all tests with a new seed, or as many rounds in random order as the time allows."""
     builds, tests = plan(options)
     jobs.run(builds, log.build_ended)
-    jobs.LANES.update(real=len(os.sched_getaffinity(0)) + 1, compute=1)  # elapsed times are checked
+    has_room = jobs.SpareCpu()
     end = time.monotonic() + 60 * (options.minutes or math.inf)
     seed = options.seed or random.SystemRandom().randrange(1, 1 << 30)
     while tests and time.monotonic() < end:
@@ -167,7 +167,7 @@ def soak(options, log):
             random.Random(seed).shuffle(round_)
         else:  # a test that runs alone waits for all others, so those come last
             round_.sort(key=lambda job: job.alone)
-        left = jobs.run(round_, log.test_ended, lambda: time.monotonic() < end)
+        left = jobs.run(round_, log.test_ended, lambda job, running: time.monotonic() < end and has_room(job, running))
         if left:
             print("the time is over; not started in this round: " + ", ".join(sorted(job.name for job in left)))
         if not options.minutes:

@@ -2,7 +2,9 @@
 """lint.py ROOT BUILD: clang-tidy, flake8 and mypy on every file added since release 0.1.0,
 and no merge-conflict markers in any file.
 
-The files of that release are exempt, wherever they have been moved since."""
+The files of that release are exempt, wherever they have been moved since. clang-tidy takes minutes, so it leaves
+out the files that are as they were in the last release, unless KEELFS_LINT is "all". With "deep", its analyzer also
+runs at its default depth, which takes more than a quarter of an hour."""
 
 import os
 import re
@@ -14,8 +16,9 @@ from concurrent.futures import ThreadPoolExecutor
 import tidy
 
 FIRST_RELEASE = "c4a2cd9"
-# The analyzer's default depth takes ten minutes in all, so only the soak uses it.
-DEPTH = [] if os.environ.get("KEELFS_SOAK") == "1" else [
+LAST_RELEASE = "aec143e7"
+SCOPE = os.environ.get("KEELFS_LINT", "changed")
+DEPTH = [] if SCOPE == "deep" else [
     "--extra-arg=" + argument for argument in ("-Xclang", "-analyzer-config", "-Xclang", "max-nodes=5000")]
 # Huge pages and a larger cache of freed blocks save clang-tidy page faults and time in malloc().
 FAST_MALLOC = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216:glibc.malloc.tcache_count=1000"}
@@ -45,6 +48,13 @@ def exempt_files(root: str, release: str) -> set[str]:
             exempt.remove(source)
             exempt.add(target)
     return exempt
+
+
+def unchanged_c_files(root: str, release: str) -> set[str]:
+    changed = set(git(root, "diff", "-z", "--name-only", release))
+    if SCOPE != "changed" or any(path.endswith(".clang-tidy") for path in changed):
+        return set()
+    return {path for path in git(root, "ls-tree", "-z", "-r", "--name-only", release) if path.endswith((".c", ".h"))} - changed
 
 
 def content(root: str, path: str) -> bytes:
@@ -94,7 +104,8 @@ def main() -> None:
     files = all_files(root)
     tap.rule("no file has a merge-conflict marker", conflict_markers(root, files))
     try:
-        new = sorted(set(files) - exempt_files(root, sys.argv[3] if len(sys.argv) > 3 else FIRST_RELEASE))
+        first, last = sys.argv[3:] or (FIRST_RELEASE, LAST_RELEASE)
+        new = sorted(set(files) - exempt_files(root, first) - unchanged_c_files(root, last))
     except subprocess.CalledProcessError:
         tap.rule("the history is complete", ["commit %s is missing: run git fetch --unshallow" % FIRST_RELEASE])
         tap.end()

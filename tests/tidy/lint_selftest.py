@@ -38,7 +38,10 @@ def make_repository(root):
     commit()
     git("tag", "release")
     git("mv", "a", "b")
+    write(root, "kept.h", "#define ONCE(x) x + 0\n")
+    write(root, "new.c", "")
     commit()
+    git("tag", "last")
     write(root, "b/released.c", BAD_C.replace("text", "digits").replace("stdlib.h>", "stdlib.h> /* atoi */"))
     write(root, "new.c", '#include "new.h"\n' + BAD_C)
     write(root, "new.h", "#define TWICE(x) x + x\n")
@@ -56,9 +59,9 @@ def main():
     with tempfile.TemporaryDirectory() as root, tempfile.TemporaryDirectory() as tools:
         make_repository(root)
         os.symlink(shutil.which("git"), os.path.join(tools, "git"))
-        full, bare = (subprocess.run([sys.executable, os.path.join(HERE, "lint.py"), root, root, "release"],
-                                     env={**os.environ, "PATH": path}, stdout=subprocess.PIPE, text=True).stdout
-                      for path in (os.environ["PATH"], tools))
+        full, whole, bare = (subprocess.run([sys.executable, os.path.join(HERE, "lint.py"), root, root, "release", "last"],
+                                            env={**os.environ, "KEELFS_LINT": "changed", **env}, stdout=subprocess.PIPE,
+                                            text=True).stdout for env in ({}, {"KEELFS_LINT": "all"}, {"PATH": tools}))
     tap = tidy.Tap()
     for name, output, right in (
             ("a conflict marker is found", full, "# page.md:2\n" in full),
@@ -66,6 +69,7 @@ def main():
             ("new Python tests and scripts are checked", full, "tests/new.py:1:1: F401" in full and "script:2:1: F401" in full),
             ("types are required outside the tests only", full, "script:5: error" in full and "new.py:4" not in full),
             ("released files stay exempt after they are moved and changed", full, "released" not in full),
+            ("C files of the last release are checked on request", full + whole, "kept.h:1:" in whole and "kept.h" not in full),
             ("a missing tool is a failure", bare, bare.count("not ok") == 4 and bare.count("is not installed") == 3)):
         tap.rule(name, [] if right else output.splitlines())
     tap.end()

@@ -48,9 +48,8 @@ test('tidy calls', python, protocol: 'tap', suite: 'tree',
 test('tidy selftest', python, protocol: 'tap', suite: 'tree',
   args: [files('selftest.py'), cc.cmd_array()[-1], nm, find_program('ar').full_path()],
   timeout: compiles_s)
-test('tidy lint', python, protocol: 'tap', suite: 'slow',
+test('tidy lint', python, protocol: 'tap', suite: 'tree',
   args: [files('lint.py'), tidy_root, meson.project_build_root()],
-  depends: keelfs_exe, timeout: 600, priority: 100,
-  is_parallel: false) # it uses every core, which would upset the soak's timing checks
+  depends: keelfs_exe, timeout: 600, priority: 100)
 test('tidy lint selftest', python, protocol: 'tap', suite: 'tree',
   args: files('lint_selftest.py'), timeout: compiles_s)

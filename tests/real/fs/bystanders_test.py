@@ -53,7 +53,7 @@ ssize_t read(int fd, void *to, size_t size)
 @test(limit=120, needs=("cc", "setpriv", "unshare", "nsenter"))
 def close_saves_beside_children_that_never_wrote(base):
     subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-o", base + "/old.so", "-"], input=OLD_FDINFO, text=True, check=True)
-    old = ["env", "ASAN_OPTIONS=verify_asan_link_order=0", "LD_PRELOAD=" + base + "/old.so"]
+    old = ["env", "LD_PRELOAD=" + base + "/old.so"]
     for wrap, children in (((), ("fork", "exec", "heir")), (old, ("fork", "exec", "heir")), (HIDEPID, ("fork", "exec"))):
         with served(base, wrap, "publish_idle=0," + rig.PATIENT) as (node, mount):
             inside = ["nsenter", "--mount", "--target=%d" % node.pid, *NO_PTRACE]

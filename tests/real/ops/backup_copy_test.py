@@ -1,10 +1,9 @@
 #!/usr/bin/env python3
 """The recipe in "Copies" of docs/operations/BACKUP.md, with rclone under a real systemd. The output is a transcript.
 
-KEELFS_LEADER_ROOT names a Debian, as in leader_test.py."""
+It takes the same variables as package_test.py."""
 
 import contextlib
-import os
 import pathlib
 import re
 import shutil
@@ -12,10 +11,11 @@ import subprocess
 
 import harness  # noqa: F401
 import machines
+import package_test
 import rig
 import tap
-from leader_test import KEELFS, NEEDS, PROGRAMS, install
-from package_test import TOP, build_directory, wires
+from leader_test import KEELFS, NEEDS, install
+from package_test import TOP, wires
 from systemd_test import eventually, say
 from tap import expect, test
 
@@ -36,7 +36,7 @@ def form(ms, command):
 def an_erased_cluster_is_rebuilt_from_its_encrypted_copies(base):
     def boot_all(site, place):
         for n in (1, 2, 3):
-            m = site.enter_context(contextlib.closing(machines.Machine(place, lower, "n%d" % n, net.wrap(n))))
+            m = site.enter_context(contextlib.closing(machines.Machine(place, package_test.LOWER, "n%d" % n, net.wrap(n))))
             install(m)
             m.put("/root/.config/rclone/rclone.conf", SETTINGS % (SERVER, password))
             yield m
@@ -44,10 +44,6 @@ def an_erased_cluster_is_rebuilt_from_its_encrypted_copies(base):
     rig.need_root("machines")
     enable, fetch = re.findall(r"```\n([^`]*rclone copy[^`]*)```", pathlib.Path(TOP, "docs/operations/BACKUP.md").read_text())
     password = subprocess.check_output(["rclone", "obscure", "a passphrase"], text=True)
-    lower = base + "/rclone:" + (os.environ.get("KEELFS_LEADER_ROOT") or machines.debian(
-        os.path.join(build_directory(), "debian-leader"), "trixie", PROGRAMS))
-    os.makedirs(base + "/rclone/usr/bin")
-    shutil.copy(shutil.which("rclone"), base + "/rclone/usr/bin")
     copies = pathlib.Path(base, "copies")
     copies.mkdir()
     with contextlib.ExitStack() as stack:
@@ -82,4 +78,4 @@ def an_erased_cluster_is_rebuilt_from_its_encrypted_copies(base):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda _: rig.NoNode())
+    package_test.main(__doc__)

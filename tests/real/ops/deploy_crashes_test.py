@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
-"""The manual's recipes for a systemd unit and for haproxy, under a real systemd on Debian 13. The output is a transcript.
+"""The manual's recipes for a systemd unit and for haproxy, under a real systemd. The output is a transcript.
 
-RELEASES sets the number of crashing releases. KEELFS_CRASHES_ROOT names a Debian with PROGRAMS; without it, the test
-makes one in the build directory, which needs the network once."""
+RELEASES sets the number of crashing releases. The other variables are those of package_test.py."""
 
 import os
 import pathlib
@@ -11,19 +10,18 @@ import textwrap
 import time
 
 import harness  # noqa: F401
-import machines
+import package_test
 import rig
 import tap
 from deploy_services_test import add_agents
 from leader_test import KEELFS, install
-from package_test import TOP, build_directory
+from package_test import TOP
 from systemd_test import eventually, main_pid, say
 from tap import expect_equal, test
 from units_test import make_machines
 
 tap.TESTS.clear()  # those of the imported files
 
-PROGRAMS = "systemd-sysv,dbus,iproute2,haproxy,jq,curl"
 NEEDS = ("ip", "nsenter", "unshare")
 UNIT = "[Service]\nRestart=always\nExecStart=sh /etc/systemd/system/app.sh\n"
 APP = "listen app\n mode http\n bind :8080\n http-request return status 200 content-type text/plain string good\n"
@@ -31,9 +29,7 @@ APP = "listen app\n mode http\n bind :8080\n http-request return status 200 cont
 
 def machine_with_app(base):
     rig.need_root("to boot a machine")
-    lower = os.environ.get("KEELFS_CRASHES_ROOT") or machines.debian(
-        os.path.join(build_directory(), "debian-crashes"), "trixie", PROGRAMS)
-    m, = make_machines(base, lower, "n1")
+    m, = make_machines(base, "n1")
     install(m)
     say(m, "%s init --tokens 0 >/dev/null && ln -s %s /usr/sbin/" % (KEELFS, KEELFS))
     m.put("/etc/app.cfg", APP)
@@ -68,7 +64,7 @@ def the_recipe_for_haproxy_works_as_written(base):
     m = machine_with_app(base)
     page = pathlib.Path(TOP, "docs/guides/DISCOVERY.md").read_text().split("### haproxy")[1]
     settings, script = map(textwrap.dedent, re.findall(r"(?:^    .*\n)+", page, re.M)[:2])
-    eventually(m, "systemctl is-active haproxy")
+    say(m, "systemctl -q enable --now haproxy")  # as its package does
     say(m, "systemd-run -q sh /root/good/app.sh; echo '%s' >>/etc/default/haproxy" %
         re.search(r"`(EXTRAOPTS.*?)`", page)[1])
     m.put("/etc/keelfs/render/web.env", settings)
@@ -83,4 +79,4 @@ def the_recipe_for_haproxy_works_as_written(base):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

@@ -2,42 +2,23 @@
 """Good and bad releases for Debian's own services, on four machines under a real systemd. The agents get the flags in
 the table of docs/guides/DEPLOY.md, and every result is read from the service. The output is a transcript.
 
-It finds its Debian and its packages as units_test.py does, and adds the services, which needs the network once."""
+It takes the same variables as package_test.py."""
 
-import os
 import pathlib
 import re
-import shutil
-import subprocess
 
 import harness  # noqa: F401
+import package_test
 import release
-import rig
 import tap
 import units_test
-from package_test import PACKAGES, TOP, build_directory, wires
+from package_test import PACKAGES, TOP, wires
 from systemd_test import boot, booted, eventually, invitation, say
 from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported files
 
 SERVICES = ("sshd", "nftables", "bind", "sudo", "haproxy", "postfix", "units", "nginx")
-
-# The services stay disabled until a step has configured them.
-INSTALL = r"""
-mount -t overlay overlay -o "lowerdir=$2,upperdir=$1/upper,workdir=$1/work" "$1/merged"
-mount -t proc proc "$1/merged/proc"
-mount --rbind /dev "$1/merged/dev"
-exec chroot "$1/merged" env -i DEBIAN_FRONTEND=noninteractive PATH=/usr/sbin:/usr/bin:/sbin:/bin bash -ec '
-    printf "#!/bin/sh\nexit 101\n" >/usr/sbin/policy-rc.d && chmod +x /usr/sbin/policy-rc.d
-    echo "postfix postfix/main_mailer_type select Local only" | debconf-set-selections
-    echo "postfix postfix/mailname string localhost" | debconf-set-selections
-    apt-get -qq update
-    apt-get -qq install -y --no-install-recommends -o DPkg::Options::=--force-unsafe-io \
-        openssh-server nftables bind9 bind9-host sudo haproxy socat postfix
-    systemctl disable ssh named named-resolvconf haproxy postfix postfix-resolvconf.path
-    rm /usr/sbin/policy-rc.d /etc/ssh/ssh_host_* /etc/bind/rndc.key'
-"""
 
 FIREWALL = """flush ruleset
 table inet filter {
@@ -73,19 +54,6 @@ ExecStart=sh -c '%s'
 RuntimeDirectory=app
 Restart=always
 """
-
-
-def with_services(lower):
-    layer = os.path.join(os.path.dirname(lower.split(":")[0]), "services.layer")
-    if not os.path.exists(layer):
-        draft = layer + ".new"
-        shutil.rmtree(draft, ignore_errors=True)
-        for part in ("upper", "work", "merged"):
-            os.makedirs(os.path.join(draft, part))
-        subprocess.run(["unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child", "bash", "-ec", INSTALL,
-                        "install", draft, lower], check=True, stdout=subprocess.DEVNULL)
-        os.rename(draft, layer)
-    return "%s/upper:%s" % (layer, lower)
 
 
 def add_agents(ms, name, row):
@@ -274,8 +242,7 @@ def units(ms):
 
 def agents_of_two_versions_and_both_modes(ms):
     n1, n2, n3, web = ms
-    old = os.path.join(PACKAGES or "", release.COMMITS["0.4.0"])
-    old = old if os.path.exists(old) else release.build(build_directory(), "0.4.0")
+    old = release.build(PACKAGES, "0.4.0")
     flags = ("nginx --directory /etc/nginx --check 'nginx -t' --reload 'systemctl reload-or-restart nginx' "
              "--health 'curl -fsS -o /dev/null localhost:81'")
     for m in (n3, web):
@@ -319,8 +286,8 @@ STEPS = (sshd, nftables, bind, sudo, haproxy, postfix, units, agents_of_two_vers
 
 @test(limit=2400, needs=units_test.NEEDS, soak="takes minutes")
 def each_service_runs_the_good_release_after_a_bad_one(base):
-    packages = units_test.current_packages(base)
-    ms = units_test.make_machines(base, with_services(units_test.debian(packages)), "n1", "n2", "n3", "web")
+    packages = units_test.current_packages()
+    ms = units_test.make_machines(base, "n1", "n2", "n3", "web")
     set_up(ms, packages)
     for step in STEPS:
         units_test.section(step.__name__.replace("_", " "))
@@ -328,4 +295,4 @@ def each_service_runs_the_good_release_after_a_bad_one(base):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

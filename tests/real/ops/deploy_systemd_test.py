@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Deployments of Debian's own /etc/nginx to four machines under a real systemd. The output is a transcript.
 
-packaging/try runs it with the same variables as package_test.py. The Debian needs nginx and curl."""
+It takes the same variables as package_test.py. The Debian needs nginx and curl."""
 
 import collections
 import contextlib
@@ -13,7 +13,6 @@ import time
 import harness  # noqa: F401
 import machines
 import package_test
-import rig
 import tap
 from package_test import install, wires
 from systemd_test import boot, booted, eventually, invitation, say, shut_down
@@ -173,6 +172,4 @@ def a_bad_change_reaches_one_machine_and_a_good_one_reaches_all(base):
 
 
 if __name__ == "__main__":
-    if not package_test.LOWER or not package_test.PACKAGES:
-        tap.skip_all("no Debian is given for the machines: packaging/try makes one")
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

@@ -23,7 +23,7 @@ tap.TESTS.clear()  # operations_test's own
 
 TOP = os.path.realpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", ".."))
 
-# Saves minutes outside the soak: an object that the tests' own build has is copied, not compiled.
+# Saves minutes: an object that the tests' own build has is copied. tests/release/debian really compiles the packages.
 COMPILER = """#!/bin/sh
 for word; do
     [ "$previous" = -o ] && [ "${word%.o}" != "$word" ] && cp "$BUILT/$word" "$word" 2>/dev/null && exit
@@ -46,14 +46,12 @@ def command_of_the_manual():
         return re.search(r"^    (apt install .*)", f.read(), re.M).group(1)
 
 
-def build_packages(base, compiles=tap.SOAK):
-    env = {**os.environ, "DEB_BUILD_OPTIONS": "noautodbgsym"}
-    if not compiles:
-        env.update(CC=os.path.join(base, "compiler"), BUILT=os.path.dirname(os.path.dirname(rig.keelfs())))
-        env["DPKG_DEB_COMPRESSOR_LEVEL"] = "0"
-        with open(env["CC"], "w") as f:
-            f.write(COMPILER)
-        os.chmod(env["CC"], 0o755)
+def build_packages(base):
+    env = dict(os.environ, DEB_BUILD_OPTIONS="noautodbgsym", DPKG_DEB_COMPRESSOR_LEVEL="0",
+               CC=os.path.join(base, "compiler"), BUILT=os.path.dirname(os.path.dirname(rig.keelfs())))
+    with open(env["CC"], "w") as f:
+        f.write(COMPILER)
+    os.chmod(env["CC"], 0o755)
     done = subprocess.run([os.path.join(TOP, "dev"), "package", base], env=env,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     expect_equal(done.returncode, 0, "status of ./dev package (%s)" % done.stdout)

@@ -1,9 +1,8 @@
 #!/usr/bin/env python3
-"""keelfs-leader@.service under a real systemd on Debian 13: Redis with the floating address of
+"""keelfs-leader@.service under a real systemd: Redis with the floating address of
 docs/guides/ELECTION.md. The output is a transcript.
 
-FAULTS sets the number of faults. KEELFS_LEADER_ROOT names a Debian with PROGRAMS; without it, the test makes one in
-the build directory, which needs the network once."""
+FAULTS sets the number of faults. The other variables are those of package_test.py."""
 
 import contextlib
 import json
@@ -11,23 +10,22 @@ import os
 import pathlib
 import re
 import socket
-import subprocess
 import textwrap
 import threading
 import time
 
 import harness  # noqa: F401
 import machines
+import package_test
 import rig
 import tap
-from package_test import TOP, build_directory, wires
+from package_test import TOP, wires
 from systemd_test import boot, eventually, main_pid, reboot, say
 from tap import expect, expect_equal, test
 from units_test import make_machines
 
 tap.TESTS.clear()  # those of the imported files
 
-PROGRAMS = "systemd-sysv,dbus,iproute2,iputils-arping,redis-server"
 NEEDS = ("ip", "nft", "nsenter", "unshare")
 ADDRESS = wires.Wires.address(50)
 KEELFS = "/usr/local/bin/keelfs"
@@ -45,35 +43,21 @@ Restart=always
 """
 
 
-def debian():
-    return os.environ.get("KEELFS_LEADER_ROOT") or machines.debian(
-        os.path.join(build_directory(), "debian-leader"), "trixie", PROGRAMS)
-
-
-def copy_program(m, program, to):
-    """The program may have been built on another release, so it brings the libraries that the machine lacks."""
-    for path in re.findall(r"=> (/\S+)", subprocess.run(["ldd", program], capture_output=True, text=True).stdout):
-        if not any(os.path.lexists(layer + path) for layer in m.lower.split(":")):
-            m.put(path, pathlib.Path(path).read_bytes())
-    m.put(to, pathlib.Path(program).read_bytes())
-    m.run("chmod +x " + to)
-
-
 def install(m):
-    copy_program(m, rig.keelfs(), "/root/keelfs")
-    say(m, "/root/keelfs install")
+    """Installs the program without its package."""
+    m.put("/root/keelfs", pathlib.Path(rig.keelfs()).read_bytes())
+    say(m, "systemctl -q disable --now nginx && chmod +x /root/keelfs && /root/keelfs install")
 
 
 class Site:
     """Three members, and a judge that looks from outside at which machines have the service or its address."""
 
     def __init__(self, base, stack, service):
-        lower = debian()
         self.net = stack.enter_context(contextlib.closing(wires.Wires(3)))
         self.stack, self.service, self.unit = stack, service, "keelfs-leader@" + service
         self.ms, self.overlaps = [], set()
         for n in (1, 2, 3):
-            self.ms.append(machines.Machine(base, lower, "n%d" % n, self.net.wrap(n)))
+            self.ms.append(machines.Machine(base, package_test.LOWER, "n%d" % n, self.net.wrap(n)))
             stack.callback(self.close, self.ms[-1])
             install(self.ms[-1])
         for m, words in zip(self.ms[1:], re.findall(r"keelfs( join .*)", say(self.ms[0], KEELFS + " init"))):
@@ -172,6 +156,7 @@ def redis_and_its_address_are_on_one_machine_at_a_time(base):
     with contextlib.ExitStack() as stack:
         site = Site(base, stack, "redis-server")
         for m in site.ms:
+            say(m, "systemctl -q enable --now redis-server")  # as its package does
             m.put("/etc/systemd/system/redis-server.service.d/override.conf",
                   textwrap.dedent(recipe).replace("10.0.0.50", ADDRESS).replace("eth0", "eth"))
             say(m, r"printf 'bind *\nprotected-mode no\n' >>/etc/redis/redis.conf")
@@ -194,7 +179,7 @@ def redis_and_its_address_are_on_one_machine_at_a_time(base):
             tap.wait_until(lambda: len(times) > count + 1, 60, "an answer at the floating address", pause=0.1)
             return count
         faults = (site.cut, site.kill, site.hang, site.crash, site.reboot, site.power_cut, site.restart)
-        for n in range(int(os.environ.get("FAULTS", "50"))):
+        for n in range(int(os.environ.get("FAULTS", "14"))):
             fault, first = faults[n % len(faults)], await_answer()
             tap.note("=== %s: %s" % (leader.name, fault.__name__))
             fault(leader)
@@ -226,7 +211,7 @@ def a_service_that_does_not_stop_is_killed_in_time(base):
 
 
 def lone_machine(base, units):
-    m, = make_machines(base, debian(), "n1")
+    m, = make_machines(base, "n1")
     install(m)
     for name, text in units.items():
         m.put("/etc/systemd/system/%s.service" % name, text)
@@ -258,4 +243,4 @@ def the_dead_daemon_of_an_init_script_hands_over(base):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

@@ -2,8 +2,8 @@
 """The Debian packages on machines of their own: installed, made a cluster, upgraded from the
 last release, given certificates, a member replaced, and removed.
 
-packaging/try builds the packages and says where all is: KEELFS_MACHINES, folders with a Debian,
-and KEELFS_PACKAGES."""
+tests/release/debian prepares the machines' Debian, and builds the packages in it. KEELFS_DEBIAN names its
+directory, such as build-try/trixie."""
 
 import glob
 import os
@@ -25,23 +25,18 @@ sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "
 import wires  # noqa: E402
 
 TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
-LOWER, PACKAGES = os.environ.get("KEELFS_MACHINES"), os.environ.get("KEELFS_PACKAGES")
+DEBIAN = os.path.realpath(os.environ.get("KEELFS_DEBIAN", ""))
+LOWER, PACKAGES = "{0}.layer/upper:{0}".format(DEBIAN), DEBIAN + ".layer/out"
 MEMBERS = 3
 KEYS = "ETCD_%sCERT_FILE=/etc/keelfs/member.crt\nETCD_%sKEY_FILE=/etc/keelfs/member.key\n" \
        "ETCD_%sTRUSTED_CA_FILE=/etc/keelfs/ca.crt\n"
 TLS = KEYS % (("",) * 3) + KEYS % (("PEER_",) * 3)
 
 
-def build_directory():
-    return os.path.dirname(os.path.dirname(rig.keelfs()))
-
-
 def previous_packages(base, packages, version=release.PREVIOUS):
     """Puts an earlier release's program, units and scripts into the current packages."""
     commit = release.COMMITS[version]
-    binary = os.path.join(PACKAGES or base, commit)
-    if not os.path.exists(binary):
-        binary = release.build(build_directory(), version)
+    binary = release.build(PACKAGES, version)
 
     def released(name):
         return subprocess.check_output([*release.GIT, "show", "%s:packaging/%s" % (commit, name)], text=True)
@@ -243,7 +238,12 @@ def packages_make_a_cluster(base):
     story(base, ms)
 
 
+def main(description):
+    if not os.path.isdir(PACKAGES):
+        tap.skip_all("KEELFS_DEBIAN names no system for the machines: tests/release/debian makes one")
+    os.environ["KEELFS"] = PACKAGES + "/unpacked/usr/bin/keelfs"
+    tap.main(description, lambda options: rig.NoNode())
+
+
 if __name__ == "__main__":
-    if not LOWER or not PACKAGES:
-        tap.skip_all("no Debian is given for the machines: packaging/try makes one")
-    tap.main(__doc__, lambda options: rig.NoNode())
+    main(__doc__)

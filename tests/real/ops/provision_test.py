@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """The Ansible play and the cloud-init file of examples/provision, from the packages under a real systemd.
 
-packaging/try runs it with the same variables as package_test.py. cloud-init itself is not run, because it would look
+It takes the same variables as package_test.py. cloud-init itself is not run, because it would look
 for a metadata service: the test writes the files and runs the script."""
 
 import os
@@ -13,7 +13,6 @@ import subprocess
 import harness  # noqa: F401
 import machines
 import package_test
-import rig
 import tap
 from package_test import install, wires
 from systemd_test import boot, eventually, say
@@ -90,13 +89,11 @@ def the_play_and_the_user_data_set_machines_up(base):
     ms = []
     tap.AT_END.insert(0, lambda: [m.close() for m in ms])
     for number, name in enumerate(("n1", "n2", "n3", "web1", "auto"), 1):
-        ms.append(machines.Machine(base, os.environ["KEELFS_MACHINES"], name, net.wrap(number)))
+        ms.append(machines.Machine(base, package_test.LOWER, name, net.wrap(number)))
         install(ms[-1], "keelfs_*", *(["keelfs-server_*"] if number <= 3 else []))
     run_the_play(pathlib.Path(base, "controller"), *ms[:4])
     boot_from_user_data(ms[0], ms[4])
 
 
 if __name__ == "__main__":
-    if not package_test.LOWER or not package_test.PACKAGES:
-        tap.skip_all("no Debian is given for the machines: packaging/try makes one")
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

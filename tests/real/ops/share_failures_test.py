@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
-"""keelfs-share@.service under a real systemd on Debian 13, when it cannot share its directory. The output is a
-transcript. The machine uses the Debian of leader_test.py, which lacks inotifywait."""
-
-import shutil
+"""keelfs-share@.service under a real systemd, when it cannot share its directory. The output is a
+transcript. It takes the same variables as package_test.py."""
 
 import harness  # noqa: F401
+import package_test
 import rig
 import tap
-from leader_test import KEELFS, copy_program, debian, install
+from leader_test import KEELFS, install
 from systemd_test import eventually, reboot, say
 from tap import expect_equal, test
 from units_test import make_machines
@@ -41,12 +40,12 @@ def set_source(m, source):
     say(m, "systemctl daemon-reload")
 
 
-@test(limit=900, needs=("ip", "nsenter", "unshare", "inotifywait"), soak="boots a machine")
+@test(limit=900, needs=("ip", "nsenter", "unshare"), soak="boots a machine")
 def a_service_waits_until_its_directory_is_shared(base):
     rig.need_root("to boot a machine")
-    m, = make_machines(base, debian(), "n1")
+    m, = make_machines(base, "n1")
     install(m)
-    copy_program(m, shutil.which("inotifywait"), "/root/inotifywait")
+    say(m, "mv /usr/bin/inotifywait /root/")
     m.put("/etc/systemd/system/app.service", APP)
     m.put("/etc/app/conf", "local\n")
     say(m, KEELFS + " init --tokens 0 >/dev/null && mkdir -p /cluster/etc/app && echo shared >/cluster/etc/app/conf")
@@ -85,4 +84,4 @@ def a_service_waits_until_its_directory_is_shared(base):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """docs/operations/CLUSTER.md, followed from the packages under a real systemd. The output is a transcript.
 
-packaging/try runs it with the same variables as package_test.py."""
+It takes the same variables as package_test.py."""
 
 import os
 import re
@@ -10,7 +10,6 @@ import subprocess
 import harness  # noqa: F401
 import machines
 import package_test
-import rig
 import tap
 from package_test import install, wires
 from systemd_test import boot, booted, eventually, invitation, main_pid, reboot, say, shut_down
@@ -73,7 +72,7 @@ def all_members_move_and_clones_join_as_new_machines(base):
     tap.AT_END.insert(0, lambda: [m.close() for m in ms])
 
     def new_machine(name, disk=None):
-        ms.append(machines.Machine(base, os.environ["KEELFS_MACHINES"], name, net.wrap(len(ms) + 1), disk))
+        ms.append(machines.Machine(base, package_test.LOWER, name, net.wrap(len(ms) + 1), disk))
         return ms[-1]
 
     def copy(original):
@@ -102,6 +101,4 @@ def all_members_move_and_clones_join_as_new_machines(base):
 
 
 if __name__ == "__main__":
-    if not package_test.LOWER or not package_test.PACKAGES:
-        tap.skip_all("no Debian is given for the machines: packaging/try makes one")
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

@@ -2,7 +2,7 @@
 """A cluster is destroyed and restored from an automatic backup, from the packages under a real systemd. The output is
 a transcript.
 
-packaging/try runs it with the same variables as package_test.py."""
+It takes the same variables as package_test.py."""
 
 import os
 import re
@@ -10,7 +10,6 @@ import re
 import harness  # noqa: F401
 import machines
 import package_test
-import rig
 import tap
 from package_test import install, wires
 from systemd_test import booted, eventually, invitation, main_pid, reboot, say
@@ -27,7 +26,7 @@ def a_destroyed_cluster_is_restored_and_its_mount_carries_on(base):
     tap.AT_END.insert(0, lambda: [m.close() for m in ms])
 
     def new_machine(name, number, disk):
-        ms.append(machines.Machine(os.path.join(base, disk), os.environ["KEELFS_MACHINES"], name, net.wrap(number)))
+        ms.append(machines.Machine(os.path.join(base, disk), package_test.LOWER, name, net.wrap(number)))
         install(ms[-1], "keelfs_*", *([] if name == "web" else ["keelfs-server_*"]))
         return ms[-1]
 
@@ -85,6 +84,4 @@ def a_destroyed_cluster_is_restored_and_its_mount_carries_on(base):
 
 
 if __name__ == "__main__":
-    if not package_test.LOWER or not package_test.PACKAGES:
-        tap.skip_all("no Debian is given for the machines: packaging/try makes one")
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

@@ -2,15 +2,13 @@
 """`keelfs status` when all is well, with a dead member and without a quorum, from the packages under a real systemd.
 The output is a transcript.
 
-packaging/try runs it with the same variables as package_test.py."""
+It takes the same variables as package_test.py."""
 
-import os
 import re
 
 import harness  # noqa: F401
 import machines
 import package_test
-import rig
 import tap
 from package_test import install, wires
 from systemd_test import boot, eventually, invitation, say
@@ -42,7 +40,7 @@ def status_names_a_dead_member_and_a_lost_quorum(base):
 
     tap.note("=== set up")
     for number, name in enumerate(("n1", "n2", "n3", "web"), 1):
-        ms.append(machines.Machine(base, os.environ["KEELFS_MACHINES"], name, net.wrap(number)))
+        ms.append(machines.Machine(base, package_test.LOWER, name, net.wrap(number)))
         install(ms[-1], "keelfs_*", *([] if name == "web" else ["keelfs-server_*"]))
     n1, n2, n3, web = ms
     for m, command in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init", "enabled and running"))):
@@ -74,6 +72,4 @@ def status_names_a_dead_member_and_a_lost_quorum(base):
 
 
 if __name__ == "__main__":
-    if not package_test.LOWER or not package_test.PACKAGES:
-        tap.skip_all("no Debian is given for the machines: packaging/try makes one")
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """docs/operations/CLUSTER.md, followed from the packages under a real systemd. The output is a transcript.
 
-packaging/try runs it with the same variables as package_test.py."""
+It takes the same variables as package_test.py."""
 
 import os
 import re
@@ -10,7 +10,6 @@ import time
 import harness  # noqa: F401
 import machines
 import package_test
-import rig
 import tap
 from package_test import install, wires
 from tap import expect, expect_equal, test
@@ -319,13 +318,11 @@ def init_and_join_make_a_cluster_that_lasts(base):
     ms = []
     tap.AT_END.insert(0, lambda: [m.close() for m in ms])
     for n, name in enumerate(NAMES, 1):
-        ms.append(machines.Machine(base, os.environ["KEELFS_MACHINES"], name, net.wrap(n)))
+        ms.append(machines.Machine(base, package_test.LOWER, name, net.wrap(n)))
     for step in STEPS:
         tap.note("=== " + step.__name__.replace("_", " "))
         step(*ms)
 
 
 if __name__ == "__main__":
-    if not package_test.LOWER or not package_test.PACKAGES:
-        tap.skip_all("no Debian is given for the machines: packaging/try makes one")
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

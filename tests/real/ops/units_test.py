@@ -2,25 +2,21 @@
 """The packaged units under a real systemd: docs/operations/OUTAGES.md and docs/guides/SERVICES.md. The output is a
 transcript.
 
-packaging/try runs it with the same variables as package_test.py. Without them, it builds the packages, and makes a
-Debian of this machine's release in the build directory, which needs the network once."""
+It takes the same variables as package_test.py."""
 
 import glob
 import os
 import pathlib
-import platform
 import re
 import subprocess
 import time
 
 import harness  # noqa: F401
-import install_test
 import machines
 import operations_test
 import package_test
-import rig
 import tap
-from package_test import TOP, build_directory, previous_packages, wires
+from package_test import TOP, previous_packages, wires
 from systemd_test import boot, booted, eventually, invitation, main_pid, reboot, say, shut_down
 from tap import expect, expect_equal, test
 
@@ -28,9 +24,6 @@ tap.TESTS.clear()  # those of the imported files
 
 NEEDS = ("ip", "nsenter", "unshare", "dpkg-deb")
 ROUNDS = 20
-
-# The machines' packages, other than the libraries that keelfs needs.
-PROGRAMS = "systemd-sysv,fuse3,nginx,curl,inotify-tools,iproute2"
 
 # Changes files until it is told to stop. Most are written once, so that no later event can make up for a lost one.
 WRITER = r"""cd /cluster/data
@@ -91,19 +84,9 @@ WantedBy=multi-user.target
 
 # --- machines and packages ---
 
-def debian(packages):
-    if package_test.LOWER:
-        return package_test.LOWER
-    depends = subprocess.check_output(["dpkg-deb", "-f", packages[0], "Depends"], text=True)
-    return machines.debian(os.path.join(build_directory(), "debian-root"),
-                           platform.freedesktop_os_release()["VERSION_CODENAME"],
-                           ",".join([PROGRAMS, *re.findall(r"\blib[\w.-]+", depends)]))
-
-
-def current_packages(base):
+def current_packages():
     """Returns the paths of keelfs and keelfs-server."""
-    folder = package_test.PACKAGES or os.path.dirname(install_test.build_packages(base, compiles=False)[0])
-    return [glob.glob(os.path.join(folder, name + "_*.deb"))[0] for name in ("keelfs", "keelfs-server")]
+    return [glob.glob(os.path.join(package_test.PACKAGES, name + "_*.deb"))[0] for name in ("keelfs", "keelfs-server")]
 
 
 def unit_of(m):
@@ -125,13 +108,13 @@ def close(ms):
         m.close()
 
 
-def make_machines(base, lower, *names):
+def make_machines(base, *names):
     net = wires.Wires(len(names))
     tap.AT_END.insert(0, net.close)
     ms = []
     tap.AT_END.insert(0, lambda: close(ms))
     for n, name in enumerate(names, 1):
-        ms.append(machines.Machine(base, lower, name, net.wrap(n)))
+        ms.append(machines.Machine(base, package_test.LOWER, name, net.wrap(n)))
     say(ms[0], "systemctl --version | head -n 1; uname -r")
     return ms
 
@@ -196,9 +179,9 @@ def interrupt(ms, command):
 
 @test(limit=2400, needs=NEEDS, soak="takes minutes")
 def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
-    packages = current_packages(base)
+    packages = current_packages()
     previous = list(previous_packages(base, packages, "0.3.0"))
-    n1, n2, n3, web = ms = make_machines(base, debian(packages), "n1", "n2", "n3", "web")
+    n1, n2, n3, web = ms = make_machines(base, "n1", "n2", "n3", "web")
     members = ms[:3]
 
     section("a cluster of 0.3.0, under load")
@@ -298,8 +281,8 @@ def is_mounted(m):
 
 @test(limit=1500, needs=NEEDS, soak="takes minutes")
 def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
-    packages = current_packages(base)
-    n1, web = ms = make_machines(base, debian(packages), "n1", "web")
+    packages = current_packages()
+    n1, web = ms = make_machines(base, "n1", "web")
     for m in ms:
         install(m, packages)
     say(n1, "keelfs init --tokens 0 && echo one >/cluster/conf")
@@ -422,8 +405,8 @@ def in_network(m, command):
 
 @test(limit=1500, needs=NEEDS, soak="takes minutes")
 def a_shared_configuration_reloads_and_boots_in_any_order(base):
-    packages = current_packages(base)
-    n1, n2, n3, web = ms = make_machines(base, debian(packages), "n1", "n2", "n3", "web")
+    packages = current_packages()
+    n1, n2, n3, web = ms = make_machines(base, "n1", "n2", "n3", "web")
     for m in ms:
         install(m, packages)
     steps = operations_test.steps_between(pathlib.Path(TOP, "docs/guides/SERVICES.md").read_text(), stop="Recipes")
@@ -519,8 +502,8 @@ WantedBy=multi-user.target
 
 @test(limit=900, needs=NEEDS, soak="takes minutes")
 def sharing_and_discovery_start_and_stop_in_order(base):
-    packages = current_packages(base)
-    n1, web = ms = make_machines(base, debian(packages), "n1", "web")
+    packages = current_packages()
+    n1, web = ms = make_machines(base, "n1", "web")
     for m in ms:
         install(m, packages)
     say(n1, "keelfs init --tokens 0")
@@ -583,4 +566,4 @@ def sharing_and_discovery_start_and_stop_in_order(base):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda options: rig.NoNode())
+    package_test.main(__doc__)

@@ -1,0 +1,69 @@
+#!/usr/bin/env python3
+"""gate.py with parts that are shell scripts: what runs, what is kept, and when a commit is ready."""
+
+import contextlib
+import io
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+
+import gate
+import jobs
+
+SKIP = "echo '1..0 # SKIP no root'"
+
+
+def release(*arguments, **scripts):
+    """Returns the exit status, the jobs that ran, and the output. A job succeeds unless it is given a script."""
+    def job(name, after=None):
+        return jobs.Job(name, ["sh", "-c", "echo %s >>ran; %s" % (name, scripts.get(name, ""))], ".", 60, after=after)
+    ran = pathlib.Path("ran")
+    ran.write_text("")
+    sys.argv[1:] = arguments
+    with contextlib.redirect_stdout(io.StringIO()) as output:
+        try:
+            status = gate.main(lambda seed: {"one": [job("x"), job("y")], "two": [job("z", job("build"))]},
+                               lambda directory: job("files"))
+        except SystemExit as reason:
+            status = str(reason)
+    return status, " ".join(sorted(ran.read_text().split())), output.getvalue()
+
+
+def commit():
+    subprocess.run("git init -q && echo >>source && git add source && git -c user.name=t -c user.email=t commit -qm t",
+                   shell=True, check=True)
+
+
+def checks():
+    """Yields a name, the result, and the wanted status, jobs and text."""
+    commit()
+    yield "a failure prevents the files", release(y="false", z=SKIP), 1, "build x y z", "release: one, two, files"
+    yield "a skipped part is named and does not pass", release(z=SKIP), 1, "build y z", "two         skipped"
+    yield "a pass after a failure is reported", release("--status"), 1, "", "FLAKY one/y"
+    yield "a failed build fails its tests", release(build="false"), 1, "build", "two         FAILED"
+    yield "the files follow the last part", release(), 0, "build files z", "\nready for a release"
+    yield "nothing is repeated", release(), 0, "", "\nready for a release"
+    commit()
+    yield "an earlier commit's results do not count", release("one"), 0, "x y", "release: two, files"
+    commit()
+    yield "one program does not pass its part", release("--only", "x"), 0, "x", "release: one, two, files"
+    yield "an edit ends the run", release("one", y="echo >>source"), \
+        "release: the sources have changed during the run; start it again", "y", ""
+    yield "uncommitted changes are tested, and never ready", release(), 1, "build files x y z", "release: uncommitted"
+
+
+def main():
+    with tempfile.TemporaryDirectory() as checkout:
+        os.chdir(checkout)
+        results = [(name, result[:2] == (status, ran) and text in result[2], result)
+                   for name, result, status, ran, text in checks()]
+    print("1..%d" % len(results))
+    for number, (name, is_right, result) in enumerate(results, 1):
+        print("ok %d - %s" % (number, name) if is_right else "not ok %d - %s\n# %r" % (number, name, result))
+    return int(not all(is_right for _, is_right, _ in results))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,53 @@
+"""The parts of ./dev release, each a list of the runner's jobs. A job's `after` is the build that it needs."""
+
+import dataclasses
+import os
+
+import jobs
+import run
+
+TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+DEBIANS = {"debian-12": "bookworm", "debian-13": "trixie"}
+KERNELS = ("5.10", "6.1", "6.12")
+# These programs of the soak form parts of their own.
+SEPARATE = {"upgrade": ("real compat", "real mixed"), "kubernetes": ("real chart", "real volumes"), "archives": ("real dist",)}
+
+
+def command(name, *words, **more):
+    return jobs.Job(name, list(words), TOP, run.BUILD_SECONDS, **more)
+
+
+def checks(seed):
+    """Returns the jobs of each part. Those that mostly wait come first, so that the others fill the idle time."""
+    builds = {name: command("build in " + name, "ninja", "--quiet", "-C", name, *targets)
+              for name, *targets in (["build"], ["build-asan"], ["build-tsan", "cmd/keelfs"])}
+
+    def suite(build, mode, *kinds, names=()):
+        directory = os.path.join(TOP, build)
+        tests = run.declared(directory, names, lambda found: found & set(kinds) and (mode == "soak" or "soak" not in found))
+        found = [run.test_job(test, directory, builds[build], mode) for test in tests]
+        if mode == "soak":
+            return [dataclasses.replace(job, env={**job.env, **run.SOAK_ENV, "SEED": str(seed)}) for job in found]
+        return [run.with_env(job, {**run.TEST_ENV, "SEED": str(run.FIXED_SEED)}) for job in found]
+
+    soak = {job.name: job for job in suite("build", "soak", "real", "slow") + suite("build-asan", "soak", "fast")}
+    parts = {}
+    for part, release in DEBIANS.items():
+        packages = command("packages for " + part, "tests/release/debian", release)
+        parts[part] = [run.with_env(dataclasses.replace(job, real=True, after=packages),
+                                    {"KEELFS_DEBIAN": os.path.join(TOP, "build-try", release)})
+                       for job in suite("build", "soak", "systemd")]
+    parts.update({part: [soak.pop(name) for name in names] for part, names in SEPARATE.items()})
+    parts["soak"] = list(soak.values())
+    parts["sanitize"] = suite("build-asan", "sanitize", "real")
+    parts["threads"] = suite("build-tsan", "sanitize", "real", names=run.UNDER_LOAD)
+    for series in KERNELS:
+        parts["linux-" + series] = [command("promises", "tests/kernel/run", series, "env", "KEELFS=build/cmd/keelfs",
+                                            "KEELFS_SLOW=8", "tests/kernel/promises_test.py", after=builds["build"])]
+    parts["sources"] = [run.with_env(job, {"KEELFS_LINT": "all"}) for job in suite("build", "test", "tree")]
+    return parts
+
+
+def files(directory):
+    """Returns the job that builds what is published."""
+    return command("files", "tests/release/files", directory, *DEBIANS.values())
