@@ -31,6 +31,7 @@ SUITES = {"test": {"real", "slow", "tree", "fast"}, "soak": {"real", "slow", "fa
 SOAK_ENV = {"KEELFS_SOAK": "1", "KEELFS_SLOW": "1"}
 # Most tests of real processes use these, often through a shell script or the manual.
 REAL_PROGRAMS = {"etcd", "ip", "ps", "git", "getfattr", "inotifywait"}
+UNDER_LOAD = ["real threads", "real catch_up", "real access_log", "real replay"]  # for the thread sanitizer
 
 
 def introspect(build, what):
@@ -183,10 +184,12 @@ def main():
     modes = parser.add_mutually_exclusive_group()
     for mode in sorted(SUITES.keys() - {"test"}):
         modes.add_argument("--" + mode, dest="mode", action="store_const", const=mode, default="test")
+    parser.add_argument("--under-load", action="store_true", help="add the names of the programs for the thread sanitizer")
     parser.add_argument("--words", action="store_true", help="run nothing, and print the words that the tests mention")
     parser.add_argument("--minutes", type=float, help="of the soak: no test starts later")
     parser.add_argument("--seed", type=int)
     options = parser.parse_intermixed_args()
+    options.names += UNDER_LOAD * options.under_load
     if options.words:
         print("\n".join(sorted(used_words(options))))
         return 0
