@@ -52,4 +52,14 @@ bool glance_next(struct glance *g, size_t row_bytes);
 uint32_t glance_warm(struct glance *g, const struct file_map *m, uint64_t root,
                      struct bytes key, size_t row_bytes);
 
+/* Passes up to rows_max rows after `key` to `visit`, until it returns false.
+ * It may stop early for any reason, always before the leaf that reaches `end`
+ * (empty: no end), and returns the number of accepted rows. Nothing is
+ * verified, and only the first 8 bytes of `data` may be read. */
+uint32_t glance_rows(const struct file_map *m, uint64_t root, struct bytes key,
+                     struct bytes end, uint32_t rows_max,
+                     bool (*visit)(void *arg, struct bytes key,
+                                   const uint8_t *data),
+                     void *arg);
+
 #endif

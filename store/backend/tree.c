@@ -393,13 +393,59 @@ enum status tree_cursor_next(struct tree_cursor *c, struct fault *reterr)
     return page_guard_read(c->tree->damage, "a page", advance, &a, reterr);
 }
 
+/* `arg` is the previous key. */
+static bool follow_link(void *arg, struct bytes key, const uint8_t *data)
+{
+    struct bytes *before = arg;
+    if (key.size == 0 || key.size > TREE_SHORT_MAX ||
+        get_u32(data + 4) != tree_link_of(*before)) {
+        return false;
+    }
+    *before = key;
+    return true;
+}
+
+static bool can_advance(const struct advance *a)
+{
+    return !a->cursor->at_end && a->rows < a->rows_max &&
+           (a->end.size == 0 || bytes_compare(a->cursor->row.key, a->end) < 0);
+}
+
+/* Like advance(), with the same checks, but reads a long run of rows straight
+ * from their pages. Whatever is unusual is left to LMDB's cursor. */
+static enum status skip(void *arg, struct fault *reterr)
+{
+    struct advance *a = arg;
+    struct tree_cursor *c = a->cursor;
+    const uint32_t rows_max = a->rows_max;
+    a->rows_max = rows_max < SCAN_ROWS ? rows_max : SCAN_ROWS;
+    enum status st = advance(a, reterr);
+    a->rows_max = rows_max;
+    if (st != ST_OK || !can_advance(a)) {
+        return st;
+    }
+    struct bytes last = c->row.key;
+    const uint32_t rows = glance_rows(c->tree->map, c->tree->root, last, a->end,
+                                      rows_max - a->rows, follow_link, &last);
+    if (rows > 0) {
+        a->rows += rows;
+        st = seek(&(struct seek){c, last}, reterr);
+        if (st == ST_OK &&
+            (c->at_end || !bytes_equal(c->row.key, last) ||
+             (a->end.size > 0 && bytes_compare(last, a->end) >= 0))) {
+            return tree_corrupt(c->tree, last, "rows are out of order", reterr);
+        }
+    }
+    return st == ST_OK && can_advance(a) ? advance(a, reterr) : st;
+}
+
 enum status tree_cursor_skip(struct tree_cursor *c, struct bytes end,
                              uint32_t rows_max, uint32_t *ret_rows,
                              struct fault *reterr)
 {
     struct advance a = {.cursor = c, .end = end, .rows_max = rows_max};
     const enum status st =
-        page_guard_read(c->tree->damage, "a page", advance, &a, reterr);
+        page_guard_read(c->tree->damage, "a page", skip, &a, reterr);
     *ret_rows = a.rows;
     return st;
 }

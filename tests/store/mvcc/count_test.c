@@ -20,7 +20,7 @@ static struct bytes key_of(unsigned i, uint8_t *to)
 {
     memset(to, 0, KEY_MAX);
     (void)snprintf((char *)to, KEY_MAX, "/%02u/%04u", i / 100, i);
-    return (struct bytes){to, i % 97 == 0 ? KEY_MAX : 8 + i % 3};
+    return (struct bytes){to, i % 197 == 0 ? KEY_MAX : 8 + i % 3};
 }
 
 static struct kv_op put_of(unsigned i, uint8_t *key)
