@@ -6,7 +6,8 @@
  * (struct store_memory in store.h). The probe visits the same pages as LMDB.
  *
  * The probe never affects a read's result. If a page looks damaged, the probe
- * reports it as resident, and LMDB or the rows' checksums detect the error. */
+ * reports it as resident, and LMDB or the rows' checksums detect the error.
+ * The exception is glance_rows(), whose caller verifies what it gets. */
 #ifndef STORE_BACKEND_PAGE_PROBE_H
 #define STORE_BACKEND_PAGE_PROBE_H
 
