@@ -13,6 +13,7 @@ test('real confinement shares', find_program('/usr/bin/python3', 'python3'),
   protocol: 'tap', suite: 'real', timeout: 1200, priority: 300)
 test('real confinement slow clients', find_program('/usr/bin/python3', 'python3'),
   args: [files('slow_clients_test.py')], env: real_env, depends: real_needs,
+  is_parallel: false, # the soak's 2,000 watchers would starve other tests
   protocol: 'tap', suite: 'real', timeout: 1800, priority: 300)
 test('real confinement mount memory', find_program('/usr/bin/python3', 'python3'),
   args: [files('mount_memory_test.py')], env: real_env, depends: real_needs,

@@ -32,7 +32,7 @@ def member(base, memory=1024 * MIB, wrap=()):
     """A member with a mount, which finds this limit in its cgroup. The limit is not enforced."""
     rig.need_root("a mount namespace, and acting as other users")
     if ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
-        tap.skip("no mount namespace")
+        raise tap.Skip("no mount namespace")
     os.environ.pop("MALLOC_PERTURB_", None)  # it fills the unused room of large buffers, which otherwise takes no memory
     os.chmod(base, 0o755)
     subprocess.run(["sh", "-ec", "mount --make-rprivate /; mount -t tmpfs none /sys/fs/cgroup; cd /sys/fs/cgroup; mkdir memory;"
@@ -172,7 +172,7 @@ def an_address_that_takes_every_connection_gives_way(base):
 @test(limit=120)
 def a_member_writes_no_core_dump(base):
     if not calls.read("/proc/sys/kernel/core_pattern").startswith(b"core") or resource.getrlimit(resource.RLIMIT_CORE)[1] == 0:
-        tap.skip("core dumps are not written to the working directory")
+        raise tap.Skip("core dumps are not written to the working directory")
     for wanted in "01":
         os.mkdir(base + "/" + wanted)
         with contextlib.closing(remote.Server(base=base + "/" + wanted)) as server:

@@ -285,7 +285,7 @@ def run_fleet(server, count):
 @test(limit=1500, soak="2,000 watchers on two servers")
 def a_fleet_behind_one_address_gets_what_etcd_serves(base):
     if shutil.which("etcd") is None:
-        tap.skip("etcd is not installed")
+        raise tap.Skip("etcd is not installed")
     count, results = int(os.environ.get("WATCHERS", 2000)), []
     os.environ.pop("MALLOC_PERTURB_", None)
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)

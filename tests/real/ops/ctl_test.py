@@ -240,6 +240,7 @@ def same(text):
     text = "\n".join(line for line in text.split("\n") if not line.startswith('{"level":'))
     text = re.sub(r"127\.0\.0\.1:\d\d+", "HOST", text)
     text = re.sub(r"\b(Member|cluster) (?=[ 0-9a-f]{16}\b) *[0-9a-f]+\b", r"\1 HEX", text)  # padded with spaces
+    text = re.sub(r'(?i)(id" ?: ?)\d{12,16}\b', r"\1ID", text)  # a small decimal ID would pass for hexadecimal
     text = re.sub(r"\b[0-9a-f]{15,16}\b", "HEX", text)
     text = re.sub(r"\b\d{17,20}\b", "ID", text)
     text = re.sub(r"[\d.]+(ms|s|µs)\b", "TIME", text)
