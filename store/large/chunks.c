@@ -109,6 +109,7 @@ enum status piece_row_find(const struct tree *t, uint64_t id, struct row *ret,
     piece_key_write(key, PIECE_DATA, id);
     const enum status st =
         tree_get(t, (struct bytes){key, sizeof key}, &found, ret, reterr);
+    ret->key = BYTES_NONE; /* it would point into this function's stack */
     return st == ST_OK && !found ? bad_piece(t, id, reterr) : st;
 }
 
