@@ -75,6 +75,9 @@ static enum status write_all(struct save *s, struct bytes b,
 static void hash(struct save *s, struct bytes b)
 {
     uint8_t both[2 * SHA256_SIZE];
+    if (b.size == 0) {
+        return;
+    }
     if (b.size >= SHA256_SIZE) {
         sha256_add(&s->sha, (struct bytes){s->last, s->last_size});
         sha256_add(&s->sha, (struct bytes){b.data, b.size - SHA256_SIZE});
