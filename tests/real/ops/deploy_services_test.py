@@ -100,12 +100,12 @@ def set_up(ms, packages):
 def sshd(ms):
     n1, n2, n3, web = ms
     all_say(ms, "ssh-keygen -q -N '' -t ed25519 -f /etc/ssh/ssh_host_ed25519_key && systemctl -q enable --now ssh")
-    keys = from_outside(ms, "ssh-keyscan -t ed25519 ADDRESS 2>/dev/null", "ssh-ed25519")
+    keys = from_outside(ms, "ssh-keyscan -t ed25519 ADDRESS 2>&1 | grep -v ^#", "ssh-ed25519")
     add_agents(ms, "sshd", "sshd")
 
     def serves(version):
         from_outside(ms, "head -n 1 </dev/tcp/ADDRESS/22", version)
-        expect_equal(from_outside(ms, "ssh-keyscan -t ed25519 ADDRESS 2>/dev/null"), keys, "the host keys")
+        expect_equal(from_outside(ms, "ssh-keyscan -t ed25519 ADDRESS 2>&1 | grep -v ^#"), keys, "the host keys")
 
     def write(line):
         n1.put("/root/sshd/sshd_config.d/site.conf", line + "\n")
