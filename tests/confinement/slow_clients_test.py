@@ -7,6 +7,7 @@ import http.client
 import os
 import re
 import resource
+import selectors
 import shutil
 import signal
 import socket
@@ -44,13 +45,19 @@ class Call(h2.Connection):
     def __del__(self):
         self.close()
 
+    def receive_frame(self):
+        kind, flags, _, payload = self.read()
+        expect(kind != h2.RST_STREAM and not (kind == h2.HEADERS and flags & h2.END_STREAM), "the call was ended")
+        if kind == h2.DATA and payload:
+            self.data += payload
+            self.send(h2.frame(h2.WINDOW_UPDATE, 0, 1, struct.pack(">I", len(payload))))
+
     def receive(self, size):
         while len(self.data) < size:
-            kind, flags, _, payload = self.read()
-            expect(kind != h2.RST_STREAM and not (kind == h2.HEADERS and flags & h2.END_STREAM), "the call was ended")
-            if kind == h2.DATA and payload:
-                self.data += payload
-                self.send(h2.frame(h2.WINDOW_UPDATE, 0, 1, struct.pack(">I", len(payload))))
+            self.receive_frame()
+
+    def has_response(self):
+        return len(self.data) >= 5 + int.from_bytes(self.data[1:5], "big")
 
     def response(self):
         self.receive(5)
@@ -161,6 +168,25 @@ def only_an_ended_read_may_be_repeated(base):
         expect(all(len(call.response()) > MIB for call in waiting), "a response is incomplete")
 
 
+@test(limit=180, soak="it pauses for ten seconds")
+def a_client_that_reads_between_pauses_outlasts_one_that_does_not(base):
+    with member(base, 64 * MIB) as server, contextlib.closing(Client(server.endpoint)) as client:
+        def begin():
+            call = Call(server, "KV/Range", Message("RangeRequest", key=b"/value"))
+            call.receive(1)
+            return call
+
+        put(client, b"/value", MIB)
+        slow = begin()
+        time.sleep(4)
+        slow.receive(MIB // 4)
+        time.sleep(1)
+        stalled, waiting = begin(), begin()
+        expect(len(waiting.response()) > MIB and len(slow.response()) > MIB, "a response is incomplete")
+        expect_equal(metric(server, "stalled_response"), 1)
+        stalled.close()
+
+
 @test(limit=180)
 def the_watch_command_resumes_after_its_stream_was_ended(base):
     with member(base, 16 * MIB) as server, contextlib.closing(Client(server.endpoint)) as client, open(base + "/o", "wb") as out:
@@ -250,9 +276,26 @@ def a_slow_snapshot_cannot_grow_the_file_without_limit(base):
             tap.wait_until(lambda: re.search("too slowly.*--quota-backend-bytes.*127.0.0.1", server.output()), 10, "the log")
 
 
+def read_in_turns(waiting):
+    """Yields each call with its next response. With a thread for each, Python would leave some unread for many seconds."""
+    with selectors.DefaultSelector() as selector:
+        for call in waiting:
+            selector.register(call.socket, selectors.EVENT_READ, call)
+        while selector.get_map():
+            ready = selector.select(100 * tap.SLOW)
+            expect(ready, "%d calls have no response" % len(selector.get_map()))
+            for call in (key.data for key, _ in ready):
+                call.receive_frame()
+                while len(call.buffer) >= 9 + int.from_bytes(call.buffer[:3], "big") and not call.has_response():
+                    call.receive_frame()
+                if call.has_response():
+                    selector.unregister(call.socket)
+                    yield call, call.response()
+
+
 def run_fleet(server, count):
     """Returns what the healthy clients received. A failure of any of them fails the test."""
-    with contextlib.closing(Client(server.endpoint)) as client, concurrent.futures.ThreadPoolExecutor(count) as pool:
+    with contextlib.closing(Client(server.endpoint)) as client, concurrent.futures.ThreadPoolExecutor(1) as pool:
         fill(client, 3)
         for command in ("user add root:root", "user grant-role root root", "user add fleet:fleet", "role add all",
                         "role grant-permission --prefix all readwrite /", "user grant-role fleet all", "auth enable"):
@@ -264,21 +307,24 @@ def run_fleet(server, count):
         healthy = [watch for n, watch in enumerate(watches) if n % 10 != 0]
         stalled_lists, received = [], []
 
-        def event_sizes(watch):
-            events = decode("WatchResponse", watch.response())["events"]
-            return [len(decode("KeyValue", decode("Event", event)["kv"])["value"]) for event in events]
-
-        def list_size(_):
-            return len(decode("RangeResponse", Call(server, "KV/Range", LIST, client.metadata).response())["kvs"])
-
-        for size in (100, 600000, 5000, 100000, 100):
-            stalled_lists += [Call(server, "KV/Range", LIST, client.metadata) for _ in range(count // 200 + 1)]
-            events, lists = pool.map(event_sizes, healthy), pool.map(list_size, range(count // 50))
+        def write(size):
             put(client, b"/policy", size)
             for _ in range(20):
                 take_job(client)
-            received.append((list(events), list(lists)))
-            expect_equal(received[-1], ([[size]] * len(healthy), [6] * (count // 50)))
+
+        for size in (100, 600000, 5000, 100000, 100):
+            stalled_lists += [Call(server, "KV/Range", LIST, client.metadata) for _ in range(count // 200 + 1)]
+            lists = [Call(server, "KV/Range", LIST, client.metadata) for _ in range(count // 50)]
+            writes, event_sizes, list_sizes = pool.submit(write, size), [], []
+            for call, response in read_in_turns(healthy + lists):
+                if call in lists:
+                    list_sizes.append(len(decode("RangeResponse", response)["kvs"]))
+                else:
+                    events = decode("WatchResponse", response)["events"]
+                    event_sizes.append([len(decode("KeyValue", decode("Event", event)["kv"])["value"]) for event in events])
+            writes.result()
+            received.append((event_sizes, list_sizes))
+            expect_equal(received[-1], ([[size]] * len(healthy), [6] * len(lists)))
         return received
 
 

@@ -48,6 +48,7 @@ struct grpc_output {
     size_t unsent;
     size_t progress; /* bytes sent since idle_ticks was reset */
     unsigned idle_ticks;
+    unsigned longest_pause; /* in ticks, after which the client read on */
 };
 
 /* A connection's responses of one class. */

@@ -7,6 +7,9 @@
 /* A response is stalled after so many ticks with less progress than this. */
 #define STALL_TICKS    5
 #define PROGRESS_BYTES 4096
+/* A client that has read on after a pause is overloaded rather than dead. It
+ * may pause STALL_TICKS times as long, up to this limit. */
+#define STALL_TICKS_MAX 30
 /* A response of at most the first size, or on a connection that then holds at
  * most the second, may use half a share more. */
 #define SMALL_BYTES 4096
@@ -85,10 +88,17 @@ static void set_charge(struct grpc_charge *c, size_t bytes)
     c->bytes = bytes;
 }
 
+static unsigned stall_ticks(const struct grpc_output *o)
+{
+    const size_t pause = o->longest_pause > 0 ? o->longest_pause : 1;
+    return (unsigned)lower(pause * STALL_TICKS, STALL_TICKS_MAX);
+}
+
 static void set_idle(struct grpc_output *o, unsigned ticks)
 {
     const struct grpc_charge *c = &o->charge;
-    const int more = (ticks >= STALL_TICKS) - (o->idle_ticks >= STALL_TICKS);
+    const unsigned limit = stall_ticks(o);
+    const int more = (ticks >= limit) - (o->idle_ticks >= limit);
     struct grpc_pool *p = &c->session->host->pools[c->size_class];
     p->has_changed |= more > 0;
     p->usage.stalled += more;
@@ -116,9 +126,12 @@ void grpc_output_count(struct grpc_output *o, struct grpc_session *s,
     o->progress += o->unsent - lower(o->unsent, unsent);
     o->unsent = unsent;
     if (unsent == 0 || o->progress >= PROGRESS_BYTES) {
+        const unsigned pause = o->idle_ticks;
         set_idle(o, 0);
+        o->longest_pause = pause > o->longest_pause ? pause : o->longest_pause;
     }
     if (unsent == 0) {
+        o->longest_pause = 0;
         set_charge(&o->charge, 0);
         drop_account(s->host, &o->charge.account);
         list_remove(&o->link);
@@ -358,7 +371,7 @@ static struct grpc_output *find_stalled(const struct grpc_charge *c,
     }
     list_each (link, &p->outputs) {
         struct grpc_output *o = container_of(link, struct grpc_output, link);
-        if (o->idle_ticks >= STALL_TICKS &&
+        if (o->idle_ticks >= stall_ticks(o) &&
             (why != CONNECTION || o->charge.session == c->session) &&
             (why != CLIENT || o->charge.account == c->account)) {
             return o;
