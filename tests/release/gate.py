@@ -37,7 +37,8 @@ def revision():
 
 def state_of(entry):
     count = report.read_entry(entry)
-    return FAILED if count.failed else PASSED if count.passed else SKIPPED
+    is_whole = count.passed and all(parts.EXPECTED_SKIP.search(reason) for _, reason in count.skipped)
+    return FAILED if count.failed else PASSED if is_whole else SKIPPED
 
 
 class Results:

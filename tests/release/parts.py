@@ -2,6 +2,7 @@
 
 import dataclasses
 import os
+import re
 
 import jobs
 import run
@@ -11,6 +12,8 @@ DEBIANS = {"debian-12": "bookworm", "debian-13": "trixie"}
 KERNELS = ("5.10", "6.1", "6.12")
 # These programs of the soak form parts of their own.
 SEPARATE = {"upgrade": ("real compat", "real mixed"), "kubernetes": ("real chart", "real volumes"), "archives": ("real dist",)}
+# Any other skipped test keeps its part from passing. sshd and Postfix are installed only on the Debian machines.
+EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed")
 
 
 def command(name, *words, **more):
