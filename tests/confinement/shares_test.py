@@ -46,7 +46,7 @@ def member(base, memory=1024 * MIB, wrap=()):
 
 
 def expect_peak_below(server, limit):
-    if b"__asan_init" not in calls.read(rig.keelfs()):  # sanitizers keep freed memory
+    if not rig.has_asan():  # sanitizers keep freed memory
         peak = int(calls.read("/proc/%d/status" % server.pid).split(b"VmHWM:")[1].split()[0]) << 10
         expect(peak < limit, "the member took %d MiB" % (peak // MIB))
 
@@ -171,6 +171,7 @@ def an_address_that_takes_every_connection_gives_way(base):
 
 @test(limit=120)
 def a_member_writes_no_core_dump(base):
+    rig.skip_with_asan("a core dump")
     if not calls.read("/proc/sys/kernel/core_pattern").startswith(b"core") or resource.getrlimit(resource.RLIMIT_CORE)[1] == 0:
         raise tap.Skip("core dumps are not written to the working directory")
     for wanted in "01":

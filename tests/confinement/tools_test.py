@@ -19,7 +19,7 @@ REFUSED = "is not followed"
 
 def shell(script, where, **who):
     done = subprocess.run(["bash", "-ec", script], cwd=where, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                          env={"PATH": "/usr/bin:/bin", "LC_ALL": "C"}, umask=0o022, **who)
+                          env={"PATH": "/usr/bin:/bin", "LC_ALL": "C", **rig.SANITIZERS}, umask=0o022, **who)
     return done.stdout + done.stderr
 
 

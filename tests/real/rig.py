@@ -16,6 +16,9 @@ import tap
 READY = "ready to serve client requests"
 PATIENT = "timeout=%ds" % (5 * tap.SLOW)  # the default, scaled: for mounts whose calls must succeed
 MNT_DETACH = 2
+# A test that replaces the environment keeps these, and one that changes the root binds the directory of the reports.
+SANITIZERS = {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
+REPORTS = os.environ.get("KEELFS_REPORTS", "")
 
 libc = ctypes.CDLL(None, use_errno=True)
 
@@ -28,6 +31,16 @@ def keelfs():
     if not os.access(path, os.X_OK):
         tap.skip_all("%s is not an executable file" % path)
     return os.path.abspath(path)
+
+
+def has_asan():
+    with open(keelfs(), "rb") as program:
+        return b"__asan_init" in program.read()
+
+
+def skip_with_asan(what):
+    if has_asan():
+        raise tap.Skip(what + " does not work with AddressSanitizer")
 
 
 def need_fuse():

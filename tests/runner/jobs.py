@@ -104,7 +104,7 @@ def execute_sanitized(job, stop):
     with tempfile.TemporaryDirectory(prefix="keelfs-reports-") as folder:
         os.chmod(folder, 0o1777)  # tests also run the program as other users
         env = {name: "%s:log_path=%s/report" % (value, folder) for name, value in SANITIZERS.items()}
-        entry = execute(dataclasses.replace(job, env={**job.env, **env}), stop)
+        entry = execute(dataclasses.replace(job, env={**job.env, **env, "KEELFS_REPORTS": folder}), stop)
         texts = [path.read_text(errors="replace") for path in sorted(pathlib.Path(folder).iterdir())]
     return {**entry, "reports": "".join(filter(FINDING.search, texts))}
 

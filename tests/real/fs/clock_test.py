@@ -25,8 +25,7 @@ class Clock:
         found = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
         if not found:
             raise tap.Skip("libfaketime is missing")
-        if b"__asan_init" in calls.read(rig.keelfs()):
-            raise tap.Skip("libfaketime does not work with AddressSanitizer")
+        rig.skip_with_asan("libfaketime")
         self.path = path
         self.environment = dict(LD_PRELOAD=found[0], FAKETIME_TIMESTAMP_FILE=path, FAKETIME_NO_CACHE="1",
                                 FAKETIME_DONT_FAKE_MONOTONIC="1", NO_FAKE_STAT="1")

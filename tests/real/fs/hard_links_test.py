@@ -190,7 +190,7 @@ def a_watcher_costs_no_memory_for_each_name(base):
             watcher.kill()
         expect_equal(lines.count(value + b"\n"), names)
         # Sanitizers keep freed memory.
-        if b"__asan_init" not in read(rig.keelfs()):
+        if not rig.has_asan():
             expect(peak_bytes() - before < len(value) * names / 2, "grew by %d bytes" % (peak_bytes() - before))
 
 

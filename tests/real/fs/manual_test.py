@@ -31,7 +31,7 @@ def run_examples(base, steps):
     member.mounts = [os.path.join(base, "m")]
     os.mkdir(member.mounts[0])
     env = {"PATH": os.path.dirname(rig.keelfs()) + ":" + os.environ["PATH"],
-           "ETCDCTL_ENDPOINTS": member.url, "ETCDCTL_COMMAND_TIMEOUT": "60s"}
+           "ETCDCTL_ENDPOINTS": member.url, "ETCDCTL_COMMAND_TIMEOUT": "60s", **rig.SANITIZERS}
     script = "".join("%s\necho '%s'\n" % (command, END) for command, _ in steps)
     with served.Running([member]):
         tap.wait_until(lambda: has_authors(member.mounts[0]), 30, "the newest format")

@@ -168,7 +168,7 @@ def patch_applies_the_output_of_diff(base):
               "mkdir -p new/sub; echo 3 >new/sub/run; chmod 755 new/sub/run; echo 2 >'space '", root)
         for copy, path in (("with", os.environ["PATH"]), ("without", base)):
             done = subprocess.run([rig.keelfs(), "--endpoints", server.endpoint, "diff", str(before), "/t/"],
-                                  capture_output=True, check=True, env={"PATH": path})
+                                  capture_output=True, check=True, env={"PATH": path, **rig.SANITIZERS})
             expect_equal(b"install diffutils" in done.stderr, copy == "without", "the warning %s diffutils" % copy)
             patched = subprocess.run(["patch", "-p1", "--force", "-d", "%s/%s" % (base, copy)], input=done.stdout,
                                      capture_output=True)

@@ -121,7 +121,7 @@ def shell(script, where, member=None):
     path = os.path.dirname(rig.keelfs()) + ":" + os.environ["PATH"]
     more = {"ETCDCTL_ENDPOINTS": member.url, "ETCDCTL_COMMAND_TIMEOUT": "60s"} if member else {}
     done = subprocess.run(["bash", "-ec", script], cwd=where, capture_output=True, text=True,
-                          env={"PATH": path, **more}, timeout=15 * tap.SLOW)
+                          env={"PATH": path, **rig.SANITIZERS, **more}, timeout=15 * tap.SLOW)
     expect_equal(done.returncode, 0, "the status of %s (%s)" % (script, done.stderr))
     return done.stdout
 

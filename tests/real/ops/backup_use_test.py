@@ -183,8 +183,7 @@ def a_file_that_was_deleted_on_day_10_comes_back_on_day_40(base):
     library = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
     if not library:
         raise tap.Skip("libfaketime is missing")
-    if b"__asan_init" in calls.read(rig.keelfs()):
-        raise tap.Skip("libfaketime does not work with AddressSanitizer")
+    rig.skip_with_asan("libfaketime")
     start, folder = 1798761600, base + "/backups"  # Friday, 1 January 2027
 
     def go_to(moment):

@@ -551,7 +551,8 @@ def a_watch_forgets_what_it_has_told(base):
         with open("/proc/%d/status" % watch.pid, encoding="ascii") as status:
             used_mb = int(re.search(r"RssAnon:\s+(\d+)", status.read()).group(1)) / 1024
         watch.kill()
-    expect(used_mb < 15, "%.0f MB for 40 events of 1 MB" % used_mb)
+    if not rig.has_asan():  # sanitizers keep freed memory
+        expect(used_mb < 15, "%.0f MB for 40 events of 1 MB" % used_mb)
     server.close()
 
 

@@ -60,6 +60,8 @@ def may_block(line, nonblocking):
         nonblocking.update(CREATED.findall(line))
     if name in HARMLESS or IN_MEMORY.match(target):
         return False
+    if rig.REPORTS and target.startswith(rig.REPORTS):
+        return False  # a sanitizer's own output
     if name == "write" and target.startswith("pipe:") and int(fd) > 2:
         return False  # a worker thread's pipe, which holds one job at most
     if target.startswith(("socket:", "pipe:")):

@@ -9,7 +9,6 @@ import subprocess
 import urllib.request
 
 import harness  # noqa: F401
-import calls
 import joined
 import rig
 import tap
@@ -24,8 +23,7 @@ def go_to(machine, day):
     library = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
     if not library:
         raise tap.Skip("libfaketime is missing")
-    if b"__asan_init" in calls.read(rig.keelfs()):
-        raise tap.Skip("libfaketime does not work with AddressSanitizer")
+    rig.skip_with_asan("libfaketime")
     machine.write("clock.new", "+%d\n" % (day * 86400))
     os.rename(machine.root + "/clock.new", machine.root + "/clock")
     machine.environment.update(LD_PRELOAD=library[0], FAKETIME_TIMESTAMP_FILE=machine.root + "/clock", FAKETIME_NO_CACHE="1",

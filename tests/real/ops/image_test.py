@@ -75,6 +75,10 @@ class Container(rig.Node):
         process["env"] += ["KEELFS_MOUNT=" + ":".join(["/cluster/tree", *mounts]), "KEELFS_MOUNT_OPTIONS=" + options] * mount
         binds = [(base + "/volume", "/var/lib/keelfs"), (base + "/shared", "/cluster")]
         binds += [(device, device) for device in ["/dev/null", "/dev/urandom"] + ["/dev/fuse"] * fuse]
+        if rig.REPORTS:
+            os.makedirs(bundle + "/rootfs" + rig.REPORTS, exist_ok=True)
+            binds.append((rig.REPORTS, rig.REPORTS))
+            process["env"] += map("=".join, rig.SANITIZERS.items())
         self.spec = {"root": bundle + "/rootfs", "process": process, "binds": binds, "user": user,
                      "shared": [base + "/shared"] * is_shared, "capabilities": [NUMBERS[c] for c in capabilities]}
         self.wrap = ["unshare", "--mount", "--propagation=unchanged", "--kill-child"] + ["--pid"] * (not host_pids)

@@ -91,6 +91,7 @@ def a_machine_with_a_package_is_left_to_it(_):
 
 @test(limit=60, needs=("prlimit",))
 def a_member_fits_into_a_small_address_space(_):
+    rig.skip_with_asan("a limit on the address space")
     m, = machines("n1")
     m.set_up("init", "--address", "127.0.0.1")
     m.command = m.command.replace("exec ", "exec prlimit --as=%d " % (8 << 30))

@@ -86,6 +86,7 @@ mount --rbind /sys "$1/root/sys"
 mount -t proc proc "$1/root/proc"
 mount -t tmpfs run "$1/root/run"
 mkdir -p "$1/root/run/systemd/system"
+[[ -z $3 ]] || mount --bind --mkdir "$3" "$1/root$3"
 hostname "$2"
 ip link set lo up
 exec chroot "$1/root" /bin/bash --noprofile --norc
@@ -112,10 +113,10 @@ class Machine:
         os.chmod(f.name, 0o755)
         self.shell = subprocess.Popen(
             ["unshare", "--net", "--mount", "--uts", "--pid", "--fork", "--kill-child",
-             "bash", "-c", MACHINE, "machine", here, self.name],
+             "bash", "-c", MACHINE, "machine", here, self.name, rig.REPORTS],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
             env={"PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME": "/root", "ETCDCTL_API": "3",
-                 "START_POLLS": "%d" % (300 * tap.SLOW)},
+                 "START_POLLS": "%d" % (300 * tap.SLOW), **rig.SANITIZERS},
             preexec_fn=rig.die_with_parent)
         self.run("cd")
         ip("link", "add", "to%d" % number, "type", "veth", "peer", "name", "eth", "netns", str(self.shell.pid))
