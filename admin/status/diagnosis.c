@@ -312,7 +312,7 @@ static void diagnose_quorum(struct overview *o)
     } else if (o->state == CLUSTER_NO_QUORUM && o->voters_up < needed) {
         critical(o, "no_quorum",
                  "no quorum: %zu of %zu members running, and writes need "
-                 "%zu\nstart the others as shown below; if their data is lost, "
+                 "%zu\nstart the others as shown below; if their data is lost: "
                  "follow \"The quorum is lost\" in the manual's "
                  "TROUBLESHOOTING.md",
                  o->voters_up, o->voters, needed);
@@ -451,8 +451,7 @@ static void diagnose_copies(struct overview *o)
     if (copiers == NULL && sharers != NULL) {
         note(o, "backups_share_disk",
              "backups are on the same disk as the data on %s\ncopy them to "
-             "another machine regularly: see \"Copies\" in the manual's "
-             "BACKUP.md",
+             "another machine: see \"Copies\" in the manual's BACKUP.md",
              sharers);
     } else if (copiers != NULL && o->copy_age_s == OVERVIEW_UNKNOWN) {
         warning(o, "backup_copy_overdue",

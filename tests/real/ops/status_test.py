@@ -123,6 +123,8 @@ def status_follows_a_cluster_from_health_to_the_loss_of_all_members(_):
         found = await_status(machine, ["no_quorum", "member_down", "member_down"], n1="no leader", n2="down", n3="down")
         expect(found["quorum"] is False and "web" in states(found), found)
     expect("remove" not in screen(n1, 2), "a removal is advised, which needs a quorum")
+    for machine in (n2, web):
+        expect(len(screen(machine, 2).splitlines()) <= 24, "the output exceeds a screen")
     contains(await_health(web, "no leader is known"), "quorum: no")
     with contextlib.closing(Command(environment=n1.environment)) as ui:
         token = ui.sign_in()
