@@ -16,6 +16,8 @@
 #include "node/admin/upkeep.h"
 
 #define SUFFIX ".part"
+/* The child must sync and verify a file at this rate or faster. */
+#define BYTES_PER_S_MIN (64 << 10)
 
 struct backup_op {
     struct upkeep_op op;
@@ -26,6 +28,7 @@ struct backup_op {
     /* The worker thread owns the fields below while the job runs. */
     char path[PATH_MAX], part[PATH_MAX];
     struct store_backup *backup;
+    uint64_t sent_bytes;
     struct {
         struct snapshot_file_info info;
         enum status status;
@@ -139,6 +142,7 @@ static enum status send_backup(struct backup_op *b, struct backup_process *p)
         st = store_backup_next(b->backup, &chunk, &done, &b->result.fault);
         if (st == ST_OK) {
             st = backup_process_send(p, buf_bytes(&chunk), &b->result.fault);
+            b->sent_bytes += chunk.size;
         }
     }
     buf_fini(&chunk);
@@ -160,7 +164,9 @@ static void run(struct lane_job *job)
     if (st == ST_OK) {
         st = send_backup(b, &p);
         if (st == ST_OK || st == ST_CANCELED) {
-            st = backup_process_finish(&p, 0, &b->result.fault);
+            const int limit_s =
+                BACKUP_STALL_S + (int)(b->sent_bytes / BYTES_PER_S_MIN);
+            st = backup_process_finish(&p, limit_s, &b->result.fault);
         }
         backup_process_end(&p);
     }

@@ -78,7 +78,7 @@ static enum status wait_for(const struct backup_process *p, short events,
         if (poll(&socket, 1, POLL_MS) > 0) {
             return ST_OK;
         }
-        if (limit_s > 0 && ms >= limit_s * INT64_C(1000)) {
+        if (ms >= limit_s * INT64_C(1000)) {
             (void)kill(p->pid, SIGKILL);
             return fault_set(reterr, ST_TIMEOUT,
                              "the backup disk has not responded for %d s; "

@@ -39,7 +39,7 @@ enum status backup_process_start(struct backup_process *p,
 enum status backup_process_send(struct backup_process *p, struct bytes data,
                                 struct fault *reterr) MUST_USE;
 /* Closes the child's input and waits for the result, for at most limit_s
- * seconds; 0 means no limit. */
+ * seconds. */
 enum status backup_process_finish(struct backup_process *p, int limit_s,
                                   struct fault *reterr) MUST_USE;
 /* Call this after every successful start. It waits only briefly for the

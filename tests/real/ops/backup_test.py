@@ -136,7 +136,30 @@ def backups_stay_within_their_size_limit_and_leave_space_on_the_disk(base):
 
 def await_saves(machine, count):
     wanted = machine.log().count("saved backup") + count
-    tap.wait_until(lambda: machine.log().count("saved backup") >= wanted, 60, "%d more backups" % count, pause=0.1)
+    try:
+        tap.wait_until(lambda: machine.log().count("saved backup") >= wanted, 60, "%d more backups" % count, pause=0.1)
+    except tap.Failure:
+        tap.note(machine.log()[-3000:])
+        raise
+
+
+@test(limit=240, needs=("strace",), soak="it waits for a time limit of a minute")
+def backups_go_on_after_a_backup_process_hangs(_):
+    n1, = joined.machines("n1")
+    n1.environment.update(KEELFS_BACKUP_INTERVAL="1s")
+    n1.init()
+    n1.write("trace", "")
+    # The process calls fadvise64 after it has received the whole backup.
+    with subprocess.Popen(["strace", "-qf", "-o", n1.root + "/trace", "-p", str(n1.process.pid), "-e", "trace=fadvise64",
+                           "-e", "inject=fadvise64:signal=STOP"]) as tracer:
+        try:
+            tap.wait_until(lambda: "stopped by SIGSTOP" in n1.read("trace"), 30, "a stopped process", pause=0.1)
+        finally:
+            tracer.terminate()
+    partial, = glob.glob(n1.root + "/var/backups/keelfs/*.part")
+    tap.wait_until(lambda: "has not responded" in n1.log(), 90, "a failure in the log", pause=0.5)
+    await_saves(n1, 2)
+    expect(not os.path.exists(partial), "the partial file stayed")
 
 
 @test(limit=180)
