@@ -309,7 +309,7 @@ def a_machine_that_calls_a_member_of_the_fourth_release_follows_changes(_):
     form(n1, n2, n3)
     new = max((n1, n2, n3), key=lambda member: n3.read(n3.pki + "/members").index(member.address))
     new.stop()
-    new.command, new.binary = new.command.replace(new.binary, rig.keelfs()), rig.keelfs()
+    new.command, new.binary = new.command.replace(os.path.realpath(new.binary), rig.keelfs()), rig.keelfs()
     new.start()
     web.join(new, new.token("--agent", "a", "--count", "2"), "--mount-only", "--mount-options", "consistency=available")
     change_access(new, web)
