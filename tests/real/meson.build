@@ -173,7 +173,7 @@ foreach name, seconds : {'writing': 300, 'names': 300, 'events': 400, 'saves': 4
 endforeach
 
 # In the soak these compare how long things take, and run alone.
-alone = ['cluster', 'hostile', 'large', 'growth']
+alone = ['cluster', 'deploy', 'hostile', 'large', 'growth']
 # These run in the soak only. Most repeat other files' tests.
 soak = ['renamed on two nodes', 'names on two nodes', 'names on keelfs', 'names on etcd', 'saves on etcd',
   'events on etcd', 'writing on etcd', 'install_commands', 'concurrent', 'programs',
