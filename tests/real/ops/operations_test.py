@@ -97,6 +97,20 @@ def ip(*words):
     subprocess.run(["ip", *words], check=True, capture_output=True)
 
 
+def nginx_root():
+    """Returns the directory into which Debian's nginx packages were installed or unpacked."""
+    return pathlib.Path(shutil.which("nginx")).resolve().parents[2]
+
+
+def install_nginx(files):
+    shutil.copy(shutil.which("nginx"), files / "usr/local/bin")
+    if not os.path.exists("/etc/nginx") and (nginx_root() / "etc/nginx").exists():
+        shutil.copytree(nginx_root() / "etc/nginx", files / "etc/nginx")
+        # The package's postinst script enables the default site.
+        (files / "etc/nginx/sites-enabled/default").symlink_to("/etc/nginx/sites-available/default")
+        shutil.copytree(nginx_root() / "usr/share/nginx/html", files / "var/www/html")
+
+
 class Machine:
     def __init__(self, base, number):
         self.name, here = "n%d" % number, os.path.join(base, "n%d" % number)
@@ -104,7 +118,7 @@ class Machine:
             os.makedirs(os.path.join(here, folder))
         shutil.copy(rig.keelfs(), os.path.join(here, "files/usr/local/bin/keelfs"))
         if shutil.which("nginx"):
-            shutil.copy(shutil.which("nginx"), os.path.join(here, "files/usr/local/bin"))
+            install_nginx(pathlib.Path(here, "files"))
         with open(os.path.join(here, "files/usr/local/bin/systemctl"), "w") as f:
             f.write(SYSTEMCTL)
         os.chmod(f.name, 0o755)
@@ -296,6 +310,7 @@ def the_tutorial_and_the_readme_work(base):
 
 @test(limit=400, needs=("ip", "unshare", "curl", "inotifywait", "nginx", "age"), soak="it repeats the tutorial")
 def the_deployment_guide_and_the_recipes_work(base):
+    expect((nginx_root() / "etc/nginx").exists(), "the package nginx-common is missing from %s" % nginx_root())
     follow(base, "getting-started/TUTORIAL.md", "guides/DEPLOY.md", ("guides/SERVICES.md", "Recipes"))
 
 
