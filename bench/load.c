@@ -8,7 +8,7 @@
  *   --clients N      loops of request and answer (1)
  *   --conns N        connections they share (as many as clients, at most 100)
  *   --watchers N     of `watch`: streams that watch the key (1)
- *   --puts N         of `batch`: adjacent keys in each transaction (50)
+ *   --puts N         of `batch`: scattered keys in each transaction (50)
  *   --limit N        of `list`: return only the first N keys
  *   --user NAME:PASSWORD   log in first
  *   --seconds S      measured (1), after --warm S (0.2); or --count N

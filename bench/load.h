@@ -129,13 +129,15 @@ void load_write_list(struct buf *to, const struct load_options *o);
 void load_write_txn(struct buf *to, const struct load_put *put);
 void load_write_fill(struct buf *to, uint64_t first, size_t count,
                      struct bytes value);
+/* The index-th transaction of WORK_BATCH. */
+void load_write_batch(struct buf *to, const struct load_options *o,
+                      uint64_t index, struct bytes value);
 void load_write_watch(struct buf *to, uint64_t key);
 void load_write_number(struct buf *to, unsigned field, uint64_t value);
 void load_write_field(struct buf *to, unsigned field, struct bytes value);
 /* The last varint of that field on the top level; 0 when it is not there, or
  * not well formed. */
 uint64_t load_number(struct bytes message, unsigned field);
-bool load_has_field(struct bytes message, unsigned field);
 size_t load_count_fields(struct bytes message, unsigned field);
 /* The first string or message of that field; empty if there is none. */
 struct bytes load_field(struct bytes message, unsigned field);

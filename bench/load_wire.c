@@ -107,6 +107,29 @@ void load_write_fill(struct buf *to, uint64_t first, size_t count,
     }
 }
 
+/* etcd's `benchmark txn-put` encodes a counter as a signed varint, so its keys
+ * sort by the lowest 6 bits, then by the next 7, and so on. Returns the place
+ * of `number` in that order among `keys` numbers. */
+static uint64_t varint_rank(uint64_t number, uint64_t keys)
+{
+    uint64_t rank = 0;
+    for (uint64_t base = 64; number > 0; number /= base, base = 128) {
+        const uint64_t digit = number % base, rest = keys % base;
+        rank += digit * (keys / base) + (digit < rest ? digit : rest);
+        keys = keys / base + (digit < rest);
+    }
+    return rank;
+}
+
+void load_write_batch(struct buf *to, const struct load_options *o,
+                      uint64_t index, struct bytes value)
+{
+    for (uint64_t i = index * o->puts; i < (index + 1) * o->puts; i++) {
+        const uint64_t key = varint_rank(i % o->keys, o->keys);
+        write_put_op(to, &(struct load_put){key, value, 0});
+    }
+}
+
 void load_write_watch(struct buf *to, uint64_t key)
 {
     write_tag(to, 1, 2);
@@ -145,20 +168,6 @@ uint64_t load_number(struct bytes message, unsigned field)
         found = at == field ? number : found;
     }
     return found;
-}
-
-bool load_has_field(struct bytes message, unsigned field)
-{
-    struct reader r = reader_of(message);
-    uint64_t number;
-    unsigned at;
-    struct bytes value;
-    while (next_field(&r, &at, &number, &value)) {
-        if (at == field) {
-            return true;
-        }
-    }
-    return false;
 }
 
 size_t load_count_fields(struct bytes message, unsigned field)

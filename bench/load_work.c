@@ -193,9 +193,8 @@ static void request_next(struct load_client *c)
         load_write_list(grpc_client_begin_message(&c->call), &l->options);
     } else if (work == WORK_BATCH) {
         send(c, "/etcdserverpb.KV/Txn");
-        load_write_fill(grpc_client_begin_message(&c->call),
-                        put.key - put.key % l->options.puts, l->options.puts,
-                        put.value);
+        load_write_batch(grpc_client_begin_message(&c->call), &l->options,
+                         l->started, put.value);
     } else if (work == WORK_TXN) {
         send(c, "/etcdserverpb.KV/Txn");
         load_write_txn(grpc_client_begin_message(&c->call), &put);
@@ -341,7 +340,7 @@ static void event_came(struct grpc_client_call *call, struct bytes message)
     if (!w->created) {
         w->created = load_number(message, 3) != 0;
         load_prepared(l);
-    } else if (load_has_field(message, 11) && l->changing &&
+    } else if (load_count_fields(message, 11) > 0 && l->changing &&
                ++l->told == l->options.watchers) {
         load_sample(l, l->change_ns);
         look_whether_all_know(l);
