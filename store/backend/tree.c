@@ -430,8 +430,10 @@ static enum status skip(void *arg, struct fault *reterr)
     if (rows > 0) {
         a->rows += rows;
         st = seek(&(struct seek){c, last}, reterr);
+        /* No link has verified `last`, and damage may have turned it into
+         * another row's key. So the seek must find this very row. */
         if (st == ST_OK &&
-            (c->at_end || !bytes_equal(c->row.key, last) ||
+            (c->at_end || c->row.key.data != last.data ||
              (a->end.size > 0 && bytes_compare(last, a->end) >= 0))) {
             return tree_corrupt(c->tree, last, "rows are out of order", reterr);
         }

@@ -15,12 +15,13 @@
 #define KEY_MAX   600
 
 /* Keys sort like their numbers. They contain zeros, and some are too long for
- * LMDB. */
+ * LMDB. Neighbours have one size, so a flipped bit can turn one into another.
+ */
 static struct bytes key_of(unsigned i, uint8_t *to)
 {
     memset(to, 0, KEY_MAX);
     (void)snprintf((char *)to, KEY_MAX, "/%02u/%04u", i / 100, i);
-    return (struct bytes){to, i % 197 == 0 ? KEY_MAX : 8 + i % 3};
+    return (struct bytes){to, i % 197 == 0 ? KEY_MAX : 8 + i / 100 % 3};
 }
 
 static struct kv_op put_of(unsigned i, uint8_t *key)
