@@ -14,7 +14,6 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/must.h"
 #include "lib/base/prng.h"
-#include "store/backend/warm.h"
 
 #define SEED UINT64_C(0x6b65656c6d656d74)
 
@@ -413,10 +412,9 @@ static void prefetch(const void *at, size_t size)
     }
 }
 
-size_t memtable_warm_lookups(const struct memtable *m, const struct bytes *keys,
-                             size_t count, struct bytes *ret)
+void memtable_warm_keys(const struct memtable *m, const struct bytes *keys,
+                        size_t count)
 {
-    size_t lacking = 0;
     uint64_t hashes[MEMTABLE_WARM_MAX];
     must(count <= MEMTABLE_WARM_MAX);
     for (size_t i = 0; i < count; i++) {
@@ -429,77 +427,13 @@ size_t memtable_warm_lookups(const struct memtable *m, const struct bytes *keys,
             prefetch(first, sizeof(struct mem_key) + CACHE_LINE / 2);
         }
     }
-    for (size_t i = 0; i < count && m->by_hash.count > 0; i++) {
-        const struct hmap_node *first = *hmap_bucket(&m->by_hash, hashes[i]);
-        if (first != NULL) {
-            __builtin_prefetch(first->next);
-        }
-    }
     for (size_t i = 0; i < count; i++) {
         const struct hmap_node *node = hmap_first(&m->by_hash, hashes[i]);
         if (node != NULL) {
             prefetch(((const struct mem_key *)node)->newest,
                      sizeof(struct version));
-        } else {
-            ret[lacking++] = keys[i];
         }
     }
-    return lacking;
-}
-
-void memtable_warm_keys(const struct memtable *m, const struct bytes *keys,
-                        size_t count)
-{
-    struct bytes lacking[MEMTABLE_WARM_MAX];
-    (void)memtable_warm_lookups(m, keys, count, lacking);
-}
-
-/* A search of the skip list that can be interrupted. */
-struct key_search {
-    struct bytes key;
-    uint64_t prefix;
-    struct mem_key *const *tower;
-    int level;
-};
-
-/* Compares one node and prefetches the next. Returns false at the end. */
-static bool search_step(struct key_search *s)
-{
-    const struct mem_key *node = s->tower[s->level];
-    if (node != NULL && less(node->prefix, node->key, s->prefix, s->key)) {
-        s->tower = node->next;
-    } else if (--s->level < 0) {
-        return false;
-    }
-    node = s->tower[s->level];
-    if (node != NULL) {
-        __builtin_prefetch(&node->key);
-        __builtin_prefetch((const void *)((uintptr_t)&node->key + CACHE_LINE));
-    }
-    return true;
-}
-
-bool memtable_warm_inserts(const struct memtable *m, const struct bytes *keys,
-                           size_t count)
-{
-    struct key_search searches[MEMTABLE_WARM_MAX];
-    must(count > 0 && count <= MEMTABLE_WARM_MAX);
-    if (memtable_from(m, keys[0]) == memtable_from(m, keys[count - 1])) {
-        return false;
-    }
-    size_t left = 0;
-    for (size_t i = 1; i + 1 < count; i++) {
-        searches[left++] = (struct key_search){keys[i], prefix_of(keys[i]),
-                                               m->keys, m->keys_levels - 1};
-    }
-    while (left > 0) {
-        for (size_t i = left; i-- > 0;) {
-            if (!search_step(&searches[i])) {
-                searches[i] = searches[--left];
-            }
-        }
-    }
-    return true;
 }
 
 const struct mem_key *mem_keys_warm(const struct mem_key *k)

@@ -19,7 +19,6 @@
 #include "store/backend/page_probe.h"
 
 #include "lib/base/codec.h"
-#include "store/backend/warm.h"
 
 #define PAGE_HEAD 16u
 #define NODE_HEAD 8u
@@ -136,74 +135,6 @@ static bool data_is_resident(const struct file_map *m, const uint8_t *page,
     size_t size = PAGE_HEAD + (size_t)get_u32(node);
     size = size < size_max ? size : size_max;
     return is_resident(m, data, size < left ? size : left);
-}
-
-/* --- warming the processor's cache for several lookups --- */
-
-/* A search of the tree that can be interrupted. */
-struct page_search {
-    struct bytes key;
-    const uint8_t *page;
-    uint32_t low, high; /* the candidate nodes; high is 0 on entering a page */
-    unsigned depth;
-};
-
-/* Reads a page's header or one node, and prefetches what the next step reads.
- * Returns false at the end, and at a page that looks damaged. */
-static bool search_step(const struct file_map *m, struct page_search *s)
-{
-    if (s->high == 0) {
-        const uint32_t table = s->page == NULL ? 0 : get_u16(s->page + 12);
-        if (table < PAGE_HEAD + 2 || table > m->page_size ||
-            ++s->depth > GLANCE_DEPTH_MAX) {
-            return false;
-        }
-        s->high = (table - PAGE_HEAD) / 2;
-    } else {
-        const uint32_t middle = (s->low + s->high) / 2;
-        const uint8_t *node = node_at(m, s->page, middle);
-        if (node == NULL) {
-            return false;
-        }
-        const struct bytes key = {node + NODE_HEAD, get_u16(node + 6)};
-        if (middle == s->low) {
-            if ((get_u16(s->page + 10) & PAGE_BRANCH) == 0) {
-                __builtin_prefetch(key.data + key.size + 48); /* row header */
-                return false;
-            }
-            s->page = page_at(m, child_of(node));
-            s->low = s->high = 0;
-            __builtin_prefetch(s->page);
-            return true;
-        }
-        *(bytes_compare(key, s->key) <= 0 ? &s->low : &s->high) = middle;
-    }
-    const size_t next = (s->low + s->high) / 2;
-    const uint8_t *node = s->page + get_u16(s->page + PAGE_HEAD + 2 * next);
-    __builtin_prefetch(node);
-    __builtin_prefetch(node + NODE_HEAD + 32);
-    return true;
-}
-
-void file_map_warm_lookups(const struct file_map *m, uint64_t root,
-                           const struct bytes *keys, size_t count)
-{
-    struct page_search searches[MEMTABLE_WARM_MAX];
-    must(count <= MEMTABLE_WARM_MAX);
-    if (m->base == NULL || m->memory != NULL) {
-        return;
-    }
-    for (size_t i = 0; i < count; i++) {
-        searches[i] =
-            (struct page_search){.key = keys[i], .page = page_at(m, root)};
-    }
-    while (count > 0) {
-        for (size_t i = count; i-- > 0;) {
-            if (!search_step(m, &searches[i])) {
-                searches[i] = searches[--count];
-            }
-        }
-    }
 }
 
 /* --- moving the cursor --- */

@@ -1,8 +1,6 @@
 /* Prefetches the data that a command will read, before it is applied. */
 
 #include "lib/base/must.h"
-#include "store/backend/page_guard.h"
-#include "store/backend/warm.h"
 #include "store/command.h"
 #include "store/internal.h"
 
@@ -84,45 +82,5 @@ void store_warm(const struct store *s, const struct bytes *commands,
     memtable_warm_keys(s->active, keys, count);
     if (s->frozen != NULL) {
         memtable_warm_keys(s->frozen, keys, count);
-    }
-}
-
-#define WARM_KEYS_MIN 4 /* fewer searches overlap too little */
-
-struct batch {
-    const struct tree *tree;
-    struct bytes keys[MEMTABLE_WARM_MAX];
-    size_t count;
-};
-
-static enum status warm_file(void *arg, struct fault *reterr)
-{
-    const struct batch *b = arg;
-    (void)reterr;
-    file_map_warm_lookups(b->tree->map, b->tree->root, b->keys, b->count);
-    return ST_OK;
-}
-
-void store_warm_puts(const struct store *s, const struct kv_op *ops,
-                     size_t count)
-{
-    if (count < WARM_KEYS_MIN) {
-        return;
-    }
-    struct batch b = {.tree = &s->view.trees[TREE_CURRENT]};
-    for (size_t i = 0; i < count && i < MEMTABLE_WARM_MAX; i++) {
-        if (ops[i].type == KV_OP_PUT) {
-            b.keys[b.count++] = ops[i].put.key;
-        }
-    }
-    b.count = memtable_warm_lookups(s->active, b.keys, b.count, b.keys);
-    const bool is_scattered = b.count >= WARM_KEYS_MIN &&
-                              memtable_warm_inserts(s->active, b.keys, b.count);
-    if (s->frozen != NULL) {
-        b.count = memtable_warm_lookups(s->frozen, b.keys, b.count, b.keys);
-    }
-    if (is_scattered && b.tree->map != NULL) {
-        /* The lookup itself reports a page that cannot be read. */
-        (void)!page_guard_read(NULL, "a page", warm_file, &b, NULL);
     }
 }

@@ -6,7 +6,6 @@
 #include "lib/base/must.h"
 #include "lib/kv/patch.h"
 #include "store/apply.h"
-#include "store/backend/warm.h"
 #include "store/lease.h"
 
 #define SMALL_RESULTS (1 << 20)
@@ -266,9 +265,6 @@ enum status txn_run(struct apply *a, const struct path *path,
     struct kv_op_result *results =
         arena_get_zeroed(a->arena, path->ops_count * sizeof *results);
     for (size_t i = 0; i < path->ops_count; i++) {
-        if (i % MEMTABLE_WARM_MAX == 0) {
-            store_warm_puts(a->s, path->ops + i, path->ops_count - i);
-        }
         const enum status st = run_op(a, path, i, &results[i]);
         if (st != ST_OK) {
             return st;

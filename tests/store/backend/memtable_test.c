@@ -1,11 +1,8 @@
 /* The memtable by itself, with keys inserted in any order. */
 
-#include <sys/mman.h>
-
 #include "lib/base/must.h"
 #include "lib/base/prng.h"
 #include "store/backend/memtable.h"
-#include "store/backend/warm.h"
 #include "tests/support/test.h"
 
 #define RUNS 3
@@ -86,26 +83,4 @@ TEST(memtable, finds_the_first_change_of_each_revision)
                    memtable_changes_count(m));
     }
     memtable_free(m);
-}
-
-/* A read outside the pages faults, and a cycle of pages would never end. */
-TEST(warm, lookups_stay_inside_damaged_pages)
-{
-    const size_t size = (size_t)64 << 10;
-    uint8_t *all =
-        mmap(NULL, 4 * size, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
-    EXPECT(all != MAP_FAILED);
-    EXPECT_INT(mprotect(all + size, size, PROT_READ | PROT_WRITE), 0);
-    uint8_t *page = all + 2 * size - 512;
-    const struct file_map map = {.base = page, .pages = 1, .page_size = 512};
-    const struct bytes keys[] = {{page, 1}, {page + 8, 9}, {page + 64, 400}};
-    struct prng prng;
-    prng_init(&prng, 1);
-    for (int round = 0; round < 20000; round++) {
-        for (size_t i = 0; i < map.page_size; i++) {
-            page[i] = prng_chance(&prng, 1, 4) ? (uint8_t)prng_next(&prng) : 0;
-        }
-        file_map_warm_lookups(&map, 0, keys, count_of(keys));
-    }
-    EXPECT_INT(munmap(all, 4 * size), 0);
 }
