@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <signal.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "lib/base/must.h"
@@ -189,6 +190,15 @@ TEST(count, is_exact_or_refused_after_damage)
             exact += count != -1;
         }
         must(pwrite(fd, &good, 1, at) == 1);
+    }
+    /* An I/O error arrives as a fault, too. */
+    void *page = (void *)(uintptr_t)(view->map.base + leaf);
+    if ((long)size == sysconf(_SC_PAGESIZE)) {
+        must(mprotect(page, size, PROT_NONE) == 0);
+        for (size_t i = 0; i < count_of(specs); i++) {
+            EXPECT_INT(count_of_range(&r, specs[i]), -1);
+        }
+        must(mprotect(page, size, PROT_READ) == 0);
     }
     must(sigaction(SIGSEGV, &segv, NULL) == 0);
     must(sigaction(SIGBUS, &bus, NULL) == 0);
