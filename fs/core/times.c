@@ -119,6 +119,11 @@ void fs_times_merge(const struct fs_node *n, const struct fs_record *pending,
     r->changed_ns = ctime_ns;
     fs_record_give(r, pending);
     if (fs_node_exists(n)) {
+        /* Show the ctime that kv_edit_attrs() will commit. */
+        if (pending->changed_ns != 0 && pending->changed_ns < ctime_ns) {
+            r->changed_ns =
+                kv_time_after(ctime_ns, pending->changed_ns, KV_FILE_SKEW_NS);
+        }
         fs_times_follow(r, pending, mtime_ns, ctime_ns);
     }
 }
