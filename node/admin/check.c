@@ -22,6 +22,15 @@
 #define SPACING_MAX_NS (SECOND_NS * 24 * 3600)
 #define NEWEST_VERSION 5 /* of the peer protocol, which has is_newest */
 
+/* No other revision can stand in for the compact revision, since a difference
+ * may have been overwritten. */
+static void note_compared(struct upkeep *u, int64_t revision)
+{
+    if (revision == store_compact_revision(u->node->store)) {
+        u->check.checked_compaction = revision;
+    }
+}
+
 /* --- who is asked --- */
 
 static void answer(struct upkeep *u, enum status st, uint32_t hash)
@@ -84,6 +93,7 @@ void check_on_ask(struct upkeep *u, uint64_t from, struct bytes body)
         (struct admin_hash){.call = {.done = asked_done}, .revision = revision};
     c->asked_newest_index = is_newest ? index : 0;
     c->checked_ns = is_newest ? loop_now_ns() : c->checked_ns;
+    note_compared(u, revision);
     if (has_other_revision(u)) {
         answer_that_it_differs(u);
         return;
@@ -126,6 +136,7 @@ static void tell(const struct check *c, enum verdict verdict)
 static void judge(struct upkeep *u, int64_t now_ns)
 {
     struct check *c = &u->check;
+    const enum verdict verdict = verdict_of(c->votes, c->votes_count);
     c->asking = false;
     c->ended_ns = now_ns;
     if (c->is_newest) {
@@ -137,10 +148,12 @@ static void judge(struct upkeep *u, int64_t now_ns)
             store_revision(u->node->store) == c->revision;
         c->checked_ns = c->began_ns - (was_overtaken ? RECENT_NS : 0);
         c->checked_revision = c->revision;
+        c->is_undecided = verdict == VERDICT_UNDECIDED;
     }
-    const enum verdict verdict = verdict_of(c->votes, c->votes_count);
+    if (verdict != VERDICT_UNDECIDED) {
+        note_compared(u, c->revision);
+    }
     tell(c, verdict);
-    c->due = verdict == VERDICT_UNDECIDED; /* again, with more of them */
 }
 
 /* hash: NULL, it has none. */
@@ -219,7 +232,6 @@ static void ask_all(struct upkeep *u, const struct kv_status *s, int64_t now_ns)
 {
     struct check *c = &u->check;
     c->asking = true;
-    c->due = false;
     c->number++;
     c->began_ns = now_ns;
     c->index = store_applied_index(u->node->store);
@@ -314,23 +326,28 @@ static int64_t due_revision(const struct upkeep *u, int64_t now_ns)
     if (!has_rested(c, now_ns, EVERY_NS, c->every_ns > 0 ? 0 : SPACING)) {
         return 0;
     }
-    if (now_ns >= c->timed_ns &&
-        (c->every_ns > 0 || newest != c->checked_revision)) {
-        return newest;
+    const int64_t compacted = store_compact_revision(u->node->store);
+    const bool is_newest_due =
+        c->is_undecided || (now_ns >= c->timed_ns &&
+                            (c->every_ns > 0 || newest != c->checked_revision));
+    /* If both are due, they take turns. */
+    if (compacted > c->checked_compaction && (c->is_newest || !is_newest_due)) {
+        return compacted;
     }
-    return !c->due ? 0 : c->seen > 0 ? c->seen : newest;
+    return is_newest_due ? newest : 0;
 }
 
 void check_tick(struct upkeep *u, int64_t now_ns)
 {
     struct check *c = &u->check;
-    const int64_t compacted = store_compact_revision(u->node->store);
     const int64_t every_ns = c->every_ns > 0 ? c->every_ns : DEFAULT_NS;
+    if (c->timed_ns == 0) {
+        c->checked_compaction = store_compact_revision(u->node->store);
+    }
     if (!replica_leads(u->node->replica) || c->timed_ns == 0) {
-        c->asking = c->due = false;
+        c->asking = c->is_undecided = false;
         c->timed_ns = now_ns + every_ns;
         c->votes_count = 0;
-        c->seen = compacted;
         return;
     }
     raise_alarms(u);
@@ -339,10 +356,6 @@ void check_tick(struct upkeep *u, int64_t now_ns)
         judge(u, now_ns);
     } else if (c->asking && now_ns >= c->again_ns) {
         ask(u, now_ns);
-    }
-    if (compacted > c->seen) {
-        c->seen = compacted;
-        c->due = compacted > 0;
     }
     if (c->asking || c->own_out || replica_is_damaged(u->node->replica) ||
         replica_is_alone(u->node->replica)) {

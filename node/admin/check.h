@@ -34,10 +34,11 @@ struct check {
     /* The last comparison of the newest revision, in any role. Members that
      * connected after checked_ns are yet to be compared. */
     int64_t checked_ns, checked_revision;
+    /* The compact revision that was last compared, in any role. */
+    int64_t checked_compaction;
 
     /* As the leader. */
-    int64_t seen; /* the compact revision that was looked at last */
-    bool due;     /* to be compared */
+    bool is_undecided;          /* the newest revision must be compared again */
     int64_t every_ns, timed_ns; /* compare_ms; when that is next due */
     bool asking;                /* under way */
     int64_t revision;
