@@ -12,7 +12,7 @@
 
 #include "fs/file/handle.h"
 #include "fs/lock/holders.h"
-#include "fs/proc/sightings.h"
+#include "fs/proc/procfs.h"
 
 /* The most system calls spent on reading a process's descriptors. */
 #define DESCRIPTORS_BUDGET 512

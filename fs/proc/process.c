@@ -17,7 +17,6 @@
 #include <unistd.h>
 
 #include "fs/proc/procfs.h"
-#include "fs/proc/sightings.h"
 #include "fs/proc/system.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/must.h"

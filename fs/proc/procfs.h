@@ -56,6 +56,10 @@ char *fs_proc_find(struct fs_proc *p, const char *name);
 /* Reads the directory's next entry whose name is a number. */
 bool fs_proc_next_id(struct fs_proc *p, uint32_t *ret);
 
+/* Appends the inode numbers (uint64_t) of the descriptors in `seen`, a buffer
+ * of fs_file.seen, to `ret`. Returns false if not all of them are known. */
+bool fs_sightings_numbers(const struct buf *seen, struct buf *ret);
+
 /* A mark of inotify or fanotify (proc_pid_fdinfo(5)). */
 struct fs_mark {
     dev_t device;   /* 0 for a mount mark, which may be on any device */
