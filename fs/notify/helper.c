@@ -11,6 +11,7 @@
 #include <limits.h>
 #include <linux/falloc.h>
 #include <poll.h>
+#include <pthread.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -272,16 +273,21 @@ static bool create(int at, const char *name, const struct fs_order *order)
 
 /* Before Linux 5.16, FUSE keeps the link count of a file that a rename
  * replaces, and so raises no DELETE_SELF. */
-static bool kernel_keeps_link_count(void)
+static bool kernel_keeps_link_count;
+
+static void read_kernel_version(void)
 {
     struct utsname kernel;
-    return uname(&kernel) == 0 && strverscmp(kernel.release, "5.16") < 0;
+    kernel_keeps_link_count =
+        uname(&kernel) == 0 && strverscmp(kernel.release, "5.16") < 0;
 }
 
 /* Renames, and makes such a kernel ask for the replaced file's link count. */
 static bool rename_over(int at, const char *name, int to, const char *new_name)
 {
-    const int old = kernel_keeps_link_count()
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    must(pthread_once(&once, read_kernel_version) == 0);
+    const int old = kernel_keeps_link_count
                         ? openat(to, new_name, O_PATH | O_NOFOLLOW | O_CLOEXEC)
                         : -1;
     const bool is_renamed = renameat(at, name, to, new_name) == 0;
