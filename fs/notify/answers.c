@@ -135,8 +135,15 @@ static void reply_attr(fuse_req_t req, fuse_ino_t id, bool is_setattr)
         return;
     }
     fs_attr_of(fs, n, &attr);
+    double cache_s = fs_attr_cache_s(fs, n);
     if (is_setattr || !has_replaced(op_of(req), n)) {
         keep_link(&attr);
+    } else if (op_of(req)->type == FS_OP_REPLACE &&
+               fs->options.events == FS_EVENTS_RENAME && attr.st_nlink > 0) {
+        /* The inode lives on. Lower its count until the next request, as Linux
+         * does itself since 5.16. */
+        attr.st_nlink--;
+        cache_s = 0;
     }
     const bool exact =
         !n->directory && !fs->hooks->adjust_attr(n, FS_WORKER_THREAD, &attr);
@@ -155,7 +162,7 @@ static void reply_attr(fuse_req_t req, fuse_ino_t id, bool is_setattr)
     }
     fs_attr_replies_add(fs, n, fs_asker_of(req).thread);
     /* or aborted */
-    (void)fuse_reply_attr(req, &attr, exact ? fs_attr_cache_s(fs, n) : 0);
+    (void)fuse_reply_attr(req, &attr, exact ? cache_s : 0);
 }
 
 static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)

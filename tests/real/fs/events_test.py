@@ -344,8 +344,10 @@ def events_rename_replays_every_change_as_a_rename(tree):
         a, b = node.mounts
         calls.put(a + "/f", b"1")
         expect_equal(calls.read(b + "/f"), b"1")
-        watcher = watched(b)
+        watcher, own = watched(b), watched(b + "/f")
         calls.put(a + "/f", b"2")
+        expect(own.until(lambda e: e.kind == "DELETE_SELF", ARRIVES) is not None, "seen: %r" % own.seen)
+        expect_equal(os.stat(b + "/f").st_nlink, 1, "links")
         moved = watcher.until(lambda e: e.kind == "MOVED_TO" and e.name == "f", ARRIVES)
         expect(moved is not None, "seen: %r" % watcher.seen)
         expect_equal(calls.read(b + "/f"), b"2")
