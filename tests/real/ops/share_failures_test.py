@@ -25,8 +25,8 @@ WantedBy=multi-user.target
 """
 
 
-def expect_waiting(m, cause):
-    eventually(m, "systemctl show -P StatusText %s | grep '%s'" % (SHARE, cause))
+def expect_waiting(m, cause, share=SHARE):
+    eventually(m, "systemctl show -P StatusText %s | grep '%s'" % (share, cause))
     say(m, "test ! -e /run/starts && systemctl list-jobs app.service | grep 'start *waiting'")
 
 
@@ -81,6 +81,26 @@ def a_service_waits_until_its_directory_is_shared(base):
     set_source(m, "/cluster/etc/app")
     say(m, "systemctl restart " + SHARE)
     expect_start(m, "changed")
+
+
+@test(limit=900, needs=("ip", "nsenter", "unshare"), soak="boots a machine")
+def a_service_that_is_shared_under_an_alias_waits_too(base):
+    rig.need_root("to boot a machine")
+    m, = make_machines(base, "n1")
+    install(m)
+    share = "keelfs-share@alias"
+    m.put("/etc/systemd/system/app.service", APP + "Alias=alias.service\n")
+    m.put("/etc/app/conf", "local\n")
+    m.put("/opt/inotifywait", "#!/bin/sh\necho upper limit reached; exit 1\n")
+    say(m, KEELFS + " init --tokens 0 >/dev/null && chmod +x /opt/inotifywait && systemctl -q enable app " + share)
+    for settings, cause in (("DIRECTORY=", "DIRECTORY is empty"), ("DIRECTORY=/etc/app/conf", "correct DIRECTORY"),
+                            ("DIRECTORY=/etc/app PATH=/opt:/usr/bin", "Cannot watch /etc/app: upper limit")):
+        m.put("/etc/systemd/system/%s.service.d/override.conf" % share, "[Service]\nEnvironment=%s\n" % settings)
+        say(m, "systemctl stop app %s && test ! -e /cluster/etc && systemctl daemon-reload" % share)
+        say(m, "systemctl start --no-block app")
+        expect_waiting(m, cause, share)
+    say(m, "echo shared >/cluster/etc/app/conf && rm /opt/inotifywait")
+    expect_start(m, "shared")
 
 
 if __name__ == "__main__":
