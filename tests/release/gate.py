@@ -150,6 +150,9 @@ def main(checks=parts.checks, files=parts.files):
         except KeyboardInterrupt:
             print("interrupted; the same command resumes")
     show(results, plan, chosen)
+    untracked = git("ls-files", "--others", "--exclude-standard", "--directory", "--no-empty-directory")
+    for name in untracked.decode(errors="replace").splitlines():
+        print("warning: %s is untracked; tests can use it, but the release will lack it" % name)
     obstacles = missing() + ["uncommitted changes"] * ("+" in results.name)
     print("not ready for a release: " + ", ".join(obstacles) if obstacles else "ready for a release: %s" % output)
     if options.parts or options.only:

@@ -45,6 +45,7 @@ def checks():
     yield "a pass after a failure is reported", release("--status"), 1, "", "FLAKY one/y"
     yield "a failed build fails its tests", release(build="false"), 1, "build", "two         FAILED"
     yield "the files follow the last part", release(), 0, "build files z", "\nready for a release"
+    yield "an untracked file is named", release("--status"), 0, "", "warning: ran is untracked"
     yield "nothing is repeated", release(), 0, "", "\nready for a release"
     commit()
     yield "an earlier commit's results do not count", release("one"), 0, "x y", "release: two, files"

@@ -190,6 +190,9 @@ def main():
     parser.add_argument("--seed", type=int)
     options = parser.parse_intermixed_args()
     options.names += UNDER_LOAD * options.under_load
+    for name in options.names:
+        if not declared(options.release, [name], lambda found: True):
+            parser.error("no test program has %r in its name; 'meson test -C build --list' lists them" % name)
     if options.words:
         print("\n".join(sorted(used_words(options))))
         return 0

@@ -63,6 +63,8 @@ def checks(build):
         status, output, runs = run(build, "--words", *arguments)
         yield "the programs that are installed for %s" % arguments, \
             status == 0 and not runs and set(output.split()) & {"etcd", "*"} == wanted, output
+    status, output, runs = run(build, "server", "sevrer")
+    yield "a wrong name is refused, even beside a right one", status == 2 and not runs and "'sevrer'" in output, output
     status, output, runs = run(build, "unbuilt")
     yield "a failed build fails the command", status == 1 and not runs and output.endswith("0 passed, 1 failed\n"), output
 
