@@ -164,7 +164,8 @@ def redis_and_its_address_are_on_one_machine_at_a_time(base):
         leader = site.settle()
         for m in site.ms:
             say(m, "systemctl restart redis && systemctl reload-or-restart redis-server && systemctl daemon-reexec && "
-                   "DPKG_ROOT= DPKG_MAINTSCRIPT_PACKAGE=redis-server /var/lib/dpkg/info/redis-server.postinst configure 1")
+                   "DPKG_ROOT= DPKG_MAINTSCRIPT_NAME=postinst DPKG_MAINTSCRIPT_PACKAGE=redis-server "
+                   "/var/lib/dpkg/info/redis-server.postinst configure 1")
             say(m, KEELFS + " status; true", "redis-server on " + leader.name)
         expect(site.settle() is leader, "a restart of the service ended the leadership")
         expect_equal(json.loads(leader.run(KEELFS + " status -w json; true"))["leaders"],
