@@ -423,8 +423,9 @@ static struct fs_options options_of(const struct mount *m)
     if (o.no_open && !fs_no_open_is_possible()) {
         log_warn(
             "mount '%s': the option noopen is ignored, because it requires "
-            "root with CAP_SYS_ADMIN and a mounted /proc. The mount is still "
-            "read-only, and its reads may be stale (consistency=serializable)",
+            "root with CAP_SYS_ADMIN, Linux 5.12 and a mounted /proc. The "
+            "mount is still read-only, and its reads may be stale "
+            "(consistency=serializable)",
             m->path);
         o.no_open = false;
     }
