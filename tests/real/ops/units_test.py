@@ -43,7 +43,8 @@ done
 echo $n >/run/written
 """
 
-# Keeps a copy up to date by copying only what each event names. It never rescans.
+# Keeps a copy up to date by copying only what each event names. The exception is a new directory for which inotifywait
+# reports a call that a kill has aborted. It does not retry, so that directory gets its own inotifywait and is copied again.
 WATCHER = r"""mkdir /run/copy && cd /cluster/data
 copy() {
     if said=$(cp -rT "$1" "/run/copy/$1" 2>&1); then return; fi
@@ -51,10 +52,21 @@ copy() {
     echo "$said" | grep -vE 'No such file|replaced while being copied' >>/run/watcher.errors
     return 1
 }
-inotifywait -mr -e close_write,create,delete,move --format '%e %w%f' . 2>&1 | tee /run/events | while read -r events path; do
+watch() {
+    inotifywait -mr -e close_write,create,delete,move --format '%e %w%f' "$1" 2>&1 | while read -r line; do
+        case $line in
+        "Setting up watches."*) ;;
+        "Watches established.") echo "WATCHED $1" ;;
+        *": "*) echo "$line" >>/run/watcher.errors ;;
+        *) echo "$line" ;;
+        esac
+        if [[ $line =~ (\./[^/]+/[0-9]+)/?": Software caused connection abort" ]]; then watch "${BASH_REMATCH[1]}/" & fi
+    done
+}
+watch . | tee /run/events | while read -r events path; do
     case $events in
-    Setting | CREATE) continue ;;
-    Watches) path=. ;;
+    CREATE) continue ;;
+    WATCHED) rm -f "/run/copy/$path"/* ;;
     esac
     until copy "$path"; do sleep 0.2; done
 done
