@@ -28,6 +28,7 @@ from tap import expect, expect_equal, test
 
 NAMES = sum(MASKS[name] for name in ("CREATE", "CLOSE_WRITE", "DELETE", "MOVED_FROM", "MOVED_TO"))
 LOST = "%=events-lost"
+SHARE = os.path.abspath(os.path.dirname(__file__) + "/../../../packaging/share")
 
 
 def options(*more):
@@ -482,6 +483,56 @@ def kills_under_load_lose_no_event_and_change_no_file(base):
         expect_equal(set(written) - names, set(), "acknowledged files that are missing")
         expect_equal(names - {e.name for e in watcher.seen}, set(), "files without an event")
         expect_equal({read(a + "/d/" + name) for name in written}, {b"x"})
+
+
+@test(limit=240)
+def a_watch_that_is_added_during_a_crash_works_or_fails(base):
+    with remote_service(base, "cache_dir=%s/cache" % base) as (service, other), other() as writer:
+        here, there = service.node.root, writer.root
+        parent, watcher, results = watch(here), Watcher(), {}
+
+        def add_watches(names):
+            for name in names:
+                if parent.until(lambda e: e.name == name, 20):
+                    results[name] = errno_of(watcher.add, here + "/" + name, name, MASKS["CREATE"])
+        for turn in range(40 if tap.SOAK else 4):
+            names = ["%d-%d" % (turn, n) for n in range(6)]
+            threads = in_thread(lambda: add_watches(names)), in_thread(lambda: [os.mkdir(there + "/" + n) for n in names])
+            tap.wait_until(lambda: names[turn % 4] in results, 30, "a watch", pause=0.001)
+            service.restart(SIGKILL)
+            for thread in threads:
+                thread()
+            expect_equal({results.get(name, "no event") for name in names} - {"ok", "ECONNABORTED"}, set(), "other results")
+        for name in (name for name in results if results[name] == "ok"):
+            put("%s/%s/f" % (there, name), b"")
+            expect_events(watcher, name + ": CREATE f")
+
+
+@test(limit=90, needs=["inotifywait", "findmnt", "unshare"])
+def a_share_renews_its_watches_if_a_directory_was_skipped(base):
+    """The first inotifywait skips a directory silently, as it does if a crash aborts its listing."""
+    rig.need_root("a bind mount")
+    with running(member(base)) as node:
+        root = node.mounts[0]
+        os.makedirs(root + "/conf/sub")
+        os.mkdir(base + "/bin")
+        skips_once = '[ -e ready ] || skip=@$DIRECTORY/sub; exec %s "$@" $skip' % shutil.which("inotifywait")
+        for name, script in (("systemctl", ""), ("systemd-run", ""), ("inotifywait", skips_once),
+                             ("systemd-notify", '[ "$1" != --ready ] || printf x >>ready')):
+            put(base + "/bin/" + name, b"#!/bin/sh\n" + script.encode())
+            os.chmod(base + "/bin/" + name, 0o755)
+        with subprocess.Popen(
+                ["unshare", "--pid", "--mount-proc", "--kill-child", SHARE, "start", "web.service"], cwd=base,
+                env={"PATH": base + "/bin:/usr/bin:/bin", "DIRECTORY": base + "/etc", "KEELFS_MOUNT": root,
+                     "SOURCE": root + "/conf", "RUNTIME_DIRECTORY": base}) as share:
+            try:
+                tap.wait_until(lambda: calls.read_or_none(base + "/ready") == b"xx", 20, "the second set of watches")
+                os.unlink(base + "/changed")
+                ctl(node, "put", "/conf/sub/f", "x")
+                tap.wait_until(lambda: os.path.exists(base + "/changed"), 20, "the report of the change")
+                expect_equal(read(base + "/ready"), b"xx", "one mark for each set of watches")
+            finally:
+                share.kill()
 
 
 @test(limit=60, needs=["mount"])
