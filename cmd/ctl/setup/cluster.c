@@ -13,6 +13,7 @@
 
 #define REQUEST_MS 3000
 #define POLL_MS    500
+#define PROBES_MAX 3
 
 static bool is_serving(const struct roster_member *m)
 {
@@ -208,11 +209,17 @@ int ctl_machine_replace(const struct args *a)
         ctl_fail(CTL_ERROR, "this container is not a member: run this command "
                             "on a member that has its data");
     }
-    if (roster_probe(&r, m, &why) != ST_OK) {
-        ctl_fail(CTL_ERROR,
-                 "'%s' does not wait on an empty volume (%s), and nothing was "
-                 "changed: empty its volume and restart it first",
-                 m->name, is_serving(m) ? "it is running" : why.text);
+    /* A container that has just started may not be listening yet, and one lost
+     * DNS query outlasts a probe. */
+    for (int n = 1; roster_probe(&r, m, &why) != ST_OK; n++) {
+        const bool is_running = is_serving(m);
+        if (is_running || n == PROBES_MAX) {
+            ctl_fail(CTL_ERROR,
+                     "'%s' does not wait on an empty volume (%s), and nothing "
+                     "was changed: empty its volume and restart it first",
+                     m->name, is_running ? "it is running" : why.text);
+        }
+        (void)usleep(POLL_MS * 1000);
     }
     remove_member(m->name);
     create_token(&token);
