@@ -74,7 +74,7 @@ class Group:
         self.now = [m]
         return m
 
-    def together(self, names, arguments=()):
+    def together(self, names, arguments=(), seconds=30):
         """Starts these members as a new cluster."""
         self.all = self.now = [Member(self.base, name, arguments=arguments) for name in names]
         everybody = ",".join("%s=%s" % (m.name, m.peer_url) for m in self.all)
@@ -82,7 +82,7 @@ class Group:
             m.knows(everybody)
             m.spawn()
         for m in self.all:
-            m.wait_ready(30)
+            m.wait_ready(seconds)
         tap.wait_until(lambda: set(listed(self.now)) == set(names), 20, "their names")
 
     def led_by(self, m):

@@ -89,11 +89,11 @@ def members_may_have_long_names(base):
                 m.kill()
 
 
-@test(limit=90)
+@test(limit=200)
 def a_leader_that_is_stopped_transfers_its_leadership_first(base):
-    """No election timeout passes during this test."""
+    """No election timeout passes once there is a leader. A split vote at the start can take two."""
     with Group(base) as g:
-        g.together(["n1", "n2", "n3"], ["--election-timeout", "50000"])
+        g.together(["n1", "n2", "n3"], ["--election-timeout", "50000"], 130)
         first, second, third = g.now
         g.led_by(first)
         expect_equal(first.stop(), 0, "the exit status")
