@@ -47,8 +47,12 @@ static enum status trim(struct wal *w, struct wal_erasure *e,
                         struct fault *reterr)
 {
     size_t count = 0;
-    /* A new leader may have replaced the entries with fewer. */
-    e->index = w->last_index < e->index ? w->last_index : e->index;
+    /* A new leader has replaced the entries with fewer. The segment's header
+     * still has the higher index, so an opening would need the older ones. */
+    if (w->last_index < e->index) {
+        e->phase = WAL_ERASURE_BEGIN;
+        return ST_OK;
+    }
     if (w->start_index < e->index) {
         return ST_OK;
     }

@@ -289,6 +289,33 @@ TEST(space, a_full_log_can_be_opened_and_trimmed)
     disk_sim_free(sim);
 }
 
+TEST(space, an_erasure_survives_a_log_that_a_leader_shortens)
+{
+    struct wal_options o = rig_options(8192);
+    struct disk_sim *sim = disk_sim_new(test_seed());
+    struct wal *w = rig_open_well(sim, &o);
+    struct wal_erasure e = {.phase = WAL_ERASURE_BEGIN};
+    const struct raft_hard_state hs = {.term = 2};
+    struct rig_recovery r;
+    struct fault f = {{0}};
+    EXPECT_INT(rig_append(w, (struct rig_batch){1, 1, 9, 10, &hs}, &f), ST_OK);
+    while (e.phase != WAL_ERASURE_TRIMMING) {
+        EXPECT_INT(wal_erase(w, &e, 8192, &f), ST_OK);
+    }
+    EXPECT_INT(rig_append(w, (struct rig_batch){3, 2, 1, 10, &hs}, &f), ST_OK);
+    EXPECT_INT(wal_trim(w, 3, 2, &f), ST_OK);
+    for (int step = 0; step < 10; step++) {
+        EXPECT_INT(wal_erase(w, &e, 8192, &f), ST_OK);
+    }
+    EXPECT_INT(e.phase, WAL_ERASURE_DONE);
+    wal_close(w);
+    EXPECT_INT(rig_open_sim(sim, &o, &r, &w, &f), ST_OK);
+    EXPECT_INT(r.log.start_index, 3);
+    rig_recovery_fini(&r);
+    wal_close(w);
+    disk_sim_free(sim);
+}
+
 /* Whatever the disk has room for, and whenever that ends: refused whole, the
  * log goes on, and what was synced is there. */
 TEST(space, ends_at_any_byte_without_harm)

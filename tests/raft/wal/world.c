@@ -3,6 +3,7 @@
 #include "tests/raft/wal/world.h"
 
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 __attribute__((format(printf, 2, 3))) static void tell(struct world *w,
@@ -81,8 +82,10 @@ void world_clone(struct world *to, const struct world *from, uint64_t seed)
 
 void world_fail(struct world *w, const char *what, const struct fault *f)
 {
-    print_error("%.*s%s%s%s\n", (int)w->story.size, (const char *)w->story.data,
-                what, f != NULL ? ": " : "", f != NULL ? f->text : "");
+    /* print_error() would cut the text off before the reason. */
+    fprintf(stderr, "%.*s%s%s%s\n", (int)w->story.size,
+            (const char *)w->story.data, what, f != NULL ? ": " : "",
+            f != NULL ? f->text : "");
     for (size_t i = 0; i < w->states_count; i++) {
         rig_log_print("may be", &w->states[i]);
     }
