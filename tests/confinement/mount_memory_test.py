@@ -66,6 +66,8 @@ def a_reload_keeps_a_long_queue_of_events(base):
             expect(metrics(server.root)["replays_bytes"] < 3 * MIB, "the queue is not packed")
             if action != "MODIFY":
                 hand_over(server)
+                read = Request("KV/Range", Message("RangeRequest", key=b"/"))
+                tap.wait_until(lambda: client.send(read).accepted, 30, "the client's new connection")
 
 
 @test(limit=300, soak="thousands of events")

@@ -130,7 +130,8 @@ def killing_the_command_while_it_unpacks_leaves_nothing(base):
     temporary, file = scratch(base), unpacked(base, TOP / "tests/compat/5/snapshot.db.xz")
     os.truncate(file, (1 << 40) + 32)  # a hole and a checksum, whose verification outlasts the test
     command = subprocess.Popen([rig.keelfs(), "mount", file, base + "/old"], stderr=subprocess.PIPE)
-    tap.wait_until(lambda: os.listdir(temporary), 30, "the temporary directory")
+    children = "/proc/{0}/task/{0}/children".format(command.pid)
+    tap.wait_until(lambda: os.listdir(temporary) and calls.read(children), 30, "the temporary directory and its remover")
     command.kill()
     expect_equal(command.communicate(timeout=5 * tap.SLOW)[1], b"", "the errors")
     expect_equal((command.returncode, os.listdir(temporary), rig.mounts_at(base + "/old")), (-signal.SIGKILL, [], []))
