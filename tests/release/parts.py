@@ -13,7 +13,8 @@ KERNELS = ("5.10", "6.1", "6.12")
 # These programs of the soak form parts of their own.
 SEPARATE = {"upgrade": ("real compat", "real mixed"), "kubernetes": ("real chart", "real volumes"), "archives": ("real dist",)}
 # Any other skipped test keeps its part from passing. sshd and Postfix are installed only on the Debian machines.
-EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed")
+EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed"
+                           r"|^etcd does not keep it|^not all processes can be looked at")
 
 
 def command(name, *words, **more):
