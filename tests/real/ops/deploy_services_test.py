@@ -71,6 +71,7 @@ def refuse(m, name, reason, flags="", end="stopped; all machines run"):
     """The release reaches at most one machine."""
     output = say(m, "! keelfs deploy {0} /root/{0} --wait 1s {1}".format(name, flags), reason)
     expect(end in output and output.count("running on") <= 1, "the deployment went too far")
+    return output
 
 
 def fails_check(m, name, reason):
@@ -117,8 +118,8 @@ def sshd(ms):
     fails_check(n1, "sshd", "Bad configuration option")
     write("ListenAddress 127.0.0.1")
     refuse(n1, "sshd", ":22 no longer accepts connections", "--first web")
-    write("ListenAddress 10.77.0.99")  # sshd exits
-    refuse(n1, "sshd", "health failed")
+    write("ListenAddress 10.77.0.99")  # sshd exits, during the reload or after it
+    expect(re.search("(reload|health) failed", refuse(n1, "sshd", "failed")), "the reason")
     serves("good")
     say(n2, "systemctl stop ssh")
     write("VersionAddendum fixed")
