@@ -59,6 +59,8 @@ Restart=always
 def add_agents(ms, name, row):
     page = pathlib.Path(TOP, "docs/guides/DEPLOY.md").read_text()
     flags = re.search(r"^\| %s \| `([^`]*)`" % row, page, re.M)[1].replace(r"\|", "|")
+    if not ms[0].run("cat /etc/debian_version").startswith("12."):
+        flags = flags.replace("postfix@-", "postfix")
     for m in ms:
         say(m, "keelfs agent add %s --install files %s" % (name, flags), "enabled and running")
 
