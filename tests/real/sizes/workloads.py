@@ -7,6 +7,8 @@ import mmap
 import os
 import random
 import shutil
+import subprocess
+import sys
 
 import calls
 import inotify
@@ -377,17 +379,30 @@ def descriptors(w, thresholds):
         w.do(place, "%d removed files" % count, read_removed)
 
 
+# A separate program, because a child that is forked beside gRPC's threads can inherit a held lock.
+FORKING_WRITER = """
+import os, sys
+count, nested = map(int, sys.argv[2:])
+fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644)
+for n in range(count):
+    if os.fork() == 0:
+        os.write(fd, b"%d " % n)
+        if not nested:
+            os._exit(0)
+    elif os.wait()[1] != 0:
+        os._exit(1)
+    elif nested:
+        break
+os.close(fd)
+"""
+
+
 def processes(w, thresholds):
     """Processes write through one descriptor, as siblings or each as the child of the last."""
     def rewrite(path, count, nested):
-        def child(n):
-            os.write(fd, b"%d " % n)
-            if nested and n + 1 < count:
-                expect(calls.join(calls.in_child(child, n + 1)) == 0, "a child failed")
-        fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644)
-        failed = sum(calls.join(calls.in_child(child, n)) for n in range(1 if nested else count))
-        os.close(fd)
-        return failed, calls.read(path)
+        done = subprocess.run([sys.executable, "-c", FORKING_WRITER, path, str(count), str(int(nested))])
+        expect_equal(done.returncode, 0, "the writer's exit status")
+        return calls.read(path)
     for count, place in sizes_and_places(w, thresholds, 100):
         name = "/shared-%s%d" % (place, count)
         for nested in False, True:
