@@ -475,7 +475,7 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
     section("machines that started with an old configuration reload when the cluster returns")
     for m in (n1, n2):
         boot(m)
-    eventually(n1, "touch /cluster/writable")
+    eventually(n1, "mountpoint /etc/nginx && touch /cluster/writable")
     set_page(n1, "newer")
     in_network(web, "ip link set eth down")
     for m in (n3, web):
