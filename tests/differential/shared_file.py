@@ -91,9 +91,10 @@ class Episode:
         return len(self.views(process)[0])
 
     def takes_edits_back(self, process):
-        """Whether a new replacement would make unpublished contents private: its process's own, or another rewrite's."""
+        """Whether a new replacement would make unpublished contents private: its process's own, or another rewrite's.
+        Edits of a process that has since emptied the file itself do not prevent that."""
         pending = {p for p, i in self.last_edit.items() if i > self.stored and self.history[i] != self.history[i - 1]}
-        return self.last_edit.get(process, 0) > self.stored and pending <= {process} or \
+        return self.last_edit.get(process, 0) > self.stored and pending <= {process, *self.replacements} or \
             any(d.rewrites and d.process != process for d in self.descriptors.values())
 
     def is_possible(self, c):
