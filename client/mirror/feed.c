@@ -583,6 +583,7 @@ static bool accept_response(struct mirror *m)
     if (m->load_revision == 0) {
         m->load_revision = call->header.revision;
     }
+    mirror_end_undone_writes(m, call->header.revision);
     m->header = call->header;
     m->header.revision = m->load_revision;
     return true;

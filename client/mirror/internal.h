@@ -244,9 +244,9 @@ struct mirror_request {
     /* The revision that the request waits for. In REQUEST_SYNCING, it is
      * instead the sync.number of the read that the request waits for. */
     int64_t needs;
-    /* The value of mirror.epoch when the request last ran or asked for the
-     * cluster's revision. If it differs now, the client has reconnected
-     * since. */
+    /* The value of mirror.epoch when the request last ran, was committed or
+     * asked for the cluster's revision. If it differs now, the client has
+     * reconnected since. */
     uint64_t epoch;
     int64_t deadline_ns;
     struct arena arena;
@@ -402,6 +402,10 @@ void mirror_finish_write(struct mirror_request *req);
 /* After the mirror has loaded all keys again, fails the writes that wait for
  * watch events which that load has skipped. */
 void mirror_end_lost_writes(struct mirror *m);
+/* Fails the writes that were committed before the last gap, and after the
+ * cluster's current `revision`. A restore has undone them, even if the copy is
+ * intact, and other writes will reuse their revisions. */
+void mirror_end_undone_writes(struct mirror *m, int64_t revision);
 /* Starts verifying the mirror's keys after a reconnection, because the cluster
  * may have been restored from a backup. */
 void mirror_on_gap(void *mirror);

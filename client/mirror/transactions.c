@@ -47,6 +47,7 @@ void mirror_write_done(struct kv_call *call)
         mirror_respond(req, ST_TIMEOUT);
     } else if (taken && changed) {
         req->needs = call->header.revision;
+        req->epoch = req->mirror->epoch;
         req->stage = REQUEST_WRITTEN;
     } else if (req->call == NULL) {
         mirror_request_free(req);
@@ -88,17 +89,34 @@ struct mirror_request *mirror_written(struct mirror *m, int64_t revision)
     return NULL;
 }
 
+static void end_write(struct mirror_request *req)
+{
+    mirror_leases_reset(req->mirror);
+    if (req->call != NULL) {
+        mirror_end_soon(req, ST_TIMEOUT);
+    }
+    mirror_request_free(req);
+}
+
 void mirror_end_lost_writes(struct mirror *m)
 {
     list_each_safe (at, &m->requests) {
         struct mirror_request *req =
             container_of(at, struct mirror_request, link);
         if (req->stage == REQUEST_WRITTEN && !m->is_intact) {
-            mirror_leases_reset(m);
-            if (req->call != NULL) {
-                mirror_end_soon(req, ST_TIMEOUT);
-            }
-            mirror_request_free(req);
+            end_write(req);
+        }
+    }
+}
+
+void mirror_end_undone_writes(struct mirror *m, int64_t revision)
+{
+    list_each_safe (at, &m->requests) {
+        struct mirror_request *req =
+            container_of(at, struct mirror_request, link);
+        if (req->stage == REQUEST_WRITTEN && req->epoch != m->epoch &&
+            req->needs > revision) {
+            end_write(req);
         }
     }
 }

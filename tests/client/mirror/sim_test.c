@@ -607,6 +607,12 @@ TEST(client_sim, a_mount_survives_the_faults_of_its_endpoints)
     }
 }
 
+/* The backup is newer than the copy, and older than a committed write. */
+TEST(client_sim, a_write_that_a_restore_has_undone_claims_no_later_revision)
+{
+    (void)run(48227280);
+}
+
 TEST(client_sim, a_seed_repeats_exactly)
 {
     const uint64_t digest = run(test_seed());
