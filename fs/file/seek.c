@@ -182,6 +182,17 @@ static bool was_just_emptied(const struct fs_writing *w)
     return fs_draft_is_rewrite(&w->draft) && w->draft.content.size == 0;
 }
 
+/* An open with O_TRUNC resets the size again once it gets the inode's lock, and
+ * sends no request for that. So a size that is set meanwhile may not last. */
+static void record_size(const struct fs_node *n, uint64_t size)
+{
+    bool lasts = true;
+    list_each (at, &n->file->buffers) {
+        lasts &= !was_just_emptied(container_of(at, struct fs_writing, link));
+    }
+    n->file->known_size = lasts || size == 0 ? size + 1 : 0;
+}
+
 bool fs_seek_awaits_reset(const struct fs *fs, const struct fs_node *n)
 {
     list_each (at, &n->file->buffers) {
@@ -201,12 +212,11 @@ void fs_seek_finish(struct fs *fs, const struct fs_page_job *job)
     if (s == NULL || s->state != SEEK_HAS_WORKER) {
         return;
     }
-    /* O_TRUNC resets the size again once the seek has released the lock. */
-    bool lasts = job->state == FS_JOB_OPENED && fs_pages_in(n) == NULL;
-    list_each (at, &n->file->buffers) {
-        lasts &= !was_just_emptied(container_of(at, struct fs_writing, link));
+    if (job->state == FS_JOB_OPENED && fs_pages_in(n) == NULL) {
+        record_size(n, s->size);
+    } else {
+        fs_seek_forget_size(n);
     }
-    n->file->known_size = lasts ? s->size + 1 : 0;
     answer(s);
 }
 
@@ -238,7 +248,7 @@ void fs_seek_guard(struct fs *fs, const struct fs_node *n, uint64_t size)
 
 void fs_seek_note_size(const struct fs_node *n, uint64_t size)
 {
-    n->file->known_size = size + 1;
+    record_size(n, size);
     if (n->file->seek != NULL) {
         n->file->seek->state = SEEK_OVER;
     }
