@@ -58,7 +58,7 @@ def read_sources():
         below = os.path.relpath(folder, ROOT)
         for name in files:
             # What meson reads may have any name.
-            if "meson.build" in files or name.endswith((".c", ".h", ".proto", ".py", ".txt")):
+            if "meson.build" in files or below.startswith("packaging") or name.endswith((".c", ".h", ".proto", ".py", ".txt")):
                 wanted.add(os.path.normpath(os.path.join(below, name)))
     texts = {}
     for path in wanted:
