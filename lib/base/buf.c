@@ -91,3 +91,9 @@ void buf_resize(struct buf *b, size_t size)
     }
     b->size = size;
 }
+
+const char *buf_text(struct buf *b)
+{
+    *buf_reserve(b, 1) = 0;
+    return (const char *)b->data;
+}
