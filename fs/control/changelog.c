@@ -298,7 +298,7 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
     *range =
         fs_op_key((struct kv_keys){.key = buf_bytes(&c->target.below)}).range;
     range->serializable = c->fs->options.consistency == FS_SERIALIZABLE;
-    fs_vnode_ask(c, opened);
+    fs_call_ask_or_fail(c, opened);
 }
 
 /* --- reading --- */

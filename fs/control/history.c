@@ -205,7 +205,7 @@ static void found(struct fs_call *c)
          * transaction does not. */
         *fs_call_range(c) = c->success[directory ? 1 : 0].range;
         c->inner = true; /* the name is already authorized */
-        fs_vnode_ask(c, attributes_found);
+        fs_call_ask_or_fail(c, attributes_found);
     } else {
         reply_found(c, item, directory);
     }
@@ -241,7 +241,7 @@ static void lookup_below(struct fs_call *c, const struct fs_vnode *in,
         c->success[i].range.serializable =
             !log || c->fs->options.consistency == FS_SERIALIZABLE;
     }
-    fs_vnode_ask(c, found);
+    fs_call_ask_or_fail(c, found);
 }
 
 void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name)

@@ -65,7 +65,7 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
     struct fs_call *c = begin(req, v, false);
     if (c != NULL) {
         c->file = *file;
-        fs_vnode_ask(c, opened);
+        fs_call_ask_or_fail(c, opened);
     }
 }
 
@@ -82,7 +82,7 @@ static void read_link(fuse_req_t req, const struct fs_vnode *v)
 {
     struct fs_call *c = begin(req, v, false);
     if (c != NULL) {
-        fs_vnode_ask(c, got_target);
+        fs_call_ask_or_fail(c, got_target);
     }
 }
 
@@ -117,7 +117,7 @@ static void get_xattr(fuse_req_t req, const struct fs_vnode *v,
         c->range.spec.authors =
             name != NULL && strcmp(name, FS_AUTHOR_XATTR) == 0;
         fs_xattr_begin(c, name, size);
-        fs_vnode_ask(c, got_xattrs);
+        fs_call_ask_or_fail(c, got_xattrs);
     }
 }
 
@@ -165,7 +165,7 @@ static void open_directory(fuse_req_t req, const struct fs_vnode *v,
         c->success[i].range.serializable = true;
     }
     if (txn->success_count > 0) {
-        fs_vnode_ask(c, listing_begun);
+        fs_call_ask_or_fail(c, listing_begun);
     } else {
         fs_opendir_end(c);
     }

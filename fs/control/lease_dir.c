@@ -92,7 +92,7 @@ static void lookup(fuse_req_t req, const struct fs_vnode *v, const char *name)
     }
     struct fs_call *c = begin(req, 0, KV_LEASE_TTL, lease);
     if (c != NULL) {
-        fs_vnode_ask(c, looked_up);
+        fs_call_ask_or_fail(c, looked_up);
     }
 }
 
@@ -110,7 +110,7 @@ static void renew_if_allowed(struct fs_call *c)
 {
     if (!fs_call_fails(c, fs_lease_refusal(c, FS_LEASE_RENEWS, ESTALE))) {
         (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, c->lease.id);
-        fs_vnode_ask(c, renewed);
+        fs_call_ask_or_fail(c, renewed);
     }
 }
 
@@ -121,8 +121,8 @@ static void touch(fuse_req_t req, const struct fs_vnode *v)
               KV_LEASE_KEEPALIVE, v->number);
     if (c != NULL) {
         c->size = v->id;
-        fs_vnode_ask(c, fs_lease_asks_keys(c, v->number) ? renew_if_allowed
-                                                         : renewed);
+        fs_call_ask_or_fail(
+            c, fs_lease_asks_keys(c, v->number) ? renew_if_allowed : renewed);
     }
 }
 
@@ -172,7 +172,7 @@ static void open_directory(fuse_req_t req, const struct fs_vnode *v,
     struct fs_call *c = begin(req, 0, KV_LEASE_LIST, 0);
     if (c != NULL) {
         c->file = *file;
-        fs_vnode_ask(c, listed);
+        fs_call_ask_or_fail(c, listed);
     }
 }
 
@@ -238,7 +238,7 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
         c->file = *file;
         c->flags = (int)v->kind;
         c->lease.with_keys = v->kind == FS_V_KEYS;
-        fs_vnode_ask(c, opened);
+        fs_call_ask_or_fail(c, opened);
     }
 }
 
@@ -264,7 +264,7 @@ void fs_grant_write(fuse_req_t req, struct bytes data,
         c->file = *file;
         c->size = data.size;
         c->lease.ttl_s = ttl_s;
-        fs_vnode_ask(c, granted);
+        fs_call_ask_or_fail(c, granted);
     }
 }
 

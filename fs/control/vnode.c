@@ -255,18 +255,3 @@ void fs_vnode_lookup(fuse_req_t req, const struct fs_vnode *directory,
     (void)fuse_reply_err(req,
                          strlen(name) > FS_NAME_MAX ? ENAMETOOLONG : ENOENT);
 }
-
-static void on_response(struct fs_call *c)
-{
-    if (fs_call_status(c) != ST_OK) {
-        fs_reply_status(c, fs_call_status(c));
-    } else {
-        c->after(c);
-    }
-}
-
-void fs_vnode_ask(struct fs_call *c, void (*next)(struct fs_call *c))
-{
-    c->after = next;
-    fs_call_ask(c, on_response);
-}

@@ -128,8 +128,6 @@ void fs_vnode_reply_entry(fuse_req_t req, const struct fs_vnode *v,
 /* Looks up one of the fixed names in fs_vkinds. */
 void fs_vnode_lookup(fuse_req_t req, const struct fs_vnode *directory,
                      const char *name);
-/* Like fs_call_ask(), but a failure ends the call without calling `next`. */
-void fs_vnode_ask(struct fs_call *c, void (*next)(struct fs_call *c));
 
 /* --- open files (open_file.c) --- */
 

@@ -121,7 +121,7 @@ static void page_read(struct fs_call *c)
         buf_append_byte(&x->next, 0);
         x->state = r->items_count > 0 ? SCANNING : COMPLETE;
     }
-    c->after(c);
+    fs_call_continue(c);
 }
 
 static bool is_usable(const struct fs_number_index *x)
@@ -146,7 +146,7 @@ bool fs_number_index_grows(struct fs_call *c, fs_step *next)
         .count_bounded = true,
         .keys_only = true,
         .serializable = true};
-    c->after = next;
+    fs_call_set_continuation(c, next);
     /* Restart the timeout for each batch of keys, so that it does not limit the
      * whole scan. */
     fs_request_start(&c->request,

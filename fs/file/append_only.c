@@ -96,7 +96,7 @@ static void fetched(struct fs_call *c)
     const bool is_newest = range->revision == newest;
     if (!fs_call_has_handle(c) || fs_handle_before(h)->size == 0) {
         /* Restart the operation, which fetches again if necessary. */
-        c->after(c);
+        fs_call_continue(c);
         return;
     }
     if (st == ST_FUTURE_REVISION && range->revision <= c->fs->seen_revision) {
@@ -124,7 +124,7 @@ static void fetched(struct fs_call *c)
             fs_memory_take_open(c->fs, h->opener.uid, c->node, &item);
         if (!fs_call_fails(c, fits ? 0 : ENOMEM)) {
             take(h, &item);
-            c->after(c);
+            fs_call_continue(c);
         }
     } else if (!is_newest && answered) {
         const int64_t next = next_revision(c, range->revision, newest);
@@ -142,7 +142,6 @@ void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
 {
     fs_call_hold_node(c, h->node);
     fs_call_set_handle(c, h);
-    c->after = again;
     if (fs_publish_waits(c, NULL, h->writing, again)) {
         return;
     }
@@ -160,5 +159,6 @@ void fs_handle_fetch(struct fs_call *c, struct fs_handle *h,
     /* A serializable read is enough, because this mount has already received
      * that revision. */
     range->serializable = true;
+    fs_call_set_continuation(c, again);
     fs_call_ask(c, fetched);
 }

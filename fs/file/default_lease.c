@@ -29,7 +29,7 @@ int64_t fs_default_ttl_above(struct fs *fs, const struct fs_node *file)
 static void granted(struct fs_call *c)
 {
     c->default_lease = c->lease.result.id;
-    c->after(c);
+    fs_call_continue(c);
 }
 
 bool fs_default_lease_waits(struct fs_call *c, const struct fs_node *directory,
@@ -39,7 +39,7 @@ bool fs_default_lease_waits(struct fs_call *c, const struct fs_node *directory,
     if (ttl_s == 0 || c->default_lease != 0) {
         return false;
     }
-    c->after = next;
+    fs_call_set_continuation(c, next);
     fs_call_lease(c, KV_LEASE_GRANT, 0)->ttl_s = ttl_s;
     fs_call_ask_or_fail(c, granted);
     return true;

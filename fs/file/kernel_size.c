@@ -236,7 +236,7 @@ static void end_wait(struct fs_call *c)
     extend(c, c->node, c->op.growth.end);
     c->fallback = NULL;
     fs_request_start(&c->request, fs_call_deadline_ns(c->fs, c->kind));
-    c->after(c);
+    fs_call_continue(c);
 }
 
 /* The call has done its work by now, so a timeout does not fail it. */
@@ -258,7 +258,8 @@ static void reply_stale(struct fs_call *c)
 
 static bool on_open_timeout(struct fs_call *c)
 {
-    c->after = reply_stale;
+    (void)fs_call_take_continuation(c);
+    fs_call_set_continuation(c, reply_stale);
     return on_timeout(c);
 }
 
@@ -280,7 +281,7 @@ static void wait_step(struct fs_call *c)
 {
     struct fs_pages *p = fs_pages_in(c->node);
     /* The kernel always adopts the size in a reply to SETATTR. */
-    if (p != NULL && c->after == reply_setattr &&
+    if (p != NULL && c->continuation == reply_setattr &&
         !list_is_empty(&p->short_reads.calls)) {
         fs_call_wait(c, &p->short_reads.calls, wait_step);
         return;
@@ -320,7 +321,7 @@ static void wait_for(struct fs_call *c, struct fs_node *n, uint64_t size,
     c->op.growth.size = smaller(size, fs_page_cache_size(n, FS_WORKER_THREAD));
     c->op.growth.end = end;
     c->op.growth.since = ++c->fs->uses;
-    c->after = reply;
+    fs_call_set_continuation(c, reply);
     c->fallback = timed_out;
     fs_request_start(&c->request, c->fs->now_ns + FS_PAGE_WAIT_NS);
     wait_step(c);

@@ -155,7 +155,7 @@ bool fs_seek_reserve(struct fs_handle *h, uint32_t thread)
 static bool on_timeout(struct fs_call *c)
 {
     answer(c->handle->node->file->seek);
-    c->after(c);
+    fs_call_continue(c);
     return true;
 }
 
@@ -170,10 +170,10 @@ void fs_seek_prepare(struct fs_call *c, fs_step *reply)
     struct fs_seek *s = c->handle->node->file->seek;
     s->state = SEEK_NEEDS_WORKER;
     fs_timer_set(c->fs, &s->timer, c->fs->now_ns);
-    c->after = reply;
+    fs_call_set_continuation(c, reply);
     c->fallback = on_timeout;
     fs_request_start(&c->request, c->fs->now_ns + FS_PAGE_WAIT_NS);
-    fs_call_wait(c, &s->seeker, reply);
+    fs_call_wait(c, &s->seeker, fs_call_continue);
 }
 
 /* Whether the buffer's last edit may be an open with O_TRUNC. */

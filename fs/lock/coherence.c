@@ -282,7 +282,7 @@ static void settle(struct fs_call *c, enum status why)
     if (g != NULL) {
         end_grant(c, g, why);
     }
-    c->after(c);
+    fs_call_continue(c);
 }
 
 static void settled(struct fs_call *c)
@@ -297,7 +297,7 @@ void fs_coherence_settle(struct fs_call *c, uint32_t process, fs_step *next)
 {
     c->op.settle.process = fs_group_of(c->fs, process);
     c->op.settle.began = c->fs->uses;
-    c->after = next;
+    fs_call_set_continuation(c, next);
     settle(c, ST_OK);
 }
 

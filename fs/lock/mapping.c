@@ -223,7 +223,7 @@ bool fs_mapping_waits(struct fs_call *c, struct fs_pages *p, fs_step *next)
     }
     if (needs_lock(p) && locked_by(p) == NULL) {
         const struct fs_lock lock = lock_of(p);
-        c->after = next;
+        fs_call_set_continuation(c, next);
         fs_lock_enqueue_mapping(c, &lock);
         return true;
     }
@@ -243,7 +243,7 @@ void fs_mapping_granted(struct fs_call *c, const struct fs_lock *lock)
     struct fs_pages *p = fs_pages_of(c->fs, c->handle->node, lock->owner);
     p->yield = FS_YIELD_NONE;
     p->keeps_until_ns = c->fs->now_ns + KEEP_NS;
-    c->after(c);
+    fs_call_continue(c);
 }
 
 void fs_mapping_fence(const struct fs_pages *p, struct fs_writing *w)

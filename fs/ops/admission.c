@@ -83,7 +83,7 @@ static bool refuse(struct fs_call *c, enum status why)
 static void pass(struct fs_call *c, enum fs_admitted step)
 {
     c->admission.passed = step;
-    c->after(c);
+    fs_call_continue(c);
 }
 
 static bool exceeds_store(const struct kv_status *s, struct bytes key,
@@ -184,13 +184,13 @@ bool fs_admits_open(struct fs_call *c, const struct kv_item *item,
     /* Such an open is saved even if nothing is written. */
     const bool needs_space =
         item == NULL || ((c->flags & O_TRUNC) != 0 && item->value_size > 0);
-    c->after = again;
     if (needs_space && is_full(&s)) {
         return refuse(c, ST_NO_SPACE);
     }
     if (item == NULL && c->admission.passed < FS_ADMITTED_QUOTA &&
         (is_remote(fs) ? f.is_known && f.quota_left < key.key.size
                        : s.quotas == KV_QUOTAS_SOME)) {
+        fs_call_set_continuation(c, again);
         ask_quota(c, true);
         return false;
     }
@@ -198,6 +198,7 @@ bool fs_admits_open(struct fs_call *c, const struct kv_item *item,
     if (f.may_be_denied || !fs_users_may(&c->who, AUTH_READ, &key) ||
         (needs_space &&
          (may_be_full(&s, &f) || exceeds_store(&s, key.key, 0)))) {
+        fs_call_set_continuation(c, again);
         probe(c, 0, needs_space ? probed : right_probed);
         return false;
     }
@@ -270,12 +271,12 @@ static void old_value_received(struct fs_call *c)
                           : FS_LIKENESS_DIFFERENT;
         kv_patch_fini(&patch);
     }
-    c->after(c);
+    fs_call_continue(c);
 }
 
 /* Decides about an edit after which a whole copy of the file may not fit. */
 static bool admits_space(struct fs_call *c, const struct kv_status *s,
-                         bool must_ask)
+                         bool must_ask, fs_step *again)
 {
     const struct fs_writing *w = c->handle->writing;
     const uint64_t needs = space_needed(c);
@@ -288,6 +289,7 @@ static bool admits_space(struct fs_call *c, const struct kv_status *s,
         fs_draft_is_rewrite(&w->draft) && fs_value_is_large(c->fs, w->had) &&
         w->draft.content.size > 0) {
         fs_call_read(c, w->node)->serializable = true;
+        fs_call_set_continuation(c, again);
         fs_call_ask(c, old_value_received);
         return false;
     }
@@ -296,6 +298,7 @@ static bool admits_space(struct fs_call *c, const struct kv_status *s,
                                             needs > carried_max(c->fs))) {
         return refuse(c, ST_NO_SPACE);
     }
+    fs_call_set_continuation(c, again);
     probe(c, needs, probed);
     return false;
 }
@@ -368,12 +371,12 @@ bool fs_admits_growth(struct fs_call *c, uint64_t offset, uint64_t size,
     fs_call_use_name(c, h->name_id);
     const struct kv_status s = fs_status(c->fs);
     const struct kv_forecast f = kv_forecast(c->fs->kv, fs_node_key(n));
-    c->after = again;
     if (is_full(&s)) {
         return refuse(c, ST_NO_SPACE);
     }
     if (c->admission.passed < FS_ADMITTED_QUOTA && s.writable &&
         doubts_quota(c, &s, &f)) {
+        fs_call_set_continuation(c, again);
         ask_quota(c, true);
         return false;
     }
@@ -384,7 +387,7 @@ bool fs_admits_growth(struct fs_call *c, uint64_t offset, uint64_t size,
         (h->writing == NULL && ((f.is_known && f.may_be_denied) ||
                                 !fs_users_may_use(n, &c->who, W_OK)));
     return (!must_ask && !exceeds_store(&s, fs_node_key(n), size_after(c))) ||
-           admits_space(c, &s, must_ask);
+           admits_space(c, &s, must_ask, again);
 }
 
 bool fs_admits_write(struct fs_call *c, uint64_t offset, uint64_t size,

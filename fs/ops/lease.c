@@ -282,7 +282,7 @@ static void renewed(struct fs_call *c)
     if (c->lease.result.ttl_s == 0) {
         fs_reply_errno(c, ESTALE); /* it has ended, and the file with it */
     } else {
-        c->after(c);
+        fs_call_continue(c);
     }
 }
 
@@ -293,7 +293,7 @@ static void touch_got(struct fs_call *c)
         return;
     }
     if (item->lease == 0) {
-        c->after(c);
+        fs_call_continue(c);
         return;
     }
     (void)fs_call_lease(c, KV_LEASE_KEEPALIVE, item->lease);
@@ -303,7 +303,7 @@ static void touch_got(struct fs_call *c)
 void fs_lease_touch(struct fs_call *c, void (*next)(struct fs_call *c))
 {
     must(fs_node_exists(c->node) && !c->node->directory);
-    c->after = next;
+    fs_call_set_continuation(c, next);
     fs_call_stat(c);
     fs_call_ask_or_fail(c, touch_got);
 }

@@ -158,7 +158,7 @@ static struct renaming *begin_request(struct fs_call *c, fs_step *again)
     struct renaming *r = xcalloc(1, sizeof *r);
     r->fs = c->fs;
     fs_call_keep(c, r, free_renaming);
-    c->after = again;
+    fs_call_set_continuation(c, again);
     (void)fs_call_txn(c);
     fs_call_if_no_directory(c, &c->other);
     if ((c->flags & RENAME_NOREPLACE) != 0) {
@@ -173,7 +173,7 @@ static void retry(struct fs_call *c)
     fs_node_drop(c->fs, c->node);
     c->node = NULL;
     if (!fs_call_fails(c, obstacle(c))) {
-        c->after(c);
+        fs_call_continue(c);
     }
 }
 

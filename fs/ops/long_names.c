@@ -34,7 +34,7 @@ static void on_page(struct fs_call *c)
 {
     const struct kv_range_result *r = &c->range.result;
     if (!r->more || is_found(c)) {
-        c->after(c);
+        fs_call_continue(c);
         return;
     }
     const struct kv_item *last = &r->items[r->items_count - 1];
@@ -63,7 +63,7 @@ static void request_page(struct fs_call *c, bool serializable)
 static void search(struct fs_call *c, bool serializable,
                    void (*next)(struct fs_call *c))
 {
-    c->after = next;
+    fs_call_set_continuation(c, next);
     buf_clear(&c->data);
     buf_append(&c->data, buf_bytes(&c->target.below));
     request_page(c, serializable);

@@ -50,7 +50,7 @@ static bool is_incomplete(const struct fs_writing *w)
 static void continue_if_published(struct fs_call *c)
 {
     if (c->outcome == ST_OK) {
-        c->after(c);
+        fs_call_continue(c);
     } else if (c->fallback == NULL || !c->fallback(c)) {
         fs_reply_status(c, c->outcome);
     }
@@ -64,7 +64,7 @@ static void continue_if_published(struct fs_call *c)
 static bool publishes(struct fs_call *c, struct fs_writing *w, fs_step *next)
 {
     if (fs_pages_share(w)) {
-        c->after = next;
+        fs_call_set_continuation(c, next);
         fs_publish_for(c, w, FS_PUBLISH_LATE, continue_if_published);
         return true;
     }

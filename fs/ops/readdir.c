@@ -131,7 +131,7 @@ static void pass_found(struct fs_call *c)
     l->there = first->items_count > 0 || is_there_without_keys(c->fs, c->node);
     add_extras(c, l);
     fs_listing_take(l, first);
-    c->after(c);
+    fs_call_continue(c);
 }
 
 /* Whether the first READDIR can use the names that OPENDIR has read, provided
@@ -145,7 +145,7 @@ static bool can_reuse_names(const struct fs *fs)
 
 static void opened(struct fs_call *c);
 
-/* Begins a pass; c->after goes on. */
+/* Begins a pass, and then runs the continuation. */
 static void pass_ask(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -154,7 +154,7 @@ static void pass_ask(struct fs_call *c)
     fs_listing_begin(l);
     fs_listing_question(l, &c->target.key, &c->target.end,
                         &c->success[0].range);
-    if (c->after == opened && !can_reuse_names(fs)) {
+    if (c->continuation == opened && !can_reuse_names(fs)) {
         /* One key proves that the directory exists. */
         c->success[0].range.limit = 1;
     }
@@ -229,7 +229,7 @@ void fs_opendir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     }
     fs_opendir_begin(c, fs_listing_new(fs, n), file);
     fs_call_hold_node(c, n);
-    c->after = opened;
+    fs_call_set_continuation(c, opened);
     /* As df opens it.  opendir(3) must fail: many of its callers take a failed
      * readdir(3) for the end of the directory. */
     if (n == fs->root && (file->flags & O_DIRECTORY) == 0) {
@@ -593,8 +593,8 @@ void fs_list(fuse_req_t req, size_t size, off_t offset,
     fs_call_locks(c, l->node);
     const bool begins = (offset == 0 && !is_present(l)) || l->revision == 0;
     l->untouched = false;
-    c->after = pass_begun;
     if (begins && !is_removed(l)) {
+        fs_call_set_continuation(c, pass_begun);
         pass_ask(c);
     } else {
         pass_begun(c);

@@ -82,7 +82,7 @@ static void caught_up(struct fs_call *c)
     if (!fs_replay_displaces(c->fs, &c->target) &&
         ((c->flags & RENAME_EXCHANGE) == 0 ||
          !fs_replay_displaces(c->fs, &c->other))) {
-        c->after(c);
+        fs_call_continue(c);
         return;
     }
     *stale_rename_of(c) = (struct fs_stale_rename){.thread = c->who.thread,
@@ -100,7 +100,7 @@ void fs_rename_check_cached(struct fs_call *c, fs_step *next)
         stale_rename_of(c)->at_ns = 0;
         next(c);
     } else {
-        c->after = next;
+        fs_call_set_continuation(c, next);
         *fs_call_range(c) = fs_op_key(fs_target_key(&c->target)).range;
         fs_call_ask_or_fail(c, caught_up);
     }

@@ -45,8 +45,7 @@ static void select_name(struct fs_call *c)
              * result of this delayed read is not used. */
             fs_call_stat(c);
             c->range.spec.serializable = true;
-            c->next = select_name;
-            fs_request_retry_in(&c->request, FS_SIGHT_NS);
+            fs_call_ask_later(c, FS_SIGHT_NS, select_name);
             return;
         }
         c->by_path = does != FS_DOES_USE_DESCRIPTOR;
@@ -55,11 +54,11 @@ static void select_name(struct fs_call *c)
         fs_call_use_name(c, h->name_id);
     }
     prefer_reachable(c);
-    c->after(c);
+    fs_call_continue(c);
 }
 
 void fs_used_name_select(struct fs_call *c, fs_step *next)
 {
-    c->after = next;
+    fs_call_set_continuation(c, next);
     select_name(c);
 }
