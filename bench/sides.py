@@ -14,11 +14,10 @@ import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(HERE)
-sys.path.insert(0, os.path.join(ROOT, "tests", "real"))
+sys.path.insert(0, os.path.join(ROOT, "tests"))
 sys.dont_write_bytecode = True
 
-import cluster  # noqa: E402
-import rig  # noqa: E402
+from harness import cluster, rig  # noqa: E402
 
 
 def positive(text: str) -> int:
@@ -102,7 +101,7 @@ class Api:
         self.login, self.remote_pids = [], []
         self.tls, flags, scheme = [], list(arguments), "http"
         if getattr(options, "tls", False):  # the same certificates for both
-            import certs
+            from harness import certs
             authority = certs.Authority(os.path.join(base, "certs-%s-%d" % (kind, size)))
             pair, scheme = authority.pair("bench", with_rsa=True), "https"
             self.tls = ["--cacert", authority.file, "--cert", pair.cert_file, "--key", pair.key_file]

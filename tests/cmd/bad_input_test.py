@@ -8,11 +8,8 @@ import shutil
 import subprocess
 import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "real"))
-
-import rig  # noqa: E402
-import tap  # noqa: E402
-from tap import expect, expect_equal, test  # noqa: E402
+from harness import rig, tap
+from harness.tap import expect, expect_equal, test
 
 
 class Directory(rig.NoNode):

@@ -3,14 +3,10 @@
 and that each one's mount shows what was written through another's."""
 
 import os
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "real"))
-
-import rig  # noqa: E402
-import tap  # noqa: E402
-from ports import free_ports  # noqa: E402
-from tap import expect, expect_equal, test  # noqa: E402
+from harness import rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 
 class Cluster:

@@ -9,19 +9,14 @@ import resource
 import signal
 import socket
 import subprocess
-import sys
 import termios
 import time
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "real"))
-
-import rig  # noqa: E402
-import tap  # noqa: E402
-import waits  # noqa: E402
-from ports import free_ports  # noqa: E402
-from tap import expect, expect_equal, test  # noqa: E402
+from harness import rig, tap, waits
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 
 def started(base, name="one", **how):

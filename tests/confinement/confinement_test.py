@@ -6,14 +6,12 @@ import random
 import sys
 import time
 
-import harness  # noqa: F401
 import checks
 import floods
-import rig
-import tap
 from api_user import Coverage
 from episode import Episode, Finding
-from tap import expect, test
+from harness import rig, tap
+from harness.tap import expect, test
 
 STEPS = {"writer": 200, "reader": 100, "local": 120}
 SOAK_FACTOR = 4

@@ -3,15 +3,11 @@
 import os
 import signal
 
-import calls
-import cluster
 import floods
 import layout
-import remote
-import rig
-import tap
+from harness import calls, cluster, remote, rig, tap
+from harness.ports import free_ports
 from messages import Message
-from ports import free_ports
 from rpc import Client
 
 OPTIONS = "allow_other,timeout=600s"

@@ -10,10 +10,9 @@ import checks
 import deployment
 import floods
 import layout
-import rig
-import tap
 from api_user import ApiUser
 from arguments import Arguments
+from harness import rig, tap
 from local_user import LocalUser
 from messages import decode
 from neighbour import DIRECTORIES, Neighbour

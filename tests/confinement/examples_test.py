@@ -5,17 +5,12 @@ import contextlib
 import fcntl
 import os
 
-import harness  # noqa: F401
-import calls
 import layout
-import release
-import remote
-import rig
-import tap
 from deployment import Deployment
+from harness import calls, release, remote, rig, tap
+from harness.tap import expect, expect_equal, test
 from messages import Message
 from rpc import Client, Request
-from tap import expect, expect_equal, test
 
 OWN, FOREIGN = layout.PREFIX + b"f", b"/teams/b/conf"
 

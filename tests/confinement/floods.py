@@ -4,7 +4,7 @@ import itertools
 import time
 
 import layout
-import tap
+from harness import tap
 from messages import Message
 from rpc import Request
 

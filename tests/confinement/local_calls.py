@@ -6,9 +6,7 @@ import pickle
 import signal
 import sys
 
-import harness  # noqa: F401
-import calls
-import rig
+from harness import calls, rig
 
 NOBODY = 65534
 

@@ -3,7 +3,7 @@
 import os
 import re
 
-import harness
+from harness import ROOT
 
 # The fields that only lib/proto/extension.h and api/services/cluster.c describe.
 EXTENSIONS = """
@@ -23,7 +23,7 @@ message Change { uint32 op = 1; uint64 ID = 2; repeated string peerURLs = 3; boo
 def _read_schema():
     text = EXTENSIONS
     for name in ("kv", "auth", "rpc", "lock", "election"):
-        with open(os.path.join(harness.ROOT, "lib", "proto", name + ".proto")) as f:
+        with open(os.path.join(ROOT, "lib", "proto", name + ".proto")) as f:
             text += re.sub(r"//.*", "", f.read())
     schema = {}
     for part in re.split(r"\bmessage ", text)[1:]:

@@ -6,19 +6,17 @@ import contextlib
 import errno
 import os
 import re
+import sys
 
-import harness  # noqa: F401
-import calls
-import inotify
-import remote
-import rig
-import tap
-from fs.handover_test import hand_over
+from harness import ROOT, calls, inotify, remote, rig, tap
+from harness.handover import hand_over
+from harness.tap import expect, expect_equal, test
 from messages import Message
-from ops.csi_test import node
 from rpc import Client, Request
 from shares_test import MIB, expect_peak_below, member
-from tap import expect, expect_equal, test
+
+sys.path.append(os.path.join(ROOT, "tests", "real", "ops"))
+from csi_test import node  # noqa: E402
 
 tap.TESTS.clear()  # those of the imported files
 

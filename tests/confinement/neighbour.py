@@ -6,9 +6,8 @@ import os
 import stat
 import threading
 
-import calls
-import inotify
 import layout
+from harness import calls, inotify
 
 DIRECTORIES = [*layout.ABOVE, *layout.PRIVATE, b"/teams/b/x/", b"/db/x/", b"/pub/"]
 FILES = [b"/teams/b/conf", b"/teams/f", b"/db/x/f", b"/teams/ab/f"]

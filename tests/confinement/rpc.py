@@ -7,7 +7,7 @@ import threading
 
 os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # child processes only call exec
 
-import tap  # noqa: E402
+from harness import tap  # noqa: E402
 from messages import Message, decode  # noqa: E402
 
 try:

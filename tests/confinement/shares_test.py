@@ -11,17 +11,12 @@ import signal
 import socket
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
-from fs.handover_test import hand_over
+from harness import calls, remote, rig, tap
+from harness.handover import hand_over
+from harness.tap import expect, expect_equal, test
 from messages import Message
 from rpc import Client, Request
-from tap import expect, expect_equal, test
 
-tap.TESTS.clear()  # handover_test's own
 MIB = 1 << 20
 CLONE_NEWNS = 0x20000
 REFUSED = "exceeds this client's share"

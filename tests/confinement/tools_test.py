@@ -6,12 +6,8 @@ import os
 import stat
 import subprocess
 
-import harness
-import calls
-import remote
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import ROOT, calls, remote, rig, tap
+from harness.tap import expect, expect_equal, test
 
 NOBODY = {"user": 65534, "group": 65534, "extra_groups": []}
 REFUSED = "is not followed"
@@ -162,7 +158,7 @@ def a_shared_directory_is_not_bound_through_a_link(base):
         def share(source):
             return subprocess.run(
                 ["unshare", "--mount", "--pid", "--mount-proc", "--kill-child", "bash", "-c", '"$0" start web.service; true',
-                 harness.ROOT + "/packaging/share"], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                 ROOT + "/packaging/share"], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                 env={"PATH": base + "/bin:/usr/bin:/bin", "DIRECTORY": base + "/roots/web", "KEELFS_MOUNT": site.root,
                      "SOURCE": site.root + source, "RUNTIME_DIRECTORY": base + "/run"}).stdout
 

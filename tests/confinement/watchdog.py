@@ -3,7 +3,7 @@
 import contextlib
 import threading
 
-import tap
+from harness import tap
 
 LIMIT = 10  # seconds for one request and its checks
 MEMORY_MAX = 2 << 30  # a process that loops may also allocate

@@ -10,9 +10,7 @@ import os
 import signal
 import sys
 
-import harness  # noqa: F401
-import rig
-import tap
+from harness import rig, tap
 from operations import Failed, checked, data, flags
 
 HIDDEN = "hidden"  # outside the pid namespace of keelfs, as in a neighbouring container

@@ -9,16 +9,15 @@ import signal
 import sys
 import time
 
-import harness  # noqa: F401
 import sequence
 import shared_calls
 import shared_file
 import shrinker
 import subjects
-import tap
 from actors import Actors
 from episode import Judge
 from generator import Generator
+from harness import tap
 
 EPISODE_LENGTH = 40
 PROGRESS_CALLS = 50_000

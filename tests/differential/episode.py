@@ -10,9 +10,7 @@ import zlib
 
 import attributes
 import events
-import harness  # noqa: F401
-import inotify
-import tap
+from harness import inotify, tap
 from model import Descriptor, Model
 from operations import OPERATIONS, Failed, data, flags, slot_of
 from sequence import API, MOUNTS, SPECIAL, TEMPORARY_NAMES, Difference, call, line

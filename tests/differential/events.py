@@ -6,8 +6,7 @@ import os
 import stat
 import struct
 
-import harness  # noqa: F401
-import inotify
+from harness import inotify
 from sequence import Difference
 
 MARKER = ".barrier"

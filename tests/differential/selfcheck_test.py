@@ -10,17 +10,16 @@ import shutil
 import actors
 import allowed
 import differential
-import harness  # noqa: F401
 import operations
 import sequence
 import shared_calls
 import shared_file
 import shrinker
 import subjects
-import tap
 from episode import Judge
+from harness import tap
+from harness.tap import expect, expect_equal, test
 from operations import Failed, Side
-from tap import expect, expect_equal, test
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PLANTED_SEED = 1  # fixed even in the soak: the shrunk length depends on the first example

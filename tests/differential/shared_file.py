@@ -14,11 +14,10 @@ Every edit is also made on a local disk, which gives the expected contents. The 
 import os
 import sys
 
-import harness  # noqa: F401
 from actors import HIDDEN, ON_DESCRIPTOR, ON_PATH
+from harness.tap import short
 from operations import Failed, data, flags
 from sequence import call, line
-from tap import short
 
 EDITS = ("write", "pwrite", "ftruncate", "fallocate", "truncate")
 START = call("leader", "start", 10)

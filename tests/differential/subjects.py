@@ -11,12 +11,7 @@ import subprocess
 import sys
 import time
 
-import harness  # noqa: F401
-import cached
-import ports
-import remote
-import rig
-import tap
+from harness import cached, ports, remote, rig, tap
 from operations import Side
 from sequence import MOUNTS
 

@@ -14,10 +14,8 @@ import sys
 import time
 from typing import Any, Callable, Iterator
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import tap      # noqa: E402
+import servers
+from harness import tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 KEY, END = b"s/k", b"s/l"

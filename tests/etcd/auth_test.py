@@ -11,12 +11,9 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import tap      # noqa: E402
+import servers
+from harness import tap
 
 SEED = tap.SEED
 REQUESTS = 6000 if tap.SOAK else 1000

@@ -7,17 +7,12 @@ import glob
 import os
 import socket
 import subprocess
-import sys
 from concurrent import futures
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402  (finds those of tests/real)
-import calls  # noqa: E402
-import rig  # noqa: E402
-import tap  # noqa: E402
-from ports import free_ports  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import calls, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal
 
 GATE = "--feature-gates=InitialCorruptCheck=true"
 MAINTENANCE = "etcdserverpb.Maintenance"

@@ -4,12 +4,9 @@
 import os
 import random
 import re
-import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import tap      # noqa: E402
+import servers
+from harness import tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 

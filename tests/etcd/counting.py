@@ -1,6 +1,6 @@
 """Counts of long ranges, at old revisions and while keys are created and deleted."""
 
-import tap
+from harness import tap
 from schema import pb
 from steps import KV, MAINTENANCE
 

@@ -4,7 +4,7 @@ of differences.md.  Each has the number of its line there.
 settle() sees two whole answers; of_fields() one field that differs, and returns
 the number of the difference that explains it, or None."""
 
-import tap
+from harness import tap
 
 
 def _ranges(request, answers):

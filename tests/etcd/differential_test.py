@@ -6,12 +6,9 @@
 """
 
 import os
-import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import tap      # noqa: E402
+import servers
+from harness import tap
 
 SEED = tap.SEED
 options = None

@@ -7,15 +7,10 @@ import os
 import re
 import signal
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402  (finds tests/real)
-import rig      # noqa: E402
-import tap      # noqa: E402
-import waits    # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import rig, tap, waits
+from harness.tap import expect, expect_equal
 
 
 def environment(endpoints):

@@ -12,14 +12,11 @@ import subprocess
 import sys
 import time
 
+import servers
+from harness import rig, tap
+from harness.tap import expect, expect_equal
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, HERE)
-
-import servers  # noqa: E402  (finds tests/real)
-import rig      # noqa: E402
-import tap      # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
-
 EXAMPLES = os.path.join(HERE, os.pardir, os.pardir, "examples")
 SHELL = ("setfattr", "inotifywait")
 

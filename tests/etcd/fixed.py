@@ -3,8 +3,8 @@ and things that take time.  Each gets a runner on two fresh servers."""
 
 import compare
 import rpc
-import tap
 import watching
+from harness import tap
 from schema import pb
 from steps import ELECTION, KV, LEASE, LOCK, MAINTENANCE
 

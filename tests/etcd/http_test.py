@@ -7,14 +7,11 @@ load balancers, browsers and scanners send them.
 import http.client
 import os
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import tap  # noqa: E402
-from ports import free_ports  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal
 
 METHODS = ("GET", "HEAD", "POST", "PUT", "DELETE", "PATCH", "OPTIONS", "TRACE", "BREW")
 # Not /livez and /readyz, which 3.4 does not have, nor what D24 and D25 name.

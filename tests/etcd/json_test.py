@@ -8,18 +8,13 @@ D32); no client shows a certificate here (D40), and only `../real/ops/ui_test.py
 import base64
 import http.client
 import json
-import os
 import shutil
 import socket
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import h2  # noqa: E402
-import tap  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import h2, tap
+from harness.tap import expect, expect_equal
 
 # Fields that differ between any two servers, or that only etcd 3.6 reports.
 OWN = {"cluster_id", "member_id", "raft_term", "leader", "dbSize", "raftIndex", "raftTerm",

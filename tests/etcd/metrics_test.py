@@ -10,17 +10,12 @@ import json
 import os
 import re
 import subprocess
-import sys
 import urllib.request
 from collections.abc import Callable
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402, I001: it knows where the next ones are
-import rig  # noqa: E402
-import tap  # noqa: E402
-import waits  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import rig, tap, waits
+from harness.tap import expect, expect_equal
 
 GAUGE, COUNTER, TIMES = "gauge", "counter", "histogram"
 

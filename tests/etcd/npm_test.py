@@ -12,15 +12,11 @@ import json
 import os
 import shutil
 import subprocess
-import sys
+
+import servers
+from harness import rig, tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, HERE)
-
-import servers  # noqa: E402  (finds tests/real)
-import rig      # noqa: E402
-import tap      # noqa: E402
-
 VERSION = "1.1.2"
 PARTS = ["values", "transactions", "watches", "leases", "locks", "elections", "upkeep"]
 

@@ -4,17 +4,13 @@ cluster of three; without PostgreSQL.
 
     KEELFS=build/cmd/keelfs tests/etcd/patroni_test.py [NAME...]"""
 
-import os
 import subprocess
 import sys
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import rig  # noqa: E402
-import tap  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import rig, tap
+from harness.tap import expect, expect_equal
 
 try:
     from patroni.dcs.etcd3 import Etcd3

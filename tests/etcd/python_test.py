@@ -4,15 +4,11 @@
     KEELFS=build/cmd/keelfs tests/etcd/python_test.py [--self] [NAME...]"""
 
 import importlib.util
-import os
 import queue
-import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import tap      # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import tap
+from harness.tap import expect, expect_equal
 
 
 def client(endpoints, number=0, timeout=20 * tap.SLOW):

@@ -9,14 +9,10 @@ import collections
 import os
 import random
 import subprocess
-import sys
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import release  # noqa: E402
-import tap  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import release, tap
+from harness.tap import expect, expect_equal
 
 servers.need_modules()
 

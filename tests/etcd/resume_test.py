@@ -12,14 +12,11 @@ import subprocess
 import sys
 import urllib.request
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402  (finds tests/real)
-import rig      # noqa: E402
-import tap      # noqa: E402
-from etcdctl_test import Terminal, ctl  # noqa: E402
-from ports import free_ports  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from etcdctl_test import Terminal, ctl
+from harness import rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal
 
 tap.TESTS.clear()  # those of etcdctl_test
 STOCK = "--self" in sys.argv

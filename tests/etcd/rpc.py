@@ -14,7 +14,7 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 import grpc  # noqa: E402
 
 import schema  # noqa: E402
-import tap  # noqa: E402
+from harness import tap  # noqa: E402
 
 LIMIT = 120 * tap.SLOW  # seconds that one call may take before the test calls it hung
 

@@ -6,8 +6,8 @@ import time
 import compare
 import rpc
 import shapes
-import tap
 import world as worlds
+from harness import tap
 from schema import pb
 
 GAVE_UP = 5  # mismatches after which both go separate ways

@@ -9,11 +9,8 @@ import time
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), os.pardir, "real"))
-
-import rig      # noqa: E402
-import tap      # noqa: E402
-from ports import free_ports  # noqa: E402
+from harness import rig, tap
+from harness.ports import free_ports
 
 # By itself it gives up after seconds, which a busy machine may take.
 os.environ.update(ETCDCTL_COMMAND_TIMEOUT="%ds" % (60 * tap.SLOW), ETCDCTL_DIAL_TIMEOUT="%ds" % (20 * tap.SLOW))

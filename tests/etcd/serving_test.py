@@ -12,19 +12,13 @@ import os
 import socket
 import ssl
 import subprocess
-import sys
 import urllib.error
 import urllib.request
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import h2  # noqa: E402
-import handover  # noqa: E402
-import rig  # noqa: E402
-import tap  # noqa: E402
-from ports import free_ports  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import h2, handover, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal
 
 BOTH = (servers.Etcd, servers.Keelfs)
 LIMIT = 60 * tap.SLOW

@@ -4,16 +4,12 @@ nothing, and nobody else waits for them.
 
     KEELFS=build/cmd/keelfs tests/etcd/slow_test.py [NAME...]"""
 
-import os
-import sys
 import threading
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import tap      # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import tap
+from harness.tap import expect, expect_equal
 
 KV, WATCH = "etcdserverpb.KV/", "etcdserverpb.Watch/Watch"
 VALUE = 20000

@@ -3,17 +3,13 @@
 
     KEELFS=build/cmd/keelfs tests/etcd/spec_test.py [NAME...]"""
 
-import os
 import random
-import sys
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import tap      # noqa: E402
-from ports import free_ports  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal
 
 KV, WATCH, MAINTENANCE = "etcdserverpb.KV/", "etcdserverpb.Watch/Watch", "etcdserverpb.Maintenance/"
 

@@ -10,14 +10,11 @@ import json
 import os
 import socket
 import subprocess
-import sys
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
-
-import servers  # noqa: E402
-import tap  # noqa: E402
-from tap import expect, expect_equal  # noqa: E402
+import servers
+from harness import tap
+from harness.tap import expect, expect_equal
 
 NEW_NETWORK = 0x40000000  # CLONE_NEWNET
 KEEPALIVE, WINDOW_PROBE = "02", "04"  # timer kinds in /proc/net/tcp

@@ -10,7 +10,7 @@ import collections
 import compare
 import shapes
 import steps
-import tap
+from harness import tap
 from schema import pb
 
 METHOD = "etcdserverpb.Watch/Watch"

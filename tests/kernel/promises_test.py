@@ -14,14 +14,9 @@ import subprocess
 import sys
 import urllib.request
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), os.pardir, "real"))
-
-import inotify  # noqa: E402
-import remote  # noqa: E402
-import rig  # noqa: E402
-import tap  # noqa: E402
-from calls import put, read  # noqa: E402
-from tap import expect, expect_equal, test  # noqa: E402
+from harness import inotify, remote, rig, tap
+from harness.calls import put, read
+from harness.tap import expect, expect_equal, test
 
 KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 AT_FDCWD, RENAME_EXCHANGE = -100, 2

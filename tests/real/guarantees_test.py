@@ -10,7 +10,7 @@ import re
 import subprocess
 import sys
 
-import tap
+from harness import tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, os.pardir, os.pardir)

@@ -12,9 +12,9 @@ import socket
 import subprocess
 import sys
 
-import rig
-from browser import Browser
-from joined import Machine
+from harness import rig
+from harness.browser import Browser
+from harness.joined import Machine
 
 USERS = {"alice": 41001, "bob": 41002}
 NGINX = "upstream app {\n    server 10.0.0.11:8080;\n    server 10.0.0.12:8080;\n}\n"

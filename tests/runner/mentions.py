@@ -13,9 +13,9 @@ def parse(path):
     nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     modules = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
-    modules += [node.module for node in nodes if isinstance(node, ast.ImportFrom)]
+    modules += [node.module + "." + alias.name for node in nodes if isinstance(node, ast.ImportFrom) for alias in node.names]
     strings = [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
-    return {module.split(".")[0] for module in modules}, set(WORD.findall(" ".join(strings)))
+    return {module.removeprefix("harness.").split(".")[0] for module in modules}, set(WORD.findall(" ".join(strings)))
 
 
 def words(arguments):

@@ -1,16 +1,12 @@
 """The judge, on histories whose verdict is known: one that says yes to all
 proves nothing."""
 
-import os
 import random
-import sys
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), os.pardir, "real"))
-
-import tap  # noqa: E402
-import workers  # noqa: E402
-from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_locks  # noqa: E402
-from tap import expect, test  # noqa: E402
+import workers
+from harness import tap
+from harness.tap import expect, test
+from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_locks
 
 CHANGES = [(2, "a", "1"), (3, "b", "2"), (4, "a", "3"), (5, "a", None)]
 

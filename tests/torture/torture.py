@@ -23,14 +23,10 @@ import threading
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-for folder in ("real", "etcd"):
-    sys.path.insert(0, os.path.join(HERE, os.pardir, folder))
+sys.path.insert(0, os.path.join(HERE, os.pardir, "etcd"))
 
-import calls    # noqa: E402
-import disks    # noqa: E402
-import rig      # noqa: E402
-import tap      # noqa: E402
 import workers  # noqa: E402
+from harness import calls, disks, rig, tap  # noqa: E402
 from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_locks  # noqa: E402
 from wires import Wires  # noqa: E402
 

@@ -9,7 +9,7 @@ import ctypes
 import secrets
 import subprocess
 
-import tap
+from harness import tap
 
 CLONE_NEWNET = 0x40000000
 libc = ctypes.CDLL(None, use_errno=True)

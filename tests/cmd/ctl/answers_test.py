@@ -4,16 +4,12 @@
 import os
 import signal
 import subprocess
-import sys
 import threading
 
-sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "real"))
-
-import grpc  # noqa: E402
-import rig  # noqa: E402
-import tap  # noqa: E402
-from mock import Mock, header, message  # noqa: E402
-from tap import expect, expect_equal, test  # noqa: E402
+import grpc
+from harness import rig, tap
+from harness.tap import expect, expect_equal, test
+from mock import Mock, header, message
 
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
 

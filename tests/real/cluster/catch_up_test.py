@@ -11,12 +11,9 @@ import threading
 import urllib.error
 import urllib.request
 
-import harness  # noqa: F401
-import rig
-import served
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import rig, served, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 STREAM_AT = 48  # in a connection's first frame (lib/net/peer/peer_frame.c); 1 is the bulk stream
 KEY = base64.b64encode(b"key").decode()

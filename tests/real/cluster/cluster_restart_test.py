@@ -9,13 +9,9 @@ import random
 import re
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 SECTOR = 512
 IN_PLACE = re.compile(r"the Raft snapshot at index \d+ is in place")

@@ -6,11 +6,8 @@ import http.client
 import json
 import select
 
-import harness  # noqa: F401
-import cluster
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import cluster, rig, tap
+from harness.tap import expect, expect_equal, test
 
 
 def encoded(text):

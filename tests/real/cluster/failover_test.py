@@ -5,14 +5,9 @@ import contextlib
 import re
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import group
-import rig
-import tap
-from remote import Remote
-from tap import expect, expect_equal, test
+from harness import calls, cluster, group, rig, tap
+from harness.remote import Remote
+from harness.tap import expect, expect_equal, test
 
 
 def seconds_of(call, *arguments):

@@ -17,13 +17,8 @@ import os
 import random
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import mapper
-import rig
-import tap
-from tap import expect, test
+from harness import calls, cluster, mapper, rig, tap
+from harness.tap import expect, test
 
 KILL_EVERY = 1.0     # seconds after all are there again
 AWAY = 0.7           # seconds until the killed node comes back

@@ -7,13 +7,9 @@ import socket
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from ports import free_ports
-from tap import expect, test
+from harness import calls, cluster, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, test
 
 ELECTION = cluster.ELECTION
 

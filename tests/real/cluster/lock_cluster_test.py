@@ -13,13 +13,9 @@ import subprocess
 import sys
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import tap
-import rig
-from locks import WRITER, all_well, child, refused, wait_for_waiter
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.locks import WRITER, all_well, child, refused, wait_for_waiter
+from harness.tap import expect, expect_equal, test
 
 LEASE = 15  # seconds after which a dead member's locks are released, at the latest
 

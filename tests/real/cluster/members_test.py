@@ -6,15 +6,10 @@ import shutil
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-import waits
-from group import TIMEOUT, Group, Member, etcdctl, id_of, listed
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap, waits
+from harness.group import TIMEOUT, Group, Member, etcdctl, id_of, listed
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 HEALTHY = 5.5  # seconds: voters must have been connected so long (etcd's HealthInterval)
 

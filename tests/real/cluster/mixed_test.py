@@ -2,7 +2,7 @@
 """Members of the previous release and of this one form one cluster, so that it
 can be upgraded member by member while it serves. Older members are refused.
 
-release.py builds the releases from the history, once for each machine."""
+harness/release.py builds the releases from the history, once for each machine."""
 
 import contextlib
 import json
@@ -15,16 +15,10 @@ import struct
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import h2
-import release
-import rig
-import tap
-from handover import hand_over
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, cluster, h2, release, rig, tap
+from harness.handover import hand_over
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 NEEDS = ("etcdctl", "flock")
 IN_PLACE = re.compile(r"(the state of entry|the Raft snapshot at index) \d+ is in place")  # released, current

@@ -6,14 +6,10 @@ import shutil
 import socket
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import release
-import rig
-import tap
-from group import Group, Member, etcdctl, id_of
-from served import keelfs
-from tap import expect, expect_equal, test
+from harness import calls, release, rig, tap
+from harness.group import Group, Member, etcdctl, id_of
+from harness.served import keelfs
+from harness.tap import expect, expect_equal, test
 
 FORCE = "--force-new-cluster"
 

@@ -7,15 +7,9 @@ import socket
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import handover
-import inotify
-import rig
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, cluster, handover, inotify, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 QUICK = ["--heartbeat-interval=50", "--election-timeout=500"]
 AVAILABLE = "consistency=available"

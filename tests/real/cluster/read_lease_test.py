@@ -10,13 +10,8 @@ import threading
 import time
 import urllib.request
 
-import harness  # noqa: F401
-import h2
-import release
-import rig
-import served
-import tap
-from tap import expect, expect_equal, test
+from harness import h2, release, rig, served, tap
+from harness.tap import expect, expect_equal, test
 
 READS = 200
 PAUSE = 5.0  # the most seconds that writes may wait after a lease holder has vanished

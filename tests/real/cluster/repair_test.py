@@ -13,14 +13,9 @@ import time
 import urllib.error
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import release
-import rig
-import served
-import tap
-from group import Group, Member, etcdctl
-from tap import expect, expect_equal, test
+from harness import calls, release, rig, served, tap
+from harness.group import Group, Member, etcdctl
+from harness.tap import expect, expect_equal, test
 
 VALUE = b"precious-value"
 PAGE = 4096

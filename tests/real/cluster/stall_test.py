@@ -12,15 +12,8 @@ import time
 import urllib.error
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import disks
-import handover
-import remote
-import rig
-import served
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, disks, handover, remote, rig, served, tap
+from harness.tap import expect, expect_equal, test
 
 TTL = 3 * tap.SLOW
 

@@ -14,13 +14,8 @@ import subprocess
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-import waits
-from tap import expect, test
+from harness import calls, cluster, rig, tap, waits
+from harness.tap import expect, test
 
 TIMEOUT = 1   # seconds: the mount's
 SLACK = 1.5   # what a busy machine may add

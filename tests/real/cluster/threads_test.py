@@ -14,12 +14,8 @@ import signal
 import subprocess
 import threading
 
-import harness  # noqa: F401
-import calls
-import joined
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, joined, rig, tap
+from harness.tap import expect, expect_equal, test
 
 SETTINGS = {"KEELFS_BACKUP_INTERVAL": "3s", "ETCD_SNAPSHOT_CATCHUP_ENTRIES": "10", "ETCD_LOG_LEVEL": "debug",
             "ETCD_ELECTION_TIMEOUT": "5000", "ETCDCTL_COMMAND_TIMEOUT": "120s", "ETCDCTL_DIAL_TIMEOUT": "60s"}

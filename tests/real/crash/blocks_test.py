@@ -12,14 +12,8 @@ import signal
 import struct
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import disks
-import gateway
-import rig
-import served
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, disks, gateway, rig, served, tap
+from harness.tap import expect, expect_equal, test
 
 BLOCK = 4096
 FICLONERANGE = 0x4020940D

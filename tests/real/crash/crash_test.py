@@ -8,12 +8,8 @@ import os
 import random
 import time
 
-import harness  # noqa: F401
-import calls
-import history
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, history, rig, tap
+from harness.tap import expect, expect_equal, test
 
 WRITERS = 4
 ROUNDS = 25 if tap.SOAK else 5

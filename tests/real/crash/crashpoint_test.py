@@ -28,17 +28,9 @@ import shutil
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import crash_group
-import crash_image
-import crash_loads
-import crash_trace
-import disks
-import rig
-import tap
-from ports import free_ports, own_network
-from tap import expect, expect_equal, test
+from harness import calls, crash_group, crash_image, crash_loads, crash_trace, disks, rig, tap
+from harness.ports import free_ports, own_network
+from harness.tap import expect, expect_equal, test
 
 MODES = ("kill", "EIO", "ENOSPC", "unsynced", "torn", "reordered")
 LOADS = crash_loads.LOADS + crash_group.GROUPS

@@ -11,12 +11,8 @@ import random
 import shutil
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import rig
-import served
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, rig, served, tap
+from harness.tap import expect, expect_equal, test
 
 KEYS = 60
 

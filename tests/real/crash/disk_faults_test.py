@@ -10,15 +10,10 @@ import re
 import shutil
 import signal
 
-import harness  # noqa: F401
-import calls
-import disk_faults
-import rig
-import served
-import tap
-from joined import machines
-from stock_etcd import Etcd, Taken, sums, versions
-from tap import expect, expect_equal, test
+from harness import calls, disk_faults, rig, served, tap
+from harness.joined import machines
+from harness.stock_etcd import Etcd, Taken, sums, versions
+from harness.tap import expect, expect_equal, test
 
 KEY = re.compile(r"keelfs-recovery-\w+")
 VALUE = "precious-value"

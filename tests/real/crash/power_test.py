@@ -7,13 +7,8 @@ import random
 import signal
 import time
 
-import harness  # noqa: F401
-import calls
-import disks
-import history
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, disks, history, rig, tap
+from harness.tap import expect, expect_equal, test
 
 WRITERS = 3
 

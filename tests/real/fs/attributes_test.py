@@ -7,11 +7,8 @@ import os
 import stat
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.tap import expect, expect_equal, test
 
 
 @test()

@@ -6,13 +6,10 @@ import os
 import subprocess
 import time
 
-import harness  # noqa: F401
-import remote
-import rig
-import tap
-from calls import put, read
-from hidden import HIDEPID, NO_PTRACE, Sidecar, published, run, served, started
-from tap import expect, expect_equal, test
+from harness import remote, rig, tap
+from harness.calls import put, read
+from harness.hidden import HIDEPID, NO_PTRACE, Sidecar, published, run, served, started
+from harness.tap import expect, expect_equal, test
 
 # Closes a file beside a child of the kind in argv[1], and prints how many closes have returned early.
 PARENT = """

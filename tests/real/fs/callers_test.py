@@ -9,14 +9,9 @@ import subprocess
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import ports
-import remote
-import rig
-import tap
-from hidden import HIDEPID, NO_PTRACE, PID_NAMESPACE, published, run, served
-from tap import expect, expect_equal, test
+from harness import calls, ports, remote, rig, tap
+from harness.hidden import HIDEPID, NO_PTRACE, PID_NAMESPACE, published, run, served
+from harness.tap import expect, expect_equal, test
 
 USER = ["setpriv", "--reuid=1000", "--regid=1000"]
 PLAIN_USER = [*USER, "--clear-groups"]

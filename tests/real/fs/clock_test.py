@@ -7,13 +7,8 @@ import json
 import os
 import time
 
-import harness  # noqa: F401
-import calls
-import joined
-import rig
-import served
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, joined, rig, served, tap
+from harness.tap import expect, expect_equal, test
 
 YEAR = 365 * 86400
 

@@ -9,14 +9,9 @@ import os
 import signal
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import handover
-import inotify
-import rig
-import tap
-from sites import ARRIVES, Site, site_of_its_own
-from tap import expect, expect_equal, test
+from harness import calls, handover, inotify, rig, tap
+from harness.sites import ARRIVES, Site, site_of_its_own
+from harness.tap import expect, expect_equal, test
 
 MASK = inotify.CHANGES & ~inotify.MASKS["OPEN"] | 0x4000000  # IN_EXCL_UNLINK
 NEW = os.O_WRONLY | os.O_CREAT

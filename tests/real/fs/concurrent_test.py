@@ -10,12 +10,8 @@ import random
 import shutil
 import time
 
-import harness  # noqa: F401
-import calls
-import inotify
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, inotify, rig, tap
+from harness.tap import expect, expect_equal, test
 
 WATCHED = ("p", "q")  # these two stay where they are
 PROCESSES = 4

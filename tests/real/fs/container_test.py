@@ -5,12 +5,8 @@ files are compared with a local disk, seen from the same namespaces."""
 import os
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import rig
-import scripts
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, rig, scripts, tap
+from harness.tap import expect, expect_equal, test
 
 
 # A hidden process that overwrites a value sees its own writes by name only once they are published: see "Hidden

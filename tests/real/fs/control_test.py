@@ -5,12 +5,8 @@ import os
 import re
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.tap import expect, expect_equal, test
 
 
 def samples(text):

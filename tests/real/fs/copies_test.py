@@ -7,11 +7,9 @@ import os
 import stat
 import subprocess
 
-import harness  # noqa: F401
-import rig
-import tap
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import rig, tap
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 STRANGER = "setpriv --reuid 4101 --regid 4102 --clear-groups"
 MEMBER = "setpriv --reuid 4101 --regid 4102 --groups 4003,4004"

@@ -8,12 +8,9 @@ import os
 import subprocess
 import time
 
-import harness  # noqa: F401
-import remote
-import rig
-import tap
-from calls import errno_of, in_child, join, put, read, read_or_none, revision
-from tap import expect, expect_equal, test
+from harness import remote, rig, tap
+from harness.calls import errno_of, in_child, join, put, read, read_or_none, revision
+from harness.tap import expect, expect_equal, test
 
 DEFAULT = "user.keelfs.default_ttl"
 

@@ -9,14 +9,8 @@ import signal
 import subprocess
 import tempfile
 
-import harness  # noqa: F401
-import calls
-import cluster
-import inotify
-import ports
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, cluster, inotify, ports, rig, tap
+from harness.tap import expect, expect_equal, test
 
 
 @contextlib.contextmanager

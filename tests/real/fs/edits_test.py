@@ -12,12 +12,8 @@ import sys
 import threading
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.tap import expect, expect_equal, test
 
 KB = 1 << 10
 SIZE = 2 << 20

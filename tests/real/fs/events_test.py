@@ -12,13 +12,9 @@ import random
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 ARRIVES = 5.0  # an event later than this is lost
 SETTLES = 0.25 if tap.SOAK else 0.08  # how long nothing may come before it is said that no more will

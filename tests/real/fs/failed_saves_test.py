@@ -10,14 +10,10 @@ import shlex
 import subprocess
 import types
 
-import harness  # noqa: F401
-import group
-import remote
-import rig
-import tap
-from calls import attribute, errno_of, put, read, read_or_none
-from hidden import Sidecar, append, started
-from tap import expect, expect_equal, test
+from harness import group, remote, rig, tap
+from harness.calls import attribute, errno_of, put, read, read_or_none
+from harness.hidden import Sidecar, append, started
+from harness.tap import expect, expect_equal, test
 
 OLD, NEW = b"old\n", b"new value\n"
 # Each writer saves the file $2 as $1. It prints a line after its last write, and closes the file when its input ends.

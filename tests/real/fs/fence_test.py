@@ -6,12 +6,9 @@ import re
 import subprocess
 import sys
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 USER = 4001
 

@@ -5,12 +5,10 @@ import ctypes
 import os
 import sys
 
-import harness  # noqa: F401
-import handover
-import tap
-from calls import errno_of, put
-from sites import Site, site_of_its_own
-from tap import expect_equal, test
+from harness import handover, tap
+from harness.calls import errno_of, put
+from harness.sites import Site, site_of_its_own
+from harness.tap import expect_equal, test
 
 MODES = {"remote": "", "serializable": "consistency=serializable", "noopen": "ro,consistency=serializable,noopen"}
 AT_FDCWD, MS_REMOUNT = -100, 32

@@ -4,11 +4,8 @@
 import os
 import stat
 
-import harness  # noqa: F401
-import calls
-import cluster
-import tap
-from tap import expect_equal, note, test
+from harness import calls, cluster, tap
+from harness.tap import expect_equal, note, test
 
 ROUNDS = 15 if tap.SOAK else 5
 

@@ -8,12 +8,9 @@ import stat
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 USER = "setpriv --reuid 4001 --regid 4002 --groups 4003,4004"
 STRANGER = "setpriv --reuid 4101 --regid 4102 --clear-groups"

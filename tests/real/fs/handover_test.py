@@ -11,16 +11,12 @@ import subprocess
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from handover import hand_over
-from inotify import Watcher
-from locks import wait_for_waiter
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.handover import hand_over
+from harness.inotify import Watcher
+from harness.locks import wait_for_waiter
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 
 def node_of(base, **more):

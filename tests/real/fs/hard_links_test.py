@@ -9,15 +9,11 @@ import signal
 import socket
 import subprocess
 
-import harness  # noqa: F401
-import release
-import remote
-import rig
-import tap
-from calls import errno_of, in_child, put, read
-from inotify import CHANGES, MASKS, Watcher
-from service import Service
-from tap import expect, expect_equal, test
+from harness import release, remote, rig, tap
+from harness.calls import errno_of, in_child, put, read
+from harness.inotify import CHANGES, MASKS, Watcher
+from harness.service import Service
+from harness.tap import expect, expect_equal, test
 
 
 def options(more=None):

@@ -5,13 +5,10 @@ that the file is stored, as on a local disk."""
 import contextlib
 import os
 
-import harness  # noqa: F401
-import remote
-import rig
-import tap
-from calls import errno_of, put, read, read_or_none
-from hidden import PID_NAMESPACE, Sidecar, append, started
-from tap import expect, expect_equal, test
+from harness import remote, rig, tap
+from harness.calls import errno_of, put, read, read_or_none
+from harness.hidden import PID_NAMESPACE, Sidecar, append, started
+from harness.tap import expect, expect_equal, test
 
 
 @contextlib.contextmanager

@@ -13,12 +13,8 @@ import subprocess
 import tempfile
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.tap import expect, expect_equal, test
 
 NAMES = ("a/f", "a/g", "b/f", "b/g", "b/h", "c/f")
 LEAST = 40  # lines of each writer, however slow it is

@@ -10,13 +10,10 @@ import stat
 import struct
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from calls import errno_of, put
-from inotify import MASKS, Watcher
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.calls import errno_of, put
+from harness.inotify import MASKS, Watcher
+from harness.tap import expect, expect_equal, test
 
 ACCESS, DEFAULT = "system.posix_acl_access", "system.posix_acl_default"
 OWNER, USER, GROUP, MASK, OTHER = 1, 2, 4, 16, 32

@@ -12,12 +12,8 @@ import random
 import re
 import stat
 
-import harness  # noqa: F401
-import cached
-import calls
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import cached, calls, rig, tap
+from harness.tap import expect, expect_equal, test
 
 NOBODY = 65534
 CHECKERS = 2

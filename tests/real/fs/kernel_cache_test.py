@@ -10,15 +10,10 @@ import re
 import subprocess
 import time
 
-import harness  # noqa: F401
-import cached
-import calls
-import cluster
-import rig
-import tap
-from cached import figures, requests_of, warm
-from handover import hand_over
-from tap import expect, expect_equal, test
+from harness import cached, calls, cluster, rig, tap
+from harness.cached import figures, requests_of, warm
+from harness.handover import hand_over
+from harness.tap import expect, expect_equal, test
 
 NAME = "etc/app/config"
 OLD, NEW = b"old", b"a new value"

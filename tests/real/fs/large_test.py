@@ -10,13 +10,9 @@ import threading
 import time
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 MB = 1 << 20
 MOST = 64 * MB  # the default of --max-value-bytes

@@ -5,12 +5,9 @@ import contextlib
 import fcntl
 import os
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
+from harness import calls, rig, tap
+from harness.tap import expect, expect_equal, test
 from private_test import OTHER, served, shell
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # private_test's own
 NEEDS = ("setfattr", "getfattr")

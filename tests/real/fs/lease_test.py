@@ -11,13 +11,9 @@ import subprocess
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 TTL = "user.keelfs.ttl"
 INTERVAL = 5.0  # seconds: what a change of leader may give a lease, besides the election

@@ -6,12 +6,10 @@ import contextlib
 import os
 import random
 
-import harness  # noqa: F401
-import rig
-import tap
-from calls import put
-from mapper import Program, has_shared_mappings
-from tap import expect_equal, test
+from harness import rig, tap
+from harness.calls import put
+from harness.mapper import Program, has_shared_mappings
+from harness.tap import expect_equal, test
 
 # After an unpublished truncation, SEEK_END races with inotify replays (docs/reference/LIMITS.md).
 SEEK = "os.fsync(f), os.lseek(f, 0, os.SEEK_END)"

@@ -8,13 +8,10 @@ import json
 import os
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from locks import all_well, child, ofd, refused
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.locks import all_well, child, ofd, refused
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 LARGE = 64 << 10  # from this size, the store keeps a value in chunks
 FAR = 1 << 60

@@ -13,12 +13,9 @@ import subprocess
 import sys
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from locks import F_OFD_GETLK, WRITER, all_well, child, lock_struct, ofd, refused, wait_for_waiter
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.locks import F_OFD_GETLK, WRITER, all_well, child, lock_struct, ofd, refused, wait_for_waiter
+from harness.tap import expect, expect_equal, test
 
 
 def waiting(tree, pid):

@@ -11,11 +11,8 @@ import random
 import struct
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.tap import expect, expect_equal, test
 
 LEAST = 40  # rounds of each loop, however slow they are
 

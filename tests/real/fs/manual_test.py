@@ -10,12 +10,8 @@ import shutil
 import subprocess
 import sys
 
-import harness  # noqa: F401
-import calls
-import rig
-import served
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, rig, served, tap
+from harness.tap import expect, expect_equal, test
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..")
 PAGES = ("reference/FILESYSTEM", "reference/MOUNT-OPTIONS", "reference/INOTIFY", "reference/CONTROL", "guides/LOCKS",

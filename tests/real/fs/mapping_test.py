@@ -6,11 +6,8 @@ import os
 import random
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.tap import expect, expect_equal, test
 
 
 def run(*command):

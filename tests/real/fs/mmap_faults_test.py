@@ -10,15 +10,11 @@ import subprocess
 import time
 from signal import SIGCONT, SIGKILL, SIGSTOP, SIGTERM
 
-import harness  # noqa: F401
-import cluster
-import remote
-import rig
-import tap
-from calls import put, read
-from mapper import PAGE, Program, need_shared_mappings, wait_until_unmapped
-from mapping_faults import SMALL_STORE, ctl, end_leases, full_store, member, new_file, served
-from tap import expect, expect_equal, test
+from harness import cluster, remote, rig, tap
+from harness.calls import put, read
+from harness.mapper import PAGE, Program, need_shared_mappings, wait_until_unmapped
+from harness.mapping_faults import SMALL_STORE, ctl, end_leases, full_store, member, new_file, served
+from harness.tap import expect, expect_equal, test
 
 
 def until_pages_are_lost(scenario):

@@ -8,19 +8,15 @@ import subprocess
 import time
 from signal import SIGCONT, SIGKILL, SIGSTOP
 
-import harness  # noqa: F401
-import cluster
-import remote
-import rig
-import tap
-from calls import put, read
-from mapper import Program, need_shared_mappings, wait_until_unmapped
-from mapping_faults import SMALL_STORE, ctl, end_leases, full_store, member, new_file, served
-from tap import expect, expect_equal, test
+from harness import cluster, remote, rig, tap
+from harness.calls import put, read
+from harness.mapper import Program, need_shared_mappings, wait_until_unmapped
+from harness.mapping_faults import SMALL_STORE, ctl, end_leases, full_store, member, new_file, served
+from harness.tap import expect, expect_equal, test
 
 NO_TIMER = rig.PATIENT + ",publish_idle=0"
 JOIN = "m = shared(); fcntl.lockf(fd, fcntl.LOCK_SH | fcntl.LOCK_NB, 1)"
-TEST_LOCK = "import locks; fcntl.fcntl(fd, fcntl.F_GETLK, locks.lock_struct(fcntl.F_WRLCK, 0, 1))"
+TEST_LOCK = "from harness import locks; fcntl.fcntl(fd, fcntl.F_GETLK, locks.lock_struct(fcntl.F_WRLCK, 0, 1))"
 CLOSE = "m.close(); os.close(fd)"
 
 

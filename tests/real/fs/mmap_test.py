@@ -8,15 +8,10 @@ import shutil
 import signal
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import cluster
-import inotify
-import rig
-import tap
-from calls import put, read
-from mapper import PAGE, Program, need_shared_mappings, wait_until_unmapped
-from tap import expect, expect_equal, test
+from harness import calls, cluster, inotify, rig, tap
+from harness.calls import put, read
+from harness.mapper import PAGE, Program, need_shared_mappings, wait_until_unmapped
+from harness.tap import expect, expect_equal, test
 
 
 def files(tree, name, value=b"." * 2 * PAGE):

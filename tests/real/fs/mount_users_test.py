@@ -7,11 +7,8 @@ import os
 import re
 import subprocess
 
-import harness  # noqa: F401
-import rig
-import tap
-import waits
-from tap import expect, expect_equal, test
+from harness import rig, tap, waits
+from harness.tap import expect, expect_equal, test
 
 WEB, SQL, STRANGER = 4001, 4002, 4003
 DENIED = "Permission denied"

@@ -8,14 +8,9 @@ import shutil
 import signal
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
-import waits
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap, waits
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 NOBODY = 65534
 CLONE_NEWNS = 0x20000

@@ -5,12 +5,8 @@ mount and a remote one. Keys that are put over the API make directories without 
 import contextlib
 import os
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
-from tap import expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.tap import expect_equal, test
 
 
 def directions(base):

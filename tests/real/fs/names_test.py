@@ -5,12 +5,8 @@ import os
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import tap
-import waits
-from tap import expect, expect_equal, test
+from harness import calls, cluster, tap, waits
+from harness.tap import expect, expect_equal, test
 
 
 def tree_below(path):

@@ -10,11 +10,9 @@ import os
 import subprocess
 import tempfile
 
-import harness  # noqa: F401
-import rig
-import tap
-from calls import put, read
-from tap import expect, expect_equal, test
+from harness import rig, tap
+from harness.calls import put, read
+from harness.tap import expect, expect_equal, test
 
 TOP = "/run/exports"
 VERSIONS = ("3", "4.2")

@@ -14,18 +14,10 @@ import stat
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import handover
-import remote
-import rig
-import served
-import tap
-import waits
-from inotify import Watcher
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, cluster, handover, remote, rig, served, tap, waits
+from harness.inotify import Watcher
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 NOBODY = 65534
 

@@ -7,16 +7,10 @@ import io
 import os
 import random
 
-import harness  # noqa: F401
-import calls
-import h2
-import release
-import remote
-import rig
-import tap
-from h2 import bytes_field as field
-from inotify import Watcher
-from tap import expect, expect_equal, expect_timely, test
+from harness import calls, h2, release, remote, rig, tap
+from harness.h2 import bytes_field as field
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, expect_timely, test
 
 NAMES = (b"a", b"ab", b"b")
 PREFIX, KEEP_TARGET, EXCHANGE, WHOLE, ALONG = 3, 4, 5, 6, 7

@@ -12,13 +12,9 @@ import sys
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import group
-import rig
-import tap
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, group, rig, tap
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../bench"))
 from relay import Relay  # noqa: E402

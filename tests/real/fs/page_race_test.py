@@ -12,12 +12,10 @@ import random
 import tempfile
 import time
 
-import harness  # noqa: F401
-import cluster
-import tap
-from calls import put, read
-from mapper import need_shared_mappings
-from tap import expect, expect_equal, test
+from harness import cluster, tap
+from harness.calls import put, read
+from harness.mapper import need_shared_mappings
+from harness.tap import expect, expect_equal, test
 
 SECONDS = float(os.environ.get("RACE_SECONDS", "5"))
 TAIL = 2000  # the number of bytes that a reader takes from the end of the file

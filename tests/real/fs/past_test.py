@@ -7,13 +7,8 @@ import json
 import os
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import ports
-import rig
-import tap
-import waits
-from tap import expect, expect_equal, test
+from harness import calls, ports, rig, tap, waits
+from harness.tap import expect, expect_equal, test
 
 TREE = """
 mkdir -p sub/deep empty 'with space'; echo 30s >timeout; printf 'no line end' >sub/raw; ln -s timeout link

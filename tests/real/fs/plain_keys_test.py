@@ -9,14 +9,9 @@ import random
 import subprocess
 import tempfile
 
-import harness  # noqa: F401
-import calls
-import inotify
-import remote
-import rig
-import tap
-from handover import hand_over
-from tap import expect, expect_equal, test
+from harness import calls, inotify, remote, rig, tap
+from harness.handover import hand_over
+from harness.tap import expect, expect_equal, test
 
 EMACS = ("emacs -Q --batch --eval '(setq backup-enable-predicate (lambda (name) t) %s)' f "
          "--eval '(progn (insert \"x\") (auto-save-mode 1) (do-auto-save) (save-buffer))'")

@@ -10,13 +10,9 @@ import os
 import subprocess
 import sys
 
-import harness  # noqa: F401
-import calls
 import handover_test
-import remote
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # handover_test's own
 OTHER = {"user": 65534, "group": 65534, "extra_groups": [1500]}

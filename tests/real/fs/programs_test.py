@@ -6,12 +6,9 @@ Each script starts in the directory $A. $B is the same directory on another moun
 import os
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from sites import Site
-from tap import expect, test
+from harness import calls, rig, tap
+from harness.sites import Site
+from harness.tap import expect, test
 
 
 def run(site, script, files=()):

@@ -11,15 +11,9 @@ import threading
 import time
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import release
-import remote
-import rig
-import served
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, release, remote, rig, served, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 PROXY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../differential/proxy.py")
 LEASES, DELAYED = "keelfs_range_leases_total", "keelfs_range_lease_delayed_writes_total"

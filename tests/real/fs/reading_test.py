@@ -6,13 +6,8 @@ import mmap
 import os
 import random
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-import waits
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap, waits
+from harness.tap import expect, expect_equal, test
 
 
 def value_of(number, size):

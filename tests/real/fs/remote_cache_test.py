@@ -13,18 +13,11 @@ import subprocess
 import time
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import cluster
-import disks
-import release
-import remote
-import rig
-import tap
-from inotify import Watcher
-from ports import free_ports
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, cluster, disks, release, remote, rig, tap
+from harness.inotify import Watcher
+from harness.ports import free_ports
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 LONG = "/".join(["x" * 200] * 3)  # longer than a key of LMDB
 NGINX_CONF = """daemon off; pid {0}/nginx.pid; error_log {0}/nginx.log; events {{}}

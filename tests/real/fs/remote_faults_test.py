@@ -10,15 +10,10 @@ import socket
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import remote
-import rig
-import tap
-from ports import free_ports
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, cluster, remote, rig, tap
+from harness.ports import free_ports
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 TIMEOUT = "--command-timeout=%ds" % (10 * tap.SLOW)
 

@@ -13,15 +13,10 @@ import threading
 import time
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import release
-import remote
-import rig
-import tap
-from inotify import Watcher
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, release, remote, rig, tap
+from harness.inotify import Watcher
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 APP = ["--user", "app:a"]
 PREFIX = "prefix=/app/," + rig.PATIENT

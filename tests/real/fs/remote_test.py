@@ -10,18 +10,13 @@ import socket
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import remote
-import rig
-import tap
-from inotify import Watcher
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, cluster, remote, rig, tap
+from harness.inotify import Watcher
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 try:
-    import certs
+    from harness import certs
 except ImportError:
     certs = None
 

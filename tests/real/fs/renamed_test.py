@@ -7,11 +7,8 @@ import multiprocessing
 import os
 import re
 
-import harness  # noqa: F401
-import calls
-import cluster
-import tap
-from tap import expect_equal, test
+from harness import calls, cluster, tap
+from harness.tap import expect_equal, test
 
 ROUNDS = 1000 if tap.SOAK else 100
 KERNEL = tuple(int(part) for part in re.findall(r"\d+", os.uname().release)[:2])

@@ -8,12 +8,9 @@ import random
 import signal
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 PTRACE_SEIZE = 0x4206
 PTRACE_INTERRUPT = 0x4207

@@ -12,19 +12,13 @@ import threading
 import time
 from signal import SIGKILL, SIGTERM
 
-import harness  # noqa: F401
-import calls
-import cluster
-import release
-import remote
-import rig
-import tap
-from calls import errno_of, put, read
-from inotify import MASKS, Watcher
-from locks import wait_for_waiter
-from ports import free_ports
-from service import Service
-from tap import expect, expect_equal, test
+from harness import calls, cluster, release, remote, rig, tap
+from harness.calls import errno_of, put, read
+from harness.inotify import MASKS, Watcher
+from harness.locks import wait_for_waiter
+from harness.ports import free_ports
+from harness.service import Service
+from harness.tap import expect, expect_equal, test
 
 NAMES = sum(MASKS[name] for name in ("CREATE", "CLOSE_WRITE", "DELETE", "MOVED_FROM", "MOVED_TO"))
 LOST = "%=events-lost"

@@ -6,13 +6,9 @@ import random
 import shutil
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
+from harness import calls, remote, rig, tap
+from harness.tap import expect, expect_equal, test
 from private_test import LIST, OTHER, served, shell
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # private_test's own
 

@@ -6,11 +6,8 @@ import os
 import subprocess
 import tempfile
 
-import harness  # noqa: F401
-import calls
-import cluster
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, cluster, tap
+from harness.tap import expect, expect_equal, test
 
 LEASE = "user.keelfs.lease"
 

@@ -8,14 +8,9 @@ import select
 import stat
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import inotify
-import remote
-import rig
-import tap
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, inotify, remote, rig, tap
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 SERIALIZABLE = "consistency=serializable," + rig.PATIENT
 

@@ -8,11 +8,8 @@ import signal
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.tap import expect, expect_equal, test
 
 
 def shell(command, cwd, status=0):

@@ -10,12 +10,9 @@ import resource
 import subprocess
 from os import O_APPEND, O_CREAT, O_RDONLY, O_RDWR, O_TRUNC, O_WRONLY, SEEK_END
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from calls import put, read
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.calls import put, read
+from harness.tap import expect, expect_equal, test
 
 
 class Process:

@@ -11,11 +11,8 @@ import random
 import socket
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import cluster
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, cluster, tap
+from harness.tap import expect, expect_equal, test
 
 PATHS = {"default": 0, "direct": os.O_DIRECT}
 ALL = 1 << 30

@@ -12,13 +12,9 @@ import shutil
 import socket
 import threading
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
-from remote import Remote, Server
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.remote import Remote, Server
+from harness.tap import expect, expect_equal, test
 
 HEADERS = 1  # the HTTP/2 frame that begins a request
 

@@ -5,12 +5,9 @@ import ctypes
 import os
 import subprocess
 
-import harness  # noqa: F401
-import remote
-import rig
-import tap
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import remote, rig, tap
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
 

@@ -6,16 +6,11 @@ import fcntl
 import os
 import signal
 
-import harness  # noqa: F401
-import calls
-import handover
-import remote
-import rig
-import tap
-from calls import errno_of, read, revision
-from service import Service
-from sites import Site, site_of_its_own
-from tap import expect, expect_equal, test
+from harness import calls, handover, remote, rig, tap
+from harness.calls import errno_of, read, revision
+from harness.service import Service
+from harness.sites import Site, site_of_its_own
+from harness.tap import expect, expect_equal, test
 
 MODES = {"remote": "", "serializable": "consistency=serializable", "plain": "keys=plain"}
 WRITERS = ("own", *MODES)

@@ -8,12 +8,8 @@ import signal
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-import waits
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap, waits
+from harness.tap import expect, expect_equal, test
 
 
 def shell(command, cwd, status=0):

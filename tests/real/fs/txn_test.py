@@ -8,13 +8,9 @@ import os
 import subprocess
 import threading
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 # From etcdctl's own manual.
 EXAMPLE = '''mod("/shell/key1") > "0"

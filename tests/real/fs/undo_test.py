@@ -8,13 +8,9 @@ import signal
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
+from harness import calls, remote, rig, tap
+from harness.tap import expect, expect_equal, test
 from private_test import served, shell
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # private_test's own
 ZONE = datetime.timezone(datetime.timedelta(hours=5, minutes=30))

@@ -7,15 +7,8 @@ import subprocess
 import sys
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import inotify
-import rig
-import scripts
-import tap
-import waits
-from tap import expect, expect_equal, test
+from harness import calls, cluster, inotify, rig, scripts, tap, waits
+from harness.tap import expect, expect_equal, test
 
 
 @test(limit=200)

@@ -10,12 +10,8 @@ import subprocess
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.tap import expect, expect_equal, test
 
 IDLE = 1.0  # publish_idle's default
 

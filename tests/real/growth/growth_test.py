@@ -11,14 +11,9 @@ import select
 import threading
 import time
 
-import harness  # noqa: F401
-import deployed
-import inotify
-import joined
-import rig
-import tap
+from harness import deployed, inotify, joined, rig, tap
+from harness.tap import expect_equal
 from meter import CONSTANT, encoded, job, prefix_range, run
-from tap import expect_equal
 
 
 def lines(text):

@@ -9,9 +9,7 @@ import resource
 import subprocess
 import time
 
-import remote
-import rig
-import tap
+from harness import remote, rig, tap
 
 FACTOR = 10
 # The most by which a step's CPU time may grow at FACTOR times the size. A quadratic step grows 100 times.

@@ -5,11 +5,9 @@ import base64
 import json
 import random
 
-import harness  # noqa: F401
-import rig
-import tap
+from harness import rig, tap
+from harness.tap import expect, expect_equal, test
 from meter import Meter, encoded, prefix_range
-from tap import expect, expect_equal, test
 
 
 @test(limit=60)

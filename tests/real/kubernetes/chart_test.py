@@ -4,9 +4,8 @@
 import os
 
 import kube
-import release
-import tap
-from tap import expect, expect_equal, test
+from harness import ROOT, tap
+from harness.tap import expect, expect_equal, test
 
 # The namespace admits only pods without privileges.
 NAMESPACE = """kubectl create namespace store
@@ -178,7 +177,7 @@ def a_rollback_of_the_count_restarts_no_member(c):
 
 @test(limit=900, soak="starts a Kubernetes node")
 def the_manuals_pod_fetches_a_backup(c):
-    with open(os.path.join(release.TOP, "examples/kubernetes/files.yaml")) as f:
+    with open(os.path.join(ROOT, "examples/kubernetes/files.yaml")) as f:
         pod = f.read()
     c.run(K + "apply -f -", stdin=pod.replace("busybox", "localhost/tools:1"))
     eventually(c, K + "cp keelfs-files:/data/backups /w/backups && keelfs snapshot status $(ls /w/backups/*.snapshot | tail -1)")

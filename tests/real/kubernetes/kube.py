@@ -6,12 +6,9 @@ import subprocess
 import sys
 import tempfile
 
+from harness import release, tap
+
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.dirname(HERE))
-
-import release  # noqa: E402
-import tap  # noqa: E402
-
 NODE = os.path.join(HERE, "node")
 CHART = "/src/packaging/helm/keelfs"  # on the node
 

@@ -7,8 +7,8 @@ import json
 import re
 
 import kube
-import tap
-from tap import expect, expect_equal, test
+from harness import tap
+from harness.tap import expect, expect_equal, test
 
 INSTALL = "helm upgrade --install keelfs %s --set members.antiAffinity=preferred --wait --timeout 10m" % kube.CHART
 KEELFS = "kubectl exec keelfs-0 -- keelfs"

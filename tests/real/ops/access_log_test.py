@@ -12,14 +12,9 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-import harness  # noqa: F401
-import h2
-import joined
-import rig
-import served
-import tap
-from h2 import bytes_field
-from tap import expect, expect_equal, test
+from harness import h2, joined, rig, served, tap
+from harness.h2 import bytes_field
+from harness.tap import expect, expect_equal, test
 
 MANUAL = Path(__file__).parents[3] / "docs/operations/SECURITY.md"
 KEY, SECRET = b"/secrets/db", b"correct-horse-battery"

@@ -9,16 +9,10 @@ import os
 import socket
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import certs
-import release
-import remote
-import rig
-import tap
-from handover import hand_over
-from ports import free_ports, own_network
-from tap import expect, expect_equal, test
+from harness import calls, certs, release, remote, rig, tap
+from harness.handover import hand_over
+from harness.ports import free_ports, own_network
+from harness.tap import expect, expect_equal, test
 
 KINDS = ("etcd", "keelfs")
 FLAGS = "--cacert, --cert and --key"

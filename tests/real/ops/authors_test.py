@@ -13,17 +13,10 @@ import threading
 import urllib.error
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import h2
-import release
-import remote
-import rig
-import served
-import tap
-from handover import hand_over
-from served import ctl
-from tap import expect, expect_equal, test
+from harness import calls, h2, release, remote, rig, served, tap
+from harness.handover import hand_over
+from harness.served import ctl
+from harness.tap import expect, expect_equal, test
 
 MANUAL = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../docs/guides/AUTHORS.md")
 NOBODY = 65534

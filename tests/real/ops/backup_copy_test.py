@@ -9,15 +9,12 @@ import re
 import shutil
 import subprocess
 
-import harness  # noqa: F401
-import machines
 import package_test
-import rig
-import tap
+from harness import machines, rig, tap
+from harness.tap import expect, test
 from leader_test import KEELFS, NEEDS, install
 from package_test import TOP, wires
 from systemd_test import eventually, say
-from tap import expect, test
 
 tap.TESTS.clear()  # those of the imported files
 

@@ -8,14 +8,8 @@ import shutil
 import subprocess
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import group
-import joined
-import rig
-import served
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, group, joined, rig, served, tap
+from harness.tap import expect, expect_equal, test
 
 
 def keelfs(*words):

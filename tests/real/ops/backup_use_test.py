@@ -13,14 +13,8 @@ import signal
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import joined
-import remote
-import rig
-import served
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, joined, remote, rig, served, tap
+from harness.tap import expect, expect_equal, test
 
 TOP = pathlib.Path(__file__).resolve().parents[3]
 DAY = 86400

@@ -14,16 +14,10 @@ import re
 import subprocess
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import cluster
-import release
-import remote
-import rig
-import tap
-from handover import hand_over
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, cluster, release, remote, rig, tap
+from harness.handover import hand_over
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 MB = 1000000
 DATA = random.Random(tap.SEED).randbytes(4 * MB)

@@ -8,12 +8,9 @@ import os
 import ssl
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 NEEDS = ("etcd", "openssl")
 CA = "basicConstraints=critical,CA:TRUE"

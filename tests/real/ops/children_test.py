@@ -7,14 +7,12 @@ import shutil
 import signal
 import subprocess
 
-import harness  # noqa: F401
-import rig
-import tap
-from calls import put, read, read_or_none
 from discovery_test import is_alive, pid_in, site_of, until
-from joined import machines
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import rig, tap
+from harness.calls import put, read, read_or_none
+from harness.joined import machines
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported file
 

@@ -9,12 +9,9 @@ import random
 import threading
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from ports import free_ports
-from tap import expect, test
+from harness import calls, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, test
 
 KEYS = 12000
 VALUE = random.Random(tap.SEED).randbytes(500).hex()  # three in a page

@@ -11,13 +11,9 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import harness  # noqa: F401
-import joined
-import rig
-import tap
-import terminal
-from joined import machines
-from tap import expect, expect_equal, test
+from harness import joined, rig, tap, terminal
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
 
 ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
 FORMATS = ["json", "fields", "protobuf", "table"]

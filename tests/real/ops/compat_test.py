@@ -19,17 +19,9 @@ import stat
 import subprocess
 import tarfile
 
-import harness  # noqa: F401
-import calls
-import deployed
-import joined
-import release as releases
-import remote
-import rig
-import served
-import tap
-from ports import own_network
-from tap import expect, expect_equal, test
+from harness import calls, deployed, joined, release as releases, remote, rig, served, tap
+from harness.ports import own_network
+from harness.tap import expect, expect_equal, test
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 RELEASES = sorted(glob.glob(os.path.join(HERE, "..", "..", "compat", "[0-9]*")))

@@ -15,14 +15,9 @@ import sys
 import textwrap
 import time
 
-import harness  # noqa: F401
-import calls
-import inotify
-import joined
-import rig
-import tap
-from h2 import bytes_field as field
-from tap import expect, expect_equal, test
+from harness import calls, inotify, joined, rig, tap
+from harness.h2 import bytes_field as field
+from harness.tap import expect, expect_equal, test
 
 try:
     import grpc

@@ -16,13 +16,9 @@ import tempfile
 import time
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "docs/reference/COMMANDS.md")
 ENVIRONMENT = {**{k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}, "ETCDCTL_API": "3"}

@@ -9,15 +9,13 @@ import re
 import textwrap
 import time
 
-import harness  # noqa: F401
 import package_test
-import rig
-import tap
 from deploy_services_test import add_agents
+from harness import rig, tap
+from harness.tap import expect_equal, test
 from leader_test import KEELFS, install
 from package_test import TOP
 from systemd_test import eventually, main_pid, say
-from tap import expect_equal, test
 from units_test import make_machines
 
 tap.TESTS.clear()  # those of the imported files

@@ -8,11 +8,9 @@ import pwd
 import shutil
 import subprocess
 
-import harness  # noqa: F401
-import rig
-import tap
-from deployed import Site
-from tap import expect, expect_equal, test
+from harness import rig, tap
+from harness.deployed import Site
+from harness.tap import expect, expect_equal, test
 
 KEY = "-----BEGIN PRIVATE KEY-----\n%s\n-----END PRIVATE KEY-----\n"
 

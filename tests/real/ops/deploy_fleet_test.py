@@ -8,12 +8,9 @@ import shutil
 import socket
 import subprocess
 
-import harness  # noqa: F401
-import joined
-import rig
-import tap
-from deployed import PATIENT, Site
-from tap import expect, expect_equal, test
+from harness import joined, rig, tap
+from harness.deployed import PATIENT, Site
+from harness.tap import expect, expect_equal, test
 
 
 @test(limit=90)

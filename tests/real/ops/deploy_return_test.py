@@ -6,13 +6,10 @@ import shutil
 import signal
 import subprocess
 
-import harness  # noqa: F401
-import release
-import rig
-import tap
 from deploy_files_test import saved, tree, write
-from deployed import Site
-from tap import expect, expect_equal, test
+from harness import release, rig, tap
+from harness.deployed import Site
+from harness.tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported file
 

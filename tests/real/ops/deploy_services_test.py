@@ -7,14 +7,12 @@ It takes the same variables as package_test.py."""
 import pathlib
 import re
 
-import harness  # noqa: F401
 import package_test
-import release
-import tap
 import units_test
+from harness import release, tap
+from harness.tap import expect, expect_equal, test
 from package_test import PACKAGES, TOP, wires
 from systemd_test import boot, booted, eventually, invitation, say
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported files
 

@@ -10,13 +10,11 @@ import re
 import threading
 import time
 
-import harness  # noqa: F401
-import machines
 import package_test
-import tap
+from harness import machines, tap
+from harness.tap import expect, expect_equal, test
 from package_test import install, wires
 from systemd_test import boot, booted, eventually, invitation, say, shut_down
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported files
 

@@ -10,12 +10,9 @@ import signal
 import subprocess
 import time
 
-import harness  # noqa: F401
-import rig
-import tap
-import waits
-from deployed import Site, Wire
-from tap import expect, expect_equal, test
+from harness import rig, tap, waits
+from harness.deployed import Site, Wire
+from harness.tap import expect, expect_equal, test
 
 ALL = ("check", "reload", "health")
 WAITS = "waits for a timeout of 15 or 20 s"

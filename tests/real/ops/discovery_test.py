@@ -13,14 +13,10 @@ import threading
 import time
 import urllib.request
 
-import harness  # noqa: F401
-import remote
-import rig
-import served
-import tap
-from calls import put, read, read_or_none
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import remote, rig, served, tap
+from harness.calls import put, read, read_or_none
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 LINE = "server {name} {value}"
 

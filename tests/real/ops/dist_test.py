@@ -13,14 +13,10 @@ import shutil
 import subprocess
 import sys
 
-import harness  # noqa: F401
-import machines
 import operations_test
-import ports
-import rig
-import tap
+from harness import machines, ports, rig, tap
+from harness.tap import expect, expect_equal, test
 from operations_test import ip
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported files
 

@@ -6,14 +6,9 @@ import os
 import random
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import cluster
-import remote
-import rig
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, cluster, remote, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 
 def holders(member, text):

@@ -12,13 +12,11 @@ import re
 import subprocess
 import urllib.request
 
-import harness  # noqa: F401
-import rig
-import tap
-from ports import free_ports
-from served import Running, ctl, hash_of, keelfs, members_of, status
-from stock_etcd import Etcd, Taken, sums, versions
-from tap import expect, expect_equal, test
+from harness import rig, tap
+from harness.ports import free_ports
+from harness.served import Running, ctl, hash_of, keelfs, members_of, status
+from harness.stock_etcd import Etcd, Taken, sums, versions
+from harness.tap import expect, expect_equal, test
 
 
 def fill(member):

@@ -14,13 +14,9 @@ import threading
 import urllib.error
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-from inotify import Watcher
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap
+from harness.inotify import Watcher
+from harness.tap import expect, expect_equal, test
 
 NEEDS = ("etcdctl",)
 ADVERTISED = "http://127.0.0.1:1"  # ports are the system's choice: nobody connects there

@@ -16,17 +16,12 @@ import subprocess
 import urllib.error
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import served
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, served, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 try:
-    import certs
+    from harness import certs
 except ImportError:
     certs = None
 

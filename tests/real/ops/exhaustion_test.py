@@ -8,12 +8,9 @@ import re
 import subprocess
 import urllib.request
 
-import harness  # noqa: F401
-import joined
-import rig
-import tap
+from harness import joined, rig, tap
+from harness.tap import expect, expect_equal, test
 from status_test import await_status, contains
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported file
 

@@ -12,16 +12,12 @@ import ssl
 import subprocess
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 try:
-    import certs
+    from harness import certs
 except ImportError:
     tap.skip_all("python3-cryptography is missing")
 

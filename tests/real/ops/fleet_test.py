@@ -9,13 +9,9 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import harness  # noqa: F401
-import joined
-import release
-import rig
-import tap
-from joined import machines
-from tap import expect, expect_equal, test
+from harness import joined, release, rig, tap
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
 
 SILENCE = 10 * tap.SLOW
 EPHEMERAL = ("--ephemeral", "--remove-after", "%ds" % SILENCE)

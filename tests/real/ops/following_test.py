@@ -8,12 +8,9 @@ import shutil
 import subprocess
 import time
 
-import harness  # noqa: F401
-import joined
-import rig
-import tap
-from joined import machines
-from tap import expect, expect_equal, test
+from harness import joined, rig, tap
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
 from ui_link_test import KEY, Command
 
 tap.TESTS.clear()  # the import has registered the tests of that file

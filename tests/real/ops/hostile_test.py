@@ -11,12 +11,9 @@ import struct
 import time
 import urllib.request
 
-import harness  # noqa: F401
-import h2
-import rig
-import tap
-from ports import free_ports
-from tap import expect, note, test
+from harness import h2, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, note, test
 
 SECONDS = 1.0 if tap.SOAK else 0  # of each attack, at least
 P99_MAX_MS = 250  # far above what it is; the machine may be busy

@@ -11,15 +11,10 @@ import subprocess
 import sys
 import tarfile
 
-import harness  # noqa: F401
-import calls
-import joined
-import remote
-import rig
-import tap
-from inotify import Watcher
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, joined, remote, rig, tap
+from harness.inotify import Watcher
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 SOURCE = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../.."))
 # What Podman gives a container; Docker gives a few more.
@@ -84,7 +79,7 @@ class Container(rig.Node):
         self.wrap = ["unshare", "--mount", "--propagation=unchanged", "--kill-child"] + ["--pid"] * (not host_pids)
 
     def command(self):
-        return [*self.wrap, sys.executable, "-B", SOURCE + "/tests/real/enter.py", json.dumps(self.spec)]
+        return [*self.wrap, sys.executable, "-B", SOURCE + "/tests/harness/enter.py", json.dumps(self.spec)]
 
     def _server_under_wrapper(self):
         children = calls.read_or_none("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid))

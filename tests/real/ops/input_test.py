@@ -9,13 +9,9 @@ import socket
 import ssl
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import h2
-import rig
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, h2, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 BOM = b"\xef\xbb\xbf"
 

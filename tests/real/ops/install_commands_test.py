@@ -11,13 +11,10 @@ import shutil
 import subprocess
 import sys
 
-import harness  # noqa: F401
 import operations_test
-import ports
-import rig
-import tap
+from harness import ports, rig, tap
+from harness.tap import expect, expect_equal, test
 from install_test import TOP, run
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # install_test's own
 
@@ -78,7 +75,7 @@ def meson_installs_a_working_program(base):
     machine = operations_test.Machine(base, 1)
     try:
         checkout.mkdir()
-        subprocess.run(["sh", "-c", 'git ls-files -z | xargs -0 cp --parents -t "$0"', checkout], cwd=TOP, check=True)
+        subprocess.run(["sh", "-c", 'git ls-files -z | xargs -0 cp -P --parents -t "$0"', checkout], cwd=TOP, check=True)
         run(machine, "rm /usr/local/bin/keelfs && cd checkout")
         for command in commands_under("../CONTRIBUTING.md", "Install without packages").split("\n"):
             run(machine, command)

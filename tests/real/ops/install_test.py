@@ -12,12 +12,9 @@ import re
 import shutil
 import subprocess
 
-import harness  # noqa: F401
 import operations_test
-import ports
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import ports, rig, tap
+from harness.tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # operations_test's own
 

@@ -17,12 +17,9 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import harness  # noqa: F401
-import joined
-import rig
-import tap
-from joined import machines
-from tap import expect, expect_equal, test
+from harness import joined, rig, tap
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
 
 NOBODY = 65534
 REFUSED_TOKEN = "the join token is unknown, expired, revoked or already used"

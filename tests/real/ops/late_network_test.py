@@ -7,13 +7,9 @@ import shutil
 import socket
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
-from ports import free_ports, own_network
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.ports import free_ports, own_network
+from harness.tap import expect, expect_equal, test
 
 V4, V6 = "192.0.2.1", "2001:db8::1"  # reserved for documentation
 

@@ -11,14 +11,12 @@ import re
 import threading
 import time
 
-import harness  # noqa: F401
 import package_test
-import release
-import tap
+from harness import release, tap
+from harness.tap import expect, expect_equal, test
 from leader_test import KEELFS, NEEDS, Site, install, lone_machine
 from package_test import TOP
 from systemd_test import eventually, invitation, main_pid, say
-from tap import expect, expect_equal, test
 from units_test import make_machines
 
 tap.TESTS.clear()  # those of the imported files

@@ -14,14 +14,11 @@ import textwrap
 import threading
 import time
 
-import harness  # noqa: F401
-import machines
 import package_test
-import rig
-import tap
+from harness import machines, rig, tap
+from harness.tap import expect, expect_equal, test
 from package_test import TOP, wires
 from systemd_test import boot, eventually, main_pid, reboot, say
-from tap import expect, expect_equal, test
 from units_test import make_machines
 
 tap.TESTS.clear()  # those of the imported files

@@ -12,13 +12,9 @@ import signal
 import urllib.request
 from concurrent import futures
 
-import harness  # noqa: F401
-import calls
-import remote
-import rig
-import tap
 from ctl_test import Running, wait_for_watchers
-from tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of ctl_test
 TTL = 3

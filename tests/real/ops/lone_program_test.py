@@ -6,11 +6,9 @@ import os
 import pathlib
 import subprocess
 
-import harness  # noqa: F401
-import rig
-import tap
-from joined import machines
-from tap import expect, expect_equal, test
+from harness import rig, tap
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
 
 # Knows the units that are installed, and records its other calls.
 SYSTEMCTL = """#!/bin/sh

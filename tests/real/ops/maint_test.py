@@ -15,14 +15,10 @@ import subprocess
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-import waits
-from ports import free_ports
-from served import Running, ctl, fill, hash_of, keelfs, members_of, status
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap, waits
+from harness.ports import free_ports
+from harness.served import Running, ctl, fill, hash_of, keelfs, members_of, status
+from harness.tap import expect, expect_equal, test
 
 COUNT = 200
 

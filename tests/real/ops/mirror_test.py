@@ -13,13 +13,9 @@ import subprocess
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import served
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, rig, served, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 NEEDS = ("rsync",)
 TREE = """umask 022; mkdir -m 700 private; (umask 077; echo secret >private/key); ln -s private/key link; mkfifo fifo

@@ -7,14 +7,10 @@ import shutil
 import signal
 import subprocess
 
-import harness  # noqa: F401
-import joined
-import release
-import rig
-import tap
-from joined import machines
-from ports import own_network
-from tap import expect, expect_equal, test
+from harness import joined, release, rig, tap
+from harness.joined import machines
+from harness.ports import own_network
+from harness.tap import expect, expect_equal, test
 
 SLOW = "it waits for several members to join"
 COPY = "this machine is a copy of another machine"

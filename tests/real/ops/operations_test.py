@@ -19,11 +19,8 @@ import shutil
 import subprocess
 import sys
 
-import harness  # noqa: F401
-import ports
-import rig
-import tap
-from tap import expect, test
+from harness import ports, rig, tap
+from harness.tap import expect, test
 
 DOCS = os.path.join(os.path.dirname(os.path.abspath(__file__)), os.pardir, os.pardir, os.pardir, "docs")
 HIDDEN_STEPS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "hidden_steps.txt")

@@ -13,13 +13,8 @@ import shutil
 import subprocess
 import sys
 
-import harness  # noqa: F401
-import certs
-import machines
-import release
-import rig
-import tap
-from tap import expect, expect_equal, test
+from harness import certs, machines, release, rig, tap
+from harness.tap import expect, expect_equal, test
 
 sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "torture"))
 import wires  # noqa: E402

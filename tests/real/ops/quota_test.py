@@ -7,14 +7,9 @@ import json
 import os
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import release
-import remote
-import rig
-import tap
 from budget_test import DATA, Served, facts, keelfs, restore, stored
-from tap import expect, expect_equal, test
+from harness import calls, release, remote, rig, tap
+from harness.tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # budget_test's own
 KIB = 1024

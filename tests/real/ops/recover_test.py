@@ -7,15 +7,11 @@ import re
 import signal
 import subprocess
 
-import harness  # noqa: F401
-import calls
-import release
-import rig
-import tap
-from group import Group, Member, listed
-from joined import machines
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, release, rig, tap
+from harness.group import Group, Member, listed
+from harness.joined import machines
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 
 def contains(text, part):

@@ -11,14 +11,11 @@ import subprocess
 import urllib.error
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from group import Group, Member, etcdctl, id_of
-from handover import PR_SET_CHILD_SUBREAPER, adopt, hand_over
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.group import Group, Member, etcdctl, id_of
+from harness.handover import PR_SET_CHILD_SUBREAPER, adopt, hand_over
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 FORCE = "--force-new-cluster"
 RSA, EC = ("RSA",), ("EC", "-pkeyopt", "ec_paramgen_curve:P-256")

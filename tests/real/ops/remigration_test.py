@@ -5,14 +5,11 @@ import contextlib
 import os
 import shutil
 
-import harness  # noqa: F401
-import release
-import rig
-import tap
-from ports import free_ports
-from served import Running, ctl
-from stock_etcd import Etcd, Taken, sums, versions
-from tap import expect, expect_equal, test
+from harness import release, rig, tap
+from harness.ports import free_ports
+from harness.served import Running, ctl
+from harness.stock_etcd import Etcd, Taken, sums, versions
+from harness.tap import expect, expect_equal, test
 
 
 def members(base, size, folder=None):

@@ -10,13 +10,10 @@ import socket
 import subprocess
 from unittest import mock
 
-import harness  # noqa: F401
-import deployed
-import rig
-import tap
-from calls import put, read, read_or_none
 from discovery_test import LINE, site_of, until
-from tap import expect, expect_equal, test
+from harness import deployed, rig, tap
+from harness.calls import put, read, read_or_none
+from harness.tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported file
 

@@ -10,15 +10,10 @@ import signal
 import subprocess
 import termios
 
-import harness  # noqa: F401
-import calls
-import group
-import joined
-import rig
-import tap
-from inotify import Watcher
-from joined import machines
-from tap import expect, expect_equal, test
+from harness import calls, group, joined, rig, tap
+from harness.inotify import Watcher
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
 
 KEY = re.compile(r"keelfs-recovery-\w+")
 SLOW = "it starts several clusters"

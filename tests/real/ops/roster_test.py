@@ -9,13 +9,9 @@ import subprocess
 import threading
 import time
 
-import harness  # noqa: F401
-import calls
-import joined
-import rig
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, joined, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 SECRET = "0123456789abcdef0123456789abcdef"
 

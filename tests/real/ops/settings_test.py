@@ -8,12 +8,9 @@ import re
 import shlex
 import subprocess
 
-import harness  # noqa: F401
-import release
-import rig
-import tap
-from joined import machines
-from tap import expect, expect_equal, test
+from harness import release, rig, tap
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
 
 
 def override(machine, text):

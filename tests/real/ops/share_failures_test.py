@@ -2,13 +2,11 @@
 """keelfs-share@.service under a real systemd, when it cannot share its directory. The output is a
 transcript. It takes the same variables as package_test.py."""
 
-import harness  # noqa: F401
 import package_test
-import rig
-import tap
+from harness import rig, tap
+from harness.tap import expect_equal, test
 from leader_test import KEELFS, install
 from systemd_test import eventually, reboot, say
-from tap import expect_equal, test
 from units_test import make_machines
 
 tap.TESTS.clear()  # those of the imported files

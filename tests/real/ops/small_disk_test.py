@@ -9,16 +9,8 @@ import random
 import subprocess
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import gateway
-import joined
-import remote
-import release
-import rig
-import served
-import tap
-from tap import expect, expect_equal, test
+from harness import calls, gateway, joined, release, remote, rig, served, tap
+from harness.tap import expect, expect_equal, test
 
 SIZE = 500000
 

@@ -7,14 +7,9 @@ import os
 import random
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-import waits
-from ports import free_ports
-from tap import expect, test
+from harness import calls, cluster, rig, tap, waits
+from harness.ports import free_ports
+from harness.tap import expect, test
 
 SEGMENT = 64 << 20
 # What memtables hold back, the newest 64 MiB for followers that lag, segments

@@ -8,12 +8,9 @@ import signal
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import rig
-import tap
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 
 def refused(arguments, words):

@@ -10,15 +10,10 @@ import signal
 import subprocess
 import time
 
-import harness  # noqa: F401
-import calls
-import disks
-import joined
-import rig
-import tap
-from browser import Browser
-from joined import machines
-from tap import expect, expect_equal, test
+from harness import calls, disks, joined, rig, tap
+from harness.browser import Browser
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
 from ui_link_test import Command
 
 tap.TESTS.clear()  # ui_link_test's own

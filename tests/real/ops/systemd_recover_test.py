@@ -7,14 +7,11 @@ import pathlib
 import re
 import subprocess
 
-import harness  # noqa: F401
-import machines
 import package_test
-import rig
-import tap
+from harness import machines, rig, tap
+from harness.tap import expect_equal, test
 from package_test import wires
 from systemd_test import boot, eventually, invitation, say, shut_down
-from tap import expect_equal, test
 
 tap.TESTS.clear()  # those of the imported programs
 

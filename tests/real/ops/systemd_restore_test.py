@@ -7,13 +7,11 @@ It takes the same variables as package_test.py."""
 import os
 import re
 
-import harness  # noqa: F401
-import machines
 import package_test
-import tap
+from harness import machines, tap
+from harness.tap import expect, expect_equal, test
 from package_test import install, wires
 from systemd_test import booted, eventually, invitation, main_pid, reboot, say
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported programs
 

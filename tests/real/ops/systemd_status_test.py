@@ -6,13 +6,11 @@ It takes the same variables as package_test.py."""
 
 import re
 
-import harness  # noqa: F401
-import machines
 import package_test
-import tap
+from harness import machines, tap
+from harness.tap import expect, test
 from package_test import install, wires
 from systemd_test import boot, eventually, invitation, say
-from tap import expect, test
 
 tap.TESTS.clear()  # those of the imported programs
 

@@ -7,12 +7,10 @@ import os
 import re
 import time
 
-import harness  # noqa: F401
-import machines
 import package_test
-import tap
+from harness import machines, tap
+from harness.tap import expect, expect_equal, test
 from package_test import install, wires
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # package_test's own
 

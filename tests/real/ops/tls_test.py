@@ -12,17 +12,12 @@ import threading
 import time
 import urllib.request
 
-import harness  # noqa: F401
-import calls
-import cluster
-import rig
-import tap
-import waits
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, cluster, rig, tap, waits
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 try:
-    import certs
+    from harness import certs
 except ImportError:
     certs = None  # set by authority()
 

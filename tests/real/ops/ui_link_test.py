@@ -16,14 +16,11 @@ import socket
 import subprocess
 import threading
 
-import harness  # noqa: F401
-import remote
-import rig
-import tap
-from browser import Browser
-from joined import machines
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import remote, rig, tap
+from harness.browser import Browser
+from harness.joined import machines
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 NOBODY = 65534
 KEY = json.dumps({"key": base64.b64encode(b"/conf").decode()})

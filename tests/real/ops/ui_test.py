@@ -13,13 +13,10 @@ import stat
 import subprocess
 from typing import Any
 
-import harness  # noqa: F401
-import rig
-import served
-import tap
-from browser import CONTROL, END, ENTER, Browser
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import rig, served, tap
+from harness.browser import CONTROL, END, ENTER, Browser
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 DOWN, RIGHT = "\ue015", "\ue014"
 MARKUP = "<img src=x onerror=\"window.hurt=1\"><script>window.hurt=1</script>"

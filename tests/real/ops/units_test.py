@@ -11,14 +11,12 @@ import re
 import subprocess
 import time
 
-import harness  # noqa: F401
-import machines
 import operations_test
 import package_test
-import tap
+from harness import machines, tap
+from harness.tap import expect, expect_equal, test
 from package_test import TOP, previous_packages, wires
 from systemd_test import boot, booted, eventually, invitation, main_pid, reboot, say, shut_down
-from tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # those of the imported files
 

@@ -19,16 +19,10 @@ import urllib.error
 import urllib.request
 from typing import Any
 
-import harness  # noqa: F401
-import calls
-import cluster
-import group
-import remote
-import rig
-import tap
 import tls_test
-from ports import free_ports
-from tap import expect, expect_equal, test
+from harness import calls, cluster, group, remote, rig, tap
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # tls_test's own
 KEY = base64.b64encode(b"/app/k").decode()

@@ -9,12 +9,8 @@ import os
 import stat
 import sys
 
-import calls
-import group
-import remote
-import rig
-import tap
-from tap import expect, expect_equal
+from harness import calls, group, remote, rig, tap
+from harness.tap import expect, expect_equal
 
 sys.path.insert(1, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "etcd"))
 import servers  # noqa: E402

@@ -4,11 +4,9 @@
 import os
 import resource
 
-import harness  # noqa: F401
-import rig
 import table
-import tap
-from tap import expect, test
+from harness import rig, tap
+from harness.tap import expect, test
 
 WORKLOADS = ("values requests syncs largest xattrs names keys depth entries versions operations exchanges descriptors "
              "renames reverts processes leases watches").split()

@@ -4,7 +4,7 @@ import collections
 import os
 import re
 
-import tap
+from harness import tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 SOURCES = os.path.join(HERE, "..", "..", "..")

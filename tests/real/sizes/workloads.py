@@ -10,12 +10,9 @@ import shutil
 import subprocess
 import sys
 
-import calls
-import inotify
-import remote
 import table
-import tap
-from tap import expect, expect_equal
+from harness import calls, inotify, remote, tap
+from harness.tap import expect, expect_equal
 from references import API, contents, digest, end_of, expect_same, pb
 
 REQUEST_MAX = 1536 << 10

@@ -1,0 +1,26 @@
+"""Requests to a member's JSON gateway, which cost no process. Each returns None if it fails."""
+
+import base64
+import json
+import urllib.request
+
+from harness import tap
+
+
+def post(member, path, **fields):
+    body = json.dumps(fields, default=lambda data: base64.b64encode(data).decode()).encode()
+    try:
+        with urllib.request.urlopen("%s/v3/%s" % (member.url, path), body, 60 * tap.SLOW) as response:
+            return {"header": {}, **json.load(response)}
+    except OSError:
+        return None
+
+
+def put(member, key, value):
+    return post(member, "kv/put", key=key.encode(), value=value)
+
+
+def get(member, key, **options):
+    """A missing key has the empty value."""
+    response = post(member, "kv/range", key=key.encode(), **options)
+    return response and base64.b64decode(response.get("kvs", [{}])[0].get("value", ""))

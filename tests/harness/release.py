@@ -1,0 +1,70 @@
+"""Builds earlier releases from the repository's history, and keeps their binaries outside the checkout."""
+
+import fcntl
+import os
+import platform
+import shutil
+import subprocess
+
+from harness import ROOT, tap
+
+COMMITS = {"0.1.0": "c4a2cd9", "0.2.0": "6c465ec", "0.3.0": "023310f", "0.4.0": "33dcc94a", "0.5.0": "aec143e7",
+           "0.6.0": "21f40c7e"}
+PREVIOUS = "0.6.0"
+IN_TEST_COMMAND = (PREVIOUS, "0.5.0", "0.2.0")
+THIRD_IN_SOAK = "needs a build of 0.3.0"
+FOURTH_IN_SOAK = "needs a build of 0.4.0"
+FIFTH_IN_SOAK = "needs a build of 0.5.0"
+GIT = ["git", "-c", "safe.directory=*", "-C", ROOT]
+
+
+class Unavailable(tap.Skip):
+    """The release cannot be built here, so a test that needs it is skipped. The text says why."""
+
+
+def default_cache() -> str:
+    """A binary needs the libraries of the system that built it. Root's tests also run it as other users."""
+    system = platform.freedesktop_os_release()
+    name = "-".join([system["ID"], system.get("VERSION_CODENAME", system.get("VERSION_ID", "")), platform.machine()])
+    top = "/var/cache" if os.geteuid() == 0 else os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+    return os.path.join(top, "keelfs-releases", name)
+
+
+def compile_commit(commit: str, place: str, binary: str, optimization: int, lto: bool) -> None:
+    for program in ("git", "tar", "meson", "ninja"):
+        if shutil.which(program) is None:
+            raise Unavailable("%s is not installed" % program)
+    if subprocess.run([*GIT, "cat-file", "-e", commit + "^{commit}"], stderr=subprocess.DEVNULL).returncode != 0:
+        raise Unavailable("commit %s is not in the history here (a shallow clone?)" % commit)
+    source, out, archive = (os.path.join(place, name) for name in ("source", "build", "source.tar"))
+    shutil.rmtree(place, ignore_errors=True)
+    os.makedirs(source)
+    subprocess.run([*GIT, "archive", "-o", archive, commit], check=True)
+    subprocess.run(["tar", "-xf", archive, "-C", source], check=True)
+    for folder in ("tests", "bench"):  # only the program is needed
+        with open(os.path.join(source, folder, "meson.build"), "w"):
+            pass
+    for command in (["meson", "setup", "--buildtype=plain", "-Doptimization=%d" % optimization, "-Dwerror=false",
+                     "-Db_lto=%s" % str(lto).lower(), out, source],
+                    ["ninja", "-C", out, "-j%d" % len(os.sched_getaffinity(0)), "cmd/keelfs"]):
+        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        if done.returncode != 0:
+            raise RuntimeError("%s failed:\n%s" % (" ".join(command), done.stdout[-4000:]))
+    os.rename(os.path.join(out, "cmd", "keelfs"), binary)
+    shutil.rmtree(source)
+    shutil.rmtree(out)
+    os.remove(archive)
+
+
+def build(version: str = PREVIOUS, optimization: int = 0, lto: bool = False, cache: str | None = None) -> str:
+    """Returns the path of that release's binary, and builds it if it is missing."""
+    commit = COMMITS[version]
+    place = os.path.join(os.path.abspath(cache or default_cache()), commit + ("-O%d" % optimization if optimization else ""))
+    place += "-lto" if lto else ""
+    binary = os.path.join(place, "keelfs")
+    os.makedirs(os.path.dirname(place), exist_ok=True)
+    with open(place + ".lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # a test may ask while the test command is building
+        if not os.path.exists(binary):
+            compile_commit(commit, place, binary, optimization, lto)
+    return binary

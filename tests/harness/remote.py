@@ -1,0 +1,107 @@
+"""Remote mounts: `keelfs mount` against a keelfs or stock etcd server that has no mount of its own."""
+
+import os
+import shutil
+import signal
+import subprocess
+
+from harness import rig, tap
+from harness.ports import free_ports
+
+STORES = ("own", "keelfs", "etcd")
+
+
+class Server(rig.Node):
+    """A keelfs or etcd member that serves clients and has no mount."""
+
+    def __init__(self, base=None, kind="keelfs", arguments=(), scheme="http"):
+        super().__init__(base=base, mounts=())
+        self.kind = kind
+        self.port, self.peer_port = free_ports(2)
+        self.endpoint = "127.0.0.1:%d" % self.port
+        client, peer = "%s://%s" % (scheme, self.endpoint), "http://127.0.0.1:%d" % self.peer_port
+        self.arguments = ["--name", "s1", "--listen-client-urls", client, "--advertise-client-urls", client,
+                          "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+                          "--initial-cluster", "s1=" + peer, *arguments]
+
+    def command(self):
+        if self.kind == "etcd":
+            return ["etcd", "--data-dir", self.data, *self.arguments]
+        return super().command()
+
+
+class Remote(rig.Node):
+    """One `keelfs mount` process, in the foreground."""
+
+    def __init__(self, base, endpoints, name="m", mount_options=None, arguments=()):
+        super().__init__(base=base, mounts=(name,))
+        self.endpoints = endpoints
+        self.root = self.mounts[0]
+        self.log = os.path.join(base, name + ".log")
+        self.options = ["-o", mount_options] if mount_options else []
+        self.arguments = list(arguments)
+
+    def command(self):
+        return [self.binary or rig.keelfs(), "mount", "--foreground", *self.options, *self.arguments,
+                self.endpoints, self.root]
+
+    def is_ready(self):
+        return "mounted at " in self.output()
+
+
+class TwoRemotes:
+    """Two mounts of one server, started once for all tests of a file."""
+
+    plain = None
+
+    def __init__(self, kind):
+        rig.keelfs()
+        rig.need_fuse()
+        if kind == "etcd" and shutil.which("etcd") is None:
+            tap.skip_all("etcd is not installed")
+        self.kind = kind
+        self.processes = []
+
+    def ensure(self):
+        if self.processes:
+            return
+        server = Server(kind=self.kind)
+        self.processes = [server, *(Remote(server.base, server.endpoint, name, rig.PATIENT) for name in ("a", "b"))]
+        for process in self.processes:
+            process.start()
+
+    def arguments(self):
+        server, a, b = self.processes
+        return (rig.Tree(a.root, b.root, server),)
+
+    def unhang(self):
+        for process in self.processes:
+            process.unhang()
+
+    def after(self):
+        dead = [p for p in self.processes if not p.alive()]
+        text = "".join("%s died:\n%s\n" % (p.log, p.output()[-3000:]) for p in dead)
+        if dead:
+            self.close()
+        return text
+
+    def close(self):
+        for process in reversed(self.processes):
+            process.close()
+        self.processes = []
+
+
+def add_option(parser):
+    parser.add_argument("--store", choices=STORES, default="own",
+                        help="mount the node's own store, or another server's")
+
+
+def end(process):
+    """Ends the mount as umount or a service manager would."""
+    os.kill(process.pid, signal.SIGTERM)
+    return process.reap()
+
+
+def run(*words, **more):
+    """Runs a keelfs command."""
+    return subprocess.run([rig.keelfs(), *words], capture_output=True, text=True, **more)

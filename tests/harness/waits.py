@@ -1,0 +1,83 @@
+"""Waits and workloads whose outcome does not depend on the machine's load."""
+
+import contextlib
+import ctypes
+import itertools
+import mmap
+import os
+import re
+import time
+import urllib.request
+
+from harness import calls, tap
+
+
+def eventually(check, limit=10):
+    """Repeats check() until it raises no Failure. The soak allows one attempt only."""
+    end = tap.clock() + limit * tap.SLOW
+    while True:
+        try:
+            return check()
+        except tap.Failure:
+            if tap.SOAK or tap.clock() > end:
+                raise
+        time.sleep(0.1)
+
+
+def beside(step, count, seconds, until=lambda: True):
+    """Yields 0, 1, ... while a child process calls step(1), step(2), ... It ends when both
+    have done `count` rounds and until() holds; in the soak not before `seconds` have passed."""
+    shared = (ctypes.c_long * 2).from_buffer(mmap.mmap(-1, 16))  # steps done, whether to stop
+
+    def repeat():
+        while not shared[1]:
+            step(shared[0] + 1)
+            shared[0] += 1
+    end = time.monotonic() + (seconds if tap.SOAK else 0)
+    child = calls.in_child(repeat)
+    for number in itertools.count():
+        if os.waitid(os.P_PID, child, os.WEXITED | os.WNOHANG | os.WNOWAIT):
+            break
+        if min(number, shared[0]) >= count and until() and time.monotonic() >= end:
+            break
+        yield number
+    shared[1] = 1
+    tap.expect_equal(calls.join(child), 0, "child processes that failed")
+
+
+def _descriptors(pid, read):
+    """Applies read(number) to each descriptor of the process, skipping those that close meanwhile."""
+    for fd in os.listdir("/proc/%d/fd" % pid):
+        with contextlib.suppress(FileNotFoundError):
+            yield read(fd)
+
+
+def _proc(pid, name):
+    with open("/proc/%d/%s" % (pid, name)) as f:
+        return f.read()
+
+
+def for_open(pid, path):
+    """Waits until the process has the file open."""
+    def name_of(fd):
+        return os.readlink("/proc/%d/fd/%s" % (pid, fd)).removesuffix(" (deleted)")  # as for a change log
+    tap.wait_until(lambda: path in _descriptors(pid, name_of), 10, "the open of " + path)
+
+
+def for_inotify(pid):
+    """Waits until the process has an inotify watch."""
+    tap.wait_until(lambda: "inotify wd" in "".join(_descriptors(pid, lambda fd: _proc(pid, "fdinfo/" + fd))), 10,
+                   "an inotify watch")
+
+
+def for_sleep(pid, where="nanosleep|poll|select|futex"):
+    """Waits until the process is blocked in a kernel function whose name matches."""
+    tap.wait_until(lambda: re.search(where, _proc(pid, "wchan")), 10, "process %d blocking in %s" % (pid, where))
+
+
+def for_watcher(url):
+    """Waits until the member whose metrics are at the URL serves a watch."""
+    def serves():
+        with urllib.request.urlopen(url + "/metrics") as answer:
+            return re.search(rb"^etcd_debugging_mvcc_watcher_total [1-9]", answer.read(), re.M)
+    tap.wait_until(serves, 10, "a watch", pause=0.05)
