@@ -9,12 +9,10 @@ static void login_ended(struct channel_call *q)
     static const char none[] = "etcdserver: authentication is not enabled";
     struct channel *ch = container_of(q, struct channel, login);
     struct wire_reader r = wire_reader_of(buf_bytes(&q->reply));
-    struct wire_field f;
-    while (q->code == GRPC_OK && wire_next(&r, &f)) {
-        if (f.number == 2 && f.type == WIRE_BYTES) {
-            buf_clear(&ch->credentials->token);
-            buf_append(&ch->credentials->token, f.bytes);
-        }
+    struct bytes token;
+    while (q->code == GRPC_OK && wire_next_bytes(&r, 2, &token)) {
+        buf_clear(&ch->credentials->token);
+        buf_append(&ch->credentials->token, token);
     }
     ch->is_logged_in =
         q->code == GRPC_OK ? !r.failed : strcmp(q->why, none) == 0;

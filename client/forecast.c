@@ -18,15 +18,11 @@ void forecast_request(const struct client *c, struct buf *request)
 void forecast_read(struct client *c, struct bytes response)
 {
     struct wire_reader r = wire_reader_of(response);
-    struct wire_field f;
-    while (wire_next(&r, &f)) {
-        if (f.number != EXTENSION_FORECAST || f.type != WIRE_BYTES) {
-            continue;
-        }
-        const struct kv_forecast all = kv_forecast_read(f.bytes, BYTES_NONE);
+    for (struct bytes b; wire_next_bytes(&r, EXTENSION_FORECAST, &b);) {
+        const struct kv_forecast all = kv_forecast_read(b, BYTES_NONE);
         buf_clear(&c->forecast.encoded);
         if (all.is_known) {
-            buf_append(&c->forecast.encoded, f.bytes);
+            buf_append(&c->forecast.encoded, b);
             c->facts.used_bytes = all.used_bytes;
         }
     }
