@@ -24,6 +24,27 @@ def eventually(check, limit=10):
         time.sleep(0.1)
 
 
+def for_value(ask, wanted, what):
+    """For answers that an election changes for a moment. The soak takes the first answer."""
+    end = tap.clock() + 10 * tap.SLOW
+    while (got := ask()) != wanted and not tap.SOAK and tap.clock() < end:
+        tap.settle(0.02)
+    tap.expect_equal(got, wanted, what)
+
+
+def despite_errors(condition, limit, what):
+    """Like tap.wait_until(), but an OSError counts as false."""
+    def attempt():
+        with contextlib.suppress(OSError):
+            return condition()
+    return tap.wait_until(attempt, limit, what, pause=0.1)
+
+
+def for_log(member, words, limit=30):
+    """Waits until the member has logged the words."""
+    tap.wait_until(lambda: words in member.output(), limit, "%s to log '%s'" % (member.name, words))
+
+
 def beside(step, count, seconds, until=lambda: True):
     """Yields 0, 1, ... while a child process calls step(1), step(2), ... It ends when both
     have done `count` rounds and until() holds; in the soak not before `seconds` have passed."""

@@ -6,7 +6,7 @@ import shutil
 import socket
 import subprocess
 
-from harness import calls, release, rig, tap
+from harness import calls, release, rig, tap, waits
 from harness.group import Group, Member, etcdctl, id_of
 from harness.served import keelfs
 from harness.tap import expect, expect_equal, test
@@ -16,10 +16,6 @@ FORCE = "--force-new-cluster"
 
 def value(m):
     return etcdctl([m], "get", "k", "--print-value-only").strip()
-
-
-def await_line(m, words):
-    tap.wait_until(lambda: words in m.output(), 30, "%s to log '%s'" % (m.name, words))
 
 
 def grow(g, learner=False):
@@ -95,7 +91,7 @@ def a_member_that_is_reset_to_before_a_promotion_stops(base):
         first.start(30)
         number = id_of([first], "n2")
         tap.wait_until(lambda: "promoted in" in etcdctl([first], "member", "promote", number, ok=False), 30, "the promotion")
-        await_line(second, "was promoted")
+        waits.for_log(second, "was promoted")
         g.led_by(second)
         replace_data(first, old.data)
         first.spawn()
@@ -115,8 +111,8 @@ def former_members_do_not_stop_a_restored_member(base):
                               "--initial-cluster-token", "test")
         expect_equal(code, 0, err)
         first.start(30)
-        await_line(first, "different histories")
-        await_line(second, "different histories")
+        waits.for_log(first, "different histories")
+        waits.for_log(second, "different histories")
         expect_equal(value(first), "saved", "the restored value")
         expect(second.alive(), second.output()[-1500:])
 
@@ -176,9 +172,9 @@ def a_member_that_joins_a_test_copy_does_not_stop_the_source(base):
         g.all.append(added)
         etcdctl([copy], "member", "add", "n2", "--learner", "--peer-urls", added.peer_url)
         added.spawn()
-        await_line(copy, "connected to member")
+        waits.for_log(copy, "connected to member")
         source.start(30)
-        await_line(source, "different histories")
+        waits.for_log(source, "different histories")
         calls.put(source.root + "/still", b"1")
 
 

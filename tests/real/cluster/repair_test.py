@@ -13,7 +13,7 @@ import time
 import urllib.error
 import urllib.request
 
-from harness import calls, release, rig, served, tap
+from harness import calls, release, rig, served, tap, waits
 from harness.group import Group, Member, etcdctl
 from harness.tap import expect, expect_equal, test
 
@@ -61,12 +61,8 @@ def leads(m):
     return calls.attribute(m.root, "leader") == calls.attribute(m.root, "member_id")
 
 
-def await_line(m, words, limit=30):
-    tap.wait_until(lambda: words in m.output(), limit, "%s to log '%s'" % (m.name, words))
-
-
 def await_repair(m, limit=30):
-    await_line(m, "the store is repaired", limit)
+    waits.for_log(m, "the store is repaired", limit)
     tap.wait_until(m.is_ready, limit, "%s to be ready" % m.name)
     expect_equal(calls.read(m.root + "/victim"), VALUE, "the value after the repair")
     tap.wait_until(lambda: fetch(m, "/readyz")[0] == 200, limit, "%s to catch up" % m.name)
@@ -185,7 +181,7 @@ def a_store_that_cannot_be_opened_is_replaced_and_its_member_votes_meanwhile(bas
             one.stop()
         flip(m, m.peer_url.encode())  # in the member list
         m.spawn()
-        await_line(m, "has a WAL but no store")
+        waits.for_log(m, "has a WAL but no store")
         m.kill()
         m.spawn()
         other.start(30)
@@ -203,7 +199,7 @@ def stores_that_all_members_set_aside_stay_and_can_be_put_back(base):
         for m in members:
             calls.put(store_of(m, "damaged"), b"")  # as after a failed check in LMDB
             m.spawn()
-            await_line(m, "rename '%s' to data.mdb" % store_of(m, "damaged.mdb"))
+            waits.for_log(m, "rename '%s' to data.mdb" % store_of(m, "damaged.mdb"))
             m.kill()
             calls.put(store_of(m, "damaged"), b"")
             m.spawn()
@@ -233,7 +229,7 @@ def wals_that_all_members_judge_damaged_stay_and_can_be_put_back(base):
             at = calls.read(wal + "/" + name).index(b"only-in-the-wal")
             flip_at(wal + "/" + name, at)
             m.spawn()
-            await_line(m, "its previous files are kept")
+            waits.for_log(m, "its previous files are kept")
             m.kill()
             flip_at(wal + "/damaged/" + name, at)
             subprocess.run(put_back, shell=True, cwd=m.data, check=True, stdout=subprocess.DEVNULL)
@@ -389,7 +385,7 @@ def a_member_that_rejoins_with_a_write_of_its_own_is_found_and_never_repaired(ba
         await_alarm(majority[0], minority)
         flip(minority, b"the-only-copy")
         served.ctl(minority, "endpoint", "hashkv", check=False)
-        await_line(minority, "the store is damaged")
+        waits.for_log(minority, "the store is damaged")
         tap.settle(2)  # a repair takes a fraction of that
         expect(b"uhe-only-copy" in calls.read(store_of(minority)), "its store was replaced")
 

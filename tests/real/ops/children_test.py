@@ -7,7 +7,7 @@ import shutil
 import signal
 import subprocess
 
-from discovery_test import is_alive, pid_in, site_of, until
+from discovery_test import is_alive, pid_in, site_of
 from harness import rig, tap
 from harness.calls import put, read, read_or_none
 from harness.joined import machines
@@ -39,7 +39,7 @@ class Server:
 
     def logs(self, line):
         self.lines += line + b"\n"
-        until(lambda: len(read_or_none(self.log) or b"") >= len(self.lines), str(self.lines))
+        tap.wait_until(lambda: len(read_or_none(self.log) or b"") >= len(self.lines), 40, str(self.lines))
         expect_equal(read(self.log), self.lines)
 
     def gets_no_more(self):
@@ -159,7 +159,7 @@ def status_names_the_machine_that_leads(_):
     n1.run("put", "/leaders/db/", "a marker")
     n1.run("lock", "--fence", "--ttl=1h", "/leaders/db", "--", "sh", "-c",
            'until "$0" status | grep -x "Leaders: *db on n1"; do sleep 0.2; done', rig.keelfs())
-    until(lambda: '"leaders":[]' in n1.attempt("status", "-w", "json").stdout, "the end of the leader")
+    tap.wait_until(lambda: '"leaders":[]' in n1.attempt("status", "-w", "json").stdout, 40, "the end of the leader")
 
 
 @test(limit=120)
@@ -169,12 +169,13 @@ def status_warns_while_an_elected_service_has_failures(_):
     lease = n1.run("lease", "grant", "1h").split()[1]
     for key in ("db.failed@n1", "db.failed@n2", "a/b.failed@n3", ".failed@"):
         n1.run("put", "--lease", lease, "/leaders/" + key, "exit\nstatus 7")
-    until(lambda: "db has failed on n1 (exit?status 7), n2 (exit?status 7)" in n1.attempt("status", "-w", "json").stdout,
-          "the warning")
+    tap.wait_until(lambda: "db has failed on n1 (exit?status 7), n2 (exit?status 7)" in n1.attempt("status", "-w", "json").stdout,
+                   40, "the warning")
     done = n1.attempt("status", "-w", "json")
     expect(done.returncode == 1 and "a/b has failed on n3" in done.stdout and '"leaders":[]' in done.stdout, done.stdout)
     n1.run("lease", "revoke", lease)
-    until(lambda: "elected_service_failed" not in n1.attempt("status", "-w", "json").stdout, "the end of the warning")
+    tap.wait_until(lambda: "elected_service_failed" not in n1.attempt("status", "-w", "json").stdout, 40,
+                   "the end of the warning")
 
 
 @test(limit=120, soak="a late check would count as a failed one")
@@ -184,7 +185,7 @@ def a_registration_can_require_several_checks(base):
             exit $(echo 0100110111111 | cut -c$(wc -l <seen))""")
         site.start("register", "/r", "v", "--ttl=6", "--fall=3", "--rise=2", "--health",
                    "sh %s/check %s %s" % (base, rig.keelfs(), site.endpoints))
-        until(lambda: len((read_or_none(base + "/seen") or b"").split()) >= 11, "eleven checks")
+        tap.wait_until(lambda: len((read_or_none(base + "/seen") or b"").split()) >= 11, 40, "eleven checks")
         expect_equal(read(base + "/seen").split()[:11], [b"[]"] * 4 + [b"[v]"] * 6 + [b"[]"])
 
 
@@ -201,14 +202,14 @@ def a_kept_member_reloads_through_the_link_that_started_it(base):
             stack.callback(process.terminate)
             return process
         keep()
-        until(lambda: os.listdir(base + "/keep"), "the keeper")
+        tap.wait_until(lambda: os.listdir(base + "/keep"), 40, "the keeper")
         member = keep("member", "--", "server", "--data-dir", base + "/data", "--listen-client-urls", url,
                       "--advertise-client-urls", url, "--listen-peer-urls", "http://127.0.0.1:%d" % free_ports(1)[0])
-        until(lambda: b"ready to serve" in read(log), "the member")
+        tap.wait_until(lambda: b"ready to serve" in read(log), 40, "the member")
         os.unlink(link)
         os.symlink(shutil.copy(rig.keelfs(), base + "/upgrade"), link)
         member.send_signal(signal.SIGUSR2)
-        until(lambda: read(log).count(b"ready to serve") == 2, "the reload")
+        tap.wait_until(lambda: read(log).count(b"ready to serve") == 2, 40, "the reload")
         expect(os.path.realpath(base + "/upgrade").encode() in
                b"".join(read_or_none("/proc/%d/maps" % pid) or b"" for pid in family(member.pid)[1:]), "no upgrade runs")
 

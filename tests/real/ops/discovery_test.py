@@ -39,7 +39,7 @@ class Site:
         with open(log, "w") as output:
             process = subprocess.Popen([rig.keelfs(), "--endpoints", endpoints or self.endpoints, *words],
                                        stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-        process.says = lambda text: until(lambda: text.encode() in read(log), "%r in %s" % (text, log))
+        process.says = lambda text: tap.wait_until(lambda: text.encode() in read(log), 40, "%r in %s" % (text, log))
         self.started.append(process)
         return process
 
@@ -47,19 +47,15 @@ class Site:
         return self.start("render", "/web", "--to", self.file, "--reload", "echo >>" + self.reloads, *words)
 
     def holds(self, key, value):
-        until(lambda: self.run("get", key, "--print-value-only").stdout.strip() == value, "%s = %r" % (key, value))
+        tap.wait_until(lambda: self.run("get", key, "--print-value-only").stdout.strip() == value, 40, "%s = %r" % (key, value))
 
     def lists(self, *lines):
-        until(lambda: read_or_none(self.file) == "".join(line + "\n" for line in lines).encode(), str(lines))
+        tap.wait_until(lambda: read_or_none(self.file) == "".join(line + "\n" for line in lines).encode(), 40, str(lines))
 
     def close(self):
         for process in self.started:
             process.kill()
             process.wait()
-
-
-def until(condition, what):
-    return tap.wait_until(condition, 40, what, pause=0.05)
 
 
 @contextlib.contextmanager
@@ -83,7 +79,7 @@ def is_alive(pid):
 
 
 def pid_in(path):
-    return int(until(lambda: (read_or_none(path) or b"").strip(), path))
+    return int(tap.wait_until(lambda: (read_or_none(path) or b"").strip(), 40, path))
 
 
 # --- register ---
@@ -117,7 +113,7 @@ def the_key_goes_before_the_service_gets_sigterm(base):
         process = site.start("register", "/web/a", "1:80", "--ttl=1h", "--drain=0s", "--health=true", "--",
                              "sh", "-c", script, rig.keelfs(), site.endpoints, seen)
         site.holds("/web/a", "1:80")
-        until(lambda: os.path.exists(seen + ".up"), "the service")
+        tap.wait_until(lambda: os.path.exists(seen + ".up"), 40, "the service")
         process.terminate()
         expect_equal([process.wait(), read(seen)], [7, b""])
         site.run("register", "/web/a", "1:80", "--ttl=1h", "--", "sh", "-c", "sleep 0.3; exit 3", status=3)
@@ -267,7 +263,7 @@ def descendants_end_with_a_killed_lock(base):
         expect_equal([process.wait(), *map(is_alive, pids)], [128 + signal.SIGTERM, False, False])
         process, pids = start_leader(site, "--ttl=1h")
         process.kill()
-        until(lambda: not any(map(is_alive, pids)), "the end of the descendants")
+        tap.wait_until(lambda: not any(map(is_alive, pids)), 40, "the end of the descendants")
 
 
 @test(limit=60)
@@ -278,7 +274,7 @@ def a_revoked_lock_ends_its_command_and_the_next_candidate_runs(base):
 
         def queue():
             return json.loads(site.run("get", "--prefix", "/leader/", "--sort-by=CREATE", "-w=json").stdout)["kvs"]
-        until(lambda: len(queue()) == 2, "the second candidate")
+        tap.wait_until(lambda: len(queue()) == 2, 40, "the second candidate")
         first, second = queue()
         site.run("lease", "revoke", "%x" % first["lease"])
         heir.says("/leader/%x %d\n" % (second["lease"], second["create_revision"]))

@@ -14,7 +14,7 @@ import threading
 import urllib.error
 import urllib.request
 
-from harness import calls, cluster, rig, tap
+from harness import calls, cluster, rig, tap, waits
 from harness.inotify import Watcher
 from harness.tap import expect, expect_equal, test
 
@@ -49,14 +49,6 @@ def run(endpoints, *words, stdin="", status=0):
     expect_equal(done.returncode, status, "exit status of etcdctl %s\n%s%s" % (" ".join(words), done.stdout,
                                                                               done.stderr))
     return done.stdout if status == 0 else done.stderr
-
-
-def eventually(ask, wanted, what):
-    """For answers that an election changes for a moment. The soak takes the first answer."""
-    end = tap.clock() + 10 * tap.SLOW
-    while (got := ask()) != wanted and not tap.SOAK and tap.clock() < end:
-        tap.settle(0.02)
-    expect_equal(got, wanted, what)
 
 
 class Running:
@@ -308,7 +300,8 @@ def operators_see_the_cluster(base):
             expect(s["dbSize"] > 0, s)
             expect(s["leader"] in ids, s)
             expect(s["raftAppliedIndex"] > 0 and s["raftTerm"] > 0, s)
-        eventually(lambda: run(c.endpoints(), "endpoint", "status", "-w", "table").count(" true "), 1, "leaders in the table")
+        waits.for_value(lambda: run(c.endpoints(), "endpoint", "status", "-w", "table").count(" true "), 1,
+                        "leaders in the table")
         health = subprocess.run(command(c.endpoints(), "endpoint", "health"), capture_output=True, text=True,
                                 env=ENVIRONMENT)
         expect_equal((health.stdout + health.stderr).count("is healthy"), 3, "healthy members")
@@ -355,9 +348,9 @@ def http(port, path):
 def the_same_port_answers_http(base):
     with Trio(base) as c:
         port = port_of(c.members[0])
-        eventually(lambda: http(port, "/health"), (200, '{"health":"true","reason":""}'), "/health")
+        waits.for_value(lambda: http(port, "/health"), (200, '{"health":"true","reason":""}'), "/health")
         for path in ("/livez", "/readyz", "/readyz/linearizable_read"):
-            eventually(lambda: http(port, path), (200, "ok\n"), path)
+            waits.for_value(lambda: http(port, path), (200, "ok\n"), path)
         expect("[+]serializable_read ok" in http(port, "/readyz?verbose")[1], "the checks by name")
         expect_equal(http(port, "/nothing")[0], 404)
         version = json.loads(http(port, "/version")[1])

@@ -28,10 +28,6 @@ def is_denied(machine, *words):
     return done.returncode != 0
 
 
-def eventually(condition, what, limit=60):
-    return tap.wait_until(condition, limit, what, pause=0.5)
-
-
 def listed(member, what):
     return json.loads(member.run(what, "list", "-w", "json"))[what + "s"]
 
@@ -62,8 +58,9 @@ def join_at_once(fleet, members, token):
 
 def expect_clean(member):
     """No trace of mount-only machines or tokens is left."""
-    eventually(lambda: not [name for name in member.run("user", "list").split()
-                            if name.startswith(("keelfs.use.", "keelfs.token."))], "the end of the token's records")
+    tap.wait_until(lambda: not [name for name in member.run("user", "list").split()
+                                if name.startswith(("keelfs.use.", "keelfs.token."))], 60,
+                   "the end of the token's records", pause=0.5)
     expect_equal((mount_names(member), member.run("role", "list").split()), ([], ["root"]), "machines and roles")
     expect_equal(member.run("get", "/deploy/app/machines/", "--prefix", "--keys-only").split(), [], "reports")
 
@@ -100,7 +97,7 @@ def a_token_admits_its_count_of_racing_machines(_):
     wrong = "-".join(parts[:3] + ["0" * 32, parts[4]])
     contains(late.set_up("join", "--mount-only", n1.address, wrong, status=1), "unknown, expired, revoked")
     contains(n2.run("token", "revoke", revoked), "stay in the cluster")
-    eventually(lambda: len(listed(n1, "token")) == 1, "the token's expiry")
+    tap.wait_until(lambda: len(listed(n1, "token")) == 1, 60, "the token's expiry", pause=0.5)
     for refused in (expired, revoked):
         contains(late.set_up("join", "--mount-only", n1.address, refused, status=1), "unknown, expired, revoked")
     expect(not is_denied(web, "get", "/a"), "a revocation removed a machine")
@@ -166,12 +163,12 @@ def fifty_machines_join_at_once_and_vanish_under_a_leader_of_the_fourth_release(
     admitted, errors = join_at_once(fleet, [old, n2, n3], token)
     expect_equal(len(admitted), 50, "machines, with %s" % errors)
     expect(all("has admitted all of its 51" in error for error in errors), str(errors))
-    eventually(lambda: mount_names(n2) == ["running"], "the removals", 120)
+    tap.wait_until(lambda: mount_names(n2) == ["running"], 120, "the removals", pause=0.5)
     refused = sorted(machine.name for machine in fleet if machine not in admitted)
     expect_equal(sorted(os.listdir(reports)), refused, "remaining reports")
     n2.run("del", "/deploy/", "--prefix")
     running.stop(signal.SIGKILL)
-    eventually(lambda: not mount_names(n2), "the last removal", 120)
+    tap.wait_until(lambda: not mount_names(n2), 120, "the last removal", pause=0.5)
     n2.run("token", "revoke", token)
     expect_clean(n2)
     status = json.loads(n2.attempt("status", "-w", "json", "--command-timeout=30s").stdout)
@@ -221,7 +218,7 @@ def an_outage_of_the_cluster_removes_no_machine(_):
         expect_equal(mount_names(n3), ["off", "web"], "machines after an outage of %d members" % len(members))
     n1.stop(signal.SIGKILL)
     off.stop(signal.SIGKILL)
-    eventually(lambda: mount_names(n2) == ["web"], "a removal while one member is down")
+    tap.wait_until(lambda: mount_names(n2) == ["web"], 60, "a removal while one member is down", pause=0.5)
 
 
 @test(limit=200, soak=WAITS)
@@ -245,7 +242,7 @@ def a_wrong_clock_removes_no_machine(_):
         set_clock(machine, error)
         time.sleep(2 * SILENCE)
         set_clock(machine, "+0")
-        eventually(lambda: n1.attempt("machine", "list").returncode == 0, "a valid certificate")
+        tap.wait_until(lambda: n1.attempt("machine", "list").returncode == 0, 60, "a valid certificate", pause=0.5)
         expect_equal(mount_names(n1), ["web"], "machines after a clock error of %s on %s" % (error, machine.name))
     contains(web.log(), "cannot renew the certificate")
 
@@ -255,7 +252,7 @@ def change_access(member, web):
         return json.loads(member.run("machine", "set", "web", "-w", "json", *flags))["changed"]
 
     def remount(options):
-        eventually(lambda: "KEELFS_MOUNT_OPTIONS='%s'" % options in web.read("etc/keelfs/mount.env"), options)
+        tap.wait_until(lambda: "KEELFS_MOUNT_OPTIONS='%s'" % options in web.read("etc/keelfs/mount.env"), 60, options, pause=0.5)
         web.stop()
         web.start()
 

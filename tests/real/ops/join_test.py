@@ -31,10 +31,6 @@ def contains(text, part):
     expect(part in text, "%r is not in:\n%s" % (part, text))
 
 
-def eventually(condition, what, limit=30):
-    return tap.wait_until(condition, limit, what, pause=0.1)
-
-
 def three(*flags):
     n1, n2, n3, other = machines("n1", "n2", "n3", "other")
     tokens = n1.init(*flags)
@@ -158,7 +154,7 @@ def an_expired_revoked_or_wrong_token_admits_nobody(_):
     good = n1.init("--tokens", "1")[0]
     expired, revoked = n1.token("--ttl", "1s"), n1.token()
     n1.run("token", "revoke", revoked)
-    eventually(lambda: expired.split("-")[2] not in n1.run("token", "list"), "the token's expiry")
+    tap.wait_until(lambda: expired.split("-")[2] not in n1.run("token", "list"), 30, "the token's expiry", pause=0.1)
     parts = good.split("-")
     for token in (expired, revoked, "-".join(parts[:3] + ["0" * 32, parts[4]])):
         contains(new.set_up("join", n1.address, token, status=1), REFUSED_TOKEN)
@@ -306,7 +302,8 @@ def members_of_one_name_are_told_apart(_):
     n3.stop()
     n3.write("etc/keelfs/member.env", re.sub(r"ETCD_NAME=.*", "ETCD_NAME=n2", n3.read("etc/keelfs/member.env")))
     n3.start()
-    eventually(lambda: member_names(n1) == ["n1", "n2", "n2"] and " n3," not in n1.run("machine", "list"), "the name")
+    tap.wait_until(lambda: member_names(n1) == ["n1", "n2", "n2"] and " n3," not in n1.run("machine", "list"), 30,
+                   "the name", pause=0.1)
     # A match by name would not find this member.
     first = next(line for line in n1.run("member", "list").splitlines() if ", n2," in line)
     removed, kept = (n2, n3) if n2.url in first else (n3, n2)
@@ -375,7 +372,8 @@ def silent_members_do_not_delay_a_start_from_the_cache(_):
     web.write(web.pki + "/members", "127.0.0.1:%d" % joined.three_ports())
     n1.start()
     n1.run("machine", "remove", "web")
-    eventually(lambda: "discarded" in web.log(), "the revocation erasing the cache, without the enrollment port")
+    tap.wait_until(lambda: "discarded" in web.log(), 30,
+                   "the revocation erasing the cache, without the enrollment port", pause=0.1)
 
 
 @test(limit=120, soak=SLOW)
@@ -389,20 +387,20 @@ def a_certificate_that_expires_in_an_outage_erases_the_cache_only_if_it_is_not_r
         if web.process.poll() is not None:
             web.start()
         n1.start()
-        eventually(lambda: "the certificate has expired" in web.log()[seen:], "the refusal")
+        tap.wait_until(lambda: "the certificate has expired" in web.log()[seen:], 30, "the refusal", pause=0.1)
         time.sleep(2)
         expect("discarded" not in web.log(), web.log())
         web.write(web.pki + "/members", n1.address)
 
     n1.stop()
     outage()
-    eventually(lambda: os.path.exists(web.mount + "/a"), "access after the renewal")
+    tap.wait_until(lambda: os.path.exists(web.mount + "/a"), 30, "access after the renewal", pause=0.1)
     expect("discarded" not in web.log(), web.log())
     web.stop()
     n1.run("machine", "remove", "web")
     n1.stop()
     outage()
-    eventually(lambda: "discarded" in web.log(), "the removal erasing the cache")
+    tap.wait_until(lambda: "discarded" in web.log(), 30, "the removal erasing the cache", pause=0.1)
 
 
 @test(limit=30)
@@ -430,7 +428,7 @@ def init_overwrites_nothing(_):
 def the_first_member_starts_no_second_cluster_after_losing_its_data(_):
     n1, n2 = machines("n1", "n2")
     n2.set_up("join", n1.address, n1.init()[0])
-    eventually(lambda: n2.address in n1.read(n1.pki + "/members"), "n1 recording the new member")
+    tap.wait_until(lambda: n2.address in n1.read(n1.pki + "/members"), 30, "n1 recording the new member", pause=0.1)
     n1.write("cluster/a", "1")
     n1.stop()
     data = n1.root + "/var/lib/keelfs"
@@ -471,7 +469,7 @@ def a_removed_member_is_recorded_until_its_ca_is_dropped(_):
     contains(n1.run("ca", "rotate", status=1), "(keelfs cert issue): root")
     contains(n1.run("user", "list"), "keelfs.removed." + n2.id())
     n1.run("ca", "rotate", "--force", "--timeout", "0s")
-    eventually(lambda: "keelfs.removed." not in n1.run("user", "list"), "the end of the record")
+    tap.wait_until(lambda: "keelfs.removed." not in n1.run("user", "list"), 30, "the end of the record", pause=0.1)
     open_peer_port(n1)
     contains(refusal_at(n1.port + 1, n1, n2) or "", "UNKNOWN_CA")
     expect_equal(n1.ask("ca-key", n2, id=n2.id())[0], 403, "its request for the CA's key")
@@ -488,7 +486,7 @@ def with_systemd_the_command_enables_the_service_and_waits_for_it(_):
     os.chmod(n1.root + "/systemctl", 0o755)
     n1.environment["PATH"] = n1.root + ":" + os.environ["PATH"]
     init = subprocess.Popen([rig.keelfs(), "init"], env=n1.environment, stdout=subprocess.PIPE, text=True)
-    eventually(lambda: "start" in n1.read("calls"), "the start")
+    tap.wait_until(lambda: "start" in n1.read("calls"), 30, "the start", pause=0.1)
     expect_equal(init.poll(), None, "init before the server runs")
     n1.start()
     contains(init.communicate()[0], "enabled and running")
@@ -559,16 +557,16 @@ def certificates_renew_under_load_without_the_first_machine_and_after_expiry(_):
     web.join(n1, n1.token("--mount-only"), "--mount-only")  # it knows only n1
     n2.join(n1, tokens[0])
     n3.join(n1, tokens[1])
-    eventually(lambda: n3.url in web.read(web.pki + "/endpoints"), "the mount learning of n3")
+    tap.wait_until(lambda: n3.url in web.read(web.pki + "/endpoints"), 30, "the mount learning of n3", pause=0.1)
     n1.stop(signal.SIGKILL)
     n2.run("machine", "remove", "n1")
     n4.join(n3, n3.token())
     expect_equal(member_names(n4), ["n2", "n3", "n4"])
-    eventually(lambda: web.attempt("get", "/", "--endpoints", n4.url).returncode == 0, "n4 serving")
+    tap.wait_until(lambda: web.attempt("get", "/", "--endpoints", n4.url).returncode == 0, 30, "n4 serving", pause=0.1)
     with Load(web, n2, n3, n4):
         for _ in range(2):
             old = [(m, m.certificate()) for m in (web, n2, n3, n4)]
-            eventually(lambda: all(m.certificate() != before for m, before in old), "renewal")
+            tap.wait_until(lambda: all(m.certificate() != before for m, before in old), 30, "renewal", pause=0.1)
     for machine in (web, n2, n3, n4):
         machine.stop()
     time.sleep(17)
@@ -600,7 +598,7 @@ def the_ca_is_replaced_under_load_and_absent_machines_catch_up(_):
     web.start()
     web.write("cluster/a", "1")
     expect_equal(n3.read("cluster/a"), "1")
-    eventually(lambda: re.findall(r"CA \d+", n1.run("machine", "list")) == ["CA 4"] * 4, "all using CA 4")
+    tap.wait_until(lambda: re.findall(r"CA \d+", n1.run("machine", "list")) == ["CA 4"] * 4, 30, "all using CA 4", pause=0.1)
     expect_equal(len({m.read(m.pki + "/ca.crt") for m in (n1, n2, n3, web)}), 1, "different lists of CAs")
 
 
@@ -611,8 +609,8 @@ def a_member_that_is_removed_while_it_is_off_stops_and_can_join_again(_):
     contains(twin.set_up("join", n1.address, n1.token(), status=1), "another member has the name")
     n3.stop()
     member = re.search(r"^(\w+), started, n3,", n1.run("member", "list"), re.M)[1]
-    eventually(lambda: n1.attempt("member", "remove", member).returncode == 0, "the removal")
-    eventually(lambda: ", n3," not in n2.run("machine", "list"), "the end of n3's record")
+    tap.wait_until(lambda: n1.attempt("member", "remove", member).returncode == 0, 30, "the removal", pause=0.1)
+    tap.wait_until(lambda: ", n3," not in n2.run("machine", "list"), 30, "the end of n3's record", pause=0.1)
     n3.launch()
     expect_equal(tap.ended(n3.process, 40), 0, "the exit status of the removed member")
     n3.run("leave")
@@ -622,7 +620,8 @@ def a_member_that_is_removed_while_it_is_off_stops_and_can_join_again(_):
     for left in ([n2, n3], [n3]):  # the leader leaves each time
         first = (n1, n2)[2 - len(left)]
         own = re.search(r"^(\w+), started, %s," % first.name, n3.run("member", "list"), re.M)[1]
-        eventually(lambda: any(m.attempt("move-leader", own).returncode == 0 for m in (first, *left)), "the move")
+        tap.wait_until(lambda: any(m.attempt("move-leader", own).returncode == 0 for m in (first, *left)), 30,
+                       "the move", pause=0.1)
         first.run("leave")
         expect_equal(member_names(n3), [m.name for m in left])
 
@@ -681,7 +680,7 @@ def reloads_and_restores_keep_the_cluster_closed_and_usable(_):
                 --initial-advertise-peer-urls $ETCD_INITIAL_ADVERTISE_PEER_URLS""", rig.keelfs(),
                         n1.root + "/snapshot"], env=machine.environment, check=True, capture_output=True)
         machine.start()
-        eventually(lambda: len(machine.run("machine", "list").splitlines()) == 1, "the end of the old members")
+        tap.wait_until(lambda: len(machine.run("machine", "list").splitlines()) == 1, 30, "the end of the old members", pause=0.1)
         expect_equal(machine.run("get", "/a", "--print-value-only"), "1\n")
 
     for machine in (n1, n2, n3):
@@ -689,7 +688,7 @@ def reloads_and_restores_keep_the_cluster_closed_and_usable(_):
     n1.environment["ETCD_FORCE_NEW_CLUSTER"] = "true"
     n1.start()
     del n1.environment["ETCD_FORCE_NEW_CLUSTER"]
-    eventually(lambda: len(n1.run("machine", "list").splitlines()) == 1, "the end of the lost members")
+    tap.wait_until(lambda: len(n1.run("machine", "list").splitlines()) == 1, 30, "the end of the lost members", pause=0.1)
     n1.stop()
     restore(n2)  # with its own certificates
     contains(n2.run("ca", "rotate"), "CA 3 issues")

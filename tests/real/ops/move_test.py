@@ -20,10 +20,6 @@ def contains(text, part):
     expect(part in text, "%r is not in:\n%s" % (part, text))
 
 
-def eventually(condition, what):
-    return tap.wait_until(condition, 60, what, pause=0.1)
-
-
 def cluster(*members):
     tokens = members[0].init("--tokens", str(len(members) - 1))
     for member, token in zip(members[1:], tokens):
@@ -51,10 +47,10 @@ def expect_recorded(*members):
     """Every member lists these addresses, and has them in its files."""
     wanted = sorted((m.name, "%s:%d" % (m.url.rsplit(":", 1)[0], m.port + 1), m.url) for m in members)
     for m in members:
-        eventually(lambda: sorted(tuple(line.split(", ")[2:5]) for line in m.attempt("member", "list").stdout.splitlines())
-                   == wanted, "the new URLs on " + m.name)
-        eventually(lambda: sorted(m.read(m.pki + "/members").split(",")) == sorted(o.address for o in members),
-                   "the list of members on " + m.name)
+        tap.wait_until(lambda: sorted(tuple(line.split(", ")[2:5]) for line in m.attempt("member", "list").stdout.splitlines())
+                       == wanted, 60, "the new URLs on " + m.name, pause=0.1)
+        tap.wait_until(lambda: sorted(m.read(m.pki + "/members").split(",")) == sorted(o.address for o in members), 60,
+                       "the list of members on " + m.name, pause=0.1)
 
 
 def copy_of(m, name):
@@ -100,14 +96,14 @@ def all_members_move_at_once_and_the_mount_follows(_):
     n2.stop()
     contains(move(n1, "127.0.0.2"), "keelfs move --member " + n1.address)
     n1.launch()
-    eventually(lambda: "waiting for a leader" in n1.log().split("stopped")[-1], "n1's start")
+    tap.wait_until(lambda: "waiting for a leader" in n1.log().split("stopped")[-1], 60, "n1's start", pause=0.1)
     contains(n2.run("move", "--member", n3.address, status=1), "no member of this cluster responds")
     move(n2, "127.0.0.3", "--member", n1.address, port=joined.three_ports())
     n2.start()
     expect_recorded(n1, n2)
     n2.write("cluster/a", "1")
     web.run("move", "--member", n2.address)
-    eventually(lambda: reads(web, "a", "1"), "the mount reaching the cluster")
+    tap.wait_until(lambda: reads(web, "a", "1"), 60, "the mount reaching the cluster", pause=0.1)
     contains(n2.attempt("token", "create").stderr, "keelfs join " + n2.address)
 
 
@@ -120,7 +116,7 @@ def five_members_find_each_other_through_one_and_can_swap_addresses(_):
     n1, n2, n3 = members[:3]
     move(n1, "127.0.0.2")
     n1.launch()
-    eventually(lambda: "keelfs move --member" in n1.log(), "advice in the log")
+    tap.wait_until(lambda: "keelfs move --member" in n1.log(), 60, "advice in the log", pause=0.1)
     for m in members[1:]:
         move(m, "127.0.0.2", "--member", n1.address)
         m.launch()
@@ -157,9 +153,9 @@ def a_member_moves_beside_the_third_release(_):
     n5.stop()
     move(n5, "127.0.0.2")
     n5.launch()
-    advice = eventually(lambda: re.search(r"run 'keelfs (member update .*)'", n5.log()), "advice in the log")
+    advice = tap.wait_until(lambda: re.search(r"run 'keelfs (member update .*)'", n5.log()), 60, "advice in the log", pause=0.1)
     n1.run(*advice[1].split())
-    eventually(lambda: n5.url in n1.run("member", "list"), "the member's new client URL")
+    tap.wait_until(lambda: n5.url in n1.run("member", "list"), 60, "the member's new client URL", pause=0.1)
 
 
 @test(limit=120, needs=["nft"])
@@ -251,7 +247,7 @@ def a_new_member_waits_for_the_others_at_its_first_start(_):
     n2.set_up("join", n1.address, token)
     n1.stop()
     n2.launch()
-    eventually(lambda: "no member of the cluster responds" in n2.log(), "the first attempt failing")
+    tap.wait_until(lambda: "no member of the cluster responds" in n2.log(), 60, "the first attempt failing", pause=0.1)
     n1.start()
     n2.wait_until_ready()
 

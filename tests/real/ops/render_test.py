@@ -10,7 +10,7 @@ import socket
 import subprocess
 from unittest import mock
 
-from discovery_test import LINE, site_of, until
+from discovery_test import LINE, site_of
 from harness import deployed, rig, tap
 from harness.calls import put, read, read_or_none
 from harness.tap import expect, expect_equal, test
@@ -27,16 +27,16 @@ def a_lost_file_is_restored_without_the_cluster(base):
         os.chmod(site.file, 0o600)
         with mock.patch.dict(os.environ, NOTIFY_SOCKET=base + "/notify"):
             renderer = site.render("--each", LINE)
-        until(lambda: b"0 usable keys" in manager.recv(999), "the failure in the status")
+        tap.wait_until(lambda: b"0 usable keys" in manager.recv(999), 40, "the failure in the status")
         renderer.send_signal(signal.SIGHUP)
         site.run("put", "/web/a", "1")
-        until(lambda: manager.recv(999) == b"STATUS=", "an empty status")
+        tap.wait_until(lambda: manager.recv(999) == b"STATUS=", 40, "an empty status")
         site.server.close()
         for spoil in (os.unlink, lambda path: put(path, b"server a 2\n")):
             spoil(site.file)
             site.lists("server a 1")
         expect_equal(os.stat(site.file).st_mode & 0o777, 0o600)
-        until(lambda: b"cannot be reached" in manager.recv(999), "the outage in the status")
+        tap.wait_until(lambda: b"cannot be reached" in manager.recv(999), 40, "the outage in the status")
 
 
 @test(limit=60)
@@ -45,9 +45,9 @@ def reloads_keep_their_interval(base):
         site.render("--each", LINE, "--interval=2s", "--reload", "cut -d' ' -f1 /proc/uptime >>" + site.reloads)
         for count in (1, 2):
             site.run("put", "/web/a", str(count))
-            until(lambda: len((read_or_none(site.reloads) or b"").split()) == count, "a reload")
+            tap.wait_until(lambda: len((read_or_none(site.reloads) or b"").split()) == count, 40, "a reload")
         os.unlink(site.file)
-        until(lambda: len(read(site.reloads).split()) == 3, "the reload of the restored file")
+        tap.wait_until(lambda: len(read(site.reloads).split()) == 3, 40, "the reload of the restored file")
         first, second, third = times = list(map(float, read(site.reloads).split()))
         expect(min(second - first, third - second) > 1.98, "the reloads came at %s" % times)
 
@@ -57,7 +57,7 @@ def a_file_is_restored_during_the_interval(base):
     with site_of(base) as site:
         site.run("put", "/web/a", "1")
         site.render("--each", LINE, "--interval=1h", "--reload", "echo >>" + site.reloads)
-        until(lambda: read_or_none(site.reloads), "a reload")
+        tap.wait_until(lambda: read_or_none(site.reloads), 40, "a reload")
         for spoil in (os.unlink, lambda path: put(path, b"server a 2\n")):
             spoil(site.file)
             site.lists("server a 1")

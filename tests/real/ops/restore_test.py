@@ -10,7 +10,7 @@ import signal
 import subprocess
 import termios
 
-from harness import calls, group, joined, rig, tap
+from harness import calls, group, joined, rig, tap, waits
 from harness.inotify import Watcher
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
@@ -21,15 +21,6 @@ SLOW = "it starts several clusters"
 
 def contains(text, part):
     expect(part in text, "%r is not in:\n%s" % (part, text))
-
-
-def eventually(condition, what):
-    def attempt():
-        try:
-            return condition()
-        except OSError:
-            return None
-    return tap.wait_until(attempt, 90, what, pause=0.1)
 
 
 def metric(member, name):
@@ -58,7 +49,7 @@ def backups(member):
 
 
 def copy_backup(member, number=1):
-    eventually(lambda: len(backups(member)) >= number, "backup %d of %s" % (number, member.name))
+    waits.despite_errors(lambda: len(backups(member)) >= number, 90, "backup %d of %s" % (number, member.name))
     return shutil.copy(backups(member)[-1], beside(member, "%s-%d.snapshot" % (member.name, number)))
 
 
@@ -95,7 +86,7 @@ def writes(web, member, value):
     def write():
         web.write("cluster/from-web", value)
         return True
-    eventually(write, "a write on the mount-only machine")
+    waits.despite_errors(write, 90, "a write on the mount-only machine")
     expect_equal(member.read("cluster/from-web"), value)
 
 
@@ -140,7 +131,7 @@ def a_destroyed_cluster_is_restored_from_an_automatic_backup(_):
         expect(watcher.until(lambda e: e.name == name and kind in e.kind, 30), "no %s of %s: %s" % (kind, name, watcher.seen))
     asleep.start()
     for mount in (web, asleep):
-        eventually(lambda: mount.read("cluster/a") == "saved", "the restored value on " + mount.name)
+        waits.despite_errors(lambda: mount.read("cluster/a") == "saved", 90, "the restored value on " + mount.name)
         expect_equal(sorted(os.listdir(mount.mount)), ["a", "deleted"])
     writes(web, n1, "1")
     expect_equal((web.process.poll(), web.certificate()), (None, certificate), "the mount and its certificate")
@@ -267,7 +258,7 @@ def backups_follow_a_new_recovery_key_and_a_new_ca(_):
     def is_after_rotation():
         with open(backups(n1)[-1], "rb") as f:
             return b"keelfs.ca.1" not in f.read()
-    eventually(is_after_rotation, "a backup after the rotation")
+    waits.despite_errors(is_after_rotation, 90, "a backup after the rotation")
     third = copy_backup(n1, 3)
     destroy(n1)
     shutil.copytree(beside(n1, "etc"), n1.root + "/etc")
@@ -298,13 +289,13 @@ def a_member_on_a_retired_ca_says_so(_):
     n1.run("snapshot", "restore", backup, "--data-dir", n1.root + "/var/lib/keelfs", "--name", "n1",
            "--initial-cluster", "n1=" + url, "--initial-advertise-peer-urls", url)
     n1.start()
-    eventually(lambda: "runs on CA 1, which the cluster has retired" in n1.log(), "the warning")
+    waits.despite_errors(lambda: "runs on CA 1, which the cluster has retired" in n1.log(), 90, "the warning")
     contains(n1.run("machine", "list"), "CA 1")
     expect_equal(metric(n1, "ca_retired"), 1)
     contains(n1.read("cluster/.keelfs/health"), "has retired")
-    eventually(lambda: "keelfs ca rotate" in n1.attempt("status").stdout, "the problem in the status")
+    waits.despite_errors(lambda: "keelfs ca rotate" in n1.attempt("status").stdout, 90, "the problem in the status")
     contains(n1.run("ca", "rotate"), "CA 3 issues")
-    eventually(lambda: metric(n1, "ca_retired") == 0, "the end of the problem")
+    waits.despite_errors(lambda: metric(n1, "ca_retired") == 0, 90, "the end of the problem")
     n1.run("recovery-key", "check", key)
 
 
@@ -331,7 +322,7 @@ def the_key_is_read_from_a_terminal_and_a_test_restore_leaves_the_cluster_alone(
     process = subprocess.Popen([copy.binary, "restore", backup, "--address", "127.0.0.1", "--port", str(copy.port),
                                 "--ignore-old-members"], env=copy.environment, stdin=terminal, stdout=terminal)
     contains(os.read(master, 1000).decode(), "Recovery key")
-    eventually(lambda: not termios.tcgetattr(terminal)[3] & termios.ECHO, "the end of the echo")
+    waits.despite_errors(lambda: not termios.tcgetattr(terminal)[3] & termios.ECHO, 90, "the end of the echo")
     os.write(master, n1.read(key).encode())
     expect_equal((tap.ended(process, 30), trusted(copy), names(n1)), (0, trusted(n1), ["n1"]))
     os.close(master)
@@ -344,11 +335,11 @@ def a_cluster_without_a_recovery_key_gets_one_and_etcd_reads_its_snapshots(_):
     stale = keep_key(n1, n1.set_up("init", "--address", "127.0.0.1", "--backup-dir", ""), "stale")
     os.remove(n1.pki + "/recovery.pub")  # the files are now those of release 0.3.0
     n1.start()
-    eventually(lambda: "keelfs recovery-key create" in n1.log(), "the warning")
+    waits.despite_errors(lambda: "keelfs recovery-key create" in n1.log(), 90, "the warning")
     expect_equal((metric(n1, "backup_has_ca"), os.path.exists(n1.root + "/var/backups")), (0, False))
     before = save(n1, "before")
     key = keep_key(n1, n1.run("recovery-key", "create"))
-    eventually(lambda: metric(n1, "backup_has_ca") == 1, "the metric")
+    waits.despite_errors(lambda: metric(n1, "backup_has_ca") == 1, 90, "the metric")
     after, ca = save(n1, "after"), trusted(n1)
     subprocess.run(["etcdctl", "snapshot", "restore", after, "--data-dir", beside(n1, "etcd")], check=True,
                    env=dict(os.environ, ETCDCTL_API="3"), capture_output=True)
