@@ -64,7 +64,7 @@ def build(version: str = PREVIOUS, optimization: int = 0, lto: bool = False, cac
     binary = os.path.join(place, "keelfs")
     os.makedirs(os.path.dirname(place), exist_ok=True)
     with open(place + ".lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # a test may ask while the test command is building
+        fcntl.flock(lock, fcntl.LOCK_EX)  # several tests may ask at once
         if not os.path.exists(binary):
             compile_commit(commit, place, binary, optimization, lto)
     return binary

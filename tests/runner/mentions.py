@@ -1,13 +1,16 @@
 """Finds the words in Python tests and in the project's modules that they import."""
 
 import ast
+import functools
 import pathlib
 import re
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
+FILES = list(TESTS.rglob("*.py"))
 WORD = re.compile(r"[\w-]+")
 
 
+@functools.cache
 def parse(path):
     """Returns the modules that a file imports, and the words of its strings other than docstrings."""
     nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
@@ -18,17 +21,23 @@ def parse(path):
     return {module.removeprefix("harness.").split(".")[0] for module in modules}, set(WORD.findall(" ".join(strings)))
 
 
-def words(arguments):
-    """Takes the arguments of test commands, and ignores those that are not Python files."""
-    files = list(TESTS.rglob("*.py"))
+@functools.cache
+def files_of(module):
+    return {file for file in FILES if file.stem == module}
+
+
+def sources(arguments):
+    """Returns the Python files among the arguments of test commands, and the project's files that they import."""
     waiting = {pathlib.Path(argument).resolve() for argument in arguments if argument.endswith(".py")}
-    seen, found = set(), set()
+    seen = set()
     while waiting:
         path = waiting.pop()
         seen.add(path)
-        modules, strings = parse(path)
-        found |= modules | strings
-        for module in modules:
-            candidates = {file for file in files if file.stem == module}
+        modules, _ = parse(path)
+        for candidates in map(files_of, modules):
             waiting |= ({file for file in candidates if file.parent == path.parent} or candidates) - seen
-    return found
+    return seen
+
+
+def words(arguments):
+    return {word for modules, strings in map(parse, sources(arguments)) for word in modules | strings}
