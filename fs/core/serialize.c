@@ -8,7 +8,7 @@
 
 struct seen {
     struct hmap_node node;
-    const struct payload *payload;
+    struct payload *payload; /* held, so that its address is not reused */
     uint64_t number;
 };
 
@@ -17,7 +17,9 @@ void fs_carry_fini(struct fs_carry *c)
     struct hmap_node *at;
     while ((at = hmap_any(&c->payloads_seen)) != NULL) {
         hmap_remove(&c->payloads_seen, at);
-        free(container_of(at, struct seen, node));
+        struct seen *s = container_of(at, struct seen, node);
+        payload_drop(s->payload);
+        free(s);
     }
     hmap_fini(&c->payloads_seen);
     for (size_t i = 0; i < c->payloads_count; i++) {
@@ -75,7 +77,7 @@ void fs_carry_buf(struct fs_carry *c, struct buf *b)
     }
 }
 
-static uint64_t number_of(struct fs_carry *c, const struct payload *p)
+static uint64_t number_of(struct fs_carry *c, struct payload *p)
 {
     const uint64_t hash = hash_u64((uint64_t)(uintptr_t)p);
     struct hmap_node *at = hmap_first(&c->payloads_seen, hash);
@@ -86,7 +88,7 @@ static uint64_t number_of(struct fs_carry *c, const struct payload *p)
         }
     }
     struct seen *s = xcalloc(1, sizeof *s);
-    s->payload = p;
+    s->payload = payload_hold(p);
     hmap_insert(&c->payloads_seen, &s->node, hash);
     s->number = c->payloads_seen.count;
     return 0;

@@ -143,7 +143,7 @@ static enum fs_leasing_step next_step(const struct fs_writing *w,
                                                      : FS_LEASING_NONE;
 }
 
-bool fs_default_lease_asks(struct fs_writing *w, struct bytes value)
+bool fs_default_lease_build(struct fs_writing *w, struct bytes value)
 {
     struct fs_publication *p = &w->publication;
     const struct fs_node *n = w->node;
@@ -170,7 +170,6 @@ bool fs_default_lease_asks(struct fs_writing *w, struct bytes value)
         prepare_creation(w, value);
         break;
     }
-    fs_request_send(&p->request);
     return true;
 }
 

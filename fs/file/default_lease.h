@@ -26,9 +26,9 @@ int64_t fs_default_ttl_above(struct fs *fs, const struct fs_node *file);
 bool fs_default_lease_waits(struct fs_call *c, const struct fs_node *directory,
                             fs_step *next);
 
-/* Returns true if it has sent the publication's next request. `value` is what
+/* Returns true if it has built the publication's next request. `value` is what
  * the file is to become. */
-bool fs_default_lease_asks(struct fs_writing *w, struct bytes value);
+bool fs_default_lease_build(struct fs_writing *w, struct bytes value);
 /* Takes the successful response to that request. Returns the stored file if it
  * already equals `value`, and otherwise NULL. */
 const struct kv_item *fs_default_lease_take(struct fs_writing *w,

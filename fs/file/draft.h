@@ -45,6 +45,12 @@ static inline bool fs_draft_is_dirty(const struct fs_draft *d)
     return d->written || d->cut;
 }
 
+static inline struct bytes fs_draft_appended(const struct fs_draft *d)
+{
+    return d->appended ? bytes_after(buf_bytes(&d->content), d->tail_from)
+                       : BYTES_NONE;
+}
+
 /* True when the outcome does not depend on the current value. */
 static inline bool fs_draft_replaces(const struct fs_draft *d)
 {
