@@ -5,16 +5,10 @@
 #ifndef FS_INIT_FLAGS_H
 #define FS_INIT_FLAGS_H
 
-#include <sys/uio.h>
+#include "fs/core/internal.h"
 
-#include "lib/base/buf.h"
-
-/* Whether the kernel's INIT request offers FUSE_DIRECT_IO_ALLOW_MMAP. */
-bool fs_init_offers_mappings(struct bytes request);
-/* If the outgoing message `parts` is the reply to the INIT request `request`,
- * sets FUSE_DIRECT_IO_ALLOW_MMAP in it. The request must have offered that
- * flag. */
-void fs_init_accept_mappings(struct bytes request, struct iovec *parts,
-                             int count);
+/* Answers the session's first request, which is in fs->input. Keeps a copy in
+ * fs->init, and sets fs->maps_shared. */
+void fs_init_process(struct fs *fs);
 
 #endif

@@ -138,10 +138,7 @@ enum status fs_mount(struct kv *kv, const char *path,
                        path);
         goto out;
     }
-    st = fs_session_attach(fs, fd, reterr);
-    if (st == ST_OK) {
-        st = fs_helpers_start(fs, reterr);
-    }
+    st = fs_helpers_start(fs, reterr);
     if (st != ST_OK) {
         goto out;
     }

@@ -104,7 +104,7 @@ static op_table of_file(fuse_req_t req, bool control,
             r->operation arguments;                                            \
         } else if (r != &fs_replay_operations && r != &fs_cache_operations &&  \
                    r != &fs_page_drop_operations) {                            \
-            (void)fuse_reply_err(req, error); /* fails if aborted */           \
+            (void)fs_send_err(req, error); /* fails if aborted */              \
         } else {                                                               \
             fs_tree_operations.operation arguments;                            \
         }                                                                      \

@@ -7,7 +7,7 @@
 /* A filesystem without a session. */
 struct fs *fs_new(struct kv *kv, const struct fs_options *options);
 enum status fs_session_open(struct fs *fs, struct fault *reterr) MUST_USE;
-/* Its bytes come and go through one end of a socket pair. */
+/* The session takes an open FUSE device, or one end of a socket pair. */
 enum status fs_session_attach(struct fs *fs, int fd,
                               struct fault *reterr) MUST_USE;
 

@@ -64,7 +64,7 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
     const struct fs_asker who = fs_asker_of(req);
     if (v->kind == FS_V_LOCKS &&
         !fs_users_may_list(&who, buf_bytes(&fs->prefix))) {
-        (void)fuse_reply_err(req, EACCES); /* it names files */
+        (void)fs_send_err(req, EACCES); /* it names files */
     } else if (v->kind == FS_V_LOCKS &&
                (!fs_sees_all(&who) || fs->options.original != fs->kv)) {
         struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);

@@ -25,7 +25,7 @@
 static bool refused(fuse_req_t req, int error)
 {
     if (error != 0) {
-        (void)fuse_reply_err(req, error); /* or aborted, here and below */
+        (void)fs_send_err(req, error); /* or aborted, here and below */
     }
     return error != 0;
 }
@@ -64,7 +64,7 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     if (v.kind >= FS_V_PAST_FILE
             ? ops->may(req, &v, X_OK) != 0
             : !fs_may_indirectly(fs, fs->root, &who, X_OK)) {
-        (void)fuse_reply_err(req, EACCES);
+        (void)fs_send_err(req, EACCES);
     } else if (parent == FUSE_ROOT_ID) {
         fs_vnode_reply_entry(req, &v, 0);
     } else {
@@ -108,7 +108,7 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     if (file == NULL && fs_vkind_is_stream(v.kind)) {
         keep_stream_size(fuse_req_userdata(req), id);
     }
-    (void)fuse_reply_attr(req, &v.attr, past ? FS_CACHE_S : 0);
+    (void)fs_send_attr(req, &v.attr, past ? FS_CACHE_S : 0);
 }
 
 static bool takes_writes(const struct fs_vnode *v)
@@ -130,7 +130,7 @@ static void setattr(fuse_req_t req, fuse_ino_t id, struct stat *attr,
     } else if (ops->touch != NULL && (to_set & TIMES_NOW) == TIMES_NOW) {
         ops->touch(req, &v);
     } else {
-        (void)fuse_reply_err(req, EROFS);
+        (void)fs_send_err(req, EROFS);
     }
 }
 
@@ -139,7 +139,7 @@ static void permitted_access(fuse_req_t req, const struct fs_vnode *v,
 {
     (void)v;
     (void)args;
-    (void)fuse_reply_err(req, 0);
+    (void)fs_send_err(req, 0);
 }
 
 static void may_access(fuse_req_t req, fuse_ino_t id, int mask)
@@ -161,7 +161,7 @@ static void remove_directory(fuse_req_t req, fuse_ino_t parent,
     if (ops != NULL && ops->rmdir != NULL) {
         ops->rmdir(req, &v, name);
     } else if (ops != NULL) {
-        (void)fuse_reply_err(req, EROFS);
+        (void)fs_send_err(req, EROFS);
     }
 }
 
@@ -199,7 +199,7 @@ static void get_xattr(fuse_req_t req, fuse_ino_t id, const char *name,
                          (struct fs_vargs){.name = name, .size = size},
                          permitted_xattr);
     } else if (ops != NULL) {
-        (void)fuse_reply_err(req, EOPNOTSUPP);
+        (void)fs_send_err(req, EOPNOTSUPP);
     }
 }
 
@@ -250,7 +250,7 @@ static void read_file(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     (void)id;
     if (fs->mount_point != NULL && f->type != FS_VFILE_VALUE &&
         file->lock_owner == 0) {
-        (void)fuse_reply_err(req, EINVAL); /* a read for the page cache */
+        (void)fs_send_err(req, EINVAL); /* a read for the page cache */
     } else if (f->txn != NULL) {
         fs_txn_run(req, f->txn, FS_TXN_READS, size, offset);
     } else if (f->log != NULL) {
@@ -262,7 +262,7 @@ static void read_file(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
             fs_slice(f->value != NULL ? payload_bytes(f->value->payload)
                                       : buf_bytes(&f->text),
                      stream ? f->read : (uint64_t)offset, size);
-        if (fuse_reply_buf(req, (const char *)b.data, b.size) == 0) {
+        if (fs_send_buf(req, (const char *)b.data, b.size) == 0) {
             f->read += b.size;
         }
     }
@@ -280,7 +280,7 @@ static void write_file(fuse_req_t req, fuse_ino_t id, const char *data,
     } else if (f->type == FS_VFILE_GRANT) {
         fs_grant_write(req, b, file);
     } else {
-        (void)fuse_reply_err(req, EBADF);
+        (void)fs_send_err(req, EBADF);
     }
 }
 
@@ -289,7 +289,7 @@ static void flush(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     if (id == FS_CONTROL_ID_FIRST + FS_V_TXN) {
         fs_txn_run(req, file_of(req, file)->txn, FS_TXN_CLOSES, 0, 0);
     } else {
-        (void)fuse_reply_err(req, 0);
+        (void)fs_send_err(req, 0);
     }
 }
 
@@ -300,7 +300,7 @@ static void sync_file(fuse_req_t req, fuse_ino_t id, int data_only,
     if (id == FS_CONTROL_ID_FIRST + FS_V_TXN) {
         fs_txn_run(req, file_of(req, file)->txn, FS_TXN_SYNCS, 0, 0);
     } else {
-        (void)fuse_reply_err(req, 0);
+        (void)fs_send_err(req, 0);
     }
 }
 
@@ -308,7 +308,7 @@ static void release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     (void)id;
     fs_vfile_free(fuse_req_userdata(req), file_of(req, file));
-    (void)fuse_reply_err(req, 0);
+    (void)fs_send_err(req, 0);
 }
 
 /* --- directories --- */
@@ -334,7 +334,7 @@ static void open_directory(fuse_req_t req, fuse_ino_t id,
         fs_present_guard(req, &v, R_OK, (struct fs_vargs){.file = *file},
                          permitted_opendir);
     } else {
-        (void)fuse_reply_open(req, file);
+        (void)fs_send_open(req, file);
     }
 }
 
@@ -401,7 +401,7 @@ static void list(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
                      .st_mode = fs_vkinds[kind].mode & S_IFMT}};
         fs_dirent_add(req, plus, name, &entry, (off_t)at + 1, &reply);
     }
-    (void)fuse_reply_buf(req, (const char *)reply.data, reply.size);
+    (void)fs_send_buf(req, (const char *)reply.data, reply.size);
     buf_fini(&reply);
 }
 
@@ -426,7 +426,7 @@ static void release_directory(fuse_req_t req, fuse_ino_t id,
         return;
     }
     fs_listing_free(fs_opened(fuse_req_userdata(req), file->fh));
-    (void)fuse_reply_err(req, 0);
+    (void)fs_send_err(req, 0);
 }
 
 const struct fuse_lowlevel_ops fs_control_operations = {

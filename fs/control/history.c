@@ -71,7 +71,7 @@ void fs_log_lookup_top(fuse_req_t req, const char *suffix)
     if (*suffix != '\0' && (!read_number(suffix + 1, &suffix, &v.number) ||
                             *suffix != '\0' || v.number == 0)) {
         /* The reply fails only if the request was aborted. */
-        (void)fuse_reply_err(req, ENOENT);
+        (void)fs_send_err(req, ENOENT);
     } else {
         fs_vnode_reply_entry(req, &v, 0);
     }
@@ -129,7 +129,7 @@ static void lookup_revision(fuse_req_t req, struct fs *fs, const char *name)
     const bool needs_server =
         st == ST_UNSUPPORTED && fs->options.original != fs->kv;
     if (st != ST_OK && !needs_server) {
-        (void)fuse_reply_err(req, errno_of(st));
+        (void)fs_send_err(req, errno_of(st));
         return;
     }
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);

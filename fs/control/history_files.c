@@ -109,7 +109,7 @@ static void get_xattr(fuse_req_t req, const struct fs_vnode *v,
                                          : fs_past_may(req, v, R_OK);
     if (error != 0) {
         /* The reply fails only if the request was aborted. */
-        (void)fuse_reply_err(req, error);
+        (void)fs_send_err(req, error);
         return;
     }
     struct fs_call *c = begin(req, v, true);
@@ -138,7 +138,7 @@ static void open_directory(fuse_req_t req, const struct fs_vnode *v,
     struct fs *fs = fuse_req_userdata(req);
     const struct fs_asker who = fs_asker_of(req);
     if (v->kind == FS_V_AT) {
-        (void)fuse_reply_open(req, file);
+        (void)fs_send_open(req, file);
         return;
     }
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
@@ -196,7 +196,7 @@ void fs_past_readdir(fuse_req_t req, size_t size, off_t offset,
                      const struct fuse_file_info *file, bool plus)
 {
     if (file->fh == 0) {
-        (void)fuse_reply_buf(req, NULL, 0);
+        (void)fs_send_buf(req, NULL, 0);
     } else {
         fs_list(req, size, offset, file, plus, describe);
     }

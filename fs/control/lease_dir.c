@@ -45,7 +45,7 @@ static struct fs_call *begin(fuse_req_t req, int error, enum kv_lease_op op,
                              int64_t lease)
 {
     if (error != 0) {
-        (void)fuse_reply_err(req, error); /* or aborted */
+        (void)fs_send_err(req, error); /* or aborted */
         return NULL;
     }
     const bool reads = op == KV_LEASE_TTL || op == KV_LEASE_LIST;
@@ -166,7 +166,7 @@ static void open_directory(fuse_req_t req, const struct fs_vnode *v,
                            struct fuse_file_info *file)
 {
     if (v->kind == FS_V_LEASE) {
-        (void)fuse_reply_open(req, file);
+        (void)fs_send_open(req, file);
         return;
     }
     struct fs_call *c = begin(req, 0, KV_LEASE_LIST, 0);

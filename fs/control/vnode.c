@@ -234,7 +234,7 @@ void fs_vnode_reply_entry(fuse_req_t req, const struct fs_vnode *v,
     struct fs *fs = fuse_req_userdata(req);
     struct fuse_entry_param entry;
     fs_vnode_entry(fs, v, cache_s, &entry);
-    if (fuse_reply_entry(req, &entry) != 0) {
+    if (fs_send_entry(req, &entry) != 0) {
         /* The kernel did not receive the entry. */
         fs_control_forget(fs, entry.ino, 1);
     }
@@ -252,6 +252,5 @@ void fs_vnode_lookup(fuse_req_t req, const struct fs_vnode *directory,
             return;
         }
     }
-    (void)fuse_reply_err(req,
-                         strlen(name) > FS_NAME_MAX ? ENAMETOOLONG : ENOENT);
+    (void)fs_send_err(req, strlen(name) > FS_NAME_MAX ? ENAMETOOLONG : ENOENT);
 }

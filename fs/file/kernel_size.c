@@ -487,7 +487,7 @@ static uint64_t size_for(const struct fs_call *c)
 
 static void send_attr(struct fs_call *c)
 {
-    (void)fuse_reply_attr(c->req, &c->op.growth.attr, 0); /* fails if aborted */
+    (void)fs_send_attr(c->req, &c->op.growth.attr, 0); /* fails if aborted */
     fs_call_replied(c);
 }
 

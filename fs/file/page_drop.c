@@ -259,7 +259,7 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     }
     if (n == NULL ||
         (drop->state == FS_JOB_OPENED && (p == NULL || !fs_node_is_gone(n)))) {
-        (void)fuse_reply_err(req, ENOENT);
+        (void)fs_send_err(req, ENOENT);
         return;
     }
     struct fs_node *inode = fs_node_numbered(fs, drop->id);
@@ -269,7 +269,7 @@ static void lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
      * while it holds the name that a shrink worker needs. */
     fs_node_invalidate(fs, inode);
     fs_node_add_lookup(fs, inode);
-    if (fuse_reply_entry(req, &entry) != 0) {
+    if (fs_send_entry(req, &entry) != 0) {
         inode->lookups--;
     }
 }
@@ -280,7 +280,7 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     struct fs_node *n = fs_node_of(fs, id);
     (void)file;
     if (n == NULL) {
-        (void)fuse_reply_err(req, ESTALE);
+        (void)fs_send_err(req, ESTALE);
         return;
     }
     struct fs_page_job *drop = drop_of(req);
@@ -293,11 +293,11 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     } else if (p != NULL ? !fs_kernel_size_update(p, drop->number)
                          : drop->seeks && drop->state == FS_JOB_OPENED &&
                                fs_seek_awaits_reset(fs, n)) {
-        (void)fuse_reply_err(req, EAGAIN);
+        (void)fs_send_err(req, EAGAIN);
         return;
     }
     const struct fuse_entry_param entry = entry_of(fs, n);
-    (void)fuse_reply_attr(req, &entry.attr, 0);
+    (void)fs_send_attr(req, &entry.attr, 0);
 }
 
 static void open_file(fuse_req_t req, fuse_ino_t id,
@@ -309,7 +309,7 @@ static void open_file(fuse_req_t req, fuse_ino_t id,
     file->direct_io = 1;
     file->noflush = 1;
     file->keep_cache = is_shrink_worker(req);
-    if (fuse_reply_open(req, file) == 0 && id == drop->id) {
+    if (fs_send_open(req, file) == 0 && id == drop->id) {
         drop->state = FS_JOB_OPENED;
     }
 }

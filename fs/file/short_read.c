@@ -113,7 +113,7 @@ void fs_short_read_getattr(fuse_req_t req, struct fs_pages *p,
                            struct fs_page_job *job)
 {
     if (fs_kernel_size_is_being_set(p)) {
-        (void)fuse_reply_err(req, EAGAIN); /* fails if aborted */
+        (void)fs_send_err(req, EAGAIN); /* fails if aborted */
         return;
     }
     struct stat attr;
@@ -121,7 +121,7 @@ void fs_short_read_getattr(fuse_req_t req, struct fs_pages *p,
     fs_attr_set_size(&attr, p->size.given);
     p->short_reads.shrinker = job->shrinker = fs_asker_of(req).thread;
     p->short_reads.attempts++;
-    (void)fuse_reply_attr(req, &attr, 0); /* fails if aborted */
+    (void)fs_send_attr(req, &attr, 0); /* fails if aborted */
 }
 
 void fs_short_read_finish(struct fs_pages *p, const struct fs_page_job *job)

@@ -28,7 +28,7 @@ static void reply_entry(struct fs *fs, fuse_req_t req, enum fs_vkind kind)
         /* Cached file values share this counter, but never reach the limit by
          * themselves. Only too many texts of .keelfs files do. */
         /* The reply fails only if the request was aborted. */
-        (void)fuse_reply_err(req, ENOMEM);
+        (void)fs_send_err(req, ENOMEM);
         return;
     }
     struct buf text = {.size = 0};
@@ -40,7 +40,7 @@ static void reply_entry(struct fs *fs, fuse_req_t req, enum fs_vkind kind)
     n->size = text.size;
     fs_node_set_last_value(fs, n, payload_copy_of(buf_bytes(&text)));
     fs_report_attr(fs, n, &entry.attr);
-    if (fuse_reply_entry(req, &entry) == 0) {
+    if (fs_send_entry(req, &entry) == 0) {
         fs_node_add_lookup(fs, n);
     }
     fs_node_drop(fs, n);
@@ -56,7 +56,7 @@ void fs_report_lookup(fuse_req_t req, const char *name)
         }
     }
     /* The reply fails only if the request was aborted. */
-    (void)fuse_reply_err(req, ENOENT);
+    (void)fs_send_err(req, ENOENT);
 }
 
 void fs_report_list(fuse_req_t req, size_t size, off_t offset)
@@ -77,6 +77,6 @@ void fs_report_list(fuse_req_t req, size_t size, off_t offset)
         }
         fs_dirent_add(req, false, name, &entry, (off_t)at + 1, &reply);
     }
-    (void)fuse_reply_buf(req, (const char *)reply.data, reply.size);
+    (void)fs_send_buf(req, (const char *)reply.data, reply.size);
     buf_fini(&reply);
 }

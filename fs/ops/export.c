@@ -74,7 +74,7 @@ static void lookup(fuse_req_t req, fuse_ino_t id, const char *name)
      * directories that the kernel still has, so its request is refused. */
     if (fs_control_has(id) || fs->hooks->is_replay(fs, req)) {
         /* The reply fails only if the request was aborted. */
-        (void)fuse_reply_err(req, ESTALE);
+        (void)fs_send_err(req, ESTALE);
         return;
     }
     struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);

@@ -24,7 +24,7 @@ static bool is_refused(fuse_req_t req, const struct fs_handle *h)
 {
     const bool lost = fs_lock_is_lost(h);
     if (lost) {
-        (void)fuse_reply_err(req, EIO); /* or aborted */
+        (void)fs_send_err(req, EIO); /* or aborted */
     }
     return lost;
 }
@@ -58,7 +58,7 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
         return;
     }
     if (fs_handle_is_cut_at(h, (uint64_t)offset)) {
-        (void)fuse_reply_buf(req, NULL, 0); /* the end of the value it read */
+        (void)fs_send_buf(req, NULL, 0); /* the end of the value it read */
         return;
     }
     fs_handle_use(h, fs_asker_of(req).thread, false);
@@ -69,7 +69,7 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
             fs_slice(fs_handle_content(h), (uint64_t)offset, size);
         fs_handle_was_read(h, (uint64_t)offset, size, b.size);
         /* or aborted: nothing more to do */
-        (void)fuse_reply_buf(req, (const char *)b.data, b.size);
+        (void)fs_send_buf(req, (const char *)b.data, b.size);
         return;
     }
     struct fs_call *c = fs_call_begin(h->fs, req, FS_CALL_READS);
@@ -238,11 +238,11 @@ void fs_fallocate(fuse_req_t req, fuse_ino_t id, int mode, off_t offset,
         return;
     }
     if ((mode & ~known) != 0) {
-        (void)fuse_reply_err(req, EOPNOTSUPP); /* or aborted */
+        (void)fs_send_err(req, EOPNOTSUPP); /* or aborted */
         return;
     }
     if (!fs_handle_writes(h)) {
-        (void)fuse_reply_err(req, EBADF); /* or aborted */
+        (void)fs_send_err(req, EBADF); /* or aborted */
         return;
     }
     struct fs_call *c =
@@ -267,7 +267,7 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
     (void)id_in;
     (void)id_out;
     if (flags != 0) {
-        (void)fuse_reply_err(req, EINVAL); /* or aborted */
+        (void)fs_send_err(req, EINVAL); /* or aborted */
         return;
     }
     /* The bytes that the source's view shows, not the page cache's. */
@@ -277,8 +277,8 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
     }
     fs_working_copy_join(from);
     if (fs_handle_before(from)->size > 0 || fs_handle_is_behind(from)) {
-        (void)fuse_reply_err(req, EXDEV); /* it is read and written instead */
-        return;                           /* or aborted */
+        (void)fs_send_err(req, EXDEV); /* it is read and written instead */
+        return;                        /* or aborted */
     }
     const struct bytes b =
         fs_slice(fs_handle_content(from), (uint64_t)offset_in, size);
@@ -286,7 +286,7 @@ void fs_copy_file_range(fuse_req_t req, fuse_ino_t id_in, off_t offset_in,
         fs_handle_was_read(from, (uint64_t)offset_in, size, b.size);
     }
     if (b.size == 0) { /* the kernel's size may be beyond this handle's end */
-        (void)fuse_reply_write(req, 0); /* or aborted */
+        (void)fs_send_write(req, 0); /* or aborted */
         return;
     }
     /* The request has no flags; fcntl() cannot change O_DSYNC. */

@@ -41,7 +41,7 @@ static void reply_statfs(fuse_req_t req, const struct kv_quota *quota)
         .f_favail = FILES_FREE,
         .f_namemax = FS_NAME_MAX,
     };
-    (void)fuse_reply_statfs(req, &reply); /* or aborted */
+    (void)fs_send_statfs(req, &reply); /* or aborted */
 }
 
 static void got_quota(struct fs_call *c)
@@ -90,7 +90,7 @@ void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
     fs_looked_up(fs, who.thread, NULL, false);
     if (n != NULL && fs_node_forces_lookup(fs, n)) {
         n->told_stale = true;
-        (void)fuse_reply_err(req, ESTALE); /* or aborted */
+        (void)fs_send_err(req, ESTALE); /* or aborted */
         return;
     }
     if (n == NULL || !fs_node_exists(n) || n->directory ||
@@ -98,7 +98,7 @@ void fs_access(fuse_req_t req, fuse_ino_t id, int mask)
         const int error = n == NULL                        ? ESTALE
                           : !fs_may(fs, n, &who, mask & 7) ? EACCES
                                                            : 0;
-        (void)fuse_reply_err(req, error); /* or aborted */
+        (void)fs_send_err(req, error); /* or aborted */
         return;
     }
     struct fs_call *c = fs_call_begin_on(req, FS_CALL_READS, id);
@@ -148,7 +148,7 @@ void fs_readlink(fuse_req_t req, fuse_ino_t id)
     struct fs *fs = fuse_req_userdata(req);
     struct fs_node *n = fs_node_of(fs, id);
     if (n == NULL || !S_ISLNK(n->special)) {
-        (void)fuse_reply_err(req, n == NULL ? ESTALE : EINVAL); /* or aborted */
+        (void)fs_send_err(req, n == NULL ? ESTALE : EINVAL); /* or aborted */
         return;
     }
     if (fs_lookup_reads_detour(req, n)) {

@@ -242,7 +242,7 @@ void fs_releasedir(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     (void)id;
     fs_listing_free(fs_opened(fuse_req_userdata(req), file->fh));
-    (void)fuse_reply_err(req, 0); /* nobody waits */
+    (void)fs_send_err(req, 0); /* nobody waits */
 }
 
 void fs_fsyncdir(fuse_req_t req, fuse_ino_t id, int data_only,
@@ -251,7 +251,7 @@ void fs_fsyncdir(fuse_req_t req, fuse_ino_t id, int data_only,
     (void)id;
     (void)data_only;
     (void)file;
-    (void)fuse_reply_err(req, 0); /* names are committed when calls return */
+    (void)fs_send_err(req, 0); /* names are committed when calls return */
 }
 
 /* --- replies --- */

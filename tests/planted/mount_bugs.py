@@ -5,7 +5,7 @@ MOUNT_BUGS = [
      "fs/cache/cache.c", "        waits = revoke_keys(cache, &change->keys);",
      "        waits = (!BUG || change->deletes) && revoke_keys(cache, &change->keys);"),
     ("kernel-name-not-revoked", "a revocation leaves the name in the kernel",
-     "fs/cache/answers.c", "    (void)fuse_reply_err(req, repeats ? ESTALE : ECANCELED);",
-     "    if (BUG) { cache->jobs[who].looked_up = true; (void)fuse_reply_err(req, ECANCELED); return; }\n"
-     "    (void)fuse_reply_err(req, repeats ? ESTALE : ECANCELED);"),
+     "fs/cache/answers.c", "    (void)fs_send_err(req, repeats ? ESTALE : ECANCELED);",
+     "    if (BUG) { cache->jobs[who].looked_up = true; (void)fs_send_err(req, ECANCELED); return; }\n"
+     "    (void)fs_send_err(req, repeats ? ESTALE : ECANCELED);"),
 ]

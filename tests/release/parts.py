@@ -56,7 +56,7 @@ def checks(seed):
     testing = command("build on Debian testing", "tests/release/testing")
     parts["testing"] = [command("unit tests", *testing.command, "./dev", "test", "--unit", after=testing)]
     parts["uutils"] = [command(os.path.basename(name), *testing.command, *jobs.OWN_NETWORK, "env", "KEELFS_SLOW=4",
-                               "KEELFS=/opt/keelfs", "python3", "tests/real/%s_test.py" % name, *tests,
+                               "KEELFS=/checkout/build/cmd/keelfs", "python3", "tests/real/%s_test.py" % name, *tests,
                                after=testing) for name, *tests in WITH_UUTILS]
     parts["sources"] = [run.with_env(job, {"KEELFS_LINT": "all"}) for job in suite("build", "test", "tree")]
     return parts

@@ -41,9 +41,10 @@ static size_t take(struct queue *q, void *to, size_t room)
     return size;
 }
 
-static ssize_t read_request(void *wire, void *to, size_t size)
+static ssize_t read_request(int fd, void *to, size_t size, void *fs)
 {
-    struct wire *w = wire;
+    struct wire *w = ((struct fs *)fs)->system.device;
+    (void)fd;
     const size_t got = take(&w->requests, to, size);
     if (got == 0) {
         errno = EAGAIN;
@@ -52,9 +53,10 @@ static ssize_t read_request(void *wire, void *to, size_t size)
     return (ssize_t)got;
 }
 
-static ssize_t write_reply(void *wire, const struct iovec *parts, int count)
+static ssize_t write_reply(int fd, struct iovec *parts, int count, void *fs)
 {
-    struct wire *w = wire;
+    struct wire *w = ((struct fs *)fs)->system.device;
+    (void)fd;
     size_t size = 0;
     for (int i = 0; i < count; i++) {
         size += parts[i].iov_len;
@@ -84,8 +86,12 @@ size_t wire_receive(struct wire *w, void *to, size_t room)
 void wire_attach(struct wire *w, struct fs *fs)
 {
     fs->system.device = w;
-    fs->system.read = read_request;
-    fs->system.write = write_reply;
+    const struct fuse_custom_io io = {.read = read_request,
+                                      .writev = write_reply};
+    const bool libfuse_has_custom_io =
+        fuse_session_custom_io(fs->session, &io,
+                               fuse_session_fd(fs->session)) == 0;
+    must(libfuse_has_custom_io);
 }
 
 struct wire *wire_new(void)
