@@ -51,7 +51,7 @@ void operation_record(const struct operation *op, enum status st,
                       const char *address, const char *local_user)
 {
     char call[sizeof "Enroll/" + sizeof op->name], user[RECORD_NAME_SIZE] = "";
-    struct buf fields = {0};
+    scoped_buf fields = {0};
     if (!access_log_is_on || op->name[0] == '\0' ||
         strcmp(op->name, "heartbeat") == 0 || (st == ST_OK && is_waiting(op)) ||
         (is_poll(op) && st != ST_DENIED && st != ST_MEMBER_NOT_FOUND)) {
@@ -74,5 +74,4 @@ void operation_record(const struct operation *op, enum status st,
                                 .result = result_of(op, st),
                                 .error = st != ST_OK ? status_text(st) : NULL,
                                 .took_ns = loop_now_ns() - op->received_ns});
-    buf_fini(&fields);
 }

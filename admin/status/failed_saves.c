@@ -25,7 +25,7 @@ void failed_saves_describe(struct buf *to)
 
 void failed_saves_diagnose(struct overview *o)
 {
-    struct buf names = {0};
+    scoped_buf names = {0};
     size_t count = 0;
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];
@@ -46,5 +46,4 @@ void failed_saves_diagnose(struct overview *o)
             "files: journalctl -t keelfs -g 'failed to save'",
             fields_text(&names));
     }
-    buf_fini(&names);
 }

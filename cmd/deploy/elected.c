@@ -15,7 +15,7 @@ static enum status check(const char *name, int64_t since_ns,
 {
     const int size = (int)strcspn(name, "/");
     char dir[PATH_MAX], path[PATH_MAX];
-    struct buf why = {0};
+    scoped_buf why = {0};
     struct stat file;
     struct timespec now;
     enum status st = ST_OK;
@@ -30,7 +30,6 @@ static enum status check(const char *name, int64_t since_ns,
                        "the elected service %.*s has ended: %s", size, name,
                        fields_text(&why));
     }
-    buf_fini(&why);
     return st;
 }
 

@@ -84,12 +84,10 @@ void unit_delete(const struct elected_unit *u, const char *file)
 
 int64_t unit_load(const struct elected_unit *u, const char *file)
 {
-    struct buf text = {0};
-    const int64_t number = pki_read(u->state, file, &text, NULL) == ST_OK
-                               ? strtoll(fields_text(&text), NULL, 10)
-                               : 0;
-    buf_fini(&text);
-    return number;
+    scoped_buf text = {0};
+    return pki_read(u->state, file, &text, NULL) == ST_OK
+               ? strtoll(fields_text(&text), NULL, 10)
+               : 0;
 }
 
 void unit_block(const struct elected_unit *u)
@@ -146,7 +144,7 @@ static size_t list_processes(const struct elected_unit *u)
  * start another. */
 static bool belongs_to(pid_t pid, pid_t command)
 {
-    struct buf text = {0};
+    scoped_buf text = {0};
     while (pid > 1 && getsid(pid) != command) {
         char dir[32];
         (void)snprintf(dir, sizeof dir, "/proc/%d", pid);
@@ -155,7 +153,6 @@ static bool belongs_to(pid_t pid, pid_t command)
                               : NULL;
         pid = end != NULL ? (pid_t)strtol(end + strlen(") S"), NULL, 10) : 0;
     }
-    buf_fini(&text);
     return pid > 1;
 }
 

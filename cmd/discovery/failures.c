@@ -43,18 +43,17 @@ static enum status renew(const struct elected_unit *u, struct service *c,
 
 bool failures_renew(const struct elected_unit *u, struct service *c)
 {
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     struct response found;
     int64_t lease = 0;
     const enum status st = renew(u, c, &arena, &found, &lease, NULL);
-    arena_fini(&arena);
     return st != ST_OK || lease != 0;
 }
 
 void failures_add(const struct elected_unit *u, struct service *c,
                   const char *text)
 {
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     struct response found;
     struct fault why;
     struct kv_op op = {.type = KV_OP_PUT,
@@ -82,13 +81,12 @@ void failures_add(const struct elected_unit *u, struct service *c,
                  "%.*s: %s",
                  (int)op.put.key.size, op.put.key.data, why.text);
     }
-    arena_fini(&arena);
 }
 
 void failures_delete(const struct elected_unit *u, struct service *c,
                      enum failures_scope scope)
 {
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     struct response unused;
     const struct kv_op op = {.type = KV_OP_DELETE_RANGE,
                              .delete_range.keys = keys_of(u, &arena, scope)};
@@ -96,5 +94,4 @@ void failures_delete(const struct elected_unit *u, struct service *c,
     (void)!service_write(
         c, (struct kv_txn_spec){.success = &op, .success_count = 1}, &arena,
         &unused, NULL);
-    arena_fini(&arena);
 }

@@ -178,12 +178,11 @@ static const char *guard(struct elected_unit *u, struct buf *facts)
 
 static int prepare(struct elected_unit *u, const struct args *a)
 {
-    struct buf facts = {0};
+    scoped_buf facts = {0};
     struct service c;
     machine_make_directory(STANDBY_LINKS, 0755);
     unit_block(u);
     const char *refusal = guard(u, &facts);
-    buf_fini(&facts);
     if (refusal != NULL) {
         ctl_note("Error: %s", refusal);
         connect_briefly(&c, a);

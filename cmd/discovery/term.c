@@ -61,7 +61,7 @@ static bool is_job(const struct elected_unit *u)
 static void start_trigger(struct term *t, const char *name, bool is_wanted)
 {
     struct elected_unit *u = t->unit;
-    struct buf facts = {0};
+    scoped_buf facts = {0};
     const char *kind = strrchr(name, '.');
     (void)unit_systemctl(&facts, "show", "-p",
                          "ActiveState,SubState,UnitFileState,Triggers", "--",
@@ -70,9 +70,8 @@ static void start_trigger(struct term *t, const char *name, bool is_wanted)
     if (!is_active && fields_has(&facts, "Triggers", u->service) &&
         (is_wanted || fields_has(&facts, "ActiveState", "failed") ||
          fields_has(&facts, "UnitFileState", "enabled"))) {
-        struct buf ignored = {0};
+        scoped_buf ignored = {0};
         (void)unit_systemctl(&ignored, "reset-failed", "--", name);
-        buf_fini(&ignored);
         is_active = unit_systemctl(NULL, "start", "--", name);
     }
     if (kind == NULL || strcmp(kind, ".timer") != 0) {
@@ -82,7 +81,6 @@ static void start_trigger(struct term *t, const char *name, bool is_wanted)
         t->has_timer |=
             is_oneshot(u) || !fields_has(&facts, "SubState", "elapsed");
     }
-    buf_fini(&facts);
 }
 
 static void start(struct term *t)
@@ -180,7 +178,7 @@ static void judge_previous_run(struct term *t)
 {
     struct elected_unit *u = t->unit;
     char service[NAME_MAX + 16], since[48];
-    struct buf found = {0};
+    scoped_buf found = {0};
     (void)snprintf(service, sizeof service, "UNIT=%s", u->service);
     (void)snprintf(since, sizeof since, "--since=-%" PRId64 "s",
                    (loop_now_ns() - t->looked_ns) / SECOND_NS + 2);
@@ -192,7 +190,6 @@ static void judge_previous_run(struct term *t)
     } else {
         succeed(t);
     }
-    buf_fini(&found);
 }
 
 /* A restart by the administrator keeps the lock, whereas an automatic one means

@@ -40,7 +40,7 @@ const struct ctl_flag ctl_recover_flags[] = {
 /* Gives this process the environment of the service. */
 static void export_settings(struct machine *m)
 {
-    struct buf settings = {0};
+    scoped_buf settings = {0};
     (void)settings_read(m, SETTINGS_EFFECTIVE, &settings);
     registry_each (setting, &settings) {
         char *name = strndup(setting, strcspn(setting, "="));
@@ -53,7 +53,6 @@ static void export_settings(struct machine *m)
         !fields_has(&settings, "ETCD_DATA_DIR", "")) {
         (void)setenv("ETCD_DATA_DIR", m->data, 1);
     }
-    buf_fini(&settings);
 }
 
 /* Returns the process that holds the directory's lock, or 0 if it is in another
@@ -61,7 +60,7 @@ static void export_settings(struct machine *m)
 static pid_t find_server(const char *data)
 {
     char path[PATH_MAX];
-    struct buf text = {0};
+    scoped_buf text = {0};
     struct stat lock, open_file;
     glob_t all = {0};
     pid_t found = 0;
@@ -84,7 +83,6 @@ static pid_t find_server(const char *data)
         }
     }
     globfree(&all);
-    buf_fini(&text);
     return found;
 }
 
@@ -177,7 +175,7 @@ static void start_and_advise(const struct args *a, const struct machine *m,
 int ctl_recover(const struct args *a)
 {
     char snapshot[PATH_MAX + 64];
-    struct buf others = {0}, contact = {0};
+    scoped_buf others = {0}, contact = {0};
     struct machine m;
     struct recovery *r;
     struct fault why;
@@ -246,7 +244,5 @@ int ctl_recover(const struct args *a)
                      "machine, run:\n  keelfs move --member %s\n",
                      fields_text(&contact));
     }
-    buf_fini(&others);
-    buf_fini(&contact);
     return st == ST_OK ? 0 : CTL_ERROR;
 }
