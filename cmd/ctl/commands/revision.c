@@ -6,7 +6,7 @@
 #include <time.h>
 
 #include "cmd/ctl/binary_data.h"
-#include "cmd/ctl/session.h"
+#include "cmd/ctl/rpc.h"
 #include "cmd/flags/flag_value.h"
 #include "lib/base/fault.h"
 
@@ -47,12 +47,9 @@ static const char *local_time(int64_t seconds, char ret[TIME_SIZE])
 static enum status explain_short_history(const char *wanted,
                                          struct fault *reterr)
 {
-    Etcdserverpb__StatusRequest request = ETCDSERVERPB__STATUS_REQUEST__INIT;
     char since[TIME_SIZE];
     const char *why;
-    const Etcdserverpb__StatusResponse *r =
-        session_try("/etcdserverpb.Maintenance/Status", &request.base,
-                    &etcdserverpb__status_response__descriptor, &why);
+    const Etcdserverpb__StatusResponse *r = RPC_TRY(&why, status, 0);
     const bool is_known = r != NULL && r->historysince > 0;
     /* Round up, so that the time that is shown lies within the history. */
     return fault_set(reterr, ST_COMPACTED,
