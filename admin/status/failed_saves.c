@@ -44,6 +44,6 @@ void failed_saves_diagnose(struct overview *o)
             o, SEVERITY_NOTE, "failed_saves",
             "mounts have failed to save files on %s\nthe log there names the "
             "files: journalctl -t keelfs -g 'failed to save'",
-            fields_text(&names));
+            buf_text(&names));
     }
 }

@@ -12,7 +12,7 @@
 #include "cmd/common/signals.h"
 #include "cmd/ctl/message.h"
 #include "lib/base/log.h"
-#include "lib/pki/files.h"
+#include "lib/base/path.h"
 
 #define LOCK_RETRY_NS (SECOND_NS / 50)
 #define TIMEOUT_S_MAX 86400
@@ -72,7 +72,7 @@ void daemon_lock(const char *dir)
     struct fault why;
     char path[PATH_MAX];
     daemon_make_directory(dir);
-    const int lock = open(pki_path(dir, ".lock", path),
+    const int lock = open(path_join(dir, ".lock", path),
                           O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     for (bool is_first = true; lock < 0 || flock(lock, LOCK_EX | LOCK_NB) != 0;
          is_first = false) {

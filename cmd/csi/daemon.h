@@ -4,9 +4,8 @@
 #define CMD_CSI_DAEMON_H
 
 #include "cmd/flags/args.h"
+#include "lib/base/time_units.h"
 #include "lib/net/loop.h"
-
-#define SECOND_NS INT64_C(1000000000)
 
 void daemon_check(enum status st, const struct fault *why);
 /* Returns the flag --timeout. */

@@ -14,7 +14,7 @@
 #include "cmd/csi/supervisor.h"
 #include "cmd/ctl/message.h"
 #include "lib/base/log.h"
-#include "lib/pki/files.h"
+#include "lib/base/path.h"
 #include "lib/pki/token.h"
 
 const struct ctl_flag ctl_keep_flags[] = {
@@ -90,7 +90,7 @@ static int run_kept(const struct args *a)
     }
     daemon_check(socket_address(a->words[0], KEEPER_SOCKET, &o.keeper, &why),
                  &why);
-    daemon_check(socket_address(pki_path(a->words[0], o.name, dir), "notify",
+    daemon_check(socket_address(path_join(a->words[0], o.name, dir), "notify",
                                 &o.notify, &why),
                  &why);
     k.loop = daemon_begin(on_signal, &k);

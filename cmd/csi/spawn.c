@@ -8,7 +8,6 @@
 
 #include "cmd/common/child.h"
 #include "lib/base/text.h"
-#include "lib/pki/fields.h"
 
 #define FIRST_FD 3
 
@@ -23,7 +22,7 @@ static void set_environment(const struct spawn_options *o)
 {
     struct buf names = {0};
     descriptors_write_names(o->stored, &names);
-    (void)setenv("LISTEN_FDNAMES", fields_text(&names), 1);
+    (void)setenv("LISTEN_FDNAMES", buf_text(&names), 1);
     (void)setenv("NOTIFY_SOCKET", o->notify_socket, 1);
     (void)unsetenv("WATCHDOG_PID");
     set_number("WATCHDOG_USEC", o->watchdog_ns / 1000);

@@ -3,6 +3,8 @@
 #ifndef CMD_CTL_MESSAGE_H
 #define CMD_CTL_MESSAGE_H
 
+#include "lib/base/fault.h"
+
 struct args;
 
 /* etcdctl's exit statuses. */
@@ -19,6 +21,8 @@ enum {
 /* Prints "Error: …" to standard error, and exits. */
 _Noreturn void ctl_fail(int exit_status, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Ends the process with the fault's message unless the status is ST_OK. */
+void ctl_check(enum status st, const struct fault *why);
 
 /* Prints "Warning: …" to standard error. */
 void ctl_warn(const char *format, ...) __attribute__((format(printf, 1, 2)));

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cmd/ctl/session.h"
+#include "cmd/ctl/message.h"
 #include "cmd/flags/flag_value.h"
 #include "lib/base/must.h"
 

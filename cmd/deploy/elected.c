@@ -6,8 +6,7 @@
 
 #include "admin/deploy/leaders.h"
 #include "cmd/deploy/service.h"
-#include "lib/pki/fields.h"
-#include "lib/pki/files.h"
+#include "lib/base/file.h"
 
 /* `name` ends at a slash or a NUL. */
 static enum status check(const char *name, int64_t since_ns,
@@ -21,14 +20,14 @@ static enum status check(const char *name, int64_t since_ns,
     enum status st = ST_OK;
     (void)snprintf(dir, sizeof dir, LEADERS_STATE "%.*s", size, name);
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    if (stat(pki_path(dir, LEADERS_ENDED, path), &file) == 0 &&
+    if (stat(path_join(dir, LEADERS_ENDED, path), &file) == 0 &&
         (now.tv_sec - file.st_mtim.tv_sec) * SECOND_NS + now.tv_nsec -
                 file.st_mtim.tv_nsec <
             loop_now_ns() - since_ns &&
-        pki_read(dir, LEADERS_ENDED, &why, NULL) == ST_OK) {
+        file_read(dir, LEADERS_ENDED, &why, NULL) == ST_OK) {
         st = fault_set(reterr, ST_INVALID,
                        "the elected service %.*s has ended: %s", size, name,
-                       fields_text(&why));
+                       buf_text(&why));
     }
     return st;
 }

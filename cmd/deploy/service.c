@@ -7,9 +7,9 @@
 
 #include "admin/deploy/records.h"
 #include "cmd/common/signals.h"
+#include "cmd/ctl/message.h"
 #include "cmd/ctl/own_author.h"
 #include "cmd/ctl/password.h"
-#include "cmd/ctl/session.h"
 #include "cmd/ctl/setup/machine.h"
 #include "cmd/ctl/tls.h"
 #include "lib/kv/attr_record.h"
@@ -113,11 +113,11 @@ void service_open(struct service *c, const struct args *a, const char *service,
     read_credentials(c, a);
     fs_record_write(&(struct fs_record){.given = FS_GIVEN_MODE, .mode = 0600},
                     &c->private_mode);
-    machine_check(loop_new(&(struct loop_options){0}, &c->loop, &why), &why);
-    machine_check(signals_watch(c->loop, on_signal, c, no_cleanup, &why), &why);
+    ctl_check(loop_new(&(struct loop_options){0}, &c->loop, &why), &why);
+    ctl_check(signals_watch(c->loop, on_signal, c, no_cleanup, &why), &why);
     signals_keep(SIGCHLD);
     c->timer = loop_timer_new(c->loop, wake, c);
-    machine_check(client_new(c->loop, &c->options, &c->client, &why), &why);
+    ctl_check(client_new(c->loop, &c->options, &c->client, &why), &why);
     c->kv = client_kv(c->client);
 }
 

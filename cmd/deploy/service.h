@@ -10,10 +10,9 @@
 #include "cmd/ctl/connection.h"
 #include "cmd/flags/args.h"
 #include "lib/base/arena.h"
+#include "lib/base/time_units.h"
 
-#define MS_NS     INT64_C(1000000)
-#define SECOND_NS INT64_C(1000000000)
-#define NEVER_NS  INT64_MAX
+#define NEVER_NS INT64_MAX
 
 struct service {
     const char *name; /* NULL for a command that uses other keys */

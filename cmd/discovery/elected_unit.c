@@ -85,16 +85,16 @@ void unit_delete(const struct elected_unit *u, const char *file)
 int64_t unit_load(const struct elected_unit *u, const char *file)
 {
     scoped_buf text = {0};
-    return pki_read(u->state, file, &text, NULL) == ST_OK
-               ? strtoll(fields_text(&text), NULL, 10)
+    return file_read(u->state, file, &text, NULL) == ST_OK
+               ? strtoll(buf_text(&text), NULL, 10)
                : 0;
 }
 
 void unit_block(const struct elected_unit *u)
 {
     char path[PATH_MAX];
-    (void)!symlink(".", pki_path(u->state, "standby", path));
-    (void)!symlink(u->link, pki_path(STANDBY_LINKS, u->name, path));
+    (void)!symlink(".", path_join(u->state, "standby", path));
+    (void)!symlink(u->link, path_join(STANDBY_LINKS, u->name, path));
     unit_delete(u, "held");
 }
 
@@ -148,8 +148,8 @@ static bool belongs_to(pid_t pid, pid_t command)
     while (pid > 1 && getsid(pid) != command) {
         char dir[32];
         (void)snprintf(dir, sizeof dir, "/proc/%d", pid);
-        const char *end = pki_read(dir, "stat", &text, NULL) == ST_OK
-                              ? strrchr(fields_text(&text), ')')
+        const char *end = file_read(dir, "stat", &text, NULL) == ST_OK
+                              ? strrchr(buf_text(&text), ')')
                               : NULL;
         pid = end != NULL ? (pid_t)strtol(end + strlen(") S"), NULL, 10) : 0;
     }

@@ -148,11 +148,11 @@ static const char *guard(struct elected_unit *u, struct buf *facts)
     const char *wanted =
         "LoadState,ConsistsOf,ExecStart,RefuseManualStop,DropInPaths";
     if (!unit_systemctl(facts, "show", "-p", wanted, "--", u->service)) {
-        return unit_text(u, "systemctl failed: %s", fields_text(facts));
+        return unit_text(u, "systemctl failed: %s", buf_text(facts));
     }
     const char *error = find_error(u, facts), *danger = find_danger(u, facts);
     const bool is_first =
-        !pki_exists(dir, DROP_IN) && !pki_exists(old_dir, DROP_IN);
+        !file_exists(dir, DROP_IN) && !file_exists(old_dir, DROP_IN);
     if (is_first && danger != NULL) {
         return danger;
     }
@@ -163,8 +163,8 @@ static const char *guard(struct elected_unit *u, struct buf *facts)
         ctl_warn("%s", danger);
     }
     if (strstr(fields_get(facts, "DropInPaths"), path) == NULL ||
-        pki_read(dir, DROP_IN, facts, NULL) != ST_OK ||
-        strcmp(fields_text(facts), text) != 0) {
+        file_read(dir, DROP_IN, facts, NULL) != ST_OK ||
+        strcmp(buf_text(facts), text) != 0) {
         machine_make_directory(dir, 0755);
         machine_write(dir, DROP_IN, 0644, text);
         machine_delete(old_dir, DROP_IN);
@@ -235,7 +235,7 @@ static void publish_deadline(int64_t ns)
 {
     char text[32];
     (void)snprintf(text, sizeof text, "%" PRId64, ns);
-    if (pki_write(unit.state, "deadline", 0644, bytes_of(text), NULL) !=
+    if (file_write(unit.state, "deadline", 0644, bytes_of(text), NULL) !=
         ST_OK) {
         unit_delete(&unit, "deadline"); /* an old one would stop the service */
     }
@@ -269,14 +269,14 @@ static int run(struct elected_unit *u, const struct args *a)
 static int end(struct elected_unit *u, const struct args *a)
 {
     struct service c;
-    if (pki_exists(u->state, "grace")) {
+    if (file_exists(u->state, "grace")) {
         /* After the watchdog, the fence has given it its time already. */
         const bool is_late =
             strcmp(text_setting("SERVICE_RESULT", ""), "watchdog") == 0;
         unit_stop(u, is_late ? 0 : u->ttl_s * SECOND_NS / 20);
     }
     unit_delete(u, "deadline");
-    if (pki_exists(u->state, LEADERS_ENDED) && access(u->link, F_OK) != 0 &&
+    if (file_exists(u->state, LEADERS_ENDED) && access(u->link, F_OK) != 0 &&
         unit_systemctl(&u->facts, "show", "-p", "Job", u->leader) &&
         !unit_has(u, "Job", "")) { /* it was disabled, and is being stopped */
         connect_briefly(&c, a);

@@ -12,8 +12,8 @@
 #include "cmd/server/server.h"
 #include "lib/base/disk.h"
 #include "lib/base/log.h"
+#include "lib/base/path.h"
 #include "lib/base/safe_path.h"
-#include "lib/pki/files.h"
 #include "node/admin/backup_file.h"
 #include "node/bootstrap/survivor.h"
 
@@ -42,7 +42,7 @@ enum status recovery_new(int argc, char *const *argv, struct recovery **ret,
         st = server_read_options(&r.flags, environ, &r.options, reterr);
     }
     if (st == ST_OK &&
-        stat(pki_path(r.options.data_dir, "store/data.mdb", path), &r.store) !=
+        stat(path_join(r.options.data_dir, "store/data.mdb", path), &r.store) !=
             0) {
         return fault_set(reterr, ST_NOT_FOUND,
                          "cannot find a member's data at '%s' (%s): run this "

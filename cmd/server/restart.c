@@ -17,6 +17,7 @@
 #include "cmd/server/options/paths.h"
 #include "lib/base/codec.h"
 #include "lib/base/log.h"
+#include "lib/base/path.h"
 
 /* Whether `device` is mounted at `path`. This uses only the kernel's cached
  * attributes, because a request to the mount would block. */
@@ -108,7 +109,8 @@ static const char *find_change(const struct restart_settings *s,
 
 static bool is_inside(const char *path, const char *mount_point)
 {
-    return path != NULL && paths_is_below(path, mount_point) &&
+    return path != NULL && strlen(path) > strlen(mount_point) &&
+           path_is_within(path, mount_point) &&
            path[strlen(mount_point) +
                 strspn(path + strlen(mount_point), "/.")] != '\0';
 }

@@ -3,10 +3,10 @@
 #include <stdlib.h>
 
 #include "cmd/common/container.h"
+#include "lib/base/file.h"
 #include "lib/base/log.h"
 #include "lib/base/text.h"
 #include "lib/kv/auth.h"
-#include "lib/pki/files.h"
 #include "node/password.h"
 
 #define RETRY_NS INT64_C(1000000000)
@@ -119,8 +119,8 @@ static enum status read_password(const char *value, const char *path,
 {
     if (path[0] == '\0') {
         buf_puts(ret, value);
-    } else if (pki_read(path[0] == '/' ? "" : ".", path + (path[0] == '/'), ret,
-                        reterr) != ST_OK) {
+    } else if (file_read(path[0] == '/' ? "" : ".", path + (path[0] == '/'),
+                         ret, reterr) != ST_OK) {
         return ST_IO;
     } else if (keep_first_line(ret, reterr) != ST_OK) {
         return ST_INVALID;

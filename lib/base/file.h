@@ -7,6 +7,7 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
+#include "lib/base/path.h"
 
 /* *ret_size is less than size only at the end of the file, or on an error. */
 int file_read_at(int fd, uint64_t offset, void *to, size_t size,
@@ -40,5 +41,24 @@ const char *file_rename_obstacle(int from, int to, const char *name);
  * where it can. It calls no stat(), which could block on a mount. */
 enum status file_make_parents(const char *path, mode_t mode,
                               struct fault *reterr) MUST_USE;
+
+/* --- small files, each given by its directory and its name --- */
+
+bool file_exists(const char *dir, const char *name);
+/* Reads the file into `ret`, replacing its contents, and puts a NUL after
+ * them. Fails if the file is larger than 1 MiB. */
+enum status file_read(const char *dir, const char *name, struct buf *ret,
+                      struct fault *reterr) MUST_USE;
+/* Writes the file atomically and durably, unless it already has these
+ * contents. */
+enum status file_write(const char *dir, const char *name, mode_t mode,
+                       struct bytes contents, struct fault *reterr) MUST_USE;
+/* Like file_write(), but a file that exists keeps its owner, group, mode and
+ * access control list. */
+enum status file_update(const char *dir, const char *name, mode_t mode,
+                        struct bytes contents, struct fault *reterr) MUST_USE;
+/* Deletes the file durably. A missing file is not an error. */
+enum status file_delete(const char *dir, const char *name,
+                        struct fault *reterr) MUST_USE;
 
 #endif

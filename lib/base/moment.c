@@ -5,10 +5,10 @@
 
 #include "lib/base/duration.h"
 #include "lib/base/text.h"
+#include "lib/base/time_units.h"
 
-#define NS_PER_S    INT64_C(1000000000)
 #define S_PER_DAY   INT64_C(86400)
-#define SECONDS_MAX (INT64_MAX / NS_PER_S - 1)
+#define SECONDS_MAX (INT64_MAX / SECOND_NS - 1)
 
 /* Consumes `word` if the text begins with it. */
 static bool skip(const char **text, const char *word)
@@ -36,7 +36,8 @@ static int64_t read_fraction(const char **text)
 {
     int64_t ns = 0;
     if (skip(text, ".") || skip(text, ",")) {
-        for (int64_t unit = NS_PER_S; **text >= '0' && **text <= '9'; ++*text) {
+        for (int64_t unit = SECOND_NS; **text >= '0' && **text <= '9';
+             ++*text) {
             unit /= 10;
             ns += unit * (**text - '0');
         }
@@ -48,7 +49,7 @@ static int64_t read_fraction(const char **text)
 static bool read_day(const char **text, int64_t now_ns, enum moment_zone zone,
                      struct tm *t)
 {
-    const time_t now = (time_t)(now_ns / NS_PER_S);
+    const time_t now = (time_t)(now_ns / SECOND_NS);
     if (scan(text, "%Y-%m-%d", t)) {
         return true;
     }
@@ -84,7 +85,7 @@ static bool read_time(const char *text, int64_t now_ns, enum moment_zone zone,
         has_zone || zone != MOMENT_LOCAL ? timegm(&real) : mktime(&real);
     seconds += rest.tm_sec - rest.tm_gmtoff;
     seconds = seconds < 0 ? 0 : seconds > SECONDS_MAX ? SECONDS_MAX : seconds;
-    *ret_ns = seconds * NS_PER_S + fraction_ns;
+    *ret_ns = seconds * SECOND_NS + fraction_ns;
     /* Refuse February 30, and an hour that daylight saving time skips. */
     return real.tm_mday == t.tm_mday &&
            (!has_clock || real.tm_hour == t.tm_hour);
@@ -93,7 +94,7 @@ static bool read_time(const char *text, int64_t now_ns, enum moment_zone zone,
 static bool read_age(const char *text, int64_t *ret_ns)
 {
     if (strcmp(text, "yesterday") == 0) {
-        *ret_ns = S_PER_DAY * NS_PER_S;
+        *ret_ns = S_PER_DAY * SECOND_NS;
         return true;
     }
     (void)skip(&text, "@-");

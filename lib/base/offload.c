@@ -10,9 +10,9 @@
 #include <unistd.h>
 
 #include "lib/base/must.h"
+#include "lib/base/time_units.h"
 
-#define POLL_MS   10
-#define SECOND_NS 1000000000L
+#define POLL_MS 10
 
 enum { IDLE, BUSY, RELEASED };
 

@@ -64,9 +64,3 @@ void fields_set_number(struct buf *fields, const char *name, int64_t value)
     (void)snprintf(text, sizeof text, "%" PRId64, value);
     fields_set(fields, name, text);
 }
-
-const char *fields_text(struct buf *text)
-{
-    *buf_reserve(text, 1) = 0;
-    return (const char *)text->data;
-}

@@ -18,8 +18,4 @@ bool fields_has(const struct buf *fields, const char *name, const char *value);
 void fields_set(struct buf *fields, const char *name, const char *value);
 void fields_set_number(struct buf *fields, const char *name, int64_t value);
 
-/* Puts a NUL after the buffer's contents, without changing its size, and
- * returns the contents as a string. */
-const char *fields_text(struct buf *text);
-
 #endif

@@ -2,12 +2,6 @@
 #ifndef LIB_PKI_FILES_H
 #define LIB_PKI_FILES_H
 
-#include <limits.h>
-#include <sys/types.h>
-
-#include "lib/base/buf.h"
-#include "lib/base/fault.h"
-
 #define PKI_KEY     "machine.key"
 #define PKI_CERT    "machine.crt"
 #define PKI_TRUSTED "ca.crt"
@@ -31,25 +25,5 @@
  * a self-signed certificate with which this machine presents its key. */
 #define PKI_PINNED      "pinned.crt"
 #define PKI_SELF_SIGNED "request.crt"
-
-/* Writes the file's path into `ret`, and returns `ret`. The result is "" if the
- * path is too long. */
-char *pki_path(const char *dir, const char *name, char ret[PATH_MAX]);
-bool pki_exists(const char *dir, const char *name);
-/* Reads the file into `ret`, replacing its contents, and puts a NUL after
- * them. */
-enum status pki_read(const char *dir, const char *name, struct buf *ret,
-                     struct fault *reterr) MUST_USE;
-/* Writes the file atomically and durably, unless it already has these
- * contents. */
-enum status pki_write(const char *dir, const char *name, mode_t mode,
-                      struct bytes contents, struct fault *reterr) MUST_USE;
-/* Like pki_write(), but a file that exists keeps its owner, group, mode and
- * access control list. */
-enum status pki_update(const char *dir, const char *name, mode_t mode,
-                       struct bytes contents, struct fault *reterr) MUST_USE;
-/* Deletes the file durably. A missing file is not an error. */
-enum status pki_delete(const char *dir, const char *name,
-                       struct fault *reterr) MUST_USE;
 
 #endif

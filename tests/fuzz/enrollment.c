@@ -117,12 +117,12 @@ static void settings(struct bytes input)
 {
     struct buf text = {0}, changes = {0}, file = {0}, fields = {0};
     buf_append(&text, input);
-    fields_set(&changes, "A", fields_text(&text));
+    fields_set(&changes, "A", buf_text(&text));
     env_file_change("", &changes, &file);
-    env_file_parse(fields_text(&file), &fields);
-    must(fields_has(&fields, "A", fields_text(&text)));
-    env_file_parse(fields_text(&text), &fields);
-    env_file_change(fields_text(&text), &changes, &file);
+    env_file_parse(buf_text(&file), &fields);
+    must(fields_has(&fields, "A", buf_text(&text)));
+    env_file_parse(buf_text(&text), &fields);
+    env_file_change(buf_text(&text), &changes, &file);
     buf_fini(&text);
     buf_fini(&changes);
     buf_fini(&file);

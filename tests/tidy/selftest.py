@@ -128,7 +128,7 @@ PLANTED = [
     ("words", "a reserved call in another file", "raft/a.c",
      "int x = fork();\n", "raft/a.c: fork(): use base/child.c"),
     ("words", "a second reader of the settings", "raft/a.c",
-     "int x = pki_read(etc, MEMBER_SETTINGS, &text);\n", "use base/settings.c"),
+     "int x = file_read(etc, MEMBER_SETTINGS, &text);\n", "use base/settings.c"),
     ("words", "a banned call behind a space", "base/a.h",
      "int x = time (0);\n", "base/a.h:1: time(): a clock"),
     ("words", "a banned call in a test", "tests/raft/b_test.c",

@@ -9,8 +9,8 @@
 #include "cmd/ctl/rpc.h"
 #include "cmd/flags/flag_value.h"
 #include "lib/base/fault.h"
+#include "lib/base/time_units.h"
 
-#define NS_PER_S  INT64_C(1000000000)
 #define TIME_SIZE 48
 
 struct revision_argument revision_parse(const char *text)
@@ -18,7 +18,7 @@ struct revision_argument revision_parse(const char *text)
     struct revision_argument r = {.text = text};
     struct timespec now;
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    const int64_t now_ns = now.tv_sec * NS_PER_S + now.tv_nsec;
+    const int64_t now_ns = now.tv_sec * SECOND_NS + now.tv_nsec;
     /* Flags accept numbers such as +16 and 0x10. */
     if (!moment_parse(text, now_ns, MOMENT_LOCAL, &r.moment) &&
         (!flag_value_int(text, &r.moment.revision) || r.moment.revision < 0)) {
@@ -70,7 +70,7 @@ static enum status find(const struct revision_argument *r, struct bytes key,
     if (!r->moment.is_time) {
         return ST_OK;
     }
-    const char *when = local_time(r->moment.time_ns / NS_PER_S, text);
+    const char *when = local_time(r->moment.time_ns / SECOND_NS, text);
     request.key = (ProtobufCBinaryData){key.size, (uint8_t *)key.data};
     request.keys_only = true;
     request.time_ns = r->moment.time_ns;

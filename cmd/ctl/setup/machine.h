@@ -6,6 +6,7 @@
 
 #include "cmd/flags/args.h"
 #include "lib/base/arena.h"
+#include "lib/base/file.h"
 #include "lib/pki/certificates.h"
 #include "lib/pki/fields.h"
 #include "lib/pki/files.h"
@@ -35,8 +36,6 @@ void machine_open(struct machine *m);
  * host name. */
 const char *machine_own_name(struct arena *arena);
 
-/* Ends the process with the fault's message unless the status is ST_OK. */
-void machine_check(enum status st, const struct fault *why);
 /* Ends the process if --prefix is invalid. */
 void machine_check_prefix(const struct args *a);
 void machine_write(const char *dir, const char *name, mode_t mode,

@@ -64,19 +64,19 @@ static pid_t find_server(const char *data)
     struct stat lock, open_file;
     glob_t all = {0};
     pid_t found = 0;
-    if (stat(pki_path(data, "wal/LOCK", path), &lock) != 0 ||
-        pki_read(data, "wal/LOCK", &text, NULL) != ST_OK) {
+    if (stat(path_join(data, "wal/LOCK", path), &lock) != 0 ||
+        file_read(data, "wal/LOCK", &text, NULL) != ST_OK) {
         return 0;
     }
-    const pid_t pid = (pid_t)strtol(fields_text(&text), NULL, 10);
+    const pid_t pid = (pid_t)strtol(buf_text(&text), NULL, 10);
     (void)snprintf(path, sizeof path, "/proc/%d/fdinfo/*", (int)pid);
     (void)glob(path, 0, NULL, &all);
     /* Only a descriptor with a lock is followed: others may be on a mount. */
     for (size_t i = 0; i < all.gl_pathc; i++) {
         (void)snprintf(path, sizeof path, "/proc/%d/fd%s", (int)pid,
                        strrchr(all.gl_pathv[i], '/'));
-        if (pki_read("", all.gl_pathv[i], &text, NULL) == ST_OK &&
-            strstr(fields_text(&text), "FLOCK") != NULL &&
+        if (file_read("", all.gl_pathv[i], &text, NULL) == ST_OK &&
+            strstr(buf_text(&text), "FLOCK") != NULL &&
             stat(path, &open_file) == 0 && open_file.st_dev == lock.st_dev &&
             open_file.st_ino == lock.st_ino) {
             found = pid;
@@ -119,7 +119,7 @@ static void confirm(const struct args *a, struct buf *others)
         "instead.\nIf several members survive, recover the one with the "
         "highest "
         "revision.\n\n",
-        others->size > 0 ? ":" : ".", fields_text(others));
+        others->size > 0 ? ":" : ".", buf_text(others));
     if (!args_bool(a, "yes") && isatty(STDIN_FILENO)) {
         (void)fputs("Type 'yes' to continue: ", stdout);
         (void)fflush(stdout);
@@ -142,7 +142,7 @@ static void check(struct recovery *r, const char *snapshot, struct buf *others)
                  "no leader, read their logs; if they are to be given up, stop "
                  "them first. Nothing was changed");
     }
-    machine_check(st, &why);
+    ctl_check(st, &why);
 }
 
 static void start_and_advise(const struct args *a, const struct machine *m,
@@ -193,7 +193,7 @@ int ctl_recover(const struct args *a)
     if (a->words_count == 0) {
         export_settings(&m);
     }
-    machine_check(
+    ctl_check(
         recovery_new((int)a->words_count, (char *const *)a->words, &r, &why),
         &why);
     (void)snprintf(snapshot, sizeof snapshot,
@@ -242,7 +242,7 @@ int ctl_recover(const struct args *a)
         (void)printf("\nFormer members cannot find this member's new address, "
                      "so they do not stop by\nthemselves. On each mount-only "
                      "machine, run:\n  keelfs move --member %s\n",
-                     fields_text(&contact));
+                     buf_text(&contact));
     }
     return st == ST_OK ? 0 : CTL_ERROR;
 }

@@ -88,14 +88,6 @@ enum status paths_resolve(const char *path, char *ret, size_t size,
     return st;
 }
 
-/* Both resolved; a path is inside itself. */
-bool paths_is_below(const char *inner, const char *outer)
-{
-    const size_t size = strcmp(outer, "/") == 0 ? 0 : strlen(outer);
-    return strncmp(inner, outer, size) == 0 &&
-           (inner[size] == '/' || inner[size] == '\0');
-}
-
 /* Is `directory` (or what it is a bind mount of) the inner path or above it? */
 static bool is_above_by_identity(const struct stat *directory,
                                  const char *inner)
@@ -172,7 +164,7 @@ static enum status refuse_inside(const struct place *mount, const char *what,
                                  const char *inner, const char *advice,
                                  struct fault *reterr)
 {
-    if (!paths_is_below(inner, mount->resolved) &&
+    if (!path_is_within(inner, mount->resolved) &&
         (mount->dead || !is_above_by_identity(&mount->identity, inner))) {
         return ST_OK;
     }
@@ -212,7 +204,7 @@ static enum status check_mount(const struct paths *p, const struct place *mount,
     char path[PATH_MAX];
     enum status st = refuse_inside(mount, "the data directory", data_dir,
                                    "move one of them", reterr);
-    if (st == ST_OK && paths_is_below(mount->resolved, data_dir)) {
+    if (st == ST_OK && path_is_within(mount->resolved, data_dir)) {
         st = fault_set(reterr, ST_INVALID,
                        "cannot mount at '%s': it is inside the data directory, "
                        "'%s'; choose a mount point outside the data directory",
@@ -250,8 +242,8 @@ static enum status check_pair(const struct place *a, const struct place *b,
                          "pass each directory to --mount only once",
                          b->given, a->given);
     }
-    const bool b_inside = paths_is_below(b->resolved, a->resolved);
-    if (b_inside || paths_is_below(a->resolved, b->resolved)) {
+    const bool b_inside = path_is_within(b->resolved, a->resolved);
+    if (b_inside || path_is_within(a->resolved, b->resolved)) {
         return fault_set(reterr, ST_INVALID,
                          "cannot mount at '%s': it is inside another mount, "
                          "'%s'; choose mount points that are not nested",

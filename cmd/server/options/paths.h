@@ -38,9 +38,6 @@ enum status paths_check(const struct paths *p, struct fault *reterr) MUST_USE;
 /* Makes the directories above it that are missing, mode 0700. */
 enum status paths_make_parents(const char *path, struct fault *reterr) MUST_USE;
 
-/* Both resolved; a path is below itself. */
-bool paths_is_below(const char *inner, const char *outer);
-
 /* True when the mount point holds files, which a mount would hide. */
 bool paths_hides_files(const char *mount);
 
