@@ -5,7 +5,7 @@
 #define CMD_DEPLOY_ATTEMPT_H
 
 #include "admin/deploy/records.h"
-#include "cmd/deploy/lease_keeper.h"
+#include "cmd/service/lease_keeper.h"
 
 struct attempt {
     struct trial trial;

@@ -7,7 +7,7 @@
 
 #include "admin/deploy/records.h"
 #include "cmd/deploy/ports.h"
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 #include "lib/base/backoff.h"
 
 /* The keys `stable` and `trial` at one revision. A key that cannot be parsed

@@ -3,7 +3,7 @@
 #define CMD_DEPLOY_DISPLAY_H
 
 #include "cmd/deploy/release.h"
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 
 enum display_level { SHOW_NOTHING, SHOW_PUBLIC, SHOW_ALL };
 

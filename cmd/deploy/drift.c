@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "cmd/deploy/inspection.h"
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 
 #define EVENTS                                                                 \
     (IN_CLOSE_WRITE | IN_ATTRIB | IN_CREATE | IN_DELETE | IN_MOVE |            \

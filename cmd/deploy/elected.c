@@ -5,7 +5,7 @@
 #include <time.h>
 
 #include "admin/deploy/leaders.h"
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 #include "lib/base/file.h"
 
 /* `name` ends at a slash or a NUL. */

@@ -3,7 +3,7 @@
 #define CMD_DEPLOY_INVENTORY_H
 
 #include "admin/deploy/records.h"
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 
 /* The most machines, and the most releases, that can be listed. */
 #define INVENTORY_KEYS_MAX 10000

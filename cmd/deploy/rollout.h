@@ -3,7 +3,7 @@
 #ifndef CMD_DEPLOY_ROLLOUT_H
 #define CMD_DEPLOY_ROLLOUT_H
 
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 
 /* Deploys the release. `a` holds the flags of `keelfs deploy`. Returns ST_OK
  * only if every machine has confirmed the release or, with --dry-run, has

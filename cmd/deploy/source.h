@@ -4,7 +4,7 @@
 #define CMD_DEPLOY_SOURCE_H
 
 #include "cmd/deploy/release.h"
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 
 bool source_is_file(const char *path);
 /* Reads the directory, or a single file, into *ret. On a keelfs mount, all

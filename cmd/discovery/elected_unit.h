@@ -3,7 +3,7 @@
 #ifndef CMD_DISCOVERY_ELECTED_UNIT_H
 #define CMD_DISCOVERY_ELECTED_UNIT_H
 
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 
 #define STANDBY_LINKS "/run/keelfs-standby"
 

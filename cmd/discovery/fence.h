@@ -2,7 +2,7 @@
 #ifndef CMD_DISCOVERY_FENCE_H
 #define CMD_DISCOVERY_FENCE_H
 
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 
 #define FENCE_TTL_MAX_S 86400
 

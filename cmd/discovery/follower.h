@@ -4,7 +4,7 @@
 #ifndef CMD_DISCOVERY_FOLLOWER_H
 #define CMD_DISCOVERY_FOLLOWER_H
 
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 #include "lib/base/backoff.h"
 
 struct follower {

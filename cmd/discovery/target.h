@@ -14,7 +14,7 @@
 #include <limits.h>
 #include <sys/stat.h>
 
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 #include "lib/base/file_access.h"
 
 struct target {

@@ -5,8 +5,8 @@
 
 #include "admin/deploy/leaders.h"
 #include "cmd/ctl/message.h"
-#include "cmd/deploy/command.h"
 #include "cmd/discovery/failures.h"
+#include "cmd/service/shell_command.h"
 #include "lib/pki/fields.h"
 
 #define CHECK_NS (2 * SECOND_NS)

@@ -1,9 +1,9 @@
 /* Grants a lease, and renews it whenever the event loop runs, even while
  * another request waits. */
-#ifndef CMD_DEPLOY_LEASE_KEEPER_H
-#define CMD_DEPLOY_LEASE_KEEPER_H
+#ifndef CMD_SERVICE_LEASE_KEEPER_H
+#define CMD_SERVICE_LEASE_KEEPER_H
 
-#include "cmd/deploy/service.h"
+#include "cmd/service/service.h"
 
 struct lease_keeper {
     /* Set by the caller. `timeout_ms` limits one renewal. on_renewal() gets the

@@ -1,4 +1,4 @@
-#include "cmd/deploy/lease_keeper.h"
+#include "cmd/service/lease_keeper.h"
 
 #include "cmd/common/job.h"
 #include "cmd/ctl/message.h"

@@ -1,7 +1,7 @@
-/* Runs one of the settings' commands with /bin/sh, without blocking the event
+/* Runs a configured command with /bin/sh, without blocking the event
  * loop. */
-#ifndef CMD_DEPLOY_COMMAND_H
-#define CMD_DEPLOY_COMMAND_H
+#ifndef CMD_SERVICE_SHELL_COMMAND_H
+#define CMD_SERVICE_SHELL_COMMAND_H
 
 #include <sys/types.h>
 
@@ -27,7 +27,7 @@ struct command {
     const int *files;
     pid_t sibling; /* a child that the caller reaps itself, or 0 */
 
-    /* The fields below are private to command.c. */
+    /* The fields below are private to shell_command.c. */
     pid_t pid;
     int status, output_fd;
     struct loop_poll *poll;

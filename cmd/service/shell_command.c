@@ -1,4 +1,4 @@
-#include "cmd/deploy/command.h"
+#include "cmd/service/shell_command.h"
 
 #include <errno.h>
 #include <fcntl.h>
