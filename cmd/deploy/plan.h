@@ -3,8 +3,8 @@
 #ifndef CMD_DEPLOY_PLAN_H
 #define CMD_DEPLOY_PLAN_H
 
+#include "cmd/deploy/agent_settings.h"
 #include "cmd/deploy/journal.h"
-#include "cmd/deploy/settings.h"
 
 struct plan {
     const struct agent_settings *settings;

@@ -12,7 +12,7 @@
 #include "cmd/common/child.h"
 #include "cmd/common/job.h"
 #include "cmd/ctl/message.h"
-#include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/local_machine.h"
 #include "lib/base/file.h"
 
 #define OUTPUT_SIZE_MAX (1 << 20)

@@ -11,11 +11,11 @@
 #include "cmd/common/child.h"
 #include "cmd/common/systemd.h"
 #include "cmd/ctl/message.h"
-#include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/local_machine.h"
 #include "cmd/discovery/commands.h"
-#include "cmd/discovery/failures.h"
-#include "cmd/discovery/fence.h"
-#include "cmd/discovery/term.h"
+#include "cmd/discovery/leader_failures.h"
+#include "cmd/discovery/leader_term.h"
+#include "cmd/discovery/lock_fence.h"
 
 #define DROP_IN "keelfs-leader.conf"
 /* With RestartSec=, a failing service is still tried once a minute. */

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cmd/ctl/message.h"
-#include "cmd/dispatch/contract.h"
+#include "cmd/dispatch/ignored_flags.h"
 #include "cmd/dispatch/table.h"
 
 extern const char completion_keys[]; /* the text of completion_keys.bash */

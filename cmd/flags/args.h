@@ -28,7 +28,7 @@ struct ctl_flag {
 struct args;
 
 /* How a command reaches a cluster. This decides which global flags apply
- * (cmd/dispatch/contract.c). */
+ * (cmd/dispatch/ignored_flags.c). */
 enum ctl_connection {
     CTL_SESSION, /* through cmd/ctl/session.h, with all connection flags */
     CTL_CLIENT,  /* through client/client.h */
@@ -47,7 +47,7 @@ enum ctl_output {
     CTL_TABLE = 1 << 3,
     /* The command fails on another format, which otherwise causes a warning. */
     CTL_STRICT = 1 << 4,
-    /* The command writes its JSON through cmd/ctl/result.h. */
+    /* The command writes its JSON through cmd/ctl/json_result.h. */
     CTL_RESULT = CTL_JSON | 1 << 5
 };
 

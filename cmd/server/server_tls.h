@@ -5,7 +5,7 @@
 
 #include "admin/enroll/enroll.h"
 #include "cmd/flags/flags.h"
-#include "cmd/server/expiry.h"
+#include "cmd/server/cert_expiry.h"
 #include "lib/net/tls/tls.h"
 
 struct server_options;

@@ -9,7 +9,7 @@
 #include "cmd/ctl/mirror/batch.h"
 #include "cmd/ctl/mirror/copy.h"
 #include "cmd/ctl/mirror/follow.h"
-#include "cmd/ctl/mirror/standby.h"
+#include "cmd/ctl/mirror/standby_checks.h"
 #include "lib/net/loop.h"
 
 const struct ctl_flag ctl_make_mirror_flags[] = {

@@ -3,7 +3,7 @@
 #include "cmd/common/progress.h"
 #include "cmd/ctl/mirror/batch.h"
 #include "cmd/ctl/mirror/hard_links.h"
-#include "cmd/ctl/mirror/standby.h"
+#include "cmd/ctl/mirror/standby_checks.h"
 #include "lib/base/arena.h"
 #include "lib/kv/attr_record.h"
 

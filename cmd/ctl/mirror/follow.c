@@ -2,7 +2,7 @@
 
 #include "cmd/ctl/mirror/batch.h"
 #include "cmd/ctl/mirror/hard_links.h"
-#include "cmd/ctl/mirror/standby.h"
+#include "cmd/ctl/mirror/standby_checks.h"
 
 #define TICK_MS 1000
 /* If the destination is slower than the source, the watch is reopened when this

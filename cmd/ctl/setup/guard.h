@@ -2,7 +2,7 @@
 #ifndef CMD_CTL_SETUP_GUARD_H
 #define CMD_CTL_SETUP_GUARD_H
 
-#include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/local_machine.h"
 
 /* Unmounts the service's mounts that no process serves, and clears the
  * immutable attribute of its mount points. */

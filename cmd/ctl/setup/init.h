@@ -5,12 +5,12 @@
 
 #include <netdb.h>
 
-#include "cmd/ctl/setup/install.h"
+#include "cmd/ctl/setup/provision.h"
 
 #define TOKENS_MAX 16
 
 #define INIT_FLAGS                                                             \
-    INSTALL_FLAGS,                                                             \
+    PROVISION_FLAGS,                                                           \
         {"tokens", 0, CTL_COUNT, "2",                                          \
          "Print this many tokens for 'keelfs join'; each member that you add " \
          "needs one token"},                                                   \
@@ -25,7 +25,7 @@
 void init_check_flags(const struct args *a);
 void init_detect_address(char ret[NI_MAXHOST]);
 /* Writes the files of a cluster's first member, whose private key is `key`. */
-void init_install(const struct install *i, struct bytes key,
+void init_install(const struct provision *i, struct bytes key,
                   const struct pki_ca *ca, int64_t lifetime_s);
 /* Makes a member's join token, which the server registers when it starts. */
 void init_make_token(const struct machine *m, int64_t ttl_s, struct buf *ret);

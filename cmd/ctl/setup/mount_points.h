@@ -7,7 +7,7 @@
 #ifndef CMD_CTL_SETUP_MOUNT_POINTS_H
 #define CMD_CTL_SETUP_MOUNT_POINTS_H
 
-#include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/local_machine.h"
 
 /* Sets `ret` to the service's canonical paths, each followed by a NUL. */
 void mount_points_read(const struct machine *m, const char *unit,

@@ -2,7 +2,7 @@
 #ifndef CMD_CTL_SETUP_MOVE_H
 #define CMD_CTL_SETUP_MOVE_H
 
-#include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/local_machine.h"
 
 /* If this machine no longer has the stopped member's address, puts its present
  * one into the settings, and appends that as the address for `keelfs join`. */

@@ -12,11 +12,11 @@
 
 #include "admin/enroll/enroll.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/json_result.h"
 #include "cmd/ctl/message.h"
-#include "cmd/ctl/result.h"
+#include "cmd/ctl/setup/clone_check.h"
 #include "cmd/ctl/setup/init.h"
 #include "cmd/ctl/setup/move.h"
-#include "cmd/ctl/setup/original.h"
 #include "cmd/server/recovery.h"
 #include "lib/pki/records.h"
 
@@ -149,10 +149,10 @@ static void start_and_advise(const struct args *a, const struct machine *m,
                              bool uses_systemd)
 {
     if (m->is_member) {
-        install_start(&(struct install){.machine = *m,
-                                        .is_member = true,
-                                        .starts = uses_systemd},
-                      NULL);
+        provision_start(&(struct provision){.machine = *m,
+                                            .is_member = true,
+                                            .starts = uses_systemd},
+                        NULL);
         (void)puts("\nOn each former member that still exists, run:\n  keelfs "
                    "leave --force");
         init_print_tokens(m, a);

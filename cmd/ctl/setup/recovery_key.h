@@ -2,7 +2,7 @@
 #ifndef CMD_CTL_SETUP_RECOVERY_KEY_H
 #define CMD_CTL_SETUP_RECOVERY_KEY_H
 
-#include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/local_machine.h"
 #include "lib/pki/recovery.h"
 
 /* `source` says where the text comes from, for the error message. */

@@ -1,10 +1,10 @@
 /* The planned members of a cluster of containers, and requests to those that
- * wait on an empty volume (waiting.h). All containers have the same list and
- * secret in their environment. Failures of the settings end the process. */
+ * wait on an empty volume (waiting_member.h). All containers have the same list
+ * and secret in their environment. Failures of the settings end the process. */
 #ifndef CMD_CTL_SETUP_ROSTER_H
 #define CMD_CTL_SETUP_ROSTER_H
 
-#include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/local_machine.h"
 
 #define ROSTER_MEMBERS "KEELFS_MEMBERS"
 #define ROSTER_SECRET  "KEELFS_SETUP_SECRET"

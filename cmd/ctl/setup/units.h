@@ -3,7 +3,7 @@
 #ifndef CMD_CTL_SETUP_UNITS_H
 #define CMD_CTL_SETUP_UNITS_H
 
-#include "cmd/ctl/setup/machine.h"
+#include "cmd/ctl/setup/local_machine.h"
 
 /* The files of packaging/ that the program carries. packaging/embed.py writes
  * this table, which ends with a nameless row. */

@@ -1,0 +1,12 @@
+/* A repeated `init` or `join` keeps the machine's settings. These functions
+ * warn of each given flag that differs from them. */
+#ifndef CMD_CTL_SETUP_REPEATED_SETUP_H
+#define CMD_CTL_SETUP_REPEATED_SETUP_H
+
+#include "cmd/ctl/setup/provision.h"
+
+void repetition_warn(const struct provision *i, const struct args *a);
+/* Checks the flags that only `init` has against the member's settings. */
+void repetition_warn_of_init(const struct args *a, const struct buf *settings);
+
+#endif
