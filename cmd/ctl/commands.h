@@ -1,4 +1,6 @@
-/* Declares each command's function and flags, for the command table. */
+/* Declares each command's function and flags, for the command table. A command
+ * is defined in the file with its name or its group's name; `get`, `put` and
+ * `del` are in commands/keys.c. */
 #ifndef CMD_CTL_COMMANDS_H
 #define CMD_CTL_COMMANDS_H
 
@@ -7,7 +9,6 @@
 #define CTL_COMMAND(name) int ctl_##name(const struct args *a)
 #define CTL_FLAGS(name)   extern const struct ctl_flag ctl_##name##_flags[]
 
-/* Defined in setup/. */
 CTL_COMMAND(init);
 CTL_FLAGS(init);
 CTL_COMMAND(join);
@@ -44,11 +45,9 @@ CTL_COMMAND(recovery_key_create);
 CTL_FLAGS(recovery_key_create);
 CTL_COMMAND(recovery_key_check);
 
-/* Defined in ui/. */
 CTL_COMMAND(ui);
 CTL_FLAGS(ui);
 
-/* Defined in keys.c. */
 CTL_COMMAND(get);
 CTL_FLAGS(get);
 CTL_COMMAND(put);
@@ -57,40 +56,37 @@ CTL_COMMAND(del);
 CTL_FLAGS(del);
 CTL_COMMAND(compaction);
 CTL_FLAGS(compaction);
-/* Defined in quota.c. */
+
 CTL_COMMAND(quota_set);
 CTL_COMMAND(quota_list);
 CTL_COMMAND(quota_remove);
 
-/* Defined in budget.c. */
 CTL_COMMAND(history_budget);
 CTL_FLAGS(history_budget);
 
-/* Defined in erase.c. */
 CTL_COMMAND(erase_history);
 CTL_FLAGS(erase_history);
-/* Defined in txn.c. */
+
 CTL_COMMAND(txn);
 CTL_FLAGS(txn);
-/* Defined in watch.c. */
+
 CTL_COMMAND(watch);
 CTL_FLAGS(watch);
-/* Defined in history.c and revert.c. */
+
 CTL_COMMAND(log);
 CTL_FLAGS(log);
 CTL_COMMAND(diff);
 CTL_FLAGS(diff);
 CTL_COMMAND(revert);
 CTL_FLAGS(revert);
-/* Defined in make_mirror.c. */
+
 CTL_COMMAND(make_mirror);
 CTL_FLAGS(make_mirror);
-/* Defined in mirror/checkpoint.c. */
+
 CTL_COMMAND(standby_status);
 CTL_COMMAND(standby_promote);
 CTL_FLAGS(standby);
 
-/* Defined in lease.c. */
 CTL_COMMAND(lease_grant);
 CTL_COMMAND(lease_revoke);
 CTL_COMMAND(lease_timetolive);
@@ -98,13 +94,12 @@ CTL_FLAGS(lease_ttl);
 CTL_COMMAND(lease_list);
 CTL_COMMAND(lease_keep_alive);
 CTL_FLAGS(lease_keep);
-/* Defined in lock_elect.c. */
+
 CTL_COMMAND(lock);
 CTL_FLAGS(lock);
 CTL_COMMAND(elect);
 CTL_FLAGS(elect);
 
-/* Defined in member.c. */
 CTL_COMMAND(member_list);
 CTL_FLAGS(member_list);
 CTL_COMMAND(member_add);
@@ -116,7 +111,7 @@ CTL_COMMAND(member_promote);
 CTL_FLAGS(member_promote);
 CTL_COMMAND(member_change);
 CTL_FLAGS(member_change);
-/* Defined in endpoint.c. */
+
 CTL_COMMAND(endpoint_health);
 CTL_COMMAND(endpoint_status);
 CTL_COMMAND(defrag);
@@ -126,23 +121,22 @@ CTL_FLAGS(hashkv);
 CTL_COMMAND(move_leader);
 CTL_COMMAND(alarm_list);
 CTL_COMMAND(alarm_disarm);
-/* Defined in top.c. */
+
 CTL_COMMAND(top);
 CTL_FLAGS(top);
-/* Defined in downgrade.c. */
+
 CTL_COMMAND(downgrade_validate);
 CTL_COMMAND(downgrade_enable);
 CTL_COMMAND(downgrade_cancel);
-/* Defined in snapshot.c. */
+
 CTL_COMMAND(snapshot_save);
 CTL_FLAGS(snapshot_save);
-/* Defined in check.c. */
+
 CTL_COMMAND(check_perf);
 CTL_FLAGS(check_perf);
 CTL_COMMAND(check_datascale);
 CTL_FLAGS(check_datascale);
 
-/* Defined in users.c. */
 CTL_COMMAND(user_add);
 CTL_FLAGS(user_add);
 CTL_COMMAND(user_get);

@@ -3,6 +3,8 @@
 #ifndef CMD_CTL_MESSAGE_H
 #define CMD_CTL_MESSAGE_H
 
+#include <stddef.h>
+
 #include "lib/base/fault.h"
 
 struct args;
@@ -23,6 +25,9 @@ _Noreturn void ctl_fail(int exit_status, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Ends the process with the fault's message unless the status is ST_OK. */
 void ctl_check(enum status st, const struct fault *why);
+/* Fails with the message `usage` unless the command has this many arguments. */
+void ctl_expect_arguments(const struct args *a, size_t count,
+                          const char *usage);
 
 /* Prints "Warning: …" to standard error. */
 void ctl_warn(const char *format, ...) __attribute__((format(printf, 1, 2)));

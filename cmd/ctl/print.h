@@ -59,6 +59,8 @@ void print_text(struct bytes text);
 
 /* Prints a key or value. With --hex, each byte is printed like \x61. */
 void print_bytes(const struct args *a, ProtobufCBinaryData data);
+/* Prints a key with print_name(), or with print_bytes() under --hex. */
+void print_key(const struct args *a, ProtobufCBinaryData key);
 /* Prints the key and the value, each on its own line. */
 void print_kv(const struct args *a, const Mvccpb__KeyValue *kv,
               bool value_only);

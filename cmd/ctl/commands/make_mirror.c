@@ -106,9 +106,7 @@ static int64_t copy_standby(void)
 
 int ctl_make_mirror(const struct args *a)
 {
-    if (a->words_count != 1) {
-        ctl_fail(CTL_BAD_ARGS, "make-mirror takes one destination argument");
-    }
+    ctl_expect_arguments(a, 1, "make-mirror takes one destination argument");
     const bool none = args_bool(a, "no-dest-prefix");
     if (none && args_given(a, "dest-prefix")) {
         ctl_fail(CTL_BAD_ARGS, "`--dest-prefix` and `--no-dest-prefix` cannot "

@@ -61,6 +61,8 @@ bool selection_file_key(const struct selection *s, ProtobufCBinaryData *ret);
  * message that the argument has no history. This may search the whole
  * history. */
 const char *selection_why_unknown(const struct selection *s);
+/* Prints that message, if there is one. */
+void selection_warn_if_unknown(const struct selection *s);
 
 /* If `s` is a single key that ends in '/', selects all keys with that prefix.
  * Returns false otherwise, or if the user may not read those keys. */

@@ -12,6 +12,8 @@ struct checkpoint {
     int64_t revision; /* the destination's, at the time of the read */
 };
 struct checkpoint checkpoint_read(void);
+/* Like checkpoint_read(), but ends the process if there is none. */
+struct checkpoint checkpoint_read_existing(void);
 
 /* Adds a comparison of a key's mod revision to a TxnRequest. */
 void checkpoint_compare(struct buf *txn, struct bytes key,

@@ -6,6 +6,9 @@
 #include "cmd/flags/args.h"
 #include "lib/base/buf.h"
 
+/* How long to retry a busy member, as during an election. */
+#define ADMIN_BUSY_NS INT64_C(15000000000)
+
 /* Sends a request to the local member, and retries while it is busy. A failure
  * ends the process. The response is valid until the next request. */
 const struct buf *admin_request(const char *operation,

@@ -15,10 +15,10 @@
 #include "cmd/common/container.h"
 #include "cmd/common/progress.h"
 #include "cmd/ctl/message.h"
+#include "cmd/ctl/setup/install.h"
 #include "cmd/ctl/setup/mount_access.h"
 #include "cmd/ctl/setup/mount_options.h"
 #include "cmd/ctl/setup/roster.h"
-#include "cmd/ctl/setup/units.h"
 #include "cmd/server/wal_dir.h"
 #include "fs/fs.h"
 #include "lib/base/text.h"
@@ -201,7 +201,7 @@ void provision_check(const struct provision *i)
     if (i->is_member && m->wal[0] != '\0') {
         ctl_check(wal_dir_prepare(m->wal, &why), &why);
     }
-    units_provide(m, machine_unit(i->is_member));
+    install_if_missing(m, machine_unit(i->is_member));
     if (i->starts &&
         !machine_systemctl("cat", "--no-pager", machine_unit(i->is_member))) {
         ctl_fail(CTL_ERROR,

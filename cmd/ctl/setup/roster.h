@@ -17,6 +17,11 @@
 /* Long enough for the other members to be scheduled and started. */
 #define ROSTER_TOKEN_TTL_S 86400
 
+/* The timeout of a check of a running member, and the pause before the next
+ * one. */
+#define ROSTER_CHECK_MS 3000
+#define ROSTER_POLL_MS  500
+
 struct roster_member {
     char name[65], host[201];
     int64_t port;
@@ -49,5 +54,8 @@ enum status roster_create(const struct roster *r, const struct roster_member *m,
 /* Makes the member join through this process's member, with the token. */
 enum status roster_invite(const struct roster *r, const struct roster_member *m,
                           const char *token, struct fault *reterr) MUST_USE;
+
+/* Returns true if the member runs: its enrollment port responds. */
+bool roster_is_serving(const struct roster_member *m);
 
 #endif

@@ -1,7 +1,7 @@
 /* Installs the program and its systemd units on a machine that has no package.
  * Failures end the process. */
-#ifndef CMD_CTL_SETUP_UNITS_H
-#define CMD_CTL_SETUP_UNITS_H
+#ifndef CMD_CTL_SETUP_INSTALL_H
+#define CMD_CTL_SETUP_INSTALL_H
 
 #include "cmd/ctl/setup/local_machine.h"
 
@@ -14,6 +14,6 @@ extern const struct packaged_file packaged_files[];
 
 /* Does what `keelfs install` does, if the machine runs systemd and has neither
  * this unit nor a package of keelfs. */
-void units_provide(const struct machine *m, const char *unit);
+void install_if_missing(const struct machine *m, const char *unit);
 
 #endif
