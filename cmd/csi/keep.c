@@ -113,7 +113,8 @@ int ctl_keep(const struct args *a)
         return 0;
     }
     if (a->words_count < 3 || a->words_before_dashes != 2) {
-        ctl_fail(CTL_BAD_ARGS, "usage: keelfs keep %s", a->command->words);
+        ctl_fail(CTL_BAD_ARGS, "usage: keelfs keep %s",
+                 ctl_synopsis(a->command));
     }
     return run_kept(a);
 }

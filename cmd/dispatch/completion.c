@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cmd/ctl/message.h"
-#include "cmd/dispatch/ignored_flags.h"
+#include "cmd/dispatch/flag_contract.h"
 #include "cmd/dispatch/table.h"
 
 extern const char completion_keys[]; /* the text of completion_keys.bash */
@@ -57,7 +57,7 @@ static void print_command(const struct ctl_command *c)
             print_flag(f);
         }
     }
-    (void)printf(":%s\n", c->words != NULL ? c->words : "");
+    (void)printf(":%s\n", ctl_synopsis(c));
 }
 
 /* Prints the function up to the first line of its list of commands. That line

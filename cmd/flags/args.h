@@ -28,7 +28,7 @@ struct ctl_flag {
 struct args;
 
 /* How a command reaches a cluster. This decides which global flags apply
- * (cmd/dispatch/ignored_flags.c). */
+ * (cmd/dispatch/flag_contract.c). */
 enum ctl_connection {
     CTL_SESSION, /* through cmd/ctl/session.h, with all connection flags */
     CTL_CLIENT,  /* through client/client.h */
@@ -52,12 +52,13 @@ enum ctl_output {
 };
 
 struct ctl_command {
-    const char *name;  /* such as "lease grant" */
-    const char *words; /* the arguments' synopsis, such as "KEY [END]" */
+    const char *name; /* such as "lease grant" */
+    /* The arguments' synopsis, such as "KEY [END]"; see ctl_synopsis(). */
+    const char *words;
     const char *help;
-    const char *example; /* the arguments that follow the name in an example */
-    enum ctl_connection connection;
-    unsigned output; /* a set of enum ctl_output */
+    const char *example;            /* an example's arguments; may be NULL */
+    enum ctl_connection connection; /* by default CTL_SESSION */
+    unsigned output;                /* a set of enum ctl_output */
     /* Further global flags that apply, separated by commas; may be NULL. */
     const char *globals;
     const struct ctl_flag *flags; /* ends with a nameless row; may be NULL */
@@ -72,6 +73,12 @@ struct ctl_command {
     /* Returns the flags of `main`, for shell completion. */
     const struct flag *(*main_flags)(size_t *ret_count);
 };
+
+/* Returns "" for a command without arguments. */
+static inline const char *ctl_synopsis(const struct ctl_command *c)
+{
+    return c->words != NULL ? c->words : "";
+}
 
 /* Such a command follows the cluster's members (cmd/ctl/connection.h). */
 static inline bool ctl_is_long_running(const struct ctl_command *c)

@@ -47,7 +47,7 @@ void admin_expect_arguments(const struct args *a, size_t count)
 {
     if (a->words_count != count) {
         ctl_fail(CTL_BAD_ARGS, "usage: keelfs %s %s", a->command->name,
-                 a->command->words);
+                 ctl_synopsis(a->command));
     }
 }
 

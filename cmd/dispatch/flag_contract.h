@@ -1,7 +1,7 @@
 /* Holds each command to its row of the table: no global flag is silently
  * ignored. */
-#ifndef CMD_DISPATCH_IGNORED_FLAGS_H
-#define CMD_DISPATCH_IGNORED_FLAGS_H
+#ifndef CMD_DISPATCH_FLAG_CONTRACT_H
+#define CMD_DISPATCH_FLAG_CONTRACT_H
 
 #include "cmd/flags/args.h"
 #include "lib/base/buf.h"
