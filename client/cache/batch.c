@@ -91,11 +91,9 @@ static void on_load(struct mirror_gate *gate)
     open_batch(cache_of(gate))->is_load = true;
 }
 
-static bool drop(struct mirror_gate *gate)
+static void drop(struct mirror_gate *gate)
 {
     struct cache *c = cache_of(gate);
-    const bool had_load = (c->open != NULL && c->open->is_load) ||
-                          (c->busy != NULL && c->busy->is_load);
     struct list *link;
     while ((link = list_pop(&c->fetches)) != NULL) {
         struct fetch *f = container_of(link, struct fetch, link);
@@ -110,7 +108,6 @@ static bool drop(struct mirror_gate *gate)
     batch_free(c->busy);
     c->open = c->busy = NULL;
     hold_events(c, false);
-    return had_load;
 }
 
 void cache_batches_init(struct cache *c)
@@ -305,7 +302,7 @@ static void apply(struct cache *c)
 bool cache_advance(void *cache)
 {
     struct cache *c = cache;
-    if (c->mirror->stopping || c->writer.is_busy) {
+    if (c->mirror->state == MIRROR_STOPPED || c->writer.is_busy) {
         return false;
     }
     if (c->gate.is_refused && cache_save(c, NULL)) {

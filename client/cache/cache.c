@@ -37,7 +37,7 @@ static bool may_write(const struct cache *c, uint64_t size)
 
 bool cache_file_is_due(const struct cache *c)
 {
-    return !c->is_saved && c->mirror->is_loaded && may_write(c, c->size);
+    return !c->is_saved && mirror_is_loaded(c->mirror) && may_write(c, c->size);
 }
 
 static void written(struct cache_writer *w, const char *error)

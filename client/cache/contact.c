@@ -65,7 +65,7 @@ void cache_check_contact(void *cache)
 {
     struct cache *c = cache;
     struct mirror *m = c->mirror;
-    if (m->stopping) {
+    if (m->state == MIRROR_STOPPED) {
         return;
     }
     const int64_t now_ns = loop_now_ns();

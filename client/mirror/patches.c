@@ -31,15 +31,15 @@ bool mirror_lacks_support(const struct mirror *m,
         kv_status(m->remote, &status);
     }
     return (put != NULL || kv_txn_edit(spec) != NULL) &&
-           (!m->is_native || !status.patches);
+           (!mirror_is_native(m) || !status.patches);
 }
 
 struct kv_txn_spec mirror_shorten(struct mirror_request *req)
 {
     struct mirror *m = req->mirror;
     struct kv_txn_spec spec = req->plan.sent;
-    if (!m->is_native || !txn_of(req)->large || spec.success_count == 0 ||
-        spec.success[0].type != KV_OP_PUT) {
+    if (!mirror_is_native(m) || !txn_of(req)->large ||
+        spec.success_count == 0 || spec.success[0].type != KV_OP_PUT) {
         return spec;
     }
     const struct kv_put *put = &spec.success[0].put;

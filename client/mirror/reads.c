@@ -63,7 +63,8 @@ static void fetched(struct kv_call *call)
         }
         is_same = false;
         if (e != NULL && e->mod_revision == item->mod_revision &&
-            req->epoch == m->epoch && m->is_loaded && !kv_is_lock(item->key)) {
+            req->epoch == m->epoch && mirror_is_loaded(m) &&
+            !kv_is_lock(item->key)) {
             mirror_distrust(m);
         }
     }
@@ -98,9 +99,9 @@ static void send_range(struct mirror_request *req, struct kv_range_spec spec,
 }
 
 /* Fetches values that are not cached. Watch events from a keelfs member
- * (m->is_native) carry no values, so a key that changes often could be outdated
- * again after every fetch. From the second attempt on, the mirror's watch is
- * therefore paused during the fetch. */
+ * (MIRROR_FEED_NATIVE) carry no values, so a key that changes often could be
+ * outdated again after every fetch. From the second attempt on, the mirror's
+ * watch is therefore paused during the fetch. */
 void mirror_fetch(struct mirror_request *req, struct kv_keys keys,
                   int64_t limit)
 {
@@ -110,14 +111,15 @@ void mirror_fetch(struct mirror_request *req, struct kv_keys keys,
     if (e != NULL && !req->fetched) {
         mirror_read_ahead(m, e);
     }
-    mirror_hold_events(req, req->fetched && m->is_native && m->is_loaded);
+    mirror_hold_events(req, req->fetched && mirror_is_native(m) &&
+                                mirror_is_loaded(m));
     req->fetched = true;
     send_range(
         req,
         (struct kv_range_spec){.keys = keys,
                                .limit = limit,
                                .revision = req->holds ? m->revision : 0,
-                               .serializable = m->is_native,
+                               .serializable = mirror_is_native(m),
                                .value_base = e == NULL ? 0 : e->value_base},
         fetched);
 }
@@ -257,7 +259,7 @@ static void times_done(struct kv_call *call)
         return;
     }
     if (spec->serializable && call->status != ST_OK &&
-        call->status != ST_CANCELED && !m->stopping) {
+        call->status != ST_CANCELED && m->state != MIRROR_STOPPED) {
         m->times_ns = loop_now_ns() + TIMES_PAUSE_MS * NS_PER_MS;
     } else if (call->status != ST_OK && call->status != ST_DENIED) {
         mirror_respond(req, call->status);
@@ -314,7 +316,8 @@ bool mirror_fetches_times(struct mirror_request *req,
     struct mirror *m = req->mirror;
     if (m->plain || req->requested_times || !spec->grouped ||
         (serializable &&
-         (!m->is_loaded || !m->is_native || loop_now_ns() < m->times_ns ||
+         (!mirror_is_loaded(m) || !mirror_is_native(m) ||
+          loop_now_ns() < m->times_ns ||
           client_reach(m->options.client, NULL) != CLIENT_CONNECTED))) {
         return false;
     }
@@ -324,7 +327,7 @@ bool mirror_fetches_times(struct mirror_request *req,
         is_estimate(m, spec->keys.key)) {
         page.limit = 1;
         page.group_itself = req->requested_times = true;
-    } else if (m->is_native && spec->limit > 0 &&
+    } else if (mirror_is_native(m) && spec->limit > 0 &&
                spec->limit <= EXTENSION_PAGE_MAX) {
         page.limit = spec->limit;
         page.grouped = page.count_bounded = true;
@@ -343,9 +346,9 @@ bool mirror_fetches_times(struct mirror_request *req,
 static void load_locks(struct mirror_request *req)
 {
     struct mirror *m = req->mirror;
-    if (req->fetched || m->is_narrow) {
+    if (req->fetched || m->feed_kind == MIRROR_FEED_NARROW) {
         mirror_respond(req, ST_DENIED);
-    } else if (req->needs == 0 || !m->is_loaded) {
+    } else if (req->needs == 0 || !mirror_is_loaded(m)) {
         mirror_sync_request(req);
     } else {
         req->fetched = true;
@@ -372,7 +375,8 @@ void mirror_read_range(struct mirror_request *req)
     if (kv_are_locks(&range->spec.keys) && !m->has_locks) {
         load_locks(req);
     } else if (range->spec.time_ns != 0 || range->spec.quota) {
-        m->is_native ? forward_range(req) : mirror_respond(req, ST_UNSUPPORTED);
+        mirror_is_native(m) ? forward_range(req)
+                            : mirror_respond(req, ST_UNSUPPORTED);
     } else if (revision > mirror_current_revision(m)) {
         mirror_respond(req, ST_FUTURE_REVISION);
     } else if ((revision > 0 && revision != m->revision &&
