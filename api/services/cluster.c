@@ -193,27 +193,20 @@ static bool read_change(struct several *s, struct bytes message)
                                                [2] = ADMIN_MEMBER_REMOVE,
                                                [3] = ADMIN_MEMBER_PROMOTE};
     struct wire_reader r = wire_reader_of(message);
-    struct wire_field f;
     struct admin_member_change *change = &s->changes[s->count];
     struct bytes *urls = s->urls[s->count];
     uint64_t op = 0;
     *change = (struct admin_member_change){.peer_urls = urls};
-    while (wire_next(&r, &f)) {
-        if (f.number == 1 && f.type == WIRE_VARINT) {
-            op = f.value;
-        } else if (f.number == 2 && f.type == WIRE_VARINT) {
-            change->id = f.value;
-        } else if (f.number == 4 && f.type == WIRE_VARINT) {
-            change->is_learner = f.value != 0;
-        } else if (f.number == 3 && f.type == WIRE_BYTES) {
-            if (change->peer_urls_count == ADMIN_URLS_MAX ||
-                !api_url_is_peer(f.bytes)) {
-                return false;
-            }
-            urls[change->peer_urls_count++] = f.bytes;
+    for (struct bytes url; wire_next_bytes(&r, 3, &url);) {
+        if (change->peer_urls_count == ADMIN_URLS_MAX ||
+            !api_url_is_peer(url)) {
+            return false;
         }
+        urls[change->peer_urls_count++] = url;
     }
-    if (r.failed || op == 0 || op >= count_of(ops)) {
+    if (!WIRE_READ(message, SLOT(1, op), SLOT(2, change->id),
+                   SLOT(4, change->is_learner)) ||
+        op == 0 || op >= count_of(ops)) {
         return false;
     }
     change->op = ops[op];

@@ -4,18 +4,6 @@
 #include "lib/proto/extension.h"
 #include "lib/proto/wire.h"
 
-static uint64_t number_of(const struct api_call *c, uint32_t field)
-{
-    struct wire_reader r = wire_reader_of(c->message);
-    struct wire_field f;
-    while (wire_next(&r, &f)) {
-        if (f.number == field && f.type == WIRE_VARINT) {
-            return f.value;
-        }
-    }
-    return 0;
-}
-
 void api_add_forecast(const struct api_call *c, struct buf *response)
 {
     struct kv *kv = c->api->kv;
@@ -28,7 +16,7 @@ void api_add_forecast(const struct api_call *c, struct buf *response)
 
 void api_offer_forecast(const struct api_call *c, struct buf *response)
 {
-    if (number_of(c, EXTENSION_FORECAST) != 0) {
+    if (wire_number(c->message, EXTENSION_FORECAST) != 0) {
         api_add_forecast(c, response);
     }
 }
@@ -49,7 +37,7 @@ static bool puts_file(const struct kv_txn_spec *t)
  * user could put. */
 uint64_t api_probe_bytes(const struct api_call *c)
 {
-    const uint64_t size = number_of(c, EXTENSION_PROBE_BYTES);
+    const uint64_t size = wire_number(c->message, EXTENSION_PROBE_BYTES);
     if (size == 0 || !puts_file(&c->txn.spec)) {
         return 0;
     }

@@ -36,7 +36,4 @@ enum status csi_read_unpublish(struct bytes message, struct csi_request *ret,
                                struct fault *reterr) MUST_USE;
 void csi_request_fini(struct csi_request *r);
 
-/* Returns the last occurrence of a length-delimited field, or nothing. */
-struct bytes csi_field(struct bytes message, uint32_t number);
-
 #endif

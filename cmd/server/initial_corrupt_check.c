@@ -84,15 +84,9 @@ static void on_response(struct grpc_client_call *call, struct bytes message)
 {
     struct other *o = container_of(call, struct other, call);
     struct initial_check *c = o->check;
-    struct wire_reader r = wire_reader_of(message);
-    struct wire_field f;
     uint64_t hash = 0, compacted = 0;
-    while (wire_next(&r, &f)) {
-        hash = f.number == 2 && f.type == WIRE_VARINT ? f.value : hash;
-        compacted =
-            f.number == 3 && f.type == WIRE_VARINT ? f.value : compacted;
-    }
-    if (r.failed || compacted != (uint64_t)c->own.compact_revision) {
+    if (!WIRE_READ(message, SLOT(2, hash), SLOT(3, compacted)) ||
+        compacted != (uint64_t)c->own.compact_revision) {
         finish_member(o,
                       "this member and the other member have compacted their "
                       "history at different revisions, so the hashes of their "

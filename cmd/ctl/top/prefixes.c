@@ -94,18 +94,6 @@ static void count_writer(struct bytes author, struct bytes key)
 
 /* --- watching all keys --- */
 
-static struct bytes field(struct bytes message, uint32_t number)
-{
-    struct wire_reader r = wire_reader_of(message);
-    struct wire_field f;
-    while (wire_next(&r, &f)) {
-        if (f.number == number && f.type == WIRE_BYTES) {
-            return f.bytes;
-        }
-    }
-    return BYTES_NONE;
-}
-
 /* Handles the server's cancellation of the watch. The watch is retried only if
  * a new auth token may help. */
 static void refuse(struct bytes reason)
@@ -124,13 +112,9 @@ static void refuse(struct bytes reason)
 /* A WatchResponse has one author for each event, or none at all. */
 static struct bytes next_author(struct wire_reader *r)
 {
-    struct wire_field f;
-    while (wire_next(r, &f)) {
-        if (f.number == 1010 && f.type == WIRE_BYTES) {
-            return field(f.bytes, 1); /* Author.text */
-        }
-    }
-    return BYTES_NONE;
+    struct bytes author = BYTES_NONE;
+    (void)wire_next_bytes(r, 1010, &author);
+    return wire_bytes(author, 1); /* Author.text */
 }
 
 static void on_message(struct grpc_client_call *call, struct bytes message)
@@ -142,11 +126,12 @@ static void on_message(struct grpc_client_call *call, struct bytes message)
     watched.why[0] = '\0';
     while (wire_next(&r, &f)) {
         if (f.number == 11 && f.type == WIRE_BYTES) { /* WatchResponse.events */
-            const struct bytes key = field(field(f.bytes, 2), 1); /* kv.key */
+            const struct bytes key =
+                wire_bytes(wire_bytes(f.bytes, 2), 1); /* kv.key */
             (void)count(&folders, folder_of(key), 0);
             count_writer(next_author(&authors), key);
         } else if (f.number == 4 && f.value != 0) {
-            refuse(channel_reason(field(message, 6)));
+            refuse(channel_reason(wire_bytes(message, 6)));
             return;
         }
     }
