@@ -8,7 +8,8 @@ Every edit is also made on a local disk, which gives the expected contents. The 
 - Others' edits during a replacement keep their place, but their appends are never overwritten. A write after a seek to
   the end is an append too. Of two replacements, the one that is published last stays, unless it removed and wrote nothing.
 - A writable descriptor that is reading the file from its start may finish that value when another process replaces it.
-- Other descriptors show committed values, never go back, and keep one value until they reach its end.
+- Other descriptors show committed values, never go back, and keep one value until they reach its end, or read its
+  start again after their process has called stat on the changed file.
 - The store holds only contents that the working copy had, and is up to date after an fsync or a last close."""
 
 import os
@@ -42,6 +43,8 @@ class Descriptor:
         # For a read-only descriptor: indexes into Episode.history.
         self.oldest = oldest
         self.pinned = None  # the versions that fit the reads so far, while it has not reached the end
+        self.has_read_start = False
+        self.stat_version = 0  # the newest version that a stat may have shown to its process
 
 
 class Replacement:
@@ -239,6 +242,9 @@ class Episode:
                 raise Differs(f"results: {operation} by a writer: wrong answer",
                               f"{short(result, 200)}, not {short(choices[0], 200)}")
             return
+        if offset == 0 and d.has_read_start and d.stat_version > d.oldest:
+            d.pinned = None
+        d.has_read_start |= offset == 0
         shares = self.may_share(process)
         versions = range(d.oldest, len(self.history)) if d.pinned is None or shares else d.pinned
         fits = [i for i in versions if self.history[i][offset:offset + size] == result and
@@ -326,6 +332,9 @@ class Episode:
             self.check_read(process, Descriptor(process, os.O_RDONLY, self.published), operation, result, sys.maxsize, 0)
         elif operation in ("stat", "fstat", "seek_end"):
             self.check_size(process, d, operation, result)
+        if operation == "stat":  # a hidden caller may be any process
+            for other in (self.descriptors if process == HIDDEN else self.held(process)).values():
+                other.stat_version = self.stored
         if operation == "seek_end":
             d.sought_end = result if self.replacements else 0
 

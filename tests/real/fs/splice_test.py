@@ -62,15 +62,31 @@ def values(*sizes):
 
 @test(limit=60, plain=True)
 def a_server_that_keeps_its_file_open_sends_what_stat_describes(tree):
-    """As nginx with open_file_cache. Transfers that bypass the page cache repeat reads, and so keep their version."""
+    """As nginx with open_file_cache. Between the changes, some clients take only a part."""
     a, b = tree.fresh("server")
-    for name, call, flags in (way for way in ways() if not way[2]):
+    for name, call, flags in ways():
         calls.put(a + name, b"first")
         with opened(b + name, flags) as file:
+            expect_value(transfer(call, file, 0, 5), b"first", name)
             for number, value in enumerate(values(200_000, 300_000, 300_000, 70_000, 9, 0, 100_000, 5000, 200_000)):
                 calls.put((a, b)[number % 2] + name, value)
                 size = os.stat(b + name).st_size
                 expect_value(transfer(call, file, 0, size), value, "%s, value %d" % (name, number))
+                if number % 3 > 0:
+                    start = size // 2 * (number % 3 - 1)
+                    expect_value(transfer(call, file, start, size // 4), value[start:start + size // 4], name + ", a part")
+
+
+@test(limit=60, plain=True)
+def a_reader_that_begins_at_the_end_keeps_its_value(tree):
+    a, b = tree.fresh("archive")
+    old, new = values(9000, 7000)
+    calls.put(a + "/f", old)
+    with opened(b + "/f", os.O_DIRECT) as file:
+        end = transfer(splice, file, 8000, 1000)
+        calls.put(a + "/f", new)
+        os.stat(b + "/f")
+        expect_value(transfer(splice, file, 0, 8000) + end, old, "both parts")
 
 
 @test(limit=60, plain=True)
