@@ -9,7 +9,7 @@ Every edit is also made on a local disk, which gives the expected contents. The 
   the end is an append too. Of two replacements, the one that is published last stays, unless it removed and wrote nothing.
 - A writable descriptor that is reading the file from its start may finish that value when another process replaces it.
 - Other descriptors show committed values, never go back, and keep one value until they reach its end, or read its
-  start again after their process has called stat on the changed file.
+  start again after their process has called stat on the changed file. After that stat they can also read appended bytes.
 - The store holds only contents that the working copy had, and is up to date after an fsync or a last close."""
 
 import os
@@ -244,6 +244,9 @@ class Episode:
             return
         if offset == 0 and d.has_read_start and d.stat_version > d.oldest:
             d.pinned = None
+        elif d.pinned is not None and d.stat_version > d.oldest:
+            passed = tuple(self.history[i] for i in d.pinned if offset >= len(self.history[i]))
+            d.pinned = [i for i in range(d.oldest, len(self.history)) if i in d.pinned or self.history[i].startswith(passed)]
         d.has_read_start |= offset == 0
         shares = self.may_share(process)
         versions = range(d.oldest, len(self.history)) if d.pinned is None or shares else d.pinned
