@@ -76,7 +76,7 @@ static op_table of(fuse_req_t req, bool control)
 {
     struct fs *fs = fuse_req_userdata(req);
     if (!control && drops_pages(req)) {
-        return &fs_page_drop_operations;
+        return &fs_page_worker_operations;
     }
     if (!control && fs_cache_is_own(fs, req)) {
         return &fs_cache_operations;
@@ -103,7 +103,7 @@ static op_table of_file(fuse_req_t req, bool control,
         if (r->operation != NULL) {                                            \
             r->operation arguments;                                            \
         } else if (r != &fs_replay_operations && r != &fs_cache_operations &&  \
-                   r != &fs_page_drop_operations) {                            \
+                   r != &fs_page_worker_operations) {                          \
             (void)fs_send_err(req, error); /* fails if aborted */              \
         } else {                                                               \
             fs_tree_operations.operation arguments;                            \

@@ -171,6 +171,7 @@ struct fs_node {
     struct fs_notify_part *notify;
     struct fs_file_part *file;
     struct fs_cache_part *cache;
+    struct fs_size_part *kernel; /* fs/file/size/size_private.h */
 };
 
 void fs_nodes_init(struct fs *fs);

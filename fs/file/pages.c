@@ -38,12 +38,6 @@ struct fs_pages *fs_pages_in(const struct fs_node *n)
     return p != NULL && p->fs->helpers != NULL ? p : NULL;
 }
 
-bool fs_pages_decide_seeks(const struct fs_node *n)
-{
-    const struct fs_pages *p = fs_pages_in(n);
-    return p != NULL && !(p->is_temporary && list_is_empty(&p->size.waiters));
-}
-
 struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id)
 {
     struct fs_pages *p = find_in(n, id);
@@ -53,9 +47,8 @@ struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id)
                                .node = fs_node_hold(n),
                                .id = id,
                                .revision = n->mod_revision};
-        fs_kernel_size_init(p);
+        fs_size_init(p);
         list_init(&p->readers);
-        list_init(&p->short_reads.calls);
         list_push(&fs->pages, &p->link);
         list_push(&n->file->pages, &p->node_link);
     }
@@ -69,12 +62,9 @@ static void pages_free(struct fs_pages *p)
 {
     fs_timer_stop(p->fs, &p->drop_timer);
     fs_timer_stop(p->fs, &p->yield_timer);
-    fs_timer_stop(p->fs, &p->short_reads.timer);
     list_remove(&p->link);
     list_remove(&p->node_link);
-    fs_kernel_size_fini(p);
-    fs_call_wake(&p->short_reads.calls);
-    fs_pages_unname(p);
+    fs_size_fini(p);
     fs_baseline_clear(p);
     payload_drop(p->value);
     fs_node_drop(p->fs, p->node);
@@ -88,14 +78,6 @@ void fs_pages_fini(struct fs *fs)
     }
 }
 
-/* Whether a worker is about to give the kernel the file's new size. */
-static bool is_resizing(const struct fs_pages *p)
-{
-    return (p->is_temporary || fs_kernel_size_lags(p->node)) &&
-           fs_node_exists(p->node) &&
-           (fs_pages_have_worker(p) || p->revision != p->node->mod_revision);
-}
-
 void fs_pages_closed(struct fs_node *n)
 {
     list_each_safe (at, &n->file->pages) {
@@ -107,7 +89,7 @@ void fs_pages_closed(struct fs_node *n)
             p->fs->hooks->review_mapping(p);
         }
         if ((list_is_empty(&n->handles) || p->is_temporary) &&
-            !is_resizing(p)) {
+            !fs_size_is_changing(p)) {
             pages_free(p); /* the next open drops the pages */
         }
     }
@@ -136,6 +118,31 @@ void fs_pages_set_use(struct fs_pages *p, enum fs_pages_use use)
 struct list *fs_buffers_of(const struct fs_node *n)
 {
     return &n->file->buffers;
+}
+
+struct list *fs_page_caches_of(const struct fs_node *n)
+{
+    return &n->file->pages;
+}
+
+bool fs_handle_is_cached(const struct fs_handle *h)
+{
+    return h->fs->options.data == FS_DATA_PAGES && !h->fs->maps_shared &&
+           h->number != 0 &&
+           (h->flags & (O_ACCMODE | O_DIRECT | FS_OPEN_EXEC)) == O_RDONLY;
+}
+
+bool fs_node_shows_committed(const struct fs_node *n, uint32_t thread)
+{
+    list_each (at, &n->file->buffers) {
+        if (!list_is_empty(&n->file->pages) &&
+            !container_of(at, struct fs_writing, link)->draft.cut) {
+            /* The pages still show the committed value. */
+            return true;
+        }
+    }
+    return n->file->unbuffered > 0 || list_is_empty(&n->handles) ||
+           (thread != FS_WORKER_THREAD && fs_writing_found(n, thread) == NULL);
 }
 
 bool fs_handle_may_map(const struct fs_handle *h)
@@ -367,10 +374,7 @@ static void carry_files(struct fs_carry *c)
         CARRY(c, p->use);
         CARRY(c, p->had_loss);
         CARRY(c, p->revision);
-        CARRY(c, p->size.given);
-        CARRY(c, p->size.adopted);
-        CARRY(c, p->size.offered);
-        CARRY(c, p->size.padding);
+        fs_size_carry(c, p);
         carry_baseline(c, p);
         fs_pages_check(n);
         at = &p->link;
@@ -383,7 +387,7 @@ void fs_pages_carry(struct fs_carry *c)
     list_each (at, &c->fs->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, link);
         if (c->loads) {
-            h->node->file->size_bound = UINT64_MAX;
+            fs_size_forget_bound(h->node);
         }
         if (is_saved) {
             /* Dirty pages are published as the user who opened the file. */
@@ -396,7 +400,7 @@ void fs_pages_carry(struct fs_carry *c)
         } else if (c->loads && h->reading->pages != FS_PAGES_UNREAD) {
             struct fs_pages *p = fs_pages_of(c->fs, h->node, h->node->id);
             p->had_loss |= (h->flags & O_ACCMODE) == O_RDWR;
-            fs_kernel_size_forget(p);
+            fs_size_forget(p);
         }
     }
     if (is_saved) {

@@ -9,8 +9,7 @@
 #define FS_FILE_PAGES_H
 
 #include "fs/file/handle.h"
-#include "fs/file/kernel_size.h"
-#include "fs/file/short_read.h"
+#include "fs/file/size/size.h"
 
 #define FS_BLOCK_SIZE 4096 /* every page size is a multiple of it */
 
@@ -70,8 +69,7 @@ struct fs_pages {
     struct fs_timer drop_timer;
     uint64_t last_drop; /* the number of the last drop that has finished */
 
-    struct fs_kernel_size size;
-    struct fs_short_reads short_reads;
+    struct fs_cached_size *size; /* private to fs/file/size */
 
     /* A copy of each block in the kernel's cache, or NULL where the block's
      * contents are unknown. When the kernel writes a page back, only the bytes
@@ -98,9 +96,6 @@ struct fs_pages *fs_pages_find(struct fs *fs, uint64_t id);
 /* Returns the state for the inode's own ID. Returns NULL if there is none, or
  * if the mount has no workers that could drop the pages. */
 struct fs_pages *fs_pages_in(const struct fs_node *n);
-/* Whether a seek to the end gets the size of the page cache, not that of its
- * handle. */
-bool fs_pages_decide_seeks(const struct fs_node *n);
 /* Like fs_pages_find(), but creates the state if there is none. */
 struct fs_pages *fs_pages_of(struct fs *fs, struct fs_node *n, uint64_t id);
 /* Frees the state that is no longer needed after a handle was freed or a drop
@@ -110,6 +105,12 @@ void fs_pages_fini(struct fs *fs);
 /* Called when the handles of the new file `made` have moved to `to`. */
 void fs_pages_join(struct fs_node *made, struct fs_node *to);
 
+/* Whether the handle's reads go through the page cache (data=pages). That is
+ * the only way to allow shared mappings before Linux 6.6. */
+bool fs_handle_is_cached(const struct fs_handle *h);
+/* Whether any handle of the file shows a committed value rather than a write
+ * buffer, or a new open by the thread would. */
+bool fs_node_shows_committed(const struct fs_node *n, uint32_t thread);
 /* Whether the handle can have a writable shared mapping. */
 bool fs_handle_may_map(const struct fs_handle *h);
 /* Whether any handle that shows the buffer can have such a mapping. */
@@ -131,6 +132,8 @@ bool fs_node_is_running(const struct fs_node *n);
 /* Changes p->use, and keeps mapped files at the front of fs->pages. */
 void fs_pages_set_use(struct fs_pages *p, enum fs_pages_use use);
 
+/* Returns the list of the file's struct fs_pages. */
+struct list *fs_page_caches_of(const struct fs_node *n);
 /* Returns the list of the file's write buffers. */
 struct list *fs_buffers_of(const struct fs_node *n);
 /* Whether every page read must show the buffer's edits, because the processes
@@ -158,34 +161,5 @@ void fs_baseline_clear(struct fs_pages *p);
  * first. If the saved data lacks that state, the kernel is made to drop all
  * pages that were read through the handles. */
 void fs_pages_carry(struct fs_carry *c);
-
-/* --- dropping outdated pages (fs/file/page_drop.c) --- */
-
-/* Makes a worker drop the file's cached pages if they are outdated. */
-void fs_pages_check(struct fs_node *n);
-/* Makes a worker drop the cached pages, even if they are current. */
-void fs_pages_discard(struct fs_pages *p);
-/* Drops the file's cached pages if the write buffer leaves them outdated.
- * Called when the buffer was committed as `revision`, or with 0 when it is
- * freed. */
-void fs_pages_settle(const struct fs_writing *w, int64_t revision);
-/* Whether the kernel may still have outdated pages of a file that a new lock
- * holder has open. `granted` is fs->uses at the grant. */
-bool fs_pages_delay_grant(const struct fs *fs, uint64_t granted);
-/* Removes the hidden name by which a worker has opened a removed file. Called
- * when `p` is freed. */
-void fs_pages_unname(const struct fs_pages *p);
-/* Called before a reply with the file's attributes to a worker. Keeps a replay
- * from dropping dirty pages: the kernel would write them back, and that change
- * would cause yet another replay. */
-void fs_pages_hide_replay(const struct fs_node *n);
-/* Whether a worker is dropping these pages. */
-bool fs_pages_have_worker(const struct fs_pages *p);
-/* Whether any worker is dropping pages, or a call waits for that. */
-bool fs_pages_are_dropping(const struct fs *fs);
-/* Called when the worker with this index has finished. */
-void fs_pages_dropped(struct fs *fs, size_t worker);
-/* The handlers for the workers' requests. */
-extern const struct fuse_lowlevel_ops fs_page_drop_operations;
 
 #endif

@@ -33,7 +33,7 @@ void *fs_worker_main(void *worker);
 /* The same for the thread that holds the private mount. It takes no orders, and
  * has filled in `root` when it first reports. */
 void *fs_mount_holder_main(void *worker);
-/* The same for a thread that drops cached pages (fs/file/page_drop.c). */
+/* The same for a page worker (fs/file/size/page_workers.c). */
 void *fs_page_worker_main(void *worker);
 
 #endif

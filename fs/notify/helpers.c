@@ -39,10 +39,10 @@ static void begin_look(struct fs_crew *crew, struct fs_look *look)
     must(written == sizeof look);
 }
 
-void fs_helpers_start_page_job(struct fs *fs, size_t worker)
+void fs_helpers_start_page_job(struct fs *fs, size_t worker, uint64_t id)
 {
-    const ssize_t written = write(fs->helpers->page_workers[worker].orders[1],
-                                  &fs->page_jobs[worker].id, sizeof(uint64_t));
+    const ssize_t written =
+        write(fs->helpers->page_workers[worker].orders[1], &id, sizeof id);
     must(written == sizeof(uint64_t));
 }
 
@@ -82,7 +82,7 @@ size_t fs_helpers_on_readable(struct fs *fs)
         } else if (done[i] == &fs->helpers->holder) {
             fs->hooks->unmounted(fs);
         } else if (done[i]->page_thread != 0) {
-            fs->hooks->pages_dropped(
+            fs->hooks->page_job_finished(
                 fs, (size_t)(done[i] - fs->helpers->page_workers));
         } else {
             fs_replay_done(fs, done[i]->helper);

@@ -108,7 +108,7 @@ static void reply_count(struct fs_call *c)
 
 static void reply_written(struct fs_call *c)
 {
-    fs_kernel_size_extend(c, (uint64_t)c->offset + c->size, reply_count);
+    fs_size_extend(c, (uint64_t)c->offset + c->size, reply_count);
 }
 
 /* True: a publication is under way, behind which `next` is called. */
@@ -203,8 +203,7 @@ static void reply_done(struct fs_call *c)
 static void reply_allocated(struct fs_call *c)
 {
     const bool extends = (c->flags & FALLOC_FL_KEEP_SIZE) == 0;
-    fs_kernel_size_extend(c, extends ? (uint64_t)c->offset + c->size : 0,
-                          reply_done);
+    fs_size_extend(c, extends ? (uint64_t)c->offset + c->size : 0, reply_done);
 }
 
 static void fallocate_step(struct fs_call *c)

@@ -11,8 +11,8 @@
 
 #include "fs/core/target.h"
 #include "fs/file/overdue.h"
-#include "fs/file/page_cache.h"
 #include "fs/file/pages.h"
+#include "fs/file/size/size.h"
 #include "fs/file/working_copy.h"
 #include "fs/lock/lock.h"
 
@@ -153,7 +153,7 @@ static struct bytes with_tail(struct fs_call *c, struct bytes data)
                                           from - fs_writing_offset(w),
                                           c->size - c->data.size));
         } else {
-            fs_page_cache_mark_stale(c->handle->node);
+            fs_pages_mark_stale(c->handle->node);
         }
     }
     return buf_bytes(&c->data);
@@ -188,14 +188,12 @@ static void reply_pages(struct fs_call *c, struct bytes value)
     if (data.size < c->size) {
         data = with_tail(c, data);
     }
-    fs_kernel_size_fill(p, offset, c->size, data.size);
+    const uint64_t known = fs_size_fill(p, offset, c->size, data.size);
     if (!fs_node_is_mapped(h->node) && hides_rewrite(h)) {
         /* A write-back of these pages must fail. It would lose every stored
          * byte that equals the old value's. */
         fs_baseline_clear(p);
     } else if (fs_node_may_map(h->node)) {
-        const uint64_t known =
-            p->size.adopted < p->size.offered ? p->size.adopted : p->size.given;
         const uint64_t from = offset > known ? offset : known;
         fs_baseline_set(p, offset, c->size, data);
         if (known < h->node->size && from < offset + data.size) {
@@ -323,7 +321,7 @@ static void read_step(struct fs_call *c)
         }
         /* Make further appends wait, or the read could wait forever. */
         if (w->edits == FS_EDITS_GROW) {
-            fs_kernel_size_pad(p, p->size.given);
+            fs_size_delay_appends(p);
         }
         if (publishes(c, w, read_step)) {
             return;
@@ -521,7 +519,7 @@ static void write_step(struct fs_call *c)
     const uint64_t end = (uint64_t)c->offset + c->size;
     const uint64_t page = (uint64_t)getpagesize();
     if (end % page != 0) {
-        fs_kernel_size_pad(p, end);
+        fs_size_pad(p, end);
     }
     if (end < h->node->size && !w->draft.cut) {
         fs_baseline_doubt(p, end, (end + page - 1) / page * page);

@@ -1,14 +1,22 @@
-/* See seek.h. */
-
-#include "fs/file/seek.h"
+/* Gives a seek to the end the size of its own handle (fs-W3).
+ *
+ * The kernel keeps one size for a file. For SEEK_END it sends GETATTR and then
+ * uses that size, but it ignores the reply if any other reply about the file
+ * has arrived meanwhile. If processes see different sizes, a writer would then
+ * continue at the wrong offset, and a reader would get a part of its value.
+ *
+ * So a seek reserves the kernel's size until its thread has used it. If the
+ * kernel may have another size, a worker sets it before the seek is answered.
+ * The seek holds the inode's lock, which keeps writes and other seeks away. An
+ * open with O_TRUNC needs no lock to reset the size, so it waits here.
+ *
+ * If the file has cached pages, kernel_size.c decides which size the seek gets,
+ * and a worker is needed here only to lower it. */
 
 #include <stdlib.h>
 
-#include "fs/file/inode_private.h"
-#include "fs/file/page_cache.h"
-#include "fs/file/pages.h"
+#include "fs/file/size/size_private.h"
 #include "fs/file/working_copy.h"
-#include "fs/mount.h"
 #include "fs/proc/procfs.h"
 
 #define POLL_NS 100000LL
@@ -31,7 +39,7 @@ struct fs_seek {
 
 static bool is_kernels_size(const struct fs_node *n, uint64_t size)
 {
-    return n->file->known_size == size + 1;
+    return n->kernel->known_size == size + 1;
 }
 
 /* Whether the thread has used the size. A hidden one shows that only by its
@@ -73,21 +81,7 @@ static void answer(struct fs_seek *s)
 
 static bool has_workers(const struct fs *fs, const struct fs_node *n)
 {
-    return fs->helpers != NULL && fs->phase == FS_PHASE_SERVING &&
-           !fs_node_is_gone(n);
-}
-
-static void start_worker(struct fs_seek *s)
-{
-    for (size_t i = FS_DROP_WORKERS; i < FS_PAGE_WORKERS; i++) {
-        if (s->fs->page_jobs[i].id == 0) {
-            s->fs->page_jobs[i] =
-                (struct fs_page_job){.id = s->node->id, .seeks = true};
-            s->state = SEEK_HAS_WORKER;
-            fs_helpers_start_page_job(s->fs, i);
-            return;
-        }
-    }
+    return fs_page_jobs_may_start(fs, false) && !fs_node_is_gone(n);
 }
 
 static void on_timer(struct fs *fs, struct fs_timer *timer)
@@ -95,7 +89,9 @@ static void on_timer(struct fs *fs, struct fs_timer *timer)
     struct fs_seek *s = container_of(timer, struct fs_seek, timer);
     struct fs_node *n = fs_node_hold(s->node);
     if (s->state == SEEK_NEEDS_WORKER && has_workers(fs, n)) {
-        start_worker(s);
+        if (fs_page_job_start(fs, FS_JOB_SEEK, n->id)) {
+            s->state = SEEK_HAS_WORKER;
+        }
     } else if (s->state == SEEK_NEEDS_WORKER) {
         answer(s);
     } else if (!is_reserved(s)) {
@@ -107,12 +103,22 @@ static void on_timer(struct fs *fs, struct fs_timer *timer)
     fs_node_drop(fs, n);
 }
 
-void fs_seek_free(struct fs_seek *s)
+static void free_seek(struct fs_node *n)
 {
+    struct fs_seek *s = n->kernel->seek;
     if (s != NULL) {
         fs_timer_stop(s->fs, &s->timer);
         free(s);
     }
+}
+
+const struct fs_node_part fs_size_part = {.size = sizeof(struct fs_size_part),
+                                          .fini = free_seek};
+
+bool fs_pages_decide_seeks(const struct fs_node *n)
+{
+    const struct fs_pages *p = fs_pages_in(n);
+    return p != NULL && !(p->is_temporary && list_is_empty(&p->size->waiters));
 }
 
 /* Whether the kernel would be left with another size if it ignored the seek's
@@ -127,10 +133,10 @@ static bool is_contested(const struct fs_handle *h)
 
 bool fs_seek_reserve(struct fs_handle *h, uint32_t thread)
 {
-    struct fs_file_part *file = h->node->file;
-    struct fs_seek *s = file->seek;
+    struct fs_size_part *kernel = h->node->kernel;
+    struct fs_seek *s = kernel->seek;
     if (s == NULL) {
-        s = file->seek = xcalloc(1, sizeof *s);
+        s = kernel->seek = xcalloc(1, sizeof *s);
         *s = (struct fs_seek){
             .fs = h->fs, .node = h->node, .timer = {.fire = on_timer}};
         list_init(&s->seeker);
@@ -154,7 +160,7 @@ bool fs_seek_reserve(struct fs_handle *h, uint32_t thread)
  */
 static bool on_timeout(struct fs_call *c)
 {
-    answer(c->handle->node->file->seek);
+    answer(c->handle->node->kernel->seek);
     fs_call_continue(c);
     return true;
 }
@@ -163,11 +169,11 @@ void fs_seek_prepare(struct fs_call *c, fs_step *reply)
 {
     /* This may answer an open that resets the size, so it comes first. */
     const bool is_safe = fs_seek_reserve(c->handle, c->who.thread);
-    if (!fs_page_cache_guard_size(c->handle, c->who.thread, true) && is_safe) {
+    if (!fs_size_guard(c->handle, c->who.thread, true) && is_safe) {
         reply(c);
         return;
     }
-    struct fs_seek *s = c->handle->node->file->seek;
+    struct fs_seek *s = c->handle->node->kernel->seek;
     s->state = SEEK_NEEDS_WORKER;
     fs_timer_set(c->fs, &s->timer, c->fs->now_ns);
     fs_call_set_continuation(c, reply);
@@ -187,15 +193,15 @@ static bool was_just_emptied(const struct fs_writing *w)
 static void record_size(const struct fs_node *n, uint64_t size)
 {
     bool lasts = true;
-    list_each (at, &n->file->buffers) {
+    list_each (at, fs_buffers_of(n)) {
         lasts &= !was_just_emptied(container_of(at, struct fs_writing, link));
     }
-    n->file->known_size = lasts || size == 0 ? size + 1 : 0;
+    n->kernel->known_size = lasts || size == 0 ? size + 1 : 0;
 }
 
 bool fs_seek_awaits_reset(const struct fs *fs, const struct fs_node *n)
 {
-    list_each (at, &n->file->buffers) {
+    list_each (at, fs_buffers_of(n)) {
         const struct fs_writing *w = container_of(at, struct fs_writing, link);
         if (was_just_emptied(w) && fs->now_ns - w->last_ns < THREAD_NS &&
             fs_proc_thread_state(w->author_thread) == FS_THREAD_RUNNABLE) {
@@ -208,7 +214,7 @@ bool fs_seek_awaits_reset(const struct fs *fs, const struct fs_node *n)
 void fs_seek_finish(struct fs *fs, const struct fs_page_job *job)
 {
     const struct fs_node *n = fs_node_of(fs, job->id);
-    struct fs_seek *s = n != NULL ? n->file->seek : NULL;
+    struct fs_seek *s = n != NULL ? n->kernel->seek : NULL;
     if (s == NULL || s->state != SEEK_HAS_WORKER) {
         return;
     }
@@ -222,12 +228,12 @@ void fs_seek_finish(struct fs *fs, const struct fs_page_job *job)
 
 uint64_t fs_seek_offer(const struct fs_node *n, uint64_t size)
 {
-    struct fs_seek *s = n->file->seek;
+    struct fs_seek *s = n->kernel->seek;
     if (s != NULL && size != s->size && is_reserved(s)) {
         size = s->size;
     }
     if (n->lookups == 0) {
-        n->file->known_size = size + 1; /* the kernel makes a new inode */
+        n->kernel->known_size = size + 1; /* the kernel makes a new inode */
     } else if (!is_kernels_size(n, size)) {
         fs_seek_forget_size(n);
     }
@@ -236,7 +242,7 @@ uint64_t fs_seek_offer(const struct fs_node *n, uint64_t size)
 
 bool fs_seek_is_in_progress(const struct fs_node *n)
 {
-    return is_reserved(n->file->seek);
+    return is_reserved(n->kernel->seek);
 }
 
 void fs_seek_guard(struct fs *fs, const struct fs_node *n, uint64_t size)
@@ -249,14 +255,14 @@ void fs_seek_guard(struct fs *fs, const struct fs_node *n, uint64_t size)
 void fs_seek_note_size(const struct fs_node *n, uint64_t size)
 {
     record_size(n, size);
-    if (n->file->seek != NULL) {
-        n->file->seek->state = SEEK_OVER;
+    if (n->kernel->seek != NULL) {
+        n->kernel->seek->state = SEEK_OVER;
     }
 }
 
 void fs_seek_note_write(const struct fs_node *n, uint64_t end)
 {
-    const uint64_t known = n->file->known_size;
+    const uint64_t known = n->kernel->known_size;
     fs_seek_note_size(n, end < known ? known - 1 : end);
     if (known == 0) {
         fs_seek_forget_size(n);
@@ -265,12 +271,12 @@ void fs_seek_note_write(const struct fs_node *n, uint64_t end)
 
 void fs_seek_forget_size(const struct fs_node *n)
 {
-    n->file->known_size = 0;
+    n->kernel->known_size = 0;
 }
 
 bool fs_seek_delays(struct fs_call *c, struct fs_node *n, fs_step *next)
 {
-    struct fs_seek *s = n->file->seek;
+    struct fs_seek *s = n->kernel->seek;
     if (!is_reserved(s)) {
         return false;
     }
