@@ -76,7 +76,7 @@ enum status operation_renew(struct agent *a, struct operation *op)
             "a cluster member cannot request a new certificate from another "
             "member: each member renews its own certificate automatically");
     }
-    enum status st = presence_check(a, op);
+    enum status st = clone_check_caller(a, op);
     if (st == ST_OK) {
         st = issuance_equip(a, op, id);
     }

@@ -3,7 +3,7 @@
 #include "admin/deploy/leaders.h"
 #include "lib/pki/fields.h"
 
-void elections_diagnose(struct overview *o)
+void elected_services_diagnose(struct overview *o)
 {
     const struct buf *newest = NULL;
     struct leaders_failure f;

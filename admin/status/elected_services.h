@@ -5,6 +5,6 @@
 #include "admin/status/overview.h"
 
 /* Turns the failures in the most current report into problems. */
-void elections_diagnose(struct overview *o);
+void elected_services_diagnose(struct overview *o);
 
 #endif

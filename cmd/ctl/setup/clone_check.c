@@ -59,9 +59,9 @@ static enum status ask_members(const struct machine *m, const char *id,
     return st;
 }
 
-bool original_is_running(const struct machine *m, const char *id,
-                         const char *members, int64_t wait_ns,
-                         struct fault *reterr)
+bool clone_original_is_running(const struct machine *m, const char *id,
+                               const char *members, int64_t wait_ns,
+                               struct fault *reterr)
 {
     const int64_t started_ns = loop_now_ns();
     enum status st;
@@ -72,7 +72,7 @@ bool original_is_running(const struct machine *m, const char *id,
     return st == ST_EXISTS;
 }
 
-void original_check(const struct machine *m)
+void clone_check(const struct machine *m)
 {
     char id[PKI_ID_SIZE];
     scoped_buf members = {0};
@@ -86,7 +86,8 @@ void original_check(const struct machine *m)
     if (m->is_member) {
         ask_original(m, id, buf_text(&members));
     }
-    if (original_is_running(m, id, buf_text(&members), UNDECIDED_NS, &why)) {
+    if (clone_original_is_running(m, id, buf_text(&members), UNDECIDED_NS,
+                                  &why)) {
         ctl_fail(CTL_ERROR, "%s", why.text);
     }
 }

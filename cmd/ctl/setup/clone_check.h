@@ -7,12 +7,12 @@
 
 /* Ends the process if this machine belongs to a cluster, and another machine
  * with the same key is running. */
-void original_check(const struct machine *m);
+void clone_check(const struct machine *m);
 
 /* Asks the members at these enrollment addresses whether another machine runs
  * with this machine's key. While they cannot tell, it retries for `wait_ns`. */
-bool original_is_running(const struct machine *m, const char *id,
-                         const char *members, int64_t wait_ns,
-                         struct fault *reterr);
+bool clone_original_is_running(const struct machine *m, const char *id,
+                               const char *members, int64_t wait_ns,
+                               struct fault *reterr);
 
 #endif

@@ -205,7 +205,7 @@ int ctl_recover(const struct args *a)
     }
     check(r, snapshot, &others);
     if (m.is_member) {
-        original_check(&m);
+        clone_check(&m);
     } else if (!uses_systemd && others.size == 0 &&
                enroll_is_running(recovery_data_dir(r))) {
         /* A refusal would come only after the stop, and leave it stopped. */

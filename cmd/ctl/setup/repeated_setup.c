@@ -65,7 +65,7 @@ static void compare_mount(const struct provision *i, const struct args *a,
             is_read_only ? "true" : "false", SET);
 }
 
-void repetition_warn(const struct provision *i, const struct args *a)
+void repeated_setup_warn(const struct provision *i, const struct args *a)
 {
     scoped_buf settings = {0};
     const struct machine *m = &i->machine;
@@ -78,7 +78,8 @@ void repetition_warn(const struct provision *i, const struct args *a)
     }
 }
 
-void repetition_warn_of_init(const struct args *a, const struct buf *settings)
+void repeated_setup_warn_of_init(const struct args *a,
+                                 const struct buf *settings)
 {
     char lifetime[32];
     (void)snprintf(lifetime, sizeof lifetime, "%" PRId64 "s",

@@ -5,8 +5,9 @@
 
 #include "cmd/ctl/setup/provision.h"
 
-void repetition_warn(const struct provision *i, const struct args *a);
+void repeated_setup_warn(const struct provision *i, const struct args *a);
 /* Checks the flags that only `init` has against the member's settings. */
-void repetition_warn_of_init(const struct args *a, const struct buf *settings);
+void repeated_setup_warn_of_init(const struct args *a,
+                                 const struct buf *settings);
 
 #endif
