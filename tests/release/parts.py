@@ -39,7 +39,8 @@ def checks(seed):
         return [run.with_env(job, {**run.TEST_ENV, "SEED": str(run.FIXED_SEED)}) for job in found]
 
     soak = {job.name: job for job in suite("build", "soak", "real", "slow") + suite("build-asan", "soak", "fast")}
-    parts = {"run": [command("dev run", "tests/release/first-run")]}
+    parts = {"run": [command("dev run", "tests/release/first-run"),
+                     command("earlier releases", run.RELEASES, env=run.SOAK_ENV)]}
     for part, release in DEBIANS.items():
         packages = command("packages for " + part, "tests/release/debian", release)
         parts[part] = [run.with_env(dataclasses.replace(job, real=True, after=packages),
