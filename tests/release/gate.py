@@ -103,7 +103,7 @@ def show(results, plan, chosen):
                if commit[:12] != results.name and (RESULTS / commit[:12]).exists()]
     print("\nrelease checks of %s:" % results.name)
     for name, part in plan.items():
-        print("  %-12s %s" % (name, results.summary(part)))
+        print("  %-11s %s" % (name, results.summary(part)))
         for job in part:
             if results.state(job) == PASSED and FAILED in map(state_of, results.runs(job)):
                 print("    FLAKY %s: it failed before; see %s" % (job.name, results.path(job)))
