@@ -46,14 +46,18 @@ void reach_failed(struct client *c, const struct channel_call *q,
                   const char *why)
 {
     const enum status st = refusal_of(c, q);
-    const enum tls_refusal certificate = channel_refusal(&c->channel);
-    if (certificate == TLS_REFUSED_THEIRS) {
+    const struct tls_failure tls = channel_tls_failure(&c->channel);
+    if (tls.refusal == TLS_REFUSED_THEIRS) {
         c->met_untrusted = true;
         if (c->refusal == ST_OK || c->failure == CLIENT_UNTRUSTED_SERVER) {
             reach_refused(c, CLIENT_UNTRUSTED_SERVER, ST_DENIED, bytes_of(why));
         }
-    } else if (certificate == TLS_REFUSED_OURS) {
-        reach_refused(c, CLIENT_REFUSED_CERTIFICATE, ST_DENIED, bytes_of(why));
+    } else if (tls.refusal == TLS_REFUSED_OURS) {
+        reach_refused(c,
+                      tls.cause == TLS_CAUSE_REVOKED
+                          ? CLIENT_REFUSED_REVOKED
+                          : CLIENT_REFUSED_CERTIFICATE,
+                      ST_DENIED, bytes_of(why));
     } else if (st != ST_OK) {
         reach_refused(c,
                       st == ST_DENIED ? CLIENT_REFUSED_PERMISSION

@@ -7,6 +7,7 @@
 #include "lib/base/arena.h"
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
+#include "lib/net/tls/tls.h"
 #include "lib/pki/token.h"
 
 #define OVERVIEW_TIMEOUT_MS 2000
@@ -42,6 +43,7 @@ struct machine_row {
      * sent no report, `report` is empty and `failure` gives the reason. */
     struct buf report;
     const char *failure;
+    enum tls_cause tls_cause; /* of that failure */
 };
 
 struct client_row {

@@ -37,9 +37,9 @@ void session_use_members(void);
 /* Sends all further requests to endpoint i only. */
 void session_use(size_t i);
 
-/* Returns true if the error means that the member is running, but the command's
- * TLS flags do not match its TLS settings. */
-bool session_lacks_tls(const char *why);
+/* Returns true if the last connection failed although the member is running,
+ * because the command's TLS flags do not match its TLS settings. */
+bool session_lacks_tls(void);
 
 /* Adds a second cluster and selects it. `password` is NULL if it is part of
  * `user` or must be prompted for. session_select_cluster() selects the first

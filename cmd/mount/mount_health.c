@@ -23,6 +23,7 @@ static const char *cause_of(const struct client *client,
         return "the cluster refuses this mount's login: check the user name "
                "and password";
     case CLIENT_REFUSED_CERTIFICATE:
+    case CLIENT_REFUSED_REVOKED:
         return "the cluster refuses this mount's certificate: renew it, or "
                "check both machines' clocks";
     case CLIENT_REFUSED_PERMISSION:

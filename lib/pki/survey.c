@@ -22,6 +22,7 @@ static void *ask(void *arg)
     struct job *j = arg;
     struct pki_reply *r = j->reply;
     r->status = pki_ask(r->address, &j->request, &r->response, &r->why);
+    r->tls_cause = j->request.tls_cause;
     return NULL;
 }
 

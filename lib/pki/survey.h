@@ -8,6 +8,7 @@
 struct pki_reply {
     const char *address;
     enum status status; /* the result of pki_ask() */
+    enum tls_cause tls_cause;
     struct buf response;
     struct fault why;
 };

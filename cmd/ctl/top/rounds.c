@@ -86,6 +86,7 @@ static void finish(struct target *p, const char *why)
 {
     p->state = TARGET_DONE;
     if (why != NULL) {
+        p->seen.lacks_tls = false;
         (void)snprintf(p->why, sizeof p->why, "%s", why);
     }
     check_done();
@@ -189,6 +190,7 @@ static void on_down(struct channel *ch, enum status st, const char *why)
 {
     struct target *p = container_of(ch, struct target, channel);
     (void)st;
+    p->seen.lacks_tls = channel_tls_failure(ch).cause != TLS_CAUSE_NONE;
     (void)snprintf(p->why, sizeof p->why, "%s", why);
     if (p->state == TARGET_STATUS) {
         finish(p, NULL);
@@ -211,6 +213,7 @@ static void poll_target(struct target *p)
     channel_connect(&p->channel);
     if (channel_is_ready(&p->channel)) {
         (void)snprintf(p->why, sizeof p->why, "no response");
+        p->seen.lacks_tls = false;
         request_status(p);
     }
 }
@@ -384,7 +387,7 @@ const struct round_result *round_result_of(const Etcdserverpb__Member *m)
             is_its = is_its || strcmp(without_scheme(m->clienturls[u]),
                                       without_scheme(p->endpoint)) == 0;
         }
-        if (is_its && (found == NULL || session_lacks_tls(p->why))) {
+        if (is_its && (found == NULL || p->seen.lacks_tls)) {
             found = &p->seen;
         }
     }

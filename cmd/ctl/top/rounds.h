@@ -25,6 +25,7 @@ enum round_metric {
 struct round_result {
     const char *endpoint;
     const char *why; /* why the endpoint did not respond; NULL if it did */
+    bool lacks_tls;  /* `why` is a mismatch of the TLS settings */
     /* This round's status; NULL without a response. */
     const Etcdserverpb__StatusResponse *status;
     uint64_t member; /* the member that last responded; 0 if none has */

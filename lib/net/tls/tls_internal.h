@@ -73,9 +73,11 @@ struct tls_session {
     struct buf *to;
     struct buf out;
     bool begun, open, ended, failed;
+    enum tls_cause cause;
     bool defers_revocation, is_revoked; /* tls_session_defer_revocation() */
     char host[256];    /* the server name that a client expects */
     char refused[520]; /* describes the certificate that we refused, and why */
+    bool has_unknown_ca; /* that is the reason in `refused` */
     char name[256];
 };
 

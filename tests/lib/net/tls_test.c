@@ -249,6 +249,7 @@ TEST(tls, nothing_is_read_of_who_has_no_certificate)
     EXPECT(!tls_session_is_open(t.server.session));
     EXPECT(carry(&t, &t.server, &t.client, ""));
     expect_words(&t.client, ST_DENIED, "requires a client certificate");
+    EXPECT_INT(tls_session_failure(t.client.session).cause, TLS_CAUSE_REQUIRED);
     end(&t);
 }
 
@@ -263,15 +264,19 @@ TEST(tls, each_refusal_says_which_and_why_on_both_sides)
     const struct {
         const struct pair *shown, *trusted;
         const char *hosts, *here, *there;
+        enum tls_cause cause;
     } rows[] = {
-        {&old, &old, "", "it expired on ", "the certificate has expired"},
+        {&old, &old, "", "it expired on ", "the certificate has expired",
+         TLS_CAUSE_CERTIFICATE},
         {&stranger, &good, "",
          "the certificate is not signed by a CA listed in ",
          "not signed by a CA that the remote side of the TLS connection "
-         "trusts"},
+         "trusts",
+         TLS_CAUSE_UNKNOWN_CA},
         {&good, &good, "b.example,10.0.0.1",
          "only certificates for b.example,10.0.0.1 are allowed",
-         "has a name that the remote side does not allow"},
+         "has a name that the remote side does not allow",
+         TLS_CAUSE_CERTIFICATE},
     };
     for (size_t i = 0; i < count_of(rows); i++) {
         struct tls_options server = server_of(&p), client = client_of(&p);
@@ -288,6 +293,8 @@ TEST(tls, each_refusal_says_which_and_why_on_both_sides)
                      " (serial ");
         expect_words(&t.server, ST_DENIED, rows[i].here);
         expect_words(&t.client, ST_DENIED, rows[i].there);
+        EXPECT_INT(tls_session_failure(t.server.session).cause, rows[i].cause);
+        EXPECT_INT(tls_session_failure(t.client.session).cause, rows[i].cause);
         end(&t);
     }
 }
@@ -375,6 +382,7 @@ TEST(tls, who_speaks_none_is_told_apart)
         tls_session_receive(t.client.session, bytes_of("HTTP/1.1 400 Bad"),
                             &t.client.said, &t.client.fault);
     expect_words(&t.client, ST_INVALID, "does it serve http://");
+    EXPECT_INT(tls_session_failure(t.client.session).cause, TLS_CAUSE_NONE);
     end(&t);
 }
 
