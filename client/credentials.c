@@ -2,11 +2,11 @@
  * no longer valid. */
 
 #include "client/channel.h"
+#include "client/error.h"
 #include "lib/proto/wire.h"
 
 static void login_ended(struct channel_call *q)
 {
-    static const char none[] = "etcdserver: authentication is not enabled";
     struct channel *ch = container_of(q, struct channel, login);
     struct wire_reader r = wire_reader_of(buf_bytes(&q->reply));
     struct bytes token;
@@ -15,7 +15,9 @@ static void login_ended(struct channel_call *q)
         buf_append(&ch->credentials->token, token);
     }
     ch->is_logged_in =
-        q->code == GRPC_OK ? !r.failed : strcmp(q->why, none) == 0;
+        q->code == GRPC_OK
+            ? !r.failed
+            : status_of_text(bytes_of(q->why), ST_IO) == ST_AUTH_NOT_ENABLED;
     if (ch->on_login != NULL) {
         ch->on_login(ch);
     }
@@ -36,20 +38,16 @@ void channel_login(struct channel *ch, int64_t timeout_ms,
 
 bool credentials_are_old(int code, struct bytes text)
 {
+    const enum status st = status_of_text(text, ST_IO);
     /* ST_USER_EMPTY means that authentication was enabled after the login. */
-    static const enum status old[] = {ST_AUTH_TOKEN, ST_AUTH_OLD_REVISION,
-                                      ST_USER_EMPTY};
-    bool found = code == GRPC_UNAUTHENTICATED;
-    for (size_t i = 0; i < count_of(old); i++) {
-        found |= bytes_equal(text, bytes_of(status_text(old[i])));
-    }
-    return found;
+    return code == GRPC_UNAUTHENTICATED || st == ST_AUTH_TOKEN ||
+           st == ST_AUTH_OLD_REVISION || st == ST_USER_EMPTY;
 }
 
 bool credentials_ended_watch(bool had_token, struct bytes text)
 {
     return credentials_are_old(GRPC_UNKNOWN, text) ||
-           (!had_token && bytes_equal(text, bytes_of(status_text(ST_DENIED))));
+           (!had_token && status_of_text(text, ST_IO) == ST_DENIED);
 }
 
 struct bytes channel_reason(struct bytes reason)

@@ -1,15 +1,44 @@
 /* What a server's refusal means: by its text, which clients of etcd match on,
  * then by its code. */
 
+#include "client/error.h"
+
 #include "client/internal.h"
+
+enum status status_of_text(struct bytes text, enum status otherwise)
+{
+    static const char *const texts[] = {
+#define TEXT(name, text, error, grpc) text,
+        STATUS_TABLE(TEXT)
+#undef TEXT
+    };
+    for (size_t i = ST_OK + 1; i < count_of(texts); i++) {
+        if (bytes_equal(text, bytes_of(texts[i]))) {
+            return (enum status)i;
+        }
+    }
+    return otherwise;
+}
+
+enum member_error member_error_of(struct bytes text)
+{
+    static const char *const parts[] = {
+        [MEMBER_ERROR_DAMAGED] = "store is damaged",
+        [MEMBER_ERROR_STALLED] = "disk has stalled",
+        [MEMBER_ERROR_NO_SPACE] = "NOSPACE",
+        [MEMBER_ERROR_NOT_JOINED] = (KV_NOT_JOINED_TEXT)};
+    for (size_t i = MEMBER_ERROR_OTHER + 1; i < count_of(parts); i++) {
+        if (memmem(text.data, text.size, parts[i], strlen(parts[i])) != NULL) {
+            return (enum member_error)i;
+        }
+    }
+    return MEMBER_ERROR_OTHER;
+}
 
 static const struct {
     const char *text;
     enum status st;
 } known[] = {
-#define KNOWN(name, text, error, grpc) {text, ST_##name},
-    STATUS_TABLE(KNOWN)
-#undef KNOWN
     /* Texts that have no status of their own. */
     {"raft proposal dropped", ST_NO_LEADER},
     {"etcdserver: leader changed", ST_TIMEOUT},
@@ -55,10 +84,10 @@ enum status status_of_outcome(const struct grpc_outcome *how)
 {
     must(how->code != GRPC_OK);
     for (size_t i = 0; how->answered && i < count_of(known); i++) {
-        if (bytes_equal(how->text, bytes_of(known[i].text)) &&
-            known[i].st != ST_OK) {
+        if (bytes_equal(how->text, bytes_of(known[i].text))) {
             return known[i].st;
         }
     }
-    return status_of_code(how->code);
+    const enum status st = status_of_code(how->code);
+    return how->answered ? status_of_text(how->text, st) : st;
 }

@@ -73,8 +73,14 @@ void *session_try_bytes(const char *path, struct bytes request,
                         const ProtobufCMessageDescriptor *response_type,
                         const char **ret_why);
 
-/* Returns the gRPC status of the last request. */
-int session_last_code(void);
+struct session_error {
+    int code;           /* the gRPC status */
+    enum status status; /* ST_IO if status.h does not have the error */
+    bool is_unknown_method;
+    bool missed_deadline; /* no connection or no response in time */
+};
+/* Returns why the last request failed. */
+struct session_error session_error(void);
 
 /* Returns the header's revision. Ends the process if the header has none. */
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header);

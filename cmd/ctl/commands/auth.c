@@ -23,14 +23,12 @@ static void make_root(void)
 
 int ctl_auth_enable(const struct args *a)
 {
-    static const char no_role[] = "etcdserver: root user does not have root "
-                                  "role";
     const char *why;
     ctl_expect_arguments(a, 0,
                          "auth enable command does not accept any arguments");
     session_begin(a);
     if (RPC_TRY(&why, auth_enable, 0) == NULL) {
-        if (strcmp(why, no_role) != 0) {
+        if (session_error().status != ST_NO_ROOT_ROLE) {
             ctl_fail(CTL_ERROR, "%s", why);
         }
         make_root();

@@ -77,13 +77,13 @@ static enum status find(const struct revision_argument *r, struct bytes key,
     const Etcdserverpb__RangeResponse *response =
         session_try("/keelfspb.Mount/Range", &request.base,
                     &etcdserverpb__range_response__descriptor, &why);
-    if (response == NULL && session_last_code() == GRPC_UNIMPLEMENTED) {
+    if (response == NULL && session_error().code == GRPC_UNIMPLEMENTED) {
         return fault_set(reterr, ST_UNSUPPORTED,
                          "this server does not record when changes were made: "
                          "give a revision instead of '%s'",
                          r->text);
     }
-    if (response == NULL && strstr(why, status_text(ST_COMPACTED)) == NULL) {
+    if (response == NULL && session_error().status != ST_COMPACTED) {
         return fault_set(reterr, ST_IO, "%s", why);
     }
     /* Revision 1 is the empty store before the first write. A revert to it

@@ -53,8 +53,8 @@ static void *send_request(enum site site, const char *path, struct buf *request,
     const char *why;
     void *r = site_try(site, path, buf_bytes(request), response_type, &why);
     buf_fini(request);
-    if (r == NULL && strcmp(why, status_text(ST_LEASE_EXISTS)) != 0 &&
-        strcmp(why, status_text(ST_LEASE_NOT_FOUND)) != 0) {
+    if (r == NULL && session_error().status != ST_LEASE_EXISTS &&
+        session_error().status != ST_LEASE_NOT_FOUND) {
         ctl_fail(CTL_ERROR,
                  "cannot carry a lease over to the standby: %s; run this "
                  "command again",

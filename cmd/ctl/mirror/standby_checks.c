@@ -318,7 +318,7 @@ static bool verify_witness(void)
     Etcdserverpb__RangeResponse *r =
         site_get(SITE_SOURCE, name, c->witness_revision, false);
     const bool is_exact = r != NULL;
-    if (!is_exact && session_last_code() == GRPC_OUT_OF_RANGE) {
+    if (!is_exact && session_error().code == GRPC_OUT_OF_RANGE) {
         r = site_get(SITE_SOURCE, name, 0, false);
     }
     if (r == NULL) {

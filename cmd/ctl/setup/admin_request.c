@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "client/error.h"
 #include "cmd/ctl/json_result.h"
 #include "cmd/ctl/message.h"
 #include "cmd/ctl/setup/local_machine.h"
@@ -34,7 +35,8 @@ const struct buf *admin_request(const char *operation,
                  "this member's server runs an earlier release, which lacks "
                  "this feature: upgrade and restart it, or use another member");
     }
-    if (st == ST_BUSY && strcmp(why.text, status_text(ST_NO_LEADER)) == 0) {
+    if (st == ST_BUSY &&
+        status_of_text(bytes_of(why.text), st) == ST_NO_LEADER) {
         ctl_fail(CTL_ERROR,
                  "%s; this command needs a quorum: see 'keelfs status'",
                  why.text);
