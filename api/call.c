@@ -207,10 +207,9 @@ void *api_unpack(struct api_call *c, const ProtobufCMessageDescriptor *type,
         proto_unpack(type, message, &limits, &c->budget, &c->unpacked, &fault);
     if (st != ST_OK) {
         c->unpacked = NULL;
-        api_fail(c,
-                 (struct api_error){st == ST_TOO_LARGE ? GRPC_RESOURCE_EXHAUSTED
-                                                       : GRPC_INTERNAL,
-                                    fault.text});
+        api_fail(c, API_ERROR(st == ST_TOO_LARGE ? GRPC_RESOURCE_EXHAUSTED
+                                                 : GRPC_INTERNAL,
+                              fault.text));
         return NULL;
     }
     return c->unpacked;
@@ -480,7 +479,7 @@ static void finish(struct api_call *c, struct api_error how)
 
 void api_end(struct api_call *c)
 {
-    finish(c, (struct api_error){GRPC_OK, NULL});
+    finish(c, API_ERROR(GRPC_OK, NULL));
 }
 
 void api_send_end(struct api_call *c)
@@ -508,7 +507,7 @@ void api_fail_status(struct api_call *c, enum status st)
 void api_refuse(struct api_call *c, enum status st, const struct fault *fault)
 {
     if (st == ST_INVALID) {
-        api_fail(c, (struct api_error){GRPC_INTERNAL, fault->text});
+        api_fail(c, API_ERROR(GRPC_INTERNAL, fault->text));
     } else {
         api_fail_status(c, st);
     }

@@ -8,9 +8,12 @@
 struct api_error {
     int code;
     const char *text;
+    enum status status; /* ST_OK unless it comes from api_error_of() */
 };
 
 struct api_error api_error_of(enum status st);
+/* An error that has no status. */
+#define API_ERROR(code, text) ((struct api_error){code, text, ST_OK})
 
 #define API_ERROR_TABLE(X)                                                     \
     X(RESERVED_USER, GRPC_INVALID_ARGUMENT,                                    \

@@ -3,7 +3,7 @@
 
 #include "api/internal.h"
 
-static const struct api_error nothing = {GRPC_OK, NULL};
+static const struct api_error nothing = {.code = GRPC_OK};
 
 struct api_error api_check_range(const struct kv_range_spec *s)
 {

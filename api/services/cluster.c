@@ -228,11 +228,11 @@ void api_member_change(struct api_call *c, struct bytes message)
     }
     if (!good || r.failed || s->count == 0) {
         api_fail(c,
-                 (struct api_error){
+                 API_ERROR(
                      GRPC_INVALID_ARGUMENT,
                      "keelfs: invalid membership request: it must list 1 to 16 "
                      "changes, and each change must add a member (with its "
-                     "peer URLs), remove a member or promote a learner"});
+                     "peer URLs), remove a member or promote a learner"));
         return;
     }
     c->members = (struct admin_members){.op = ADMIN_MEMBER_CHANGE,

@@ -123,7 +123,7 @@ static void answer(struct lease_stream *s)
         renewal_free(r);
     }
     if (s->half_closed && s->renewals_count == 0) {
-        end(s, (struct api_error){GRPC_OK, NULL});
+        end(s, API_ERROR(GRPC_OK, NULL));
         return;
     }
     pace(s);
@@ -158,7 +158,7 @@ static void take(struct grpc_call *grpc, struct bytes message)
         proto_unpack(&etcdserverpb__lease_keep_alive_request__descriptor,
                      message, &limits, &budget, &m, &fault);
     if (st != ST_OK) {
-        end(s, (struct api_error){GRPC_INTERNAL, fault.text});
+        end(s, API_ERROR(GRPC_INTERNAL, fault.text));
         return;
     }
     struct renewal *r = xcalloc(1, sizeof *r);

@@ -44,10 +44,10 @@ void api_quota(struct api_call *c, struct bytes message)
     }
     const bool lists = change.prefix.size == 0 && change.limit_bytes == 0;
     if (r.failed || (!lists && !kv_quota_change_is_valid(&change))) {
-        api_fail(c, (struct api_error){
+        api_fail(c, API_ERROR(
                         GRPC_INVALID_ARGUMENT,
                         "keelfs: invalid quota: the prefix must have 1 to 1024 "
-                        "bytes and must not begin with a NUL byte"});
+                        "bytes and must not begin with a NUL byte"));
         return;
     }
     c->quota = (struct admin_quota){.change = change};

@@ -9,13 +9,15 @@ static const struct api_error too_large_for_etcd = {
     GRPC_FAILED_PRECONDITION,
     "cannot save the snapshot in etcd's format: the name of a user or role has "
     "more than 32768 bytes, or there are more than 65534 users or roles; use "
-    "'keelfs snapshot save --compact', or delete such users and roles"};
+    "'keelfs snapshot save --compact', or delete such users and roles",
+    ST_OK};
 
 static const struct api_error too_slow = {
     GRPC_RESOURCE_EXHAUSTED,
     "the snapshot was read too slowly: the store cannot reuse space meanwhile, "
     "and its file has outgrown --quota-backend-bytes; save the snapshot on the "
-    "member's machine, and copy it from there"};
+    "member's machine, and copy it from there",
+    ST_OK};
 
 static void on_chunk(struct admin_snapshot *s, struct bytes chunk,
                      uint64_t remaining)

@@ -216,8 +216,7 @@ static void create(struct watch_stream *s,
         error = "mvcc: duplicate watch ID provided on the WatchStream";
     }
     record(s, q,
-           (struct api_error){error != NULL ? GRPC_INVALID_ARGUMENT : GRPC_OK,
-                              error});
+           API_ERROR(error != NULL ? GRPC_INVALID_ARGUMENT : GRPC_OK, error));
     if (error != NULL) {
         refuse(s, error);
         return;
@@ -313,7 +312,7 @@ static void take(struct grpc_call *grpc, struct bytes message)
         proto_unpack(&etcdserverpb__watch_request__descriptor, message, &limits,
                      &budget, &m, &fault);
     if (st != ST_OK) {
-        watch_end(s, (struct api_error){GRPC_INTERNAL, fault.text});
+        watch_end(s, API_ERROR(GRPC_INTERNAL, fault.text));
         return;
     }
     const Etcdserverpb__WatchRequest *q = (const Etcdserverpb__WatchRequest *)m;

@@ -118,10 +118,10 @@ void watch_backlog_add(struct watch_backlog *b,
     const size_t size = kv_response_watch_size(r) + tail.size;
     const bool is_limited = r->events_count > 1 && grpc_call_is_local(b->grpc);
     if (size > (is_limited ? GATEWAY_MAX : API_MESSAGE_MAX)) {
-        watch_backlog_end(b, (struct api_error){
-                                 GRPC_RESOURCE_EXHAUSTED,
-                                 "keelfs: the events of one revision are too "
-                                 "large for a response; watch with fragments"});
+        watch_backlog_end(
+            b, API_ERROR(GRPC_RESOURCE_EXHAUSTED,
+                         "keelfs: the events of one revision are too "
+                         "large for a response; watch with fragments"));
     }
     if (b->end.code == GRPC_OK) {
         add_part(b, buf_bytes(&head))->message_size = size;
@@ -140,7 +140,7 @@ void watch_backlog_end(struct watch_backlog *b, struct api_error why)
 {
     if (b->end.code == GRPC_OK) {
         const size_t size = strlen(why.text) + 1;
-        b->end.code = why.code;
+        b->end = why;
         b->end.text = memcpy(arena_get(&b->arena, size), why.text, size);
     }
 }

@@ -5,6 +5,7 @@ export class Refused extends Error {
   constructor(text, code) {
     super(text);
     this.code = code;
+    this.isTooLarge = /too large|too many operations|larger than max/i.test(text); // etcd's API has no code for this
   }
 }
 export const DENIED = 7;

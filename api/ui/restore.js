@@ -182,7 +182,7 @@ export async function restoreAll(differences, revision, compared) {
   const conditions = changes.filter(({ key, now }) => now && key.endsWith("/")).map(({ key }) =>
     ({ key: encode(key), range_end: encode(endOf(key)), result: "LESS", target: "MOD", mod_revision: compared + 1 }));
   const done = await plan.commit(conditions).catch(error => {
-    throw /too large|too many operations|larger than max/i.test(error.message) ? new Error(tooLarge(revision)) : error;
+    throw error.isTooLarge ? new Error(tooLarge(revision)) : error;
   });
   if (done.revision === 0) {
     throw new Error("Another client changed these keys, so nothing was restored. Cancel and compare again.");
