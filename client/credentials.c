@@ -26,14 +26,13 @@ static void login_ended(struct channel_call *q)
 void channel_login(struct channel *ch, int64_t timeout_ms,
                    void (*done)(struct channel *ch))
 {
-    struct buf request = {0};
+    scoped_buf request = {0};
     wire_add_text(&request, 1, ch->credentials->user);
     wire_add_text(&request, 2, ch->credentials->password);
     buf_clear(&ch->credentials->token);
     ch->on_login = done;
     ch->login.done = login_ended;
     channel_ask(ch, &ch->login, CHANNEL_LOGIN, timeout_ms, buf_bytes(&request));
-    buf_fini(&request);
 }
 
 bool credentials_are_old(int code, struct bytes text)

@@ -123,7 +123,7 @@ static void save_terms(struct fs_carry *c)
 {
     struct fs *fs = c->fs;
     struct fs_recovery *r = fs->recovery;
-    struct buf terms = {.size = 0};
+    scoped_buf terms = {.size = 0};
     fs_terms_save(fs, &terms);
     buf_clear(c->to);
     write_sized(c->to, buf_bytes(&r->identity));
@@ -131,7 +131,6 @@ static void save_terms(struct fs_carry *c)
     buf_append(c->to, buf_bytes(&terms));
     fs_journal_put(fs->journal, FS_JOURNAL_TERMS, &r->terms, buf_bytes(c->to));
     r->has_terms = fs->init.size > 0;
-    buf_fini(&terms);
 }
 
 static void save_progress(struct fs_carry *c)

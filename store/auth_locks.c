@@ -159,7 +159,7 @@ static enum status allows_record(const struct store *s,
                                  const struct auth_context *c, struct bytes key,
                                  struct lock l, struct bytes successor)
 {
-    struct arena scratch = {0};
+    scoped_arena scratch = {0};
     struct version *v = &l.version;
     enum status st = version_find_author(s, v, NULL);
     st = st == ST_OK ? value_whole(s, &scratch, key, v, NULL) : st;
@@ -168,7 +168,6 @@ static enum status allows_record(const struct store *s,
     if (st == ST_OK && successor.size > 0) {
         st = allows_successor(s, c, &l, successor);
     }
-    arena_fini(&scratch);
     return st;
 }
 
@@ -346,7 +345,7 @@ enum status auth_allows_lease(const struct store *s,
     lease_name_write(prefix, id);
     struct lease_scan scan = {0};
     struct bytes name;
-    struct buf from = {0};
+    scoped_buf from = {0};
     buf_append(&from, (struct bytes){prefix, sizeof prefix});
     buf_append_byte(&from, 0); /* the smallest key */
     enum status st = access == AUTH_WRITE ? allows_sharing(s, c, id) : ST_OK;
@@ -367,6 +366,5 @@ enum status auth_allows_lease(const struct store *s,
         }
     }
     lease_scan_close(&scan);
-    buf_fini(&from);
     return st;
 }

@@ -29,16 +29,13 @@ int64_t budget_requested_revision(const struct store *s)
 
 static enum status save(struct store *s, const struct store_budget *b)
 {
-    struct buf record = {0};
+    scoped_buf record = {0};
     struct fault fault;
     write_u8(&record, (uint8_t)b->mode);
     write_svarint(&record, b->min_age_s);
     write_svarint(&record, b->compacted);
     write_svarint(&record, b->requested);
-    const enum status st =
-        store_set_record(s, STORE_BUDGET_RECORD, buf_bytes(&record), &fault);
-    buf_fini(&record);
-    return st;
+    return store_set_record(s, STORE_BUDGET_RECORD, buf_bytes(&record), &fault);
 }
 
 static enum status note_compaction(struct store *s,

@@ -132,11 +132,10 @@ bool store_footprint(const struct store *s, struct bytes command,
 
 int64_t store_lease_of(struct bytes command)
 {
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     struct command c;
     const bool has_lease =
         command_decode(command, &arena, &c) == ST_OK &&
         (c.type == COMMAND_LEASE_GRANT || c.type == COMMAND_LEASE_REVOKE);
-    arena_fini(&arena);
     return has_lease ? c.lease.id : 0;
 }

@@ -80,7 +80,7 @@ static void write_request(struct cache *c, const struct cache_batch *b)
     const struct mirror *m = c->mirror;
     struct buf *to = cache_writer_begin(
         &c->writer, c->is_saved ? CACHE_UPDATE : CACHE_REPLACE);
-    struct buf scratch = {0};
+    scoped_buf scratch = {0};
     cache_write_head(&scratch,
                      &(struct cache_head){.owner = c->options.owner,
                                           .endpoints = c->options.endpoints,
@@ -102,7 +102,6 @@ static void write_request(struct cache *c, const struct cache_batch *b)
         add_row(to, &scratch, node->key,
                 container_of(node, struct cache_change, node)->item);
     }
-    buf_fini(&scratch);
 }
 
 bool cache_save(struct cache *c, const struct cache_batch *b)
@@ -222,7 +221,7 @@ static const char *restore(struct cache *c, struct bytes state)
 
 static void read_file(struct cache *c)
 {
-    struct buf state = {0};
+    scoped_buf state = {0};
     struct fault fault;
     const char *why = NULL;
     if (cache_writer_read(&c->writer, &state, &fault) != ST_OK) {
@@ -238,7 +237,6 @@ static void read_file(struct cache *c)
                   why);
     }
     c->may_exist = c->is_saved;
-    buf_fini(&state);
 }
 
 /* --- creation and shutdown --- */

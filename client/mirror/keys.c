@@ -402,11 +402,10 @@ static struct bytes group_of(const struct kv_range_spec *spec, struct bytes key)
 static struct omap_node *first_after(const struct mirror_keys *k,
                                      struct bytes group)
 {
-    struct buf end = {0};
+    scoped_buf end = {0};
     buf_append(&end, group);
     end.data[end.size - 1]++; /* the last byte is '/': no overflow */
     struct omap_node *node = omap_from(&k->entries, buf_bytes(&end));
-    buf_fini(&end);
     return node;
 }
 

@@ -75,7 +75,7 @@ struct payload *mirror_edited_value(const struct mirror_request *req,
     const struct mirror_entry *e = mirror_find(&req->mirror->keys, item->key);
     struct kv_edit edit;
     struct kv_patch patch = {0};
-    struct buf value = {0};
+    scoped_buf value = {0};
     /* A large value is not copied for each append: a read fetches the rest. */
     if (e != NULL && mirror_has_value(e) && kv_edit_read(put->edit, &edit) &&
         kv_edit_patch(&edit, e->size, put->value, &patch) == ST_OK &&
@@ -89,7 +89,6 @@ struct payload *mirror_edited_value(const struct mirror_request *req,
             ? payload_take(&value)
             : NULL;
     kv_patch_fini(&patch);
-    buf_fini(&value);
     return result;
 }
 
@@ -102,11 +101,10 @@ void mirror_keep_patched(struct mirror_keys *k, struct mirror_entry *e,
     if (e->value_base != put->behind || !kv_patch_fits(put->ranges, sizes)) {
         return;
     }
-    struct buf value = {0};
+    scoped_buf value = {0};
     (void)buf_reserve(&value, (size_t)(sizes.kept + sizes.fresh));
     kv_patch_apply(put->ranges, old, put->value, &value);
     if (value.size == e->size && crc32c(0, buf_bytes(&value)) == e->sum) {
         mirror_keep_value(k, e, buf_bytes(&value));
     }
-    buf_fini(&value);
 }

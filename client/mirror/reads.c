@@ -293,14 +293,13 @@ static bool is_estimate(const struct mirror *m, struct bytes name)
 static bool wants_listed_times(struct mirror *m,
                                const struct kv_range_spec *page)
 {
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     struct kv_range_result r;
     size_t estimates = 0;
     must(mirror_query(&m->keys, &arena, page, &r));
     for (size_t i = 0; i < r.items_count; i++) {
         estimates += r.items[i].group && is_estimate(m, r.items[i].key);
     }
-    arena_fini(&arena);
     return page->serializable ? estimates > 0
                               : estimates > 2 && 4 * estimates >= r.items_count;
 }

@@ -44,14 +44,12 @@ bool fs_key_peek(const struct fs *fs, struct bytes key, struct kv_item *ret)
 
 bool fs_key_is_directory(const struct fs *fs, struct bytes key)
 {
-    struct buf below = {.size = 0};
+    scoped_buf below = {.size = 0};
     struct kv_item item;
     buf_append(&below, key);
     buf_append_byte(&below, '/');
-    const bool is = fs_local_needs(fs, buf_bytes(&below)) ||
-                    kv_peek(fs->kv, buf_bytes(&below), &item);
-    buf_fini(&below);
-    return is;
+    return fs_local_needs(fs, buf_bytes(&below)) ||
+           kv_peek(fs->kv, buf_bytes(&below), &item);
 }
 
 /* Besides files with temporary names, one more kind is kept out of the store:

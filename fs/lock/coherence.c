@@ -142,7 +142,7 @@ static bool has_lock(const struct fs_handle *h)
 void fs_coherence_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
 {
     const struct fs_grant *g = note(fs, locked, fs_group_of(fs, process));
-    struct buf found = {.size = 0};
+    scoped_buf found = {.size = 0};
     fs_process_index_unrenewed(fs, g->holders, g->holders_count, &found);
     for (size_t i = 0; i < found.size / sizeof(void *); i++) {
         struct fs_handle *h = ((struct fs_handle **)(void *)found.data)[i];
@@ -154,7 +154,6 @@ void fs_coherence_renew(struct fs *fs, struct fs_node *locked, uint32_t process)
             fs_handle_renew_after_pass(h);
         }
     }
-    buf_fini(&found);
 }
 
 bool fs_writer_has_lock(const struct fs_writing *w)
@@ -181,7 +180,7 @@ bool fs_writer_has_lock(const struct fs_writing *w)
 static struct fs_writing *next_of(const struct fs_call *c,
                                   const struct fs_grant *g, bool failed)
 {
-    struct buf editors = {.size = 0};
+    scoped_buf editors = {.size = 0};
     struct fs_writing *next = NULL;
     fs_process_index_editors(c->fs, &editors);
     for (size_t i = 0; next == NULL && i < editors.size / sizeof(void *); i++) {
@@ -197,7 +196,6 @@ static struct fs_writing *next_of(const struct fs_call *c,
             next = w;
         }
     }
-    buf_fini(&editors);
     return next;
 }
 

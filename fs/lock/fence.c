@@ -302,7 +302,7 @@ static bool note_if_inherited(struct fs_fence *f, size_t count,
 static bool list_open_files(const struct subject *s, struct buf *ret)
 {
     size_t budget = DESCRIPTORS_BUDGET;
-    struct buf seen = {0};
+    scoped_buf seen = {0};
     struct fs_descriptor any;
     const struct fs_file none = {.number = UINT64_MAX,
                                  .device = s->fs->device,
@@ -310,10 +310,8 @@ static bool list_open_files(const struct subject *s, struct buf *ret)
                                  .budget = &budget,
                                  .seen = &seen};
     const size_t count = s->fs->system.descriptors(s->process, &none, &any, 1);
-    const bool is_listed = (count == FS_UNSEEN && seen.size == 0) ||
-                           fs_sightings_numbers(&seen, ret);
-    buf_fini(&seen);
-    return is_listed;
+    return (count == FS_UNSEEN && seen.size == 0) ||
+           fs_sightings_numbers(&seen, ret);
 }
 
 static void note_inherited(struct fs_fence *f, size_t count, struct subject *s)

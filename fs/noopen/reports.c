@@ -31,7 +31,7 @@ static void reply_entry(struct fs *fs, fuse_req_t req, enum fs_vkind kind)
         (void)fs_send_err(req, ENOMEM);
         return;
     }
-    struct buf text = {.size = 0};
+    scoped_buf text = {.size = 0};
     struct fs_node *n = fs_node_hold(fs_node_ghost(fs, false));
     struct fuse_entry_param entry = {
         .ino = n->id, .generation = FS_GENERATION, .attr_timeout = FS_CACHE_S};
@@ -44,7 +44,6 @@ static void reply_entry(struct fs *fs, fuse_req_t req, enum fs_vkind kind)
         fs_node_add_lookup(fs, n);
     }
     fs_node_drop(fs, n);
-    buf_fini(&text);
 }
 
 void fs_report_lookup(fuse_req_t req, const char *name)
@@ -61,7 +60,7 @@ void fs_report_lookup(fuse_req_t req, const char *name)
 
 void fs_report_list(fuse_req_t req, size_t size, off_t offset)
 {
-    struct buf reply = {.size = 0};
+    scoped_buf reply = {.size = 0};
     for (size_t at = (size_t)offset; at < FS_DOTS + count_of(kinds); at++) {
         const enum fs_vkind kind =
             at < FS_DOTS ? FS_V_CONTROL : kinds[at - FS_DOTS];
@@ -78,5 +77,4 @@ void fs_report_list(fuse_req_t req, size_t size, off_t offset)
         fs_dirent_add(req, false, name, &entry, (off_t)at + 1, &reply);
     }
     (void)fs_send_buf(req, (const char *)reply.data, reply.size);
-    buf_fini(&reply);
 }

@@ -9,7 +9,7 @@
 
 bool fs_revision_collides(const struct fs_revision *t)
 {
-    struct buf key = {.size = 0};
+    scoped_buf key = {.size = 0};
     bool collides = false;
     const struct fs_node *n = fs_local_find(t->fs, t->to);
     while (!t->swaps && !collides &&
@@ -21,7 +21,6 @@ bool fs_revision_collides(const struct fs_revision *t)
                         ? fs_local_find(t->fs, buf_bytes(&key))
                         : fs_node_find(t->fs, false, buf_bytes(&key))) != NULL;
     }
-    buf_fini(&key);
     return collides;
 }
 

@@ -92,7 +92,7 @@ static bool keeps_directory(const struct fs_revision *t, struct bytes from,
                             struct bytes to)
 {
     struct kv_item item;
-    struct buf key = {.size = 0};
+    scoped_buf key = {.size = 0};
     bool keeps = false;
     for (struct fs_node *n = fs_node_first_below(t->fs, true, from);
          n != NULL && !keeps; n = fs_node_next_below(n, from)) {
@@ -103,7 +103,6 @@ static bool keeps_directory(const struct fs_revision *t, struct bytes from,
                 kv_peek(t->fs->kv, fs_node_key(n), &item) &&
                 !kv_peek(t->fs->kv, buf_bytes(&key), &item);
     }
-    buf_fini(&key);
     return keeps;
 }
 

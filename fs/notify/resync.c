@@ -14,7 +14,7 @@
 static void take(struct fs *fs, struct kv_event event)
 {
     /* A copy of the key, because the event may change the inode's name. */
-    struct buf key = {.size = 0};
+    scoped_buf key = {.size = 0};
     buf_append(&key, event.item.key);
     event.item.key = buf_bytes(&key);
     fs_revision_take(
@@ -22,7 +22,6 @@ static void take(struct fs *fs, struct kv_event event)
                               .events = &event,
                               .count = 1,
                               .revision = fs_status(fs).header.revision});
-    buf_fini(&key);
 }
 
 static void take_deletion(struct fs *fs, const struct fs_node *n)

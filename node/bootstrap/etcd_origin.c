@@ -104,7 +104,7 @@ void etcd_origin_load(const struct data_dir *dir, struct etcd_origin *ret)
 enum status etcd_origin_save(const struct etcd_origin *o,
                              const struct data_dir *to, struct fault *reterr)
 {
-    struct buf b = {0};
+    scoped_buf b = {0};
     write_u8(&b, (uint8_t)o->state);
     etcd_position_write(&b, o->converted);
     write_u64(&b, o->stamp);
@@ -115,10 +115,7 @@ enum status etcd_origin_save(const struct etcd_origin *o,
     write_u64(&b, o->checked_index);
     write_u32(&b, crc32c(0, buf_bytes(&b)));
     must(b.size == RECORD_SIZE);
-    const enum status st =
-        overwrite(to->store, RECORD_NAME, buf_bytes(&b), reterr);
-    buf_fini(&b);
-    return st;
+    return overwrite(to->store, RECORD_NAME, buf_bytes(&b), reterr);
 }
 
 bool etcd_origin_has_marker(const struct data_dir *dir)
@@ -197,12 +194,9 @@ static bool is_write(const struct raft_entry *e)
     if (membership_is_command(payload)) {
         return changes_members(payload);
     }
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     struct command c;
-    const bool writes =
-        command_decode(payload, &arena, &c) == ST_OK && changes_data(&c);
-    arena_fini(&arena);
-    return writes;
+    return command_decode(payload, &arena, &c) == ST_OK && changes_data(&c);
 }
 
 static bool is_unwritten(const struct etcd_origin *o)

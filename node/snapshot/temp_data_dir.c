@@ -129,7 +129,7 @@ enum status building_set_members(const struct building *b,
 {
     struct store_options so;
     struct store *store;
-    struct buf record = {0};
+    scoped_buf record = {0};
     store_options_default(&so);
     membership_write(m, &record);
     enum status st = store_open(b->dir.store, &so, &store, reterr);
@@ -138,7 +138,6 @@ enum status building_set_members(const struct building *b,
                                reterr);
         store_close(store);
     }
-    buf_fini(&record);
     return st;
 }
 

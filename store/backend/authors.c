@@ -275,12 +275,9 @@ static enum status write_row(struct tree_writer *w, struct bytes key,
     if (is_unused) {
         return tree_delete(w, key, &found, reterr);
     }
-    struct buf head = {0};
+    scoped_buf head = {0};
     write_varint(&head, n);
-    const enum status st =
-        tree_put(w, key, buf_bytes(&head), value, crc32c(0, value), reterr);
-    buf_fini(&head);
-    return st;
+    return tree_put(w, key, buf_bytes(&head), value, crc32c(0, value), reterr);
 }
 
 static enum status write_rows(struct tree *t, struct author_count *list,

@@ -237,7 +237,7 @@ void deletions_add(struct deletion_summary *d, struct bytes key,
 
 void deletions_write(struct deletion_summary *d, struct state_records *to)
 {
-    struct buf b = {0};
+    scoped_buf b = {0};
     merge(d);
     write_svarint(&b, d->span.since);
     write_svarint(&b, d->span.until);
@@ -250,7 +250,6 @@ void deletions_write(struct deletion_summary *d, struct state_records *to)
     /* Ignore a failure. It can occur only when the record is first created, and
      * the store then just has no summary. */
     (void)!state_records_set(to, DELETIONS_RECORD, buf_bytes(&b));
-    buf_fini(&b);
 }
 
 void deletions_reset(struct state_records *r, int64_t revision)

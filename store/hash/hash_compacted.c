@@ -13,7 +13,7 @@
 
 static void write_record(struct state_records *to, const struct compacted *c)
 {
-    struct buf b = {0};
+    scoped_buf b = {0};
     write_u64(&b, (uint64_t)c->from);
     write_u64(&b, (uint64_t)c->to);
     write_u8(&b, (uint8_t)(c->is_hashed | c->is_all << 1));
@@ -22,7 +22,6 @@ static void write_record(struct state_records *to, const struct compacted *c)
     /* This fails only if there are too many named records in the store. HashKV
      * then covers only the versions that remain after garbage collection. */
     (void)!state_records_set(to, RECORD, buf_bytes(&b));
-    buf_fini(&b);
 }
 
 struct compacted compacted_read(const struct state_numbers *n,
@@ -64,7 +63,7 @@ int64_t compacted_limit(const struct store *s, int64_t revision)
 static enum status is_any_live(const struct store *s, int64_t revision,
                                bool *ret, struct fault *reterr)
 {
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     struct merge m = {0};
     struct bytes key;
     struct version v;
@@ -76,7 +75,6 @@ static enum status is_any_live(const struct store *s, int64_t revision,
         st = merge_next(&m, ret, &key, &v, reterr);
     }
     merge_close(&m);
-    arena_fini(&arena);
     return st;
 }
 

@@ -105,7 +105,7 @@ static void compare(const struct parts *stored, struct bytes value,
 static void find_patch(const struct parts *stored, struct bytes value,
                        struct kv_patch *patch, struct store_splice *splice)
 {
-    struct buf old = {0};
+    scoped_buf old = {0};
     for (size_t i = 0; i < stored->count; i++) {
         buf_append(&old, stored->list[i]);
     }
@@ -113,7 +113,6 @@ static void find_patch(const struct parts *stored, struct bytes value,
         *splice = (struct store_splice){.head = patch->kept,
                                         .ranges = buf_bytes(&patch->ranges)};
     }
-    buf_fini(&old);
 }
 
 enum status value_compare(const struct store *s, struct bytes key,
@@ -121,7 +120,7 @@ enum status value_compare(const struct store *s, struct bytes key,
                           struct kv_patch *patch, struct store_splice *ret,
                           struct fault *reterr)
 {
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     struct parts stored = {.count = 0};
     *ret = (struct store_splice){.base = 0};
     enum status st = version_check(s, key, &v, reterr);
@@ -138,7 +137,6 @@ enum status value_compare(const struct store *s, struct bytes key,
         }
         ret->base = ret->head + ret->tail > 0 ? v.mod_revision : 0;
     }
-    arena_fini(&arena);
     return st;
 }
 

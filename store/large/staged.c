@@ -65,7 +65,7 @@ bool staged_find(const struct store *s, uint64_t member, uint64_t id,
 static enum status replace(struct store *s, const struct staged *now)
 {
     struct reader r = reader_of(store_record(s, RECORD));
-    struct buf record = {0};
+    scoped_buf record = {0};
     struct staged old;
     while (staged_read(&r, &old)) {
         if (old.member != now->member || old.id != now->id) {
@@ -75,10 +75,7 @@ static enum status replace(struct store *s, const struct staged *now)
     if (now->size > 0) {
         write_staged(&record, now);
     }
-    const enum status st =
-        state_records_set(&s->state.records, RECORD, buf_bytes(&record));
-    buf_fini(&record);
-    return st;
+    return state_records_set(&s->state.records, RECORD, buf_bytes(&record));
 }
 
 void staged_remove(struct store *s, uint64_t member, uint64_t id)
@@ -107,7 +104,7 @@ static enum status add(struct store *s, const struct command *c)
     const struct piece p = {.id = (s->state.numbers.index + 1) << 20,
                             .size = c->more.size,
                             .crc = crc32c(0, c->more)};
-    struct buf list = {0}, one = {0};
+    scoped_buf list = {0}, one = {0};
     pieces_write(&one, &p);
     buf_append(&list, staged.list);
     buf_append(&list, buf_bytes(&one));
@@ -119,8 +116,6 @@ static enum status add(struct store *s, const struct command *c)
         memtable_add_piece(s->active, p.id, false, 0, c->more);
         memtable_add_naming(s->active, buf_bytes(&one), 1);
     }
-    buf_fini(&list);
-    buf_fini(&one);
     return st == ST_OK ? ST_OK : ST_TOO_MANY; /* too many uploads at once */
 }
 

@@ -159,7 +159,7 @@ static enum status is_locked_by_others(const struct store *s, struct bytes user,
         .keys_only = true,
         .count_bounded = true};
     struct kv_range_result r = {.count = 0};
-    struct arena scratch = {0};
+    scoped_arena scratch = {0};
     const struct lease_owner owner = lease_owner_of(user);
     enum status st = range_run(s, &spec, s->state.numbers.revision, &scratch,
                                false, &r, reterr);
@@ -169,7 +169,6 @@ static enum status is_locked_by_others(const struct store *s, struct bytes user,
         st = lease_find(s, r.items[i].lease, &row, reterr);
         *ret = !row.live || !lease_owner_is(&row.owner, &owner);
     }
-    arena_fini(&scratch);
     return st;
 }
 

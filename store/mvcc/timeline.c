@@ -60,7 +60,7 @@ static void read_steps(const struct store *s, struct clock_steps *ret)
 static void add_step(struct store *s, struct step step)
 {
     struct clock_steps steps;
-    struct buf record = {0};
+    scoped_buf record = {0};
     struct fault fault;
     read_steps(s, &steps);
     steps.list[steps.count++] = step;
@@ -79,7 +79,6 @@ static void add_step(struct store *s, struct step step)
     }
     /* Without the record, only searches by time are less exact. */
     (void)!store_set_record(s, STEPS_RECORD, buf_bytes(&record), &fault);
-    buf_fini(&record);
 }
 
 void timeline_add(struct store *s, int64_t revision, int64_t time_ns)
@@ -108,7 +107,7 @@ static struct run run_at(const struct store *s, const struct clock_steps *steps,
 static enum status time_of(const struct store *s, int64_t revision,
                            int64_t *ret, struct fault *reterr)
 {
-    struct arena a = {0};
+    scoped_arena a = {0};
     struct changes changes = {.count = 0};
     const struct changes_bounds one = {
         .cuts = true, .seen_max = 1, .bytes_max = 1};
@@ -119,7 +118,6 @@ static enum status time_of(const struct store *s, int64_t revision,
                                : ST_OK;
     *ret = st == ST_OK && changes.count > 0 ? changes.list[0].version.mtime_ns
                                             : INT64_MIN;
-    arena_fini(&a);
     return st;
 }
 

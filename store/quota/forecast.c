@@ -116,7 +116,7 @@ static void play_range(struct forecast *f, const struct kv_keys *keys,
                        const struct kv_move *m)
 {
     struct merge merge = {0};
-    struct buf target = {0};
+    scoped_buf target = {0};
     f->status = merge_open_on(&merge, f->s, f->s->state.numbers.revision, keys,
                               &f->arena, f->reterr);
     while (f->status == ST_OK) {
@@ -137,7 +137,6 @@ static void play_range(struct forecast *f, const struct kv_keys *keys,
         play_move(f, &(struct kv_move){.from = key, .to = buf_bytes(&target)});
     }
     merge_close(&merge);
-    buf_fini(&target);
 }
 
 static void play_delete(struct forecast *f, const struct kv_keys *keys)

@@ -39,7 +39,7 @@ struct kv_quota quota_covering(const struct store *s, struct bytes key)
 static enum status count_usage(const struct store *s, struct kv_quota *quota,
                                struct fault *reterr)
 {
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     const struct kv_keys keys = {quota->prefix,
                                  prefix_end(&arena, quota->prefix)};
     struct merge m = {0};
@@ -53,7 +53,6 @@ static enum status count_usage(const struct store *s, struct kv_quota *quota,
         quota->used_bytes += st == ST_OK && found ? quota_charge(key, &v) : 0;
     }
     merge_close(&m);
-    arena_fini(&arena);
     return st;
 }
 

@@ -91,7 +91,7 @@ enum status quota_table_set(struct store *s, const struct kv_quota *quota,
 {
     const struct quota_table t = quota_table(s);
     const size_t place = position_after(&t, quota->prefix);
-    struct buf record = {0}, prefixes = {0};
+    scoped_buf record = {0}, prefixes = {0};
     write_u32(&record, 0);
     for (size_t i = 0; i <= t.count; i++) {
         if (i == place && quota->limit_bytes > 0) {
@@ -106,12 +106,9 @@ enum status quota_table_set(struct store *s, const struct kv_quota *quota,
     const size_t count = (record.size - COUNT_SIZE) / ENTRY_SIZE;
     put_u32(record.data, (uint32_t)count);
     buf_append(&record, buf_bytes(&prefixes));
-    const enum status st =
-        store_set_record(s, STORE_QUOTAS_RECORD,
-                         count > 0 ? buf_bytes(&record) : BYTES_NONE, reterr);
-    buf_fini(&record);
-    buf_fini(&prefixes);
-    return st;
+    return store_set_record(s, STORE_QUOTAS_RECORD,
+                            count > 0 ? buf_bytes(&record) : BYTES_NONE,
+                            reterr);
 }
 
 /* Mode, owner, times and the like are free, so that a full quota never refuses

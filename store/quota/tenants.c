@@ -12,7 +12,7 @@
 static bool add_span(const struct quota_table *t, const struct auth_span *span,
                      size_t *next, uint64_t *sum)
 {
-    struct arena arena = {0};
+    scoped_arena arena = {0};
     bool is_covered = false;
     size_t i = quota_table_find(t, span->from);
     while (i < t->count && !is_covered) {
@@ -26,7 +26,6 @@ static bool add_span(const struct quota_table *t, const struct auth_span *span,
                      (!span->open && bytes_compare(span->to, end) <= 0);
         i = quota_table_find(t, end) == i + 1 ? i + 1 : t->count;
     }
-    arena_fini(&arena);
     return is_covered;
 }
 

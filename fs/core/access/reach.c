@@ -29,14 +29,13 @@ static bool directory_attr(struct fs *fs, struct bytes name, struct stat *ret)
 static struct stat parent_attr(struct fs *fs, struct bytes key)
 {
     struct stat attr;
-    struct buf below = {.size = 0};
+    scoped_buf below = {.size = 0};
     buf_append(&below, key);
     buf_append_byte(&below, '/');
     if (!directory_attr(fs, buf_bytes(&below), &attr)) {
         key.size = fs_path_component(key);
         (void)directory_attr(fs, key, &attr);
     }
-    buf_fini(&below);
     return attr;
 }
 

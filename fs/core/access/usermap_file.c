@@ -72,7 +72,7 @@ static enum status read_map(struct fs_usermap_file *f, struct fs_usermap *ret,
                             struct fault *reterr)
 {
     struct fault why;
-    struct buf text = {.size = 0};
+    scoped_buf text = {.size = 0};
     const int fd = openat(f->directory, f->file,
                           O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0) {
@@ -86,7 +86,6 @@ static enum status read_map(struct fs_usermap_file *f, struct fs_usermap *ret,
         }
     }
     (void)close(fd);
-    buf_fini(&text);
     return st;
 }
 

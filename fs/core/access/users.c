@@ -223,12 +223,10 @@ bool fs_users_may(const struct fs_asker *who, enum auth_access access,
 
 bool fs_users_may_list(const struct fs_asker *who, struct bytes directory)
 {
-    struct buf end = {.size = 0};
+    scoped_buf end = {.size = 0};
     fs_path_end(directory, &end);
     const struct kv_keys keys = {directory, buf_bytes(&end)};
-    const bool may = fs_users_may(who, AUTH_READ, &keys);
-    buf_fini(&end);
-    return may;
+    return fs_users_may(who, AUTH_READ, &keys);
 }
 
 bool fs_users_may_use(const struct fs_node *n, const struct fs_asker *who,

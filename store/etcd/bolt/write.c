@@ -252,7 +252,7 @@ static void add_bucket(struct bolt_writer *w, size_t i,
                        const struct bolt_plan *p, struct page_builder *list,
                        struct buf *pages)
 {
-    struct buf value = {0};
+    scoped_buf value = {0};
     struct tree *t = &w->trees[i];
     if (t->is_large) {
         write_u64(&value, t->root);
@@ -273,7 +273,6 @@ static void add_bucket(struct bolt_writer *w, size_t i,
         builder_fini(&page);
     }
     add_leaf(list, BOLT_IS_BUCKET, bytes_of(p->name), buf_bytes(&value));
-    buf_fini(&value);
 }
 
 /* Returns the pages to reserve for the list of buckets, assuming that every
@@ -317,7 +316,7 @@ struct bolt_writer *bolt_writer_new(const struct bolt_plan *plans, size_t count,
 {
     struct bolt_writer *w = xcalloc(1, sizeof *w);
     struct page_builder list = {0};
-    struct buf pages = {0};
+    scoped_buf pages = {0};
     const uint64_t list_size = list_pages(plans, count);
     uint64_t small = 0;
     must(count <= BOLT_BUCKETS_MAX);
@@ -350,7 +349,6 @@ struct bolt_writer *bolt_writer_new(const struct bolt_plan *plans, size_t count,
     write_whole_pages(&list, 2, true, list_size, to);
     buf_append(to, buf_bytes(&pages));
     builder_fini(&list);
-    buf_fini(&pages);
     return w;
 }
 
