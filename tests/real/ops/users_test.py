@@ -211,6 +211,9 @@ def a_certificate_s_name_is_its_user(base: str) -> None:
         expect_equal(typed(web, "put", "/app/a", "1"), "OK", "the user of the certificate")
         expect("permission denied" in typed(web, "put", "/b", "1", status=1), "another's key")
         expect("permission denied" in typed(eve, "put", "/app/a", "1", status=1), "a name that is no user")
+        quota = subprocess.run([rig.keelfs(), "quota", "set", "/app/", "1M", "--endpoints", s.url, "--cacert", ca.file,
+                                "--cert", eve.cert_file, "--key", eve.key_file], capture_output=True, text=True)
+        expect("user name not found" in quota.stderr, quota.stderr)
         expect_equal(typed(web, "--user", "root:pw", "put", "/b", "1"), "OK", "a token counts before the certificate")
 
 
