@@ -79,7 +79,7 @@ class Container(rig.Node):
         self.wrap = ["unshare", "--mount", "--propagation=unchanged", "--kill-child"] + ["--pid"] * (not host_pids)
 
     def command(self):
-        return [*self.wrap, sys.executable, "-B", SOURCE + "/tests/harness/enter.py", json.dumps(self.spec)]
+        return [*self.wrap, sys.executable, "-B", SOURCE + "/tests/real/ops/enter.py", json.dumps(self.spec)]
 
     def _server_under_wrapper(self):
         children = calls.read_or_none("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid))
