@@ -152,13 +152,13 @@ def both_calls_write_a_file(tree):
 
 
 def like_cat(fd, meanwhile=lambda: None):
-    """The next bytes. The cat of uutils and GNU's fall back to read after EINVAL, and end if they get no bytes."""
+    """The next bytes. The cat of uutils falls back to read after these errors, and ends if it gets no bytes."""
     os.fstat(fd)
     meanwhile()
     try:
         return splice(fd, None, 65536)
     except OSError as error:
-        expect_equal(error.errno, errno.EINVAL)
+        expect(error.errno in (errno.EINVAL, errno.EIO), error)  # Debian's Linux 7.3 replaces the mount's EINVAL
         return os.read(fd, 65536)
 
 
