@@ -79,6 +79,32 @@ TEST(damage, hidden_rows_are_noticed)
     }
 }
 
+/* LMDB cannot split a page in which a row claims to be much larger. The
+ * member must repair its store then, because a restart meets the same page. */
+TEST(damage, a_wrong_key_size_is_noticed_when_its_page_splits)
+{
+    struct hidden h;
+    struct fault fault;
+    struct tree_writer w;
+    MDB_cursor *cursor;
+    MDB_val last, data;
+    hide(&h, 6);
+    EXPECT_INT(mdb_cursor_open(h.tree.txn, h.tree.dbi, &cursor), 0);
+    EXPECT_INT(mdb_cursor_get(cursor, &last, &data, MDB_LAST), 0);
+    ((uint8_t *)last.mv_data)[-1] ^= 0x10; /* adds 4 KiB to the key's size */
+    mdb_cursor_close(cursor);
+    enum status st = tree_writer_begin(&w, &h.tree, &fault);
+    for (unsigned i = 0; st == ST_OK && i < 9999; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "a%04u", i);
+        st = tree_put(&w, bytes_of(key), bytes_of("h"), BYTES_NONE, 0, &fault);
+    }
+    EXPECT(strstr(fault.text, "MDB_PAGE_FULL") != NULL);
+    EXPECT_INT(st, ST_CORRUPT);
+    tree_writer_fini(&w);
+    hide_end(&h);
+}
+
 /* --- the file --- */
 
 static int open_file(const struct rig *r)
