@@ -78,7 +78,9 @@
 {"5.1.1.2", "a stream below the last", "HEADERS 5 SH post\nHEADERS 3 SH post", "goaway PROTOCOL"},
 {"5.1.2.1", "more streams than allowed", "MANY", "stream 201 REFUSED|PROTOCOL"},
 {"5.3.1.1", "HEADERS that depend on themselves", "HEADERS 1 SHR x00000001ff+post", "stream 1 PROTOCOL"},
+#if NGHTTP2_VERSION_NUM < 0x014100 /* a rule of RFC 7540 that RFC 9113 has dropped */
 {"5.3.1.2", "PRIORITY that depends on itself", "PRIORITY 1 . x00000001ff", "stream 1 PROTOCOL"},
+#endif
 {"5.4.1.1", "a connection error closes", "PING 0 . z4", "closed"},
 {"5.4.1.2", "a connection error is said", "PING 0 . z4", "goaway FRAME_SIZE"},
 {"5.5.1", "an unknown extension frame", "16 0 . z8", "alive"},
