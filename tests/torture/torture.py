@@ -225,15 +225,17 @@ class Torture:
             os.kill(pid, signal.SIGCONT)
 
     def try_to_leave(self, m):
-        """A call at a stopped node can be interrupted."""
-        child = subprocess.Popen(["stat", os.path.join(m.root, "t")], stdout=subprocess.DEVNULL,
+        """A call at a stopped node can be interrupted. It looks up no name: the kernel makes a lookup wait
+        uninterruptibly for a worker's lookup in the same directory."""
+        child = subprocess.Popen(["stat", "-f", m.root], stdout=subprocess.DEVNULL,
                                  stderr=subprocess.DEVNULL)
         time.sleep(0.1)
         child.kill()
         try:
             child.wait(3 * tap.SLOW)
         except subprocess.TimeoutExpired:
-            self.hung.append("a call at a stopped %s could not be interrupted" % m.name)
+            self.hung.append("a call at a stopped %s could not be interrupted in %s"
+                             % (m.name, calls.read("/proc/%d/wchan" % child.pid).decode()))
 
     def isolate(self):
         for m in self.some():
