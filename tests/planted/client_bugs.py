@@ -69,6 +69,8 @@ CLIENT_BUGS = [
     ("client-stays-on-stalled-member", "an idle mount never leaves a stalled member",
      "client/member.c", "        member_suspect(c); /* the last",
      "        if (!BUG) { member_suspect(c); } /* the last"),
+    ("client-stays-on-stalled-member", None,
+     "client/member.c", "        silence_watch(c);", "        if (!BUG) { silence_watch(c); }"),
     ("client-watch-not-resumed", "a watch is forgotten after a compaction",
      "client/watch.c", "        end(c, e, ST_COMPACTED, m->compact_revision);",
      "        end(c, e, ST_COMPACTED, m->compact_revision);\n"
