@@ -115,6 +115,12 @@ bool fs_pages_delay_grant(const struct fs *fs, uint64_t granted)
 void fs_pages_finish_drop(struct fs *fs, struct fs_pages *p,
                           const struct fs_page_job *drop)
 {
+    /* A removed file was closed during the drop, and may have kept the name. */
+    const struct fs_node *closed = p == NULL ? fs_node_of(fs, drop->id) : NULL;
+    if (closed != NULL && fs_node_is_gone(closed) &&
+        drop->kind == FS_JOB_DROP && fs_page_jobs_may_start(fs, false)) {
+        (void)fs_page_job_start(fs, FS_JOB_UNNAME, drop->id);
+    }
     list_each (at, &fs->pages) {
         schedule(container_of(at, struct fs_pages, link));
     }
