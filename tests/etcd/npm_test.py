@@ -14,7 +14,7 @@ import shutil
 import subprocess
 
 import servers
-from harness import rig, tap
+from harness import ROOT, rig, tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 VERSION = "1.1.2"
@@ -23,7 +23,7 @@ PARTS = ["values", "transactions", "watches", "leases", "locks", "elections", "u
 
 @tap.test(limit=180, needs=("npm", "node"))
 def the_client_of_npm_finds_all_it_uses(at):
-    package = os.path.join(os.path.dirname(rig.keelfs()), "..", "npm")
+    package = os.path.join(ROOT, "build", "npm")
     if not os.path.isdir(os.path.join(package, "node_modules", "etcd3")):
         raise tap.Skip("build/npm has no etcd3 (npm install --prefix build/npm etcd3@%s)" % VERSION)
     done = subprocess.run(["node", os.path.join(HERE, "npm_test.js")], cwd=package, capture_output=True, text=True,
