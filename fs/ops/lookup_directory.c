@@ -57,12 +57,13 @@ static struct fs_last_lookup after_detour(const struct fs_call *c)
 {
     return (struct fs_last_lookup){.thread = c->who.thread,
                                    .moved = c->op.lookup.moved,
-                                   .detoured = true,
                                    .at_ns = c->fs->now_ns};
 }
 
 /* Replies with a detour: a symbolic link to the same name. The link has no key,
- * and its target is kept in last_value. */
+ * and its target is kept in last_value. If the kernel was revalidating a cached
+ * name, it discards the link and repeats the LOOKUP. So a detour counts only
+ * once the link is read. */
 static void reply_detour(struct fs_call *c)
 {
     struct fs *fs = c->fs;
@@ -82,7 +83,8 @@ static void reply_detour(struct fs_call *c)
 static void read_detour(struct fs_call *c)
 {
     struct fs *fs = c->fs;
-    const struct fs_last_lookup next = after_detour(c);
+    struct fs_last_lookup next = after_detour(c);
+    next.detoured = true;
     if (fs_replay_works(fs) &&
         fs->now_ns - c->op.lookup.moved_ns < FS_YIELD_NS) {
         fs_call_wait(c, &fs->replay->execs, read_detour);

@@ -361,8 +361,10 @@ TEST(lookup, a_watcher_waits_for_a_move_by_way_of_a_link)
     move_d(&r.kv);
     rig_run(&r);
     EXPECT_INT(rig_walk(&r, "e"), d); /* the kernel fails to move it */
-    EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "e", &e), 0);
-    EXPECT(S_ISLNK(e.attr.mode));
+    for (int i = 0; i < 2; i++) { /* a revalidation discards the first link */
+        EXPECT_INT(rig_lookup(&r, FUSE_ROOT_ID, "e", &e), 0);
+        EXPECT(S_ISLNK(e.attr.mode));
+    }
     (void)rig_ask(&r, FUSE_READLINK, e.nodeid, NULL, 0, NULL, 0);
     rig_run(&r);
     EXPECT(!rig_reply(&r)->there);
