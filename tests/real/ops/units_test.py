@@ -341,11 +341,11 @@ def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
     section("a shutdown releases a call that would delay it")
     for m in reversed(ms):
         say(m, "systemd-run -q -p After=%s.service -p RemainAfterExit=yes "
-               "-p ExecStop='sh -c \"cat /cluster/.keelfs/health >/root/stop 2>&1\"' true" % unit_of(m))
+               "-p ExecStop='sh -c \"until grep . /root/call >/root/stop; do sleep 0.2; done\"' true" % unit_of(m))
         break_start(m)
         shut_down(m)
         boot(m)
-        say(m, "grep -E 'not connected|connection abort' /root/stop")
+        say(m, "cat /root/stop && grep -qE 'not connected|connection abort' /root/stop")
         is_mounted(m)
 
     section("the mount comes before the network, and goes before it")
