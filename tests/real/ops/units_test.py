@@ -340,8 +340,8 @@ def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
 
     section("a shutdown releases a call that would delay it")
     for m in reversed(ms):
-        say(m, "systemd-run -q -p After=%s.service -p RemainAfterExit=yes "
-               "-p ExecStop='sh -c \"until grep . /root/call >/root/stop; do sleep 0.2; done\"' true" % unit_of(m))
+        m.put("/root/wait", "until grep . /root/call >/root/stop; do sleep 0.2; done\n")
+        say(m, "systemd-run -q -p After=%s.service -p RemainAfterExit=yes -p ExecStop='sh /root/wait' true" % unit_of(m))
         break_start(m)
         shut_down(m)
         boot(m)
