@@ -46,8 +46,10 @@ bool fs_publish_as_edit(struct fs_writing *w, struct kv_put *ret);
 void fs_result_show(struct fs_writing *w, const struct kv_item *item);
 /* Likewise after a commit, whose inotify events it also queues. */
 void fs_result_committed(struct fs_writing *w, const struct kv_item *item);
-/* The buffer had nothing left to change. */
-void fs_result_skipped(struct fs_writing *w);
+/* A later replacement has overwritten the buffer. */
+void fs_result_overwritten(struct fs_writing *w);
+/* The file already has the buffer's value, as after a lost response. */
+void fs_result_found(struct fs_writing *w);
 /* The file has no key any more, so its inode takes the value and attributes. */
 void fs_result_keep_in_inode(struct fs_writing *w);
 

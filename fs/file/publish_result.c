@@ -134,13 +134,32 @@ static bool note_closes(struct fs_writing *w)
     return released;
 }
 
-void fs_result_skipped(struct fs_writing *w)
+static void renew_handles(struct fs_writing *w)
 {
-    w->publication.events = FS_RAISES_MODIFY; /* so its close gets a notice */
-    (void)note_closes(w);
     list_each (at, &w->views) {
         fs_handle_renew(container_of(at, struct fs_handle, shown));
     }
+}
+
+void fs_result_overwritten(struct fs_writing *w)
+{
+    w->publication.events = FS_RAISES_MODIFY; /* so its close gets a notice */
+    (void)note_closes(w);
+    renew_handles(w);
+}
+
+void fs_result_found(struct fs_writing *w)
+{
+    struct fs_publication *p = &w->publication;
+    struct kv_item item;
+    /* The attempt that was applied may have preceded the close. */
+    p->events = kv_peek(w->fs->kv, fs_node_key(w->node), &item) &&
+                        item.mod_revision == w->node->mod_revision
+                    ? fs_write_events(fs_raises_of(&item))
+                    : FS_RAISES_MODIFY;
+    const bool released = note_closes(w);
+    renew_handles(w);
+    fs_feed_published(w->fs, w->node, p->cause, released);
 }
 
 /* Whether the store has applied an edit to a later value than the buffer's. */
