@@ -15,7 +15,7 @@ import package_test
 from harness import release, tap
 from harness.tap import expect, expect_equal, test
 from leader_test import KEELFS, NEEDS, Site, install, lone_machine
-from package_test import TOP
+from package_test import PACKAGES, TOP
 from systemd_test import eventually, invitation, main_pid, say
 from units_test import make_machines
 
@@ -270,7 +270,7 @@ def a_slow_stop_command_finishes_while_the_processes_are_killed(base):
 @test(limit=600, needs=NEEDS, soak="boots a machine")
 def an_upgrade_keeps_the_elections_of_the_previous_release(base):
     m, = make_machines(base, "n1")
-    m.put("/root/old", pathlib.Path(release.build("0.6.0")).read_bytes())
+    m.put("/root/old", pathlib.Path(release.build("0.6.0", cache=PACKAGES + "/released")).read_bytes())
     for name in ("held", "waiting"):
         put_unit(m, name, "ExecStart=sleep 1d")
     for name in ("old", "new"):
