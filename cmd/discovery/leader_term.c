@@ -172,8 +172,9 @@ static void judge_inactive(struct term *t)
     }
 }
 
-/* An overdue timer starts its job again at once, which erases the result of the
- * previous run. Only the journal still has it. */
+/* An overdue timer or Restart= can start a job again at once, which erases the
+ * result of the previous run. Only the journal still has it. A retry never
+ * shows a success, because its failure may be older than the last check. */
 static void judge_previous_run(struct term *t)
 {
     struct elected_unit *u = t->unit;
@@ -187,7 +188,7 @@ static void judge_previous_run(struct term *t)
     if (unit_run(&found, words) && found.size > 0) {
         t->renew_ns = 0;
         report(t, "its previous run has failed");
-    } else {
+    } else if (unit_has(u, "NRestarts", "0")) {
         succeed(t);
     }
 }
@@ -208,7 +209,7 @@ static void judge(struct term *t)
                             !unit_has(u, "ActiveState", "deactivating");
     if (start_us != t->start_us) {
         if (t->has_timer && t->start_us != t->earlier_start_us &&
-            !unit_is_down(u) && unit_has(u, "NRestarts", "0")) {
+            !unit_is_down(u)) {
             judge_previous_run(t);
         }
         t->start_us = start_us;

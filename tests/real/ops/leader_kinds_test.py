@@ -219,11 +219,15 @@ def a_failure_counts_even_if_an_overdue_timer_starts_the_job_again(base):
 
 @test(limit=300, needs=NEEDS, soak="boots a machine")
 def a_job_that_fails_and_retries_before_any_success_is_a_problem(base):
-    m = lone_machine(base, {"app": "[Service]\nType=oneshot\nExecStart=sh -c 'sleep 6; false'\n"
-                                   "Restart=on-failure\nRestartSec=1h\n"})
-    m.put("/etc/systemd/system/app.timer", TIMER % "*:*:0/5")
-    say(m, "systemctl -q enable --now app.timer keelfs-leader@app")
-    await_problem(m, "app", "exit status 1")
+    """With systemd 257, an overdue timer ends the pause before a retry."""
+    job = "[Service]\nType=oneshot\nExecStart=sh -c 'sleep 6; exit %d'\nRestart=on-failure\nRestartSec=%s\n"
+    m = lone_machine(base, {"pausing": job % (7, "1h"), "overdue": job % (1, "1h"), "hasty": job % (1, "0")})
+    for name, times in ("pausing", "2199-01-01"), ("overdue", "*:*:0/5"), ("hasty", "*:*:0/5"):
+        m.put("/etc/systemd/system/%s.timer" % name, TIMER % times)
+        say(m, "systemctl -q enable --now {0}.timer keelfs-leader@{0}".format(name))
+    eventually(m, "journalctl -u keelfs-leader@pausing | grep 'This machine leads'")
+    say(m, "systemctl start --no-block pausing")
+    await_problem(m, "pausing has failed on n1 (exit status 7)", "overdue", "hasty")
 
 
 @test(limit=300, needs=NEEDS, soak="boots a machine")
