@@ -128,8 +128,10 @@ class Faults:
         points = random.Random(tap.SEED).sample(points, min(options.points, len(points)))
         points = options.at or sorted({*points, *((mode, count - back) for mode, back in always)})
         failures, reached = [], 0
-        for point in points:
-            failures += filter(None, [self.visit(body, *point)])
+        for mode, step in points:
+            failures += filter(None, [self.visit(body, mode, step)])
+            if not self.has_failed() and not options.at:  # background work makes the number of steps vary
+                failures += filter(None, [self.visit(body, mode, max(1, step * self.plan.count // count))])
             reached += self.has_failed()
         tap.note("%d steps; %d of %d faults were reached" % (count, reached, len(points)))
         tap.expect(not failures, "\n".join(failures))
