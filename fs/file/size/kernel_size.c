@@ -194,13 +194,17 @@ static bool has_unpublished_truncation(const struct fs_node *n)
     return false;
 }
 
+static void seek_step(struct fs_call *c);
+
 /* Whether a thread may yet zero a page beyond an earlier size (fs-M9). */
 static bool is_being_cut(const struct fs_pages *p, uint64_t drop)
 {
     unsigned states = 1U << FS_THREAD_RUNNABLE | 1U << FS_THREAD_BLOCKED;
-    /* A waiting write has the inode's lock, and may be what blocks a thread. */
+    /* A waiting write or seek has the inode's lock, and may be what blocks a
+     * thread. */
     list_each (at, &p->size->waiters) {
-        if (container_of(at, struct fs_call, waiting)->kind != FS_CALL_READS) {
+        const struct fs_call *c = container_of(at, struct fs_call, waiting);
+        if (c->kind != FS_CALL_READS || c->resume == seek_step) {
             states = 1U << FS_THREAD_RUNNABLE;
         }
     }
@@ -387,6 +391,43 @@ static void resolve_doubt(struct fs *fs, struct fs_node *n)
         n->kernel->doubt_until_ns = 0;
         fs_size_forget(fs_pages_in(n));
     }
+}
+
+/* Whether that worker is still busy, and no program has read a page since. */
+static bool is_resolving_doubt(const struct fs *fs, const struct fs_node *n)
+{
+    const struct fs_pages *p = fs_pages_in(n);
+    return p != NULL && p->is_temporary && !fs_node_may_map(n) &&
+           workers_can_open(fs, n);
+}
+
+static void seek_step(struct fs_call *c)
+{
+    if (is_resolving_doubt(c->fs, c->node)) {
+        fs_call_wait(c, &fs_pages_in(c->node)->size->waiters, seek_step);
+    } else {
+        end_wait(c);
+    }
+}
+
+void fs_size_before_seek(struct fs_call *c, fs_step *next)
+{
+    if (!is_resolving_doubt(c->fs, c->node)) {
+        next(c);
+        return;
+    }
+    c->size_wait.size = c->size_wait.end = 0;
+    fs_call_set_continuation(c, next);
+    c->fallback = on_timeout;
+    fs_request_start(&c->request, c->fs->now_ns + FS_PAGE_WAIT_NS);
+    seek_step(c);
+}
+
+bool fs_size_delays_open(struct fs_call *c, struct fs_node *n, fs_step *next)
+{
+    return (c->flags & O_ACCMODE) != O_WRONLY && (c->flags & O_TRUNC) == 0 &&
+           c->fs->now_ns < n->kernel->doubt_until_ns &&
+           fs_pages_in(n) == NULL && fs_seek_delays(c, n, next);
 }
 
 /* The first page read is too late to take control of a size that keeps

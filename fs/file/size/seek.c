@@ -131,6 +131,15 @@ static bool is_contested(const struct fs_handle *h)
            fs_pages_in(n) == NULL;
 }
 
+void fs_seek_end(const struct fs_node *n)
+{
+    struct fs_seek *s = n->kernel->seek;
+    if (s != NULL) {
+        s->state = SEEK_OVER;
+        fs_call_wake(&s->others);
+    }
+}
+
 bool fs_seek_reserve(struct fs_handle *h, uint32_t thread)
 {
     struct fs_size_part *kernel = h->node->kernel;
@@ -142,8 +151,7 @@ bool fs_seek_reserve(struct fs_handle *h, uint32_t thread)
         list_init(&s->seeker);
         list_init(&s->others);
     }
-    s->state = SEEK_OVER;
-    fs_call_wake(&s->others);
+    fs_seek_end(h->node);
     s->size = fs_handle_size(h);
     h->sought_end = fs_replacement_is_open(h->node) ? s->size : 0;
     s->thread = thread;

@@ -48,9 +48,16 @@ void fs_size_extend(struct fs_call *c, uint64_t end, fs_step *reply);
 /* Whether a seek to the end gets the size of the page cache, not that of its
  * handle. */
 bool fs_pages_decide_seeks(const struct fs_node *n);
+/* Ends the file's previous seek, and resumes the opens that wait for it. */
+void fs_seek_end(const struct fs_node *n);
 /* Reserves the kernel's size for the thread's seek. Returns false if the seek
  * must not be answered before fs_seek_prepare(). */
 bool fs_seek_reserve(struct fs_handle *h, uint32_t thread);
+/* An open can make a worker raise the kernel's size (fs-M8), while a seek needs
+ * its own handle's size. So they take turns: the first function calls `next`
+ * after that worker, and the second returns true if the open waits. */
+void fs_size_before_seek(struct fs_call *c, fs_step *next);
+bool fs_size_delays_open(struct fs_call *c, struct fs_node *n, fs_step *next);
 /* Reserves the size for c->handle, and calls `reply` once the kernel has it. */
 void fs_seek_prepare(struct fs_call *c, fs_step *reply);
 /* Called before a reply whose size a program gets. During a seek, the kernel is

@@ -8,6 +8,7 @@ import multiprocessing
 import os
 import resource
 import subprocess
+import time
 from os import O_APPEND, O_CREAT, O_RDONLY, O_RDWR, O_TRUNC, O_WRONLY, SEEK_END
 
 from harness import calls, rig, tap
@@ -298,6 +299,24 @@ def a_readers_seek_to_the_end_never_gets_a_replacements_size(tree):
         with meanwhile(b, read_by_size, path) as seen, meanwhile(c, look_at_sizes, path):
             a(rewrite_in_parts, path, values, 2 * TURNS)
         expect_equal(seen - set(values), set(), "partial values")
+
+
+def read_by_size_slowly(path):
+    with open(path, "rb", buffering=0) as file:
+        time.sleep(0.001)
+        size = file.seek(0, SEEK_END)
+        return size, os.pread(file.fileno(), size, 0)
+
+
+@test(limit=120, soak="depends on a race")
+def a_seek_to_the_end_is_exact_while_another_mount_changes_the_size(tree):
+    """GNU tail reads only as much as its seek has reported."""
+    values = (b"old", b"a longer value")
+    with siblings(tree, "resize", values[0]) as (path, other, a, b):
+        with meanwhile(a, read_by_size_slowly, path) as first, meanwhile(b, read_by_size_slowly, path) as second:
+            for turn in range(TURNS):
+                put(other, values[turn % 2])
+        expect_equal(first | second, {(len(value), value) for value in values})
 
 
 def put_with_many_descriptors(path, value):
