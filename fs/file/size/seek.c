@@ -46,14 +46,17 @@ static bool is_kernels_size(const struct fs_node *n, uint64_t size)
  * next call on the handle. */
 static bool has_returned(const struct fs_seek *s)
 {
+    const struct fs_handle *h = fs_opened(s->fs, s->handle);
+    if (h == NULL) {
+        return true;
+    }
     const int64_t age_ns = s->fs->now_ns - s->answered_ns;
     const enum fs_thread_state state =
         age_ns < THREAD_NS ? fs_proc_thread_state(s->thread) : FS_THREAD_ASLEEP;
     if (state != FS_THREAD_UNKNOWN) {
         return state == FS_THREAD_ASLEEP;
     }
-    const struct fs_handle *h = fs_opened(s->fs, s->handle);
-    return age_ns >= FS_REPLY_NS || h == NULL || h->used != s->used;
+    return age_ns >= FS_REPLY_NS || h->used != s->used;
 }
 
 static bool is_reserved(struct fs_seek *s)
