@@ -43,6 +43,7 @@ void client_range(struct kv *kv, struct kv_range *range)
 {
     struct client_request *r = request_new(client_of(kv), &range->call);
     range->result = (struct kv_range_result){0};
+    r->needs_quorum = !range->spec.serializable;
     r->first_step = value_step(r->client, &range->spec);
     if (range->spec.grouped && r->first_step == NULL) {
         scan_begin_range(r, range);

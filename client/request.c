@@ -166,6 +166,8 @@ void request_replied(struct client_request *r)
         client_saw(r->client, &header);
         if (r->conn == r->client->channel.conn) {
             reach_accepted(r->client);
+            r->client->has_shown_quorum |=
+                r->needs_quorum && r->scan_revision == 0;
         }
         if (r->scan_revision == 0) {
             r->kv->header = header; /* a scan sees what its first step saw */

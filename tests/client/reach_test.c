@@ -159,3 +159,25 @@ TEST(reach, extensions_are_not_used_through_a_proxy)
         end(&rig, &fake);
     }
 }
+
+/* The last status is from before the election, and the next is not due yet. */
+TEST(reach, writes_are_accepted_once_a_linearizable_read_has_succeeded)
+{
+    for (int i = 0; i < 4; i++) {
+        struct rig rig;
+        struct fake fake;
+        struct kv_status status;
+        struct kv_range_spec spec = one;
+        spec.serializable = i % 2;
+        spec.grouped = i / 2;
+        spec.keys.end = spec.grouped ? bytes_of("l") : BYTES_NONE;
+        begin(&rig, &fake, no_leader);
+        EXPECT_INT(rig_range(&rig, &spec, NULL, 0), ST_OK);
+        kv_status(rig.kv, &status);
+        EXPECT_INT(status.writable, !spec.serializable);
+        rig_for_ms(&rig, 1000); /* the leader is lost again */
+        kv_status(rig.kv, &status);
+        EXPECT(!status.writable);
+        end(&rig, &fake);
+    }
+}
