@@ -372,6 +372,19 @@ static void forget_read(struct fs_log *l, uint64_t offset)
     l->offset += gone;
 }
 
+/* The kernel keeps a pipe locked while splice or sendfile waits, so nobody
+ * could read the lines that are already in it. Programs fall back to read. */
+static void refuse_waiting_splice(struct fs_call *c)
+{
+    const int does = c->fs->system.doing(c->who.thread);
+    if (does == FS_OPENS_UNSEEN) {
+        fs_call_after(c, POLL_NS, refuse_waiting_splice);
+    } else if ((does & FS_DOES_SPLICE) != 0) {
+        list_remove(&c->waiting);
+        fs_reply_errno(c, EINVAL);
+    }
+}
+
 void fs_log_read(fuse_req_t req, struct fs_log *l, size_t size, off_t offset,
                  const struct fuse_file_info *file)
 {
@@ -388,6 +401,9 @@ void fs_log_read(fuse_req_t req, struct fs_log *l, size_t size, off_t offset,
     c->file = *file;
     c->size = size;
     c->offset = offset;
+    if (l->fs->system.doing != NULL && c->who.thread != 0) {
+        fs_call_after(c, POLL_NS, refuse_waiting_splice);
+    }
     continue_read(c);
 }
 

@@ -181,6 +181,9 @@ int fs_syscall_does(const char *text)
         return holds_unless(c.arguments[2], O_NOFOLLOW | O_CREAT);
     case SYS_chdir:
         return FS_DOES_HOLD;
+    case SYS_splice:
+    case SYS_sendfile:
+        return FS_DOES_SPLICE;
     case SYS_fchmod:
     case SYS_fchown:
     case SYS_fgetxattr:

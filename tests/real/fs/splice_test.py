@@ -182,6 +182,21 @@ def the_change_log_does_not_look_empty(tree):
                 expect(b'"value":"%s"' % value in line, line)
 
 
+@test(limit=20)
+def a_transfer_does_not_wait_for_the_change_log(tree):
+    """The kernel locks the pipe during the call, so its reader would not get the lines that are already in it."""
+    a, _ = tree.fresh("waiting")
+    calls.put(a + "/f", b"")
+    for _, call, flags in ways():
+        with opened(tree.a + "/.keelfs/log/waiting/f", flags) as log:
+            source, sink = os.pipe()
+            arguments = (log.fileno(), sink, 65536) if call is splice else (sink, log.fileno(), None, 65536)
+            error = calls.errno_of(getattr(os, call.__name__), *arguments)
+            expect(error in ("EINVAL", "EIO"), error)
+            os.close(source)
+            os.close(sink)
+
+
 @test(limit=60, needs=("cat", "busybox"))
 def cat_shows_the_change_log(tree):
     a, _ = tree.fresh("cat")
