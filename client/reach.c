@@ -89,9 +89,9 @@ void reach_round_failed(struct channel *ch)
         c->failure = CLIENT_UNREACHABLE;
         return;
     }
-    requests_refuse(c);
-    if (c->options.on_refused != NULL) {
-        c->options.on_refused(c->options.arg, c->failure_text);
+    if (c->options.on_refused == NULL ||
+        c->options.on_refused(c->options.arg, c->failure_text)) {
+        requests_refuse(c);
     }
 }
 

@@ -403,6 +403,22 @@ def a_certificate_that_expires_in_an_outage_erases_the_cache_only_if_it_is_not_r
     tap.wait_until(lambda: "discarded" in web.log(), 30, "the removal erasing the cache", pause=0.1)
 
 
+@test(limit=120, soak=SLOW)
+def calls_wait_for_the_renewal_of_a_refused_certificate(_):
+    n1, web = with_a_cache("--cert-lifetime", "10s")
+    n1.stop()
+    web.write(web.pki + "/members", "127.0.0.1:%d" % joined.three_ports())  # the refusal comes first
+    time.sleep(11)
+    n1.start()
+    tap.wait_until(lambda: "the certificate has expired" in web.log(), 30, "the refusal", pause=0.1)
+    time.sleep(1)  # until the mount no longer serves its cache
+    with ThreadPoolExecutor(1) as pool:
+        reading = pool.submit(web.read, "cluster/a")
+        time.sleep(1)
+        web.write(web.pki + "/members", n1.address)
+        expect_equal(reading.result(), "1")
+
+
 @test(limit=30)
 def init_overwrites_nothing(_):
     n1, = machines("n1")
