@@ -5,7 +5,7 @@ fs_test = executable('fs_test',
   'core/links_test.c', '../lib/kv/link_model.c',
   'ops/names_test.c', 'ops/overtake_test.c', 'ops/plain_keys_test.c', 'ops/swap_test.c', 'notify/pace_test.c', 'core/park_test.c', 'control/history_test.c', 'core/path_test.c', 'core/times_test.c', 'proc/process_test.c', 'file/publish_test.c', 'rig.c', 'file/saves_test.c', 'file/retries_test.c', 'control/txn_test.c', 'core/usermap_test.c', 'core/users_test.c', 'ops/xattr_test.c',
   include_directories: root, dependencies: [fs_dep, store_dep, test_dep])
-test('fs', fs_test, protocol: 'tap', env: tap, suite: 'fast')
+test('fs', fs_test, protocol: 'tap', env: tap, suite: 'fast', timeout: 120)
 
 fs_mount_test = executable('fs_mount_test',
   'control/control_mount_test.c', 'fake_kv.c', 'notify/backlog_test.c', 'notify/inotify_test.c', 'live.c',

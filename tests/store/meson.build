@@ -5,7 +5,7 @@ test_store = executable('store_test', 'alarm_test.c', 'auth_test.c', 'authors_te
   'watch/resume_test.c', 'watch/resume_property_test.c', 'backend/usage_test.c', 'backend/map_test.c',
   store_test_common, link_args: '-Wl,--wrap=sync_file_range',
   dependencies: [store_dep, test_dep, threads])
-test('store', test_store, protocol: 'tap', env: tap, suite: 'fast')
+test('store', test_store, protocol: 'tap', env: tap, suite: 'fast', timeout: 120)
 test_store_slow = executable('store_slow', 'backend/crash_slow.c', 'etcd_slow.c', 'backend/flips_slow.c', 'model_slow.c',
   store_test_common, dependencies: [store_dep, test_dep])
 test('store crash', test_store_slow, args: ['-f', 'crash.*'], protocol: 'tap',

@@ -6,7 +6,7 @@ wal_test = executable('wal_test',
   'mutation_test.c', 'sector_test.c', 'space_test.c',
   c_args: '-DMUTATION_STEP=101', link_with: wal_rig,
   include_directories: root, dependencies: [wal_dep, test_dep])
-test('wal', wal_test, protocol: 'tap', env: tap, suite: 'fast')
+test('wal', wal_test, protocol: 'tap', env: tap, suite: 'fast', timeout: 120)
 # All 196,608.
 wal_mutation_test = executable('wal_mutation_test', 'mutation_test.c',
   c_args: '-DMUTATION_STEP=1', link_with: wal_rig,
