@@ -186,12 +186,12 @@ def missing_tls_flags_are_named_and_no_member_is_called_down(base):
         for flags in ([], trusting):
             wait_for_top(flags, "n1 cannot be checked", FLAGS, " unknown ")
             for command in (["endpoint", "health"], ["endpoint", "status"]):
-                status, said = run(*flags, "--dial-timeout=300ms", *command, "--cluster")
+                status, said = run(*flags, *command, "--cluster")
                 expect(status == 1 and FLAGS in said and "unhealthy" not in said, said)
         status, said = run(*trusting, "--cert", pair.cert_file, "--key", pair.key_file,
                            "endpoint", "health", "--cluster")
         expect(status == 0 and said.count("is healthy") == 2, said)
-        said = run("--dial-timeout=300ms", "top", endpoint="127.0.0.1:%d" % ports[2])[1]
+        said = run("top", endpoint="127.0.0.1:%d" % ports[2])[1]
         expect("https://" in said and "--cacert" in said, said)
         members[1].kill()
         wait_for_top([], "n1 is down: cannot connect")

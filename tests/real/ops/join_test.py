@@ -562,8 +562,7 @@ def clients_and_the_web_page_use_issued_certificates_across_a_new_ca(_):
     expect_equal(page.sock.recv(1), b"", "a connection from before the new CA")
     expect(unused.split("-")[2] not in n1.run("token", "list"), "a token of the old CA is left")
     n1.run("user", "delete", "app")
-    contains(n1.run("get", "/app/a", "--dial-timeout=100ms", *joined.credentials(n1.root + "/new", "client"), status=1),
-             "revoked")
+    contains(n1.run("get", "/app/a", *joined.credentials(n1.root + "/new", "client"), status=1), "revoked")
 
 
 @test(limit=240, soak=SLOW)
