@@ -275,7 +275,7 @@ def repair_of_the_log(base):
         for key, text in (("a", new), ("b", "1"), ("b", "2")):
             run(m, "put", key, text)
         m.kill()
-        for path in filter(os.path.getsize, glob.glob(m.data + "/wal/*")):
+        for path in glob.glob(m.data + "/wal/*.wal"):
             with open(path, "r+b") as file:
                 if (at := file.read(1 << 20).find(new.encode())) >= 0:
                     os.pwrite(file.fileno(), b"x", at)
