@@ -30,6 +30,10 @@ struct state_local {
     struct store_identity identity;
     int64_t swept_revision; /* garbage of compactions up to here is gone */
     int64_t sweep_next;     /* the sweep under way goes on with this revision */
+    /* Its changes before sweep_sub are swept, for a compaction at sweep_target.
+     * Neither is stored: a restart reads that revision again. */
+    int64_t sweep_target;
+    uint32_t sweep_sub;
     uint32_t end_links[TREES_COUNT];
 };
 

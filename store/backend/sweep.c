@@ -32,6 +32,7 @@ struct slice {
     struct bytes *keys;
     size_t count, capacity;
     int64_t next; /* where the next slice begins */
+    uint32_t next_sub;
 };
 
 static int by_key(const void *a, const void *b)
@@ -56,25 +57,44 @@ static void slice_sort(struct slice *sl)
     sl->count = kept;
 }
 
-/* Whole revisions from local.sweep_next on, until there are enough keys. */
+/* The first change of local.sweep_next that is still to be swept. */
+static uint32_t first_sub(const struct store_flush *f)
+{
+    const struct state_local *l = &f->local;
+    /* A later compaction removes the tombstones that the earlier one kept. */
+    const bool starts_over = l->sweep_next == l->sweep_target &&
+                             l->sweep_target != f->garbage_revision;
+    return starts_over ? 0 : l->sweep_sub;
+}
+
+/* Reads changes until there are enough keys.  A slice ends with a revision, or
+ * with one of the rows of a large revision. */
 static enum status slice_read(struct store_flush *f, struct tree_cursor *c,
                               struct slice *sl, struct fault *reterr)
 {
     uint8_t from[EVENT_KEY_SIZE];
     int64_t at = f->local.sweep_next;
-    event_key_write(from, at, 0);
+    const size_t enough = (sweep_rows(f) + 1) / 2;
+    event_key_write(from, at, first_sub(f));
     enum status st =
         tree_cursor_seek(c, (struct bytes){from, sizeof from}, reterr);
     sl->next = f->garbage_revision + 1;
     while (st == ST_OK && !c->at_end) {
         struct event_row e = event_row_of(c->row.key, c->row.head);
         int64_t revision;
+        uint32_t sub;
+        if (sl->count >= enough &&
+            event_key_read(c->row.key, &revision, &sub) && revision == at) {
+            sl->next = at;
+            sl->next_sub = sub;
+            return ST_OK;
+        }
         struct bytes key;
         while (event_row_next(&e, &revision, &key)) {
             if (revision > f->garbage_revision) {
                 return ST_OK;
             }
-            if (revision > at && sl->count >= (sweep_rows(f) + 1) / 2) {
+            if (revision > at && sl->count >= enough) {
                 sl->next = revision;
                 return ST_OK;
             }
@@ -276,6 +296,8 @@ static enum status advance(struct store_flush *f, const struct slice *sl,
     const int64_t c = f->garbage_revision;
     const int64_t until = sl->next < c ? sl->next : c;
     const enum status st = sweep_events(f, until, reterr);
+    f->local.sweep_sub = sl->next_sub;
+    f->local.sweep_target = c;
     if (sl->next > c) {
         f->local.swept_revision = c;
         f->local.sweep_next = c; /* again: a tombstone at c was kept */

@@ -110,6 +110,52 @@ TEST(compact, a_tombstone_at_the_compact_revision_goes_with_the_next)
     rig_end(&r);
 }
 
+/* Leaves one revision that deletes `keys` keys as the only one to sweep. */
+static void delete_at_once(struct rig *r, int keys, int key_size)
+{
+    for (int i = 0; i < keys; i++) {
+        (void)rig_do(r, "put k%0*d v", key_size - 1, i);
+    }
+    rig_deliver(r);
+    EXPECT_INT(rig_compact(r, store_revision(r->store)), ST_OK);
+    rig_settle(r);
+    (void)rig_do(r, "del k to=l");
+    (void)rig_do(r, "put z v");
+    rig_deliver(r);
+    rig_flush(r);
+}
+
+/* If each flush read the whole revision, the sweep would take quadratic time.
+ * A restart or the next compaction may come between any two slices. */
+TEST(compact, a_large_revision_is_swept_in_slices)
+{
+    enum { KEYS = 2000, ROWS = 1000 };
+    for (int round = 0; round < 12; round++) {
+        struct rig r;
+        rig_begin(&r);
+        r.options.sweep_rows_max = ROWS;
+        rig_restart(&r);
+        delete_at_once(&r, KEYS, 200);
+        EXPECT_INT(history_rows(&r), 2 * (size_t)KEYS);
+        EXPECT_INT(rig_compact(&r, store_revision(r.store) - 1), ST_OK);
+        for (int i = 0; i <= round / 2 && store_has_garbage(r.store); i++) {
+            const size_t before = history_rows(&r);
+            rig_flush(&r);
+            /* Each key that was read loses one row. */
+            EXPECT(before - history_rows(&r) < ROWS);
+        }
+        EXPECT(store_has_garbage(r.store) || history_rows(&r) == KEYS);
+        if (round % 2 == 1) {
+            rig_restart(&r);
+        }
+        EXPECT_INT(rig_compact(&r, store_revision(r.store)), ST_OK);
+        rig_settle(&r);
+        EXPECT_INT(history_rows(&r), 0);
+        EXPECT_TEXT(rig_do(&r, "get k to=l"), "count 0");
+        rig_end(&r);
+    }
+}
+
 /* Garbage must not keep its space: a key written ten thousand times is as large
  * as one written once, and the sweep comes in bounded slices. */
 TEST(compact, space_comes_back_in_slices)
