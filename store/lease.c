@@ -249,8 +249,9 @@ enum status store_check_room_for_lease(const struct store *s)
 {
     struct store_stats stats;
     store_stats(s, &stats);
-    return stats.used_bytes + STORE_LEASE_ROOM > stats.quota_bytes ? ST_NO_SPACE
-                                                                   : ST_OK;
+    return stats.charged_bytes + STORE_LEASE_ROOM > stats.quota_bytes
+               ? ST_NO_SPACE
+               : ST_OK;
 }
 
 enum status store_lease(const struct store *s, int64_t id, bool *ret_found,

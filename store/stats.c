@@ -1,5 +1,6 @@
 /* What is known at any time without looking. */
 
+#include "store/backend/usage.h"
 #include "store/internal.h"
 
 uint64_t store_applied_index(const struct store *s)
@@ -56,4 +57,8 @@ void store_stats(const struct store *s, struct store_stats *ret)
     }
     ret->used_bytes =
         lmdb_env_used_bytes(&s->env, s->view.txn) + ret->memtable_bytes;
+    ret->charged_bytes = ret->used_bytes;
+    if (store_swept_revision(s) == store_revision(s)) {
+        ret->charged_bytes -= usage_history_rows(s);
+    }
 }

@@ -287,7 +287,7 @@ struct kv_status {
     bool disk_stalled;   /* KV_DISK_STALLED_TEXT; then it is `behind` too */
     bool not_joined;     /* it serves, but is not healthy: KV_NOT_JOINED_TEXT */
     uint64_t size_bytes; /* of the store's file, never below used */
-    uint64_t used_bytes; /* of it, in use */
+    uint64_t used_bytes; /* of it, what counts toward the quota */
     uint64_t quota_bytes;       /* writes beyond are refused */
     uint64_t keys_count;        /* live keys */
     uint64_t log_bytes;         /* of the log's files; 0: none is known of */

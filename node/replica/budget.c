@@ -263,7 +263,7 @@ static bool holds_alarm_up(const struct replica *r,
                            const struct store_stats *stats)
 {
     return store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE) &&
-           stats->used_bytes > replica_alarm_ends_at(stats);
+           stats->charged_bytes > replica_alarm_ends_at(stats);
 }
 
 /* Returns true if more history should be compacted. On a leader, that is when
@@ -362,7 +362,7 @@ static bool has_just_settled(const struct replica *r)
 static void watch_waiting(struct replica *r, const struct store_stats *stats)
 {
     struct budget *b = &r->budget;
-    const bool fits = stats->used_bytes + b->wait_room <= stats->quota_bytes;
+    const bool fits = stats->charged_bytes + b->wait_room <= stats->quota_bytes;
     const bool alarm = store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE);
     const bool fits_disks = replica_fits_disks(r, b->wait_room);
     if ((!fits || !fits_disks || alarm) && may_compact(r)) {
@@ -397,7 +397,7 @@ static bool live_data_fills(const struct replica *r,
 static bool is_near_quota(const struct replica *r,
                           const struct store_stats *stats)
 {
-    return stats->used_bytes >= percent(stats, WARN_FROM) &&
+    return stats->charged_bytes >= percent(stats, WARN_FROM) &&
            (!is_on(r) || live_data_fills(r, stats) ||
             (r->budget.stuck && store_budget(r->store).min_age_s > 0));
 }

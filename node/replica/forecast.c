@@ -10,7 +10,7 @@ void replica_encode_forecast(struct kv *kv, const struct kv_caller *caller,
     const struct kv_keys none = {.key = BYTES_NONE};
     struct store_stats stats;
     store_stats(r->store, &stats);
-    kv_forecast_add(to, KV_FORECAST_USED, none, stats.used_bytes);
+    kv_forecast_add(to, KV_FORECAST_USED, none, stats.charged_bytes);
     if (r->disk_full || r->space.refused_bytes > 0 ||
         store_has_alarm(r->store, 0, ADMIN_ALARM_NOSPACE)) {
         kv_forecast_add(to, KV_FORECAST_FULL, none, 0);

@@ -185,7 +185,8 @@ void replica_watch_alarms(struct replica *r)
     if (is_up || was_full) {
         struct store_stats stats;
         store_stats(r->store, &stats);
-        const bool enough = stats.used_bytes <= replica_alarm_ends_at(&stats);
+        const bool enough =
+            stats.charged_bytes <= replica_alarm_ends_at(&stats);
         if (!is_up && !enough) {
             own_alarm(r, ADMIN_ALARM_RAISE, &alarm);
             return;

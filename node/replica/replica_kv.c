@@ -234,7 +234,7 @@ static void replica_status(struct kv *kv, struct kv_status *ret)
         /* What is in memory yet has its place in the file to come. */
         .size_bytes = stats.size_bytes > stats.used_bytes ? stats.size_bytes
                                                           : stats.used_bytes,
-        .used_bytes = stats.used_bytes,
+        .used_bytes = stats.charged_bytes,
         .quota_bytes = stats.quota_bytes,
         .quotas = store_has_quotas(r->store) ? KV_QUOTAS_SOME : KV_QUOTAS_NONE,
         .times_go_back = store_times_go_back(r->store),

@@ -113,12 +113,16 @@ uint64_t store_version_bytes(const struct store *s)
     return tree_bytes(s, TREE_CURRENT) + tree_bytes(s, TREE_HISTORY);
 }
 
+uint64_t usage_history_rows(const struct store *s)
+{
+    return tree_bytes(s, TREE_HISTORY) + tree_bytes(s, TREE_EVENTS);
+}
+
 bool store_history_bytes(struct store *s, uint64_t limit,
                          struct store_history_bytes *ret)
 {
     const uint64_t shared = tree_bytes(s, TREE_LEASES);
-    *ret = (struct store_history_bytes){.rows = tree_bytes(s, TREE_HISTORY) +
-                                                tree_bytes(s, TREE_EVENTS)};
+    *ret = (struct store_history_bytes){.rows = usage_history_rows(s)};
     if (shared <= s->options.quota_bytes / NEGLIGIBLE_PART &&
         shared <= limit / NEGLIGIBLE_PART) {
         return true;

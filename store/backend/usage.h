@@ -34,4 +34,7 @@ void survey_replace(struct store_flush *f, struct bytes key,
  * transaction, after its keys are written. */
 enum status survey_run(struct store_flush *f, struct fault *reterr) MUST_USE;
 
+/* The bytes in the file of old versions, tombstones and lists of changes. */
+uint64_t usage_history_rows(const struct store *s);
+
 #endif

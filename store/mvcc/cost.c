@@ -90,5 +90,5 @@ enum status store_check_room(const struct store *s,
     }
     struct store_stats stats;
     store_stats(s, &stats);
-    return stats.used_bytes + room > stats.quota_bytes ? ST_NO_SPACE : ST_OK;
+    return stats.charged_bytes + room > stats.quota_bytes ? ST_NO_SPACE : ST_OK;
 }

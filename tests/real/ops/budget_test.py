@@ -12,6 +12,7 @@ import os
 import random
 import re
 import subprocess
+import urllib.error
 import urllib.request
 
 from harness import calls, cluster, release, remote, rig, tap
@@ -293,6 +294,39 @@ def warning(m):
 
 def put_key(m, size):
     call(m, "kv/put", key=coded(b"key"), value=coded(os.urandom(size)))
+
+
+@test(limit=120)
+def writes_resume_after_one_revision_has_deleted_a_full_store(base):
+    """Its tombstones are as large as the keys were, and only the compaction of a later revision removes them."""
+    def flood_and_delete():
+        try:
+            for batch in range(200):
+                call(m, "kv/txn", success=[{"request_put": {"key": coded(b"a%0200d" % (100 * batch + n))}}
+                                           for n in range(100)])
+        except urllib.error.HTTPError as error:
+            expect(b"database space exceeded" in error.read(), error)
+        else:
+            raise tap.Failure("the store did not fill up")
+        keelfs(m, "del", "--prefix", "a")
+
+    def compact():
+        keelfs(m, "compaction", "--physical", str(calls.revision(m.root)))
+        tap.wait_until(lambda: health(m) == "ok\n", 20, "the end of the alarm")
+
+    with Served(base, [2 * MB]) as c:
+        m = c.members[0]
+        flood_and_delete()
+        stored(m)  # flushes the tombstones
+        rewrite(m, 3, MB // 10)
+
+        keelfs(m, "history-budget", "off")
+        flood_and_delete()
+        compact()
+        call(m, "lease/grant", TTL=600)
+        put_key(m, 1)
+        compact()
+        rewrite(m, 3, MB // 10)
 
 
 @test(limit=240)
