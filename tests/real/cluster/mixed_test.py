@@ -248,8 +248,26 @@ def a_whole_state_is_taken_from_a_leader_of_the_other_release(base):
 
 
 @test(limit=300, needs=NEEDS)
-def the_new_format_stays_and_the_previous_release_refuses_it(base):
-    old = release.build()
+def the_previous_release_opens_the_data_of_a_fully_upgraded_cluster(base):
+    with Mixed(base, NEW, NEW, NEW) as c:
+        c.write(c.members)
+        touch_everything(c.members[0].root, "new")
+        for m in c.members:
+            c.restart(m, release.build())
+        c.write(c.members)
+        c.expect_same()
+        c.expect_kept()
+        c.stop()
+
+
+@test(limit=1200, needs=NEEDS, soak=release.SIXTH_IN_SOAK)
+def a_cluster_of_the_sixth_release_is_upgraded_member_by_member_under_writes(base):
+    upgrade(base, release.build("0.6.0"))
+
+
+@test(limit=1200, needs=NEEDS, soak=release.SIXTH_IN_SOAK)
+def the_new_format_stays_and_the_sixth_release_refuses_it(base):
+    old = release.build("0.6.0")
     with Mixed(base, NEW, NEW, NEW) as c:
         leader, (first, second) = c.followers()
         tap.wait_until(lambda: rename_keeps_time(leader.root), 60, "the new format", pause=0.1)
@@ -263,7 +281,7 @@ def the_new_format_stays_and_the_previous_release_refuses_it(base):
         os.close(moved)
         second.binary = old
         second.spawn()
-        expect_equal(second.reap(60), 1, "exit status of the previous release")
+        expect_equal(second.reap(60), 1, "exit status of 0.6.0")
         expect("the store has format 7" in second.output(), "it said: " + second.output())
         second.binary = NEW
         second.start(60)
@@ -483,9 +501,9 @@ def stop_all_and_upgrade(base: str, old: str) -> None:
         c.expect_same()
         c.expect_kept()
         expect_equal(late.stop(60), 0, "exit status")
-        late.binary = release.build()
+        late.binary = release.build("0.6.0")
         late.spawn()
-        expect_equal(late.reap(60), 1, "exit status of the previous release")
+        expect_equal(late.reap(60), 1, "exit status of 0.6.0")
         expect("the store has format 7" in late.output(), "it said: " + late.output())
 
 
@@ -551,7 +569,7 @@ def a_reload_from_the_second_release_works_and_one_back_is_refused(base):
             install(rig.keelfs())
             hand_over(m)
             touch_everything(m.root, "after")  # in format 7
-            for failures, version in enumerate((release.PREVIOUS, "0.2.0"), 1):
+            for failures, version in enumerate(("0.6.0", "0.2.0"), 1):
                 install(release.build(version))
                 os.kill(m.pid, signal.SIGUSR2)
                 tap.wait_until(lambda n=failures: m.output().count("the old server process keeps running") == n, 60,

@@ -265,7 +265,8 @@ def since_the_third_release(**options):
     def register(body):
         for word, version, soak in (("previous", releases.PREVIOUS, None), ("third", "0.3.0", releases.THIRD_IN_SOAK),
                                     ("fourth", "0.4.0", releases.FOURTH_IN_SOAK),
-                                    ("fifth", "0.5.0", releases.FIFTH_IN_SOAK)):
+                                    ("fifth", "0.5.0", releases.FIFTH_IN_SOAK),
+                                    ("sixth", "0.6.0", releases.SIXTH_IN_SOAK)):
             bound = functools.partial(body, version=version)
             bound.__name__ = body.__name__.replace("an_earlier", "the_" + word)
             test(limit=600, soak=soak, **options)(bound)
