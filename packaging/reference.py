@@ -14,7 +14,7 @@ INTRODUCTION = f"""\
 <!-- Do not edit: packaging/reference.py build/cmd/keelfs >docs/reference/COMMANDS.md -->
 # Commands and server flags
 
-This page lists every command and flag. `keelfs help COMMAND` and `man keelfs` show the same text. \
+This page lists every command and flag. `keelfs help COMMAND` and `man keelfs` show them too. \
 `keelfs` has the commands of etcdctl, with [a few differences]({DIFFERENCES}). \
 [Mount options](MOUNT-OPTIONS.md) have their own page.
 
@@ -46,10 +46,22 @@ def table(lines: list[str]) -> str:
     return "\n| flag | meaning |\n|---|---|\n" + rows
 
 
+def reasons(lines: list[str]) -> str:
+    """Converts a list of ignored or refused flags to one row for each reason."""
+    flags: dict[str, list[str]] = {}
+    for name, text in items(lines):
+        reason = re.findall(r"\[(?:this flag has no effect: )?(.*)\]$", text)[0]
+        flags.setdefault(reason, []).append(f"`{name.split()[0]}`")
+    rows = "".join(f"| {', '.join(names)} | {markdown(reason)} |\n" for reason, names in flags.items())
+    return "\n| flags | reason |\n|---|---|\n" + rows
+
+
 def command(program: Program, name: str, about: str) -> str:
     """Returns the section of one command."""
     example, usage, *groups = blocks(program.output("help", *name.split()))
-    text = f"\n### {name}\n\n{markdown(about)}.\n\n    {usage[0]}\n    {example[0]}\n"
+    text = f"\n### {name}\n\n{markdown(about)}.\n\n    {usage[0]}\n"
+    if example[0] != f"Example: keelfs {name}":
+        text += f"    {example[0]}\n"
     if name == "server":
         return text + "\nIts flags are [at the end of this page](#server-flags).\n"
     for title, *lines in groups:
@@ -67,6 +79,8 @@ def server(program: Program) -> str:
     for title, *lines in blocks(program.output("help", "server"))[2:]:
         if not lines[0].startswith("  "):
             text += "\n" + markdown(" ".join([title, *lines])) + "\n"
+        elif title.startswith("Flags of etcd"):
+            text += f"\n### {title.rstrip(':')}\n{reasons(lines)}"
         elif title != "Mount options:":
             text += f"\n### {title.rstrip(':')}\n{table(lines)}"
     return text
