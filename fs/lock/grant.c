@@ -126,8 +126,35 @@ static const struct fs_lock *held_elsewhere(const struct fs_locked *l,
     return NULL;
 }
 
-/* Whether a waiter on another mount arrived earlier and could be granted now.
- * The request defers to it for at most FS_LOCK_DEFER_NS. */
+/* Returns the mount of the earliest waiter that precedes the request and could
+ * be granted now, or NULL. It skips mounts that have missed their turn. */
+static struct fs_lock_other *first_in_line(const struct fs_locked *l,
+                                           const struct fs_lock_request *a,
+                                           const struct fs_lock_table *own)
+{
+    struct fs_lock_other *first = NULL;
+    uint64_t arrival = a->revision != 0 ? (uint64_t)a->revision : UINT64_MAX;
+    list_each (at, &l->others) {
+        struct fs_lock_other *o = fs_lock_other_at(at);
+        if (o->turn_ends_ns != 0 && l->fs->now_ns >= o->turn_ends_ns) {
+            continue;
+        }
+        for (size_t i = 0; i < o->record.waits.count; i++) {
+            const struct fs_lock *w = &o->record.waits.locks[i];
+            if (w->arrival < arrival &&
+                (a->lock.kind == FS_LOCK_MAPPING ||
+                 fs_lock_conflicts(w, &a->lock)) &&
+                fs_lock_table_conflict(own, w, 0) == NULL &&
+                held_elsewhere(l, w) == NULL) {
+                first = o;
+                arrival = w->arrival;
+            }
+        }
+    }
+    return first;
+}
+
+/* Whether the request must defer to a waiter on another mount (fs-L10). */
 static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
                               const struct fs_lock_table *own)
 {
@@ -143,24 +170,37 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
         (a->defers_until_ns != 0 && now_ns >= a->defers_until_ns)) {
         return false;
     }
+    struct fs_lock_other *first = first_in_line(l, a, own);
+    if (first == NULL) {
+        return false;
+    }
+    if (first->turn_ends_ns == 0) {
+        first->turn_ends_ns = now_ns + FS_LOCK_TURN_NS;
+    }
+    if (a->defers_until_ns == 0) {
+        a->defers_until_ns =
+            now_ns + (a->sleeps ? FS_LOCK_DEFER_NS : FS_LOCK_TURN_NS);
+    }
+    const int64_t until_ns = first->turn_ends_ns < a->defers_until_ns
+                                 ? first->turn_ends_ns
+                                 : a->defers_until_ns;
+    /* Any other retry or transaction resets this timer. */
+    fs_request_retry_in(&l->request, until_ns - now_ns);
+    return true;
+}
+
+/* Somebody has taken the lock for which the request was deferring. A mount that
+ * was overtaken early in its turn has not missed that turn. Half a turn counts
+ * as a whole one, because each mount measures it from a different moment. */
+static void end_handover(struct fs_locked *l, struct fs_lock_request *a)
+{
+    a->defers_until_ns = 0;
     list_each (at, &l->others) {
-        const struct fs_lock_table *waits = &fs_lock_other_at(at)->record.waits;
-        for (size_t i = 0; i < waits->count; i++) {
-            const struct fs_lock *w = &waits->locks[i];
-            if ((a->revision == 0 || (int64_t)w->arrival < a->revision) &&
-                (maps || fs_lock_conflicts(w, &a->lock)) &&
-                fs_lock_table_conflict(own, w, 0) == NULL &&
-                held_elsewhere(l, w) == NULL) {
-                if (a->defers_until_ns == 0) {
-                    a->defers_until_ns = now_ns + FS_LOCK_DEFER_NS;
-                }
-                /* Any other retry or transaction resets this timer. */
-                fs_request_retry_in(&l->request, a->defers_until_ns - now_ns);
-                return true;
-            }
+        struct fs_lock_other *o = fs_lock_other_at(at);
+        if (o->turn_ends_ns > l->fs->now_ns + FS_LOCK_TURN_NS / 2) {
+            o->turn_ends_ns = 0;
         }
     }
-    return false;
 }
 
 /* Whether no lock record of the file is known, of this mount or another. */
@@ -323,6 +363,10 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
     const bool awaits_turn = maps || (a->lock.exclusive && a->handle != NULL &&
                                       fs_handle_may_map(a->handle));
     if (a->sleeps) {
+        if (a->defers_until_ns != 0 &&
+            (conflict == CONFLICT_LOCAL || conflict == CONFLICT_REMOTE)) {
+            end_handover(l, a);
+        }
         if (!a->checked && fs_lock_would_deadlock(l, a)) {
             conclude(a, EDEADLK, over);
         }

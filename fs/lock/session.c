@@ -103,6 +103,7 @@ static void learn_other(struct fs_locked *l, uint64_t session,
         list_push(&l->others, &o->link);
     }
     o->mod_revision = item->mod_revision;
+    o->turn_ends_ns = 0;
     o->is_partial = item->value.size < item->value_size;
     if (o->is_partial) {
         o->record.all = true;

@@ -407,17 +407,97 @@ TEST(lock, an_unlock_waits_for_the_retry_of_a_failed_fsync)
 }
 
 /* Stores another mount's lock record for the file. */
-static uint64_t others_say(const struct fs_lock_record *record)
+static uint64_t put_record(uint64_t session,
+                           const struct fs_lock_record *record)
 {
     const uint64_t number = fs_lock_number(fs_node_of(r.fs, node));
     struct buf key = {.size = 0}, value = {.size = 0};
-    fs_lock_key(number, 77, &key);
+    fs_lock_key(number, session, &key);
     fs_lock_record_write(record, &value);
     (void)fake_put_bytes(&r.kv, buf_bytes(&key), buf_bytes(&value));
     buf_fini(&key);
     buf_fini(&value);
     rig_run(&r);
     return number;
+}
+
+static uint64_t others_say(const struct fs_lock_record *record)
+{
+    return put_record(77, record);
+}
+
+enum role { LEAVES, HOLDS, QUEUES };
+
+static void other_mount(uint64_t session, enum role role)
+{
+    struct fs_lock lock = {
+        .kind = FS_LOCK_RANGE, .exclusive = true, .owner = 1, .end = 5};
+    (void)put_record(session,
+                     &(struct fs_lock_record){
+                         .member = 2,
+                         .held = {.locks = &lock, .count = role == HOLDS},
+                         .waits = {.locks = &lock, .count = role == QUEUES}});
+}
+
+/* Mount 70 releases the lock for which mounts 71 and 72, and then this one,
+ * wait. */
+static uint64_t wait_third_in_line(void)
+{
+    begin();
+    other_mount(70, HOLDS);
+    other_mount(71, QUEUES);
+    other_mount(72, QUEUES);
+    const uint64_t waits = ask(0, F_WRLCK, 0, 5, WAITS);
+    other_mount(70, LEAVES);
+    return waits;
+}
+
+static void hold_for_long(uint64_t session)
+{
+    nothing();
+    other_mount(session, HOLDS);
+    rig_pass(&r, 20000);
+    other_mount(session, LEAVES);
+}
+
+TEST(lock, waiters_keep_their_order_across_handovers)
+{
+    const uint64_t waits = wait_third_in_line();
+    hold_for_long(71);
+    hold_for_long(72);
+    answer(waits, 0);
+    end();
+}
+
+/* The second waiter may see the first one's turn end earlier or later. */
+TEST(lock, a_frozen_waiter_delays_only_one_handover)
+{
+    for (int ms = 900; ms <= 1100; ms += 200) {
+        const uint64_t waits = wait_third_in_line();
+        rig_pass(&r, ms);
+        hold_for_long(72);
+        answer(waits, 0);
+        end();
+    }
+}
+
+TEST(lock, each_frozen_waiter_is_skipped_after_a_second)
+{
+    const uint64_t waits = wait_third_in_line();
+    rig_pass(&r, 1050);
+    nothing();
+    rig_pass(&r, 1050);
+    answer(waits, 0);
+    end();
+}
+
+TEST(lock, a_waiter_that_is_overtaken_at_once_keeps_its_turn)
+{
+    const uint64_t waits = wait_third_in_line();
+    hold_for_long(72);
+    hold_for_long(71);
+    answer(waits, 0);
+    end();
 }
 
 /* Returns this mount's lock record. */

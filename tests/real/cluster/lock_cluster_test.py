@@ -197,6 +197,7 @@ def waiting_is_in_order_and_circles_are_told_across_nodes(base):
             mine = os.open(root + "/f", os.O_RDWR)
             fcntl.flock(mine, fcntl.LOCK_EX)
             os.write(says, name)
+            time.sleep(0.6)  # the queue must outlast a waiter's turn of one second
             os.close(mine)
             return True
 
