@@ -7,6 +7,8 @@ import json
 import os
 import re
 import signal
+import socket
+import ssl
 import subprocess
 import threading
 import time
@@ -179,6 +181,35 @@ def replaced_certificates_count_at_once_and_cut_nobody_off(base):
                    ".* is not a valid private key")
         finally:
             busy.close()
+
+
+@test(limit=90)
+def a_member_that_is_behind_greets_only_clients_that_still_wait(base):
+    """The clients that leave close only their sending side, so that a greeting would still arrive."""
+    def descriptors():
+        return len(os.listdir("/proc/%d/fd" % s.node.pid))
+
+    def is_greeted(link):
+        with link, contextlib.suppress(ConnectionResetError):
+            return link.recv(1) == hello[:1]
+        return False
+
+    out = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), out, server_hostname="n").do_handshake()
+    hello = out.read()
+    with Server(base, pair=authority(base).pair("server")) as s:
+        links = [socket.create_connection(("127.0.0.1", s.port)) for _ in range(200)]
+        tap.wait_until(lambda: descriptors() >= len(links), 20, "the connections")
+        os.kill(s.node.pid, signal.SIGSTOP)
+        for link in links:
+            link.send(hello)
+        for link in links[::2]:
+            link.shutdown(socket.SHUT_WR)
+        os.kill(s.node.pid, signal.SIGCONT)
+        expect_equal(sum(map(is_greeted, links[1::2])), 100, "greetings for the clients that wait")
+        wasted = sum(map(is_greeted, links[::2]))
+        expect(wasted < 50, "%d of the 100 clients that had left were greeted" % wasted)
 
 
 @test(limit=90)
