@@ -24,6 +24,8 @@
  * another. After that time the mount starts, and the renewal thread continues
  * the check. */
 #define UNDECIDED_NS (10 * SECOND_NS)
+/* Each request costs the member a TLS handshake, and a fleet boots together. */
+#define UNDECIDED_RETRY_MS 1000
 
 #define ACCESS_CHANGED                                                         \
     "'keelfs machine set' has changed what this machine mounts, "              \
@@ -134,7 +136,7 @@ char *renewal_prepare(const char *dir, bool renews)
     while (renews && (st = renew(dir, NULL, &text, &why)) == ST_OK &&
            !fields_has(&text, "undecided", "") &&
            loop_now_ns() - started_ns < UNDECIDED_NS) {
-        machine_sleep_ms(RETRY_MS);
+        machine_sleep_ms(UNDECIDED_RETRY_MS);
     }
     if (st == ST_EXISTS) {
         log_error("%s", why.text);
