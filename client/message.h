@@ -72,6 +72,8 @@ struct message_status {
     bool no_space;   /* a NOSPACE alarm is up */
     bool is_damaged; /* its store is, and awaits its repair */
 };
+/* A StatusRequest that spares the member the checks for its warnings. */
+void message_write_status(struct buf *to);
 enum status message_read_status(struct bytes answer,
                                 struct message_status *ret) MUST_USE;
 enum status message_read_members(struct arena *a, struct bytes answer,

@@ -9,6 +9,11 @@ static uint64_t bits(int64_t number)
     return (uint64_t)number;
 }
 
+void message_write_status(struct buf *to)
+{
+    wire_add_number(to, EXTENSION_WARNING, 1);
+}
+
 void message_write_range(struct buf *to, const struct kv_range_spec *spec,
                          bool with_values)
 {

@@ -517,6 +517,13 @@ static bool is_fresh(const X509 *cert, int64_t lifetime_s)
     return left_s > lifetime_s / 2 && left_s <= lifetime_s + lifetime_s / 10;
 }
 
+static bool read_name(const X509 *cert, char ret[PKI_NAME_SIZE])
+{
+    return X509_NAME_get_text_by_NID(X509_get_subject_name(cert),
+                                     NID_commonName, ret, PKI_NAME_SIZE) > 0 &&
+           pki_is_name(ret);
+}
+
 bool pki_is_current(const struct pki_ca *ca, const struct pki_subject *s,
                     struct bytes cert)
 {
@@ -527,7 +534,7 @@ bool pki_is_current(const struct pki_ca *ca, const struct pki_subject *s,
     const bool is_current =
         leaf != NULL && key != NULL && X509_verify(leaf, ca->key) == 1 &&
         EVP_PKEY_eq(X509_get0_pubkey(leaf), key) == 1 &&
-        pki_cert_name(cert, name) && strcmp(name, s->name) == 0 &&
+        read_name(leaf, name) && strcmp(name, s->name) == 0 &&
         has_hosts(leaf, s->hosts) && is_fresh(leaf, s->lifetime_s);
     EVP_PKEY_free(key);
     sk_X509_pop_free(all, X509_free);
@@ -539,11 +546,9 @@ bool pki_cert_name(struct bytes cert, char ret[PKI_NAME_SIZE])
 {
     STACK_OF(X509) *all = read_certs(cert);
     const bool ok =
-        sk_X509_num(all) > 0 &&
-        X509_NAME_get_text_by_NID(X509_get_subject_name(sk_X509_value(all, 0)),
-                                  NID_commonName, ret, PKI_NAME_SIZE) > 0;
+        sk_X509_num(all) > 0 && read_name(sk_X509_value(all, 0), ret);
     sk_X509_pop_free(all, X509_free);
-    return ok && pki_is_name(ret);
+    return ok;
 }
 
 int64_t pki_cert_expiry(struct bytes cert)
