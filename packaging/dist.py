@@ -172,10 +172,17 @@ endian = 'little'
             (section / page).write_text(run(sys.executable, SOURCE / "packaging/man.py", launcher, page))
         self.write_notices(tree / "notices")
         archive = self.place.parent / f"{name}.tar.gz"
-        when = os.environ.get("SOURCE_DATE_EPOCH") or run("git", "log", "-1", "--format=%ct", cwd=SOURCE).strip()
+        when = os.environ.get("SOURCE_DATE_EPOCH") or source_time()
         run("tar", "--create", "--gzip", "--sort=name", "--owner=0", "--group=0", "--numeric-owner",
             "--mode=u=rwX,go=rX", f"--mtime=@{when}", "--file", archive, name, cwd=tree.parent)
         return archive
+
+
+def source_time() -> str:
+    """The time of the last commit, which the files of a source archive have too."""
+    if (SOURCE / ".git").exists():
+        return run("git", "log", "-1", "--format=%ct", cwd=SOURCE).strip()
+    return str(int((SOURCE / "meson.build").stat().st_mtime))
 
 
 def main() -> None:

@@ -51,8 +51,8 @@ int planted_is(const char *name)
 
 
 def read_sources():
-    listed = subprocess.check_output(["git", "-c", "safe.directory=*", "-C", ROOT, "ls-files", "-z", "--cached", "--others",
-                                      "--exclude-standard"], text=True).split("\0")
+    listed = subprocess.check_output([os.path.join(ROOT, "packaging/source-files"), "--others", "--exclude-standard"],
+                                     text=True).split("\0")
     wanted = [path for path in listed if os.path.isfile(os.path.join(ROOT, path)) and not path.startswith("tests/compat/")]
     texts = {}
     for path in wanted:

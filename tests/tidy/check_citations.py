@@ -20,6 +20,7 @@ def comments(path: str, text: str) -> list[re.Match]:
 
 def main() -> None:
     root = sys.argv[1]
+    lint.need_history(root, lint.FIRST_RELEASE)
     files = lint.all_files(root)
     pages = [path for path in files if path.endswith(".md")]
     defined: dict[str, str] = {}

@@ -32,6 +32,14 @@ def git(root: str, *arguments: str) -> list[str]:
     return [field for field in done.stdout.split("\0") if field]
 
 
+def need_history(root: str, release: str) -> None:
+    """Skips the whole program unless the history says which files are new."""
+    probe = ["git", "-c", "safe.directory=*", "-C", root, "merge-base", "--is-ancestor", release, "HEAD"]
+    if not (shutil.which("git") and os.path.exists(root + "/.git")) or subprocess.call(probe, stderr=subprocess.DEVNULL):
+        print("1..0 # SKIP commit %s is not in the history here (a source archive or a shallow clone?)" % release)
+        sys.exit(0)
+
+
 def all_files(root: str) -> list[str]:
     listed = git(root, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
     return sorted(path for path in set(listed) if os.path.isfile(os.path.join(root, path)))
@@ -100,22 +108,20 @@ def tool_calls(root: str, build: str, files: list[str]) -> dict[str, list[list[s
 
 def main() -> None:
     root, build = map(os.path.abspath, sys.argv[1:3])
+    first, last = sys.argv[3:] or (FIRST_RELEASE, LAST_RELEASE)
+    need_history(root, first)
     tap = tidy.Tap()
     files = all_files(root)
     tap.rule("no file has a merge-conflict marker", conflict_markers(root, files))
-    try:
-        first, last = sys.argv[3:] or (FIRST_RELEASE, LAST_RELEASE)
-        new = sorted(set(files) - exempt_files(root, first) - unchanged_c_files(root, last))
-    except subprocess.CalledProcessError:
-        tap.rule("the history is complete", ["commit %s is missing: run git fetch --unshallow" % FIRST_RELEASE])
-        tap.end()
+    new = sorted(set(files) - exempt_files(root, first) - unchanged_c_files(root, last))
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
         for tool, calls in tool_calls(root, build, new).items():
+            name = "%s finds nothing in new files" % tool
             if shutil.which(tool) is None:
-                found = ["%s is not installed" % tool]
+                tap.skip(name, "%s is not installed" % tool)
             else:
-                found = sorted({line for lines in pool.map(lambda call: problems(root, tool, *call), calls) for line in lines})
-            tap.rule("%s finds nothing in new files" % tool, found)
+                outputs = pool.map(lambda call: problems(root, tool, *call), calls)
+                tap.rule(name, sorted({line for lines in outputs for line in lines}))
     tap.end()
 
 

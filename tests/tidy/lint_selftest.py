@@ -56,12 +56,17 @@ def make_repository(root):
 
 
 def main():
+    for tool in ("git", "clang-tidy", "flake8", "mypy"):
+        if shutil.which(tool) is None:
+            print("1..0 # SKIP %s is not installed" % tool)
+            return
     with tempfile.TemporaryDirectory() as root, tempfile.TemporaryDirectory() as tools:
         make_repository(root)
         os.symlink(shutil.which("git"), os.path.join(tools, "git"))
         full, whole, bare = (subprocess.run([sys.executable, os.path.join(HERE, "lint.py"), root, root, "release", "last"],
                                             env={**os.environ, "KEELFS_LINT": "changed", **env}, stdout=subprocess.PIPE,
                                             text=True).stdout for env in ({}, {"KEELFS_LINT": "all"}, {"PATH": tools}))
+        archive = subprocess.check_output([sys.executable, os.path.join(HERE, "lint.py"), tools, tools], text=True)
     tap = tidy.Tap()
     for name, output, right in (
             ("a conflict marker is found", full, "# page.md:2\n" in full),
@@ -70,7 +75,8 @@ def main():
             ("types are required outside the tests only", full, "script:5: error" in full and "new.py:4" not in full),
             ("released files stay exempt after they are moved and changed", full, "released" not in full),
             ("C files of the last release are checked on request", full + whole, "kept.h:1:" in whole and "kept.h" not in full),
-            ("a missing tool is a failure", bare, bare.count("not ok") == 4 and bare.count("is not installed") == 3)):
+            ("a tree without history is skipped", archive, archive.startswith("1..0 # SKIP commit")),
+            ("a missing tool is a skip, which CI refuses", bare, bare.count("# SKIP") == bare.count("is not installed") == 3)):
         tap.rule(name, [] if right else output.splitlines())
     tap.end()
 

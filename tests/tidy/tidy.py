@@ -122,6 +122,10 @@ class Tap:
             print(f"# {problem}")
         self.failed = self.failed or bool(problems)
 
+    def skip(self, name, reason):
+        self.count += 1
+        print(f"ok {self.count} - {name} # SKIP {reason}")
+
     def end(self):
         print(f"1..{self.count}")
         sys.exit(1 if self.failed else 0)

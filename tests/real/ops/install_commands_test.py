@@ -75,7 +75,7 @@ def meson_installs_a_working_program(base):
     machine = operations_test.Machine(base, 1)
     try:
         checkout.mkdir()
-        subprocess.run(["sh", "-c", 'git ls-files -z | xargs -0 cp -P --parents -t "$0"', checkout], cwd=TOP, check=True)
+        subprocess.run(["sh", "-c", 'packaging/source-files | xargs -0 cp -P --parents -t "$0"', checkout], cwd=TOP, check=True)
         run(machine, "rm /usr/local/bin/keelfs && cd checkout")
         for command in commands_under("../CONTRIBUTING.md", "Install without packages").split("\n"):
             run(machine, command)
