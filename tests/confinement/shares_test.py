@@ -206,7 +206,7 @@ def a_member_writes_no_core_dump(base):
         with contextlib.closing(remote.Server(base=base + "/" + wanted)) as server:
             server.wrap = ["env", "-C", server.base, "KEELFS_CORE_DUMPS=" + wanted, "prlimit", "--core=65536:"]
             server.start()
-            os.kill(server.pid, signal.SIGABRT)
+            rig.crash(server.pid, signal.SIGABRT)
             server.process.wait()
             expect_equal(any(name.startswith("core") for name in os.listdir(server.base)), wanted == "1", "a core dump")
 

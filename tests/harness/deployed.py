@@ -56,7 +56,7 @@ class Agent:
 
     def start(self):
         with open(self.home / "log", "ab") as log:
-            self.process = subprocess.Popen(self.command(), stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
+            self.process = rig.Process(self.command(), stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
 
     def once(self, *flags, wrap=()):
         return subprocess.run([*wrap, *self.command("--once", *flags)], stdout=subprocess.PIPE,

@@ -69,8 +69,8 @@ class Machine:
     def launch(self):
         """Runs the printed command without its subshell, so that its process ID is known."""
         with open(self.root + "/log", "ab") as log:
-            self.process = subprocess.Popen(["sh", "-c", self.command[1:-1]], env=self.environment, stdout=log,
-                                            stderr=log, preexec_fn=rig.die_with_parent)
+            self.process = rig.Process(["sh", "-c", self.command[1:-1]], env=self.environment, stdout=log,
+                                       stderr=log, preexec_fn=rig.die_with_parent)
 
     def start(self):
         self.launch()

@@ -11,7 +11,7 @@ from harness import ROOT, tap
 COMMITS = {"0.1.0": "c4a2cd9", "0.2.0": "6c465ec", "0.3.0": "023310f", "0.4.0": "33dcc94a", "0.5.0": "aec143e7",
            "0.6.0": "21f40c7e", "0.7.0": "ca1733ee"}
 PREVIOUS = "0.7.0"
-IN_TEST_COMMAND = (PREVIOUS, "0.5.0", "0.2.0")
+SECOND_IN_SOAK = "needs a build of 0.2.0"
 THIRD_IN_SOAK = "needs a build of 0.3.0"
 FOURTH_IN_SOAK = "needs a build of 0.4.0"
 FIFTH_IN_SOAK = "needs a build of 0.5.0"
@@ -36,7 +36,7 @@ def compile_commit(commit: str, place: str, binary: str, optimization: int, lto:
         if shutil.which(program) is None:
             raise Unavailable("%s is not installed" % program)
     if subprocess.run([*GIT, "cat-file", "-e", commit + "^{commit}"], stderr=subprocess.DEVNULL).returncode != 0:
-        raise Unavailable("commit %s is not in the history here (a shallow clone?)" % commit)
+        raise Unavailable("commit %s is not in the history here (a source archive or a shallow clone?)" % commit)
     source, out, archive = (os.path.join(place, name) for name in ("source", "build", "source.tar"))
     shutil.rmtree(place, ignore_errors=True)
     os.makedirs(source)

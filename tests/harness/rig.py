@@ -160,6 +160,28 @@ def die_with_parent():
     libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
+class Process(subprocess.Popen):
+    """A keelfs process. It reports its crash to the runner, even if the test ignores its status."""
+
+    CRASHES = {-signal.SIGSEGV, -signal.SIGABRT, -signal.SIGBUS, -signal.SIGFPE, -signal.SIGILL}
+
+    def __setattr__(self, name, value):
+        if name == "returncode" and value in self.CRASHES:
+            tap.note("process %d crashed with signal %d" % (self.pid, -value))
+        super().__setattr__(name, value)
+
+
+def crash(pid, number):
+    """Sends a signal such as SIGSEGV. A crash that no test announces fails the run."""
+    tap.note("crashing process %d on purpose" % pid)
+    os.kill(pid, number)
+
+
+def allow_crashes(name):
+    """For a program that damages the input of a child with this name, which keelfs forks to contain such a crash."""
+    tap.note("the child %s may crash" % name)
+
+
 def await_log(pid):
     """Waits until the process has written the lines that it has logged: its log threads sleep, or it has ended."""
     def is_writing(thread):
@@ -213,10 +235,13 @@ class Node:
 
     def spawn(self):
         """Starts the process; does not wait until it is ready."""
+        if self.mounts and "strace" in self.wrap:
+            need_root("mounting under strace")  # a traced fusermount3 loses its privileges
+        if self.mounts and any("allow_other" in str(word) for word in self.command()):
+            need_root("allow_other")
         self.log_from = os.path.getsize(self.log) if os.path.exists(self.log) else 0
         with open(self.log, "ab") as out, open(os.devnull, "rb") as nothing:
-            self.process = subprocess.Popen(self.command(), stdin=nothing, stdout=out, stderr=out,
-                                            cwd="/", preexec_fn=die_with_parent)
+            self.process = Process(self.command(), stdin=nothing, stdout=out, stderr=out, cwd="/", preexec_fn=die_with_parent)
         self.pid = None if self.wrap else self.process.pid
 
     def output(self):

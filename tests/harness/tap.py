@@ -24,8 +24,11 @@ import traceback
 # Under sanitizers and emulators everything takes longer: limits are scaled.
 SLOW = float(os.environ.get("KEELFS_SLOW", "1"))
 
-# `./dev soak` sets this: the tests marked soak= run too, and elapsed times and rates are checked.
-SOAK = os.environ.get("KEELFS_SOAK") == "1"
+# Each level adds to the one before. `./dev test` uses the first, `./dev release` the next two, and `./dev soak` the last.
+LEVEL = {"long": 1, "timing": 2, "1": 3}.get(os.environ.get("KEELFS_SOAK", ""), 0)
+LONG = LEVEL >= 1   # the tests marked soak= run too
+SOAK = LEVEL >= 2   # workloads have their full size, and elapsed times are checked
+RATES = LEVEL >= 3  # speed and cost are checked
 
 # The source of all randomness. `./dev soak` passes a fresh one.
 SEED = int(os.environ.get("SEED", "1"))
@@ -103,7 +106,7 @@ TESTS = []
 def test(limit=30, needs=(), plain=False, soak=None):
     """Registers a test.  limit: seconds.  needs: programs it calls.  plain: it
     must hold on an ordinary directory as well, so that the test itself can be
-    tested (KEELFS_PLAIN=DIR).  soak: why it runs only in the soak, or by name."""
+    tested (KEELFS_PLAIN=DIR).  soak: why it runs only in the soak, for a release, or by name."""
     def register(body):
         TESTS.append(Test(body.__name__.replace("_", " "), body, limit, tuple(needs), plain, soak))
         return body
@@ -116,8 +119,13 @@ def expect(condition, text):
 
 
 def expect_timely(condition, text):
-    """A check of elapsed time or of a rate. A busy machine can fail it, so only the soak applies it."""
+    """A check of elapsed time. A busy machine can fail it, so only the soak and a release apply it."""
     expect(condition or not SOAK, text)
+
+
+def expect_rate(condition, text):
+    """A check of speed or cost, which depends on the machine. Only the soak applies it."""
+    expect(condition or not RATES, text)
 
 
 def expect_equal(actual, wanted, what="value"):
@@ -358,12 +366,9 @@ def _missing(needs):
 
 
 def _is_chosen(t, names):
-    only = os.environ.get("KEELFS_ONLY")  # whole names, one a line: the runner's second run
-    if only:
-        return t.name in only.splitlines()
     if names:
         return any(n in t.name for n in names)
-    return SOAK or not t.soak
+    return LONG or not t.soak
 
 
 def run(options, rig, before_each=None):

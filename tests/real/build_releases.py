@@ -3,15 +3,15 @@
 
 usage: build_releases.py [--cache DIRECTORY] [VERSION...]
 
-Prints the path of each binary. Without a version, it builds those that ./dev test
-uses, or all with KEELFS_SOAK=1. The binaries are kept outside the checkout,
+Prints the path of each binary. Without a version, it builds the previous
+release, or all with KEELFS_SOAK=1. The binaries are kept outside the checkout,
 so a machine builds each once."""
 
 import argparse
 import sys
 
 from harness import tap
-from harness.release import COMMITS, IN_TEST_COMMAND, Unavailable, build, default_cache
+from harness.release import COMMITS, PREVIOUS, Unavailable, build, default_cache
 
 
 def main() -> None:
@@ -23,7 +23,7 @@ def main() -> None:
     if not set(options.versions) <= set(COMMITS):
         parser.error("the versions are " + ", ".join(COMMITS))
     try:
-        for version in options.versions or (COMMITS if tap.SOAK else IN_TEST_COMMAND):
+        for version in options.versions or (COMMITS if tap.LONG else [PREVIOUS]):
             print(build(version, cache=options.cache))
     except Unavailable as reason:
         print("1..0 # SKIP %s" % reason)

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Every promise of docs/reference/GUARANTEES.md has a test that `./dev test` runs, and tests/guarantees.txt,
+"""Every promise of docs/reference/GUARANTEES.md has a test that `./dev test --all` runs, and tests/guarantees.txt,
 which names them, has no other promises."""
 
 import glob
@@ -77,19 +77,13 @@ def main():
         ("every promise of guarantees.txt is on the page, once",
          sorted("%s is %d times on the page" % (p, page.count(p)) for p in held | set(page) if page.count(p) != 1)),
     )
-    print("TAP version 13\n1..%d" % (len(checks) + 1))
+    print("TAP version 13\n1..%d" % len(checks))
     failed = not table
     for number, (name, lines) in enumerate(checks, 1):
         print("%s %d - %s" % ("not ok" if lines else "ok", number, name))
         for line in lines:
             print("# " + line)
         failed = failed or bool(lines)
-    mentioned = {test for _, test in table}
-    idle = [test for file in found for test in sorted("%s: %s" % (file, name) for name in found[file])
-            if test not in mentioned]
-    for test in idle:
-        print("# no promise has %s" % test)
-    print("ok %d - tests that no promise has: %d" % (len(checks) + 1, len(idle)))
     return 1 if failed else 0
 
 

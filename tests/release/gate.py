@@ -37,7 +37,7 @@ def revision():
 
 def state_of(entry):
     count = report.read_entry(entry)
-    is_whole = count.passed and all(parts.EXPECTED_SKIP.search(reason) for _, reason in count.skipped)
+    is_whole = count.passed and all(report.EXPECTED_SKIP.search(reason) for _, reason in count.skipped)
     return FAILED if count.failed else PASSED if is_whole else SKIPPED
 
 
@@ -63,7 +63,13 @@ class Results:
         runs = self.runs(job)
         return state_of(runs[-1]) if runs else DUE
 
+    def has_crashed(self, job):
+        """Such a program is not run again, so only another commit can pass."""
+        return any(map(report.has_crashed, self.runs(job)))
+
     def summary(self, part):
+        if not part:
+            return "runs only if it is named"
         states = [self.state(job) for job in part]
         entries = [entry for job in part for entry in self.runs(job)]
         return "%-8s %3d of %3d programs passed; together %5.1f min, %5.1f min of CPU" % (
@@ -115,22 +121,25 @@ def show(results, plan, chosen):
 def main(checks=parts.checks, files=parts.files):
     results = Results(revision())
     output = RESULTS / results.name / LAST
-    plan = {**checks(int(results.name[:7], 16) + 1), LAST: [files(str(output))]}
+    plan = {**checks(), LAST: [files(str(output))]}
     plan = {name: [dataclasses.replace(job, name="%s/%s" % (name, job.name)) for job in part] for name, part in plan.items()}
     parser = argparse.ArgumentParser(prog="./dev release", description=__doc__)
-    parser.add_argument("parts", nargs="*", metavar="PART", help="run only these of " + ", ".join(plan))
+    parser.add_argument("parts", nargs="*", metavar="PART", help="run all programs of these parts only: " + ", ".join(plan))
     parser.add_argument("--only", action="append", metavar="NAME", help="run only the programs whose name contains NAME")
     parser.add_argument("--status", action="store_true", help="run nothing, and show the results of this commit")
     options = parser.parse_intermixed_args()
     if not set(options.parts) <= set(plan):
         parser.error("the parts are " + ", ".join(plan))
+    plan = {name: [job for job in part if name in options.parts or options.only or not job.optional or results.runs(job)]
+            for name, part in plan.items()}
     chosen = [job for name in dict.fromkeys(options.parts or plan) for job in plan[name]
-              if any(word in job.name for word in options.only or [""])]
+              if any(word in job.name for word in options.only or [""]) and (options.parts or options.only or not job.optional)]
     if not chosen:
         parser.error("no program has such a name")
 
     def missing():
-        return [name for name, part in plan.items() if set(map(results.state, part)) != {PASSED}]
+        return [name for name, part in plan.items()
+                if any(results.has_crashed(job) if job.optional else results.state(job) != PASSED for job in part)]
 
     if not options.status:
         RESULTS.mkdir(exist_ok=True)
@@ -141,8 +150,7 @@ def main(checks=parts.checks, files=parts.files):
             sys.exit("release: another run is in progress in this checkout")
         for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, signal.default_int_handler)
-        os.environ.pop("KEELFS_ONLY", None)
-        due = [job for job in chosen if results.state(job) != PASSED]
+        due = [job for job in chosen if results.state(job) != PASSED and not results.has_crashed(job)]
         try:
             carry_out(results, [job for job in due if job in plan[FIRST]])
             carry_out(results, [job for job in due if job not in plan[FIRST] + plan[LAST]])

@@ -17,14 +17,15 @@ SKIP = "echo '1..0 # SKIP no root'"
 
 def release(*arguments, **scripts):
     """Returns the exit status, the jobs that ran, and the output. A job succeeds unless it is given a script."""
-    def job(name, after=None):
-        return jobs.Job(name, ["sh", "-c", "echo %s >>ran; %s" % (name, scripts.get(name, ""))], ".", 60, after=after)
+    def job(name, **more):
+        return jobs.Job(name, ["sh", "-c", "echo %s >>ran; %s" % (name, scripts.get(name, ""))], ".", 60, **more)
     ran = pathlib.Path("ran")
     ran.write_text("")
     sys.argv[1:] = arguments
     with contextlib.redirect_stdout(io.StringIO()) as output:
         try:
-            status = gate.main(lambda seed: {"run": [job("run")], "one": [job("x"), job("y")], "two": [job("z", job("build"))]},
+            status = gate.main(lambda: {"run": [job("run")], "one": [job("x"), job("y")], "two": [job("z", after=job("build"))],
+                                        "moving": [job("m", optional=True)]},
                                lambda directory: job("files"))
         except SystemExit as reason:
             status = str(reason)
@@ -49,6 +50,11 @@ def checks():
     yield "the files follow the last part", release(), 0, "build files z", "\nready for a release"
     yield "an untracked file is named", release("--status"), 0, "", "warning: ran is untracked"
     yield "nothing is repeated", release(), 0, "", "\nready for a release"
+    yield "an optional part runs by name, and is no obstacle", release("moving", m="false"), 1, "m", "\nready for a release"
+    yield "its failure is still shown", release(), 0, "", "moving      FAILED"
+    commit()
+    release(x="ulimit -c 0; kill -SEGV $$")
+    yield "a crash is never run again", release(), 1, "", "release: one, files"
     commit()
     yield "an earlier commit's results do not count", release("one"), 0, "x y", "release: run, two, files"
     commit()

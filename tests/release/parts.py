@@ -2,7 +2,6 @@
 
 import dataclasses
 import os
-import re
 
 import jobs
 import run
@@ -15,17 +14,33 @@ IN_GUESTS = {"promises": "tests/kernel/promises_test.py", "splice": "tests/real/
 WITH_UUTILS = (["ops/operations", "the tutorial and the readme work"], ["fs/session"], ["fs/tools"], ["fs/past"],
                ["fs/manual"], ["fs/splice"])
 # These programs of the soak form parts of their own.
-SEPARATE = {"upgrade": ("real compat", "real mixed"), "kubernetes": ("real chart", "real volumes"), "archives": ("real dist",)}
-# Any other skipped test keeps its part from passing. sshd and Postfix are installed only on the Debian machines.
-EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed"
-                           r"|^etcd does not keep it|^not all processes can be looked at")
+SEPARATE = {"upgrade": ("real compat", "real mixed", "real stored_data"), "kubernetes": ("real chart", "real volumes"),
+            "archives": ("real dist",)}
+# These check the time bounds of GUARANTEES.md, so their limits are not scaled.
+TIMING = ["real " + name for name in ("cluster", "crashpoint", "deploy", "failover", "lease", "links", "lock", "lock_cluster",
+                                      "members", "quorum", "remote", "remote_cache", "restart", "stall", "start", "status")]
+# These search or compare rates, which is left to ./dev soak.
+SEARCHES = ("planted bugs", "real growth")
+ON_EVERY_DEBIAN = ("package", "systemd")
+# Moving targets, and a kernel between two others that are checked.
+BY_NAME = ("linux-6.1", "linux-newest", "testing", "uutils")
+LONG_ENV = {**run.TEST_ENV, "KEELFS_SOAK": "long"}
 
 
 def command(name, *words, **more):
     return jobs.Job(name, list(words), TOP, run.BUILD_SECONDS, **more)
 
 
-def checks(seed):
+def with_full_workload(job, **env):
+    return dataclasses.replace(job, env={**job.env, "KEELFS_SOAK": "timing", **env})
+
+
+def require_only(part, names):
+    for job in part:
+        job.optional = job.name not in names
+
+
+def checks():
     """Returns the jobs of each part. Those that mostly wait come first, so that the others fill the idle time."""
     builds = {name: command("build in " + name, "ninja", "--quiet", "-C", name, *targets)
               for name, *targets in (["build"], ["build-asan"], ["build-tsan", "cmd/keelfs"])}
@@ -33,21 +48,20 @@ def checks(seed):
     def suite(build, mode, *kinds, names=()):
         directory = os.path.join(TOP, build)
         tests = run.declared(directory, names, lambda found: found & set(kinds) and (mode == "soak" or "soak" not in found))
-        found = [run.test_job(test, directory, builds[build], mode) for test in tests]
-        if mode == "soak":
-            return [dataclasses.replace(job, env={**job.env, **run.SOAK_ENV, "SEED": str(seed)}) for job in found]
-        return [run.with_env(job, {**run.TEST_ENV, "SEED": str(run.FIXED_SEED)}) for job in found]
+        env = {**(LONG_ENV if mode == "soak" else run.TEST_ENV), "SEED": str(run.FIXED_SEED)}
+        return [run.with_env(run.test_job(test, directory, builds[build], mode), env) for test in tests]
 
     soak = {job.name: job for job in suite("build", "soak", "real", "slow") + suite("build-asan", "soak", "fast")}
     parts = {"run": [command("dev run", "tests/release/first-run"),
                      command("earlier releases", run.RELEASES, env=run.SOAK_ENV)]}
     for part, release in DEBIANS.items():
         packages = command("packages for " + part, "tests/release/debian", release)
-        parts[part] = [run.with_env(dataclasses.replace(job, real=True, after=packages),
+        parts[part] = [run.with_env(dataclasses.replace(with_full_workload(job), real=True, after=packages),
                                     {"KEELFS_DEBIAN": os.path.join(TOP, "build-try", release)})
                        for job in suite("build", "soak", "systemd")]
-    parts.update({part: [soak.pop(name) for name in names] for part, names in SEPARATE.items()})
-    parts["soak"] = list(soak.values())
+    parts.update({part: [with_full_workload(soak.pop(name)) for name in names] for part, names in SEPARATE.items()})
+    parts["timing"] = [with_full_workload(soak.pop(name), KEELFS_SLOW="1") for name in TIMING]
+    parts["soak"] = [job for name, job in soak.items() if name not in SEARCHES]
     parts["sanitize"] = suite("build-asan", "sanitize", "real")
     parts["threads"] = suite("build-tsan", "sanitize", "real", names=run.UNDER_LOAD)
     for series in KERNELS:
@@ -60,6 +74,10 @@ def checks(seed):
                                "KEELFS=/checkout/build/cmd/keelfs", "python3", "tests/real/%s_test.py" % name, *tests,
                                after=testing) for name, *tests in WITH_UUTILS]
     parts["sources"] = [run.with_env(job, {"KEELFS_LINT": "all"}) for job in suite("build", "test", "tree")]
+    require_only(parts["debian-12"], ON_EVERY_DEBIAN)
+    require_only(parts["sanitize"], run.QUICK)
+    for name in BY_NAME:
+        require_only(parts[name], ())
     return parts
 
 

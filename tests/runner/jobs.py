@@ -13,11 +13,15 @@ import tempfile
 import threading
 import time
 
+import crashes
+
 # Tests of real processes mostly wait; the others compute.
 LANES = {"real": 3 * len(os.sched_getaffinity(0)), "compute": len(os.sched_getaffinity(0))}
 # A server looks at all processes in /proc, so tests must not see each other's. The shell stays as process 1.
 OWN_PROCESSES = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh"]
 OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+# A new member fills its WAL segments with zeros. Below 1,280 MiB, they are small.
+IN_MEMORY = ["sh", "-c", 'mount -t tmpfs -o size=1200m tmpfs "$0" && export TMPDIR="$0"; exec "$@"']
 GRACE_SECONDS = 10  # between SIGINT and SIGKILL
 # Commands exit without freeing their memory, so only the unit tests are checked for leaks.
 SANITIZERS = {"ASAN_OPTIONS": "detect_leaks=0:quarantine_size_mb=16:verify_asan_link_order=0",
@@ -38,6 +42,8 @@ class Job:
     after: "Job" = None  # a build that it needs
     online: bool = False  # it downloads packages, and makes the networks of its servers itself
     sanitized: bool = False  # a report of a sanitizer in any of its processes fails it
+    in_memory: bool = False  # its temporary files need no disk
+    optional: bool = False  # ./dev release runs it only if its part is named
 
 
 @functools.lru_cache(maxsize=None)
@@ -49,6 +55,13 @@ def isolation(online):
         return prefix if subprocess.run([*prefix, "true"], stderr=subprocess.DEVNULL).returncode == 0 else []
     except FileNotFoundError:
         return []
+
+
+def command_of(job, accounts, scratch):
+    prefix = isolation(job.online) if job.real else []
+    if not prefix:
+        return job.command
+    return prefix + crashes.recording(accounts) + [*IN_MEMORY, scratch] * job.in_memory + job.command
 
 
 def signal_group(pid, number):
@@ -74,9 +87,10 @@ def execute(job, stop):
     open by any process that the test leaves behind."""
     began = time.monotonic()
     entry = {"name": job.name, "result": "ERROR", "returncode": -1, "stdout": "", "stderr": "", "seconds": 0, "cpu": 0}
-    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
+    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err, \
+            tempfile.NamedTemporaryFile() as accounts, tempfile.TemporaryDirectory(prefix="k") as scratch:
         try:
-            process = subprocess.Popen((isolation(job.online) if job.real else []) + job.command, cwd=job.directory,
+            process = subprocess.Popen(command_of(job, accounts.name, scratch), cwd=job.directory,
                                        env={**os.environ, **job.env}, stdin=subprocess.DEVNULL, stdout=out, stderr=err,
                                        start_new_session=True)
         except OSError as error:
@@ -94,6 +108,7 @@ def execute(job, stop):
         for name, file in (("stdout", out), ("stderr", err)):
             file.seek(0)
             entry[name] = file.read().decode("utf-8", "replace")
+        entry["crashes"] = crashes.unintended(accounts.read(), entry["stdout"])
     entry["result"] = "TIMEOUT" if timed_out else "OK" if entry["returncode"] == 0 else "FAIL"
     entry["seconds"] = round(time.monotonic() - began, 1)
     return entry

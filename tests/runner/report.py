@@ -2,14 +2,22 @@
 
 summarize() prints the output of what failed or was flaky, the reasons for skips, the
 failures once more in short, and as its last line "N passed, N failed", with ", N skipped"
-when there are any."""
+and ", N flaky" when there are any."""
 
 import collections
 import re
 
+import crashes
+
 LINE = re.compile(r"(not )?ok\b *(\d+)? *(?:- *)?(.*?)(?: *# *(skip|todo)\b[: ]*(.*))?$", re.I)
 PLAN = re.compile(r"1\.\.(\d+)(?: *# *skip\S*[: ]*(.*))?$", re.I)
 REASON = re.compile(r"# *skip: *(.*)$", re.I)
+
+# CI and a release accept only these reasons. sshd and Postfix are installed only on the Debian machines.
+EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed"
+                           r"|^etcd does not keep it|^not all processes can be looked at"
+                           r"|^the published raft scripts are not here|^the holder did not come to renew in time")
+NO_FUSE = "/dev/fuse cannot be opened"
 
 # This much of a failed test's output is repeated at the end.
 WHY_LINES, WHY_CHARACTERS = 6, 200
@@ -97,7 +105,15 @@ def read_entry(entry):
     if entry.get("reports"):
         why = sorted(set(re.findall(r"^(?:SUMMARY: |.*runtime error: ).*", entry["reports"], re.M)))
         count.failed.append(Failure(name + ": a sanitizer's report", why[:WHY_LINES]))
+    if entry.get("crashes"):
+        count.failed.append(Failure(name + ": keelfs crashed", entry["crashes"][:WHY_LINES]))
     return count
+
+
+def has_crashed(entry):
+    """No load excuses this, so no second run can. Tests in C contain the product's code, and cmocka catches signals."""
+    return bool(entry.get("crashes") or entry.get("reports") or "Test failed with exception" in entry["stdout"]
+                or {-entry["returncode"], entry["returncode"] - 128} & crashes.SIGNALS)
 
 
 def read_both_runs(entry):
@@ -108,14 +124,12 @@ def read_both_runs(entry):
     second = read_entry({**entry["again"], "name": entry["name"]})
     passes = {m.group(3) for m in map(LINE.match, entry["again"]["stdout"].splitlines())
               if m and not m.group(1) and not m.group(4)}
+    if has_crashed(entry["again"]):
+        return second
     if second.failed or second.passed == 0 or any(f.test not in passes for f in first.failed if f.test is not None):
         return first
-    if any(f.test is None for f in first.failed):  # the whole program ran again
-        second.flaky = first.failed
-        return second
-    first.passed += len(first.failed)
-    first.flaky, first.failed = first.failed, []
-    return first
+    second.flaky = first.failed
+    return second
 
 
 def show_output(entry):
@@ -128,23 +142,34 @@ def show_output(entry):
             print("\n".join(lines))
 
 
-def summarize(entries):
-    """Returns the exit status: 1 if something failed or nothing ran."""
+def show_skips(skipped):
+    others = ["  %s (%s)" % (title, why) for title, why in skipped if not why.startswith(NO_FUSE)]
+    if others:
+        print("\nskipped:", *others, sep="\n")
+    if len(others) < len(skipped):
+        print("\nno mount was tested: %s, so %d programs or tests were skipped" % (NO_FUSE, len(skipped) - len(others)))
+
+
+def summarize(entries, strict=False, remark=None):
+    """Returns the exit status: 1 if something failed or nothing ran. With strict, an unexpected skip is a failure."""
     total = Count()
     for entry in entries:
         count = read_both_runs(entry)
         total.passed += count.passed
         total.failed += count.failed
         total.flaky += count.flaky
-        total.skipped += count.skipped
+        for title, why in count.skipped:
+            if strict and not EXPECTED_SKIP.search(why):
+                total.failed.append(Failure(title, ["unexpected skip: " + why]))
+            else:
+                total.skipped.append((title, why))
         if count.failed or count.flaky:
             show_output(entry)
         if count.failed and "again" in entry:
             show_output(entry["again"])
-    if total.skipped:
-        print("\nskipped:")
-        for title, why in total.skipped:
-            print("  %s (%s)" % (title, why))
+    show_skips(total.skipped)
+    if remark:
+        print("\n" + remark)
     for label, failures in (("FLAKY", total.flaky), ("FAILED", total.failed)):
         if failures:
             print()
@@ -156,5 +181,7 @@ def summarize(entries):
     line = "%d passed, %d failed" % (total.passed, len(total.failed))
     if total.skipped:
         line += ", %d skipped" % len(total.skipped)
+    if total.flaky:
+        line += ", %d flaky" % len(total.flaky)
     print(line)
     return 1 if total.failed or nothing else 0

@@ -41,7 +41,7 @@ ROWS = [
 # The first run, the second, the last line, and whether a test is listed as flaky.
 ONE_FAILS = ("FAIL", 1, "1..2\nok 1 - a\nnot ok 2 - b\n")
 SECOND_RUNS = [
-    ("passes alone", ONE_FAILS, ("OK", 0, "1..1\nok 1 - b\n"), "2 passed, 0 failed", True),
+    ("passes alone", ONE_FAILS, ("OK", 0, "1..2\nok 1 - a\nok 2 - b\n"), "2 passed, 0 failed, 1 flaky", True),
     ("fails again", ONE_FAILS, ("FAIL", 1, "1..1\nnot ok 1 - b\n"), "1 passed, 1 failed", False),
     ("is skipped the second time", ONE_FAILS, ("OK", 0, "1..1\nok 1 - b # SKIP no fuse\n"), "1 passed, 1 failed", False),
     ("does not run the second time", ONE_FAILS, ("OK", 0, "1..0\n"), "1 passed, 1 failed", False),
@@ -52,15 +52,15 @@ SECOND_RUNS = [
     ("fails before a crash, and is skipped the second time", ("FAIL", -6, "1..3\nok 1 - a\nnot ok 2 - b\n"),
      ("OK", 0, "1..3\nok 1 - a\nok 2 - b # SKIP no fuse\nok 3 - c\n"), "1 passed, 2 failed", False),
     ("a program that timed out passes", ("TIMEOUT", -2, "1..2\nok 1 - a\n"),
-     ("OK", 0, "1..2\nok 1 - a\nok 2 - b\n"), "2 passed, 0 failed", True),
+     ("OK", 0, "1..2\nok 1 - a\nok 2 - b\n"), "2 passed, 0 failed, 1 flaky", True),
     ("a program that timed out is skipped", ("TIMEOUT", -2, "1..2\nok 1 - a\n"),
      ("OK", 0, "1..0 # SKIP no fuse\n"), "1 passed, 1 failed", False),
 ]
 
 
-def summarize(entries):
+def summarize(entries, **more):
     with contextlib.redirect_stdout(io.StringIO()) as output:
-        status = report.summarize(entries)
+        status = report.summarize(entries, **more)
     return status, output.getvalue()
 
 
@@ -86,6 +86,11 @@ def main():
     checks.append(("the reason is printed", "x: a.b (the reason)" in output, output))
     status, output = summarize([entry("FAIL", 1, "1..2\nnot ok 1 - a\n# no disk\nok 2 - b\n# took 9 s\n")])
     checks.append(("the end says why", output.endswith("FAILED x: a\n    no disk\n1 passed, 1 failed\n"), output))
+    status, output = summarize([entry("OK", 0, "1..0 # SKIP /dev/fuse cannot be opened: No such device\n")] * 3)
+    checks.append(("one line says that no mount was tested", output.count("/dev/fuse") == output.count("no mount") == 1, output))
+    status, output = summarize([entry("OK", 0, "1..3\nok 1\nok 2 - a # SKIP no git\nok 3 - b # SKIP etcd does not keep it\n")],
+                               strict=True)
+    checks.append(("unexpected skips fail", status == 1 and output.endswith("no git\n1 passed, 1 failed, 1 skipped\n"), output))
     print("1..%d" % len(checks))
     for number, (name, right, output) in enumerate(checks, 1):
         print("%s %d - %s" % ("ok" if right else "not ok", number, name))

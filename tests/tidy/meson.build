@@ -50,6 +50,6 @@ test('tidy selftest', python, protocol: 'tap', suite: 'tree',
   timeout: compiles_s)
 test('tidy lint', python, protocol: 'tap', suite: 'tree',
   args: [files('lint.py'), tidy_root, meson.project_build_root()],
-  depends: keelfs_exe, timeout: 600, priority: 100)
+  depends: keelfs_exe, timeout: 600, priority: -1)
 test('tidy lint selftest', python, protocol: 'tap', suite: 'tree',
   args: files('lint_selftest.py'), timeout: compiles_s)

@@ -366,8 +366,8 @@ def a_slow_follower_does_not_slow_the_others(base):
         late = tap.late() - late
         tap.note("p50 of a write on the leader: %.2f ms before, %.2f ms while %s is stopped (best of %d)" % (
             before * 1e3, min(during) * 1e3, slow.name, len(during)))
-        tap.expect_timely(min(during) < 2 * before or late > 1,
-                          "p50 went from %.2f to %.2f ms" % (before * 1e3, min(during) * 1e3))
+        tap.expect_rate(min(during) < 2 * before or late > 1,
+                        "p50 went from %.2f to %.2f ms" % (before * 1e3, min(during) * 1e3))
         tap.expect_timely(c.leader() is leader, "the leader changed because a follower was slow")
         calls.put(other.root + "/f", b"after")
         expect_equal(calls.read(slow.root + "/f"), b"after", "on the slow one, when it is back")

@@ -105,7 +105,7 @@ def counters_are_exact_while_nodes_die_sleep_and_are_alone(base):
             missing = set(range(1, final + 1)) - set(sure) - perhaps
             expect_equal(missing, set(), "numbers nobody wrote")
             expect(final >= max(sure), "%d is less than %d" % (final, max(sure)))
-            tap.expect_timely(len(sure) > 20, "only %d increments" % len(sure))
+            tap.expect_rate(len(sure) > 20, "only %d increments" % len(sure))
 
 
 @test(limit=120, needs=("flock",), soak="measures the lifetime of a lease")

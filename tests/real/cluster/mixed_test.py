@@ -454,7 +454,7 @@ def warnings(m: cluster.Member, words: str) -> list:
 
 
 def is_refused(base: str, old: str) -> None:
-    """The soak also follows the advice, which needs a build of 0.3.0."""
+    """It also follows the advice, which needs a build of 0.3.0."""
     with Mixed(base, old, old, old) as c:
         early, second, last = c.members
         c.write(c.members)
@@ -468,8 +468,6 @@ def is_refused(base: str, old: str) -> None:
         expect(not early.is_ready(), "the new member serves")
         tap.wait_until(lambda: second.said(ADVICE), 60, "the advice in the log of an old member")
         c.write([second, last])
-        if not tap.SOAK:
-            return
 
         early.kill()
         early.binary = release.build("0.3.0")
@@ -507,12 +505,12 @@ def stop_all_and_upgrade(base: str, old: str) -> None:
         expect("the store has format 7" in late.output(), "it said: " + late.output())
 
 
-@test(limit=300, needs=NEEDS)
+@test(limit=300, needs=NEEDS, soak=release.SECOND_IN_SOAK)
 def a_member_of_the_second_release_is_refused_with_advice(base):
     is_refused(base, release.build("0.2.0"))
 
 
-@test(limit=300, needs=NEEDS)
+@test(limit=300, needs=NEEDS, soak=release.SECOND_IN_SOAK)
 def a_stopped_cluster_of_the_second_release_starts_with_this_one(base):
     stop_all_and_upgrade(base, release.build("0.2.0"))
 
@@ -550,7 +548,7 @@ def the_third_release_at_an_older_format_works_beside_this_one(base):
         c.stop()
 
 
-@test(limit=300, needs=NEEDS)
+@test(limit=300, needs=NEEDS, soak=release.SECOND_IN_SOAK)
 def a_reload_from_the_second_release_works_and_one_back_is_refused(base):
     program = os.path.join(base, "keelfs")
     os.symlink(release.build("0.2.0"), program)
@@ -582,7 +580,7 @@ def a_reload_from_the_second_release_works_and_one_back_is_refused(base):
 def surroundings(_: object) -> rig.NoNode:
     nothing = rig.NoNode()
     try:
-        for version in (release.PREVIOUS, "0.2.0", *(["0.3.0"] if tap.SOAK else [])):
+        for version in release.COMMITS if tap.LONG else [release.PREVIOUS]:
             release.build(version)  # outside every test's time limit
     except tap.Skip as reason:
         tap.skip_all(reason)

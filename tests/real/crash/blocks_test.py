@@ -239,7 +239,7 @@ def a_bad_block_of_a_wal_is_repaired_in_a_cluster(base):
 def a_crash_outside_the_store_is_not_taken_for_damage(base):
     rig.skip_with_asan("a deliberate crash")
     with served.Running(served.members_of(base, 1)) as (m,):
-        os.kill(m.pid, signal.SIGSEGV)
+        rig.crash(m.pid, signal.SIGSEGV)
         expect(m.reap() != 0, "it has survived")
         expect(not os.path.exists(m.data + "/store/damaged"), "the store is marked as damaged")
 

@@ -76,7 +76,7 @@ def calls_cost_the_same_with_ten_thousand_descriptors(_tree):
                 slow += [(kind, name)] * (many > 2 * few[name])
             for fd in fds:
                 os.close(fd)
-    expect_equal(slow, [], "calls that take more than twice as long")
+    tap.expect_rate(not slow, "calls that take more than twice as long: %s" % slow)
 
 
 @test(plain=True)

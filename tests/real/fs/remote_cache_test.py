@@ -220,6 +220,7 @@ def a_refused_user_loses_the_cache(base):
 
 @test(limit=120)
 def a_cache_that_is_damaged_or_foreign_is_discarded(base):
+    rig.allow_crashes("keelfs-cache")
     with Site(base) as site:
         site.mount.start()
         state = {"f%d" % n: bytes([n]) * 300 * n for n in range(20)}
@@ -256,6 +257,7 @@ def a_cache_that_is_damaged_or_foreign_is_discarded(base):
 
 @test(limit=120)
 def a_cache_that_cannot_follow_is_erased_and_rebuilt(base):
+    rig.allow_crashes("keelfs-cache")
     with Site(base, options="cache_max=100K") as site:
         site.mount.start()
         calls.put(site.root + "/f", b"1")

@@ -477,7 +477,7 @@ def a_user_of_one_prefix_mounts_stock_etcd(base):
         expect_prefix_is_enough(site)
 
 
-@test(limit=600)
+@test(limit=600, soak=release.SECOND_IN_SOAK)
 def mounts_and_members_of_the_second_release_work_with_new_ones(base):
     old = release.build("0.2.0")
     with Site(base + "/old member", binary=old) as site:

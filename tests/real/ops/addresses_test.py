@@ -90,7 +90,7 @@ def a_wildcard_listens_on_both_families(base):
             expect_equal([families(port) for port in ports], [["127.0.0.1", "::1"]] * 6, kind)
 
 
-@test(limit=900)
+@test(limit=900, soak=release.SECOND_IN_SOAK)
 def a_reload_from_the_last_release_adds_ipv6(base):
     need_ipv6()
     alone, shared = free_ports(2)

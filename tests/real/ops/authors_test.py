@@ -378,7 +378,7 @@ def the_person_who_logged_in_is_named(base):
             far.close()
 
 
-@test(limit=180, needs=("bash",))
+@test(limit=180, needs=("bash",), soak=release.SIXTH_IN_SOAK)
 def release_0_6_gets_every_field_but_the_person(base):
     old = release.build("0.6.0")
     script = logged_in(NOBODY, "keelfs put /f 1")

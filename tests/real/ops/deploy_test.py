@@ -652,7 +652,7 @@ def a_megabyte_reaches_200_agents_in_30_seconds(base):
         tap.note("%.1f s elapsed; CPU: members %.2f s, agents %.2f s, deployer %.2f s; members sent %.0f MB to clients and "
                  "%.1f MB to each other" % used)
         expect_equal(s.versions(), ["one"] * 200)
-        tap.expect_timely(used[0] < 30, "the deployment took %.1f s" % used[0])
+        tap.expect_rate(used[0] < 30, "the deployment took %.1f s" % used[0])
 
 
 if __name__ == "__main__":

@@ -128,7 +128,7 @@ def the_arm64_program_opens_the_data_of_all_releases(base):
     names = ["what one node stored opens", "what three members stored opens",
              "a snapshot of an earlier release is restored",
              "attributes large values and users of an earlier release open"]
-    done = subprocess.run([sys.executable, HERE / "compat_test.py", *names], stdout=subprocess.PIPE, text=True,
+    done = subprocess.run([sys.executable, HERE / "stored_data_test.py", *names], stdout=subprocess.PIPE, text=True,
                           env=dict(os.environ, KEELFS=str(launcher), KEELFS_SLOW=str(3 * tap.SLOW)))
     expect_equal(len(re.findall(r"^ok [^#]*$", done.stdout, re.M)), len(names), "passed tests of\n" + done.stdout)
 

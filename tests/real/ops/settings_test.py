@@ -137,7 +137,7 @@ def durations_of_earlier_releases_are_accepted(_):
     expect("cannot read" in said, said)
 
 
-@test(limit=120)
+@test(limit=120, soak=release.FIFTH_IN_SOAK)
 def several_prefixes_need_new_members(_):
     old, new = machines("old", "new")
     old.binary = release.build("0.5.0")

@@ -167,7 +167,7 @@ def passwords_are_checked_beside_everything_else(base: str) -> None:
         gets.sort()
         tap.note("a guess took %.0f ms or more; of %d reads meanwhile the median %.1f ms, the 99th of 100 %.1f ms" % (
             min(took) * 1000, len(gets), gets[len(gets) // 2] * 1000, gets[len(gets) * 99 // 100] * 1000))
-        expect(gets[len(gets) * 99 // 100] < min(took) / 2, "reads waited for passwords")
+        tap.expect_rate(gets[len(gets) * 99 // 100] < min(took) / 2, "reads waited for passwords")
         c.stop()
 
 
