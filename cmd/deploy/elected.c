@@ -23,11 +23,12 @@ static enum status check(const char *name, int64_t since_ns,
     if (stat(path_join(dir, LEADERS_ENDED, path), &file) == 0 &&
         (now.tv_sec - file.st_mtim.tv_sec) * SECOND_NS + now.tv_nsec -
                 file.st_mtim.tv_nsec <
-            loop_now_ns() - since_ns &&
-        file_read(dir, LEADERS_ENDED, &why, NULL) == ST_OK) {
+            loop_now_ns() - since_ns) {
         st = fault_set(reterr, ST_INVALID,
                        "the elected service %.*s has ended: %s", size, name,
-                       buf_text(&why));
+                       file_read(dir, LEADERS_ENDED, &why, NULL) == ST_OK
+                           ? buf_text(&why)
+                           : "see its log");
     }
     return st;
 }

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "admin/deploy/leaders.h"
@@ -182,6 +183,8 @@ static int prepare(struct elected_unit *u, const struct args *a)
     struct service c;
     machine_make_directory(STANDBY_LINKS, 0755);
     unit_block(u);
+    /* The file may be from 0.7.0, which let every user read it. */
+    (void)chmod(unit_text(u, "%s/" LEADERS_ENDED, u->state), 0600);
     const char *refusal = guard(u, &facts);
     if (refusal != NULL) {
         ctl_note("Error: %s", refusal);

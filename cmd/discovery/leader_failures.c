@@ -24,6 +24,21 @@ static struct kv_keys keys_of(const struct elected_unit *u, struct arena *arena,
         first, scope == FAILURES_OWN ? BYTES_NONE : prefix_end(arena, first)};
 }
 
+/* 0.7.0 let every user read its records. If this fails, the next renewal
+ * retries. */
+static void make_private(struct service *c, const struct kv_item *record,
+                         struct arena *arena)
+{
+    struct response unused;
+    struct kv_op op = service_private_put(c, record->key, BYTES_NONE);
+    op.put.ignore_value = op.put.ignore_lease = true;
+    if (op.put.set_attrs && record->attrs.size == 0) {
+        (void)!service_write(
+            c, (struct kv_txn_spec){.success = &op, .success_count = 1}, arena,
+            &unused, NULL);
+    }
+}
+
 /* Sets *ret_lease to the records' lease, unless they have none. */
 static enum status renew(const struct elected_unit *u, struct service *c,
                          struct arena *arena, struct response *ret,
@@ -37,6 +52,7 @@ static enum status renew(const struct elected_unit *u, struct service *c,
         if (renewal.id != 0 && renewal.id != *ret_lease) {
             st = service_lease(c, renewal, ret_lease, reterr);
         }
+        make_private(c, &ret->items[i], arena);
     }
     return st;
 }
@@ -56,13 +72,15 @@ void failures_add(const struct elected_unit *u, struct service *c,
     scoped_arena arena = {0};
     struct response found;
     struct fault why;
-    struct kv_op op = {.type = KV_OP_PUT,
-                       .put = {.key = keys_of(u, &arena, FAILURES_OWN).key,
-                               .value = bytes_of(text)}};
+    int64_t lease = 0;
     const struct kv_lease grant = {.op = KV_LEASE_GRANT,
                                    .ttl_s = u->ttl_s + MARGIN_S};
     bool is_known = false;
-    enum status st = renew(u, c, &arena, &found, &op.put.lease, &why);
+    enum status st = renew(u, c, &arena, &found, &lease, &why);
+    /* Only now is it known whether the server stores modes. */
+    struct kv_op op = service_private_put(
+        c, keys_of(u, &arena, FAILURES_OWN).key, bytes_of(text));
+    op.put.lease = lease;
     for (size_t i = 0; st == ST_OK && i < found.count; i++) {
         is_known |= bytes_equal(found.items[i].key, op.put.key) &&
                     bytes_equal(found.items[i].value, op.put.value);

@@ -5,6 +5,7 @@
 
 #include "admin/deploy/leaders.h"
 #include "cmd/ctl/message.h"
+#include "cmd/ctl/setup/local_machine.h"
 #include "cmd/discovery/leader_failures.h"
 #include "cmd/service/shell_command.h"
 #include "lib/pki/fields.h"
@@ -340,7 +341,7 @@ void term_run(struct elected_unit *u, struct service *c,
              t.outcome != CONTINUES ? t.why.text : "");
     if (t.outcome != CONTINUES) {
         unit_delete(u, LEADERS_ENDED); /* its time matters too */
-        unit_save(u, LEADERS_ENDED, t.why.text);
+        machine_write(u->state, LEADERS_ENDED, 0600, t.why.text);
     }
     const bool has_failed = t.outcome == FAILED || t.outcome == UNHEALTHY;
     /* A pause would make a timer's job miss its times. */
