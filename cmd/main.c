@@ -22,6 +22,7 @@
 #include "cmd/server/server.h"
 #include "lib/base/comma_list.h"
 #include "lib/base/log.h"
+#include "lib/base/stderr.h"
 #include "store/backend/page_guard.h"
 
 /* A descriptor below 3 that is closed would be given to the first file that is
@@ -107,8 +108,8 @@ static int run(const struct ctl_command *c, int argc, char **argv)
     }
     int exit_status;
     if (args_read(&a, c, argc, argv, &fault) != ST_OK) {
-        (void)fprintf(stderr, "Error: %s\nSee 'keelfs help %s'.\n", fault.text,
-                      c->name);
+        (void)fprintf(stderr, "%sError: %s\nSee 'keelfs help %s'.\n",
+                      STDERR_ERROR, fault.text, c->name);
         exit_status = 1;
     } else if (a.help) {
         ctl_help_command(stdout, c);

@@ -134,14 +134,19 @@ static size_t write_journal(const struct event *e, char *to, size_t size)
         priorities[e->level], e->text);
 }
 
-static size_t write_as(enum log_format format, const struct event *e, char *to,
-                       size_t size)
+static size_t write_as(const struct log_output *output, const struct event *e,
+                       char *to, size_t size)
 {
-    switch (format) {
+    const char *prefix =
+        e->level < LOG_WARN
+            ? ""
+            : stderr_priority(output->fd, e->level == LOG_WARN ? "<4>" : "<3>");
+    const size_t used = (size_t)snprintf(to, size, "%s", prefix);
+    switch (output->format) {
     case LOG_TEXT:
-        return write_text(e, to, size);
+        return used + write_text(e, to + used, size - used);
     case LOG_JSON:
-        return write_json(e, to, size);
+        return used + write_json(e, to + used, size - used);
     case LOG_JOURNAL:
         return write_journal(e, to, size);
     case LOG_SYSLOG:
@@ -178,7 +183,7 @@ void log_line(enum log_level level, const char *format, ...)
     replace_controls(e.text);
     for (size_t i = 0; i < outputs_count; i++) {
         char line[LINE_SIZE_MAX];
-        const size_t size = write_as(outputs[i].format, &e, line, sizeof line);
+        const size_t size = write_as(&outputs[i], &e, line, sizeof line);
         if (queues[i] != NULL) {
             log_queue_add(queues[i], level, line, size);
         } else if (!log_output_write(&outputs[i], line, size)) {
@@ -201,8 +206,8 @@ static ssize_t write_lines(void *cookie, const char *data, size_t size)
             end != NULL ? (size_t)(end - data) - at : size - at;
         (void)snprintf(e.text, sizeof e.text, "%.*s", (int)length, data + at);
         replace_controls(e.text);
-        dropped +=
-            !log_output_write(output, line, write_json(&e, line, sizeof line));
+        dropped += !log_output_write(output, line,
+                                     write_as(output, &e, line, sizeof line));
         at += length + 1;
     }
     return (ssize_t)size;
@@ -219,8 +224,8 @@ static FILE *open_json_stream(struct log_output *output, char buffer[BUFSIZ])
 
 void log_use_json(void)
 {
-    static struct log_output standard[] = {{.fd = STDOUT_FILENO},
-                                           {.fd = STDERR_FILENO}};
+    static struct log_output standard[] = {{STDOUT_FILENO, LOG_JSON, NULL},
+                                           {STDERR_FILENO, LOG_JSON, NULL}};
     static char buffers[2][BUFSIZ]; /* "out of memory" is printed there too */
     outputs[0].format = LOG_JSON;
     stderr_enable_capture();
@@ -238,7 +243,7 @@ static bool report_dropped(const struct log_output *output, uint64_t count)
                    "disk did not keep up, or the disk was full",
                    (unsigned long long)count);
     return log_output_write(output, line,
-                            write_as(output->format, &e, line, sizeof line));
+                            write_as(output, &e, line, sizeof line));
 }
 
 static void forget_threads(void)

@@ -9,7 +9,11 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define CAPTURED_MAX 4096
@@ -43,6 +47,24 @@ int stderr_replace(int fd)
     }
     (void)pthread_mutex_unlock(&moving);
     return result;
+}
+
+const char *stderr_priority(int fd, const char *prefix)
+{
+    const char *journal = getenv("JOURNAL_STREAM");
+    char id[48];
+    struct stat file;
+    int type;
+    fd = fd == STDERR_FILENO ? current : fd;
+    /* fstat() could block if the descriptor were not a socket. */
+    if (journal == NULL ||
+        getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &(socklen_t){sizeof type}) !=
+            0 ||
+        fstat(fd, &file) != 0) {
+        return "";
+    }
+    (void)snprintf(id, sizeof id, "%lu:%lu", file.st_dev, file.st_ino);
+    return strcmp(id, journal) == 0 ? prefix : "";
 }
 
 void stderr_capture_begin(void)

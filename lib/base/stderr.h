@@ -20,4 +20,9 @@ int stderr_fd(void);
 /* Like dup2(fd, STDERR_FILENO), even during a capture. */
 int stderr_replace(int fd);
 
+/* Returns `prefix`, such as "<4>", if the descriptor leads to systemd's
+ * journal, which takes it as the line's priority. Otherwise returns "". */
+const char *stderr_priority(int fd, const char *prefix);
+#define STDERR_ERROR stderr_priority(fileno(stderr), "<3>")
+
 #endif
