@@ -13,6 +13,10 @@
 /* The key LOCK + LEADERS_FAILURE + MACHINE holds a machine's last failure. It
  * is not below the lock's name, where any key would count as a candidate. */
 #define LEADERS_FAILURE ".failed@"
+/* The key LEADERS_ROOT + NAME + LEADERS_WAITING + MACHINE exists while the
+ * service only waits for its timer. It has the lease of the leader's key, and
+ * the value "job" unless the service may be a daemon. */
+#define LEADERS_WAITING ".waiting@"
 /* The local file LEADERS_STATE + NAME/ + LEADERS_ENDED says why the service
  * last made this machine hand over. */
 #define LEADERS_STATE "/run/keelfs-leader/"
@@ -24,9 +28,22 @@ void leaders_free(struct leaders *l);
 
 /* Adds the leaders to a member's report. */
 void leaders_describe(const struct leaders *l, struct buf *report);
-/* Reads one of them from a report. Returns false after the last one. */
-bool leaders_get(const struct buf *report, size_t index, const char **ret_name,
-                 const char **ret_machine);
+
+#define LEADERS_STANDBYS_MAX 8
+
+struct leaders_lock {
+    const char *name, *machine;
+    /* The next candidates, in order. The list ends with "". */
+    const char *standbys[LEADERS_STANDBYS_MAX + 1];
+    int64_t standby_count; /* -1 if the member is older than 0.8.0 */
+    const char *waiting;   /* the value of its LEADERS_WAITING key, or "" */
+};
+/* Reads a lock from a report. Returns false after the last one. */
+bool leaders_get(const struct buf *report, size_t index,
+                 struct leaders_lock *ret);
+/* Whether the report proves that the lock LEADERS_ROOT + name has had no
+ * candidate for a minute. */
+bool leaders_is_vacant(const struct buf *report, const char *name);
 
 struct leaders_failure {
     const char *name;

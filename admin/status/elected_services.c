@@ -1,7 +1,23 @@
 #include "admin/status/elected_services.h"
 
-#include "admin/deploy/leaders.h"
 #include "lib/pki/fields.h"
+
+bool elected_services_get(const struct overview *o, size_t index,
+                          struct leaders_lock *ret)
+{
+    const struct buf *found = NULL;
+    int64_t best = -1;
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        if (m->state == MACHINE_UP && leaders_get(&m->report, 0, ret)) {
+            const int64_t rank = 2 * fields_number(&m->report, "applied") +
+                                 (ret->standby_count >= 0);
+            found = rank > best ? &m->report : found;
+            best = rank > best ? rank : best;
+        }
+    }
+    return found != NULL && leaders_get(found, index, ret);
+}
 
 void elected_services_diagnose(struct overview *o)
 {

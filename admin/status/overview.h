@@ -95,10 +95,6 @@ struct overview {
 void overview_collect(const char *dir, const char *peer_url, int64_t timeout_ms,
                       struct overview *ret);
 void overview_fini(struct overview *o);
-/* Reads a lock below /leaders/ and its holder from the most current report.
- * Returns false after the last one. */
-bool overview_leader(const struct overview *o, size_t index,
-                     const char **ret_name, const char **ret_machine);
 
 /* --- finding problems (diagnosis.c) --- */
 

@@ -1,6 +1,7 @@
 /* The JSON form and the metric of an overview, which
  * docs/operations/MONITORING.md describes. An unknown value is null. */
 
+#include "admin/status/elected_services.h"
 #include "admin/status/overview.h"
 #include "lib/base/json_writer.h"
 #include "lib/base/text.h"
@@ -56,11 +57,19 @@ void overview_write_json(const struct overview *o, struct buf *to)
     }
     json_close(w);
     json_open_array(w, "leaders");
-    const char *name, *machine;
-    for (size_t i = 0; overview_leader(o, i, &name, &machine); i++) {
+    struct leaders_lock lock;
+    for (size_t i = 0; elected_services_get(o, i, &lock); i++) {
         json_open_object(w, NULL);
-        json_add_optional(w, "name", name);
-        json_add_optional(w, "machine", machine);
+        json_add_optional(w, "name", lock.name);
+        json_add_optional(w, "machine", lock.machine);
+        put_number(w, "standby_count", lock.standby_count);
+        json_open_array(w, "standbys");
+        for (size_t k = 0; lock.standbys[k][0] != '\0'; k++) {
+            json_add_optional(w, NULL, lock.standbys[k]);
+        }
+        json_close(w);
+        json_add_optional(w, "waits_for",
+                          lock.waiting[0] != '\0' ? "timer" : "");
         json_close(w);
     }
     json_close(w);

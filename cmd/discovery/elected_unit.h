@@ -14,6 +14,7 @@ struct elected_unit {
     const char *state;   /* the directory /run/keelfs-leader/NAME */
     const char *link;    /* exists while the election is enabled */
     const char *lock;
+    const char *kind; /* the setting KIND: "daemon", "job" or "" */
     int64_t ttl_s;
     struct buf facts; /* the service's properties at the last unit_read() */
     struct arena arena;

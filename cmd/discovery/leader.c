@@ -314,6 +314,7 @@ int ctl_leader(const struct args *a)
     u->link = unit_text(u, "/etc/systemd/system/multi-user.target.wants/%s",
                         u->leader);
     u->lock = text_setting("LOCK", unit_text(u, LEADERS_ROOT "%s", u->name));
+    u->kind = text_setting("KIND", "");
     u->ttl_s = number_setting("TTL", "15", TTL_MIN_S);
     u->ttl_s = u->ttl_s < 0 ? TTL_MIN_S : u->ttl_s; /* prepare() refuses it */
     if (steps[i].run != elect) {

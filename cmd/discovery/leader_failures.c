@@ -46,13 +46,15 @@ static enum status renew(const struct elected_unit *u, struct service *c,
 {
     const struct kv_range_spec all = {.keys = keys_of(u, arena, FAILURES_ALL)};
     enum status st = service_read(c, all, arena, ret, reterr);
-    for (size_t i = 0; st == ST_OK && i < ret->count; i++) {
+    for (size_t i = 0; st == ST_OK && !c->is_stopping && i < ret->count; i++) {
         const struct kv_lease renewal = {.op = KV_LEASE_KEEPALIVE,
                                          .id = ret->items[i].lease};
         if (renewal.id != 0 && renewal.id != *ret_lease) {
             st = service_lease(c, renewal, ret_lease, reterr);
         }
-        make_private(c, &ret->items[i], arena);
+        if (st == ST_OK) {
+            make_private(c, &ret->items[i], arena);
+        }
     }
     return st;
 }

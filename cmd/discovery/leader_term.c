@@ -2,12 +2,14 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "admin/deploy/leaders.h"
 #include "cmd/ctl/message.h"
 #include "cmd/ctl/setup/local_machine.h"
 #include "cmd/discovery/leader_failures.h"
 #include "cmd/service/shell_command.h"
+#include "lib/base/text.h"
 #include "lib/pki/fields.h"
 
 #define CHECK_NS (2 * SECOND_NS)
@@ -16,6 +18,8 @@
 /* Running for this long is a success, which ends the problem in `status`. */
 #define STEADY_NS (30 * SECOND_NS)
 #define START_NS  (90 * SECOND_NS) /* a longer start is a problem */
+#define STOP_NS   (60 * SECOND_NS) /* so is a longer stop, with a health check \
+                                    */
 /* systemd's message "Failed with result" */
 #define UNIT_FAILED "MESSAGE_ID=d9b373ed55a64feb8242e02dbe79a49c"
 
@@ -24,7 +28,8 @@ enum outcome { CONTINUES, STOPPED, FAILED, UNHEALTHY };
 struct term {
     struct elected_unit *unit;
     struct service *cluster;
-    bool has_timer;
+    bool has_timer; /* only the timer starts the service */
+    enum shown { SHOWN_RUNNING, SHOWN_WAITING, SHOWN_UNKNOWN } shown;
     const char *listener; /* a socket or path unit that starts it, or NULL */
 
     /* systemd's times of the service's last start, before the term and now */
@@ -32,6 +37,7 @@ struct term {
     int64_t changed_ns; /* when the term began, or a start was last seen */
     int64_t ready_ns;   /* since when the service has been usable, or 0 */
     int64_t looked_ns;
+    int64_t stop_ns; /* when it was last seen in another state than stopping */
     bool has_daemon;
     int64_t renew_ns; /* NEVER_NS after a success */
 
@@ -55,6 +61,12 @@ static bool is_job(const struct elected_unit *u)
     return is_oneshot(u) && unit_has(u, "RemainAfterExit", "no");
 }
 
+/* A daemon's unit cannot be told from that of a job with Type=simple. */
+static bool may_be_daemon(const struct elected_unit *u)
+{
+    return !is_job(u) && strcmp(u->kind, "job") != 0;
+}
+
 /* --- starting --- */
 
 /* On a standby, a socket or path unit fails once it has triggered, because
@@ -64,9 +76,10 @@ static void start_trigger(struct term *t, const char *name, bool is_wanted)
     struct elected_unit *u = t->unit;
     scoped_buf facts = {0};
     const char *kind = strrchr(name, '.');
-    (void)unit_systemctl(&facts, "show", "-p",
-                         "ActiveState,SubState,UnitFileState,Triggers", "--",
-                         name);
+    (void)unit_systemctl(
+        &facts, "show", "-p",
+        "ActiveState,SubState,UnitFileState,Triggers,RandomizedDelayUSec", "--",
+        name);
     bool is_active = fields_has(&facts, "ActiveState", "active");
     if (!is_active && fields_has(&facts, "Triggers", u->service) &&
         (is_wanted || fields_has(&facts, "ActiveState", "failed") ||
@@ -77,10 +90,17 @@ static void start_trigger(struct term *t, const char *name, bool is_wanted)
     }
     if (kind == NULL || strcmp(kind, ".timer") != 0) {
         t->listener = is_active ? name : t->listener;
-    } else if (is_active && fields_has(&facts, "Triggers", u->service)) {
+    } else if (is_active && fields_has(&facts, "Triggers", u->service) &&
+               strcmp(u->kind, "daemon") != 0) {
         /* An elapsed timer has only delayed a daemon's start at boot. */
         t->has_timer |=
             is_oneshot(u) || !fields_has(&facts, "SubState", "elapsed");
+        if (t->has_timer && !fields_has(&facts, "RandomizedDelayUSec", "0")) {
+            ctl_warn("%s has a random delay, which differs between machines, "
+                     "so a handover can repeat or skip a run; if that matters, "
+                     "set RandomizedDelaySec=0",
+                     name);
+        }
     }
 }
 
@@ -93,7 +113,7 @@ static void start(struct term *t)
     (void)unit_read(u);
     t->earlier_start_us = t->start_us =
         fields_number(&u->facts, "InactiveExitTimestampMonotonic");
-    t->changed_ns = loop_now_ns();
+    t->changed_ns = t->stop_ns = loop_now_ns();
     unit_unblock(u);
     char *names =
         arena_text(&u->arena, bytes_of(fields_get(&u->facts, "TriggeredBy")));
@@ -107,6 +127,11 @@ static void start(struct term *t)
              t->has_timer ? "its timer starts" : "starting", u->service);
     if (!t->has_timer) {
         (void)unit_systemctl(NULL, "start", "--no-block", "--", u->service);
+    } else if (may_be_daemon(u)) {
+        ctl_warn("%s does not run until its timer elapses: in "
+                 "/etc/keelfs/leader/%s.env, set KIND=daemon to start it at "
+                 "each takeover, or KIND=job to keep waiting",
+                 u->service, u->name);
     }
 }
 
@@ -123,7 +148,10 @@ static void describe_failure(const struct elected_unit *u, struct fault *ret)
     const char *result = fields_get(&u->facts, "Result");
     const int64_t status = fields_number(&u->facts, "ExecMainStatus");
     if (strcmp(result, "success") == 0) {
-        (void)snprintf(ret->text, sizeof ret->text, "it has exited");
+        (void)snprintf(ret->text, sizeof ret->text, "%s",
+                       unit_has(u, "NRestarts", "0")
+                           ? "it has exited"
+                           : "it has ended, and Restart= started it again");
     } else if (status != 0 && strcmp(result, "exit-code") == 0) {
         (void)snprintf(ret->text, sizeof ret->text, "exit status %" PRId64,
                        status);
@@ -219,6 +247,8 @@ static void judge(struct term *t)
         t->ready_ns = t->has_timer ? t->ready_ns : 0;
     }
     t->ready_ns = t->ready_ns == 0 && is_settled ? now_ns : t->ready_ns;
+    t->stop_ns =
+        unit_has(u, "ActiveState", "deactivating") ? t->stop_ns : now_ns;
     t->has_daemon |= unit_has(u, "SubState", "running");
     if ((is_settled && unit_has(u, "ActiveState", "failed")) ||
         (!t->has_timer && (is_retrying || !unit_has(u, "NRestarts", "0")))) {
@@ -227,6 +257,9 @@ static void judge(struct term *t)
     } else if (is_retrying && !unit_has(u, "Result", "success")) {
         describe_failure(u, &t->why);
         report(t, t->why.text);
+    } else if (now_ns - t->stop_ns > STOP_NS && t->health.command[0] != '\0') {
+        report(t,
+               "it has been stopping for over a minute; if it hangs, kill it");
     } else if (!is_settled) {
         if (t->ready_ns == 0 && !is_oneshot(u) &&
             now_ns - t->changed_ns > START_NS) {
@@ -290,6 +323,38 @@ static void cancel_check(struct term *t)
     }
 }
 
+/* Tells `keelfs status` whether the service only waits for its timer. The
+ * election does not depend on that, so a refused write is not retried. */
+static void show_waiting(struct term *t)
+{
+    const struct elected_unit *u = t->unit;
+    const enum shown wanted =
+        t->has_timer && unit_is_down(u) ? SHOWN_WAITING : SHOWN_RUNNING;
+    const char *lock_key = getenv("ETCD_LOCK_KEY");
+    scoped_arena arena = {0};
+    scoped_buf key = {0};
+    struct response unused;
+    if (wanted == t->shown || lock_key == NULL ||
+        !bytes_starts_with(bytes_of(lock_key), bytes_of(LEADERS_ROOT))) {
+        return;
+    }
+    buf_printf(&key, LEADERS_ROOT "%s" LEADERS_WAITING "%s", u->name,
+               machine_own_name(&arena));
+    const struct kv_op ops[] = {
+        [SHOWN_RUNNING] = {.type = KV_OP_DELETE_RANGE,
+                           .delete_range.keys.key = buf_bytes(&key)},
+        [SHOWN_WAITING] = {
+            .type = KV_OP_PUT,
+            .put = {.key = buf_bytes(&key),
+                    .value = bytes_of(may_be_daemon(u) ? "unknown" : "job"),
+                    .lease = (int64_t)strtoull(basename(lock_key), NULL, 16)}}};
+    const enum status st = service_write(
+        t->cluster,
+        (struct kv_txn_spec){.success = &ops[wanted], .success_count = 1},
+        &arena, &unused, NULL);
+    t->shown = st == ST_TIMEOUT || st == ST_NO_LEADER ? SHOWN_UNKNOWN : wanted;
+}
+
 static void look(struct term *t)
 {
     const int64_t ready_ns = t->ready_ns, now_ns = loop_now_ns();
@@ -302,6 +367,9 @@ static void look(struct term *t)
         now_ns >= t->renew_ns) {
         (void)failures_renew(t->unit, t->cluster);
         t->renew_ns = loop_now_ns() + FAILURES_RENEW_NS;
+    }
+    if (t->outcome == CONTINUES && !t->cluster->is_stopping) {
+        show_waiting(t);
     }
     t->looked_ns = now_ns;
     if (t->ready_ns != ready_ns ||

@@ -60,6 +60,9 @@ enum settings_view {
  * writes cannot be read. */
 bool settings_read(const struct machine *m, enum settings_view view,
                    struct buf *ret);
+/* Reads the settings file of keelfs-leader@NAME, if there is one. */
+void settings_read_election(const struct machine *m, const char *name,
+                            struct buf *ret);
 /* Replaces the defaults in m->data and m->wal with the effective directories.
  */
 void settings_find_directories(struct machine *m);

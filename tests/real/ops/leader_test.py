@@ -166,8 +166,9 @@ def redis_and_its_address_are_on_one_machine_at_a_time(base):
                    "/var/lib/dpkg/info/redis-server.postinst configure 1")
             say(m, KEELFS + " status; true", "redis-server on " + leader.name)
         expect(site.settle() is leader, "a restart of the service ended the leadership")
-        expect_equal(json.loads(leader.run(KEELFS + " status -w json; true"))["leaders"],
-                     [{"name": "redis-server", "machine": leader.name}])
+        lock, = json.loads(leader.run(KEELFS + " status -w json; true"))["leaders"]
+        expect_equal((lock["name"], lock["machine"], sorted(lock["standbys"])),
+                     ("redis-server", leader.name, [m.name for m in site.ms if m is not leader]))
 
         times, done, gaps = [], threading.Event(), {}
         stack.callback(done.set)
