@@ -67,6 +67,14 @@ const char *stderr_priority(int fd, const char *prefix)
     return strcmp(id, journal) == 0 ? prefix : "";
 }
 
+const char *stderr_priority_of(const char *line)
+{
+    return stderr_priority(fileno(stderr),
+                           strncmp(line, "Error: ", 7) == 0     ? "<3>"
+                           : strncmp(line, "Warning: ", 9) == 0 ? "<4>"
+                                                                : "");
+}
+
 void stderr_capture_begin(void)
 {
     (void)pthread_mutex_lock(&capturing);

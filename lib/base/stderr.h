@@ -23,6 +23,8 @@ int stderr_replace(int fd);
 /* Returns `prefix`, such as "<4>", if the descriptor leads to systemd's
  * journal, which takes it as the line's priority. Otherwise returns "". */
 const char *stderr_priority(int fd, const char *prefix);
-#define STDERR_ERROR stderr_priority(fileno(stderr), "<3>")
+/* The same for a line on `stderr` that begins with "Error: " or "Warning: ". */
+const char *stderr_priority_of(const char *line);
+#define STDERR_ERROR stderr_priority_of("Error: ")
 
 #endif
