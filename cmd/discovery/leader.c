@@ -147,7 +147,7 @@ static const char *guard(struct elected_unit *u, struct buf *facts)
         unit_text(u, "/etc/systemd/system/%s.service.d", u->name);
     const char *path = unit_text(u, "%s/" DROP_IN, dir), *text = guard_text(u);
     const char *wanted =
-        "LoadState,ConsistsOf,ExecStart,RefuseManualStop,DropInPaths";
+        "LoadState,ConsistsOf,ExecStart,RefuseManualStop,DropInPaths,Before";
     if (!unit_systemctl(facts, "show", "-p", wanted, "--", u->service)) {
         return unit_text(u, "systemctl failed: %s", buf_text(facts));
     }
@@ -162,6 +162,14 @@ static const char *guard(struct elected_unit *u, struct buf *facts)
     }
     if (danger != NULL) {
         ctl_warn("%s", danger);
+    }
+    const char *before = unit_text(u, " %s", fields_get(facts, "Before"));
+    if (strstr(before, " network.target") != NULL ||
+        strstr(before, " network-pre.target") != NULL) {
+        ctl_warn("%s is ordered before the network, which its election needs, "
+                 "so systemd finds an ordering cycle: remove its Before= line "
+                 "with 'systemctl edit --full %s'",
+                 u->service, u->service);
     }
     if (strstr(fields_get(facts, "DropInPaths"), path) == NULL ||
         file_read(dir, DROP_IN, facts, NULL) != ST_OK ||
