@@ -2,6 +2,7 @@
 """The signals and the end of the commands that `lock`, `lock --fence` and `register` run."""
 
 import contextlib
+import json
 import os
 import shutil
 import signal
@@ -160,6 +161,21 @@ def status_names_the_machine_that_leads(_):
     n1.run("lock", "--fence", "--ttl=1h", "/leaders/db", "--", "sh", "-c",
            'until "$0" status | grep -x "Leaders: *db on n1"; do sleep 0.2; done', rig.keelfs())
     tap.wait_until(lambda: '"leaders":[]' in n1.attempt("status", "-w", "json").stdout, 40, "the end of the leader")
+
+
+@test(limit=120)
+def status_lists_standbys_in_order_and_a_wait_for_a_timer(_):
+    n1, = machines("n1")
+    n1.init()
+    leases = [n1.run("lease", "grant", "1h").split()[1] for _ in range(2)]
+    for n in range(11):
+        n1.run("put", "--lease", leases[n > 0], "/leaders/db/%d" % (99 - n), "m%d" % n)
+    n1.run("put", "--lease", leases[0], "/leaders/db.waiting@m0", "unknown")
+    for first, waits_for in enumerate(("timer", None)):
+        wanted = [{"name": "db", "machine": "m%d" % first, "standby_count": 10 - first, "waits_for": waits_for,
+                   "standbys": ["m%d" % (first + n) for n in range(1, 9)]}]
+        tap.wait_until(lambda: json.loads(n1.attempt("status", "-w", "json").stdout)["leaders"] == wanted, 40, str(wanted))
+        n1.run("lease", "revoke", leases[first])
 
 
 @test(limit=120)

@@ -167,7 +167,7 @@ def tutorial_on(base, lower, program):
         # These lookups would load the machine's NSS modules.
         n1.check("keelfs --endpoints unknown.invalid:2379 --dial-timeout 1s --command-timeout 1s get /a; (($? < 128))")
         page = (HERE.parents[2] / "docs/getting-started/INSTALL.md").read_text()
-        n4.check("keelfs leave && " + " && ".join(re.findall(r"^    (.*)", page.split("## Removal")[1], re.M)))
+        n4.check("keelfs leave && " + " && ".join(re.findall(r"^    (.*)", page.split("# Remove the static program")[1], re.M)))
         expect_equal(n4.check("find /etc/systemd /etc/sysusers.d /usr -name '*keelfs*'"), "", "what remains")
     finally:
         for m in *shells.values(), *booted:

@@ -29,11 +29,17 @@ KINDS = {
     "oneshot": "Type=oneshot\nRemainAfterExit=yes\nExecStart=touch /run/oneshot.up\n"
                "ExecStop=sh -c 'sleep 1; rm /run/oneshot.up'",
     "timer": "Type=oneshot\nExecStart=sh -c 'test ! -e /run/broken && exec sleep 1d'",
+    "office": "ExecStart=sleep 1d",  # a daemon with a timer
+    "batch": "ExecStart=sh -c 'test ! -e /run/broken-batch && exec sleep 1d'",  # a timer's job with Type=simple
     "socket": "ExecStart=/lib/systemd/systemd-socket-proxyd 127.0.0.1:7001",
     "chroot": "RootDirectory=/jail\nBindReadOnlyPaths=/usr /lib -/lib64\nExecStart=/usr/bin/sleep 1d",
     "registered": "ExecStart=sh -c 'trap \"touch /run/sigterm; exit\" TERM; sleep 1d & wait'",
 }
 TIMER = "[Timer]\nOnCalendar=%s\nAccuracySec=1ms\n[Install]\nWantedBy=timers.target\n"
+
+
+def released(version):
+    return release.build(version, cache=PACKAGES + "/released")
 
 
 def put_unit(m, name, settings):
@@ -107,6 +113,15 @@ def each_kind_of_unit_runs_on_one_machine(base):
                 m.run("socat -T 1 /dev/null TCP:127.0.0.1:7000", any_status=True)
         expect_equal(settle(), leaders, "the leaders")
 
+    def upgrade(leaders):
+        for m in site.ms:
+            install(m)
+            say(m, "systemctl restart keelfs")
+        expect_equal(settle(), leaders, "the leaders")
+        for m in reversed(site.ms):
+            say(m, "systemctl restart keelfs-leader@yearly %s && rm -f /run/sigterm" % units)
+            settle()
+
     def cut(leaders):
         old = leaders["simple"]
         eventually(old, KEELFS + " get /registered | grep .")
@@ -118,17 +133,23 @@ def each_kind_of_unit_runs_on_one_machine(base):
 
     def crash(leaders):
         say(leaders["timer"], "touch /run/broken")  # the timer is overdue, so it starts the job again at once
+        say(leaders["batch"], "touch /run/broken-batch")
         for name, m in leaders.items():
             say(m, "systemctl stop oneshot" if name == "oneshot" else "kill -KILL " + main_pid(m, name))
         for name, old in leaders.items():
             await_leader([m for m in site.ms if m is not old], name)
 
     with contextlib.ExitStack() as stack:
-        site = Site(base, stack, "simple")
+        site = Site(base, stack, "simple", released("0.7.0"))
         for m in site.ms:
             for name, settings in KINDS.items():
                 put_unit(m, name, settings)
-            m.put("/etc/systemd/system/timer.timer", TIMER % "*:*:0/5")
+            put_unit(m, "yearly", "ExecStart=touch /run/yearly.up")
+            for name in "timer", "batch", "office", "yearly":
+                times = "*:*:0/5" if name in ("timer", "batch") else "2199-01-01"
+                m.put("/etc/systemd/system/%s.timer" % name, TIMER % times)
+            m.put("/etc/keelfs/leader/office.env", "KIND=daemon\n")
+            say(m, "systemctl -q enable --now keelfs-leader@{batch,yearly} {batch,office,yearly}.timer")
             m.put("/etc/systemd/system/socket.socket", "[Socket]\nListenStream=7000\n[Install]\nWantedBy=sockets.target\n")
             m.put("/etc/keelfs/register/registered.env", "KEY=/registered\nVALUE=%s\n" % m.name)
             say(m, "mkdir /jail && systemd-run -q socat TCP-LISTEN:7001,fork EXEC:hostname && "
@@ -138,12 +159,14 @@ def each_kind_of_unit_runs_on_one_machine(base):
                 await_candidates(m, name, site.ms.index(m) + 1)
         stack.callback(done.set)
         threading.Thread(target=judge).start()
+        say(site.ms[0], "systemctl start office")  # as its timer would
         leaders = settle()
-        for fault in (start_on_standbys, cut, start_on_standbys, crash):
+        for fault in (upgrade, start_on_standbys, cut, start_on_standbys, crash):
             tap.note("=== " + fault.__name__)
             fault(leaders)
             leaders = settle()
             say(leaders["socket"], "socat -u TCP:127.0.0.1:7000 -", leaders["socket"].name)
+            expect(not any(runs(m, "yearly") for m in site.ms), "a takeover has started a timer's job")
 
 
 @test(limit=600, needs=NEEDS, soak="takes minutes")
@@ -274,7 +297,7 @@ def a_slow_stop_command_finishes_while_the_processes_are_killed(base):
 @test(limit=600, needs=NEEDS, soak="boots a machine")
 def an_upgrade_keeps_the_elections_of_the_previous_release(base):
     m, = make_machines(base, "n1")
-    m.put("/root/old", pathlib.Path(release.build("0.6.0", cache=PACKAGES + "/released")).read_bytes())
+    m.put("/root/old", pathlib.Path(released("0.6.0")).read_bytes())
     for name in ("held", "waiting"):
         put_unit(m, name, "ExecStart=sleep 1d")
     for name in ("old", "new"):

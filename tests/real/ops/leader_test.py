@@ -40,23 +40,23 @@ Restart=always
 """
 
 
-def install(m):
+def install(m, program=None):
     """Installs the program without its package."""
-    m.put("/root/keelfs", pathlib.Path(rig.keelfs()).read_bytes())
+    m.put("/root/keelfs", pathlib.Path(program or rig.keelfs()).read_bytes())
     say(m, "systemctl -q disable --now nginx && chmod +x /root/keelfs && /root/keelfs install")
 
 
 class Site:
     """Three members, and a judge that looks from outside at which machines have the service or its address."""
 
-    def __init__(self, base, stack, service):
+    def __init__(self, base, stack, service, program=None):
         self.net = stack.enter_context(contextlib.closing(wires.Wires(3)))
         self.stack, self.service, self.unit = stack, service, "keelfs-leader@" + service
         self.ms, self.overlaps = [], set()
         for n in (1, 2, 3):
             self.ms.append(machines.Machine(base, package_test.LOWER, "n%d" % n, self.net.wrap(n)))
             stack.callback(self.close, self.ms[-1])
-            install(self.ms[-1])
+            install(self.ms[-1], program)
         for m, words in zip(self.ms[1:], re.findall(r"keelfs( join .*)", say(self.ms[0], KEELFS + " init"))):
             say(m, KEELFS + words)
 
