@@ -386,20 +386,19 @@ static void ask_for_all(struct grpc_call *c, const char *method, int64_t limit,
  * take it. */
 TEST(kv, a_range_stream_is_a_range_in_pieces)
 {
-    for (int limit = 0; limit <= 25; limit += 25) {
+    for (int limit = 0; limit < KEYS; limit++) {
         struct rig r;
         struct grpc_call c = {0};
         rig_begin(&r);
         ask_for_all(&c, "/etcdserverpb.KV/RangeStream", limit, false);
         c.choked = true;
         answer_slice(&r, true);
-        EXPECT(rig_take(&r) == NULL); /* it waits for room */
+        EXPECT(limit == 1 || rig_take(&r) == NULL); /* it waits for room */
         r.status.header.revision = 99;
         call_unchoke(&c);
-        for (int i = 1; i < KEYS / PER_SLICE; i++) {
+        while (!c.finished) {
             answer_slice(&r, false);
         }
-        EXPECT(c.finished);
         EXPECT_INT(c.code, 0);
         size_t kvs = 0;
         Etcdserverpb__RangeStreamResponse *m;
@@ -407,7 +406,10 @@ TEST(kv, a_range_stream_is_a_range_in_pieces)
                     &c, &etcdserverpb__range_stream_response__descriptor)) !=
                NULL) {
             const Etcdserverpb__RangeResponse *p = m->range_response;
-            kvs += p->n_kvs;
+            EXPECT(p->n_kvs > 0); /* the header comes with the last key */
+            for (size_t i = 0; i < p->n_kvs; i++, kvs++) {
+                EXPECT_INT(p->kvs[i]->mod_revision, 2 + kvs * 7 % KEYS);
+            }
             const bool last = c.messages_read == c.messages_count;
             EXPECT_INT(p->header != NULL, last);
             EXPECT_INT(p->count, last ? KEYS : 0);
@@ -417,7 +419,7 @@ TEST(kv, a_range_stream_is_a_range_in_pieces)
             }
             rig_free(m);
         }
-        EXPECT_INT(kvs, limit > 0 ? 25 : KEYS);
+        EXPECT_INT(kvs, limit > 0 ? limit : KEYS);
         call_fini(&c);
         rig_end(&r);
     }
