@@ -101,8 +101,9 @@ void api_metrics_process(struct buf *to);
  * calls; api_close() ends what is left and closes the ports; kv and admin
  * answer what they still hold; api_free(). */
 void api_drain(struct api *a);
-/* Requests that wait for their one answer. */
+/* Requests that wait for a response that ends by itself. */
 size_t api_calls(const struct api *a);
+bool api_is_drained(const struct api *a); /* no request is in flight */
 void api_close(struct api *a);
 void api_free(struct api *a); /* NULL is fine */
 

@@ -75,6 +75,16 @@ static void accept_some(void *arg, int fd)
     }
 }
 
+void listeners_accept(struct list *all)
+{
+    list_each (link, all) {
+        struct listener *l = container_of(link, struct listener, link);
+        if (l->poll != NULL) {
+            accept_some(l, l->fd);
+        }
+    }
+}
+
 static void close_socket(struct listener *l)
 {
     if (l->poll != NULL) {

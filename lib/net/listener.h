@@ -55,5 +55,7 @@ void listeners_each_lost(const struct loop *l,
 
 /* Closes all listeners in the list, and removes the files of unix sockets. */
 void listeners_close(struct list *all);
+/* Accepts queued connections now; on_accept must not close the listeners. */
+void listeners_accept(struct list *all);
 
 #endif

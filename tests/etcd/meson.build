@@ -14,6 +14,8 @@ etcd_tests = {
   'users': ['auth_test.py', 300, []],
   'access': ['access_test.py', 400, []],
   'slow watchers': ['slow_test.py', 240, []],
+  'delivery': ['delivery_test.py', 600, []],
+  'clean stop': ['clean_stop_test.py', 600, []],
   'rules of 3.6': ['spec_test.py', 120, []],
   'http': ['http_test.py', 200, []],
   'json': ['json_test.py', 200, []],

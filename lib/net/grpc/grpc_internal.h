@@ -129,6 +129,7 @@ struct grpc_session {
     struct grpc_output output; /* of `out` */
     unsigned slow_ticks; /* for so long, none of its responses is stalled */
     bool has_sent;       /* response data of any stream, since the last tick */
+    bool is_streaming;   /* its last data was of a stream that had not ended */
     bool is_discarded;   /* it is closed without sending the rest */
     const struct grpc_http *http; /* &host->http, unless it serves no gRPC */
     bool is_local_root;
@@ -199,6 +200,7 @@ void grpc_call_discard(struct grpc_call *c);
 void grpc_call_tick(struct http2_stream *stream);
 /* Of a server that ends: http2_visit()'s. */
 void grpc_call_stop(struct http2_stream *stream);
+bool grpc_call_owes_response(struct http2_stream *stream);
 
 /* --- grpc_receive.c: messages out of bytes --- */
 void grpc_receive(struct grpc_call *c, struct bytes data);

@@ -52,7 +52,7 @@ void http2_allow_glitches(nghttp2_option *option)
 
 /* --- the end, orderly --- */
 
-static void last_goaway(struct http2 *h)
+void http2_last_goaway(struct http2 *h)
 {
     if (h->draining && !h->drained) {
         h->drained = true;
@@ -64,15 +64,23 @@ static void last_goaway(struct http2 *h)
 /* Requests that are on their way when the first GOAWAY is sent are taken: it
  * names no last stream. The answer to the ping, or a second, tells that the
  * client has read it. */
-void http2_drain(struct http2 *h)
+void http2_drain(struct http2 *h, int64_t now_ns)
 {
     if (h->draining || h->failed) {
         return;
     }
     h->draining = true;
-    h->draining_ns = h->now_ns;
+    h->draining_ns = now_ns;
     must(nghttp2_submit_shutdown_notice(h->session) == 0);
-    must(nghttp2_submit_ping(h->session, NGHTTP2_FLAG_NONE, ping_drain) == 0);
+}
+
+/* nghttp2 would send a ping that was submitted earlier ahead of the GOAWAY. */
+void http2_guard_goaway_sent(struct http2 *h)
+{
+    if (h->draining && !h->drained && !h->failed) {
+        must(nghttp2_submit_ping(h->session, NGHTTP2_FLAG_NONE, ping_drain) ==
+             0);
+    }
 }
 
 /* --- pings --- */
@@ -105,7 +113,7 @@ void http2_guard_ping(struct http2 *h)
 void http2_guard_pong(struct http2 *h, const uint8_t opaque[8])
 {
     if (memcmp(opaque, ping_drain, sizeof ping_drain) == 0) {
-        last_goaway(h);
+        http2_last_goaway(h);
     } else {
         h->ping_sent_ns = 0;
     }
@@ -133,7 +141,7 @@ bool http2_tick(struct http2 *h, int64_t now_ns)
 {
     h->now_ns = now_ns;
     if (now_ns - h->draining_ns >= DRAIN_MS * NS_PER_MS) {
-        last_goaway(h);
+        http2_last_goaway(h);
     }
     if (h->ping_sent_ns != 0) {
         return now_ns - h->ping_sent_ns <

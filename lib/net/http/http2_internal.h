@@ -61,6 +61,7 @@ struct http2 {
 
 /* --- http2_guard.c --- */
 void http2_guard_init(struct http2 *h);
+void http2_guard_goaway_sent(struct http2 *h);
 void http2_guard_ping(struct http2 *h);
 void http2_guard_pong(struct http2 *h, const uint8_t opaque[8]);
 /* A frame that brings nothing forward: SETTINGS, PRIORITY, empty DATA, errors

@@ -1,0 +1,146 @@
+#!/usr/bin/python3
+"""A clean stop or reload fails no request in flight, with or without TLS."""
+
+import contextlib
+import itertools
+import os
+import select
+import signal
+import socket
+import ssl
+import struct
+import time
+
+from harness import certs, gateway, h2, remote, rig, tap
+from harness.tap import expect, test
+
+GRACE, PATIENCE = 0.24, 1  # how long a member waits for requests, and for its responses to leave
+JSON_PUT = b'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 14\r\n\r\n{"key":"aw=="}'
+
+
+class Member(remote.Server):
+    """Its port serves clients with and without TLS."""
+
+    def __init__(self, base, has_tls, how):
+        os.mkdir(base)
+        super().__init__(base=base)
+        authority = certs.Authority(base + "/certs")
+        pair = authority.pair("member")
+        self.url, self.how = "http://" + self.endpoint, how
+        self.arguments[self.arguments.index("--listen-client-urls") + 1] += ",https://" + self.endpoint
+        self.arguments += ["--cert-file", pair.cert_file, "--key-file", pair.key_file]
+        self.tls = ssl.create_default_context(cafile=authority.file) if has_tls else None
+        self.began = self.sent = None
+
+    def connect(self, is_http2=True):
+        link = h2.Connection(self.port, preface=False)
+        if self.tls:
+            link.socket = self.tls.wrap_socket(link.socket, server_hostname="localhost")
+        if is_http2:
+            link.send(h2.PREFACE + h2.frame(h2.SETTINGS, 0, 0))
+            link.unary(h2.RANGE, h2.bytes_field(1, b"k"))
+        return link
+
+    def signal(self):
+        """Returns once the member has sent GOAWAY. `began` is a time shortly before that."""
+        with contextlib.closing(self.connect()) as witness:
+            self.began = now = time.monotonic()
+            os.kill(self.pid, self.how)
+            while not select.select([witness.socket], [], [], 0.005)[0]:
+                self.began, now = now, time.monotonic()
+        time.sleep(0.05)
+
+    def send(self, link, data):
+        try:
+            link.send(data)
+        finally:
+            self.sent = time.monotonic()
+
+    def was_late(self):
+        return (self.sent or self.began) - self.began > GRACE or time.monotonic() - self.began > PATIENCE
+
+
+def in_each_stop(base, succeeds, signals=(signal.SIGTERM, signal.SIGUSR2), tls=(False, True)):
+    """An attempt is repeated only if this machine was too slow for the member's time limits."""
+    for has_tls, how in itertools.product(tls, signals):
+        for attempt in range(5):
+            with contextlib.closing(Member("%s/%d-%d-%d" % (base, has_tls, how, attempt), has_tls, how)) as member:
+                member.start()
+                with contextlib.suppress(h2.Closed, OSError):
+                    if succeeds(member):
+                        break
+                expect(member.was_late(), "the request failed after %s (TLS: %s)" % (how.name, has_tls))
+        else:
+            raise tap.Skip("the machine is too busy")
+
+
+@test(limit=120)
+def a_put_may_cross_the_goaway(base):
+    def succeeds(member):
+        link = member.connect()
+        member.signal()
+        member.send(link, h2.call(3, h2.PUT, h2.bytes_field(1, b"k")))
+        return link.answer(3)
+
+    in_each_stop(base, succeeds)
+
+
+@test(limit=120)
+def a_json_request_may_arrive_on_an_idle_connection_and_take_its_time(base):
+    def succeeds(member):
+        link = member.connect(is_http2=False)
+        member.signal()
+        member.send(link, JSON_PUT[:-5])
+        time.sleep(GRACE)
+        link.send(JSON_PUT[-5:])
+        response = link.socket.makefile("rb").read()
+        return b"revision" in response and b"connection: close" in response.lower()
+
+    in_each_stop(base, succeeds)
+
+
+@test(limit=120)
+def a_connection_that_was_not_accepted_yet_is_served(base):
+    def succeeds(member):
+        os.kill(member.pid, signal.SIGSTOP)
+        os.kill(member.pid, signal.SIGTERM)
+        with socket.create_connection(("127.0.0.1", member.port)) as link:
+            link.sendall(JSON_PUT)
+            member.began = time.monotonic()
+            os.kill(member.pid, signal.SIGCONT)
+            return b"revision" in link.recv(4096)
+
+    in_each_stop(base, succeeds, [signal.SIGTERM], [False])
+
+
+@test(limit=120)
+def responses_that_wait_for_their_window_are_completed(base):
+    def succeeds(member):
+        for n in range(3):
+            gateway.put(member, "v%d" % n, bytes(300000))
+        link = member.connect()
+        link.send(h2.call(3, method, h2.bytes_field(1, b"v") + h2.bytes_field(2, b"w")))
+        member.signal()
+        time.sleep(GRACE)
+        link.send(b"".join(h2.frame(h2.WINDOW_UPDATE, 0, stream, struct.pack(">I", 1 << 20)) for stream in (0, 3)))
+        return len(link.socket.makefile("rb").read()) > 900000
+
+    for method in (h2.RANGE, h2.RANGE + "Stream"):
+        os.mkdir(directory := base + "/" + os.path.basename(method))
+        in_each_stop(directory, succeeds, [signal.SIGTERM])
+
+
+@test(limit=120)
+def an_idle_client_learns_which_requests_it_may_repeat(base):
+    with contextlib.closing(Member(base + "/m", False, signal.SIGTERM)) as member:
+        member.start()
+        link = member.connect()
+        member.signal()
+        frames = link.socket.makefile("rb").read()
+        tap.expect_timely(time.monotonic() - member.began < 0.3, "the client delayed the stop")
+        first, last = (h2.frame(h2.GOAWAY, 0, 0, struct.pack(">II", stream, 0)) for stream in (2**31 - 1, 1))
+        expect(frames.startswith(first) and frames.endswith(last), "the frames: %r" % frames)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
