@@ -125,6 +125,7 @@ def a_save_by_emacs_is_one_put(base):
 
 @test(limit=120, needs=["etcd"])
 def directories_create_no_keys(base):
+    rig.need_root("chown")
     for application in applications(base):
         with application as app:
             run("mkdir -p a/b/c a/empty; chmod 700 a/b; chown 7 a/b; touch a/b; mv a/b a/d; rmdir a/empty", app.root)

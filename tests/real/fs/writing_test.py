@@ -299,6 +299,7 @@ def o_excl_creates_at_once_and_plain_create_at_publication(tree):
 def a_file_is_written_and_given_attributes_in_one_revision(tree):
     """As cp -a and tar make them.  Making one exclusively is a revision of its own: who
     has made a name is its only maker, whatever happens to the node then."""
+    rig.need_root("chown")
     tree.need_records()
     a, b = tree.fresh("one revision")
     cost = []
@@ -322,6 +323,7 @@ def a_file_is_written_and_given_attributes_in_one_revision(tree):
 @test()
 def an_exclusive_file_loses_nothing_to_who_looks(tree):
     """Others look after any of the steps, which makes the file."""
+    rig.need_root("chown")
     tree.need_records()
     a, b = tree.fresh("looks")
     steps = (lambda fd: os.fchmod(fd, 0o640), lambda fd: os.write(fd, b"v"), lambda fd: os.utime(fd, (1, 2)),

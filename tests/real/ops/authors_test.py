@@ -360,6 +360,7 @@ def authors_by_log(binary, member, key):
 
 @test(limit=120, needs=("bash",))
 def the_person_who_logged_in_is_named(base):
+    rig.need_root("acting for another login")
     unnamed = next(uid for uid in range(40000, 50000) if uid not in {user.pw_uid for user in pwd.getpwall()})
     member, root = with_mount(base)
     with served.Running([member]):

@@ -325,6 +325,7 @@ def with_a_cache(*flags):
 
 @test(limit=90, needs=["openssl"])
 def routine_mistakes_are_harmless(_):
+    rig.need_root("chown")
     n1, web = with_a_cache("--tokens", "0")
     certs = n1.root + "/certs"
     n1.run("cert", "issue", "root", certs, "--lifetime", "1h")

@@ -214,6 +214,7 @@ def a_token_has_several_prefixes_and_join_names_the_right_port(_):
 @test(limit=90, needs=["strace"])
 def selinux_contexts_reach_the_kernel(_):
     """No policy knows this context, so every kernel refuses the mount."""
+    rig.need_root("mounting under strace")
     n1, n2, web, cached = machines("n1", "n2", "web", "cached")
     label = "u:r:keelfs_none_t:s0:c1,c2"
     options = '--mount-options=context="%s",noexec,rootcontext=u:r:t:s0' % label

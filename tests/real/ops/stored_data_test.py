@@ -237,6 +237,7 @@ def a_snapshot_of_an_earlier_release_is_restored(top):
 
 @test(limit=300, needs=NEEDS)
 def attributes_large_values_and_users_of_an_earlier_release_open(top):
+    rig.need_root("reading other users' files")
     for release, base in each_release(top, "rich.tar.xz"):
         unpack(os.path.join(release, "rich.tar.xz"), base)
         with contextlib.closing(Stored(base, "rich", 1, 1)) as node:
@@ -248,6 +249,7 @@ def attributes_large_values_and_users_of_an_earlier_release_open(top):
 
 @test(limit=300, needs=NEEDS)
 def attributes_large_values_and_users_of_an_earlier_release_are_restored(top):
+    rig.need_root("reading other users' files")
     for release, base in each_release(top, "rich.db.xz"):
         with contextlib.closing(restored(base, os.path.join(release, "rich.db.xz"))) as node:
             size = os.path.getsize(os.path.join(node.data, "store", "data.mdb"))
