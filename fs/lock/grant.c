@@ -174,12 +174,14 @@ static bool others_come_first(struct fs_locked *l, struct fs_lock_request *a,
     if (first == NULL) {
         return false;
     }
-    if (first->turn_ends_ns == 0) {
-        first->turn_ends_ns = now_ns + FS_LOCK_TURN_NS;
-    }
     if (a->defers_until_ns == 0) {
-        a->defers_until_ns =
-            now_ns + (a->sleeps ? FS_LOCK_DEFER_NS : FS_LOCK_TURN_NS);
+        a->defers_until_ns = now_ns + (a->sleeps ? 2 : 1) * FS_LOCK_TURN_NS;
+    }
+    if (first->turn_ends_ns == 0) {
+        /* Each further turn is half as long, so dead mounts do not add up. */
+        first->turn_ends_ns =
+            a->defers_until_ns -
+            (a->sleeps ? (a->defers_until_ns - now_ns) / 2 : 0);
     }
     const int64_t until_ns = first->turn_ends_ns < a->defers_until_ns
                                  ? first->turn_ends_ns
@@ -197,8 +199,26 @@ static void end_handover(struct fs_locked *l, struct fs_lock_request *a)
     a->defers_until_ns = 0;
     list_each (at, &l->others) {
         struct fs_lock_other *o = fs_lock_other_at(at);
-        if (o->turn_ends_ns > l->fs->now_ns + FS_LOCK_TURN_NS / 2) {
+        if (o->turn_ends_ns > l->fs->now_ns + FS_LOCK_TURN_NS / 2 &&
+            o->overtaken_revision != o->mod_revision) {
+            o->overtaken_revision = o->mod_revision;
             o->turn_ends_ns = 0;
+        }
+    }
+}
+
+/* Tells a new waiter which mounts have missed their turn: the holder has queued
+ * after them for the same lock, and they have been silent ever since. */
+static void note_missed_turns(struct fs_locked *l, const struct fs_lock *held)
+{
+    list_each (at, &l->others) {
+        struct fs_lock_other *o = fs_lock_other_at(at);
+        const struct fs_lock *w = o->record.waits.locks;
+        if (held->exclusive && o->record.waits.count > 0 &&
+            (uint64_t)o->mod_revision < held->arrival &&
+            w->kind == held->kind && w->start == held->start &&
+            w->end == held->end) {
+            o->turn_ends_ns = l->fs->now_ns;
         }
     }
 }
@@ -367,6 +387,9 @@ static void decline(struct fs_locked *l, struct fs_lock_request *a,
             (conflict == CONFLICT_LOCAL || conflict == CONFLICT_REMOTE)) {
             end_handover(l, a);
         }
+        if (conflict == CONFLICT_REMOTE) {
+            note_missed_turns(l, held_elsewhere(l, &a->lock));
+        }
         if (!a->checked && fs_lock_would_deadlock(l, a)) {
             conclude(a, EDEADLK, over);
         }
@@ -486,6 +509,7 @@ static bool plan(struct fs_locked *l, struct fs_lock_record *r, bool *ret_takes,
         } else if ((conflict = conflict_of(l, a, &r->held)) == CONFLICT_NONE &&
                    a->action == FS_LOCK_ACQUIRE) {
             if (fs_lock_has_room(l, &r->held, a)) {
+                a->lock.arrival = (uint64_t)a->revision;
                 fs_lock_table_set(&r->held, &a->lock);
                 a->in_txn = *ret_takes = true;
             } else {

@@ -43,7 +43,7 @@ struct fs_lock {
     uint64_t inode;      /* the ID of the locked inode */
     uint32_t stranger;   /* the last process found not to share the handle */
     uint64_t start, end; /* the first and the last byte */
-    uint64_t arrival;    /* the revision that recorded a waiter; 0 if unknown */
+    uint64_t arrival;    /* the revision that recorded its wait; 0 if unknown */
     uint64_t token;      /* the fencing token (token.c), or 0 */
 };
 

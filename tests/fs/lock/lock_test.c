@@ -481,12 +481,53 @@ TEST(lock, a_frozen_waiter_delays_only_one_handover)
     }
 }
 
-TEST(lock, each_frozen_waiter_is_skipped_after_a_second)
+TEST(lock, frozen_waiters_are_skipped_one_after_another)
 {
     const uint64_t waits = wait_third_in_line();
     rig_pass(&r, 1050);
     nothing();
     rig_pass(&r, 1050);
+    answer(waits, 0);
+    end();
+}
+
+TEST(lock, many_frozen_waiters_cost_at_most_two_seconds)
+{
+    begin();
+    for (uint64_t session = 70; session < 90; session++) {
+        other_mount(session, session == 70 ? HOLDS : QUEUES);
+    }
+    const uint64_t waits = ask(0, F_WRLCK, 0, 5, WAITS);
+    other_mount(70, LEAVES);
+    rig_pass(&r, 2050);
+    answer(waits, 0);
+    end();
+}
+
+TEST(lock, a_poller_does_not_prolong_the_turns_of_frozen_waiters)
+{
+    (void)wait_third_in_line();
+    for (int polls = 0; !rig_reply(&r)->there; polls++) {
+        EXPECT(polls < 12);
+        other_mount(70, HOLDS);
+        other_mount(70, LEAVES);
+        rig_pass(&r, 250);
+    }
+    answer(ask(1, F_WRLCK, 0, 5, 0), EAGAIN);
+    end();
+}
+
+TEST(lock, a_new_waiter_skips_a_mount_that_the_holder_has_passed)
+{
+    struct fs_lock later = {
+        .kind = FS_LOCK_RANGE, .exclusive = true, .end = 5, .arrival = 1000};
+    begin();
+    other_mount(71, QUEUES);
+    (void)put_record(
+        72, &(struct fs_lock_record){.held = {.locks = &later, .count = 1}});
+    const uint64_t waits = ask(0, F_WRLCK, 0, 5, WAITS);
+    nothing();
+    other_mount(72, LEAVES);
     answer(waits, 0);
     end();
 }
