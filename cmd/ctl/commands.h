@@ -79,6 +79,10 @@ CTL_COMMAND(diff);
 CTL_FLAGS(diff);
 CTL_COMMAND(revert);
 CTL_FLAGS(revert);
+CTL_COMMAND(changes);
+CTL_FLAGS(changes);
+CTL_COMMAND(undo);
+CTL_FLAGS(undo);
 
 CTL_COMMAND(make_mirror);
 CTL_FLAGS(make_mirror);

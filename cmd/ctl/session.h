@@ -27,6 +27,9 @@ void session_set_advice(const char *text);
 /* Sets the timeout of further requests, unless --command-timeout is given. */
 void session_default_timeout(int64_t ms);
 
+/* Sets the author that further requests report. It is borrowed. */
+void session_set_author(struct bytes author);
+
 size_t session_endpoints(void);
 const char *session_endpoint(size_t i);
 /* Returns the endpoint that is currently in use. */

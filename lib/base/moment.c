@@ -45,7 +45,7 @@ static int64_t read_fraction(const char **text)
     return ns;
 }
 
-/* Consumes a date or "yesterday". Without either, the day is today. */
+/* Consumes a date, "yesterday" or "today". Without any, the day is today. */
 static bool read_day(const char **text, int64_t now_ns, enum moment_zone zone,
                      struct tm *t)
 {
@@ -56,9 +56,11 @@ static bool read_day(const char **text, int64_t now_ns, enum moment_zone zone,
     if (zone != MOMENT_LOCAL || localtime_r(&now, t) == NULL) {
         return false;
     }
-    t->tm_mday -= skip(text, "yesterday ") ? 1 : 0;
+    const bool is_today = skip(text, "today");
+    t->tm_mday -= !is_today && skip(text, "yesterday ") ? 1 : 0;
     t->tm_hour = t->tm_min = t->tm_sec = 0;
-    return timegm(t) != -1 && **text != '\0'; /* normalizes day 0 */
+    /* timegm() normalizes day 0. */
+    return timegm(t) != -1 && (is_today || **text != '\0');
 }
 
 static bool read_time(const char *text, int64_t now_ns, enum moment_zone zone,
@@ -91,6 +93,29 @@ static bool read_time(const char *text, int64_t now_ns, enum moment_zone zone,
            (!has_clock || real.tm_hour == t.tm_hour);
 }
 
+/* Reads "1w", "1w2d" or "10 minutes ago". */
+static bool read_period(const char *text, int64_t *ret_ns)
+{
+    static const struct text_unit units[] = {
+        {" second", SECOND_NS},
+        {" minute", 60 * SECOND_NS},
+        {" hour", 3600 * SECOND_NS},
+        {" day", S_PER_DAY * SECOND_NS},
+        {" week", 7 * S_PER_DAY * SECOND_NS},
+        {"w", 7 * S_PER_DAY * SECOND_NS},
+        {NULL, 0}};
+    int64_t rest_ns;
+    *ret_ns = 0;
+    if (!text_add_duration(&text, units, ret_ns)) {
+        return false;
+    }
+    if (text[-1] != 'w') {
+        return strcmp(text, " ago") == 0 || strcmp(text, "s ago") == 0;
+    }
+    return *text == '\0' || (*text != '-' && duration_parse(text, &rest_ns) &&
+                             !__builtin_add_overflow(*ret_ns, rest_ns, ret_ns));
+}
+
 static bool read_age(const char *text, int64_t *ret_ns)
 {
     if (strcmp(text, "yesterday") == 0) {
@@ -98,7 +123,8 @@ static bool read_age(const char *text, int64_t *ret_ns)
         return true;
     }
     (void)skip(&text, "@-");
-    return *text != '-' && duration_parse(text, ret_ns);
+    return *text != '-' &&
+           (duration_parse(text, ret_ns) || read_period(text, ret_ns));
 }
 
 bool moment_parse(const char *text, int64_t now_ns, enum moment_zone zone,

@@ -24,6 +24,8 @@ enum moment_zone {
 /* Accepts these forms:
  *     1200                       a revision
  *     90m, 1h30m, 2d, @-10m      this long before now_ns
+ *     1w, 10 minutes ago         likewise
+ *     today, today 12:00         the start of today, or a time of it
  *     yesterday                  24 hours before now_ns
  *     2026-01-31                 the start of that day
  *     2026-01-31 12:00           or with T, seconds, a fraction and a zone

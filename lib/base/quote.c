@@ -73,3 +73,15 @@ void quote_put(struct buf *to, struct bytes text, enum quote_style style)
     }
     buf_puts(to, has_quotes ? "\"" : "");
 }
+
+void quote_shell_word(struct buf *to, const char *text)
+{
+    const bool is_plain =
+        *text != '\0' && strpbrk(text, " \t\n!\"#$&'()*;<>?[\\]^`{|}~") == NULL;
+    buf_puts(to, is_plain ? "" : "'");
+    for (; *text != '\0'; text++) {
+        buf_puts(to, *text == '\'' ? "'\\'" : "");
+        buf_append_byte(to, (uint8_t)*text);
+    }
+    buf_puts(to, is_plain ? "" : "'");
+}

@@ -17,5 +17,7 @@ enum quote_style {
 };
 
 void quote_put(struct buf *to, struct bytes text, enum quote_style style);
+/* Appends the text as one argument of a shell command. */
+void quote_shell_word(struct buf *to, const char *text);
 
 #endif

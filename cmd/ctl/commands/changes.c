@@ -23,6 +23,7 @@ static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
         struct change c = {.event = r->events[i],
                            .size = r->events[i]->kv->value.len};
         if (i < r->n_extras) {
+            c.extra = r->extras[i];
             c.size = r->extras[i]->value_size;
             c.time_ns = r->extras[i]->mtime_ns;
         }
@@ -37,6 +38,14 @@ static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
     }
 }
 
+static bool has_enough(const struct history *h, int64_t now)
+{
+    const int64_t until = h->until != 0 && h->until < now ? h->until : now;
+    return h->count > 0 &&
+           ((h->enough != 0 && h->count >= h->enough) ||
+            h->changes[h->count - 1].event->kv->mod_revision > until);
+}
+
 /* Collects the watch's events up to revision `now`. It waits for a progress
  * notification that has reached `now`, and then until the stream is briefly
  * idle, because etcd before 3.4.25 may send the notification ahead of the
@@ -45,8 +54,8 @@ static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
 static bool read_all(struct stream *s, struct history *h, int64_t now)
 {
     bool caught_up = false;
-    while (!session_interrupted && (h->enough == 0 || h->count < h->enough)) {
-        session_wait(NULL, 50);
+    while (!session_interrupted && !has_enough(h, now)) {
+        session_wait(NULL, h->is_keelfs ? 1 : 50);
         if (list_is_empty(&s->messages) && caught_up) {
             return true;
         }

@@ -1,10 +1,13 @@
 /* `diff` compares a key, file or directory at two revisions. */
 
+#include "cmd/ctl/commands/diff.h"
+
 #include <dirent.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/commands/selection.h"
 #include "cmd/ctl/json_result.h"
@@ -26,6 +29,12 @@ const struct ctl_flag ctl_diff_flags[] = {
      "Print the changed lines even of values that contain a NUL byte"},
     {0},
 };
+
+/* The flags of `diff`. Other commands leave them unset. */
+static struct style {
+    const struct args *args;
+    bool hex, text, name_only;
+} style;
 
 static int compare_keys(const Mvccpb__KeyValue *a, const Mvccpb__KeyValue *b)
 {
@@ -76,8 +85,7 @@ static void write_id(char ret[16], bool is_given, uint32_t id)
 }
 
 /* Returns NULL if `kv` is NULL. The caller frees s->name. */
-static const struct diff_file *show(const struct args *a,
-                                    const Mvccpb__KeyValue *kv,
+static const struct diff_file *show(const Mvccpb__KeyValue *kv,
                                     const Etcdserverpb__Extra *extra,
                                     struct shown *s)
 {
@@ -95,7 +103,7 @@ static const struct diff_file *show(const struct args *a,
     const mode_t type =
         type_of(key, value, &r, extra != NULL ? extra->value_sum : 0);
     const mode_t default_mode = type == S_IFDIR ? 0755 : 0644;
-    for (size_t i = 0; args_bool(a, "hex") && i < key.size; i++) {
+    for (size_t i = 0; style.hex && i < key.size; i++) {
         (void)snprintf((char *)buf_reserve(&s->name, 5), 5, "\\x%02x",
                        key.data[i]);
         s->name.size += 4;
@@ -111,7 +119,7 @@ static const struct diff_file *show(const struct args *a,
         .owner = bytes_of(s->owner),
         .xattrs = r.xattrs,
         .contents = value,
-        .is_binary = !args_bool(a, "text") && value.size > 0 &&
+        .is_binary = !style.text && value.size > 0 &&
                      memchr(value.data, 0, value.size) != NULL};
     (void)snprintf(s->file.label, sizeof s->file.label, "revision %" PRId64,
                    kv->mod_revision);
@@ -120,8 +128,8 @@ static const struct diff_file *show(const struct args *a,
 
 /* Adds one version of a key to the JSON output. `f` is NULL if the key does not
  * exist. */
-static void add_version(const struct args *a, const char *name,
-                        const Mvccpb__KeyValue *kv, const struct diff_file *f)
+static void add_version(const char *name, const Mvccpb__KeyValue *kv,
+                        const struct diff_file *f)
 {
     char mode[16];
     if (f == NULL) {
@@ -130,7 +138,7 @@ static void add_version(const struct args *a, const char *name,
     }
     result_open_object(name);
     result_number("mod_revision", kv->mod_revision);
-    if (!args_bool(a, "name-only")) {
+    if (!style.name_only) {
         (void)snprintf(mode, sizeof mode, "%06o", f->mode);
         result_text("mode", mode);
         result_text("owner", (const char *)f->owner.data);
@@ -139,21 +147,21 @@ static void add_version(const struct args *a, const char *name,
     result_close();
 }
 
-static void print_change(const struct args *a, struct pair p)
+static void print_change(struct pair p)
 {
     struct shown old = {0}, new = {0};
     const ProtobufCBinaryData key = (p.new != NULL ? p.new : p.old)->key;
-    const struct diff_file *from = show(a, p.old, p.old_extra, &old);
-    const struct diff_file *to = show(a, p.new, p.new_extra, &new);
+    const struct diff_file *from = show(p.old, p.old_extra, &old);
+    const struct diff_file *to = show(p.new, p.new_extra, &new);
     if (result_is_wanted()) {
         result_open_object(NULL);
         result_bytes("key", (struct bytes){key.data, key.len});
-        add_version(a, "old", p.old, from);
-        add_version(a, "new", p.new, to);
+        add_version("old", p.old, from);
+        add_version("new", p.new, to);
         result_close();
-    } else if (args_bool(a, "name-only")) {
+    } else if (style.name_only) {
         (void)printf("%c ", p.old == NULL ? 'A' : p.new == NULL ? 'D' : 'M');
-        print_key(a, key);
+        print_key(style.args, key);
         (void)putchar('\n');
     } else {
         diff_print(from, to);
@@ -217,8 +225,7 @@ static ProtobufCBinaryData key_of(struct pair p)
 
 /* Reads and prints the values of `first` and of the changed keys that directly
  * follow it in `keys`. */
-static void print_run(const struct args *a, struct comparison *keys,
-                      struct pair first)
+static void print_run(struct comparison *keys, struct pair first)
 {
     struct comparison values = {.from = keys->from, .to = keys->to};
     ProtobufCBinaryData last = key_of(first);
@@ -233,27 +240,34 @@ static void print_run(const struct args *a, struct comparison *keys,
     comparison_read(&values, key_of(first),
                     (ProtobufCBinaryData){end.size, end.data}, false);
     while (comparison_next(&values, &p)) {
-        print_change(a, p);
+        print_change(p);
     }
     comparison_fini(&values);
 }
 
 /* Prints the changes in a range. Returns the number of keys at the old revision
  * plus the number at the new one. */
-static size_t print_changes(const struct args *a, struct comparison *c,
-                            ProtobufCBinaryData key, ProtobufCBinaryData end)
+static size_t print_changes(struct comparison *c, ProtobufCBinaryData key,
+                            ProtobufCBinaryData end)
 {
     struct pair p;
     comparison_read(c, key, end, true);
     while (comparison_next(c, &p)) {
-        if (is_changed(p) && args_bool(a, "name-only")) {
-            print_change(a, p);
+        if (is_changed(p) && style.name_only) {
+            print_change(p);
         } else if (is_changed(p)) {
-            print_run(a, c, p);
+            print_run(c, p);
         }
     }
     comparison_fini(c);
     return c->old_at + c->new_at;
+}
+
+void diff_print_key(struct bytes key, int64_t from, int64_t to)
+{
+    session_default_timeout(DIFF_TIMEOUT_MS);
+    (void)print_changes(&(struct comparison){.from = from, .to = to},
+                        data_of(key), (ProtobufCBinaryData){0});
 }
 
 int ctl_diff(const struct args *a)
@@ -262,6 +276,8 @@ int ctl_diff(const struct args *a)
     if (a->words_count != 2 && a->words_count != 3) {
         ctl_fail(CTL_BAD_ARGS, "diff takes REV|TIME [REV|TIME] PREFIX|PATH");
     }
+    style = (struct style){a, args_bool(a, "hex"), args_bool(a, "text"),
+                           args_bool(a, "name-only")};
     const bool two = a->words_count == 3;
     const struct revision_argument from = revision_parse(a->words[0]);
     const struct revision_argument to = revision_parse(two ? a->words[1] : "0");
@@ -277,9 +293,9 @@ int ctl_diff(const struct args *a)
     session_default_timeout(DIFF_TIMEOUT_MS);
     result_open_array("changes");
     if (selection_file_key(&s, &file_key)) {
-        count += print_changes(a, &c, file_key, (ProtobufCBinaryData){0});
+        count += print_changes(&c, file_key, (ProtobufCBinaryData){0});
     }
-    count += print_changes(a, &c, s.from, s.end);
+    count += print_changes(&c, s.from, s.end);
     result_close();
     result_number("from", c.from);
     result_number("to", c.to);

@@ -139,7 +139,9 @@ int ctl_log(const struct args *a)
                         .since_ns = since.moment.time_ns,
                         .after = since.moment.revision,
                         .last = limit};
-    ctl_expect_arguments(a, 1, "log takes one KEY or PATH");
+    ctl_expect_arguments(a, 1,
+                         "log takes one KEY or PATH; 'keelfs changes' lists "
+                         "the changes to all keys");
     const enum selection_kind kind =
         args_bool(a, "prefix") ? SELECT_PREFIX : SELECT_KEY;
     session_begin(a);
@@ -182,6 +184,11 @@ int ctl_log(const struct args *a)
         (void)fprintf(stderr,
                       "history before revision %" PRId64 " is compacted\n",
                       h.from);
+    }
+    if (print_is_seen() && print_form(a) == FORM_SIMPLE) {
+        (void)fflush(stdout);
+        ctl_note("'keelfs changes' groups revisions into changes, with their "
+                 "times and authors");
     }
     return 0;
 }

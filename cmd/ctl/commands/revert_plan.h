@@ -9,6 +9,7 @@
 #define CMD_CTL_COMMANDS_REVERT_PLAN_H
 
 #include "cmd/ctl/commands/selection.h"
+#include "lib/base/omap.h"
 #include "lib/kv/attr_record.h"
 #include "lib/kv/links.h"
 
@@ -48,6 +49,8 @@ struct revert_entry {
     int64_t revision;
     bool is_selected;    /* false for a parent directory of the selected keys */
     uint64_t new_number; /* of the new inode that the file gets, or 0 */
+    /* The directory is deleted only if it has gained no key since the plan. */
+    bool must_stay_empty;
     /* For a directory: facts that are read when they are first needed. `links`
      * has the sorted inode number of each hard link below the directory. */
     enum revert_protection protection;
@@ -59,6 +62,7 @@ struct revert_entry {
 struct revert_plan {
     /* Set by the caller. */
     struct selection selection;
+    const struct omap *only; /* if set, other keys count as not selected */
     int64_t to;
     size_t changes_max; /* planning stops once changes_count exceeds this */
 

@@ -24,7 +24,8 @@ struct revision_argument revision_parse(const char *text)
         (!flag_value_int(text, &r.moment.revision) || r.moment.revision < 0)) {
         ctl_fail(CTL_BAD_ARGS,
                  "bad revision or time '%s': give a revision such as 1200, a "
-                 "period such as 90m or 2d, 'yesterday', or a date with an "
+                 "period such as 90m, 1w or '10 minutes ago', 'today', "
+                 "'yesterday', or a date with an "
                  "optional time, such as '2026-01-31 14:00'",
                  text);
     }

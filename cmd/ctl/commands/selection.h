@@ -38,6 +38,13 @@ struct selection_options {
     enum selection_kind of_file;
 };
 
+struct selection select_keys(const char *argument, struct bytes key,
+                             enum selection_kind kind);
+/* Reads the first selected key. Returns NULL if the user may not read the keys,
+ * or if the revision is not available: the command reports that later. */
+const Etcdserverpb__RangeResponse *
+selection_read_first(const struct selection *s, int64_t revision);
+
 /* Resolves the argument. Call session_begin() first. If it is both a key and a
  * path, says that it is taken as the key. Ends the process if it is only a
  * path, on a mount of another cluster. */

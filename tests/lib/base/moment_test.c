@@ -27,6 +27,10 @@ TEST(moment, a_time_without_a_zone_is_local)
                 {"1h30m", NOW - 5400},
                 {"@-2d", NOW - 172800},
                 {"yesterday", NOW - 86400},
+                {"1w", NOW - 604800},
+                {"1w1h", NOW - 608400},
+                {"10 minutes ago", NOW - 600},
+                {"1 day ago", NOW - 86400},
                 {"2026-01-31", 1769814000},
                 {"2026-07-01", 1782856800},
                 {"2026-01-31 12:00", 1769857200},
@@ -36,6 +40,8 @@ TEST(moment, a_time_without_a_zone_is_local)
                 {"2026-01-31 12:00:00 -0500", 1769878800},
                 {"2026-01-31 12:00 UTC", 1769860800},
                 {"yesterday 14:00", 1774958400},
+                {"today", 1774994400},
+                {"today 00:03", 1774994580},
                 {"00:10", 1774995000}};
     for (size_t i = 0; i < count_of(good); i++) {
         EXPECT_INT(time_of(good[i].text, MOMENT_LOCAL), good[i].seconds * S);
@@ -60,6 +66,10 @@ TEST(moment, a_time_that_does_not_exist_is_refused)
                                       "2026-01-31T",
                                       "2026-01-31 12",
                                       "yesterday ",
+                                      "todayx",
+                                      "10 minutes",
+                                      "1w-8d",
+                                      "99999999999w",
                                       "tomorrow",
                                       "99999999999999999999"};
     for (size_t i = 0; i < count_of(bad); i++) {

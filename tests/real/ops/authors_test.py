@@ -136,14 +136,14 @@ def log_of(root, revision, count):
 @test(limit=120, needs=("bash", "getfattr", "tee"))
 def the_transcript_of_the_manual_is_what_happens(base):
     def masked(text):
-        return re.sub(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", "TIME", text)
+        return re.sub(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d", "TIME", text)
     with open(MANUAL) as f:
         steps = re.findall(r"^    \$ (.*)\n((?:    [^$].*\n)*)", f.read(), re.M)
     expect(len(steps) > 5, "the manual has no transcript")
     member, root = with_mount(base)
     with served.Running([member]):
         for command, output in steps:
-            wanted = re.sub(r"(?m)^    ", "", output).replace("host=web1 uid=1000 login=bob", local(None))
+            wanted = re.sub(r"(?m)^    ", "", output).replace("bob on", pwd.getpwuid(os.getuid()).pw_name + " on")
             expect_equal(masked(shell(command.replace("/cluster", root), base, member)), masked(wanted), command)
 
 

@@ -1,0 +1,28 @@
+/* Plans an undo: a revert of only those files that some changesets wrote. */
+#ifndef CMD_CTL_COMMANDS_UNDO_PLAN_H
+#define CMD_CTL_COMMANDS_UNDO_PLAN_H
+
+#include "cmd/ctl/commands/changeset_reader.h"
+#include "cmd/ctl/commands/revert_plan.h"
+
+struct undo_plan {
+    /* Set by the caller. */
+    struct changeset_reader reader;
+    const struct changeset **sets; /* newest first; at least one */
+    size_t count, capacity;
+    char number[48];     /* "615" or "600..615" */
+    char program[64];    /* in the author of the undo's revisions */
+    size_t warnings_max; /* further warnings are only counted */
+
+    size_t warnings_count;
+    struct omap files; /* struct changed_file */
+    struct arena arena;
+    struct revert_plan revert;
+};
+
+/* Ends the process if the undo would destroy anything else. */
+void undo_plan_make(struct undo_plan *u);
+/* Ends the process if a file of the plan was written after it was made. */
+void undo_plan_recheck(const struct undo_plan *u);
+
+#endif

@@ -1,0 +1,75 @@
+"""Everyday commands, and the changes that `keelfs changes` and the web page must both show for them."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from harness import remote, rig
+from harness.tap import expect_equal
+
+# The commands run in a copy of `old`. $DISK has these files.
+FILES = """
+mkdir -p old/sub/deep new/sub; cd old
+echo good >f; chown 7:8 f; chmod 640 f; echo 1 >sub/a; echo 2 >sub/deep/4913; ln -s a sub/link; chmod 750 sub/deep
+cd ../new; echo newer >f; echo three >sub/b; ln -s ../f sub/link; tar -cf ../new.tar f sub
+"""
+LISTING = "find . -mindepth 1 ! -name busy -printf '%P %M %U:%G %l\\n' | sort; grep -r --exclude busy '' . | sort"
+VIM = "vim -N -u NONE -i NONE -es -c 'set backupskip= updatecount=200 swapfile' -c s/good/bad/ "
+
+# The summaries are newest first.
+EXAMPLES = [
+    (VIM + "-c wq f", ["changed f"]),
+    (VIM + "-c w -c s/bad/worse/ -c wq f", ["changed f"] * 2),
+    (VIM + "-c 'set backupcopy=yes' -c w -c s/bad/worse/ -c wq f", ["changed f"] * 2),
+    ("""emacs -Q --batch f --eval '(progn (setq backup-inhibited nil) (insert "x") (save-buffer))'""", ["changed f; created f~"]),
+    ("sed -i s/good/bad/ f; sed -i s/bad/worse/ f", ["changed f"] * 2),
+    ("echo better >f; echo bad >f", ["changed f"] * 2),
+    ("install -m 600 $DISK/new/f f", ["changed f"]),
+    ("install $DISK/new/f g; install $DISK/old/f g", ["changed g", "created g"]),
+    ("cp $DISK/new/f $DISK/g; mv $DISK/g f", ["changed f"]),
+    ("rsync -a --delete --exclude busy $DISK/new/ .", ["changed f, sub/link; deleted sub/a, sub/deep/ (1 file); created sub/b"]),
+    ("tar -xf $DISK/new.tar", ["changed f, sub/link; created sub/b"]),
+    ("chmod -R go= sub", ["changed the attributes of sub/ (2 files)"]),
+    ("mv sub other", ["renamed sub/ to other/ (3 files)"]),
+    ("mv f g; mv g h", ["renamed g to h", "renamed f to g"]),
+    ("rm -r sub", ["deleted sub/ (3 files)"]),
+    ("rm f; mkdir f; rm sub/a", ["deleted sub/a", "created f/", "deleted f"]),
+    ("touch f a b c d e", ["created a, b, c and 2 more"]),
+]
+
+
+def shell(script: str, where: str, disk: str = "") -> str:
+    return subprocess.check_output(["bash", "-ec", script], cwd=where, stdin=subprocess.DEVNULL, text=True, umask=0o022,
+                                   env={**os.environ, "DISK": disk, "LC_ALL": "C"})
+
+
+def changes(endpoint: str, *words: str) -> list[dict[str, Any]]:
+    done = remote.run("--endpoints", endpoint, "changes", "-w", "json", *words)
+    expect_equal(done.returncode, 0, done.stderr)
+    return list(json.loads(done.stdout)["changes"])
+
+
+def each(endpoint: str, folder: str) -> Iterator[list[dict[str, Any]]]:
+    """Runs each example in the folder, which is at the top of a mount, and yields its changes. The caller must undo them.
+    Another machine may write the file `busy` meanwhile."""
+    rig.need_program("vim", "emacs", "rsync")
+    disk = rig.directory()
+    shell(FILES, disk)
+    before = shell(LISTING, disk + "/old")
+    for command, summaries in EXAMPLES:
+        for _ in range(5):  # on an overloaded machine, a pause of a second may rightly split a change
+            since = shell("find . -mindepth 1 ! -name busy -delete; cp -a $DISK/old/* .; cat ../.keelfs/revision", folder, disk)
+            start = time.monotonic()
+            shell(command, folder, disk)
+            may_have_paused = time.monotonic() - start >= 1
+            found = [one for one in changes(endpoint, folder, "--since", since.strip()) if "busy" not in one["summary"]]
+            if [one["summary"] for one in found] == summaries or not may_have_paused:
+                break
+        expect_equal([one["summary"] for one in found], summaries, command)
+        yield found
+        expect_equal(shell(LISTING, folder), before, "the files after the undo of: " + command)

@@ -1,0 +1,207 @@
+#!/usr/bin/env python3
+"""`keelfs changes` and `keelfs undo`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shlex
+import subprocess
+import threading
+from collections.abc import Iterator
+from typing import Any
+
+from harness import calls, change_examples, remote, rig, tap
+from harness.change_examples import LISTING, VIM, changes, shell
+from harness.tap import expect, expect_equal, test
+from private_test import served
+from revert_test import run
+
+tap.TESTS.clear()  # those of the imported files
+
+
+def undo(server: Any, path: str, *words: object, status: int = 0, answer: str = "y\n") -> str:
+    done = remote.run("--endpoints", server.endpoint, "undo", path, *map(str, words), input=answer)
+    expect_equal(done.returncode, status, "the exit status of the undo of %s: %s" % (path, done.stdout + done.stderr))
+    return str(done.stderr + done.stdout)
+
+
+def span(root: str, script: str) -> str:
+    """Runs the script, and returns the range of its changes. On an overloaded machine, one command may make several."""
+    first = calls.revision(root) + 1
+    shell(script, root)
+    return "%d..%d" % (first, calls.revision(root))
+
+
+def summaries(server: Any, *words: str) -> list[str]:
+    return [one["summary"] for one in changes(server.endpoint, *words)]
+
+
+@contextlib.contextmanager
+def refused_after_its_question(server: Any, *words: str) -> Iterator[None]:
+    with subprocess.Popen([rig.keelfs(), "--endpoints", server.endpoint, "undo", *words], stdin=subprocess.PIPE,
+                          stderr=subprocess.PIPE, text=True) as process:
+        assert process.stderr
+        while process.stderr.read(1) not in ("]", ""):
+            pass
+        yield
+        said = process.communicate("y\n")[1]
+        expect(process.returncode == 1 and "changed" in said, said)
+
+
+@test(limit=240)
+def everyday_commands_are_undone_beside_another_writer(base: str) -> None:
+    with served(base) as (server, (root, other)):
+        os.mkdir(root + "/d")
+        stop, lines = threading.Event(), []
+
+        def write() -> None:
+            while not stop.wait(0.02):
+                with open(other + "/d/busy", "a") as file:
+                    lines.append(file.write("x"))
+
+        writer = threading.Thread(target=write)
+        writer.start()
+        try:
+            for found in change_examples.each(server.endpoint, root + "/d"):
+                for change in found:
+                    undo(server, root + "/d", change["number"], "--yes")
+        finally:
+            stop.set()
+            writer.join()
+        expect_equal(calls.read(root + "/d/busy"), b"x" * len(lines), "the other machine's file")
+
+
+@test(limit=60)
+def the_list_has_local_times_short_authors_and_diffs(base: str) -> None:
+    with served(base) as (server, (root, other)):
+        shell("echo good >f; echo x >.f.swp", root)
+        shell("echo bad >f", other)
+        lease = run(server, "lease", "grant", 600).stdout.split()[1]
+        run(server, "put", "/leader", "n1", "--lease", lease)
+        run(server, "lease", "revoke", lease)
+        run(server, "put", "/a\x1b\n", "1")
+        run(server, "put", "/f2", "1")
+        expect_equal(summaries(server), ["created /f2", r'created "/a\033\n"', "changed /f", "created /f"])
+        expect_equal(summaries(server, "/leader"), ["deleted /leader", "created /leader"])
+        expect_equal(summaries(server, "/.f.swp"), ["created /.f.swp"])
+        new, old = changes(server.endpoint, "/f")
+        expect(new["short_author"].startswith("127.0.0.1 (reported: ") and "reported" not in old["short_author"], str(new))
+        text = remote.run("--endpoints", server.endpoint, "changes", "/f", "-p", "-n", "1",
+                          env={**os.environ, "TZ": "CET-1"}).stdout
+        local = shell("TZ=CET-1 date -d %s '+%%F %%T'" % new["time"], base).strip()
+        expect(text.startswith("%d  %s  " % (new["number"], local)) and text.endswith("-good\n+bad\n"), text)
+
+
+@test(limit=60)
+def an_undo_asks_and_can_be_undone(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("echo good >f; echo bad >f", root)
+        revision = calls.revision(root)
+        expect("and restore /f? [y/N]" in undo(server, "/f", answer="\n", status=1), "no question")
+        undo(server, "/f", answer="", status=1)
+        expect("would restore /f" in undo(server, "/f", "--dry-run"), "no plan")
+        for words in (["--yes"], ["x"], ["1.."], ["1.2"]):
+            undo(server, "/f", *words, status=128)
+        expect("has no change 99" in undo(server, "/f", 99, status=1), "a wrong number")
+        expect_equal(calls.revision(root), revision)
+        for value in (b"good\n", b"bad\n", b"good\n"):
+            undo(server, root + "/f")
+            expect_equal(calls.read(root + "/f"), value)
+        expect("left to undo" in undo(server, "/f", revision), "a change that is already undone")
+
+
+@test(limit=90)
+def an_undo_destroys_nothing_else(base: str) -> None:
+    with served(base) as (server, (root, other)):
+        shell("echo 1 >f", root)
+        for change, later in (("echo 2 >f", "echo 3 >f"), ("echo 4 >f", "chmod 600 f"), ("rm f", "mkdir f")):
+            numbers = span(root, change)
+            shell(later, other)
+            expect("has changed since" in undo(server, root, numbers, status=1), later)
+        numbers = span(root, "mkdir -p d/e; echo 1 >d/mine")
+        with refused_after_its_question(server, root, numbers):
+            shell("echo 1 >d/theirs", other)
+        expect("/d/ stays" in undo(server, root, numbers), "no warning")
+        expect_equal(os.listdir(root + "/d"), ["theirs"])
+        numbers = span(root, "touch d/{100..170}")
+        with refused_after_its_question(server, root, numbers):
+            shell("echo 1 >d/170", other)
+        expect_equal(len(os.listdir(root + "/d")), 72, "the files after a refusal")
+        shell("ln d/theirs link; echo 2 >link", root)
+        expect("hard links, which change with it" in undo(server, "/link"), "no warning")
+        shell("rm -r d", root)
+        run(server, "compaction", calls.revision(root) - 1)
+        expect("compacted" in undo(server, "/d", status=1), "a change without its beginning")
+
+
+@test(limit=120)
+def a_rename_is_undone_whole_from_either_side(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir -p a/sub b; echo good | tee f a/x a/sub/y a/sub/z; echo other >b/x", root)
+        before = shell(LISTING, root)
+        for command, path in (("mv a/x b/new", "a"), ("mv a/x b/new", "b"), ("mv a/x b/x", "a"), ("mv a/x b/x", "b/x"),
+                              ("mv a/sub b", "b/sub/y"), ("sed -i s/good/bad/ f", "f"), (VIM + "-c wq f", "f")):
+            undo(server, root + "/" + path, span(root, command))
+            expect_equal(shell(LISTING, root), before, "%s, undone at %s" % (command, path))
+        for command, path in (("mv a/x b/x", "/a/x"), ("mv a/sub b", "/a")):
+            moved = shell(command + ";" + LISTING, root)
+            undo(server, path)
+            undo(server, path)
+            expect_equal(shell(LISTING, root), moved, "the undo of the undo of " + command)
+        shell("mv f b; echo edited >b/f", root)
+        expect("/b/f has changed since" in undo(server, "/f", status=1), "an edit outside the path")
+
+
+@test(limit=120)
+def an_interrupted_undo_is_finished(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir -m 700 d; for n in {1..150}; do printf %1000d $n >d/$n; done", root)
+        before, numbers = shell(LISTING, root), span(root, "rm -r d")
+        run(server, "quota", "set", "/d/", "130KiB")
+        said = undo(server, "/d", numbers, status=1)
+        expect("several transactions" in said and 0 < len(os.listdir(root + "/d")) < 150, said)
+        run(server, "quota", "remove", "/d/")
+        run(server, *shlex.split(said.rsplit("run: keelfs ", 1)[1]), "--yes")
+        expect_equal(shell(LISTING, root), before)
+
+
+@test(limit=60)
+def a_confined_user_is_told_of_renames_across_its_boundary(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir app secret; echo good | tee app/f app/out secret/name; echo bad >app/f;"
+              "mv secret/name app/in; mv app/out secret", root)
+        for line in ("user add root:pw", "user grant-role root root", "user add al:pw", "role add al", "user grant-role al al",
+                     "role grant-permission al readwrite /app/ --prefix", "auth enable"):
+            run(server, *line.split())
+        user = "--user=al:pw"
+        expect("secret" not in run(server, "changes", "/app", user).stdout, "a name that the user may not read")
+        expect("permission denied" in run(server, "changes", "/secret", user, status=1).stderr, "another directory")
+        expect("may have been moved in" in undo(server, "/app/in", user, "--dry-run"), "no warning")
+        expect("was moved out" in undo(server, "/app/out", user, status=1), "half a rename")
+        undo(server, "/app/f", user)
+        expect_equal(run(server, "get", "/app/f", user).stdout, "/app/f\ngood\n\n")
+
+
+@test(limit=60)
+def revisions_without_an_author_never_merge(base: str) -> None:
+    with served(base, "etcd") as (server, (root,)):
+        shell("echo 1 >a; echo 2 >b; mv b c", root)
+        expect_equal(summaries(server, "/"), ["deleted b; created c", "created b", "created a"])
+        undo(server, "/c")
+        expect_equal(shell("grep . *", root), "a:1\nb:2\n")
+
+
+@test(limit=60)
+def revert_says_what_it_deletes_and_how_to_get_it_back(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        before = shell("""mkdir "it's"; touch "it's"/{1..70} f;""" + LISTING, root)
+        for words, deleted in (([root + "/f"], "deleted /f,"), ([root + "/it's", "--non-atomic"], "deleted /it's/ (70 files)")):
+            said = run(server, "revert", *words, "--to", 1).stderr
+            expect(deleted in said, said)
+            run(server, *shlex.split(said.split("run: keelfs ")[1]))
+            expect_equal(shell(LISTING, root), before)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
