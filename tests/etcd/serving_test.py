@@ -227,6 +227,7 @@ def a_start_that_fails_reports_the_reason_in_json() -> None:
 def the_error_of_fusermount3_is_logged_in_json() -> None:
     if os.geteuid() != 0:
         raise tap.Skip("only root can take the privilege to mount from fusermount3")
+    rig.need_mounts()
     server = servers.Keelfs(["--log-format=json"], mounts=("m",))
     server.node.wrap = ["setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin"]
     server.start()

@@ -44,12 +44,20 @@ def skip_with_asan(what):
 
 
 def need_fuse():
+    """Skips the whole program where nothing can be mounted."""
+    try:
+        need_mounts()
+    except tap.Skip as reason:
+        tap.skip_all(reason)
+
+
+def need_mounts():
     try:
         os.close(os.open("/dev/fuse", os.O_RDWR))
     except OSError as error:
-        tap.skip_all("/dev/fuse cannot be opened: %s" % error.strerror)
+        raise tap.Skip("/dev/fuse cannot be opened: %s" % error.strerror)
     if os.geteuid() != 0 and shutil.which("fusermount3") is None:
-        tap.skip_all("fusermount3 is not installed")
+        raise tap.Skip("fusermount3 is not installed")
 
 
 def need_root(what):

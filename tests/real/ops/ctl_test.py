@@ -533,6 +533,7 @@ def a_watch_goes_on_when_its_server_comes_back(base):
 @test(limit=60)
 def a_watch_forgets_what_it_has_told(base):
     """A watch may run for months, so its memory must not grow."""
+    rig.need_root("reading its I/O counters")
     server = remote.Server(base=base)
     server.start()
     with subprocess.Popen([rig.keelfs(), "--endpoints", server.endpoint, "watch", "w"], stdout=subprocess.DEVNULL,

@@ -272,7 +272,8 @@ def a_checkout_with_umask_0_lets_nobody_else_write(base):
                               "b: lets more users write to d/f, shared, version; ")
         for name, (_, mode) in modes.items():
             expect_equal(oct((a.directory / name).stat().st_mode & 0o777), oct(mode), name)
-        expect("a:" not in s.launch(source, "--dry-run").ends(0), "the same release would change a file")
+        plan = s.launch(source, "--dry-run").ends(0)
+        expect("a:" not in plan.split(), "the same release would change a file: " + plan)
 
 
 @test(limit=60)
