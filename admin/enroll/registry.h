@@ -32,6 +32,7 @@ struct registry_status {
     /* This member has applied its own removal. has_leader is then false. */
     bool is_unlisted;
     bool has_leader; /* this member knows a leader, and can send to it */
+    bool has_peer;   /* it is connected to another member */
     bool is_leader, is_learner, is_enabled;
 };
 enum status registry_status(struct registry *r,
