@@ -88,7 +88,8 @@ static const char *trouble(const struct kv_status *s, size_t n)
          "accepted until there is space"},
         {s->no_space, "alarm NOSPACE: a member's store has reached its quota "
                       "(size limit), so only deletes are accepted until "
-                      "there is space"},
+                      "there is space; if that member is down, then run "
+                      "'keelfs alarm disarm'"},
     };
     for (size_t i = 0; i < count_of(troubles); i++) {
         if (troubles[i].applies && n-- == 0) {

@@ -8,6 +8,7 @@
 #include "cmd/ctl/password.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/rpc.h"
+#include "lib/proto/extension.h"
 
 const struct ctl_flag ctl_user_add_flags[] = {
     {"interactive", 0, CTL_BOOL, "true",
@@ -87,6 +88,14 @@ int ctl_user_passwd(const struct args *a)
     session_begin(a);
     const Etcdserverpb__AuthUserChangePasswordResponse *r =
         rpc_user_change_password(request);
+    if (r->base.n_unknown_fields > 0 &&
+        r->base.unknown_fields[0].tag == EXTENSION) {
+        ctl_fail(CTL_ERROR,
+                 "user %s was created without a password, and cannot get one: "
+                 "log in with a certificate, or create another user with "
+                 "'keelfs user add'",
+                 request.name);
+    }
     print_done(a, &r->base, r->header, "Password updated");
     return 0;
 }

@@ -128,6 +128,30 @@ def backups_stay_within_their_size_limit_and_leave_space_on_the_disk(base):
         subprocess.run(["umount", "-l", folder], check=True)
 
 
+@test(limit=120)
+def the_space_check_counts_the_names_of_deleted_keys(base):
+    rig.need_root("mounting")
+    folder = base + "/small"
+    os.mkdir(folder)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=20m", "small", folder], check=True)
+    try:
+        with group.Group(base) as g:
+            m = g.first(arguments=["--max-txn-ops", "3000"])
+            puts = "".join("put /d/%0300d v\n" % i for i in range(3000))
+            subprocess.run([rig.keelfs(), "--endpoints", m.client_url, group.TIMEOUT, "txn"], input="\n%s\n\n" % puts,
+                           text=True, check=True, stdout=subprocess.DEVNULL)
+            group.etcdctl([m], "del", "--prefix", "/d/")
+            group.etcdctl([m], "compaction", "--physical", str(calls.revision(m.root)))
+            m.stop()
+            calls.put(folder + "/other", bytes(35 << 19))  # half a MiB above the last tenth
+            m.arguments += ["--backup-dir", folder, "--backup-max-bytes", "1000000000", "--backup-interval", "1s"]
+            m.start()
+            tap.wait_until(lambda: backups(folder) or m.said("less than 2 MiB free"), 30, "an attempt", pause=0.05)
+            expect_equal(backups(folder), [])
+    finally:
+        subprocess.run(["umount", "-l", folder], check=True)
+
+
 def await_saves(machine, count):
     wanted = machine.log().count("saved backup") + count
     try:

@@ -441,6 +441,57 @@ def init_overwrites_nothing(_):
     expect_equal([n1.read("etc/keelfs/" + name) for name in ("member.env", "pki/ca.key", "pki/machine.key")], before)
 
 
+def refuses_until_its_disk_returns(m):
+    data = m.root + "/var/lib/keelfs"
+    os.rename(data, data + ".away")
+    os.mkdir(data)
+    m.launch()
+    expect_equal(tap.ended(m.process), 1, "the server's exit status")
+    for advice in ("has no data", "mount its disk", "keelfs restore", "keelfs leave --force"):
+        contains(m.log().splitlines()[-1], advice)
+    os.rename(data + ".away", data)  # fails unless the mount point is still empty
+    m.start()
+    expect_equal(m.read("cluster/a"), "1")
+
+
+@test(limit=120)
+def a_single_a_restored_and_a_joined_member_wait_for_their_disks(_):
+    n1, n2 = machines("n1", "n2")
+    n1.init()
+    n1.write("cluster/a", "1")
+    n1.run("snapshot", "save", n1.root + "/saved")
+    n1.stop()
+    refuses_until_its_disk_returns(n1)
+    n1.stop()
+    os.rename(n1.root + "/var/lib/keelfs", n1.root + "/lost")
+    n1.run("restore", n1.root + "/saved")
+    refuses_until_its_disk_returns(n1)
+    n2.join(n1, n1.token())
+    n2.stop()
+    refuses_until_its_disk_returns(n2)
+
+
+@test(limit=60)
+def passwd_fails_for_a_user_who_can_have_no_password(_):
+    n1, = machines("n1")
+    n1.init()
+    contains(n1.run("user", "passwd", "root", "--interactive=false", input="new\n", status=1), "cannot get one")
+    n1.run("user", "add", "alice:old")
+    contains(n1.run("user", "passwd", "alice", "--interactive=false", input="new\n"), "Password updated")
+
+
+@test(limit=120, soak="checks an elapsed time")
+def a_member_that_missed_a_ca_rotation_serves_its_first_read(_):
+    n1, n2, n3 = machines("n1", "n2", "n3")
+    for m, token in zip((n2, n3), n1.init()):
+        m.join(n1, token, "--mount-options", "timeout=2")
+    n1.write("cluster/a", "1")
+    n3.stop()
+    n1.run("ca", "rotate", "--force", "--timeout", "5s")
+    n3.start()
+    expect_equal(n3.read("cluster/a"), "1")
+
+
 @test(limit=60)
 def the_first_member_starts_no_second_cluster_after_losing_its_data(_):
     n1, n2 = machines("n1", "n2")
@@ -448,15 +499,7 @@ def the_first_member_starts_no_second_cluster_after_losing_its_data(_):
     tap.wait_until(lambda: n2.address in n1.read(n1.pki + "/members"), 30, "n1 recording the new member", pause=0.1)
     n1.write("cluster/a", "1")
     n1.stop()
-    data = n1.root + "/var/lib/keelfs"
-    os.rename(data, data + ".away")
-    os.mkdir(data)
-    n1.launch()
-    expect_equal(tap.ended(n1.process), 1, "the server's exit status")
-    contains(n1.log(), "has no data, although this member already belongs to a cluster")
-    os.rename(data + ".away", data)
-    n1.start()
-    expect_equal(n1.read("cluster/a"), "1")
+    refuses_until_its_disk_returns(n1)
 
 
 @test(limit=60, needs=["openssl"], soak=UNPROMISED)
