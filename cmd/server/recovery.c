@@ -22,6 +22,7 @@ struct recovery {
     struct server_options options;
     struct server_tls tls;
     struct node_options node;
+    struct survivor survivor;
     struct stat store; /* of data.mdb */
     struct loop *loop;
     struct backup_file save;
@@ -79,6 +80,7 @@ static enum status open_tls(struct recovery *r, struct fault *reterr)
     const enum status st = server_tls_open(&r->options, &r->tls, reterr);
     node_options_default(&r->node);
     server_options_to_node(&r->options, &r->node);
+    r->node.survivor = &r->survivor;
     r->node.peer_tls =
         (struct peer_tls){.here = r->tls.peers, .there = r->tls.connected};
     return st;
@@ -122,6 +124,22 @@ enum status recovery_check(struct recovery *r, const char *snapshot,
     }
     act_as_owner(r, false);
     return st;
+}
+
+enum status recovery_claim(struct recovery *r, struct fault *reterr)
+{
+    act_as_owner(r, true);
+    const enum status st = survivor_claim(&r->node, reterr);
+    act_as_owner(r, false);
+    return st;
+}
+
+bool recovery_cancel(struct recovery *r)
+{
+    if (!r->survivor.is_alone) {
+        survivor_release(&r->node);
+    }
+    return !r->survivor.is_alone;
 }
 
 static void is_ready(void *arg)

@@ -23,9 +23,14 @@ enum status recovery_check(struct recovery *r, const char *snapshot,
                            struct buf *ret_others,
                            struct fault *reterr) MUST_USE;
 
+/* Prevents a recovery of the other running members. Call it before the stop. */
+enum status recovery_claim(struct recovery *r, struct fault *reterr) MUST_USE;
+/* Undoes that after a failure. Returns false if they are removed already. */
+bool recovery_cancel(struct recovery *r);
+
 /* Makes the stopped member a single-node cluster, and saves all that it has
- * before any client can change it. *ret_revision stays 0 if the member is
- * unchanged. Otherwise a failure concerns only the snapshot. */
+ * before any client can change it. *ret_revision stays 0 if the member could
+ * not start. Otherwise a failure concerns only the snapshot. */
 enum status recovery_run(struct recovery *r, const char *snapshot,
                          int64_t *ret_revision, struct fault *reterr) MUST_USE;
 

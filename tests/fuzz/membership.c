@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
-#include "node/bootstrap/join.h"
+#include "node/bootstrap/survivor.h"
 #include "node/peer/directories.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -87,7 +87,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     } else if (which == 1) {
         struct buf answer = {0};
         begin(m);
+        survivor_answer(&(struct survivor_state){.claimant = 0},
+                        (struct log_end){1, 1}, 5, in.left, &answer);
         join_answer(in.left, 5, 6, m, &answer);
+        (void)join_read_answer(in.left, &(struct join_result){.members = m});
         buf_fini(&answer);
     } else {
         begin(m);

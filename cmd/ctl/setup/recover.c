@@ -86,9 +86,11 @@ static pid_t find_server(const char *data)
     return found;
 }
 
-static void stop_server(const char *data, bool uses_systemd)
+static void stop_server(struct recovery *r, bool uses_systemd)
 {
+    const char *data = recovery_data_dir(r);
     if (uses_systemd && !machine_systemctl("stop", NULL, machine_unit(true))) {
+        (void)recovery_cancel(r);
         ctl_fail(CTL_ERROR,
                  "cannot stop the service: see 'systemctl status keelfs'");
     }
@@ -97,6 +99,7 @@ static void stop_server(const char *data, bool uses_systemd)
     const bool stops = pid > 1 && kill(pid, SIGINT) == 0;
     for (int64_t ms = 0; enroll_is_running(data); ms += RETRY_MS) {
         if (!stops || ms > STOP_TIMEOUT_MS) {
+            (void)recovery_cancel(r);
             ctl_fail(CTL_ERROR,
                      "cannot stop the server that uses '%s': stop it, and run "
                      "this command again; if it runs in a container, use a new "
@@ -115,10 +118,15 @@ static void confirm(const struct args *a, struct buf *others)
         "members%s\n%s"
         "Writes that had not reached this member are lost, even if they were\n"
         "acknowledged. That includes changes of users, roles and machines.\n"
+        "Revisions and fencing tokens can go back, and watchers can miss "
+        "events. To\n"
+        "prevent that, restore the saved snapshot with --bump-revision before "
+        "clients\n"
+        "connect: see \"The quorum is lost\" in the manual's "
+        "TROUBLESHOOTING.md.\n"
         "If enough members for a quorum still have their data, start them "
-        "instead.\nIf several members survive, recover the one with the "
-        "highest "
-        "revision.\n\n",
+        "instead.\nIf several members survive, start them all, so that their "
+        "data is compared.\n\n",
         others->size > 0 ? ":" : ".", buf_text(others));
     if (!args_bool(a, "yes") && isatty(STDIN_FILENO)) {
         (void)fputs("Type 'yes' to continue: ", stdout);
@@ -215,17 +223,29 @@ int ctl_recover(const struct args *a)
                  "Nothing was changed");
     }
     confirm(a, &others);
-    stop_server(recovery_data_dir(r), uses_systemd);
+    if (recovery_claim(r, &why) != ST_OK) {
+        (void)recovery_cancel(r);
+        ctl_fail(CTL_ERROR, "%s. Nothing was changed", why.text);
+    }
+    stop_server(r, uses_systemd);
     if (m.is_member) {
         move_if_address_is_gone(&m, &contact);
     }
     const enum status st = recovery_run(r, snapshot, &revision, &why);
+    if (revision == 0 && !recovery_cancel(r)) {
+        ctl_fail(
+            CTL_ERROR,
+            "%s. The other members have been removed, so this member is now a "
+            "single-node cluster, but the recovery is incomplete: fix the "
+            "cause, and run this command again before you start the server",
+            why.text);
+    }
     if (revision == 0) {
         const bool restarts =
             uses_systemd &&
             machine_systemctl("start", "--no-block", machine_unit(true));
-        ctl_fail(CTL_ERROR, "%s; the server is %s", why.text,
-                 restarts ? "starting again" : "stopped");
+        ctl_fail(CTL_ERROR, "%s. No member was removed; the server is %s",
+                 why.text, restarts ? "starting again" : "stopped");
     }
     (void)printf("This member is now a single-node cluster at revision %" PRId64
                  ".\n",

@@ -56,7 +56,7 @@ def a_survivor_continues_alone_and_the_others_stop_for_good(_):
     n2.stop(signal.SIGKILL)
     tap.wait_until(lambda: "keelfs recover" in problems(n3)[1].get("no_quorum", ""), 30, "the advice of status")
     asked = n3.run("recover", status=1, stdin=subprocess.DEVNULL)
-    for part in ("n1 at https://", "n2 at https://", "are lost", "nothing was changed"):
+    for part in ("n1 at https://", "n2 at https://", "are lost", "fencing tokens", "--bump-revision", "nothing was changed"):
         contains(asked, part)
     contains(n3.run("recover", "--yes", "--snapshot", n3.root + "/log", status=1), "it exists")
     expect(n3.process.poll() is None, "a refused recovery stopped the server")
@@ -71,6 +71,8 @@ def a_survivor_continues_alone_and_the_others_stop_for_good(_):
     expect_equal(n3.read("cluster/k"), "old")
     n3.write("cluster/k", "new")
     await_revocations(n3, 2)
+    contains(n1.run("recover", "--yes", status=1), "n3 is running, and refuses this member")
+    contains(n3.run("erase-history", "--yes"), "recovery-*.snapshot")
     expect_removed(n1, n2)
     web.start()
     expect_equal(web.read("cluster/k"), "new")
@@ -82,6 +84,86 @@ def a_survivor_continues_alone_and_the_others_stop_for_good(_):
     n1.join(n3, re.search(r"keelfs1-\S+", said)[0])
     expect_equal(n1.read("cluster/k"), "new")
     tap.wait_until(lambda: "two_members" in problems(n1)[1] and problems(n1)[0] == 0, 30, "the note on two members")
+
+
+def recover(m, *flags):
+    return subprocess.Popen([rig.keelfs(), "recover", "--yes", *flags, "--", "--data-dir", m.data, *m.arguments],
+                            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+
+def expect_end(command, status, text):
+    said = command.communicate()[0]
+    expect_equal(command.returncode, status, said)
+    contains(said, text)
+
+
+def start_without_quorum(m):
+    m.spawn()
+    tap.wait_until(lambda: os.path.exists(m.root + "/.keelfs/status"), 30, "the start of " + m.name)
+
+
+@test(limit=180)
+def only_the_newest_running_survivor_is_recovered(base):
+    with Group(base) as g:
+        g.together(["n1", "n2", "n3", "n4"])
+        n1, n2, newest, lagging = g.now
+        lagging.stop()
+        calls.put(newest.root + "/k", b"new")
+        n1.kill()
+        n2.kill()
+        expect_end(recover(lagging), 1, "n3 is running and has newer data")
+        start_without_quorum(lagging)
+        expect_end(recover(lagging), 1, "n3 is running and has newer data")
+        expect(lagging.alive(), "a refused recovery stopped the server")
+        newest.kill()  # its last write is only in the WAL
+        expect_end(recover(newest), 0, lagging.peer_url + " (running)")
+        expect_end(recover(lagging), 1, "has also been started on n3")
+        lagging.stop()
+        newest.start(30)
+        expect_end(recover(lagging), 1, "n3 is running, and refuses this member")
+        expect_equal(calls.read(newest.root + "/k"), b"new")
+
+
+@test(limit=120)
+def one_of_two_concurrent_recoveries_succeeds(base):
+    with Group(base) as g:
+        g.together(["n1", "n2", "n3", "n4"])
+        for m in g.now[:2]:
+            m.kill()
+        commands = [recover(m) for m in g.now[2:]]
+        said = [c.communicate()[0] for c in commands]
+        expect_equal(sorted(c.returncode for c in commands), [0, 1], "".join(said))
+        for m in g.now[2:]:
+            m.stop() if m.alive() else m.reap()
+
+
+@test(limit=120)
+def a_recovery_that_fails_removes_nobody_and_blocks_no_other(base):
+    with Group(base) as g:
+        g.together(["n1", "n2", "n3", "n4"])
+        n1, n2, n3, n4 = g.now
+        g.led_by(n3)
+        calls.put(n3.root + "/k", b"1")
+        g.agree()
+        n1.kill()
+        n2.kill()
+        obstacle = n3.data + "/store/directories.new"  # as on a full disk, the file cannot be replaced
+        tap.wait_until(lambda: subprocess.call(["mkdir", obstacle]) == 0, 10, "the obstacle")
+        expect_end(recover(n3), 1, "No member was removed")
+        n3.reap()
+        os.rmdir(obstacle)
+        expect_end(recover(n4, "--yes=false"), 1, "to confirm, give --yes")
+        n1.spawn()
+        n3.start(30)
+        expect_equal(len(listed([n3])), 4)
+
+        for m in (n1, n3, n4):
+            m.kill()
+        obstacle = n3.data + "/store/contradicted"  # fails a step after the removal
+        os.mkdir(obstacle)
+        expect_end(recover(n3), 1, "The other members have been removed")
+        os.rmdir(obstacle)
+        expect_end(recover(n3), 0, "now a single-node cluster")
 
 
 @test(limit=900, soak="builds the previous release")
