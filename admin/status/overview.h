@@ -69,7 +69,11 @@ enum cluster_state {
     CLUSTER_REFUSES /* the members that responded refuse this machine */
 };
 
+/* How the cluster was set up, which decides the fixes that are possible. */
+enum cluster_kind { CLUSTER_ENROLLED, CLUSTER_MANUAL, CLUSTER_ETCD };
+
 struct overview {
+    enum cluster_kind kind;
     struct arena arena;
     char id[PKI_ID_SIZE]; /* this machine's ID */
     enum cluster_state state;
@@ -96,8 +100,19 @@ void overview_collect(const char *dir, const char *peer_url, int64_t timeout_ms,
                       struct overview *ret);
 void overview_fini(struct overview *o);
 
+/* --- building an overview from another source --- */
+
+/* Returns a copy in printable ASCII, apart from NULs. */
+char *overview_text(struct arena *a, struct bytes text);
+/* Fills the next element of o->machines from a report's row. */
+struct machine_row *overview_add_machine(struct overview *o,
+                                         const struct buf *row);
+/* Sorts the machines, counts the voters, and says whether they are a quorum. */
+enum cluster_state overview_count_voters(struct overview *o, bool has_leader);
+
 /* --- finding problems (diagnosis.c) --- */
 
+void overview_clear_totals(struct overview *o);
 /* Derives the totals and the problems. overview_collect() calls it. */
 void overview_diagnose(struct overview *o);
 /* `format` gives the problem's text, a newline, and its fix. */

@@ -2,10 +2,11 @@
 #ifndef ADMIN_STATUS_REMEDIES_H
 #define ADMIN_STATUS_REMEDIES_H
 
-#include "lib/base/arena.h"
+#include "admin/status/overview.h"
 
 /* In the container image, returns the fix with the steps for a container or a
- * pod. Elsewhere it returns `fix`. */
-const char *remedy_adapt(struct arena *arena, const char *fix);
+ * pod. For a cluster that was set up by hand, it has that cluster's steps.
+ * Otherwise this returns `fix`. */
+const char *remedy_adapt(struct overview *o, const char *fix);
 
 #endif

@@ -41,5 +41,7 @@ void ctl_warn_ignored(const struct args *a, const char *cause,
 
 /* Makes ctl_fail() call `restore` before it prints. */
 void ctl_on_failure(void (*restore)(void));
+/* Gives every later failure this exit status, and this label for "Error: ". */
+void ctl_fail_as(int exit_status, const char *label);
 
 #endif

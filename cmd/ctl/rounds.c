@@ -5,7 +5,7 @@
  * An endpoint that refuses the request or loses its connection goes straight to
  * DONE. */
 
-#include "cmd/ctl/top/rounds.h"
+#include "cmd/ctl/rounds.h"
 
 #include "cmd/ctl/metrics_page.h"
 
@@ -134,6 +134,9 @@ static void on_metrics(void *arg, struct bytes page, const char *why)
     struct target *p = arg;
     double now[COUNTERS];
     p->page = NULL;
+    buf_clear(&p->seen.page);
+    buf_append(&p->seen.page, page);
+    buf_append_byte(&p->seen.page, 0);
     read_page(page, now);
     update_metrics(p, now);
     (void)why; /* a member need not serve /metrics */
@@ -161,6 +164,7 @@ static void status_ended(struct channel_call *call)
         read_page(BYTES_NONE, p->counters);
     }
     p->seen.why = NULL;
+    p->seen.encoded = buf_bytes(&call->reply);
     p->seen.member = p->seen.status->header->member_id;
     p->seen.took_s = (double)(loop_now_ns() - p->requested_ns) / 1e9;
     p->state = TARGET_METRICS;
@@ -270,6 +274,7 @@ static void drop_unlisted(void)
         http_fetch_cancel(p->page);
         channel_end(&p->channel);
         buf_fini(&p->call.reply);
+        buf_fini(&p->seen.page);
         free(p->endpoint);
         free(p);
     }

@@ -4,8 +4,8 @@
  * The endpoints come from the command line and from the cluster's member list;
  * two of them may lead to the same member. The state is global. Call
  * session_begin() first. */
-#ifndef CMD_CTL_TOP_ROUNDS_H
-#define CMD_CTL_TOP_ROUNDS_H
+#ifndef CMD_CTL_ROUNDS_H
+#define CMD_CTL_ROUNDS_H
 
 #include "cmd/ctl/session.h"
 
@@ -28,7 +28,9 @@ struct round_result {
     bool lacks_tls;  /* `why` is a mismatch of the TLS settings */
     /* This round's status; NULL without a response. */
     const Etcdserverpb__StatusResponse *status;
-    uint64_t member; /* the member that last responded; 0 if none has */
+    struct bytes encoded; /* that status, with keelfs's extensions */
+    struct buf page;      /* the last /metrics, followed by a NUL */
+    uint64_t member;      /* the member that last responded; 0 if none has */
     double took_s;
     double metrics[ROUND_METRICS];
     double quota; /* the member's quota, in bytes */

@@ -1,0 +1,104 @@
+#!/usr/bin/env python3
+"""`keelfs status` on clusters that `keelfs init` did not create (docs/operations/MONITORING.md)."""
+
+import json
+import os
+import shutil
+import subprocess
+
+from harness import calls, rig, tap
+from harness.group import TIMEOUT, Group, etcdctl, id_of
+from harness.ports import free_ports
+from harness.stock_etcd import Etcd
+from harness.tap import expect, expect_equal, test
+
+
+def run(base, url, *words, **more):
+    return subprocess.run([rig.keelfs(), "--endpoints", url, TIMEOUT, *words], env=dict(os.environ, KEELFS_ROOT=base),
+                          capture_output=True, text=True, check=False, **more)
+
+
+def await_status(base, url, exit_status, *codes):
+    """Returns the result once it has exactly these problems."""
+    def matches():
+        done = run(base, url, "status", "-w", "json")
+        found = json.loads(done.stdout or '{"problems": []}')
+        found["fixes"] = {p["code"]: p["fix"] for p in found["problems"]}
+        return found if done.returncode == exit_status and set(found["fixes"]) - {"partly_checked"} == set(codes) else None
+    found = tap.wait_until(matches, 30, "the problems %s" % (codes,), pause=0.2)
+    for word in ("systemctl", "journalctl", "keelfs machine", "keelfs token", "/etc/"):
+        expect(word not in str(found["fixes"]), str(found["fixes"]))
+    return found
+
+
+@test(limit=120)
+def dead_members_count_and_an_unreachable_client_url_does_not(base):
+    with Group(base) as g:
+        g.together(["n1", "n2", "n3"])
+        n1, n2, n3 = g.now
+        found = await_status(base, n1.client_url, 0)
+        expect_equal([(m["name"], m["state"]) for m in found["machines"]], [(m.name, "up") for m in g.now])
+        expect(n1.client_url in found["problems"][0]["text"], "the endpoint is not named")
+        for m, url in ((n2, n1.client_url), (n3, "http://127.0.0.1:%d" % free_ports(1)[0])):
+            m.stop()
+            m.arguments[m.arguments.index("--advertise-client-urls") + 1] = url
+            m.start(30)
+        expect_equal(await_status(base, n1.client_url, 0, "member_unchecked")["quorum"], True)
+        removal = "keelfs member remove " + id_of([n1], "n3")
+        n3.kill()
+        found = await_status(base, n1.client_url, 1, "member_unchecked", "member_down")
+        expect(removal in found["fixes"]["member_down"], str(found))
+        n2.kill()
+        expect_equal(await_status(base, n1.client_url, 2, "no_quorum", "member_down")["quorum"], False)
+        n1.kill()
+        expect_equal(await_status(base, n1.client_url, 2, "unreachable")["quorum"], None)
+
+
+@test(limit=60)
+def a_full_store_is_critical_and_the_fix_names_disarm(base):
+    with Group(base) as g:
+        m = g.first(arguments=["--quota-backend-bytes", "4000000"])
+        expect(any(run(base, m.client_url, "put", str(i), input="x" * 200000).returncode for i in range(40)), "no limit")
+        found = await_status(base, m.client_url, 2, "store_full")
+        expect_equal(found["quota_bytes"], 4000000)
+        tap.wait_until(lambda: b"alarm disarm" in calls.read(m.root + "/.keelfs/health"), 20, "the advice")
+        expect("alarm disarm" in found["fixes"]["store_full"], str(found))
+
+
+@test(limit=60)
+def a_refused_login_checks_nothing(base):
+    with Group(base) as g:
+        m = g.first(arguments=["--bcrypt-cost", "4"])
+        for words in ("user add root:pw", "user grant-role root root", "auth enable"):
+            etcdctl([m], *words.split())
+        done = run(base, m.client_url, "status", "--user", "root:pw")
+        expect_equal((done.returncode, done.stderr), (0, ""))
+        for flags in ([], ["--user", "root:wrong"]):
+            expect_equal(run(base, m.client_url, "status", *flags).returncode, 3)
+
+
+@test(limit=60)
+def stock_etcd_is_checked_at_given_endpoints(base):
+    if shutil.which("etcd") is None:
+        raise tap.Skip("etcd is not installed")
+    with Etcd(os.path.dirname(shutil.which("etcd")), base + "/etcd") as etcd:
+        found = await_status(base, etcd.ready().url, 0)
+        expect_equal((found["machines"][0]["role"], found["quota_bytes"]), ("leader", 2 << 30))
+
+
+@test(limit=90)
+def without_endpoints_only_a_local_keelfs_server_counts(base):
+    rig.need_root("a network namespace")
+    if shutil.which("etcd") is None:
+        raise tap.Skip("etcd is not installed")
+    script = """ip link set lo up; "$@" >/dev/null 2>&1 & trap 'kill -9 $!; wait' EXIT
+                until "$0" put k v; do kill -0 $! || exit; done; "$0" status """ + TIMEOUT
+    for server, exit_status in (([rig.keelfs(), "server", "--data-dir", "a"], 0), (["etcd", "--data-dir", "b"], 3)):
+        done = subprocess.run(["unshare", "--net", "sh", "-c", script, rig.keelfs(), *server], cwd=base, check=False,
+                              env=dict(os.environ, KEELFS_ROOT=base), capture_output=True, text=True)
+        expect_equal(done.returncode, exit_status, done.stdout + done.stderr)
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
