@@ -4,6 +4,8 @@
  * delayed rename. Otherwise it is committed here, and the commit's event
  * removes the fs_hold (fs/notify/local_events.c). */
 
+#include <stdio.h>
+
 #include "fs/core/target.h"
 #include "fs/notify/watch.h"
 #include "fs/ops/local_names.h"
@@ -59,10 +61,23 @@ void fs_local_copy_end(struct fs *fs, struct fs_local_copy *copy, bool stored)
     fs_node_drop(fs, n);
 }
 
+/* Whether the call exchanges the old name, which only the store can do. */
+static bool exchanges(const struct fs_call *c, const struct fs_hold *h)
+{
+    return (c->flags & RENAME_EXCHANGE) != 0 &&
+           (bytes_equal(buf_bytes(&c->target.key), buf_bytes(&h->key)) ||
+            bytes_equal(buf_bytes(&c->other.key), buf_bytes(&h->key)));
+}
+
 /* Whether a file is open under the old name of the delayed rename. Publishing
- * that file will cancel the rename. */
+ * that file will cancel the rename, but an exchange cannot wait for that. */
 static bool is_being_written(struct fs *fs, const struct fs_hold *h)
 {
+    list_each (at, &fs->local.renames->waiters) {
+        if (exchanges(container_of(at, struct fs_call, waiting), h)) {
+            return false;
+        }
+    }
     const struct fs_node *n = fs_node_find(fs, false, buf_bytes(&h->key));
     return n != NULL && !list_is_empty(&n->handles);
 }
@@ -186,11 +201,12 @@ bool fs_waits_for_holds(struct fs_call *c, struct bytes directory,
     bool any = false;
     list_each (at, &fs->local.holds) {
         struct fs_hold *h = container_of(at, struct fs_hold, link);
-        if (bytes_starts_with(buf_bytes(&h->key), directory)) {
+        if ((c->flags & RENAME_EXCHANGE) != 0
+                ? exchanges(c, h)
+                : bytes_starts_with(buf_bytes(&h->key), directory)) {
             any = true;
-            if (c->resume != next) {
-                /* Make the rename due now, but only on the call's first wait,
-                 * so that a failed commit keeps its retry delay. */
+            /* Make the rename due now, but keep a failed commit's delay. */
+            if (c->resume != next || h->due_ns > fs->now_ns + RETRY_NS) {
                 fs_hold_schedule(fs, h, fs->now_ns);
             }
         }

@@ -42,7 +42,8 @@ bool fs_delayed_renames_are_idle(const struct fs *fs);
 /* Makes the call wait for the delayed renames below the directory. Until they
  * are committed, the store still has their old keys, so the directory is not
  * empty there. Returns false if there are no such renames. Otherwise `next` is
- * called when one of them is committed. */
+ * called when one of them is committed. An exchange waits for the renames of
+ * its two names instead. */
 bool fs_waits_for_holds(struct fs_call *c, struct bytes directory,
                         fs_step *next);
 

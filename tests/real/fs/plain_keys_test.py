@@ -299,6 +299,17 @@ def local_entries_follow_a_directory_that_replaces_another_or_is_exchanged(base)
 
 
 @test(limit=120)
+def a_name_can_be_exchanged_just_after_its_backup(base):
+    with Application(base, "member", None) as app:
+        run("echo a >a; echo b >b; mv b b.tmp", app.root)
+        with open(app.root + "/b", "xb") as file:
+            calls.rename2(app.root + "/a", app.root + "/b", calls.RENAME_EXCHANGE)
+            file.write(b"new")
+        expect_equal([calls.read(app.root + name) for name in ("/a", "/b", "/b.tmp")], [b"new", b"a\n", b"b\n"])
+        expect_equal(len(app.value("/a")), 3)
+
+
+@test(limit=120)
 def a_large_file_can_be_created_in_a_local_directory(base):
     for kind in "member", "remote":
         os.mkdir(f"{base}/{kind}")
