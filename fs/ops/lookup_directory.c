@@ -85,6 +85,9 @@ static void read_detour(struct fs_call *c)
     struct fs *fs = c->fs;
     struct fs_last_lookup next = after_detour(c);
     next.detoured = true;
+    /* If a worker was late, the pause has ended. The next replay would then
+     * take the locks before the walk resumes. */
+    fs_replay_yield(fs, FS_YIELD_NS);
     if (fs_replay_works(fs) &&
         fs->now_ns - c->op.lookup.moved_ns < FS_YIELD_NS) {
         fs_call_wait(c, &fs->replay->execs, read_detour);

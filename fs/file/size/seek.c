@@ -167,10 +167,14 @@ bool fs_seek_reserve(struct fs_handle *h, uint32_t thread)
     return true;
 }
 
-/* The worker may be blocked. The kernel may still adopt the seek's own reply.
- */
+/* A cached page may block the worker, and the kernel may still adopt the seek's
+ * own reply. Without pages, an error is better than a wrong offset. */
 static bool on_timeout(struct fs_call *c)
 {
+    if (fs_pages_in(c->handle->node) == NULL) {
+        fs_seek_end(c->handle->node);
+        return false;
+    }
     answer(c->handle->node->kernel->seek);
     fs_call_continue(c);
     return true;
@@ -189,7 +193,10 @@ void fs_seek_prepare(struct fs_call *c, fs_step *reply)
     fs_timer_set(c->fs, &s->timer, c->fs->now_ns);
     fs_call_set_continuation(c, reply);
     c->fallback = on_timeout;
-    fs_request_start(&c->request, c->fs->now_ns + FS_PAGE_WAIT_NS);
+    const int64_t until_ns = c->fs->now_ns + FS_PAGE_WAIT_NS;
+    if (fs_pages_in(s->node) != NULL || c->request.deadline_ns < until_ns) {
+        fs_request_start(&c->request, until_ns);
+    }
     fs_call_wait(c, &s->seeker, fs_call_continue);
 }
 

@@ -1,0 +1,68 @@
+#!/usr/bin/env python3
+"""Programs get the right results although strace delays the mount's worker threads, as an overloaded machine does."""
+
+import contextlib
+import os
+import subprocess
+
+from harness import inotify, rig, tap, waits
+from harness.calls import put
+from harness.hidden import started
+from harness.tap import expect, expect_equal, test
+
+
+def member(base):
+    rig.need_root("for tracing a running process")
+    return started(rig.Node(base, mount_options="publish_idle=0," + rig.PATIENT))
+
+
+@contextlib.contextmanager
+def delayed(node, call, how):
+    command = ["strace", "-f", "-o", node.base + "/trace", "-p", str(node.pid), "-e", "trace=" + call,
+               "-e", "inject=%s:delay_enter=%s" % (call, how)]
+    with subprocess.Popen(command, stderr=subprocess.PIPE) as tracer:
+        try:
+            expect(b"attached" in tracer.stderr.readline(), "strace did not attach")
+            yield
+        finally:
+            tracer.terminate()
+            tracer.communicate()
+
+
+@test(limit=60, needs=("strace",))
+def a_seek_to_the_end_waits_for_its_own_size(base):
+    script = "import os; os.write(1, b'y' * 10); os.write(2, b'\\n'); os.read(0, 1); os._exit(os.lseek(1, 0, os.SEEK_END))"
+    with member(base) as node:
+        path = node.mounts[0] + "/f"
+        put(path, b"x" * 100)
+        with delayed(node, "statx", "1500ms:when=2"):
+            with subprocess.Popen(["sh", "-c", 'exec /usr/bin/python3 -ISc "$1" >$0', path, script],
+                                  stdin=subprocess.PIPE, stderr=subprocess.PIPE) as writer:
+                writer.stderr.readline()
+                expect_equal(os.stat(path).st_size, 100)
+            expect_equal(writer.returncode, 10)
+
+
+@test(limit=60, needs=("strace",), soak="the path walk must resume within 0.1 s")
+def a_swapped_directory_keeps_its_name_and_its_watch(base):
+    with member(base) as node:
+        there, here = node.mounts
+        watcher = inotify.Watcher()
+        watcher.add(here)
+        for name in "live", "stage":
+            os.mkdir(there + "/" + name)
+            expect(watcher.until(lambda event: event.name == name, 20), "no event for " + name)
+            os.listdir(here + "/" + name)
+        with delayed(node, "/^rename", "1s"):
+            os.rename(there + "/live", there + "/previous")
+            os.rename(there + "/stage", there + "/live")
+            os.chdir(here + "/live")
+            watcher.add(".")
+            put(there + "/live/new", b"")
+            expect(watcher.until(lambda event: event.name == "new", 20), "the watch is deaf")
+        waits.for_value(lambda: os.readlink("/proc/self/cwd"), here + "/live", "the working directory")
+        os.chdir("/")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
