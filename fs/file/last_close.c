@@ -143,7 +143,9 @@ static bool scan_descriptors(struct search *s, uint32_t group, uint32_t waits)
         if (is_idle && (some[i].flags & O_CLOEXEC) != 0) {
             s->has_idle_copy = true;
         } else if (some[i].is_unsure) {
-            s->is_unsure = true;
+            /* Nothing connects an unrelated process's descriptor on an unknown
+             * mount, such as a container's output, with this file. */
+            s->is_unsure |= !some[i].is_unplaced || has(s, group);
         } else {
             add_descriptor(s, &some[i]);
         }

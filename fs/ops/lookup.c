@@ -276,7 +276,7 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     if (recent && last.timed_out == hash_bytes(buf_bytes(&c->target.key), 0) &&
         (fs_status(c->fs).writable || c->who.thread == 0 ||
          !c->fs->system.is_writing(c->who.thread))) {
-        fs_reply_errno(c, ETIMEDOUT); /* see fs/ops/intent.c */
+        fs_reply_status(c, ST_TIMEOUT); /* see fs/ops/intent.c */
         return;
     }
     relink_dropped(c);

@@ -5,6 +5,7 @@ import ctypes
 import os
 import subprocess
 import time
+import zipfile
 
 from harness import remote, rig, tap
 from harness.calls import put, read
@@ -19,6 +20,8 @@ with open("f", "w") as f:
     f.write("old")
 with open("f", "w") as f:
     go = os.pipe()
+    if sys.argv[1] == "stranger":  # an orphan, whose output is on a mount that no table shows
+        subprocess.run("exec 3<&0 >/dev/stdout; cat <&3 &", shell=True, stdin=go[0])
     if sys.argv[1] != "fork":
         subprocess.Popen("cat", stdin=go[0], stdout=f if sys.argv[1] == "heir" else subprocess.PIPE, user=1000)
     elif os.fork() == 0:
@@ -51,7 +54,8 @@ ssize_t read(int fd, void *to, size_t size)
 def close_saves_beside_children_that_never_wrote(base):
     subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-o", base + "/old.so", "-"], input=OLD_FDINFO, text=True, check=True)
     old = ["env", "LD_PRELOAD=" + base + "/old.so"]
-    for wrap, children in (((), ("fork", "exec", "heir")), (old, ("fork", "exec", "heir")), (HIDEPID, ("fork", "exec"))):
+    for wrap, children in (((), ("fork", "exec", "heir")), (old, ("fork", "exec", "heir", "stranger")),
+                           (HIDEPID, ("fork", "exec"))):
         with served(base, wrap, "publish_idle=0," + rig.PATIENT) as (node, mount):
             inside = ["nsenter", "--mount", "--target=%d" % node.pid, *NO_PTRACE]
             for child in children:
@@ -137,6 +141,21 @@ def a_copy_of_an_open_log_has_all_its_lines(base):
         with writer('exec >>"$0"; echo b; echo >&2; read x; echo c', mount + "/log"):
             run([], "sh", "-c", "cd $0; cp log log.1; : >log", mount)
         expect_equal([read(mount + "/log.1"), read(mount + "/log")], [b"a\nb\n", b"c\n"])
+
+
+@test(limit=60)
+def an_open_archive_keeps_its_version(base):
+    def save(value):
+        with zipfile.ZipFile(node.mounts[0] + "/z", "w") as archive:
+            archive.writestr("a", value)
+            archive.writestr("b", value)
+    with started(rig.Node(base, mount_options=rig.PATIENT)) as node:
+        save(b"o" * 300000)
+        with zipfile.ZipFile(node.mounts[1] + "/z") as archive:
+            old = archive.read("a")
+            save(b"n" * 200000)
+            os.stat(archive.filename)
+            expect_equal([archive.read("a"), archive.read("b")], [old, old])
 
 
 @test(limit=60, needs=("busybox",))

@@ -1,0 +1,69 @@
+/* See failed_reads.h. */
+
+#include "fs/file/failed_reads.h"
+
+#include "fs/file/overdue.h"
+#include "fs/file/process_index.h"
+
+#define STEPS_MAX 32   /* from a reader to the writer of its output */
+#define BUDGET    3000 /* system calls for following pipes */
+
+static bool is_open_replacement(const struct fs_handle *h)
+{
+    return h->shows == FS_SHOWS_EDITED && h->writing->edits == FS_EDITS_EMPTY &&
+           !fs_writing_is_publishing(h->writing);
+}
+
+/* The subtractions allow for process IDs that have wrapped around. */
+static bool began_after_open(const struct fs_handle *h, uint32_t process)
+{
+    return h->newest == 0 ||
+           process - h->newest - 1 < h->fs->system.newest() - h->newest;
+}
+
+/* Follows the reader's output along its pipeline, and then to its parent. */
+void fs_input_note_failure(struct fs *fs, uint32_t thread)
+{
+    scoped_buf found = {.size = 0};
+    fs_process_index_editors(fs, &found);
+    struct fs_handle *const *editors = (const void *)found.data;
+    const size_t count = found.size / sizeof(void *);
+    size_t budget = BUDGET;
+    uint32_t process = count > 0 ? fs_group_of(fs, thread) : 0;
+    uint32_t from = 0, piped = 0;
+    fs->saves.read_failed_ns = fs->now_ns;
+    for (int step = 0; step < STEPS_MAX && process != 0; step++) {
+        for (size_t i = 0; i < count; i++) {
+            const struct fs_handle *h = editors[i];
+            if (is_open_replacement(h) &&
+                (piped != 0 ? fs_process_index_matches(h, &piped, 1)
+                            : fs_handle_has_user(h, process) &&
+                                  (from == 0 || began_after_open(h, from)))) {
+                h->writing->input = FS_INPUT_FAILED;
+            }
+        }
+        from = process;
+        piped = fs->system.piped_to != NULL ? fs->system.piped_to(from, &budget)
+                                            : 0;
+        process = piped != 0 ? piped : fs->system.parent(from);
+    }
+}
+
+/* /proc does not show every reader's connection to a writer. So during the
+ * outage, any failed read counts against an empty value or a hidden writer. */
+void fs_input_note_close(const struct fs_handle *h)
+{
+    struct fs_writing *w = h->writing;
+    if (is_open_replacement(h) && w->input != FS_INPUT_FAILED) {
+        const bool is_suspect = h->fs->saves.read_failed_ns > h->opened_ns &&
+                                (fs_writing_size(w) == 0 || h->users[0] == 0) &&
+                                !fs_status(h->fs).writable;
+        w->input = is_suspect ? FS_INPUT_SUSPECT : FS_INPUT_WHOLE;
+    }
+}
+
+bool fs_writing_is_cut_short(const struct fs_writing *w)
+{
+    return w->edits == FS_EDITS_EMPTY && fs_publication_follows_close(w) &&
+           (w->input != FS_INPUT_WHOLE || fs_is_outage(w->refused));
+}

@@ -1,0 +1,17 @@
+/* Finds the replacements that an outage has cut short (fs-F72). If the reads of
+ * `cat a b >f` fail, the shell still closes `f`, and nothing in that close says
+ * that the value is incomplete. */
+#ifndef FS_FILE_FAILED_READS_H
+#define FS_FILE_FAILED_READS_H
+
+#include "fs/file/handle.h"
+
+/* Called before the thread learns that its read has timed out. */
+void fs_input_note_failure(struct fs *fs, uint32_t thread);
+/* Called when a close of the handle arrives. */
+void fs_input_note_close(const struct fs_handle *h);
+/* Whether the buffer's publication must fail without being sent. An fsync and
+ * the timer of an open file still publish, so that a log keeps working. */
+bool fs_writing_is_cut_short(const struct fs_writing *w);
+
+#endif

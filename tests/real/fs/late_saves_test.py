@@ -1,0 +1,136 @@
+#!/usr/bin/env python3
+"""A save that outlasts a network cut never damages a file: it arrives whole, or it is logged and counted."""
+
+import concurrent.futures
+import contextlib
+import itertools
+import os
+import re
+import subprocess
+import sys
+
+from harness import ROOT, calls, remote, rig, tap, waits
+from harness.calls import errno_of, put, read, read_or_none
+from harness.cluster import retry
+from harness.hidden import append, started
+from harness.tap import expect, expect_equal, test
+
+sys.path.insert(0, os.path.join(ROOT, "tests/torture"))
+from wires import Wires  # noqa: E402
+
+OLD, THEIRS = b"port=80\n", b"listen=443 ssl\n"
+# Each script saves the file $0, and pauses for the cut. With standard input it continues as the cut begins, and with
+# descriptor $1 once other programs' reads have failed.
+EARLY, LATE = "echo >&2; read x || :", "echo >&2; read x <&$1 || :"
+REWRITE = "import os; os.ftruncate(1, os.write(1, b'port=8080')); os.write(2, b'\\n'); os.read(0, 1)"
+WAYS = {  # the script, and the value that it saves; None if the cut fails its input
+    "replace": ("{ echo new; %s; } >$0" % EARLY, b"new\n"),
+    "slow": ("{ echo new; %s; } >$0" % LATE, b"new\n"),
+    "append": ("{ echo new; %s; } >>$0" % EARLY, OLD + b"new\n"),
+    "edit": ("{ printf PO; %s; } 1<>$0" % EARLY, b"POrt=80\n"),
+    "truncate": ('exec /usr/bin/python3 -ISc "%s" 1<>$0' % REWRITE, b"port=8080"),
+    "rename": ("{ echo new; %s; } >$0.new && mv -T $0.new $0" % EARLY, b"new\n"),
+    "generate": ("{ echo head; %s; cat $0.in; } >$0" % LATE, None),
+    "pipe": ("{ read x <&$1; cat $0.in; } | cat | { echo head; echo >&2; cat; } >$0", None),
+}
+
+
+def rotate(path):
+    os.rename(path, path + ".1")
+    put(path, THEIRS)
+
+
+OTHERS = {  # what another machine does during the cut, and the value that it leaves
+    "nothing": (lambda path: None, OLD),
+    "chmod": (lambda path: os.chmod(path, 0o600), OLD),
+    "overwrite": (lambda path: put(path, THEIRS), THEIRS),
+    "append": (lambda path: append(path, THEIRS), OLD + THEIRS),
+    "sed": (lambda path: subprocess.run(["sed", "-i", "s/80/90/", path], check=True), b"port=90\n"),
+    "rotate": (rotate, THEIRS),
+    "remove": (os.unlink, None),
+}
+
+
+def expected(way, other):
+    """Returns the file's value, that of its rotated copy, and whether the log names it."""
+    saved, left, rotated = WAYS[way][1], OTHERS[other][1], OLD if other == "rotate" else None
+    if way == "rename":  # mv has reported the failure
+        return left, rotated, False
+    if way == "append" and other not in ("sed", "remove"):
+        return (left, saved, False) if rotated else (left + b"new\n", None, False)
+    return (saved, None, False) if saved and left == OLD else (left, rotated, True)
+
+
+@contextlib.contextmanager
+def machines(base):
+    """Yields the network, the first member's mount, and the third machine's member and remote mount."""
+    rig.need_root("for network namespaces")
+    options = "publish_idle=0,publish_max=1h"  # a `timeout` would turn the retries off
+    with contextlib.ExitStack() as stack:
+        net = stack.enter_context(contextlib.closing(Wires(3)))
+        peers = ",".join("n%d=http://%s:2380" % (n, net.address(n)) for n in (1, 2, 3))
+        members = []
+        for n in 1, 2, 3:
+            client, peer = ("http://%s:%d" % (net.address(n), port) for port in (2379, 2380))
+            member = rig.Node("%s/n%d" % (base, n), mounts=("m",), wrap=net.wrap(n), arguments=[
+                "--name=n%d" % n, "--initial-cluster", peers, "--listen-client-urls", client, "--advertise-client-urls", client,
+                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer],
+                mount_options=options if n == 3 else rig.PATIENT)
+            members.append(stack.enter_context(contextlib.closing(member)))
+            member.spawn()
+        for member in members:
+            member.wait_ready(60)
+        mount = remote.Remote(base, net.address(1) + ":2379", "remote", options)
+        command = [*net.wrap(3), *mount.command()]
+        mount.command = lambda: command
+        yield net, members[0].mounts[0], {"member": members[2], "remote": stack.enter_context(started(mount))}
+
+
+def count(mount, name):
+    return int(re.search(name + r": (\d+)", read(mount.mounts[0] + "/.keelfs/status").decode())[1])
+
+
+@test(limit=200, needs=("ip", "nft", "nsenter"))
+def a_late_save_arrives_whole_or_is_logged(base):
+    with machines(base) as (net, near, mounts):
+        cells = {"/" + "-".join(cell): cell for cell in itertools.product(mounts, WAYS, OTHERS)}
+        early, late, writers = os.pipe(), os.pipe(), {}
+        for name, (kind, way, _) in cells.items():
+            put(near + name, OLD)
+            put(near + name + ".in", b"input\n")
+            writers[name] = subprocess.Popen(["bash", "-c", WAYS[way][0], mounts[kind].mounts[0] + name, str(late[0])],
+                                             stdin=early[0], stderr=subprocess.PIPE, pass_fds=[late[0]])
+            expect_equal(writers[name].stderr.readline(), b"\n", name)
+        for n in 1, 2, 3:
+            net.filter(n, [net.from_node(m) for m in ((1, 2) if n == 3 else (3,))])
+        os.close(early[1])
+
+        def fail_to_read(mount):
+            tap.wait_until(lambda: errno_of(read, mount.mounts[0] + "/unrelated") == "ETIMEDOUT", 30, "a failed read")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            list(pool.map(fail_to_read, mounts.values()))
+        os.close(late[1])
+        for name, (_, way, other) in cells.items():
+            # If the readers took turns, 14 of them would need 70 s, and the retries would end.
+            expect_equal(writers[name].wait() != 0, way in ("rename", "generate"), "the failure of " + name)
+            OTHERS[other][0](near + name)
+        net.heal()
+        for mount in mounts.values():
+            tap.wait_until(lambda: count(mount, "waiting_saves") == 0, 70, "the end of the retries")
+            retry(calls.revision, mount.mounts[0])
+
+        def check():
+            logs = {kind: re.findall("failed to save '([a-z-]*)", mount.output()) for kind, mount in mounts.items()}
+            wrong = ["%s: %r" % (name, result) for name, (kind, way, other) in cells.items()
+                     if (result := (read_or_none(near + name), read_or_none(near + name + ".1"), name[1:] in logs[kind]))
+                     != expected(way, other)]
+            expect(not wrong, "\n".join(wrong))
+            for kind, mount in mounts.items():
+                expect_equal(count(mount, "failed_saves"), len(logs[kind]), "the count of " + kind)
+                expect("may or may not" not in mount.output(), mount.output())
+        waits.eventually(check)
+        expect_equal({os.stat(near + name).st_mode & 0o777 for name in cells if name.endswith("chmod")}, {0o600})
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
