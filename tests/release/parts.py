@@ -17,8 +17,9 @@ WITH_UUTILS = (["ops/operations", "the tutorial and the readme work"], ["fs/sess
 SEPARATE = {"upgrade": ("real compat", "real mixed", "real stored_data"), "kubernetes": ("real chart", "real volumes"),
             "archives": ("real dist",)}
 # These check the time bounds of GUARANTEES.md, so their limits are not scaled.
-TIMING = ["real " + name for name in ("cluster", "crashpoint", "deploy", "failover", "lease", "links", "lock", "lock_cluster",
-                                      "members", "quorum", "remote", "remote_cache", "restart", "stall", "start", "status")]
+TIMING = ["real " + name for name in (
+    "cluster", "crashpoint", "deploy", "failover", "large", "lease", "links", "lock", "lock_cluster", "maint", "members",
+    "quorum", "remote", "remote_cache", "restart", "space", "stall", "start", "status")]
 # These search or compare rates, which is left to ./dev soak.
 SEARCHES = ("planted bugs", "real growth")
 ON_EVERY_DEBIAN = ("package", "systemd")

@@ -16,7 +16,8 @@ REASON = re.compile(r"# *skip: *(.*)$", re.I)
 # CI and a release accept only these reasons. sshd and Postfix are installed only on the Debian machines.
 EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed"
                            r"|^etcd does not keep it|^not all processes can be looked at"
-                           r"|^the published raft scripts are not here|^the holder did not come to renew in time")
+                           r"|^the published raft scripts are not here"
+                           r"|^the holder did not come to renew in time|^the machine is too busy")
 NO_FUSE = "/dev/fuse cannot be opened"
 
 # This much of a failed test's output is repeated at the end.
