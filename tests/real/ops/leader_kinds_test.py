@@ -33,7 +33,7 @@ KINDS = {
     "batch": "ExecStart=sh -c 'test ! -e /run/broken-batch && exec sleep 1d'",  # a timer's job with Type=simple
     "socket": "ExecStart=/lib/systemd/systemd-socket-proxyd 127.0.0.1:7001",
     "chroot": "RootDirectory=/jail\nBindReadOnlyPaths=/usr /lib -/lib64\nExecStart=/usr/bin/sleep 1d",
-    "registered": "ExecStart=sh -c 'trap \"touch /run/sigterm; exit\" TERM; sleep 1d & wait'",
+    "registered": "ExecStart=sh -c 'trap \": >/run/sigterm; exit\" TERM; sleep 1d & wait'",
 }
 TIMER = "[Timer]\nOnCalendar=%s\nAccuracySec=1ms\n[Install]\nWantedBy=timers.target\n"
 
@@ -151,6 +151,8 @@ def each_kind_of_unit_runs_on_one_machine(base):
             m.put("/etc/keelfs/leader/office.env", "KIND=daemon\n")
             say(m, "systemctl -q enable --now keelfs-leader@{batch,yearly} {batch,office,yearly}.timer")
             m.put("/etc/systemd/system/socket.socket", "[Socket]\nListenStream=7000\n[Install]\nWantedBy=sockets.target\n")
+            # It has only a twentieth of the TTL to get SIGTERM, so systemd must not be stopping all others then.
+            m.put("/etc/keelfs/leader/registered.env", "TTL=20\n")
             m.put("/etc/keelfs/register/registered.env", "KEY=/registered\nVALUE=%s\n" % m.name)
             say(m, "mkdir /jail && systemd-run -q socat TCP-LISTEN:7001,fork EXEC:hostname && "
                    "systemctl -q enable keelfs-register@registered && systemctl -q enable --now %s && "
