@@ -45,6 +45,8 @@ def checks():
     yield "a failure prevents the files", release(y="false", z=SKIP), 1, "build y z", "release: one, two, files"
     yield "a skipped part is named and does not pass", release(z=SKIP), 1, "build y z", "two         skipped"
     yield "a skipped test does not pass", release(z="echo '1..2\nok 1\nok 2 # SKIP no git'"), 1, "build z", "two         skipped"
+    yield "nor does one that load has prevented", release(z="echo '1..2\nok 1\nok 2 # SKIP the machine is too busy'"), \
+        1, "build z", "two         skipped"
     yield "a pass after a failure is reported", release("--status"), 1, "", "FLAKY one/y"
     yield "a failed build fails its tests", release(build="false"), 1, "build", "two         FAILED"
     yield "the files follow the last part", release(), 0, "build files z", "\nready for a release"

@@ -19,7 +19,7 @@ SEPARATE = {"upgrade": ("real compat", "real mixed", "real stored_data"), "kuber
 # These check the time bounds of GUARANTEES.md, so their limits are not scaled.
 TIMING = ["real " + name for name in (
     "cluster", "crashpoint", "deploy", "failover", "large", "lease", "links", "lock", "lock_cluster", "maint", "members",
-    "quorum", "remote", "remote_cache", "restart", "space", "stall", "start", "status")]
+    "quorum", "remote", "remote_cache", "restart", "space", "stall", "start", "status", "stuck")]
 # These search or compare rates, which is left to ./dev soak.
 SEARCHES = ("planted bugs", "real growth")
 ON_EVERY_DEBIAN = ("package", "systemd")

@@ -13,11 +13,12 @@ LINE = re.compile(r"(not )?ok\b *(\d+)? *(?:- *)?(.*?)(?: *# *(skip|todo)\b[: ]*
 PLAN = re.compile(r"1\.\.(\d+)(?: *# *skip\S*[: ]*(.*))?$", re.I)
 REASON = re.compile(r"# *skip: *(.*)$", re.I)
 
-# CI and a release accept only these reasons. sshd and Postfix are installed only on the Debian machines.
+# CI and a release accept these reasons. sshd and Postfix are installed only on the Debian machines.
 EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed"
                            r"|^etcd does not keep it|^not all processes can be looked at"
-                           r"|^the published raft scripts are not here"
-                           r"|^the holder did not come to renew in time|^the machine is too busy")
+                           r"|^the published raft scripts are not here")
+# CI also accepts these. For a release, the program must run again.
+SKIP_UNDER_LOAD = re.compile(r"^the holder did not come to renew in time|^the machine is too busy")
 NO_FUSE = "/dev/fuse cannot be opened"
 
 # This much of a failed test's output is repeated at the end.
@@ -160,7 +161,7 @@ def summarize(entries, strict=False, remark=None):
         total.failed += count.failed
         total.flaky += count.flaky
         for title, why in count.skipped:
-            if strict and not EXPECTED_SKIP.search(why):
+            if strict and not (EXPECTED_SKIP.search(why) or SKIP_UNDER_LOAD.search(why)):
                 total.failed.append(Failure(title, ["unexpected skip: " + why]))
             else:
                 total.skipped.append((title, why))

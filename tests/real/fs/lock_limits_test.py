@@ -84,7 +84,7 @@ def cross_the_sizes(server, a, b):
     take(1900)
     expect_exact("with 1900 ranges")
     expect(largest_record(server) > 2 * LARGE, "the record is too small")
-    if tap.SOAK:
+    if tap.LONG:
         calls.put(a + "/most", b"")
         holder, other = os.open(a + "/most", os.O_RDWR), os.open(b + "/most", os.O_RDWR)
         count = 0

@@ -116,7 +116,7 @@ def join_waits_for_one_of_several_addresses(_):
                           env=web.environment, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True,
                           preexec_fn=rig.die_with_parent) as join:
         contains(join.stderr.readline(), "Waiting for the cluster")
-        if tap.SOAK:
+        if tap.LONG:
             time.sleep(20)
         n1.start()
         errors = join.stderr.read()

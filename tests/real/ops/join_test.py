@@ -136,7 +136,7 @@ def a_token_admits_one_member_and_leave_undoes_the_join(_):
     expect_equal([oct(os.stat(n2.pki + name).st_mode & 0o777) for name in ("/ca.key", "/machine.key")], ["0o600"] * 2)
 
     kept = copy_of(n2)
-    if tap.SOAK:  # it waits for a timeout
+    if tap.LONG:  # it waits for a timeout
         expect_equal(refusal_at(n1.port + 1, n1, kept), None, "the peer port's response to a member")
     contains(n2.run("leave"), "keelfs ca rotate")
     expect_equal(tap.ended(n2.process), 0, "the server's exit status")

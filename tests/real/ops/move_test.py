@@ -217,7 +217,7 @@ def a_copy_of_a_mount_only_machine_is_refused_only_while_the_original_runs(_):
     contains(copy.run("leave", status=1), COPY)
     expect_no_start(copy)
     web.write("cluster/a", "1")
-    if tap.SOAK:  # it waits until the original counts as stopped
+    if tap.LONG:  # it waits until the original counts as stopped
         web.stop(signal.SIGKILL)
         copy.start()  # to the cluster, this looks like a reboot
         expect_equal(copy.read("cluster/a"), "1")
@@ -233,7 +233,7 @@ def an_abandoned_join_blocks_no_later_one(_):
     shutil.rmtree(n2.root + "/etc")  # the machine is installed again
     n2.join(n1, tokens[2])
     expect_equal(sorted(line.split(", ")[1] for line in n1.run("machine", "list").splitlines()), ["gone", "n1", "n2"])
-    if tap.SOAK:  # it waits for the first machine to start
+    if tap.LONG:  # it waits for the first machine to start
         again, twin = machines("gone", "n2")
         again.join(n1, n1.token())
         contains(twin.set_up("join", n1.address, n1.token(), status=1), "another member has the name")

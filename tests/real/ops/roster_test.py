@@ -115,7 +115,7 @@ def the_cluster_is_created_once_and_a_lost_volume_is_replaced(base):
         expect(b"Nothing to do" in n1.run("cluster", "create"), "the second creation")
         expect(b"is running" in n1.run("cluster", "restore", status=1), "a restore beside the cluster")
         expect(not n1.is_set_up(), "a second cluster")
-        if tap.SOAK:  # the first probe times out
+        if tap.LONG:  # the first probe times out
             n1.process.send_signal(signal.SIGSTOP)
             threading.Timer(7, n1.process.send_signal, [signal.SIGCONT]).start()
         n2.run("machine", "replace", "n1")
