@@ -35,7 +35,8 @@ bool web_page_serve(struct grpc_http_request *r, struct bytes method,
 {
     const struct bytes folder = bytes_of("/ui/");
     if (bytes_equal(path, bytes_of("/ui"))) {
-        grpc_http_add_field(r, "location", folder);
+        /* The address is relative, so that it keeps a proxy's path. */
+        grpc_http_add_field(r, "location", bytes_of("ui/"));
         grpc_http_answer(r, 301, TEXT, bytes_of("Moved Permanently\n"));
         return true;
     }

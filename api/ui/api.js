@@ -66,7 +66,7 @@ async function open(path, body, { signal, local = false, quiet = false }) {
     const used = session.token;
     let response;
     try {
-      response = await fetch("/v3/" + path, {
+      response = await fetch("../v3/" + path, {
         method: "POST",
         headers: {
           "Content-Type": "application/json",

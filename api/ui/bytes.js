@@ -34,12 +34,13 @@ export function textOf(bytes) {
 }
 
 // Formats a key for display, escaping characters that are invisible or would reorder the surrounding text.
+// A space is invisible at the end of a name.
 export function nameOf(bytes) {
   const text = textOf(bytes);
   if (text === null) {
     return bytes.replace(/[^\x20-\x7e]/g, c => "\\x" + c.charCodeAt(0).toString(16).padStart(2, "0"));
   }
-  return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu, c => "\\u{" + c.codePointAt(0).toString(16) + "}");
+  return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]|\p{Zs}(?=\/|$)/gu, c => "\\u{" + c.codePointAt(0).toString(16) + "}");
 }
 
 // Returns the range end that selects all keys with this prefix.

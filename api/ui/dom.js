@@ -43,22 +43,31 @@ export function timeText(at) {
 }
 
 // Formats a time that the server sent as nanoseconds since 1970.  Returns null if it is unknown.
-export function time(ns) {
+// The form "full", for columns, has the date even if that is today.
+export function time(ns, form = "short") {
   if (!ns) {
     return null;
   }
   const at = new Date(Number(BigInt(ns) / 1000000n));
   const text = timeText(at);
-  const today = at.toDateString() === new Date().toDateString();
+  const today = form === "short" && at.toDateString() === new Date().toDateString();
   return el("time", { datetime: at.toISOString(), title: text }, today ? text.split(" ")[1] : text);
 }
 
-// The author of a revision, as the member formatted it; null if it is not known.  The field that best names a person
-// is emphasized.
+// The author of a revision, as `keelfs changes` shows it; null if it is not known.  A click shows the member's whole text.
 export function author(text) {
-  const fields = (text ?? "").split(" ");
-  const [best] = ["person=", "login=", "uid=", "user="].flatMap(name => fields.filter(one => one.startsWith(name)));
-  return text ? el("span.author", {}, "by", fields.flatMap(one => [" ", one === best ? el("strong", {}, one) : one])) : null;
+  if (!text) {
+    return null;
+  }
+  const { member, user, cause, address, host, uid, login, program, person } = Object.fromEntries(text.split(" ").map(one => one.split("=")));
+  const machine = address || member === "default" ? host : member;
+  const verified = user ?? address ?? cause ?? "unknown";
+  const process = [el("strong", {}, person ?? login ?? (uid ? `uid ${uid}` : "unknown")), machine && ` on ${machine}`, program && `, ${program}`];
+  const short = !(host ?? uid ?? login ?? program ?? person) ? el("strong", {}, verified)
+    : address ? [verified, " (reported: ", ...process, ")"] : process;
+  const whole = el("span", { hidden: true }, " ", text);
+  const toggle = event => (event.currentTarget.ariaExpanded = !whole.toggleAttribute("hidden"));
+  return el("span.author", {}, "by ", button(short, toggle, { title: "Show all fields", "aria-expanded": "false" }), whole);
 }
 
 let timer;

@@ -11,6 +11,7 @@ import { DEFAULT_SCHEMA, Type, loadAll } from "./js-yaml.mjs";
 import { bytesOf, textOf } from "./bytes.js";
 import { ask, el } from "./dom.js";
 
+const RENDERED_MAX = 2000; // lines
 const JSON_MODE = "application/json";
 const MODES = [[/\.json$/i, JSON_MODE], [/\.ya?ml$/i, "yaml"], [/\.toml$/i, "toml"], [/\.xml$/i, "xml"], [/\.(ba)?sh$/, "shell"],
   [/nginx.*(\.conf$|\/sites-\w+\/)/, "nginx"], [/\.(ini|conf|cfg|cnf|env|properties|service|timer)$/i, "properties"]];
@@ -43,8 +44,14 @@ export async function confirmSyntax(key, value, stored = null) {
   const text = PARSERS.has(mode) ? textOf(value) : undefined;
   const why = text === undefined ? null : text === null ? "The value is not UTF-8 text." : errorIn(mode, text);
   return why === null || !!await ask(`This is not valid ${PARSERS.get(mode)[0]}`,
-    [el("pre.value", {}, why), el("p.state", {}, "The programs that read it may fail.")], "Save anyway", () => true);
+    [el("pre.value", {}, why), el("p.state", {}, "The programs that read it may fail.")], "Save anyway", () => true, { class: "danger" });
 }
+
+addEventListener("keydown", event => {
+  if (event.key === "F3" || (event.code === "KeyF" && (event.ctrlKey || event.metaKey))) {
+    document.querySelector(".CodeMirror")?.CodeMirror.setOption("viewportMargin", Infinity);
+  }
+});
 
 // Fills `place`, which must be on the page, with an editor.  value() returns the bytes to save.
 export function openEditor(place, key, stored, { label, onInput, onSave }) {
@@ -56,6 +63,9 @@ export function openEditor(place, key, stored, { label, onInput, onSave }) {
     value: textOf(stored.slice(mark.length)),
     lineSeparator: ending ?? "\n",
     mode: modeOf(key, stored) ?? "null",
+    // The browser's search finds only rendered lines.  In a long text they slow typing down, so they wait for Ctrl-F.
+    viewportMargin: stored.split(ending ?? "\n").length <= RENDERED_MAX ? Infinity : 10,
+    ...(stored.includes("\xc2\xa0") && { inputStyle: "textarea" }), // the default on phones turns no-break spaces into spaces
     lineNumbers: true,
     lineWrapping: true,
     smartIndent: false,

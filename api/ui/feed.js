@@ -1,19 +1,53 @@
 // Lists of changes, newest first, and the Changes view with its filters.
+import { facts } from "./api.js";
 import { bytesOf, fromLink, linkTo, nameOf, textOf } from "./bytes.js";
+import { changeRow } from "./change_row.js";
+import { fold, hasBursts, isDeletion, netFiles, versionBefore } from "./changeset.js";
 import { author, button, count, el, field, fill, size, time } from "./dom.js";
-import { ChangeLog, isListed, live } from "./live.js";
+import { ChangeLog, isListed, live, selectsReports } from "./live.js";
 import { checkStatus } from "./status.js";
 
 const PAGE = 100;
+const RECENT = 10; // at first, in a folder's view
 
-function row(change) {
+function revisionRow(change) {
   return el(`li.change.${change.what}`, {},
-    el("span.when", {}, time(change.time)),
-    el("span.what", {}, change.what),
-    el("a.key", { href: linkTo(change.key, change.key.endsWith("/") && change.size === 0 ? "folder" : "keys") },
-      el("bdi", {}, nameOf(change.key))),
-    el("span.how", {}, `revision ${change.revision}`, change.what === "deleted" ? "" : `, ${size(change.size)}`),
-    author(change.author));
+    el("span.number", {}, String(change.revision)), el("span.when", {}, time(change.time, "full")),
+    el("div", {}, el("span.what", {}, change.what), " ",
+      el("a.key", { href: linkTo(change.key, change.key.endsWith("/") && change.size === 0 ? "folder" : "keys") },
+        el("bdi", {}, nameOf(change.key))), author(change.author)),
+    el("span.how", {}, change.what === "deleted" ? "" : size(change.size)));
+}
+
+const eventsOf = (log, prefix) => log.changes.filter(change => change.key.startsWith(prefix) && isListed(change, prefix));
+
+// Returns { set, files } for each changeset with a net effect, oldest first.
+export function changesOf(log, prefix) {
+  const whole = event => event.revision > log.partial;
+  return fold(eventsOf(log, prefix).filter(whole), prefix, (log.from > 1 || log.isCut) && log.changes.find(whole))
+    .map(set => ({ set, files: netFiles(set, prefix) })).filter(({ files }) => files.length > 0);
+}
+
+// Reads some of the replaced versions that are older than the log.  Returns false if none was missing.
+async function readOldVersions(changes) {
+  const missing = changes.flatMap(({ files }) => files).filter(file =>
+    versionBefore(file) === undefined && !file.first.source.isRead && (hasBursts(file.last) || isDeletion(file.last)));
+  for (const { first: { source } } of missing.slice(-PAGE)) {
+    source.isRead = true;
+    source.before = await facts(source.key, source.revision - 1).catch(() => undefined); // the file then counts as changed
+  }
+  return missing.length > 0;
+}
+
+// Shows the rows [id, build] in the list.  A row that is there already stays, with its focus and its open diff.
+function update(list, rows) {
+  const ids = new Set(rows.map(([id]) => id));
+  [...list.children].filter(row => !ids.has(row.rowId)).forEach(row => row.remove());
+  rows.forEach(([rowId, build], i) => {
+    if (list.children[i]?.rowId !== rowId) {
+      list.insertBefore(Object.assign(build(), { rowId }), list.children[i] ?? null);
+    }
+  });
 }
 
 const states = {
@@ -25,29 +59,40 @@ const states = {
 };
 
 // Returns an element that follows the log until it leaves the page.  older() extends the log into the past.
-export function feed(log, isWanted = () => true, older = null) {
+export function feed(log, prefix, { folder = "", older = null }) {
   const state = el("p.state", { role: "status" });
   const list = el("ol.changes");
   const end = el("p.empty");
-  let shown = PAGE;
+  let shown = older ? PAGE : RECENT;
   let isDue = false;
+  let isReading = false;
   const more = button(`Show ${PAGE} more`, () => {
     shown += PAGE;
     draw();
   });
   const back = older && button("Search older revisions", older);
-  const element = el("div", {}, state, list, end, more, back);
-  const draw = () => {
+  const every = el("input", { type: "checkbox", checked: selectsReports(prefix), onchange: () => draw() });
+  const element = el("div", {}, el(".spread", {}, state, el("label.state", {}, every, " Show every revision")), list, end, more, back);
+  const draw = async () => {
     isDue = false;
-    const wanted = log.changes.filter(isWanted);
+    const wanted = (every.checked ? eventsOf : changesOf)(log, prefix);
     state.className = `state ${log.state}`;
     state.textContent = states[log.state];
-    fill(list, wanted.slice(-shown).reverse().map(row));
+    update(list, wanted.slice(-shown).reverse().map(one => (every.checked ? [one, () => revisionRow(one)]
+      : [[one.set.first.revision, one.set.last.revision, one.files.length, one.set.isCut].join(), () => changeRow(one.set, one.files, prefix, folder)])));
     more.hidden = wanted.length <= shown;
     end.hidden = !more.hidden || log.state !== "live";
-    end.textContent = log.isCut ? "Older changes are not listed. Filter by prefix or author to find them."
+    end.textContent = log.isCut ? "Older changes are not listed. Filter by prefix or author, or use 'keelfs changes'."
       : `${count(wanted.length, "change")} since revision ${log.from}${log.isComplete && log.from > 1 ? "; older revisions have been compacted" : ""}.`;
     back?.toggleAttribute("hidden", end.hidden || log.isComplete || log.isCut);
+    if (!every.checked && !isReading) {
+      isReading = true;
+      const hasRead = await readOldVersions(wanted.slice(-shown));
+      isReading = false;
+      if (hasRead && element.isConnected) {
+        setTimeout(draw, 200);
+      }
+    }
   };
   const stop = log.listen(() => {
     if (!element.isConnected) {
@@ -98,11 +143,11 @@ export class ChangesView {
     this.hide();
     const older = () => this.follow(prefix, terms, depth * 10);
     if (prefix === "" && terms.length === 0 && depth === 1) {
-      fill(this.result, feed(live, change => isListed(change, prefix), older));
+      fill(this.result, feed(live, prefix, { older }));
       return;
     }
     const log = this.log = new ChangeLog(prefix, change => isBy(change, terms) && isListed(change, prefix));
-    fill(this.result, feed(log, undefined, older));
+    fill(this.result, feed(log, prefix, { older }));
     try {
       log.run(Number((await checkStatus()).header.revision), depth);
     } catch (error) {

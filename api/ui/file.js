@@ -41,6 +41,12 @@ export function fieldsOf(item) {
 
 export const recordOf = fields => (fields.length > 0 ? FORMAT + fields.map(one => one.bytes).join("") : "");
 
+// Compares the kind, mode, owner and extended attributes, but not the times.
+export function hasSameAttributes(a, b) {
+  const [x, y] = [a, b].map(item => recordOf(fieldsOf(item).filter(one => [MODE, UID, GID, KIND, XATTRS].includes(one.tag))));
+  return x === y;
+}
+
 const u32 = n => String.fromCharCode(n & 255, n >>> 8 & 255, n >>> 16 & 255, n >>> 24);
 
 function crc32c(bytes) {

@@ -93,7 +93,7 @@ export class History {
       select.append(el("option", { value: entry.revision }, String(entry.revision)));
     }
     this.rows.append(el("li", {},
-      el("span.when", {}, time(entry.time)),
+      el("span.when", {}, time(entry.time, "full")),
       el("span.what", {}, `${name}${isNow ? " (current)" : ""}, ${whatOf(entry)}${entry.isDeletion ? "" : ", " + size(entry.size)}`,
         entry.isDeletion || !entry.attrs ? null : el("span.how", {}, describe(entry)), author(entry.author)),
       isNow ? null : el(".actions", {},

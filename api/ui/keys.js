@@ -6,7 +6,7 @@ import { confirmSyntax } from "./editor.js";
 import { folderView } from "./folder.js";
 import { listen, live } from "./live.js";
 import { Search } from "./search.js";
-import { readable, user } from "./session.js";
+import { mayRead, readable, user } from "./session.js";
 import { Tree } from "./tree.js";
 import { KeyView } from "./value.js";
 
@@ -20,6 +20,15 @@ const roots = () => (user.isRoot ? [{ label: "All keys", prefix: "", from: "\0",
     const isMore = end !== endOf(from) && end !== from + "\0";
     return { label: isAll ? "All keys" : nameOf(from) + (isMore ? " …" : ""), prefix, from, end };
   }));
+
+// Links to the folders above a key or folder.
+function breadcrumbs(key) {
+  const folders = [...key.slice(0, -1).matchAll(/[^/]*\//g)].map(({ 0: name, index }) => {
+    const folder = key.slice(0, index) + name;
+    return el(mayRead(folder) ? "a.key" : "span.key", { href: mayRead(folder) && linkTo(folder, "folder") }, el("bdi", {}, nameOf(name)));
+  });
+  return el("p.breadcrumbs", { role: "navigation", "aria-label": "Folders above" }, el("a.back", { href: "#/keys" }, "← All keys"), folders);
+}
 
 export class KeysView {
   constructor() {
@@ -35,6 +44,7 @@ export class KeysView {
     this.side = el("div.side", {}, form, this.place);
     this.element = el("div.keys", {}, this.side, this.detail);
     listen(news => news.forEach(change => change.revision > live.start && this.tree.onChange(change)));
+    addEventListener("beforeunload", event => [this.view, ...this.typed.values()].some(view => view?.isTyped) && event.preventDefault());
     this.plant(roots());
   }
 
@@ -64,7 +74,7 @@ export class KeysView {
 
   async create(folder) {
     const name = el("input", { required: true, autocapitalize: "none", spellcheck: "false" });
-    name.value = textOf(folder) ?? "";
+    name.value = textOf(folder) || "/";
     const value = el("textarea", { rows: "6", spellcheck: "false" });
     const key = await ask("New key", [field("Key", name), field("Value", value)], "Create", async () => {
       const bytes = bytesOf(name.value);
@@ -107,7 +117,7 @@ export class KeysView {
     const element = view ? view.element : folderView({
       key, from: root?.from, end: root?.end, label: root?.label, create: () => this.create(key),
     });
-    fill(this.detail, el("a.back", { href: "#/keys" }, "← All keys"), element);
+    fill(this.detail, breadcrumbs(key), element);
     if (isNarrow()) {
       scrollTo(0, 0);
     }

@@ -15,10 +15,17 @@ const changeOf = (event, extra, author) => ({
   size: Number(extra?.value_size || 0),
   time: extra?.mtime_ns,
   author: author?.text ?? "",
+  version: Number(event.kv.version ?? 0),
+  created: Number(event.kv.create_revision ?? 0),
+  lease: event.kv.lease || "0",
+  sum: extra?.value_sum ?? 0,
+  attrs: decode(extra?.attrs),
+  otherName: decode(extra?.moved_from ?? extra?.moved_to),
+  isAlong: !!extra?.along,
 });
 
 // Agents rewrite their reports at every step of a deployment (cmd/deploy/README.md).
-const selectsReports = prefix => /^\/deploy\/[^/]+\/machines(\/|$)/.test(prefix);
+export const selectsReports = prefix => /^\/deploy\/[^/]+\/machines(\/|$)/.test(prefix);
 const isReport = key => /^\/deploy\/[^/]+\/machines\/./s.test(key);
 // A list of the changes below a prefix has reports only if the prefix asks for them.
 export const isListed = (change, prefix) => selectsReports(prefix) || !isReport(change.key);
@@ -34,6 +41,7 @@ export class ChangeLog {
     this.from = 0; // the first revision covered
     this.isComplete = false; // there is no older history
     this.isCut = false; // older changes were dropped
+    this.partial = 0; // the last revision of which changes were dropped
     this.listeners = new Set();
   }
 
@@ -54,6 +62,7 @@ export class ChangeLog {
     this.isComplete = isComplete;
     this.changes = [];
     this.isCut = false;
+    this.partial = 0;
     this.ranges = readableBelow(this.prefix).map(range => ({ ...range, next: from }));
   }
 
@@ -64,6 +73,7 @@ export class ChangeLog {
     const reports = all.filter(change => isReport(change.key));
     const others = all.filter(change => !isReport(change.key));
     this.isCut ||= others.length > KEPT || (reports.length > KEPT && selectsReports(this.prefix));
+    this.partial = others.at(-KEPT - 1)?.revision ?? this.partial;
     this.changes = others.slice(-KEPT).concat(reports.slice(-KEPT)).sort(byRevision);
   }
 

@@ -6,11 +6,11 @@ import { hasSameRecord } from "./restore.js";
 import { checkStatus } from "./status.js";
 
 const PAGE = 1000; // keys per request
-const EVENTS_MAX = 50000; // read for their authors
+export const EVENTS_MAX = 50000; // read for their authors
 const COMPARED_MAX = 1 << 20; // bytes; a larger value that was rewritten counts as changed
 
 // Yields the changes in the range, oldest first, from revision `start` up to the present.
-async function* eventsFrom(from, end, start, sinceNs = 0n) {
+export async function* eventsFrom(from, end, start, sinceNs = 0n) {
   const create = { key: encode(from), range_end: encode(end), start_revision: start, since_ns: String(sinceNs),
     no_values: true, extended: true, authors: true };
   for await (const message of stream("watch", [{ create_request: create }, { progress_request: {} }])) {

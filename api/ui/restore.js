@@ -155,6 +155,7 @@ export async function restore(key, revision, value, seen) {
   return plan.commit();
 }
 
+export const hasLinks = item => field(item, LINK) !== undefined;
 export const isRegistration = ({ old, now }) => (now ?? old).lease !== "0";
 
 // A key with a lease belongs to a running program, so the restore of a folder spares it, and the directories that it needs.
@@ -170,11 +171,11 @@ export const tooLarge = revision => `These changes do not fit into one request (
 
 // Undoes the differences { key, old, now } between `revision` and `compared` in one revision, and returns
 // { revision, warning }.  Otherwise it throws.
-export async function restoreAll(differences, revision, compared) {
+export async function restoreAll(differences, revision, compared, advice = tooLarge(revision)) {
   const changes = differences.map(change => ({ ...change, seen: change.now?.revision ?? 0 }));
   const plan = new Plan(changes, revision);
   if (changes.reduce((sum, { old }) => sum + (old?.size ?? 0), 0) > BYTES_MAX) {
-    throw new Error(tooLarge(revision));
+    throw new Error(advice);
   }
   await Promise.all(changes.map(async change =>
     (change.old ? plan.put(change, (await valueAt(change.key, revision)).value) : plan.delete(change.key))));
@@ -182,7 +183,7 @@ export async function restoreAll(differences, revision, compared) {
   const conditions = changes.filter(({ key, now }) => now && key.endsWith("/")).map(({ key }) =>
     ({ key: encode(key), range_end: encode(endOf(key)), result: "LESS", target: "MOD", mod_revision: compared + 1 }));
   const done = await plan.commit(conditions).catch(error => {
-    throw error.isTooLarge ? new Error(tooLarge(revision)) : error;
+    throw error.isTooLarge ? new Error(advice) : error;
   });
   if (done.revision === 0) {
     throw new Error("Another client changed these keys, so nothing was restored. Cancel and compare again.");

@@ -37,7 +37,7 @@ function row(change, past, authors = new Map()) {
     el("summary", {}, el(`span.what.${what}`, {}, what), " ", el("bdi.key", {}, nameOf(key)),
       isRegistration(change) ? el("span.how", {}, " (has a lease)") : null));
   const newest = [...authors].sort((a, b) => Number(b[1]) - Number(a[1]));
-  return el("li", {}, details, newest.slice(0, AUTHORS_SHOWN).map(([text, ns]) => el(".by", {}, el("span.when", {}, time(ns)), author(text))),
+  return el("li", {}, details, newest.slice(0, AUTHORS_SHOWN).map(([text, ns]) => el(".by", {}, el("span.when", {}, time(ns, "full")), author(text))),
     newest.length > AUTHORS_SHOWN ? el("span.author", {}, `and ${count(newest.length - AUTHORS_SHOWN, "earlier author")}`) : null, body);
 }
 

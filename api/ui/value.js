@@ -140,7 +140,7 @@ export class KeyView {
       el(".actions", {},
         hasValue ? button(canType ? "Edit" : "Replace", () => this.begin(canType ? now.value : null), { disabled }) : null,
         hasValue ? button("Download", async () => save(key, now.value ?? (await valueAt(key)).value)) : null,
-        button("Delete", () => this.delete(), { disabled })),
+        button("Delete", () => this.delete(), { disabled, class: "danger" })),
       refusal);
   }
 
@@ -230,7 +230,7 @@ export class KeyView {
         throw new Error("Another client changed this key, so it was not deleted. Cancel and review the change.");
       }
       return done;
-    });
+    }, { class: "danger" });
     if (revision) {
       notice(`Deleted in revision ${revision}.`);
     }

@@ -45,7 +45,6 @@ def example_page():
             os.mkdir("%s/%s" % (n1.mount, folder))
         for name, text in ("app/settings.json", '{"timeout": "60s"}\n'), ("nginx/upstreams.conf", NGINX):
             n1.write("cluster/" + name, text)
-        before = n1.read("cluster/.keelfs/revision").strip()
         subprocess.run(after_sudo("bob", "cp", "upstreams.conf", "test.conf"), cwd=n1.mount + "/nginx", check=True)
         subprocess.run(after_sudo("alice", "tee", "upstreams.conf"), input=NGINX.replace("12:8080", "12:8008"), text=True,
                        cwd=n1.mount + "/nginx", stdout=subprocess.DEVNULL, check=True)
@@ -56,10 +55,7 @@ def example_page():
         b.size(1100, 890)
         b.open(ui.stdout.readline().strip())
         b.click("nginx/")
-        b.sees("keys, at revision")
-        b.type("From revision", before)
-        b.click("Compare")
-        b.click("changed /nginx/upstreams.conf")
+        b.click("Diff of change " + n1.read("cluster/.keelfs/revision").strip())
         b.sees("8008")
         yield b
 

@@ -97,8 +97,11 @@ void short_author_put(struct buf *to, struct bytes author)
         !put_field(to, "uid ", author, KV_AUTHOR_UID)) {
         buf_puts(to, "unknown");
     }
+    const bool is_unnamed = bytes_equal(author_field(author, KV_AUTHOR_MEMBER),
+                                        bytes_of("default"));
     (void)put_field(to, " on ", author,
-                    is_remote ? KV_AUTHOR_HOST : KV_AUTHOR_MEMBER);
+                    is_remote || is_unnamed ? KV_AUTHOR_HOST
+                                            : KV_AUTHOR_MEMBER);
     (void)put_field(to, ", ", author, KV_AUTHOR_PROGRAM);
     buf_puts(to, is_remote ? ")" : "");
 }

@@ -70,7 +70,7 @@ static void find_changesets(const struct args *a, const char *path)
                                   sizeof(void *));
         undo.sets[undo.count++] = set;
     }
-    if (lowest < undo.reader.compacted && (has_number || undo.count == 0)) {
+    if (has_number && lowest < undo.reader.compacted) {
         ctl_fail(CTL_ERROR,
                  "cannot undo, because the history before revision %" PRId64
                  " is compacted: for older data, mount a backup",
@@ -78,7 +78,11 @@ static void find_changesets(const struct args *a, const char *path)
     }
     if (undo.count == 0) {
         ctl_fail(CTL_ERROR, "%s has no change %s: see 'keelfs changes %s'",
-                 path, has_number ? a->words[1] : "to undo", path);
+                 path,
+                 has_number                  ? a->words[1]
+                 : undo.reader.compacted > 0 ? "that is not compacted"
+                                             : "to undo",
+                 path);
     }
     (void)snprintf(undo.number, sizeof undo.number,
                    undo.count > 1 ? "%" PRId64 "..%" PRId64 : "%" PRId64,
@@ -86,6 +90,15 @@ static void find_changesets(const struct args *a, const char *path)
                    undo.sets[0]->last->revision);
     (void)snprintf(undo.program, sizeof undo.program, UNDO_PROGRAM "%s",
                    undo.number);
+}
+
+static const char *verb_of(const struct revert_entry *e)
+{
+    if (e->action == REVERT_DELETE && revert_is_marker(e->key) &&
+        !e->must_stay_empty) {
+        return "restore the attributes of";
+    }
+    return e->now.kv == NULL ? "restore" : revert_verb(e);
 }
 
 /* Appends "615 (bob on n1, rm), and restore sites/ (80 files)". Returns true if
@@ -98,9 +111,8 @@ static bool describe(struct buf *to)
     for (size_t i = 0; i < plan->count; i++) {
         const struct revert_entry *e = &plan->entries[i];
         if (e->action != REVERT_NOTHING) {
-            items[count++] = (struct summary_item){
-                .verb = e->now.kv == NULL ? "restore" : revert_verb(e),
-                .key = e->key};
+            items[count++] =
+                (struct summary_item){.verb = verb_of(e), .key = e->key};
             bytes += e->value.size;
         }
     }

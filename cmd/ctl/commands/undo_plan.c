@@ -237,7 +237,9 @@ static void check_directory(struct undo_plan *u, struct revert_entry *d)
     struct revert_plan *plan = &u->revert;
     int64_t deleted = 0;
     if (count_keys(d->key, plan->to) > 0) {
-        return; /* only its marker is new, as after a chmod */
+        /* Only its marker is new, as after a chmod. */
+        warn(u, d->key, "keeps its files, and gets the default mode and owner");
+        return;
     }
     for (const struct revert_entry *e = d;
          e < plan->entries + plan->count && bytes_starts_with(e->key, d->key);

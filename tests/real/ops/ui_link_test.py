@@ -94,6 +94,8 @@ def the_link_signs_one_tab_in_through_a_tunnel(base):
         b.click("Save")
         b.sees("Saved as revision")
         expect_equal(n1.read("cluster/conf"), "two")
+        b.sees("(reported: ")
+        b.js("document.querySelector('.author button').click()")
         b.sees("reported: host=%s uid=%d" % (socket.gethostname(), os.getuid()), "program=keelfs", "Member n1")
         expect(re.match(r"[^@]+@" + re.escape(socket.gethostname()), b.js("return who.innerText")), "the header's person")
         n1.write("cluster/conf", "three")
@@ -147,6 +149,7 @@ def a_folder_goes_back_to_a_local_time_and_names_who_changed_it(base):
         b.command("Emulation.setTimezoneOverride", {"timezoneId": "Asia/Kolkata"})
         b.open(ui.link)
         b.click("app/")
+        b.sees("Live")
         b.click("A day ago")
         b.sees("Nothing has changed since then.")
         b.click("A week ago")
@@ -155,7 +158,7 @@ def a_folder_goes_back_to_a_local_time_and_names_who_changed_it(base):
         b.sees("2 keys differ")
         compare(51)
         b.sees("3 keys differ", "deleted /app/key")
-        first, second = ("person=" + pwd.getpwuid(uid).pw_name for uid in (1, NOBODY))
+        first, second = (pwd.getpwuid(uid).pw_name for uid in (1, NOBODY))
         expect_equal(b.js("return [...document.querySelectorAll('.differences > li')]"
                           ".map(row => [...row.querySelectorAll('.author strong')].map(name => name.innerText))"),
                      [[first, second], [second], [first]], "the authors of conf, key and new")

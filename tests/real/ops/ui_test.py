@@ -186,7 +186,7 @@ def deployments_show_releases_and_reports_as_text(b: Browser, s: Server) -> None
         own.put("/deploy/haproxy/machines/web1", "state: idle\nconfirmed: original\ndrift: changed file\n")
         b.sees("All services", "nginx" + MARKUP, "haproxy" + MARKUP, "1 behind, 1 drifted")
         b.click("nginx")
-        b.sees(release[:8] + " (stable)", "program=keelfs", "No machine has an agent", "keelfs deploy nginx --release")
+        b.sees(release[:8] + " (stable)", ", keelfs)", "No machine has an agent", "keelfs deploy nginx --release")
         for name, state, runs, error in (("web1", "idle", release, ""), ("web2", "failed", "original", MARKUP),
                                          ("web3", "idle", release, "x" * 5000), (MARKUP, MARKUP, MARKUP, "")):
             own.put("/deploy/nginx/machines/" + name, "state: %s\nrelease: %s\nerror: %s\n" % (state, runs, error))
@@ -220,7 +220,7 @@ def the_tree_misses_no_change_while_it_is_read(b: Browser, s: Server) -> None:
             window.lost = true;
             window.ranges = 0;
             window.fetch = async (path, ...rest) => {
-              if (path !== '/v3/kv/range') {
+              if (path !== '../v3/kv/range') {
                 return fetched(path, ...rest);
               }
               if (window.lost) {
@@ -293,7 +293,7 @@ def a_late_response_does_not_close_the_editor(b: Browser, s: Server) -> None:
     b.js("""const fetched = window.fetch;
             const released = new Promise(done => { window.release = done; });
             window.fetch = async (path, ...rest) => {
-              if (path === '/v3/kv/range') {
+              if (path === '../v3/kv/range') {
                 window.isHeld = true;
                 await released;
               }
@@ -570,11 +570,12 @@ def authors_are_shown_to_readers_and_filter_changes(b: Browser, s: Server) -> No
         b.type("Password", "pw")
         b.press(ENTER)
         b.sees("No older revisions.")
-        expect_equal(rows(b, ".history .author"), ["by member=default %saddress=127.0.0.1" % user
-                                                   for user in ("user=<img> ", "user=al ", "user=alice ", "")], "the authors")
+        expect_equal(rows(b, ".history .author"), ["by <img>", "by al", "by alice", "by 127.0.0.1"], "the authors")
+        b.click("alice")
+        b.sees("member=default user=alice address=127.0.0.1")
         b.click("Changes")
-        b.sees("5 changes since", "user=<img>")
-        expect("user=root" not in b.text(), "the author of a key that the user may not read")
+        b.sees("5 changes since", "by <img>")
+        expect("by root" not in b.text(), "the author of a key that the user may not read")
         expect(b.js("return !document.querySelector('main img')"), "an author became markup")
         for prefix, author, wanted in (("", "user=al", ["/app/a"]), ("", "ALIC", ["/app/b", "/app/a"]),
                                        ("/app/b", "alice 127.0", ["/app/b"]), ("", "root", [])):
@@ -751,6 +752,7 @@ def a_folder_is_compared_with_its_past(b: Browser, s: Server) -> None:
     s.put("/folder/other", "new")
     b.open("about:blank")
     b.open(s.url + "/ui/#/folder//folder/")
+    b.sees("Live")
     b.type("From revision", str(before))
     b.click("Compare")
     b.sees("2 keys differ", "deleted /folder/gone", "changed /folder/other")
@@ -763,7 +765,7 @@ def a_folder_is_compared_with_its_past(b: Browser, s: Server) -> None:
 def compare_folder(b: Browser, s: Server, folder: str, revision: int) -> None:
     b.open("about:blank")
     b.open("%s/ui/#/folder/%s" % (s.url, folder))
-    b.sees("keys, at revision")
+    b.sees(", at revision", "Live")
     b.type("From revision", str(revision))
     b.click("Compare")
 
@@ -873,6 +875,7 @@ def what_mounts_keep_is_not_in_the_way(b: Browser, s: Server) -> None:
     s.put("/made/file", "2")
     b.open("about:blank")
     b.open(s.url + "/ui/#/folder/")
+    b.sees("Live")
     b.type("From revision", str(before))
     b.click("Compare")
     b.sees("2 keys differ", "created /made/", "changed /made/file")
@@ -1023,7 +1026,7 @@ def files_are_served_as_files(b: Browser, s: Server) -> None:
         status, fields, _ = s.http("GET", "/ui/" + name.decode())
         kind = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}[name.decode().rsplit(".")[-1]]
         expect(status == 200 and fields["content-type"].startswith(kind), "%s: %s" % (name, fields))
-    expect_equal(s.http("GET", "/ui")[1]["location"], "/ui/", "the way there")
+    expect_equal(s.http("GET", "/ui")[1]["location"], "ui/", "the way there")
     expect_equal([s.http(*how)[0] for how in (("GET", "/ui/nothing"), ("POST", "/ui/"), ("GET", "/ui/../ui/"))],
                  [404, 405, 301], "what there is not")
     off = Server(rig.directory(), "--enable-ui=false")

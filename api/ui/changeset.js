@@ -1,0 +1,132 @@
+// Groups the events of live.js into changesets, and describes them.  The rules and names are those of
+// cmd/ctl/commands/changeset.c and changeset_text.c.
+import { INTERNAL } from "./bytes.js";
+import { CALL, fieldsOf, hasSameAttributes } from "./file.js";
+
+export const PAUSE = 1e9; // ns
+const OPEN_PAUSE = 60e9;
+const NAMES_MAX = 3;
+const EDITORS_FILE = /(^|\/)(\.[^/]*\.sw([g-px]|px)|\.#[^/]*|#[^/]*#)$/;
+
+export const hasBursts = event => / program=(?!keelfs( |$))/.test(event.author);
+export const isDeletion = event => event.what === "deleted";
+export const creates = event => event.version === 1;
+// The bits are FS_RAISES_NOTHING and FS_RAISES_CLOSE_WRITE of lib/kv/attr_record.h.
+const leavesOpen = event => !event.otherName && (fieldsOf(event).find(one => one.tag === CALL)?.number >> 1 & 24) === 16;
+
+function continuesBurst(last, event) {
+  const { previous } = event;
+  const isSaving = previous?.burst === last.burst && leavesOpen(previous) && !EDITORS_FILE.test(event.key) &&
+    (previous.size === 0 || !leavesOpen(event));
+  const pause = event.time - last.time;
+  return event.revision === last.revision || (hasBursts(event) && pause > -PAUSE && pause < (isSaving ? OPEN_PAUSE : PAUSE));
+}
+
+// Marks the events of files that a burst created, and had removed by its end.  `event` is the last one of its key.
+function markTemporary(event) {
+  while (event) {
+    const last = event;
+    for (let unmarked = last; event?.burst === last.burst; event = event.previous) {
+      const isTemporary = isDeletion(last) && creates(event) && !(event.otherName && last.otherName);
+      for (; isTemporary && unmarked !== event.previous; unmarked = unmarked.previous) {
+        unmarked.isTemporary = true;
+      }
+    }
+  }
+}
+
+function isLeftOut(event) {
+  const { lease } = isDeletion(event) ? event.previous ?? event : event;
+  return event.isTemporary || (!event.isAlong && (lease !== "0" || EDITORS_FILE.test(event.key)));
+}
+
+function mayJoin(set, event, interruption = 0) {
+  const { previous } = event;
+  const file = set.files.get(event.key);
+  return !(previous && previous.burst !== event.burst && previous.revision >= set.first.revision) &&
+    (file ? file.progress !== "saved" || event.what === "attributes" : interruption <= set.last.revision);
+}
+
+function addEvent(set, event) {
+  const file = set.files.get(event.key) ?? { key: event.key, first: event, progress: "unwritten" };
+  set.files.set(event.key, file);
+  set.events.push(event);
+  set.last = file.last = event;
+  if (!isDeletion(event) && event.what !== "attributes" && !(creates(event) && event.size === 0 && !event.otherName)) {
+    file.progress = "written";
+  }
+  if (file.progress === "written" && !leavesOpen(event)) {
+    file.progress = "saved";
+  }
+}
+
+// Returns the changesets { first, last, events, files, isCut }, oldest first.  The key `named` is never left out.
+// `horizon` is an event that follows all missing ones, if any are missing.
+export function fold(sources, named, horizon) {
+  const events = sources.map(source => ({ ...source, source }));
+  const [byKey, byAuthor, revisions, interruptions] = [new Map(), new Map(), new Map(), new Map()];
+  const sets = [];
+  for (const event of events) {
+    const last = byAuthor.get(event.author);
+    event.previous = byKey.get(event.key);
+    event.burst = last && continuesBurst(last, event) ? last.burst
+      : { first: event, isCut: !!horizon && hasBursts(event) && event.time - horizon.time < PAUSE };
+    byKey.set(event.key, event);
+    byAuthor.set(event.author, event);
+  }
+  byKey.forEach(markTemporary);
+  for (const event of events.filter(one => one.key === named || !isLeftOut(one))) {
+    revisions.set(event.revision, revisions.get(event.revision) ?? []).get(event.revision).push(event);
+  }
+  for (const group of revisions.values()) {
+    const [{ burst, author, previous, revision }] = group;
+    const [user] = author.split(" program=");
+    if (!burst.set || !group.every(event => mayJoin(burst.set, event, interruptions.get(user)))) {
+      if (previous?.burst !== burst) {
+        interruptions.set(user, revision);
+      }
+      burst.isCut &&= !burst.set || burst.set.files.size > 1;
+      burst.set = { first: group[0], events: [], files: new Map(), isCut: burst.isCut };
+      sets.push(burst.set);
+    }
+    group.forEach(event => addEvent(burst.set, event));
+  }
+  return sets.sort((a, b) => a.last.revision - b.last.revision);
+}
+
+// The version that a changeset replaced: null if there was none, and undefined until `source.before` has been read.
+export const versionBefore = ({ first }) => (creates(first) ? null : first.previous ?? first.source.before);
+
+// The files on which the changeset had a net effect, in key order.
+export const netFiles = (set, named) => [...set.files.values()].filter(file => {
+  const [old, now] = [versionBefore(file), file.last];
+  return isDeletion(now) ? old !== null && (!old || old.lease === "0" || now.isAlong || file.key === named)
+    : (file.progress !== "unwritten" && !hasBursts(now)) || !old || old.size !== now.size || old.sum !== now.sum || !hasSameAttributes(old, now);
+}).sort((a, b) => (a.key < b.key ? -1 : 1));
+
+function itemOf({ key, first, last, progress }) {
+  if (isDeletion(last)) {
+    return last.otherName && !last.otherName.startsWith(INTERNAL) ? { key, verb: "renamed", target: last.otherName } : { key, verb: "deleted" };
+  }
+  const keepsValue = progress === "unwritten" && last.created < first.revision;
+  return { key, verb: creates(first) ? "created" : keepsValue ? "changed the attributes of" : "changed" };
+}
+
+// Returns the parts of a text such as "deleted sites/ (80 files); changed a".  show(key) renders a name.
+export function summary(files, show) {
+  const targets = new Map(files.map(file => [file.key, itemOf(file).target]));
+  const groups = new Map();
+  for (const item of files.filter(({ key, first }) => !creates(first) || targets.get(first.otherName) !== key).map(itemOf)) {
+    const names = groups.set(item.verb, groups.get(item.verb) ?? []).get(item.verb);
+    const last = names.at(-1);
+    if (names.length <= NAMES_MAX && last?.key.endsWith("/") && item.key.startsWith(last.key)) {
+      last.below += item.key.endsWith("/") ? 0 : 1;
+    } else {
+      names.push({ ...item, below: 0 });
+    }
+  }
+  return [...groups].flatMap(([verb, names], group) => [group > 0 ? "; " : "", verb,
+    ...names.slice(0, NAMES_MAX).flatMap(({ key, target, below }, i) => [i > 0 ? ", " : " ", show(key),
+      ...(target ? [" to ", show(target)] : []), below > 0 ? ` (${below} file${below > 1 ? "s" : ""})` : ""]),
+    names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : ""]);
+}

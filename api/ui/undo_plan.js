@@ -1,0 +1,97 @@
+// Plans the undo of a changeset, like cmd/ctl/commands/undo_plan.c.  It refuses a rename that leaves the listed keys.
+import { facts, range, valueAt } from "./api.js";
+import { INTERNAL, endOf, nameOf } from "./bytes.js";
+import { PAUSE, creates, hasBursts, isDeletion } from "./changeset.js";
+import { hasSameAttributes } from "./file.js";
+import { EVENTS_MAX, eventsFrom } from "./past.js";
+import { KEYS_MAX, hasLinks, isRegistration } from "./restore.js";
+import { readable, user } from "./session.js";
+import { checkStatus } from "./status.js";
+
+export const TOO_LARGE = `This change is too large for the page (more than ${KEYS_MAX} keys, or too much data). Use 'keelfs undo'.`;
+const CROSSES = "This change may have moved a file into or out of this folder. Undo it in a folder above, or use 'keelfs undo'.";
+const CUT = "The beginning of this change is not listed, and may have been compacted. Search older revisions, or use 'keelfs undo'.";
+const changedSince = key => new Error(`${nameOf(key)} has changed since. Undo the later change first.`);
+const mayBeUnmarkedRename = ({ first, last }) =>
+  (creates(first) || isDeletion(last)) && (!hasBursts(first) || first.author.includes(" program=keelfs-undo-"));
+
+// The list is filtered and limited, so this checks the changeset against all readable events around it.
+async function checkSurroundings(set, files, prefix) {
+  const { author, burst } = set.first;
+  const since = BigInt((set.isCut ? burst.first : set.first).time ?? 0) - BigInt(PAUSE);
+  const mayRename = files.some(mayBeUnmarkedRename);
+  let left = EVENTS_MAX;
+  if (set.isCut && ((await checkStatus()).historySince ?? 0) * 1e9 + 1e9 > since) {
+    throw new Error(CUT);
+  }
+  for (const { from, end } of readable()) {
+    for await (const event of eventsFrom(from, end, ...(hasBursts(set.first) ? [1, since] : [set.first.revision]))) {
+      const isLater = event.revision > set.last.revision;
+      if (isLater && (!mayRename || !hasBursts(set.first) || event.time - set.last.time > PAUSE)) {
+        break;
+      }
+      if (--left < 0) {
+        throw new Error(TOO_LARGE);
+      }
+      if ((event.author ?? "") !== author) {
+        if (event.revision >= set.first.revision && event.revision < set.files.get(event.key)?.last.revision) {
+          throw changedSince(event.key);
+        }
+      } else if (mayRename && !event.key.startsWith(prefix) && !event.key.startsWith(INTERNAL)) {
+        throw new Error(CROSSES);
+      } else if (set.isCut && event.key.startsWith(prefix) && event.revision < burst.first.revision && event.time > since) {
+        throw new Error(CUT);
+      }
+    }
+  }
+}
+
+async function isSame(a, b, revisionA, revisionB) {
+  return !a || !b ? !a && !b : a.revision === b.revision || (a.sum === b.sum && hasSameAttributes(a, b) &&
+    (await valueAt(a.key, revisionA)).value === (await valueAt(b.key, revisionB)).value);
+}
+
+const keysBelow = async (key, revision) => (await range(key, endOf(key), { count_only: true, revision })).count;
+
+// Returns the arguments of restoreAll(), and warnings.  Throws if the undo would destroy anything else.
+export async function planUndo(set, files, prefix) {
+  if (files.length > KEYS_MAX) {
+    throw new Error(TOO_LARGE);
+  }
+  if (set.events.some(({ otherName }) => otherName && (!otherName.startsWith(prefix) || otherName.startsWith(INTERNAL)))) {
+    throw new Error(CROSSES);
+  }
+  await checkSurroundings(set, files, prefix);
+  const before = set.first.revision - 1;
+  const { revision: compared } = await range(files[0].key, null, { keys_only: true });
+  const [changes, warnings] = [[], []];
+  for (const { key, last } of [...files].reverse()) { // a directory comes after its files
+    const [old, now] = await Promise.all([facts(key, before), facts(key, compared)]);
+    const rival = key.endsWith("/") ? key.slice(0, -1) : key + "/";
+    if (await isSame(old, now, before, compared)) {
+      continue;
+    }
+    if (!await isSame(isDeletion(last) ? null : last, now, last.revision, compared) ||
+        (!now && !set.files.has(rival) && (await facts(rival).catch(() => null))?.created > before)) {
+      throw changedSince(key);
+    }
+    if (isRegistration({ old, now })) {
+      throw new Error(`${nameOf(key)} has a lease, and belongs to a running program.`);
+    }
+    if (!old && key.endsWith("/") && await keysBelow(key, before) > 0) {
+      warnings.push(`${nameOf(key)} keeps its files, and gets the default mode and owner.`);
+    } else if (!old && key.endsWith("/") &&
+        await keysBelow(key, compared) > 1 + changes.filter(change => change.key.startsWith(key)).length) {
+      warnings.push(`${nameOf(key)} stays, because it has other files.`);
+      continue;
+    }
+    if ([old, now].some(hasLinks)) {
+      warnings.push(`${nameOf(key)} has hard links. They change with it, but a deleted name returns as a separate file.`);
+    }
+    changes.unshift({ key, old, now });
+  }
+  if (!user.isRoot && files.some(file => creates(file.first) && mayBeUnmarkedRename(file))) {
+    warnings.push("A new file may have been moved in from a folder that you cannot read, and is not put back there.");
+  }
+  return { changes, before, compared, warnings };
+}

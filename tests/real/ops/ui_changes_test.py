@@ -1,0 +1,82 @@
+#!/usr/bin/env python3
+"""The web page's changes and Undo buttons, and what keeps an edit safe."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+
+from harness import change_examples, rig, tap
+from harness.browser import Browser
+from harness.change_examples import shell
+from harness.tap import expect, expect_equal, test
+from ui_test import SLOW_BROWSER, Rig, Server, key_page, rows
+
+tap.TESTS.clear()  # ui_test's own
+
+
+def mounted() -> contextlib.closing[Server]:
+    rig.need_fuse()
+    rig.need_root("chown")
+    return contextlib.closing(Server(rig.directory(), mounts=("m",)))
+
+
+@test(limit=300)
+def the_page_shows_and_undoes_the_changes_of_the_command(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        os.mkdir(own.mounts[0] + "/d")
+        b.open(own.url + "/ui/#/folder//d/")
+        for found in change_examples.each(own.url, own.mounts[0] + "/d"):
+            wanted = [text for one in found for text in (str(one["number"]), one["summary"], "by " + one["short_author"])]
+            tap.wait_until(lambda: rows(b, ".change :is(.number, .summary, .author)")[:len(wanted)] == wanted, 10, str(wanted))
+            for one in found:
+                b.click("Undo change %d" % one["number"])
+                b.click("Undo")
+                b.sees("Undid change %d " % one["number"])
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def the_pages_undo_destroys_nothing_else(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        def run(script: str) -> int:
+            return int(shell(script + "; cat .keelfs/revision", own.mounts[0]))
+
+        edit = run("mkdir d; echo good >d/f; echo bad >d/f")
+        moved = run("echo later >d/f; echo 1 >g; mv g d")
+        made = run("mkdir d/new")
+        last = run("echo 1 >d/new/theirs")
+        b.open(own.url + "/ui/#/folder//d/")
+        b.click("Diff of change %d" % edit)
+        b.sees("-good", "+bad")
+        for number, why in ((edit, "/d/f has changed since"), (moved, "into or out of this folder"), (made, "/d/new/ stays")):
+            b.click("Undo change %d" % number)
+            b.sees(why)
+        b.click("Undo change %d" % last)
+        b.sees("delete /d/new/theirs")
+        run("echo 2 >d/new/theirs")
+        b.click("Undo")
+        b.sees("Another client changed these keys", "-good")
+        expect_equal(run("true"), last + 1, "the revision after the refusals")
+        removed = run("rm -r d/*")
+        own.ask("kv/compaction", revision=removed)
+        b.js("location.reload()")
+        b.click("Undo change %d" % removed)
+        b.sees("may have been compacted")
+
+
+@test(limit=120)
+def an_edit_can_be_searched_and_is_not_lost_by_a_reload(b: Browser, s: Server) -> None:
+    asks = "return !dispatchEvent(new Event('beforeunload', { cancelable: true }))"
+    s.put("/app/long ", "".join("option_%d = 1\n" % n for n in range(300)))
+    key_page(b, s, "/app/long%20")
+    b.click("Edit")
+    expect_equal(rows(b, ".breadcrumbs a.key, h2.key"), ["/", "app/", r"/app/long\u{20}"])
+    expect(not b.js(asks), "a question without an edit")
+    b.keys("typed")
+    tap.wait_until(lambda: b.js(asks), 5, "the question")
+    expect(b.js("return find('option_200 ', false, false, true)"), "the browser's search")
+    b.click("Cancel")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: Rig())
