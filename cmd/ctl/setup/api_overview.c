@@ -169,6 +169,13 @@ void api_overview_collect(const struct args *a, int64_t timeout_ms,
         (struct overview){.kind = CLUSTER_MANUAL, .state = CLUSTER_UNREACHABLE};
     session_begin(a);
     Etcdserverpb__MemberListResponse *list = RPC_TRY(&why, member_list, 0);
+    /* A member that hangs still accepts the connection. */
+    const bool hangs = session_error().code == GRPC_DEADLINE_EXCEEDED;
+    for (size_t i = session_connection()->endpoint, left = session_endpoints();
+         hangs && list == NULL && left > 1; left--) {
+        session_use(++i % session_endpoints());
+        list = RPC_TRY(&why, member_list, 0);
+    }
     if (list == NULL && is_given && session_error().missed_deadline &&
         !session_lacks_tls()) {
         overview_clear_totals(ret);
@@ -196,8 +203,13 @@ void api_overview_collect(const struct args *a, int64_t timeout_ms,
                   ? ret->machines[i].failure
                   : NULL;
     }
-    if (why != NULL || (ret->kind == CLUSTER_ETCD && !is_given)) {
-        ctl_fail(CTL_ERROR, "%s", why != NULL ? why : "it is not keelfs");
+    if (why != NULL ||
+        (ret->kind == CLUSTER_ETCD && !args_typed(a, "endpoints"))) {
+        ctl_fail(
+            CTL_ERROR, "%s",
+            why != NULL
+                ? why
+                : "the server is etcd, which is checked only with --endpoints");
     }
     ret->state = overview_count_voters(ret, has_leader);
     overview_diagnose(ret);

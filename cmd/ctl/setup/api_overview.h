@@ -5,7 +5,7 @@
 #include "admin/status/overview.h"
 #include "cmd/flags/args.h"
 
-/* Ends the process if nothing can be checked. Without given endpoints, only a
+/* Ends the process if nothing can be checked. Without --endpoints, only a
  * keelfs server counts. */
 void api_overview_collect(const struct args *a, int64_t timeout_ms,
                           struct overview *ret);

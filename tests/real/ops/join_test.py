@@ -441,14 +441,17 @@ def init_overwrites_nothing(_):
     expect_equal([n1.read("etc/keelfs/" + name) for name in ("member.env", "pki/ca.key", "pki/machine.key")], before)
 
 
-def refuses_until_its_disk_returns(m):
+def refuses_until_its_disk_returns(m, *empty_folders):
     data = m.root + "/var/lib/keelfs"
     os.rename(data, data + ".away")
-    os.mkdir(data)
+    for folder in ("", *empty_folders):
+        os.mkdir(data + folder)
     m.launch()
     expect_equal(tap.ended(m.process), 1, "the server's exit status")
     for advice in ("has no data", "mount its disk", "keelfs restore", "keelfs leave --force"):
         contains(m.log().splitlines()[-1], advice)
+    for folder in empty_folders:
+        shutil.rmtree(data + folder)
     os.rename(data + ".away", data)  # fails unless the mount point is still empty
     m.start()
     expect_equal(m.read("cluster/a"), "1")
@@ -465,7 +468,7 @@ def a_single_a_restored_and_a_joined_member_wait_for_their_disks(_):
     n1.stop()
     os.rename(n1.root + "/var/lib/keelfs", n1.root + "/lost")
     n1.run("restore", n1.root + "/saved")
-    refuses_until_its_disk_returns(n1)
+    refuses_until_its_disk_returns(n1, "/store", "/wal")
     n2.join(n1, n1.token())
     n2.stop()
     refuses_until_its_disk_returns(n2)

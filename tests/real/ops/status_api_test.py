@@ -4,6 +4,7 @@
 import json
 import os
 import shutil
+import socket
 import subprocess
 
 from harness import calls, rig, tap
@@ -84,6 +85,15 @@ def stock_etcd_is_checked_at_given_endpoints(base):
     with Etcd(os.path.dirname(shutil.which("etcd")), base + "/etcd") as etcd:
         found = await_status(base, etcd.ready().url, 0)
         expect_equal((found["machines"][0]["role"], found["quota_bytes"]), ("leader", 2 << 30))
+        variables = dict(os.environ, KEELFS_ROOT=base, ETCDCTL_ENDPOINTS=etcd.url)
+        expect_equal(subprocess.call([rig.keelfs(), "status", TIMEOUT], env=variables, stderr=subprocess.DEVNULL), 3)
+
+
+@test(limit=90)
+def an_endpoint_that_hangs_hides_no_other(base):
+    with Group(base) as g, socket.create_server(("127.0.0.1", 0)) as silent:
+        urls = "http://127.0.0.1:%d,%s" % (silent.getsockname()[1], g.first().client_url)
+        tap.wait_until(lambda: run(base, urls, "status", "--command-timeout=1s").returncode == 0, 30, "a good status")
 
 
 @test(limit=90)
