@@ -310,6 +310,13 @@ const char *node_peer_urls(const struct node *n)
     return self != NULL ? self->peer_urls : "";
 }
 
+uint64_t node_unused_bytes(const struct node *n)
+{
+    struct store_stats s;
+    store_stats(n->store, &s);
+    return s.size_bytes > s.used_bytes ? s.size_bytes - s.used_bytes : 0;
+}
+
 struct kv *node_kv(struct node *n)
 {
     return replica_kv(n->replica);

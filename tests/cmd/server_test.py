@@ -341,6 +341,26 @@ def a_store_with_much_free_space_is_defragmented_at_the_start(base):
         expect_equal(node.stop(), 0, "exit status")
 
 
+@test(limit=90)
+def tombstones_cause_no_defragmentation_at_the_start(base):
+    url = "http://127.0.0.1:%d" % free_ports(1)[0]
+    node = started(base, mounts=("m",), arguments=["--listen-client-urls=" + url, "--max-txn-ops=3000"])
+
+    def run(*words, **more):
+        subprocess.run([rig.keelfs(), "--endpoints", url, "--command-timeout=30s", *words], check=True, text=True,
+                       stdout=subprocess.DEVNULL, **more)
+    for folder in "ab":
+        run("txn", input="\n%s\n\n" % "".join("put /d/%s/%0300d v\n" % (folder, i) for i in range(3000)))
+    run("del", "--prefix", "/d/")
+    run("compaction", "--physical", get(node.mounts[0] + "/.keelfs/revision").strip())
+    run("defrag")
+    expect_equal(node.stop(), 0, "exit status")
+    node.arguments = ["--bootstrap-defrag-threshold-megabytes=1"]
+    node.start()
+    expect_equal(node.stop(), 0, "exit status")
+    expect("startup defragmentation" not in node.output(), node.output())
+
+
 @test()
 def it_stays_in_memory_when_asked(base):
     """Where that is not allowed it says so, and serves all the same."""
