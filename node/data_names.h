@@ -9,5 +9,7 @@
 
 /* Whether a member may have created this entry. Defined in data_dir.c. */
 bool data_dir_holds_state(const char *name);
+/* Whether a file in this directory matches the extended pattern. */
+bool data_dir_has_file(const char *path, const char *pattern);
 
 #endif

@@ -159,6 +159,27 @@ static void add_member(struct overview *o, const Etcdserverpb__Member *from)
     m->state = is_corrupt(from->id) ? MACHINE_CORRUPT : m->state;
 }
 
+static void explain_login(void)
+{
+    const int code = session_connection()->login.code;
+    if (code == GRPC_DEADLINE_EXCEEDED || code == GRPC_UNAVAILABLE) {
+        ctl_warn("the quorum may be lost: a login with a password needs one, "
+                 "but a client certificate does not");
+    }
+}
+
+/* Unlike a request, this does not wait for a server to start. */
+static void expect_server(int64_t timeout_ms)
+{
+    struct channel *ch = session_connection();
+    for (channel_connect(ch); ch->state == CHANNEL_OPENING;) {
+        session_wait_for_streams(NULL, timeout_ms);
+    }
+    if (!channel_is_ready(ch) && !session_lacks_tls()) {
+        ctl_fail(CTL_ERROR, "cannot connect to %s", session_endpoint(0));
+    }
+}
+
 void api_overview_collect(const struct args *a, int64_t timeout_ms,
                           struct overview *ret)
 {
@@ -168,6 +189,10 @@ void api_overview_collect(const struct args *a, int64_t timeout_ms,
     *ret =
         (struct overview){.kind = CLUSTER_MANUAL, .state = CLUSTER_UNREACHABLE};
     session_begin(a);
+    ctl_on_failure(explain_login);
+    if (!is_given && !args_given(a, "dial-timeout")) {
+        expect_server(timeout_ms);
+    }
     Etcdserverpb__MemberListResponse *list = RPC_TRY(&why, member_list, 0);
     /* A member that hangs still accepts the connection. */
     const bool hangs = session_error().code == GRPC_DEADLINE_EXCEEDED;
@@ -203,13 +228,11 @@ void api_overview_collect(const struct args *a, int64_t timeout_ms,
                   ? ret->machines[i].failure
                   : NULL;
     }
-    if (why != NULL ||
-        (ret->kind == CLUSTER_ETCD && !args_typed(a, "endpoints"))) {
-        ctl_fail(
-            CTL_ERROR, "%s",
-            why != NULL
-                ? why
-                : "the server is etcd, which is checked only with --endpoints");
+    if (ret->kind == CLUSTER_ETCD && !args_typed(a, "endpoints")) {
+        why = "the server is etcd, which is checked only with --endpoints";
+    }
+    if (why != NULL) {
+        ctl_fail(CTL_ERROR, "%s", why);
     }
     ret->state = overview_count_voters(ret, has_leader);
     overview_diagnose(ret);

@@ -475,6 +475,17 @@ def a_single_a_restored_and_a_joined_member_wait_for_their_disks(_):
 
 
 @test(limit=60)
+def status_and_a_repeated_init_say_that_the_data_is_missing(_):
+    n1, = machines("n1")
+    n1.init()
+    n1.stop()
+    expect("has no data" not in n1.attempt("init").stderr + n1.run("status", "-w", "json", status=2), "a false alarm")
+    shutil.rmtree(n1.root + "/var/lib/keelfs")
+    contains(n1.run("status", "-w", "json", status=2), "has no data")
+    contains(n1.attempt("init").stderr, "has no data")
+
+
+@test(limit=60)
 def passwd_fails_for_a_user_who_can_have_no_password(_):
     n1, = machines("n1")
     n1.init()

@@ -50,7 +50,8 @@ def dead_members_count_and_an_unreachable_client_url_does_not(base):
         found = await_status(base, n1.client_url, 1, "member_unchecked", "member_down")
         expect(removal in found["fixes"]["member_down"], str(found))
         n2.kill()
-        expect_equal(await_status(base, n1.client_url, 2, "no_quorum", "member_down")["quorum"], False)
+        found = await_status(base, n1.client_url, 2, "no_quorum", "member_down")
+        expect_equal((found["quorum"], "keelfs recover -- " in found["fixes"]["no_quorum"]), (False, True))
         n1.kill()
         expect_equal(await_status(base, n1.client_url, 2, "unreachable")["quorum"], None)
 
@@ -75,7 +76,11 @@ def a_refused_login_checks_nothing(base):
         done = run(base, m.client_url, "status", "--user", "root:pw")
         expect_equal((done.returncode, done.stderr), (0, ""))
         for flags in ([], ["--user", "root:wrong"]):
-            expect_equal(run(base, m.client_url, "status", *flags).returncode, 3)
+            done = run(base, m.client_url, "status", *flags)
+            expect_equal((done.returncode, "quorum" in done.stderr), (3, False), done.stderr)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        done = run(base, "127.0.0.1:%d" % silent.getsockname()[1], "status", "--user", "root:pw", "--command-timeout=1s")
+        expect_equal((done.returncode, "quorum" in done.stderr), (3, True), done.stderr)
 
 
 @test(limit=60)
@@ -107,6 +112,15 @@ def without_endpoints_only_a_local_keelfs_server_counts(base):
         done = subprocess.run(["unshare", "--net", "sh", "-c", script, rig.keelfs(), *server], cwd=base, check=False,
                               env=dict(os.environ, KEELFS_ROOT=base), capture_output=True, text=True)
         expect_equal(done.returncode, exit_status, done.stdout + done.stderr)
+
+
+@test(limit=60)
+def a_missing_local_server_is_tried_once(base):
+    rig.need_root("a network namespace")
+    done = subprocess.run(["unshare", "--net", "sh", "-c", 'ip link set lo up; "$0" status; echo $?; grep ^Tcp: /proc/net/snmp',
+                           rig.keelfs()], env=dict(os.environ, KEELFS_ROOT=base), capture_output=True, text=True, check=True)
+    exit_status, names, counts = (line.split() for line in done.stdout.splitlines())
+    expect_equal((exit_status, counts[names.index("ActiveOpens")]), (["3"], "1"), done.stderr)
 
 
 if __name__ == "__main__":
