@@ -250,6 +250,10 @@ bool api_share_takes_events(struct grpc_claim *claim, struct grpc_call *grpc,
         need.bytes +=
             items_bytes(&events[i].item, 1) + items_bytes(events[i].prev, 1);
     }
+    need.is_overhang =
+        count > 0 &&
+        events[0].item.mod_revision == events[count - 1].item.mod_revision &&
+        need.bytes + RESULT_BYTES > grpc_call_window(grpc);
     if (count == 0 || grpc_claim_try(claim, grpc, need)) {
         grpc_claim_release(claim);
         return true;

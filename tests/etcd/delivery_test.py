@@ -85,15 +85,18 @@ def write(server, rng):
 def check(responses, create, history, what):
     """Reads up to a progress notification that follows the last event. Returns the number of fragments."""
     left = [e for e in history if e[0] >= create.start_revision and e[1] not in create.filters]
-    fragments = 0
+    fragments, previous = 0, pb.WatchResponse()
     for response in responses:
         events = [(e.kv.mod_revision, e.type, e.kv.key) for e in response.events]
         expect_equal(events, left[:len(events)], what + ": the events")
         del left[:len(events)]
         revision = response.header.revision
-        expect(not left or revision < left[0][0], "%s: resuming after %d loses %s" % (what, revision, left[:1]))
-        expect(not events or response.fragment or revision >= events[-1][0], what + ": resuming repeats events")
+        expect(not previous.fragment or previous.header == response.header, what + ": the fragments' headers differ")
+        expect(not left or response.fragment or revision < left[0][0],
+               "%s: resuming after %d loses %s" % (what, revision, left[:1]))
+        expect(not events or revision >= events[-1][0], what + ": resuming repeats events")
         fragments += response.fragment
+        previous = response
         if not left and not events:
             break
     expect_equal(left, [], what + ": the missing events")

@@ -205,8 +205,7 @@ class Streams:
             if not response.events:
                 continue
             revisions = [e.kv.mod_revision for e in response.events]
-            complete = revisions[-1] - response.fragment
-            if revisions != sorted(revisions) or response.header.revision < complete:
+            if revisions != sorted(revisions) or response.header.revision < revisions[-1]:
                 self.judge.record(METHOD, where, "order", revisions, response.header.revision)
             same = last[response.watch_id] == revisions[0] and response.watch_id not in pieces
             if last[response.watch_id] > revisions[0] or same:

@@ -174,6 +174,8 @@ void grpc_output_count(struct grpc_output *o, struct grpc_session *s,
 void grpc_output_tick(struct grpc_output *o, bool awaits_turn);
 /* The session is being freed, and has no calls left. */
 void grpc_memory_leave(struct grpc_session *s);
+/* Wakes the waiting overhangs whose client has extended its window. */
+void grpc_memory_check_windows(struct grpc_session *s);
 
 /* --- grpc_request.c: fields, and the refusals that follow from them --- */
 void grpc_request_field(struct http2_stream *stream, enum http2_name what,

@@ -17,6 +17,7 @@ enum grpc_class {
     GRPC_PAGES,
     GRPC_LONG,
     GRPC_EVENTS,
+    GRPC_OVERHANG, /* events beyond a nearly used window (lib-N17) */
     GRPC_CLASSES
 };
 
@@ -36,6 +37,7 @@ struct grpc_need {
     size_t bytes;
     bool is_read; /* if its response is ended, the client may repeat the call */
     bool is_root; /* other clients' responses do not delay it */
+    bool is_overhang; /* one revision that exceeds the rest of the window */
 };
 
 /* Bytes that count for a connection, a client and the server. */
@@ -48,11 +50,12 @@ struct grpc_charge {
 
 /* A service's request for memory. It starts zeroed except for on_room. */
 struct grpc_claim {
-    /* The wait is over, and the memory is reserved. */
+    /* The wait is over, and the memory is reserved if it is still needed. */
     void (*on_room)(struct grpc_claim *claim);
     /* private */
     enum { GRPC_CLAIM_IDLE, GRPC_CLAIM_WAITING, GRPC_CLAIM_RESERVED } state;
     struct grpc_need need;
+    const struct grpc_call *call;
     struct grpc_charge charge;
     struct list link;
     size_t request_bytes, gathered;
