@@ -79,7 +79,7 @@ void listeners_accept(struct list *all)
 {
     list_each (link, all) {
         struct listener *l = container_of(link, struct listener, link);
-        if (l->poll != NULL) {
+        for (int n = 0; l->poll != NULL && n <= BACKLOG; n += ACCEPTS_MAX) {
             accept_some(l, l->fd);
         }
     }

@@ -30,7 +30,7 @@ class Member(remote.Server):
         self.arguments[self.arguments.index("--listen-client-urls") + 1] += ",https://" + self.endpoint
         self.arguments += ["--cert-file", pair.cert_file, "--key-file", pair.key_file]
         self.tls = ssl.create_default_context(cafile=authority.file) if has_tls else None
-        self.began = self.sent = None
+        self.began, self.sent = None, []
 
     def connect(self, is_http2=True):
         link = h2.Connection(self.port, preface=False)
@@ -54,10 +54,11 @@ class Member(remote.Server):
         try:
             link.send(data)
         finally:
-            self.sent = time.monotonic()
+            self.sent.append(time.monotonic())
 
     def was_late(self):
-        return (self.sent or self.began) - self.began > GRACE or time.monotonic() - self.began > PATIENCE
+        pauses = [b - a for a, b in zip([self.began, *self.sent], self.sent)]
+        return max(pauses, default=0) > GRACE or time.monotonic() - self.began > PATIENCE
 
 
 def in_each_stop(base, succeeds, signals=(signal.SIGTERM, signal.SIGUSR2), tls=(False, True)):
@@ -100,34 +101,54 @@ def a_json_request_may_arrive_on_an_idle_connection_and_take_its_time(base):
 
 
 @test(limit=120)
-def a_connection_that_was_not_accepted_yet_is_served(base):
+def connections_that_were_not_accepted_yet_are_served(base):
     def succeeds(member):
         os.kill(member.pid, signal.SIGSTOP)
         os.kill(member.pid, signal.SIGTERM)
-        with socket.create_connection(("127.0.0.1", member.port)) as link:
-            link.sendall(JSON_PUT)
+        with contextlib.ExitStack() as stack:
+            links = [stack.enter_context(socket.create_connection(("127.0.0.1", member.port))) for _ in range(200)]
+            for link in links:
+                link.sendall(JSON_PUT)
             member.began = time.monotonic()
             os.kill(member.pid, signal.SIGCONT)
-            return b"revision" in link.recv(4096)
+            return all(b"revision" in link.recv(4096) for link in links)
 
     in_each_stop(base, succeeds, [signal.SIGTERM], [False])
 
 
 @test(limit=120)
-def responses_that_wait_for_their_window_are_completed(base):
+def responses_that_are_being_read_are_completed(base):
     def succeeds(member):
         for n in range(3):
             gateway.put(member, "v%d" % n, bytes(300000))
         link = member.connect()
         link.send(h2.call(3, method, h2.bytes_field(1, b"v") + h2.bytes_field(2, b"w")))
         member.signal()
-        time.sleep(GRACE)
-        link.send(b"".join(h2.frame(h2.WINDOW_UPDATE, 0, stream, struct.pack(">I", 1 << 20)) for stream in (0, 3)))
+        for size in [4096] * 6 + [1 << 20]:
+            time.sleep(GRACE / 6)
+            member.send(link, b"".join(h2.frame(h2.WINDOW_UPDATE, 0, stream, struct.pack(">I", size)) for stream in (0, 3)))
         return len(link.socket.makefile("rb").read()) > 900000
 
     for method in (h2.RANGE, h2.RANGE + "Stream"):
         os.mkdir(directory := base + "/" + os.path.basename(method))
         in_each_stop(directory, succeeds, [signal.SIGTERM])
+
+
+@test(limit=120)
+def responses_that_are_not_read_delay_a_stop_only_briefly(base):
+    def stop_time(directory):
+        with contextlib.closing(Member(directory, False, signal.SIGTERM)) as member:
+            member.start()
+            for n in range(3):
+                gateway.put(member, "v%d" % n, bytes(300000))
+            link, keys = member.connect(), h2.bytes_field(1, b"v") + h2.bytes_field(2, b"w")
+            link.send(h2.call(3, h2.RANGE, keys) + h2.call(5, h2.RANGE + "Stream", keys)
+                      + h2.call(7, "/etcdserverpb.Maintenance/Snapshot", b""))
+            member.signal()
+            link.socket.makefile("rb").read()  # without extending any window
+            return time.monotonic() - member.began
+
+    expect(any(stop_time("%s/%d" % (base, n)) < PATIENCE for n in range(10)), "the member waited as long as it may")
 
 
 @test(limit=120)

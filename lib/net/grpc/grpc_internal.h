@@ -130,6 +130,7 @@ struct grpc_session {
     unsigned slow_ticks; /* for so long, none of its responses is stalled */
     bool has_sent;       /* response data of any stream, since the last tick */
     bool is_streaming;   /* its last data was of a stream that had not ended */
+    bool is_unread;      /* in a drain: its client has stopped reading */
     bool is_discarded;   /* it is closed without sending the rest */
     const struct grpc_http *http; /* &host->http, unless it serves no gRPC */
     bool is_local_root;
