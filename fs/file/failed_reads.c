@@ -7,6 +7,8 @@
 
 #define STEPS_MAX 32   /* from a reader to the writer of its output */
 #define BUDGET    3000 /* system calls for following pipes */
+/* A writer that closes this soon after a failed read has given up. */
+#define GIVE_UP_NS 1000000000
 
 static bool is_open_replacement(const struct fs_handle *h)
 {
@@ -29,17 +31,21 @@ void fs_input_note_failure(struct fs *fs, uint32_t thread)
     struct fs_handle *const *editors = (const void *)found.data;
     const size_t count = found.size / sizeof(void *);
     size_t budget = BUDGET;
-    uint32_t process = count > 0 ? fs_group_of(fs, thread) : 0;
-    uint32_t from = 0, piped = 0;
+    const uint32_t reader = count > 0 ? fs_group_of(fs, thread) : 0;
+    uint32_t process = reader, from = 0, piped = 0;
     fs->saves.read_failed_ns = fs->now_ns;
     for (int step = 0; step < STEPS_MAX && process != 0; step++) {
         for (size_t i = 0; i < count; i++) {
             const struct fs_handle *h = editors[i];
-            if (is_open_replacement(h) &&
+            const bool is_other_thread = thread != reader &&
+                                         thread != h->thread &&
+                                         fs_handle_has_user(h, reader);
+            if (is_open_replacement(h) && !is_other_thread &&
                 (piped != 0 ? fs_process_index_matches(h, &piped, 1)
                             : fs_handle_has_user(h, process) &&
                                   (from == 0 || began_after_open(h, from)))) {
-                h->writing->input = FS_INPUT_FAILED;
+                h->writing->input = (struct fs_input){FS_INPUT_FAILED, thread,
+                                                      fs->now_ns, true};
             }
         }
         from = process;
@@ -49,21 +55,54 @@ void fs_input_note_failure(struct fs *fs, uint32_t thread)
     }
 }
 
+/* Whether the thread whose read failed copies its next input to a shell's
+ * redirection, as `cat a b` does. */
+static bool copies_next_input(const struct fs_handle *h, struct bytes data)
+{
+    const struct fs_input *in = &h->writing->input;
+    if (h->thread != in->thread || h->has_original) {
+        return false;
+    }
+    for (struct list *at = h->fs->handles.prev; at != &h->link; at = at->prev) {
+        const struct fs_handle *next = container_of(at, struct fs_handle, link);
+        if (next->opened_ns >= in->failed_ns &&
+            next->opener.thread == in->thread) {
+            return in->state == FS_INPUT_SKIPPED ||
+                   bytes_starts_with(payload_bytes(next->pinned), data);
+        }
+    }
+    return false;
+}
+
+void fs_input_note_write(const struct fs_handle *h, struct bytes data)
+{
+    struct fs_input *in = &h->writing->input;
+    if (in->state != FS_INPUT_WHOLE && fs_status(h->fs).writable) {
+        in->state =
+            copies_next_input(h, data) ? FS_INPUT_SKIPPED : FS_INPUT_WHOLE;
+    }
+}
+
 /* /proc does not show every reader's connection to a writer. So during the
  * outage, any failed read counts against an empty value or a hidden writer. */
 void fs_input_note_close(const struct fs_handle *h)
 {
-    struct fs_writing *w = h->writing;
-    if (is_open_replacement(h) && w->input != FS_INPUT_FAILED) {
-        const bool is_suspect = h->fs->saves.read_failed_ns > h->opened_ns &&
-                                (fs_writing_size(w) == 0 || h->users[0] == 0) &&
-                                !fs_status(h->fs).writable;
-        w->input = is_suspect ? FS_INPUT_SUSPECT : FS_INPUT_WHOLE;
+    if (!is_open_replacement(h)) {
+        return;
     }
+    struct fs_writing *w = h->writing;
+    const bool failed = w->input.state == FS_INPUT_FAILED;
+    const bool is_suspect = failed || fs_is_outage(w->refused) ||
+                            (h->fs->saves.read_failed_ns > h->opened_ns &&
+                             (fs_writing_size(w) == 0 || h->users[0] == 0));
+    w->input.is_cut_short =
+        w->input.state == FS_INPUT_SKIPPED ||
+        (failed && h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS) ||
+        (is_suspect && !fs_status(h->fs).writable);
 }
 
 bool fs_writing_is_cut_short(const struct fs_writing *w)
 {
     return w->edits == FS_EDITS_EMPTY && fs_publication_follows_close(w) &&
-           (w->input != FS_INPUT_WHOLE || fs_is_outage(w->refused));
+           w->input.is_cut_short;
 }

@@ -8,6 +8,9 @@
 
 /* Called before the thread learns that its read has timed out. */
 void fs_input_note_failure(struct fs *fs, uint32_t thread);
+/* A write after the outage shows that the writer has dealt with the failure,
+ * unless it has merely skipped an input. */
+void fs_input_note_write(const struct fs_handle *h, struct bytes data);
 /* Called when a close of the handle arrives. */
 void fs_input_note_close(const struct fs_handle *h);
 /* Whether the buffer's publication must fail without being sent. An fsync and

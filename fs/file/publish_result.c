@@ -72,6 +72,10 @@ static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
         show_result(h, &result);
     }
     w->node->file->published = revision;
+    list_each (at, &w->node->file->buffers) {
+        container_of(at, struct fs_writing, link)
+            ->publication.retries.version++;
+    }
     show_to_writers(w, O_WRONLY, &result);
     show_to_writers(w, O_RDWR, &result);
     payload_drop(all);

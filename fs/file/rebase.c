@@ -1,7 +1,27 @@
 /* Moves a write buffer's edits onto a later value of its file. */
 
+#include "fs/file/overdue.h"
 #include "fs/file/sparse.h"
 #include "fs/file/unresolved_append.h"
+
+/* Whether the newer value has other bytes than both the base and the draft,
+ * where the draft overwrites the base. Appends and other ranges do not count.
+ */
+static bool collides(const struct fs_writing *w, struct bytes newer)
+{
+    const struct fs_draft *d = &w->draft;
+    const struct bytes base = payload_bytes(w->base);
+    for (size_t i = 0; i < d->spans_count; i++) {
+        for (uint64_t at = d->spans[i].from;
+             at < d->spans[i].to && at < base.size; at++) {
+            if (at >= newer.size || (newer.data[at] != base.data[at] &&
+                                     newer.data[at] != d->content.data[at])) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
 
 void fs_writing_set_base(struct fs_writing *w, const struct kv_item *item)
 {
@@ -9,6 +29,12 @@ void fs_writing_set_base(struct fs_writing *w, const struct kv_item *item)
         fs_append_forget(w); /* its compare can no longer succeed */
     }
     if (w->before.size == 0) {
+        if (fs_writing_checks_base(w) && collides(w, item->value)) {
+            w->collides = fs_writing_is_delayed(w);
+            if (w->sets_length) {
+                fs_draft_truncate(&w->draft, w->draft.content.size);
+            }
+        }
         payload_drop(w->base);
         w->base = item->value.size > 0 ? payload_copy_of(item->value) : NULL;
         w->rebased = true;

@@ -158,6 +158,20 @@ def an_open_archive_keeps_its_version(base):
             expect_equal([archive.read("a"), archive.read("b")], [old, old])
 
 
+@test(limit=60)
+def a_buffered_reader_that_starts_over_after_a_stat_gets_the_new_value(base):
+    with started(rig.Node(base, mount_options=rig.PATIENT)) as node:
+        put(node.mounts[0] + "/f", b"o" * 100000)
+        with open(node.mounts[1] + "/f", "rb", 4096) as file:
+            file.read()
+            file.seek(30000)
+            file.read(10)
+            put(node.mounts[0] + "/f", b"n" * 100000)
+            os.stat(file.name)
+            file.seek(0)
+            expect_equal(file.read(3), b"nnn")
+
+
 @test(limit=60, needs=("busybox",))
 def busybox_cat_shows_the_status_files(base):
     for options in ("", ",consistency=serializable"):

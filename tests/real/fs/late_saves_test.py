@@ -23,12 +23,15 @@ OLD, THEIRS = b"port=80\n", b"listen=443 ssl\n"
 # descriptor $1 once other programs' reads have failed.
 EARLY, LATE = "echo >&2; read x || :", "echo >&2; read x <&$1 || :"
 REWRITE = "import os; os.ftruncate(1, os.write(1, b'port=8080')); os.write(2, b'\\n'); os.read(0, 1)"
+THREAD = ("import os, threading; os.write(1, b'new'); os.write(2, b'\\n'); os.read($1, 1); "
+          "threading.Thread(target=os.path.exists, args=['$0.in']).start()")
 WAYS = {  # the script, and the value that it saves; None if the cut fails its input
     "replace": ("{ echo new; %s; } >$0" % EARLY, b"new\n"),
     "slow": ("{ echo new; %s; } >$0" % LATE, b"new\n"),
     "append": ("{ echo new; %s; } >>$0" % EARLY, OLD + b"new\n"),
     "edit": ("{ printf PO; %s; } 1<>$0" % EARLY, b"POrt=80\n"),
     "truncate": ('exec /usr/bin/python3 -ISc "%s" 1<>$0' % REWRITE, b"port=8080"),
+    "thread": ('exec /usr/bin/python3 -ISc "%s" >$0' % THREAD, b"new"),
     "rename": ("{ echo new; %s; } >$0.new && mv -T $0.new $0" % EARLY, b"new\n"),
     "generate": ("{ echo head; %s; cat $0.in; } >$0" % LATE, None),
     "pipe": ("{ read x <&$1; cat $0.in; } | cat | { echo head; echo >&2; cat; } >$0", None),
