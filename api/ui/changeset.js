@@ -37,7 +37,7 @@ function markTemporary(event) {
 
 function isLeftOut(event) {
   const { lease } = isDeletion(event) ? event.previous ?? event : event;
-  return event.isTemporary || (!event.isAlong && (lease !== "0" || EDITORS_FILE.test(event.key)));
+  return event.isTemporary || (!event.isAlong && (lease !== "0" || (!event.otherName && EDITORS_FILE.test(event.key))));
 }
 
 function mayJoin(set, event, interruption = 0) {
@@ -101,7 +101,8 @@ export const versionBefore = ({ first }) => (creates(first) ? null : first.previ
 export const netFiles = (set, named) => [...set.files.values()].filter(file => {
   const [old, now] = [versionBefore(file), file.last];
   return isDeletion(now) ? old !== null && (!old || old.lease === "0" || now.isAlong || file.key === named)
-    : (file.progress !== "unwritten" && !hasBursts(now)) || !old || old.size !== now.size || old.sum !== now.sum || !hasSameAttributes(old, now);
+    : (file.progress !== "unwritten" && !hasBursts(now)) || (now.otherName && !now.otherName.startsWith(named)) ||
+      !old || old.size !== now.size || old.sum !== now.sum || !hasSameAttributes(old, now);
 }).sort((a, b) => (a.key < b.key ? -1 : 1));
 
 function itemOf({ key, first, last, progress }) {

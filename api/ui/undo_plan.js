@@ -5,7 +5,7 @@ import { PAUSE, creates, hasBursts, isDeletion } from "./changeset.js";
 import { hasSameAttributes } from "./file.js";
 import { EVENTS_MAX, eventsFrom } from "./past.js";
 import { KEYS_MAX, hasLinks, isRegistration } from "./restore.js";
-import { readable, user } from "./session.js";
+import { mayRead, readable, user } from "./session.js";
 import { checkStatus } from "./status.js";
 
 export const TOO_LARGE = `This change is too large for the page (more than ${KEYS_MAX} keys, or too much data). Use 'keelfs undo'.`;
@@ -67,13 +67,17 @@ export async function planUndo(set, files, prefix) {
   const [changes, warnings] = [[], []];
   for (const { key, last } of [...files].reverse()) { // a directory comes after its files
     const [old, now] = await Promise.all([facts(key, before), facts(key, compared)]);
-    const rival = key.endsWith("/") ? key.slice(0, -1) : key + "/";
     if (await isSame(old, now, before, compared)) {
       continue;
     }
-    if (!await isSame(isDeletion(last) ? null : last, now, last.revision, compared) ||
-        (!now && !set.files.has(rival) && (await facts(rival).catch(() => null))?.created > before)) {
+    if (!await isSame(isDeletion(last) ? null : last, now, last.revision, compared)) {
       throw changedSince(key);
+    }
+    // A file must not return where a directory now is, nor a directory where a file is.
+    for (const rival of now ? [] : [key + "/", ...[...key.matchAll(/\//g)].map(slash => key.slice(0, slash.index))]) {
+      if (rival && !set.files.has(rival) && mayRead(rival) && await facts(rival) && !await facts(rival, before)) {
+        throw changedSince(rival);
+      }
     }
     if (isRegistration({ old, now })) {
       throw new Error(`${nameOf(key)} has a lease, and belongs to a running program.`);

@@ -109,7 +109,8 @@ static bool is_left_out(const struct changesets *all, const struct key_event *e)
     return !bytes_equal(e->key, all->named) &&
            (e->is_temporary || bytes_starts_with(e->key, FS_RESERVED) ||
             (!e->is_along &&
-             ((kv != NULL && kv->lease != 0) || is_editors_file(e->key))));
+             ((kv != NULL && kv->lease != 0) ||
+              (e->other_name.size == 0 && is_editors_file(e->key)))));
 }
 
 /* `last` is the previous event of the same author. */

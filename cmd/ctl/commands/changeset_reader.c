@@ -239,7 +239,9 @@ static bool has_effect(const struct changeset_reader *r,
         return old.kv != NULL && (old.kv->lease == 0 || f->last->is_along ||
                                   bytes_equal(f->node.key, r->all.named));
     }
-    return old.extra == NULL || new.extra == NULL ||
+    const struct bytes source = f->last->other_name;
+    return (source.size > 0 && !changeset_reader_covers(r, source)) ||
+           old.extra == NULL || new.extra == NULL ||
            old.extra->value_size != new.extra->value_size ||
            old.extra->value_sum != new.extra->value_sum ||
            !versions_have_same_attributes(old, new);
@@ -262,13 +264,23 @@ static void keep_net_effect(const struct changeset_reader *r,
     }
 }
 
+static bool needs_older_events(const struct changeset_reader *r)
+{
+    const struct key_event *oldest = r->all.count > 0 ? r->all.events : NULL;
+    return r->all.older == OLDER_UNREAD &&
+           (r->events_max == 0 || r->window < r->events_max) &&
+           (oldest == NULL ||
+            (oldest->revision > r->lowest &&
+             (oldest->time_ns == 0 || oldest->time_ns > r->since_ns)));
+}
+
 struct changeset *changeset_next(struct changeset_reader *r)
 {
     while (r->highest >= r->lowest) {
         struct changeset *set = r->next;
         if (set != NULL && set->last->revision > r->highest) {
             r->next = set->older;
-        } else if (set == NULL ? r->all.older != OLDER_UNREAD
+        } else if (set == NULL ? !needs_older_events(r)
                                : set->last->revision < r->lowest) {
             break;
         } else if (set == NULL ||

@@ -8,6 +8,8 @@
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/rpc.h"
 #include "lib/base/array.h"
+#include "lib/base/quote.h"
+#include "lib/base/text.h"
 
 /* One operation of a transaction. */
 struct step {
@@ -252,6 +254,17 @@ static int by_file(const void *a, const void *b)
     return m != n ? (m < n ? -1 : 1) : bytes_compare(x->key, y->key);
 }
 
+/* Like by_file(), but deletions come last, so that an undo of a rename that
+ * stops halfway has lost no file. */
+static int deletions_last(const void *a, const void *b)
+{
+    const struct revert_entry *x = ((const struct step *)a)->entry;
+    const struct revert_entry *y = ((const struct step *)b)->entry;
+    const int order = (x->action == REVERT_DELETE && x->now.link.count <= 1) -
+                      (y->action == REVERT_DELETE && y->now.link.count <= 1);
+    return order != 0 ? order : by_file(a, b);
+}
+
 /* Orders the changes so that no intermediate revision exposes the old or the
  * current contents of a private directory. If a directory's old and current
  * permissions each admit users that the other excludes, only root may enter it
@@ -274,7 +287,7 @@ static struct steps steps_in_safe_order(struct revert_plan *plan)
     }
     if (s.count > first_file) {
         qsort(s.list + first_file, s.count - first_file, sizeof *s.list,
-              by_file);
+              plan->only != NULL ? deletions_last : by_file);
     }
     for (size_t i = plan->count; i-- > 0;) {
         struct revert_entry *e = &plan->entries[i];
@@ -353,6 +366,26 @@ struct revert_result revert_in_batches(struct revert_plan *plan,
 }
 
 /* --- output --- */
+
+void revert_put_arguments(struct buf *to, const struct args *a,
+                          const char *path)
+{
+    static const char *const flags[] = {"endpoints", "cacert", "cert", "key",
+                                        "user"};
+    for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
+        if (args_typed(a, flags[i])) {
+            const char *value = args_text(a, flags[i]);
+            const size_t size =
+                strcspn(value, strcmp(flags[i], "user") == 0 ? ":" : "");
+            scoped_buf word = {0};
+            buf_printf(&word, "--%s=%.*s%c", flags[i], (int)size, value, 0);
+            buf_puts(to, " ");
+            quote_shell_word(to, (const char *)word.data);
+        }
+    }
+    buf_puts(to, path[0] == '-' ? " -- " : " ");
+    quote_shell_word(to, path);
+}
 
 const char *revert_verb(const struct revert_entry *e)
 {

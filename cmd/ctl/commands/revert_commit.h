@@ -4,6 +4,7 @@
 #define CMD_CTL_COMMANDS_REVERT_COMMIT_H
 
 #include "cmd/ctl/commands/revert_plan.h"
+#include "cmd/flags/args.h"
 
 #define REVERTS_MAX 64 /* the most keys in one transaction */
 /* If the revert is split into several transactions, this limits the total size
@@ -25,6 +26,10 @@ bool revert_at_once(struct revert_plan *plan, struct revert_result *ret);
 struct revert_result revert_in_batches(struct revert_plan *plan,
                                        const char *advice);
 
+/* Ends a suggested command: appends the connection flags that were typed,
+ * without the password, and the path. */
+void revert_put_arguments(struct buf *to, const struct args *a,
+                          const char *path);
 const char *revert_verb(const struct revert_entry *e);
 /* Prints a line for each key that would change, and returns their number. */
 size_t revert_print_plan(const struct revert_plan *plan);

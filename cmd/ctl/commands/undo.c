@@ -144,13 +144,15 @@ static void confirm(const char *description)
     }
 }
 
-static struct revert_result carry_out(const struct args *a, const char *path)
+static struct revert_result carry_out(const struct args *a)
 {
     struct revert_plan *plan = &undo.revert;
     struct revert_result done = {.revision = plan->now};
     scoped_buf text = {0}, advice = {0};
-    buf_printf(&advice, "To finish it, run: keelfs undo %s %s%c", path,
-               undo.number, 0);
+    buf_puts(&advice, "The part that is done is a change of its own. To finish "
+                      "it, run: keelfs undo");
+    revert_put_arguments(&advice, a, a->words[0]);
+    buf_printf(&advice, " %s%c", undo.number, 0);
     if (describe(&text)) {
         ctl_warn("this undo may need several transactions, so other clients "
                  "can see it half done, and it can be interrupted. %s",
@@ -207,7 +209,7 @@ int ctl_undo(const struct args *a)
     if (plan->changes_count == 0) {
         (void)printf("nothing of %s is left to undo\n", undo.number);
     } else {
-        done = carry_out(a, (const char *)path.data);
+        done = carry_out(a);
     }
     result_number("number", undo.sets[0]->last->revision);
     revert_add_result(plan, done);

@@ -129,6 +129,49 @@ static void add_renames(struct undo_plan *u)
     }
 }
 
+/* A program can move a file by copying and deleting it, like rsync
+ * --remove-source-files. Warns if one may have done so. */
+static void warn_of_copies(struct undo_plan *u)
+{
+    struct changeset_reader wide = {0};
+    const struct changeset *checked = NULL;
+    each_changed_file (f, &u->files) {
+        if (!event_creates(f->first) || f->last->result.kv == NULL ||
+            revert_is_marker(f->node.key) ||
+            !author_has_bursts(f->first->author)) {
+            continue;
+        }
+        if (wide.now == 0) {
+            wide = changeset_surroundings(&u->reader, u->revert.to,
+                                          u->sets[0]->last->revision);
+        }
+        if (wide.directory.size > 1 && u->warnings_count == 0) {
+            warn(u, f->node.key, MOVED_IN);
+        }
+        const struct changed_file *same =
+            changed_file_of(omap_find(&wide.all.files, f->node.key));
+        const struct key_event *e = same != NULL ? same->last : NULL;
+        while (e != NULL && e->revision > f->first->revision) {
+            e = e->previous;
+        }
+        if (e == NULL || e->set == NULL || e->set == checked) {
+            continue;
+        }
+        checked = e->set;
+        each_changed_file (other, &checked->files) {
+            if (other->last->result.kv == NULL &&
+                !changeset_reader_covers(&u->reader, other->node.key) &&
+                omap_find(&u->files, other->node.key) == NULL) {
+                warn(u, other->node.key,
+                     "was removed by the same program, and is not restored: if "
+                     "it was moved here, undo the change in a directory above "
+                     "both");
+                return;
+            }
+        }
+    }
+}
+
 /* All files go back to one revision, so no other changeset may have written
  * them between that revision and the writes that are undone. */
 static void check_overlap(const struct undo_plan *u,
@@ -202,25 +245,6 @@ static bool is_unchanged(const struct undo_plan *u,
     return is_same || is_ours;
 }
 
-/* Refuses to recreate a file where a directory now is, or the reverse. */
-static void check_name_is_free(const struct undo_plan *u, struct bytes key)
-{
-    scoped_buf rival = {0};
-    buf_append(&rival, key);
-    if (revert_is_marker(key)) {
-        rival.size--;
-    } else {
-        buf_append_byte(&rival, '/');
-    }
-    const struct changed_file *f =
-        changed_file_of(omap_find(&u->reader.all.files, buf_bytes(&rival)));
-    if (f != NULL && f->last->result.kv != NULL &&
-        f->last->result.kv->create_revision > u->revert.to &&
-        omap_find(&u->files, f->node.key) == NULL) {
-        refuse(u, f->node.key, CHANGED_SINCE);
-    }
-}
-
 static int64_t count_keys(struct bytes prefix, int64_t revision)
 {
     Etcdserverpb__RangeRequest request = {0};
@@ -231,22 +255,71 @@ static int64_t count_keys(struct bytes prefix, int64_t revision)
     return rpc_range(request)->count;
 }
 
+/* Counts the keys with a prefix that the plan does not delete. No entry before
+ * `e` has that prefix. */
+static int64_t count_remaining(const struct revert_plan *plan,
+                               const struct revert_entry *e,
+                               struct bytes prefix)
+{
+    int64_t count = count_keys(prefix, plan->now);
+    for (; e < plan->entries + plan->count &&
+           (bytes_starts_with(e->key, prefix) ||
+            bytes_compare(e->key, prefix) < 0);
+         e++) {
+        count -=
+            e->action == REVERT_DELETE && bytes_starts_with(e->key, prefix);
+    }
+    return count;
+}
+
+static bool exists_at(const struct selection *s, int64_t revision)
+{
+    const Etcdserverpb__RangeResponse *r = selection_read_first(s, revision);
+    return r != NULL && r->n_kvs > 0;
+}
+
+/* Refuses to recreate a file where a directory now is, or the reverse. */
+static void check_name_is_free(const struct undo_plan *u,
+                               const struct revert_entry *e)
+{
+    const bool is_file = !revert_is_marker(e->key);
+    scoped_buf name = {0};
+    buf_append(&name, e->key);
+    buf_append_byte(&name, '/');
+    name.size -= is_file ? 0 : 2;
+    const struct selection rival =
+        select_keys("", buf_bytes(&name), is_file ? SELECT_PREFIX : SELECT_KEY);
+    if (name.size > 0 && exists_at(&rival, u->revert.now) &&
+        !exists_at(&rival, u->revert.to) &&
+        (is_file ? count_remaining(&u->revert, e, rival.key) > 0
+                 : omap_find(&u->files, rival.key) == NULL)) {
+        refuse(u, rival.key, CHANGED_SINCE);
+    }
+}
+
+/* Refuses if the target of a rename was renamed again. */
+static void check_not_moved_on(const struct undo_plan *u,
+                               const struct changed_file *f)
+{
+    const struct changed_file *all =
+        changed_file_of(omap_find(&u->reader.all.files, f->node.key));
+    if (all != NULL && f->last->result.kv != NULL &&
+        f->last->other_name.size > 0 && all->last->result.kv == NULL &&
+        all->last->other_name.size > 0) {
+        refuse(u, f->node.key, CHANGED_SINCE);
+    }
+}
+
 /* Keeps a new directory if the undo does not delete everything in it. */
 static void check_directory(struct undo_plan *u, struct revert_entry *d)
 {
     struct revert_plan *plan = &u->revert;
-    int64_t deleted = 0;
     if (count_keys(d->key, plan->to) > 0) {
         /* Only its marker is new, as after a chmod. */
         warn(u, d->key, "keeps its files, and gets the default mode and owner");
         return;
     }
-    for (const struct revert_entry *e = d;
-         e < plan->entries + plan->count && bytes_starts_with(e->key, d->key);
-         e++) {
-        deleted += e->action == REVERT_DELETE;
-    }
-    d->must_stay_empty = count_keys(d->key, plan->now) == deleted;
+    d->must_stay_empty = count_remaining(plan, d, d->key) == 0;
     if (!d->must_stay_empty) {
         d->action = REVERT_NOTHING;
         plan->changes_count--;
@@ -262,7 +335,7 @@ static void check_entry(struct undo_plan *u, struct revert_entry *e)
         refuse(u, e->key, CHANGED_SINCE);
     }
     if (e->now.kv == NULL) {
-        check_name_is_free(u, e->key);
+        check_name_is_free(u, e);
     } else if (e->action == REVERT_DELETE && revert_is_marker(e->key)) {
         check_directory(u, e);
     }
@@ -292,8 +365,10 @@ void undo_plan_make(struct undo_plan *u)
         }
     }
     add_renames(u);
+    warn_of_copies(u);
     each_changed_file (f, &u->files) {
         check_overlap(u, f);
+        check_not_moved_on(u, f);
     }
     plan->selection = selection_around(&u->files);
     plan->only = &u->files;

@@ -154,6 +154,30 @@ def a_rename_is_undone_whole_from_either_side(base: str) -> None:
 
 
 @test(limit=120)
+def the_undo_of_a_move_hides_and_loses_no_file(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir conf x y app staging; echo 1 | tee a k conf/g x/same y/same x/only f staging/{1..70}; echo 2 >'#f#'", root)
+        for change, later, path in (("mv conf old", "ln -s x conf", "/old"), ("mv a b", "mkdir a", "/b"),
+                                    ("mv k l", "mv l m", "/")):
+            numbers = span(root, change)
+            shell(later, root)
+            expect("has changed since" in undo(server, path, numbers, status=1), later)
+        before = shell(LISTING, root)
+        for change, path in (("mv x/same y", "/y"), ("mv '#f#' f", "/")):
+            shell("mkdir gap; rmdir gap;" + change, root)  # other programs separate it from the last mv
+            undo(server, path)
+            expect_equal(shell(LISTING, root), before, change)
+        os.link(root + "/x/only", root + "/y/only")
+        os.unlink(root + "/x/only")
+        if "created" in summaries(server)[0]:  # an overloaded machine may have paused between the two
+            expect("/x/only was removed" in undo(server, "/y", "--dry-run"), "no warning")
+        numbers = span(root, "mv staging/* app")
+        run(server, "quota", "set", "/staging/", "100")
+        undo(server, "/app", numbers, status=1)
+        expect_equal(len(os.listdir(root + "/app")), 70, "the files after an undo that failed")
+
+
+@test(limit=120)
 def an_interrupted_undo_is_finished(base: str) -> None:
     with served(base) as (server, (root, _)):
         shell("mkdir -m 700 d; for n in {1..150}; do printf %1000d $n >d/$n; done", root)
@@ -162,7 +186,7 @@ def an_interrupted_undo_is_finished(base: str) -> None:
         said = undo(server, "/d", numbers, status=1)
         expect("several transactions" in said and 0 < len(os.listdir(root + "/d")) < 150, said)
         run(server, "quota", "remove", "/d/")
-        run(server, *shlex.split(said.rsplit("run: keelfs ", 1)[1]), "--yes")
+        remote.run(*shlex.split(said.rsplit("run: keelfs ", 1)[1]), "--yes")
         expect_equal(shell(LISTING, root), before)
 
 
@@ -199,7 +223,7 @@ def revert_says_what_it_deletes_and_how_to_get_it_back(base: str) -> None:
         for words, deleted in (([root + "/f"], "deleted /f,"), ([root + "/it's", "--non-atomic"], "deleted /it's/ (70 files)")):
             said = run(server, "revert", *words, "--to", 1).stderr
             expect(deleted in said, said)
-            run(server, *shlex.split(said.split("run: keelfs ")[1]))
+            remote.run(*shlex.split(said.split("run: keelfs ")[1]))
             expect_equal(shell(LISTING, root), before)
 
 
