@@ -193,6 +193,11 @@ static int prepare(struct elected_unit *u, const struct args *a)
     unit_block(u);
     /* The file may be from 0.7.0, which let every user read it. */
     (void)chmod(unit_text(u, "%s/" LEADERS_ENDED, u->state), 0600);
+    if (u->kind[0] != '\0' && strcmp(u->kind, "daemon") != 0 &&
+        strcmp(u->kind, "job") != 0) {
+        ctl_warn("KIND is '%s', which is ignored: set it to daemon or job",
+                 u->kind);
+    }
     const char *refusal = guard(u, &facts);
     if (refusal != NULL) {
         ctl_note("Error: %s", refusal);

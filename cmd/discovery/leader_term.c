@@ -18,8 +18,7 @@
 /* Running for this long is a success, which ends the problem in `status`. */
 #define STEADY_NS (30 * SECOND_NS)
 #define START_NS  (90 * SECOND_NS) /* a longer start is a problem */
-#define STOP_NS   (60 * SECOND_NS) /* so is a longer stop, with a health check \
-                                    */
+#define STOP_NS   (60 * SECOND_NS) /* so is a longer stop, with HEALTH= */
 /* systemd's message "Failed with result" */
 #define UNIT_FAILED "MESSAGE_ID=d9b373ed55a64feb8242e02dbe79a49c"
 
@@ -56,15 +55,11 @@ static bool is_oneshot(const struct elected_unit *u)
     return unit_has(u, "Type", "oneshot");
 }
 
+/* A daemon's unit cannot be told from that of a job with Type=simple. */
 static bool is_job(const struct elected_unit *u)
 {
-    return is_oneshot(u) && unit_has(u, "RemainAfterExit", "no");
-}
-
-/* A daemon's unit cannot be told from that of a job with Type=simple. */
-static bool may_be_daemon(const struct elected_unit *u)
-{
-    return !is_job(u) && strcmp(u->kind, "job") != 0;
+    return strcmp(u->kind, "job") == 0 ||
+           (is_oneshot(u) && unit_has(u, "RemainAfterExit", "no"));
 }
 
 /* --- starting --- */
@@ -93,8 +88,8 @@ static void start_trigger(struct term *t, const char *name, bool is_wanted)
     } else if (is_active && fields_has(&facts, "Triggers", u->service) &&
                strcmp(u->kind, "daemon") != 0) {
         /* An elapsed timer has only delayed a daemon's start at boot. */
-        t->has_timer |=
-            is_oneshot(u) || !fields_has(&facts, "SubState", "elapsed");
+        t->has_timer |= is_oneshot(u) || is_job(u) ||
+                        !fields_has(&facts, "SubState", "elapsed");
         if (t->has_timer && !fields_has(&facts, "RandomizedDelayUSec", "0")) {
             ctl_warn("%s has a random delay, which differs between machines, "
                      "so a handover can repeat or skip a run; if that matters, "
@@ -127,7 +122,7 @@ static void start(struct term *t)
              t->has_timer ? "its timer starts" : "starting", u->service);
     if (!t->has_timer) {
         (void)unit_systemctl(NULL, "start", "--no-block", "--", u->service);
-    } else if (may_be_daemon(u)) {
+    } else if (!is_job(u)) {
         ctl_warn("%s does not run until its timer elapses: in "
                  "/etc/keelfs/leader/%s.env, set KIND=daemon to start it at "
                  "each takeover, or KIND=job to keep waiting",
@@ -346,7 +341,7 @@ static void show_waiting(struct term *t)
         [SHOWN_WAITING] = {
             .type = KV_OP_PUT,
             .put = {.key = buf_bytes(&key),
-                    .value = bytes_of(may_be_daemon(u) ? "unknown" : "job"),
+                    .value = bytes_of(is_job(u) ? "job" : "unknown"),
                     .lease = (int64_t)strtoull(basename(lock_key), NULL, 16)}}};
     const enum status st = service_write(
         t->cluster,

@@ -93,9 +93,10 @@ def status_warns_of_a_hanging_stop_and_of_an_election_without_candidates(base):
 def traps_are_warnings_in_the_journal(base):
     m = lone_machine(base, {"app": DAEMON})
     m.put("/etc/systemd/system/app.timer", TIMER % "2199-01-01\nRandomizedDelaySec=1h")
+    m.put("/etc/keelfs/leader/app.env", "KIND=Daemon\n")
     say(m, "install -D -m 640 -g 101 /dev/null /etc/app/key && install -D -m 640 -g 102 /dev/null /cluster/etc/app/key && "
            "systemctl -q enable --now app.timer keelfs-share@app && systemctl -q enable --now keelfs-leader@app")
-    for text in "^/etc/app/key .* 0:102 .* 0:101", "^Warning: app.timer has a random delay", "KIND=daemon":
+    for text in "^/etc/app/key .* 0:102 .* 0:101", "^Warning: app.timer has a random delay", "KIND=daemon", "KIND is .Daemon":
         await_warning(m, text)
     eventually(m, "set -o pipefail; %s status | grep 'waits for its timer.*KIND=daemon'" % KEELFS)
     say(m, "systemctl start app")
@@ -106,6 +107,23 @@ def traps_are_warnings_in_the_journal(base):
     await_warning(m, "^keelfs server: .*wrong")
     say(m, "! journalctl -p warning | grep 'ready to serve' && systemd-run -q --wait sh -c '! %s get 2>/run/error' && "
            "grep ^Error /run/error" % KEELFS)
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def the_manual_keeps_a_linked_unit_and_a_declared_job_does_not_loop(base):
+    jobs = "disabled", "elapsed", "once"
+    m = lone_machine(base, dict.fromkeys(jobs, "[Service]\nExecStart=sh -c 'echo %N >>/run/runs'\n"))
+    m.put("/opt/app.service", DAEMON + "Alias=other.service\nAlso=elapsed.timer\n")
+    m.put("/etc/systemd/system/disabled.timer", TIMER % "2199-01-01")
+    m.put("/etc/systemd/system/elapsed.timer", TIMER % "2000-01-01")
+    say(m, "systemctl -q enable /opt/app.service")
+    elect(m, "app")
+    eventually(m, "systemctl is-active other && systemctl is-enabled elapsed.timer")
+    for name in jobs:
+        m.put("/etc/keelfs/leader/%s.env" % name, "KIND=job\n")
+        elect(m, name)
+    eventually(m, "test -e /run/runs && test $(%s | grep -c 'waits for its timer') = 2" % STATUS)
+    expect_equal((say(m, "sleep 5; cat /run/runs").split(), problem(m)), (["once"], ""), "the runs, and the problem")
 
 
 @test(limit=600, needs=NEEDS, soak="boots machines")
