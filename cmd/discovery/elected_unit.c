@@ -70,6 +70,13 @@ bool unit_is_down(const struct elected_unit *u)
            unit_has(u, "ActiveState", "failed");
 }
 
+bool unit_election_is_stopping(const struct elected_unit *u)
+{
+    scoped_buf facts = {0};
+    return unit_systemctl(&facts, "show", "-p", "Job", u->leader) &&
+           !fields_has(&facts, "Job", "");
+}
+
 /* --- the state directory --- */
 
 void unit_save(const struct elected_unit *u, const char *file, const char *text)

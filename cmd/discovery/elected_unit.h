@@ -34,6 +34,7 @@ bool unit_read(struct elected_unit *u);
 bool unit_has(const struct elected_unit *u, const char *name,
               const char *value);
 bool unit_is_down(const struct elected_unit *u);
+bool unit_election_is_stopping(const struct elected_unit *u);
 
 /* The first two end the process if they fail. A missing file reads as 0. */
 void unit_save(const struct elected_unit *u, const char *file,

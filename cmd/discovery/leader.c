@@ -293,8 +293,7 @@ static int end(struct elected_unit *u, const struct args *a)
     }
     unit_delete(u, "deadline");
     if (file_exists(u->state, LEADERS_ENDED) && access(u->link, F_OK) != 0 &&
-        unit_systemctl(&u->facts, "show", "-p", "Job", u->leader) &&
-        !unit_has(u, "Job", "")) { /* it was disabled, and is being stopped */
+        unit_election_is_stopping(u)) { /* it was disabled */
         connect_briefly(&c, a);
         failures_delete(u, &c, FAILURES_OWN);
         service_close(&c);

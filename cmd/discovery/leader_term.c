@@ -406,6 +406,10 @@ void term_run(struct elected_unit *u, struct service *c,
         unit_delete(u, LEADERS_ENDED); /* its time matters too */
         machine_write(u->state, LEADERS_ENDED, 0600, t.why.text);
     }
+    /* systemd stops the service before its election, as at a shutdown. */
+    if (t.outcome == FAILED && !t.has_timer && unit_election_is_stopping(u)) {
+        t.outcome = STOPPED;
+    }
     const bool has_failed = t.outcome == FAILED || t.outcome == UNHEALTHY;
     /* A pause would make a timer's job miss its times. */
     if (has_failed && !t.has_timer) {

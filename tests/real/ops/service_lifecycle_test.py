@@ -126,6 +126,19 @@ def the_manual_keeps_a_linked_unit_and_a_declared_job_does_not_loop(base):
     expect_equal((say(m, "sleep 5; cat /run/runs").split(), problem(m)), (["once"], ""), "the runs, and the problem")
 
 
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def a_planned_stop_is_no_failure(base):
+    """As at a shutdown, another unit delays the election's stop after the service has ended."""
+    m = lone_machine(base, {
+        "app": "[Service]\nExecStart=sleep 1d\nExecStop=false\n",
+        "slow": "[Unit]\nAfter=keelfs-leader@app.service\nPartOf=keelfs-leader@app.service\n"
+                "[Service]\nExecStart=sleep 1d\nExecStop=sleep 5\n"})
+    elect(m, "app")
+    await_leader([m], "app")
+    say(m, "systemctl start slow && systemctl stop keelfs-leader@app")
+    expect_equal(problem(m), "", "the problem")
+
+
 @test(limit=600, needs=NEEDS, soak="boots machines")
 def a_boot_has_no_cycle_and_no_unrelated_service_waits(base):
     """The units are ordered like those of FRR, dnsmasq and a web server."""
