@@ -259,10 +259,12 @@ TEST(sim, closed_files_outlast_a_cut)
 {
     static const int64_t cuts_s[] = {5, 10, 30, 55, 70};
     uint64_t late_appends = 0;
-    for (uint64_t i = 0; i < sizeof cuts_s / sizeof *cuts_s; i++) {
+    const uint64_t count = sizeof cuts_s / sizeof *cuts_s;
+    /* Only about one run in four has an append in flight as the cut begins. */
+    for (uint64_t i = 0; i < count || (late_appends == 0 && i < 40); i++) {
         struct sim_options o = options_of(1 + i, 3);
         struct sim_report r;
-        o.cut_ms = cuts_s[i] * 1000;
+        o.cut_ms = cuts_s[i % count] * 1000;
         run_options(&o, &r);
         late_appends += r.late_appends;
     }
