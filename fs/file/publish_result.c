@@ -72,10 +72,6 @@ static void settle(struct fs_writing *w, struct buf *value, int64_t revision,
         show_result(h, &result);
     }
     w->node->file->published = revision;
-    list_each (at, &w->node->file->buffers) {
-        container_of(at, struct fs_writing, link)
-            ->publication.retries.version++;
-    }
     show_to_writers(w, O_WRONLY, &result);
     show_to_writers(w, O_RDWR, &result);
     payload_drop(all);
@@ -185,6 +181,13 @@ void fs_result_show(struct fs_writing *w, const struct kv_item *item)
     settle(w, w->rebased ? &p->merged : &w->draft.content, item->mod_revision,
            (struct fs_before){item->value_size, item->value_sum},
            fs_value_is_large(fs, item->value_size), met_other_writes(w, item));
+    /* A replacement leaves no earlier change for a late save to overwrite. */
+    list_each (at, &w->node->file->buffers) {
+        struct fs_retries *r =
+            &container_of(at, struct fs_writing, link)->publication.retries;
+        r->version =
+            fs_draft_replaces(&w->draft) ? item->version : r->version + 1;
+    }
     if (fs_draft_replaces(&w->draft) && w->author_thread == 0) {
         w->node->file->rewritten = ++fs->uses;
     }
