@@ -135,6 +135,23 @@ def responses_that_are_being_read_are_completed(base):
 
 
 @test(limit=120)
+def the_reader_of_a_large_list_may_pause(base):
+    def succeeds(member):
+        for n in range(4):
+            gateway.put(member, "v%d" % n, bytes(1000000))
+        link = member.connect()
+        link.send(h2.call(3, h2.RANGE, h2.bytes_field(1, b"v") + h2.bytes_field(2, b"w")))
+        while link.read()[0] != h2.DATA:
+            pass
+        member.signal()
+        time.sleep(1.5 * GRACE)
+        link.send(b"".join(h2.frame(h2.WINDOW_UPDATE, 0, stream, struct.pack(">I", 1 << 20)) for stream in (0, 3)))
+        return len(link.socket.makefile("rb").read(200000)) == 200000
+
+    in_each_stop(base, succeeds, [signal.SIGTERM], [False])
+
+
+@test(limit=120)
 def responses_that_are_not_read_delay_a_stop_only_briefly(base):
     def stop_time(directory):
         with contextlib.closing(Member(directory, False, signal.SIGTERM)) as member:
@@ -142,7 +159,7 @@ def responses_that_are_not_read_delay_a_stop_only_briefly(base):
             for n in range(3):
                 gateway.put(member, "v%d" % n, bytes(300000))
             link, keys = member.connect(), h2.bytes_field(1, b"v") + h2.bytes_field(2, b"w")
-            link.send(h2.call(3, h2.RANGE, keys) + h2.call(5, h2.RANGE + "Stream", keys)
+            link.send(h2.call(3, h2.RANGE, h2.bytes_field(1, b"v0")) + h2.call(5, h2.RANGE + "Stream", keys)
                       + h2.call(7, "/etcdserverpb.Maintenance/Snapshot", b""))
             member.signal()
             link.socket.makefile("rb").read()  # without extending any window
