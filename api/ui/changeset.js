@@ -37,7 +37,8 @@ function markTemporary(event) {
 
 function isLeftOut(event) {
   const { lease } = isDeletion(event) ? event.previous ?? event : event;
-  return event.isTemporary || (!event.isAlong && (lease !== "0" || (!event.otherName && EDITORS_FILE.test(event.key))));
+  const isCarried = event.otherName || (isDeletion(event) && event.burst.removesDirectory);
+  return event.isTemporary || (!event.isAlong && (lease !== "0" || (!isCarried && EDITORS_FILE.test(event.key))));
 }
 
 function mayJoin(set, event, interruption = 0) {
@@ -71,6 +72,7 @@ export function fold(sources, named, horizon) {
     event.previous = byKey.get(event.key);
     event.burst = last && continuesBurst(last, event) ? last.burst
       : { first: event, isCut: !!horizon && hasBursts(event) && event.time - horizon.time < PAUSE };
+    event.burst.removesDirectory ||= isDeletion(event) && event.key.endsWith("/");
     byKey.set(event.key, event);
     byAuthor.set(event.author, event);
   }

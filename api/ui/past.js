@@ -24,8 +24,9 @@ export async function* eventsFrom(from, end, start, sinceNs = 0n) {
     if (!message.created && !message.events) {
       return;
     }
-    yield* (message.events || []).map(({ kv }, i) => ({
-      key: decode(kv.key), revision: Number(kv.mod_revision), time: message.extras?.[i]?.mtime_ns, author: message.authors?.[i]?.text,
+    yield* (message.events || []).map(({ kv, type }, i) => ({
+      key: decode(kv.key), revision: Number(kv.mod_revision), isRemoved: type === "DELETE",
+      time: message.extras?.[i]?.mtime_ns, author: message.authors?.[i]?.text,
     }));
   }
   throw new Error("The connection ended while the history was read. Retry.");

@@ -16,18 +16,19 @@ const mayBeUnmarkedRename = ({ first, last }) =>
   (creates(first) || isDeletion(last)) && (!hasBursts(first) || first.author.includes(" program=keelfs-undo-"));
 
 // The list is filtered and limited, so this checks the changeset against all readable events around it.
+// Returns a key outside the list that the same program removed, if there is one.
 async function checkSurroundings(set, files, prefix) {
   const { author, burst } = set.first;
   const since = BigInt((set.isCut ? burst.first : set.first).time ?? 0) - BigInt(PAUSE);
   const mayRename = files.some(mayBeUnmarkedRename);
-  let left = EVENTS_MAX;
+  let [left, removed] = [EVENTS_MAX, null];
   if (set.isCut && ((await checkStatus()).historySince ?? 0) * 1e9 + 1e9 > since) {
     throw new Error(CUT);
   }
   for (const { from, end } of readable()) {
     for await (const event of eventsFrom(from, end, ...(hasBursts(set.first) ? [1, since] : [set.first.revision]))) {
       const isLater = event.revision > set.last.revision;
-      if (isLater && (!mayRename || !hasBursts(set.first) || event.time - set.last.time > PAUSE)) {
+      if (isLater && (!hasBursts(set.first) || event.time - set.last.time > PAUSE)) {
         break;
       }
       if (--left < 0) {
@@ -37,13 +38,17 @@ async function checkSurroundings(set, files, prefix) {
         if (event.revision >= set.first.revision && event.revision < set.files.get(event.key)?.last.revision) {
           throw changedSince(event.key);
         }
-      } else if (mayRename && !event.key.startsWith(prefix) && !event.key.startsWith(INTERNAL)) {
-        throw new Error(CROSSES);
+      } else if (!event.key.startsWith(prefix) && !event.key.startsWith(INTERNAL)) {
+        if (mayRename) {
+          throw new Error(CROSSES);
+        }
+        removed = event.isRemoved ? event.key : removed;
       } else if (set.isCut && event.key.startsWith(prefix) && event.revision < burst.first.revision && event.time > since) {
         throw new Error(CUT);
       }
     }
   }
+  return removed;
 }
 
 async function isSame(a, b, revisionA, revisionB) {
@@ -61,7 +66,7 @@ export async function planUndo(set, files, prefix) {
   if (set.events.some(({ otherName }) => otherName && (!otherName.startsWith(prefix) || otherName.startsWith(INTERNAL)))) {
     throw new Error(CROSSES);
   }
-  await checkSurroundings(set, files, prefix);
+  const removed = await checkSurroundings(set, files, prefix);
   const before = set.first.revision - 1;
   const { revision: compared } = await range(files[0].key, null, { keys_only: true });
   const [changes, warnings] = [[], []];
@@ -94,7 +99,10 @@ export async function planUndo(set, files, prefix) {
     }
     changes.unshift({ key, old, now });
   }
-  if (!user.isRoot && files.some(file => creates(file.first) && mayBeUnmarkedRename(file))) {
+  if (removed && changes.some(change => change.now)) {
+    warnings.push(`${nameOf(removed)} was removed by the same program, and is not restored. If it was moved here, undo that in a folder above.`);
+  }
+  if (!user.isRoot && files.some(file => creates(file.first))) {
     warnings.push("A new file may have been moved in from a folder that you cannot read, and is not put back there.");
   }
   return { changes, before, compared, warnings };

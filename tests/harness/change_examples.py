@@ -16,6 +16,7 @@ from harness.tap import expect_equal
 FILES = """
 mkdir -p old/sub/deep new/sub; cd old
 echo good >f; chown 7:8 f; chmod 640 f; echo 1 >sub/a; echo 2 >sub/deep/4913; ln -s a sub/link; chmod 750 sub/deep
+mkdir drafts; echo unsaved >'drafts/#notes#'; cp -a drafts ../new
 cd ../new; echo newer >f; echo three >sub/b; ln -s ../f sub/link; tar -cf ../new.tar f sub
 """
 LISTING = "find . -mindepth 1 ! -name busy -printf '%P %M %U:%G %l\\n' | sort; grep -r --exclude busy '' . | sort"
@@ -38,6 +39,8 @@ EXAMPLES = [
     ("mv sub other", ["renamed sub/ to other/ (3 files)"]),
     ("mv f g; mv g h", ["renamed g to h", "renamed f to g"]),
     ("rm -r sub", ["deleted sub/ (3 files)"]),
+    ("rm -r drafts", ["deleted drafts/ (1 file)"]),
+    ("mv drafts/* f", ["renamed drafts/#notes# to f; changed f"]),
     ("rm f; mkdir f; rm sub/a", ["deleted sub/a", "created f/", "deleted f"]),
     ("touch f a b c d e", ["created a, b, c and 2 more"]),
 ]

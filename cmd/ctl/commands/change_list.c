@@ -169,7 +169,10 @@ int ctl_changes(const struct args *a)
     struct columns widths = {0};
     int64_t count = 0;
     r.since_ns = since.time_ns;
-    r.events_max = is_screen && !args_given(a, "since") ? EVENTS_MAX : 0;
+    r.events_max =
+        limit <= SCREEN_LINES && !result_is_wanted() && !args_given(a, "since")
+            ? EVENTS_MAX
+            : 0;
     r.patience_events = EVENTS_MAX;
     r.lowest = (since.revision < r.now ? since.revision : r.now) + 1;
     result_open_array("changes");
@@ -200,9 +203,9 @@ int ctl_changes(const struct args *a)
     if (is_screen && count == limit) {
         ctl_note("these are the last %d changes; for all, add --limit 0",
                  SCREEN_LINES);
-    } else if (r.events_max > 0 && r.all.older == OLDER_UNREAD) {
+    } else if (set == NULL && r.all.older == OLDER_UNREAD && r.events_max > 0) {
         ctl_note(
-            "only the last %zu writes were searched; for all, add --limit 0",
+            "only the last %zu writes were searched; for all, add --since 1",
             r.window);
     } else if (set == NULL && r.compacted > r.lowest) {
         ctl_note("history before revision %" PRId64 " is compacted",

@@ -13,7 +13,7 @@
 /* One author's revisions without a pause. */
 struct burst {
     struct changeset *set; /* the newest */
-    bool is_cut;
+    bool is_cut, removes_directory;
 };
 
 /* The latest event of an author. */
@@ -106,11 +106,14 @@ static bool is_left_out(const struct changesets *all, const struct key_event *e)
     const Mvccpb__KeyValue *kv = e->result.kv == NULL && e->previous != NULL
                                      ? e->previous->result.kv
                                      : e->result.kv;
+    /* An editor's file counts if it is renamed, or goes with its directory. */
+    const bool is_carried =
+        e->other_name.size > 0 ||
+        (e->result.kv == NULL && e->burst->removes_directory);
     return !bytes_equal(e->key, all->named) &&
            (e->is_temporary || bytes_starts_with(e->key, FS_RESERVED) ||
-            (!e->is_along &&
-             ((kv != NULL && kv->lease != 0) ||
-              (e->other_name.size == 0 && is_editors_file(e->key)))));
+            (!e->is_along && ((kv != NULL && kv->lease != 0) ||
+                              (!is_carried && is_editors_file(e->key)))));
 }
 
 /* `last` is the previous event of the same author. */
@@ -146,6 +149,8 @@ static void find_bursts(struct changesets *all)
                                author_has_bursts(e->author) &&
                                e->time_ns - all->older_ns < PAUSE_NS;
         }
+        e->burst->removes_directory |=
+            e->result.kv == NULL && e->key.data[e->key.size - 1] == '/';
         l->event = e;
     }
 }

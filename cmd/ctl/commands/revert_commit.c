@@ -254,14 +254,18 @@ static int by_file(const void *a, const void *b)
     return m != n ? (m < n ? -1 : 1) : bytes_compare(x->key, y->key);
 }
 
-/* Like by_file(), but deletions come last, so that an undo of a rename that
- * stops halfway has lost no file. */
-static int deletions_last(const void *a, const void *b)
+static int undo_phase(const struct step *step)
 {
-    const struct revert_entry *x = ((const struct step *)a)->entry;
-    const struct revert_entry *y = ((const struct step *)b)->entry;
-    const int order = (x->action == REVERT_DELETE && x->now.link.count <= 1) -
-                      (y->action == REVERT_DELETE && y->now.link.count <= 1);
+    const struct revert_entry *e = step->entry;
+    return (e->now.kv != NULL) +
+           (e->action == REVERT_DELETE && e->now.link.count <= 1);
+}
+
+/* Like by_file(), but creations come first and deletions last, so that an undo
+ * of a rename that stops halfway has lost no file. */
+static int by_phase(const void *a, const void *b)
+{
+    const int order = undo_phase(a) - undo_phase(b);
     return order != 0 ? order : by_file(a, b);
 }
 
@@ -287,7 +291,7 @@ static struct steps steps_in_safe_order(struct revert_plan *plan)
     }
     if (s.count > first_file) {
         qsort(s.list + first_file, s.count - first_file, sizeof *s.list,
-              plan->only != NULL ? deletions_last : by_file);
+              plan->only != NULL ? by_phase : by_file);
     }
     for (size_t i = plan->count; i-- > 0;) {
         struct revert_entry *e = &plan->entries[i];

@@ -32,6 +32,13 @@ static void warn(struct undo_plan *u, struct bytes key, const char *text)
     buf_printf(&u->revert.warnings, " %s\n", text);
 }
 
+static const struct key_event *last_event(const struct omap *files,
+                                          struct bytes key)
+{
+    const struct changed_file *f = changed_file_of(omap_find(files, key));
+    return f != NULL ? f->last : NULL;
+}
+
 /* --- choosing the files --- */
 
 static void add_file(struct undo_plan *u, struct key_event *first,
@@ -76,35 +83,37 @@ static void add_unmarked_rename(struct undo_plan *u, struct changeset *set)
     set->files = (struct omap){0}; /* they need no second look */
 }
 
-static bool may_cross_boundary(const struct undo_plan *u,
-                               const struct key_event *e)
+static bool is_selected(const struct undo_plan *u, const struct changeset *set)
 {
-    return e->set != NULL && e->set->files.count > 0 &&
-           e->set->last->revision <= u->sets[0]->last->revision &&
-           e->set->last->revision >= u->sets[u->count - 1]->last->revision &&
-           (e->other_name.size > 0
-                ? !changeset_reader_covers(&u->reader, e->other_name)
-                : may_be_unmarked_rename(e));
+    return set != NULL && set->last->revision <= u->sets[0]->last->revision &&
+           set->last->revision >= u->sets[u->count - 1]->last->revision;
+}
+
+static void read_surroundings(struct undo_plan *u)
+{
+    if (u->wide.now == 0) {
+        u->wide = changeset_surroundings(&u->reader, u->revert.to,
+                                         u->sets[0]->last->revision);
+    }
 }
 
 /* Adds the other halves of the renames that cross the path's boundary. */
 static void add_renames(struct undo_plan *u)
 {
-    struct changeset_reader wide = {0};
+    const struct changesets *wide = &u->wide.all;
     size_t at = 0;
     for (size_t i = 0; i < u->reader.all.count; i++) {
         const struct key_event *e = &u->reader.all.events[i];
-        if (!may_cross_boundary(u, e)) {
+        const bool is_marked = e->other_name.size > 0;
+        if (!is_selected(u, e->set) || e->set->files.count == 0 ||
+            (is_marked ? changeset_reader_covers(&u->reader, e->other_name)
+                       : !may_be_unmarked_rename(e))) {
             continue;
         }
-        if (wide.now == 0) {
-            wide = changeset_surroundings(&u->reader, u->revert.to,
-                                          u->sets[0]->last->revision);
-        }
-        const bool is_marked = e->other_name.size > 0;
+        read_surroundings(u);
         const bool is_hidden =
-            is_marked ? !changeset_reader_covers(&wide, e->other_name)
-                      : wide.directory.size > 1;
+            is_marked ? !changeset_reader_covers(&u->wide, e->other_name)
+                      : u->wide.directory.size > 1;
         if (is_hidden && e->result.kv != NULL) {
             warn(u, e->key, MOVED_IN);
         } else if (is_hidden && is_marked) {
@@ -112,10 +121,9 @@ static void add_renames(struct undo_plan *u)
                    "was moved out of the directory that you may read: move it "
                    "back, or copy it with 'keelfs revert'");
         }
-        for (;
-             at < wide.all.count && wide.all.events[at].revision <= e->revision;
+        for (; at < wide->count && wide->events[at].revision <= e->revision;
              at++) {
-            struct key_event *other = &wide.all.events[at];
+            struct key_event *other = &wide->events[at];
             if (other->revision != e->revision || other->set == NULL) {
                 continue;
             }
@@ -133,25 +141,19 @@ static void add_renames(struct undo_plan *u)
  * --remove-source-files. Warns if one may have done so. */
 static void warn_of_copies(struct undo_plan *u)
 {
-    struct changeset_reader wide = {0};
     const struct changeset *checked = NULL;
     each_changed_file (f, &u->files) {
-        if (!event_creates(f->first) || f->last->result.kv == NULL ||
-            revert_is_marker(f->node.key) ||
-            !author_has_bursts(f->first->author)) {
+        if (f->last->result.kv == NULL || revert_is_marker(f->node.key) ||
+            !author_has_bursts(f->last->author)) {
             continue;
         }
-        if (wide.now == 0) {
-            wide = changeset_surroundings(&u->reader, u->revert.to,
-                                          u->sets[0]->last->revision);
-        }
-        if (wide.directory.size > 1 && u->warnings_count == 0) {
+        read_surroundings(u);
+        if (event_creates(f->first) && u->wide.directory.size > 1 &&
+            u->warnings_count == 0) {
             warn(u, f->node.key, MOVED_IN);
         }
-        const struct changed_file *same =
-            changed_file_of(omap_find(&wide.all.files, f->node.key));
-        const struct key_event *e = same != NULL ? same->last : NULL;
-        while (e != NULL && e->revision > f->first->revision) {
+        const struct key_event *e = last_event(&u->wide.all.files, f->node.key);
+        while (e != NULL && e->revision > f->last->revision) {
             e = e->previous;
         }
         if (e == NULL || e->set == NULL || e->set == checked) {
@@ -178,16 +180,18 @@ static void check_overlap(const struct undo_plan *u,
                           const struct changed_file *f)
 {
     /* The last window that was read has the longest chain of events. */
-    const struct changed_file *inside =
-        changed_file_of(omap_find(&u->reader.all.files, f->node.key));
-    for (const struct key_event *e = (inside != NULL ? inside : f)->last;
+    const struct key_event *inside =
+        last_event(&u->reader.all.files, f->node.key);
+    if (inside != NULL && inside->result.kv == NULL &&
+        inside->other_name.size > 0 && f->last->result.kv != NULL &&
+        f->last->other_name.size > 0) {
+        refuse(u, f->node.key, CHANGED_SINCE); /* it was renamed again */
+    }
+    for (const struct key_event *e = inside != NULL ? inside : f->last;
          e != NULL && e->revision > u->revert.to; e = e->previous) {
-        const int64_t number = e->set != NULL ? e->set->last->revision : 0;
-        const bool is_undone =
-            inside == NULL
-                ? e->burst == f->last->burst || e->burst == f->first->burst
-                : number <= u->sets[0]->last->revision &&
-                      number >= u->sets[u->count - 1]->last->revision;
+        const bool is_undone = inside == NULL ? e->burst == f->last->burst ||
+                                                    e->burst == f->first->burst
+                                              : is_selected(u, e->set);
         if (e->revision < f->last->revision && !is_undone && !e->is_temporary) {
             refuse(u, e->key,
                    "was also written by another change meanwhile: undo one "
@@ -297,19 +301,6 @@ static void check_name_is_free(const struct undo_plan *u,
     }
 }
 
-/* Refuses if the target of a rename was renamed again. */
-static void check_not_moved_on(const struct undo_plan *u,
-                               const struct changed_file *f)
-{
-    const struct changed_file *all =
-        changed_file_of(omap_find(&u->reader.all.files, f->node.key));
-    if (all != NULL && f->last->result.kv != NULL &&
-        f->last->other_name.size > 0 && all->last->result.kv == NULL &&
-        all->last->other_name.size > 0) {
-        refuse(u, f->node.key, CHANGED_SINCE);
-    }
-}
-
 /* Keeps a new directory if the undo does not delete everything in it. */
 static void check_directory(struct undo_plan *u, struct revert_entry *d)
 {
@@ -329,9 +320,15 @@ static void check_directory(struct undo_plan *u, struct revert_entry *d)
 
 static void check_entry(struct undo_plan *u, struct revert_entry *e)
 {
-    const struct changed_file *f =
-        changed_file_of(omap_find(&u->files, e->key));
-    if (f != NULL && !is_unchanged(u, e, f->last)) {
+    const struct key_event *last = last_event(&u->files, e->key);
+    const Mvccpb__KeyValue *earlier =
+        e->old.kv != NULL || last == NULL ? e->old.kv : last->result.kv;
+    if (earlier != NULL && earlier->lease == 0 && e->now.kv != NULL &&
+        e->now.kv->lease != 0) {
+        refuse(u, e->key,
+               "now has a lease: delete it, and then use 'keelfs revert'");
+    }
+    if (last != NULL && !is_unchanged(u, e, last)) {
         refuse(u, e->key, CHANGED_SINCE);
     }
     if (e->now.kv == NULL) {
@@ -368,7 +365,6 @@ void undo_plan_make(struct undo_plan *u)
     warn_of_copies(u);
     each_changed_file (f, &u->files) {
         check_overlap(u, f);
-        check_not_moved_on(u, f);
     }
     plan->selection = selection_around(&u->files);
     plan->only = &u->files;

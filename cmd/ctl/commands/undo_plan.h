@@ -15,7 +15,8 @@ struct undo_plan {
     size_t warnings_max; /* further warnings are only counted */
 
     size_t warnings_count;
-    struct omap files; /* struct changed_file */
+    struct changeset_reader wide; /* the surroundings, once they are needed */
+    struct omap files;            /* struct changed_file */
     struct arena arena;
     struct revert_plan revert;
 };

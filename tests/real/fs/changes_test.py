@@ -4,10 +4,13 @@
 from __future__ import annotations
 
 import contextlib
+import http.client
+import json
 import os
 import shlex
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -156,7 +159,7 @@ def a_rename_is_undone_whole_from_either_side(base: str) -> None:
 @test(limit=120)
 def the_undo_of_a_move_hides_and_loses_no_file(base: str) -> None:
     with served(base) as (server, (root, _)):
-        shell("mkdir conf x y app staging; echo 1 | tee a k conf/g x/same y/same x/only f staging/{1..70}; echo 2 >'#f#'", root)
+        shell("mkdir conf x y; echo 1 | tee a k conf/g x/same y/same x/only f; echo 2 >'#f#'", root)
         for change, later, path in (("mv conf old", "ln -s x conf", "/old"), ("mv a b", "mkdir a", "/b"),
                                     ("mv k l", "mv l m", "/")):
             numbers = span(root, change)
@@ -167,14 +170,49 @@ def the_undo_of_a_move_hides_and_loses_no_file(base: str) -> None:
             shell("mkdir gap; rmdir gap;" + change, root)  # other programs separate it from the last mv
             undo(server, path)
             expect_equal(shell(LISTING, root), before, change)
-        os.link(root + "/x/only", root + "/y/only")
-        os.unlink(root + "/x/only")
-        if "created" in summaries(server)[0]:  # an overloaded machine may have paused between the two
-            expect("/x/only was removed" in undo(server, "/y", "--dry-run"), "no warning")
+        for name in ("only", "same"):
+            shell("mkdir y/gap-" + name, root)
+            start = time.monotonic()
+            with open(root + "/y/" + name, "w") as file:
+                file.write("copy")
+            os.unlink(root + "/x/" + name)
+            if time.monotonic() - start < 1:  # an overloaded machine may have paused between the two
+                expect("/x/%s was removed" % name in undo(server, "/y", "--dry-run"), "no warning")
+
+
+@test(limit=120)
+def an_undo_that_fails_keeps_the_moved_files(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir app staging; touch app/{1..70}; echo moved | tee staging/{1..140}", root)
         numbers = span(root, "mv staging/* app")
+        before = shell(LISTING, root)
         run(server, "quota", "set", "/staging/", "100")
         undo(server, "/app", numbers, status=1)
-        expect_equal(len(os.listdir(root + "/app")), 70, "the files after an undo that failed")
+        expect_equal(shell(LISTING, root), before)
+
+
+@test(limit=60)
+def a_permanent_file_is_not_restored_with_a_lease(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        lease = run(server, "lease", "grant", 600).stdout.split()[1]
+        run(server, "put", "/leased", "1", "--lease", lease)
+        shell("echo 2 >f; mv leased f", root)
+        for path in ("/", "/f"):
+            expect("now has a lease" in undo(server, path, status=1), path)
+
+
+@test(limit=180, soak="it makes 131,840 writes")
+def a_short_list_stops_its_search_behind_leased_keys(base: str) -> None:
+    with served(base) as (server, _):
+        lease = run(server, "lease", "grant", 600).stdout.split()[1]
+        run(server, "put", "/f", "1")
+        puts = [{"request_put": {"key": "AAAA%04d" % n, "lease": str(int(lease, 16))}} for n in range(128)]
+        with contextlib.closing(http.client.HTTPConnection(server.endpoint.split("//")[-1])) as connection:
+            for _ in range(1030):
+                connection.request("POST", "/v3/kv/txn", json.dumps({"success": puts}))
+                expect(json.load(connection.getresponse())["succeeded"], "a transaction failed")
+        expect("only the last 131072 writes" in run(server, "changes", "-n", 1).stderr, "an unbounded search")
+        expect("created /f" in run(server, "changes", "-n", 1, "--since", 1).stdout, "the suggested search")
 
 
 @test(limit=120)
@@ -225,6 +263,12 @@ def revert_says_what_it_deletes_and_how_to_get_it_back(base: str) -> None:
             expect(deleted in said, said)
             remote.run(*shlex.split(said.split("run: keelfs ")[1]))
             expect_equal(shell(LISTING, root), before)
+        revision = calls.revision(root)
+        before = shell("rm f; mkdir f g; touch f/x;" + LISTING, root)
+        for path, where in (("./f", root), (".", root + "/g")):
+            said = remote.run("--endpoints", server.endpoint, "revert", path, "--to", str(revision), cwd=where).stderr
+            remote.run(*shlex.split(said.split("run: keelfs ")[1]), cwd=root)
+            expect_equal(shell(LISTING, root), before, path)
 
 
 if __name__ == "__main__":

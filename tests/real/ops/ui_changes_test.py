@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import time
 
 from harness import change_examples, rig, tap
 from harness.browser import Browser
@@ -62,6 +63,24 @@ def the_pages_undo_destroys_nothing_else(b: Browser, s: Server) -> None:
         b.js("location.reload()")
         b.click("Undo change %d" % removed)
         b.sees("may have been compacted")
+
+
+@test(limit=120)
+def the_page_hides_no_link_and_warns_of_a_move_by_copying(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        root = own.mounts[0]
+        removed = shell("mkdir -p d/e; echo 1 | tee only >d/e/f; rm d/e/f; cat .keelfs/revision; rmdir d/e; ln -s x d/e", root)
+        start = time.monotonic()
+        os.link(root + "/only", root + "/d/only")
+        os.unlink(root + "/only")
+        may_have_paused = time.monotonic() - start >= 1
+        b.open(own.url + "/ui/#/folder//d/")
+        b.click("Undo change " + removed.strip())
+        b.sees("/d/e has changed since")
+        if not may_have_paused:
+            b.click("Undo change %d" % change_examples.changes(own.url, "/d")[0]["number"])
+            b.sees("/only was removed by the same program")
+            b.click("Cancel")
 
 
 @test(limit=120)
