@@ -231,6 +231,21 @@ static struct key_version version_before(const struct changeset_reader *r,
                : (struct key_version){.kv = &unknown};
 }
 
+/* Returns true if a rename's author had also written its source, as a program
+ * does that saves through a temporary file. */
+static bool renames_own_file(const struct key_event *e)
+{
+    Etcdserverpb__RangeRequest request = {0};
+    request.key = data_of(e->other_name);
+    request.revision = e->revision - 1;
+    request.keys_only = request.extended = request.authors = true;
+    const char *why;
+    const Etcdserverpb__RangeResponse *r = rpc_try_range(request, &why);
+    return r != NULL && r->n_authors == 1 && r->n_extras == 1 &&
+           r->extras[0]->written_ns == 0 /* it was not moved there */ &&
+           bytes_equal(author_in(r->authors[0]), e->author);
+}
+
 static bool has_effect(const struct changeset_reader *r,
                        const struct changed_file *f, struct key_version old)
 {
@@ -240,11 +255,12 @@ static bool has_effect(const struct changeset_reader *r,
                                   bytes_equal(f->node.key, r->all.named));
     }
     const struct bytes source = f->last->other_name;
-    return (source.size > 0 && !changeset_reader_covers(r, source)) ||
-           old.extra == NULL || new.extra == NULL ||
+    return old.extra == NULL || new.extra == NULL ||
            old.extra->value_size != new.extra->value_size ||
            old.extra->value_sum != new.extra->value_sum ||
-           !versions_have_same_attributes(old, new);
+           !versions_have_same_attributes(old, new) ||
+           (source.size > 0 && !changeset_reader_covers(r, source) &&
+            !renames_own_file(f->last));
 }
 
 static void keep_net_effect(const struct changeset_reader *r,

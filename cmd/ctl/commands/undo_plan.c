@@ -182,8 +182,10 @@ static void check_overlap(const struct undo_plan *u,
     /* The last window that was read has the longest chain of events. */
     const struct key_event *inside =
         last_event(&u->reader.all.files, f->node.key);
-    if (inside != NULL && inside->result.kv == NULL &&
-        inside->other_name.size > 0 && f->last->result.kv != NULL &&
+    const struct key_event *latest =
+        inside != NULL ? inside : last_event(&u->wide.all.files, f->node.key);
+    if (latest != NULL && latest->result.kv == NULL &&
+        latest->other_name.size > 0 && f->last->result.kv != NULL &&
         f->last->other_name.size > 0) {
         refuse(u, f->node.key, CHANGED_SINCE); /* it was renamed again */
     }

@@ -159,9 +159,9 @@ def a_rename_is_undone_whole_from_either_side(base: str) -> None:
 @test(limit=120)
 def the_undo_of_a_move_hides_and_loses_no_file(base: str) -> None:
     with served(base) as (server, (root, _)):
-        shell("mkdir conf x y; echo 1 | tee a k conf/g x/same y/same x/only f; echo 2 >'#f#'", root)
+        shell("mkdir conf x y; echo 1 | tee a k conf/g x/same y/same x/only x/out f; echo 2 >'#f#'", root)
         for change, later, path in (("mv conf old", "ln -s x conf", "/old"), ("mv a b", "mkdir a", "/b"),
-                                    ("mv k l", "mv l m", "/")):
+                                    ("mv k l", "mv l m", "/"), ("mv x/out n", "mv n o", "/x")):
             numbers = span(root, change)
             shell(later, root)
             expect("has changed since" in undo(server, path, numbers, status=1), later)
@@ -178,6 +178,17 @@ def the_undo_of_a_move_hides_and_loses_no_file(base: str) -> None:
             os.unlink(root + "/x/" + name)
             if time.monotonic() - start < 1:  # an overloaded machine may have paused between the two
                 expect("/x/%s was removed" % name in undo(server, "/y", "--dry-run"), "no warning")
+
+
+@test(limit=60)
+def a_save_without_effect_is_skipped_but_a_move_is_not(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("echo good | tee f g; mv g h; echo bad >f; sed -i s/absent/x/ f", root)
+        undo(server, "/f")
+        expect_equal(calls.read(root + "/f"), b"good\n")
+        shell("mv h f", root)
+        undo(server, "/f")
+        expect_equal(shell("grep . *", root), "f:good\nh:good\n")
 
 
 @test(limit=120)
