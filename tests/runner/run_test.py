@@ -111,7 +111,7 @@ def tier_checks(build, sanitized):
     yield "the rest repeats nothing, and has the unit tests with sanitizers", \
         set(runs) == {"unit server"} and os.path.exists(sanitized + "/unit.runs"), output
     yield "its last line counts each test of both runs once", output.endswith("\n4 passed, 0 failed, 1 flaky\n"), output
-    yield "it says that some results are old", "of 2 programs are from the last run" in output, output
+    yield "it says how many results are old", "of 1 programs are from the last run" in output, output
     status, output, runs = run(build, "--all")
     yield "--all runs a program that is in no list", set(runs) == {"unit", "listed", "unit server"}, output
     status, output, runs = run(build, "unit")
