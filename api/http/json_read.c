@@ -8,6 +8,7 @@
 
 #include "api/http/json.h"
 #include "lib/base/json.h"
+#include "lib/proto/strict_json.h"
 #include "lib/proto/wire.h"
 
 /* --- scanning before the parse --- */
@@ -334,17 +335,16 @@ enum status json_read(struct bytes *text,
     }
     struct json_tokener *t = json_tokener_new_ex(JSON_DEPTH_MAX + 1);
     must(t != NULL);
-    json_tokener_set_flags(t, JSON_TOKENER_STRICT | JSON_TOKENER_VALIDATE_UTF8);
+    size_t end = 0;
     must(size <= INT32_MAX);
     struct json_object *tree =
-        json_tokener_parse_ex(t, (const char *)value.data, (int)size);
+        strict_json_parse(t, JSON_TOKENER_VALIDATE_UTF8, value, &end);
     if (tree != NULL) {
         st = put_message(to, type, tree, reterr);
         json_object_put(tree);
     } else {
         st = fault_set(reterr, ST_INVALID, "json: %s at byte %zu",
-                       json_tokener_error_desc(json_tokener_get_error(t)),
-                       json_tokener_get_parse_end(t));
+                       json_tokener_error_desc(json_tokener_get_error(t)), end);
     }
     json_tokener_free(t);
     return st;

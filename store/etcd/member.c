@@ -6,6 +6,7 @@
 #include <limits.h>
 
 #include "lib/base/text.h"
+#include "lib/proto/strict_json.h"
 
 void etcd_member_fini(struct etcd_member *m)
 {
@@ -120,11 +121,11 @@ bool etcd_member_read(struct bytes json, struct etcd_member *ret)
     struct json_tokener *t = json_tokener_new();
     must(t != NULL);
     /* UTF-8 is not validated, because etcd_member_write() copies any bytes. */
-    json_tokener_set_flags(t, JSON_TOKENER_STRICT);
-    struct json_object *m =
-        json_tokener_parse_ex(t, (const char *)json.data, (int)json.size);
-    const bool ok =
-        json_object_is_type(m, json_type_object) && read_fields(m, ret);
+    size_t end = 0;
+    struct json_object *m = strict_json_parse(t, 0, json, &end);
+    const bool ok = end == json.size &&
+                    json_object_is_type(m, json_type_object) &&
+                    read_fields(m, ret);
     json_object_put(m);
     json_tokener_free(t);
     return ok;
