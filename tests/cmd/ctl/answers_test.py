@@ -9,7 +9,7 @@ import threading
 import grpc
 from harness import rig, tap
 from harness.tap import expect, expect_equal, test
-from mock import Mock, header, message
+from mock import AS_CHILD, Mock, header, message
 
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
 
@@ -20,8 +20,8 @@ def run(*words, **more):
 
 
 def begin(*words):
-    return subprocess.Popen([rig.keelfs(), *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                            env=ENVIRONMENT, preexec_fn=rig.die_with_parent)
+    return subprocess.Popen([*AS_CHILD, rig.keelfs(), *words], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                            env=ENVIRONMENT)
 
 
 def quiet(requests, context):
@@ -130,8 +130,8 @@ def one_change(requests, context):
 def a_typed_watch_is_read_to_its_end(base):
     server = Mock({"Watch": one_change})
     words = " ".join(map(str, range(1000)))
-    with subprocess.Popen([rig.keelfs(), "--endpoints", server.endpoint, "watch", "-i"], stdin=subprocess.PIPE,
-                          stdout=subprocess.PIPE, text=True, env=ENVIRONMENT, preexec_fn=rig.die_with_parent) as process:
+    with subprocess.Popen([*AS_CHILD, rig.keelfs(), "--endpoints", server.endpoint, "watch", "-i"], stdin=subprocess.PIPE,
+                          stdout=subprocess.PIPE, text=True, env=ENVIRONMENT) as process:
         process.stdin.write("watch k -- echo %s\n" % words)
         process.stdin.flush()
         expect(words + "\n" in process.stdout, "what the command was given")

@@ -6,6 +6,9 @@ from concurrent import futures
 
 import grpc
 
+# This replaces preexec_fn, which needs fork(). Debian 13's gRPC blocks that call while a server runs.
+AS_CHILD = ["setpriv", "--pdeathsig", "KILL"]
+
 
 def number(value):
     out = b""

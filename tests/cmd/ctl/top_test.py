@@ -17,7 +17,7 @@ import time
 import grpc
 from harness import rig, tap, waits
 from harness.tap import expect, expect_equal, test
-from mock import Mock, header, message
+from mock import AS_CHILD, Mock, header, message
 
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith(("ETCDCTL_", "NO_COLOR", "TERM"))}
 COUNTERS = """# HELP etcd_mvcc_put_total Puts.
@@ -174,14 +174,11 @@ class Terminal:
         self.resize(*size)
         self.before = termios.tcgetattr(inside)
         self.inside = inside
-        self.process = subprocess.Popen([rig.keelfs(), "--endpoints", cluster.endpoint, "top", "--interval=300ms"],
-                                        stdin=inside, stdout=inside, stderr=inside, start_new_session=True,
-                                        env={**ENVIRONMENT, "TERM": "xterm", **more}, preexec_fn=self.take)
+        self.process = subprocess.Popen([*AS_CHILD, "setsid", "--ctty", rig.keelfs(),
+                                         "--endpoints", cluster.endpoint, "top", "--interval=300ms"],
+                                        stdin=inside, stdout=inside, stderr=inside,
+                                        env={**ENVIRONMENT, "TERM": "xterm", **more})
         self.text = ""
-
-    def take(self):
-        rig.die_with_parent()
-        fcntl.ioctl(0, termios.TIOCSCTTY, 0)
 
     def resize(self, rows, columns):
         fcntl.ioctl(self.screen, termios.TIOCSWINSZ, struct.pack("4H", rows, columns, 0, 0))
@@ -246,8 +243,8 @@ def a_terminal_without_a_size_shows_it_all_the_same(base):
 @test()
 def it_ends_when_nobody_reads_it(base):
     cluster = Cluster()
-    with subprocess.Popen([rig.keelfs(), "--endpoints", cluster.endpoint, "top", "-i", "100ms", "-n", "100000"],
-                          stdout=subprocess.PIPE, env=ENVIRONMENT, preexec_fn=rig.die_with_parent) as process:
+    with subprocess.Popen([*AS_CHILD, rig.keelfs(), "--endpoints", cluster.endpoint, "top", "-i", "100ms", "-n", "100000"],
+                          stdout=subprocess.PIPE, env=ENVIRONMENT) as process:
         process.stdout.readline()
         process.stdout.close()
         try:
