@@ -56,6 +56,12 @@ def compare(both: tuple[str, str], path: str, body: object, **fields: str) -> ob
     theirs, ours = (ask(address, path, text, **fields) for address in both)
     if theirs[0] == 412:
         theirs = (400, *theirs[1:])  # as etcd 3.5 and 3.6 respond
+    if theirs == (200, "", ""):  # grpc-gateway 2 gives an empty stream no type
+        theirs = (200, "application/json", [])
+    if theirs[0] != 200 and isinstance(theirs[2], list):  # grpc-gateway 2, as in Debian 13's etcd, omits this copy
+        if theirs[2][0]["message"].startswith("proto:"):  # the texts of its decoder need not match
+            theirs[2][0]["message"] = ours[2][0].get("message")
+        theirs[2][0].setdefault("error", theirs[2][0]["message"])
     expect_equal(ours, theirs, "%s %s" % (path, text[:200]))
     return ours[2]
 
@@ -127,6 +133,8 @@ def every_kind_of_request(theirs: str, ours: str) -> None:
 @tap.test(limit=60)
 def what_is_wrong_is_refused_alike(theirs: str, ours: str) -> None:
     """Status, code and shape match etcd's. The error texts of Go's decoder need not."""
+    if "error" not in ask(theirs, "/v3/kv/range", "5")[2][0]:
+        raise tap.Skip("etcd does not keep it: with grpc-gateway 2, its errors have another shape")
     for path, body in (
             ("/v3/kv/range", '{"key": "Zm9'), ("/v3/kv/range", '{"key": "*"}'), ("/v3/kv/range", '{"key": 5}'),
             ("/v3/kv/range", '{"key": "Zm9v", "limit": "x"}'), ("/v3/kv/range", '{"key": "Zm9v", "limit": 1.5}'),
@@ -156,7 +164,9 @@ def watches_are_lines_that_come_as_they_happen(theirs: str, ours: str) -> None:
     for body, count in ((create, 2), ('{"create_request":{"key":"YQ=="}} {"cancel_request":{"watch_id":"0"}}', 2),
                         ('{"create_request":{"key":"YQ=="}}{"create_request":{"key":"Yg==","range_end":"YQ=="}}'
                          '{"progress_request":{}}', 3)):
-        expect_equal(lines(ours, "/v3/watch", body, count), lines(theirs, "/v3/watch", body, count), body)
+        status, *results = lines(theirs, "/v3/watch", body, count)
+        results.sort(key=lambda line: "created" not in line["result"])  # etcd's progress response can overtake the others
+        expect_equal(lines(ours, "/v3/watch", body, count), [status, *results], body)
     connection = connect(ours)
     connection.request("POST", "/v3/watch", '{"create_request": {"key": "%s"}}' % key)
     answer = connection.getresponse()
