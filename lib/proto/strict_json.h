@@ -1,6 +1,8 @@
 /* Strict JSON parsing. Where char is signed, json-c 0.18 mistakes non-ASCII
- * bytes for control characters, so those are parsed without the strict flag. */
-#pragma once
+ * bytes for control characters, so the rest of a string is parsed without the
+ * strict flag from such a byte on. */
+#ifndef LIB_PROTO_STRICT_JSON_H
+#define LIB_PROTO_STRICT_JSON_H
 
 #include <json-c/json.h>
 
@@ -17,8 +19,10 @@ static inline struct json_object *strict_json_parse(struct json_tokener *t,
     *ret_end = 0;
     for (size_t start = 0, end = 0; start < text.size; start = end) {
         const bool is_ascii = text.data[start] < 0x80;
-        while (end < text.size && (text.data[end] < 0x80) == is_ascii) {
-            end++;
+        while (end < text.size &&
+               (is_ascii ? text.data[end] < 0x80 : text.data[end] != '"')) {
+            const bool escapes = !is_ascii && text.data[end] == '\\';
+            end += escapes && end + 1 < text.size ? 2 : 1;
         }
         json_tokener_set_flags(t, flags | (is_ascii ? JSON_TOKENER_STRICT : 0));
         tree = json_tokener_parse_ex(t, (const char *)text.data + start,
@@ -30,3 +34,5 @@ static inline struct json_object *strict_json_parse(struct json_tokener *t,
     }
     return tree;
 }
+
+#endif
