@@ -218,11 +218,17 @@ def wals_that_all_members_judge_damaged_stay_and_can_be_put_back(base):
     put_back, = (line for line in manual.decode().splitlines() if "mv wal/damaged" in line)
     with Group(base) as g:
         members = three_with_a_value(g)
+        for m in members:
+            m.freeze()
+        for m in members:
+            shutil.copy(store_of(m), m.data + ".before")
+            m.thaw()
         for name in ("only-in-the-wal", "later", "last"):
             calls.put(members[0].root + "/" + name, name.encode())
         g.agree()
         for m in members:
             m.kill()
+            os.rename(m.data + ".before", store_of(m))  # a periodic flush may have stored the writes
         for m in members:
             wal = m.data + "/wal"
             name, = (n for n in os.listdir(wal) if b"only-in-the-wal" in calls.read(wal + "/" + n))
