@@ -119,13 +119,16 @@ def a_backup_that_cannot_be_mounted_gets_its_reason_and_leaves_nothing(base):
 
 @test(limit=120)
 def killing_the_command_while_it_unpacks_leaves_nothing(base):
+    def children(pid):
+        return calls.read("/proc/{0}/task/{0}/children".format(pid)).decode().split()
+
     rig.need_fuse()
     os.mkdir(base + "/old")
     temporary, file = scratch(base), unpacked(base, TOP / "tests/compat/5/snapshot.db.xz")
     os.truncate(file, (1 << 40) + 32)  # a hole and a checksum, whose verification outlasts the test
     command = subprocess.Popen([rig.keelfs(), "mount", file, base + "/old"], stderr=subprocess.PIPE)
-    children = "/proc/{0}/task/{0}/children".format(command.pid)
-    tap.wait_until(lambda: os.listdir(temporary) and calls.read(children), 30, "the temporary directory and its remover")
+    tap.wait_until(lambda: any(map(children, children(command.pid))), 30, "the daemon to start the directory's remover")
+    expect(os.listdir(temporary), "there is no temporary directory")
     command.kill()
     expect_equal(command.communicate(timeout=5 * tap.SLOW)[1], b"", "the errors")
     expect_equal((command.returncode, os.listdir(temporary), rig.mounts_at(base + "/old")), (-signal.SIGKILL, [], []))
