@@ -44,8 +44,7 @@ void fs_input_note_failure(struct fs *fs, uint32_t thread)
                 (piped != 0 ? fs_process_index_matches(h, &piped, 1)
                             : fs_handle_has_user(h, process) &&
                                   (from == 0 || began_after_open(h, from)))) {
-                h->writing->input = (struct fs_input){FS_INPUT_FAILED, thread,
-                                                      fs->now_ns, true};
+                h->writing->input = (struct fs_input){fs->now_ns, true};
             }
         }
         from = process;
@@ -55,31 +54,10 @@ void fs_input_note_failure(struct fs *fs, uint32_t thread)
     }
 }
 
-/* Whether the thread whose read failed copies its next input to a shell's
- * redirection, as `cat a b` does. */
-static bool copies_next_input(const struct fs_handle *h, struct bytes data)
+void fs_input_note_write(struct fs_writing *w)
 {
-    const struct fs_input *in = &h->writing->input;
-    if (h->thread != in->thread || h->has_original) {
-        return false;
-    }
-    for (struct list *at = h->fs->handles.prev; at != &h->link; at = at->prev) {
-        const struct fs_handle *next = container_of(at, struct fs_handle, link);
-        if (next->opened_ns >= in->failed_ns &&
-            next->opener.thread == in->thread) {
-            return in->state == FS_INPUT_SKIPPED ||
-                   bytes_starts_with(payload_bytes(next->pinned), data);
-        }
-    }
-    return false;
-}
-
-void fs_input_note_write(const struct fs_handle *h, struct bytes data)
-{
-    struct fs_input *in = &h->writing->input;
-    if (in->state != FS_INPUT_WHOLE && fs_status(h->fs).writable) {
-        in->state =
-            copies_next_input(h, data) ? FS_INPUT_SKIPPED : FS_INPUT_WHOLE;
+    if (w->input.failed_ns != 0 && fs_status(w->fs).writable) {
+        w->input.failed_ns = 0;
     }
 }
 
@@ -91,14 +69,18 @@ void fs_input_note_close(const struct fs_handle *h)
         return;
     }
     struct fs_writing *w = h->writing;
-    const bool failed = w->input.state == FS_INPUT_FAILED;
+    const bool failed = w->input.failed_ns != 0;
     const bool is_suspect = failed || fs_is_outage(w->refused) ||
                             (h->fs->saves.read_failed_ns > h->opened_ns &&
                              (fs_writing_size(w) == 0 || h->users[0] == 0));
     w->input.is_cut_short =
-        w->input.state == FS_INPUT_SKIPPED ||
         (failed && h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS) ||
         (is_suspect && !fs_status(h->fs).writable);
+}
+
+void fs_input_note_check(struct fs_writing *w)
+{
+    w->input.is_cut_short &= w->input.failed_ns != 0 || fs_writing_size(w) == 0;
 }
 
 bool fs_writing_is_cut_short(const struct fs_writing *w)

@@ -8,11 +8,13 @@
 
 /* Called before the thread learns that its read has timed out. */
 void fs_input_note_failure(struct fs *fs, uint32_t thread);
-/* A write after the outage shows that the writer has dealt with the failure,
- * unless it has merely skipped an input. */
-void fs_input_note_write(const struct fs_handle *h, struct bytes data);
+/* A write after the outage shows that the writer has gone on. */
+void fs_input_note_write(struct fs_writing *w);
 /* Called when a close of the handle arrives. */
 void fs_input_note_close(const struct fs_handle *h);
+/* Called when the store has accepted the check of a hidden writer's close. That
+ * close succeeds, so another process's failed read must not discard data. */
+void fs_input_note_check(struct fs_writing *w);
 /* Whether the buffer's publication must fail without being sent. An fsync and
  * the timer of an open file still publish, so that a log keeps working. */
 bool fs_writing_is_cut_short(const struct fs_writing *w);
