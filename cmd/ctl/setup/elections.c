@@ -8,22 +8,32 @@
 
 #include "admin/status/elected_services.h"
 
-/* Whether `systemctl edit` may have chosen another lock or cluster. */
+/* Whether the unit is masked, or an edit may have chosen another lock or
+ * cluster. */
 static bool is_redirected(const struct machine *m, const char *name)
 {
+    static const char packaged_lines[] =
+        "@(#*|Environment=TTL=+([0-9]) LOCK=/leaders/%i|"
+        "EnvironmentFile=-/etc/keelfs/leader/%i.env|"
+        "*/keelfs leader elect -- %i)";
     char pattern[2 * PATH_MAX];
     scoped_buf text = {0};
     glob_t found = {0};
     bool is_found = false;
     (void)snprintf(pattern, sizeof pattern,
                    "%s/{etc,run,usr/lib}/systemd/system/"
-                   "keelfs-leader@{%s.service{,.d/*.conf},.service.d/*.conf}",
+                   "keelfs-leader@{%s,}.service{,.d/*.conf}",
                    m->root, name);
     (void)glob(pattern, GLOB_BRACE | GLOB_NOESCAPE, NULL, &found);
     for (size_t i = 0; i < found.gl_pathc; i++) {
         is_found |= file_read("", found.gl_pathv[i], &text, NULL) != ST_OK ||
-                    fnmatch("*@(LOCK=|ETCDCTL_|EnvironmentFile|ExecStart=)*",
-                            buf_text(&text), FNM_EXTMATCH) == 0;
+                    text.size == 0;
+        for (char *rest = (char *)text.data; !is_found && rest != NULL;) {
+            const char *line = strsep(&rest, "\n");
+            is_found = fnmatch("*@(LOCK=|ETCDCTL_|EnvironmentFile|ExecStart=)*",
+                               line, FNM_EXTMATCH) == 0 &&
+                       fnmatch(packaged_lines, line, FNM_EXTMATCH) != 0;
+        }
     }
     globfree(&found);
     return is_found;
