@@ -43,7 +43,7 @@ Restart=always
 def install(m, program=None):
     """Installs the program without its package."""
     m.put("/root/keelfs", pathlib.Path(program or rig.keelfs()).read_bytes())
-    say(m, "systemctl -q disable --now nginx && chmod +x /root/keelfs && /root/keelfs install")
+    return say(m, "systemctl -q disable --now nginx && chmod +x /root/keelfs && /root/keelfs install")
 
 
 class Site:

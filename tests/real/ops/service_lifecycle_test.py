@@ -53,11 +53,12 @@ def an_upgrade_hides_old_failures_and_starts_old_shares_at_boot(base):
     say(static, "systemctl -q enable --now keelfs-leader@app")
     await_problem(static, "hunter2")
     say(static, leaks)
-    install(static)
+    notice = "keelfs-share@renew.service now starts at every boot"
+    expect(notice in install(static) and notice not in install(static), "the upgrade names the share once")
     say(static, "systemctl restart keelfs keelfs-leader@app")
     eventually(static, "! " + leaks)
     await_problem(static, "hunter2")
-    units_test.install(packaged, current_packages())
+    expect(notice in units_test.install(packaged, current_packages()), "the package names the share")
     for m in ms:
         reboot(m)
         eventually(m, "grep new /etc/renew/cert")
@@ -87,6 +88,30 @@ def status_warns_of_a_hanging_stop_and_of_an_election_without_candidates(base):
     say(m, "systemctl is-active checked; touch /run/go && systemctl start keelfs-leader@{gone,late}", "deactivating")
     await_no_problem(m)
     say(m, KEELFS + " status")
+
+
+@test(limit=300, needs=NEEDS, soak="takes a minute")
+def status_accepts_a_masked_election_and_an_edited_template(base):
+    m = lone_machine(base, dict.fromkeys(("app", "masked"), DAEMON))
+    say(m, "systemctl -q enable keelfs-leader@{masked,app} && systemctl -q mask keelfs-leader@masked && sleep 60")
+    eventually(m, STATUS + " | grep 'app runs nowhere'")
+    say(m, "sed -i s,/leaders/,/leaders/site/, /etc/systemd/system/keelfs-leader@.service && "
+           "systemctl daemon-reload && systemctl start keelfs-leader@app")
+    await_leader([m], "app")
+    say(m, KEELFS + " status")
+    install(m)  # restores the template
+    expect_equal(re.findall(r"(\w+) runs nowhere", say(m, STATUS)), ["app"], "the elections without a candidate")
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def a_service_does_not_wait_for_the_comparison_of_owners(base):
+    m = lone_machine(base, {"app": DAEMON})
+    m.put("/usr/local/bin/stat", '#!/bin/sh\nuntil test -e /run/go; do sleep 1; done\nexec /usr/bin/stat "$@"\n')
+    say(m, "install -D -m 640 -g 101 /dev/null /etc/app/key && install -D -m 640 -g 102 /dev/null /cluster/etc/app/key && "
+           "chmod +x /usr/local/bin/stat && systemctl -q enable keelfs-share@app && systemctl start --no-block app")
+    eventually(m, "systemctl is-active app")
+    say(m, "touch /run/go")
+    await_warning(m, "^/etc/app/key .* 0:102 .* 0:101")
 
 
 @test(limit=300, needs=NEEDS, soak="boots a machine")
