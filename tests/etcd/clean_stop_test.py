@@ -168,6 +168,42 @@ def responses_that_are_not_read_delay_a_stop_only_briefly(base):
     expect(any(stop_time("%s/%d" % (base, n)) < PATIENCE for n in range(10)), "the member waited as long as it may")
 
 
+def after_a_json_put(member):
+    link = member.connect(is_http2=False)
+    link.send(JSON_PUT)
+    expect(b"revision" in link.socket.recv(4096), "the first put failed")
+    return link
+
+
+@test(limit=120)
+def a_busy_http1_client_may_send_another_request(base):
+    def succeeds(member):
+        began = time.monotonic()
+        link = after_a_json_put(member)
+        member.signal()
+        member.began = began
+        member.send(link, JSON_PUT)
+        return b"revision" in link.socket.recv(4096)
+
+    in_each_stop(base, succeeds, [signal.SIGTERM])
+
+
+@test(limit=120)
+def an_unused_http1_connection_does_not_keep_the_port_closed(base):
+    """Prometheus, browsers and proxies always have one."""
+    def stop_time(directory):
+        with contextlib.closing(Member(directory, False, signal.SIGTERM)) as member:
+            member.start()
+            link = after_a_json_put(member)
+            time.sleep(2 * GRACE)
+            began = time.monotonic()
+            os.kill(member.pid, member.how)
+            link.socket.makefile("rb").read()
+            return time.monotonic() - began
+
+    expect(any(stop_time("%s/%d" % (base, n)) < GRACE for n in range(20)), "the member waited for a request")
+
+
 @test(limit=120)
 def an_idle_client_learns_which_requests_it_may_repeat(base):
     with contextlib.closing(Member(base + "/m", False, signal.SIGTERM)) as member:
