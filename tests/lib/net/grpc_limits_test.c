@@ -279,6 +279,56 @@ TEST(grpc_limits, a_call_whose_client_does_not_read_is_told_to_pause)
     grpc_rig_end(&r);
 }
 
+static void on_room(struct grpc_claim *claim)
+{
+    grpc_claim_release(claim);
+}
+
+/* A worker can need hours for the events that its library has buffered. */
+TEST(grpc_limits, a_watcher_with_a_full_window_is_not_ended_for_another)
+{
+    static const uint8_t event[300000];
+    const nghttp2_settings_entry window = {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE,
+                                           1 << 20};
+    const struct grpc_need need = {
+        .kind = GRPC_NEED_EVENTS, .bytes = sizeof event, .is_overhang = true};
+    struct grpc_claim claims[2] = {{.on_room = on_room}, {.on_room = on_room}};
+    struct grpc_limits limits;
+    struct grpc_rig r;
+    struct buf buffered = {0};
+    grpc_limits_default(&limits);
+    limits.client_send_max = 2 * sizeof event;
+    limits.keepalive_ms = 0;
+    grpc_rig_begin_with(&r, &limits);
+    must(nghttp2_session_set_local_window_size(r.client, 0, 0, 1 << 30) == 0);
+    must(nghttp2_submit_settings(r.client, 0, &window, 1) == 0);
+    for (int i = 0; i < 2; i++) {
+        (void)grpc_rig_call(
+            &r, &(struct rig_request){.path = "/test.Echo/Hold", .open = true});
+    }
+    grpc_rig_pump(&r);
+    for (int i = 0; i < 6; i++) {
+        (void)grpc_send(r.held[i % 2], (struct bytes){event, sizeof event});
+        grpc_session_pull(r.session, &buffered, 4 << 20);
+    }
+    EXPECT(grpc_claim_try(&claims[0], r.held[0], need));
+    grpc_claim_release(&claims[0]);
+    (void)grpc_send(r.held[0], (struct bytes){event, sizeof event});
+    grpc_session_pull(r.session, &buffered, 4 << 20);
+    EXPECT(!grpc_claim_try(&claims[1], r.held[1], need));
+    EXPECT(grpc_claim_wait(&claims[1], 0));
+    for (int second = 0; second < 24 * 3600; second++) {
+        r.now_ns += 1000000000;
+        EXPECT(grpc_session_tick(r.session, r.now_ns));
+        grpc_host_serve(&r.host);
+    }
+    EXPECT(r.held[0] != NULL);
+    EXPECT_INT(r.host.counts.waiting_requests, 1);
+    grpc_claim_release(&claims[1]);
+    buf_fini(&buffered);
+    grpc_rig_end(&r);
+}
+
 static bool give_piece(struct grpc_call *c, uint8_t fill, size_t size)
 {
     memset(buf_extend(grpc_begin_message(c), size), fill, size);
