@@ -97,7 +97,7 @@ export function fold(sources, named, horizon) {
 }
 
 // The version that a changeset replaced: null if there was none, and undefined until `source.before` has been read.
-export const versionBefore = ({ first }) => (creates(first) ? null : first.previous ?? first.source.before);
+export const versionBefore = ({ first }) => (creates(first) ? null : (!first.mayFollowGap && first.previous) || first.source.before);
 
 // The files on which the changeset had a net effect, in key order.
 export const netFiles = (set, named) => [...set.files.values()].filter(file => {

@@ -21,16 +21,18 @@ function revisionRow(change) {
 
 const eventsOf = (log, prefix) => log.changes.filter(change => change.key.startsWith(prefix) && isListed(change, prefix));
 
-// Returns { set, files } for each changeset with a net effect, oldest first.
+// Returns { set, files } for each changeset with a net effect, oldest first.  If the log has only a part of
+// its oldest revision, that cannot be undone, and its events come first as they are.
 export function changesOf(log, prefix) {
-  const whole = event => event.revision > log.partial;
-  return fold(eventsOf(log, prefix).filter(whole), prefix, (log.from > 1 || log.isCut) && log.changes.find(whole))
+  const [events, whole] = [eventsOf(log, prefix), event => event.revision > log.partial];
+  const changes = fold(events.filter(whole), prefix, (log.from > 1 || log.isCut) && log.changes.find(whole))
     .map(set => ({ set, files: netFiles(set, prefix) })).filter(({ files }) => files.length > 0);
+  return [...events.filter(event => !whole(event)), ...changes];
 }
 
-// Reads some of the replaced versions that are older than the log.  Returns false if none was missing.
+// Reads some of the replaced versions that the log lacks.  Returns false if none was missing.
 async function readOldVersions(changes) {
-  const missing = changes.flatMap(({ files }) => files).filter(file =>
+  const missing = changes.flatMap(({ files }) => files ?? []).filter(file =>
     versionBefore(file) === undefined && !file.first.source.isRead && (hasBursts(file.last) || isDeletion(file.last)));
   for (const { first: { source } } of missing.slice(-PAGE)) {
     source.isRead = true;
@@ -78,12 +80,13 @@ export function feed(log, prefix, { folder = "", older = null }) {
     const wanted = (every.checked ? eventsOf : changesOf)(log, prefix);
     state.className = `state ${log.state}`;
     state.textContent = states[log.state];
-    update(list, wanted.slice(-shown).reverse().map(one => (every.checked ? [one, () => revisionRow(one)]
+    update(list, wanted.slice(-shown).reverse().map(one => (!one.set ? [one, () => revisionRow(one)]
       : [[one.set.first.revision, one.set.last.revision, one.files.length, one.set.isCut].join(), () => changeRow(one.set, one.files, prefix, folder)])));
     more.hidden = wanted.length <= shown;
     end.hidden = !more.hidden || log.state !== "live";
     end.textContent = log.isCut ? "Older changes are not listed. Filter by prefix or author, or use 'keelfs changes'."
       : `${count(wanted.length, "change")} since revision ${log.from}${log.isComplete && log.from > 1 ? "; older revisions have been compacted" : ""}.`;
+    end.append(every.checked ? "" : ' Keys with a lease and temporary files need "Show every revision".');
     back?.toggleAttribute("hidden", end.hidden || log.isComplete || log.isCut);
     if (!every.checked && !isReading) {
       isReading = true;
@@ -146,7 +149,7 @@ export class ChangesView {
       fill(this.result, feed(live, prefix, { older }));
       return;
     }
-    const log = this.log = new ChangeLog(prefix, change => isBy(change, terms) && isListed(change, prefix));
+    const log = this.log = new ChangeLog(prefix, change => isBy(change, terms) && isListed(change, prefix), terms.length > 0);
     fill(this.result, feed(log, prefix, { older }));
     try {
       log.run(Number((await checkStatus()).header.revision), depth);

@@ -75,6 +75,8 @@ export class KeysView {
   async create(folder) {
     const name = el("input", { required: true, autocapitalize: "none", spellcheck: "false" });
     name.value = textOf(folder) || "/";
+    // A key that is typed or pasted with its own slash replaces the proposed one.
+    name.addEventListener("input", () => folder === "" && (name.value = name.value.replace(/^\/\//, "/")), { once: true });
     const value = el("textarea", { rows: "6", spellcheck: "false" });
     const key = await ask("New key", [field("Key", name), field("Value", value)], "Create", async () => {
       const bytes = bytesOf(name.value);

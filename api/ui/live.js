@@ -32,9 +32,10 @@ export const isListed = (change, prefix) => selectsReports(prefix) || !isReport(
 
 // One watch on the readable keys with a prefix.  It retains the last changes that isWanted() accepts.
 export class ChangeLog {
-  constructor(prefix = "", isWanted = () => true) {
+  constructor(prefix = "", isWanted = () => true, hasGaps = false) {
     this.prefix = prefix;
     this.isWanted = isWanted;
+    this.hasGaps = hasGaps; // isWanted() accepts only some of a key's changes
     this.changes = []; // oldest first
     this.state = "connecting";
     this.start = 0; // the store's revision when the watch began
@@ -101,7 +102,7 @@ export class ChangeLog {
       }
       const last = Number(events.at(-1).kv.mod_revision);
       this.ranges[message.watch_id - 1].next = last + 1;
-      const news = events.map((event, i) => changeOf(event, message.extras?.[i], message.authors?.[i]))
+      const news = events.map((event, i) => ({ ...changeOf(event, message.extras?.[i], message.authors?.[i]), mayFollowGap: this.hasGaps }))
         .filter(change => !change.key.startsWith(INTERNAL) && this.isWanted(change));
       this.add(news);
       this.notify(this.state, news);

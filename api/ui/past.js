@@ -25,7 +25,7 @@ export async function* eventsFrom(from, end, start, sinceNs = 0n) {
       return;
     }
     yield* (message.events || []).map(({ kv, type }, i) => ({
-      key: decode(kv.key), revision: Number(kv.mod_revision), isRemoved: type === "DELETE",
+      key: decode(kv.key), revision: Number(kv.mod_revision), isRemoved: type === "DELETE", isMoved: !!message.extras?.[i]?.moved_to,
       time: message.extras?.[i]?.mtime_ns, author: message.authors?.[i]?.text,
     }));
   }

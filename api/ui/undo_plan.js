@@ -56,6 +56,15 @@ async function isSame(a, b, revisionA, revisionB) {
     (await valueAt(a.key, revisionA)).value === (await valueAt(b.key, revisionB)).value);
 }
 
+// Tells whether the event renamed a file that has since moved on.  An undo would leave two copies of it.
+async function isRenamedAgain(event) {
+  let isMoved = false;
+  for await (const later of event.otherName && !isDeletion(event) ? eventsFrom(event.key, event.key + "\0", event.revision) : []) {
+    isMoved = later.isMoved;
+  }
+  return isMoved;
+}
+
 const keysBelow = async (key, revision) => (await range(key, endOf(key), { count_only: true, revision })).count;
 
 // Returns the arguments of restoreAll(), and warnings.  Throws if the undo would destroy anything else.
@@ -72,7 +81,7 @@ export async function planUndo(set, files, prefix) {
   const [changes, warnings] = [[], []];
   for (const { key, last } of [...files].reverse()) { // a directory comes after its files
     const [old, now] = await Promise.all([facts(key, before), facts(key, compared)]);
-    if (await isSame(old, now, before, compared)) {
+    if (await isSame(old, now, before, compared) && (now || !await isRenamedAgain(last))) {
       continue;
     }
     if (!await isSame(isDeletion(last) ? null : last, now, last.revision, compared)) {

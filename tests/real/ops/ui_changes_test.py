@@ -11,7 +11,7 @@ from harness import change_examples, rig, tap
 from harness.browser import Browser
 from harness.change_examples import shell
 from harness.tap import expect, expect_equal, test
-from ui_test import SLOW_BROWSER, Rig, Server, key_page, rows
+from ui_test import SLOW_BROWSER, Rig, Server, coded, key_page, put_many, rows
 
 tap.TESTS.clear()  # ui_test's own
 
@@ -81,6 +81,61 @@ def the_page_hides_no_link_and_warns_of_a_move_by_copying(b: Browser, s: Server)
             b.click("Undo change %d" % change_examples.changes(own.url, "/d")[0]["number"])
             b.sees("/only was removed by the same program")
             b.click("Cancel")
+
+
+@test(limit=120)
+def the_page_refuses_a_rename_whose_target_was_renamed_again(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        root = own.mounts[0]
+        b.open(own.url + "/ui/#/changes")
+        for name, script in (("f", "echo 1 >a"), ("d/", "mkdir a")):
+            number = shell("%s; mv a %s; cat .keelfs/revision" % (script, name), root)
+            os.rename(root + "/" + name, root + "/again-" + name)
+            b.sees("/again-" + name)
+            b.click("Undo change " + number.strip())
+            b.sees("/%s has changed since" % name)
+
+
+@test(limit=120)
+def an_authors_list_has_a_write_that_reverses_another_authors(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        last = shell("echo 1 | tee f >/dev/null; echo 2 >f; echo 1 | tee f >/dev/null; cat .keelfs/revision", own.mounts[0])
+        b.open(own.url + "/ui/#/changes/?author=tee")
+        b.sees("since revision")
+        expect(any(last.strip() in row.replace(",", "").split() for row in rows(b, ".change")), "the second write of tee")
+
+
+@test(limit=120)
+def a_revision_with_more_keys_than_the_page_keeps_is_listed(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own:
+        put_many(own, ["/d/%04d" % n for n in range(1100)])
+        own.ask("kv/deleterange", key=coded("/d/"), range_end=coded("/d0"))
+        before = own.put("/later", "1") - 2
+        b.open(own.url + "/ui/#/changes")
+        b.sees("Live", "/later", "deleted", "/d/1099")
+        b.js("location.hash = '#/folder//d/'")
+        b.sees(", at revision")
+        b.click("Compare")
+        b.sees("keys that differ", "--to %d" % before)
+
+
+@test(limit=120)
+def a_list_says_that_it_omits_registrations(b: Browser, s: Server) -> None:
+    s.ask("kv/put", key=coded("/services/web1"), lease=s.ask("lease/grant", TTL=600)["ID"])
+    b.open(s.url + "/ui/#/changes//services/")
+    b.sees("Keys with a lease and temporary files need")
+    b.js("document.querySelector('[type=checkbox]').click()")
+    b.sees("/services/web1")
+
+
+@test(limit=120)
+def a_new_key_can_be_typed_with_its_leading_slash(b: Browser, s: Server) -> None:
+    key_page(b, s, "")
+    b.click("New key")
+    b.keys("/typed/key")
+    b.click("Create")
+    b.sees("1 version")
+    expect_equal(rows(b, "h2.key"), ["/typed/key"])
 
 
 @test(limit=120)
