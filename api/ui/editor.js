@@ -11,7 +11,7 @@ import { DEFAULT_SCHEMA, Type, loadAll } from "./js-yaml.mjs";
 import { bytesOf, textOf } from "./bytes.js";
 import { ask, el } from "./dom.js";
 
-const RENDERED_MAX = 2000; // lines
+const RENDERED_MAX = 500; // lines
 const JSON_MODE = "application/json";
 const MODES = [[/\.json$/i, JSON_MODE], [/\.ya?ml$/i, "yaml"], [/\.toml$/i, "toml"], [/\.xml$/i, "xml"], [/\.(ba)?sh$/, "shell"],
   [/nginx.*(\.conf$|\/sites-\w+\/)/, "nginx"], [/\.(ini|conf|cfg|cnf|env|properties|service|timer)$/i, "properties"]];
