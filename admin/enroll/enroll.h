@@ -29,17 +29,6 @@ struct enroll_tls {
     struct tls_gate *clients_gate, *peers_gate;
 };
 
-/* Returns true if the member has run or was restored, and its data is missing.
- * Only the options' directories are read. */
-bool enroll_has_lost_data(const struct enroll_options *o);
-#define ENROLL_NO_DATA                                                         \
-    "has no data, although this member already belongs to a cluster"
-#define ENROLL_NO_DATA_FIX                                                     \
-    "mount its disk or put its files back. If they are lost and other "        \
-    "members have the data, run 'keelfs leave' and join again; otherwise run " \
-    "'keelfs restore FILE', or start afresh with 'keelfs leave --force' and "  \
-    "'keelfs init'"
-
 /* Renews a certificate that is due or has expired. Call it before the
  * certificates are read. Returns ST_EXISTS on a copy of a running member. */
 enum status enroll_prepare(const struct enroll_options *o,

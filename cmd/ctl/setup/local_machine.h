@@ -66,9 +66,6 @@ void settings_read_election(const struct machine *m, const char *name,
 /* Replaces the defaults in m->data and m->wal with the effective directories.
  */
 void settings_find_directories(struct machine *m);
-/* Returns the data directory in these effective settings if the member's data
- * is known to be missing, or else NULL. */
-const char *settings_lost_data(const struct machine *m, const struct buf *all);
 /* Returns the NAME=VALUE from /etc/default/keelfs or the unit's edits whose
  * name matches the extended pattern, or NULL. It is valid until the next call.
  */

@@ -3,7 +3,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "admin/enroll/enroll.h"
 #include "cmd/ctl/message.h"
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
@@ -74,11 +73,6 @@ void repeated_setup_warn(const struct provision *i, const struct args *a)
     compare(a, "mount", i->mount, fields_get(&settings, "KEELFS_MOUNT"), EDIT);
     if (i->is_member) {
         compare_member(i, a, &settings);
-        (void)settings_read(m, SETTINGS_EFFECTIVE, &settings);
-        const char *lost = settings_lost_data(m, &settings);
-        if (lost != NULL) {
-            ctl_warn("'%s' " ENROLL_NO_DATA ": " ENROLL_NO_DATA_FIX, lost);
-        }
     } else {
         compare_mount(i, a, &settings);
     }

@@ -475,14 +475,17 @@ def a_single_a_restored_and_a_joined_member_wait_for_their_disks(_):
 
 
 @test(limit=60)
-def status_and_a_repeated_init_say_that_the_data_is_missing(_):
+def a_data_directory_that_only_the_shell_finds_is_not_reported_as_lost(_):
     n1, = machines("n1")
     n1.init()
     n1.stop()
-    expect("has no data" not in n1.attempt("init").stderr + n1.run("status", "-w", "json", status=2), "a false alarm")
-    shutil.rmtree(n1.root + "/var/lib/keelfs")
-    contains(n1.run("status", "-w", "json", status=2), "has no data")
-    contains(n1.attempt("init").stderr, "has no data")
+    os.rename(n1.root + "/var/lib/keelfs", n1.root + "/moved")
+    os.makedirs(n1.root + "/etc/default", exist_ok=True)
+    n1.write("etc/default/keelfs", "export ETCD_DATA_DIR=%s/moved\n" % n1.root)
+    said = n1.run("status", "-w", "json", status=2)
+    n1.start()
+    said += n1.run("init")
+    expect("has no data" not in said, said)
 
 
 @test(limit=60)
