@@ -12,6 +12,7 @@
 #include "cmd/ctl/metrics_page.h"
 #include "cmd/ctl/rounds.h"
 #include "cmd/ctl/rpc.h"
+#include "lib/net/peer/peer_address.h"
 #include "lib/pki/fields.h"
 #include "lib/proto/extension.h"
 #include "lib/proto/wire.h"
@@ -180,6 +181,25 @@ static void expect_server(int64_t timeout_ms)
     }
 }
 
+/* `keelfs status || keelfs join` must join a client of other machines. */
+static void expect_local_endpoint(void)
+{
+    char text[CHANNEL_ADDRESS_SIZE];
+    struct peer_address address;
+    union peer_socket_address at;
+    struct fault unused;
+    for (size_t i = 0; i < session_endpoints(); i++) {
+        channel_address(session_endpoint(i), false, text);
+        if (peer_address_parse(text, &address, &unused) == ST_OK &&
+            peer_address_lookup(session_loop(), &address, &at, &unused) ==
+                ST_OK &&
+            !peer_address_is_missing(&at)) {
+            return;
+        }
+    }
+    ctl_fail(CTL_ERROR, "ETCDCTL_ENDPOINTS does not name this machine");
+}
+
 void api_overview_collect(const struct args *a, int64_t timeout_ms,
                           struct overview *ret)
 {
@@ -190,6 +210,9 @@ void api_overview_collect(const struct args *a, int64_t timeout_ms,
         (struct overview){.kind = CLUSTER_MANUAL, .state = CLUSTER_UNREACHABLE};
     session_begin(a);
     ctl_on_failure(explain_login);
+    if (is_given && !args_typed(a, "endpoints")) {
+        expect_local_endpoint();
+    }
     if (!is_given && !args_given(a, "dial-timeout")) {
         expect_server(timeout_ms);
     }

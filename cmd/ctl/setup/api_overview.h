@@ -6,7 +6,7 @@
 #include "cmd/flags/args.h"
 
 /* Ends the process if nothing can be checked. Without --endpoints, only a
- * keelfs server counts. */
+ * local keelfs server counts. */
 void api_overview_collect(const struct args *a, int64_t timeout_ms,
                           struct overview *ret);
 

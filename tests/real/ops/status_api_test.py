@@ -114,6 +114,22 @@ def without_endpoints_only_a_local_keelfs_server_counts(base):
         expect_equal(done.returncode, exit_status, done.stdout + done.stderr)
 
 
+@test(limit=90)
+def the_variable_counts_only_on_a_machine_that_it_names(base):
+    """`keelfs status || keelfs join` relies on this."""
+    rig.need_root("a network namespace")
+    script = """ip link set lo up; ip addr add 10.0.0.1/32 dev lo
+        "$0" server --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://10.0.0.1:2379 >&2 &
+        trap 'kill -9 $!; wait' EXIT
+        until "$0" put k v >&2; do kill -0 $! || exit; done
+        for list in localhost:2379 http://10.0.0.1:2379 10.0.0.2:2379,10.0.0.1:2379 10.0.0.2:2379; do
+            ETCDCTL_ENDPOINTS=$list "$0" status $1 >&2; echo $?
+        done"""
+    done = subprocess.run(["unshare", "--net", "sh", "-c", script, rig.keelfs(), TIMEOUT], cwd=base, check=False,
+                          env=dict(os.environ, KEELFS_ROOT=base), capture_output=True, text=True)
+    expect_equal((done.stdout.split(), "was not set up" in done.stderr), (["0", "0", "0", "3"], True), done.stderr)
+
+
 @test(limit=60)
 def a_missing_local_server_is_tried_once(base):
     rig.need_root("a network namespace")
