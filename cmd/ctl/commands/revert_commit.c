@@ -377,7 +377,8 @@ void revert_put_arguments(struct buf *to, const struct args *a,
     static const char *const flags[] = {"endpoints", "cacert", "cert", "key",
                                         "user"};
     for (size_t i = 0; i < sizeof flags / sizeof *flags; i++) {
-        if (args_typed(a, flags[i])) {
+        if (args_typed(a, flags[i]) || (strcmp(flags[i], "endpoints") == 0 &&
+                                        getenv("ETCDCTL_ENDPOINTS") != NULL)) {
             const char *value = args_text(a, flags[i]);
             const size_t size =
                 strcspn(value, strcmp(flags[i], "user") == 0 ? ":" : "");

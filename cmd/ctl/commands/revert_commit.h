@@ -27,7 +27,8 @@ struct revert_result revert_in_batches(struct revert_plan *plan,
                                        const char *advice);
 
 /* Ends a suggested command: appends the connection flags that were typed,
- * without the password, and the path. */
+ * without the password, and the path. ETCDCTL_ENDPOINTS counts as typed,
+ * because it may have been set for this command only. */
 void revert_put_arguments(struct buf *to, const struct args *a,
                           const char *path);
 const char *revert_verb(const struct revert_entry *e);

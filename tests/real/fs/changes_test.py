@@ -282,5 +282,17 @@ def revert_says_what_it_deletes_and_how_to_get_it_back(base: str) -> None:
             expect_equal(shell(LISTING, root), before, path)
 
 
+@test(limit=60)
+def the_hint_of_revert_names_the_cluster_from_the_environment(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        variable = "ETCDCTL_ENDPOINTS=%s " % server.endpoint
+        program = shlex.quote(os.path.abspath(rig.keelfs()))
+        for setting in ("", variable):
+            said = shell("echo 1 >f; %s%s revert /f --to 1 2>&1 >/dev/null" % (variable, program), root)
+            expect(server.endpoint in said, said)
+            hint = said.split("run: keelfs")[1].strip()
+            expect_equal(shell("%s%s %s 2>&1 >/dev/null; cat f" % (setting, program, hint), root), "1\n")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda _: rig.NoNode())
