@@ -27,7 +27,7 @@ KINDS = {
     "forking": "Type=forking\nExecStart=sh -c 'sleep 1d &'\nKillMode=process",
     "notify": "Type=notify\nNotifyAccess=all\nExecStart=sh -c 'systemd-notify --ready; exec sleep 1d'\nRestart=always",
     "oneshot": "Type=oneshot\nRemainAfterExit=yes\nExecStart=touch /run/oneshot.up\n"
-               "ExecStop=sh -c 'sleep 1; rm /run/oneshot.up'",
+               "ExecStop=sh -c 'sleep 2; rm /run/oneshot.up'",
     "timer": "Type=oneshot\nExecStart=sh -c 'test ! -e /run/broken && exec sleep 1d'",
     "office": "ExecStart=sleep 1d",  # a daemon with a timer
     "batch": "ExecStart=sh -c 'test ! -e /run/broken-batch && exec sleep 1d'",  # a timer's job with Type=simple
@@ -151,7 +151,8 @@ def each_kind_of_unit_runs_on_one_machine(base):
             m.put("/etc/keelfs/leader/office.env", "KIND=daemon\n")
             say(m, "systemctl -q enable --now keelfs-leader@{batch,yearly} {batch,office,yearly}.timer")
             m.put("/etc/systemd/system/socket.socket", "[Socket]\nListenStream=7000\n[Install]\nWantedBy=sockets.target\n")
-            # It has only a twentieth of the TTL to get SIGTERM, so systemd must not be stopping all others then.
+            # These have only a small part of the TTL for their stops, so systemd must not be stopping all others then.
+            m.put("/etc/keelfs/leader/oneshot.env", "TTL=30\n")
             m.put("/etc/keelfs/leader/registered.env", "TTL=20\n")
             m.put("/etc/keelfs/register/registered.env", "KEY=/registered\nVALUE=%s\n" % m.name)
             say(m, "mkdir /jail && systemd-run -q socat TCP-LISTEN:7001,fork EXEC:hostname && "
@@ -287,7 +288,8 @@ def the_guard_survives_a_lost_alias_and_reset_conditions_but_not_a_purge(base):
 def a_slow_stop_command_finishes_while_the_processes_are_killed(base):
     m = lone_machine(base, {"app": "[Service]\nExecStart=sh -c 'cp /bin/sleep \"/root/a\\nb\"; \"/root/a\\nb\" 1d & "
                                    "exec sleep 1d'\nExecStop=setsid -w sh -c 'sleep 15; touch /run/cleaned'\n"})
-    say(m, "systemctl -q enable --now keelfs-leader@app")
+    m.put("/etc/systemd/system/keelfs.service.d/frozen.conf", "[Service]\nWatchdogSec=0\n")
+    say(m, "systemctl daemon-reload && systemctl restart keelfs && systemctl -q enable --now keelfs-leader@app")
     eventually(m, "pgrep -f 'b 1[d]'")
     say(m, "systemctl kill -s STOP keelfs")
     eventually(m, "journalctl -u keelfs-leader@app | grep 'outlasted the lock'")
