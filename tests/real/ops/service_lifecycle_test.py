@@ -143,7 +143,7 @@ def the_manual_keeps_a_linked_unit_and_a_declared_job_does_not_loop(base):
     m.put("/etc/systemd/system/elapsed.timer", TIMER % "2000-01-01")
     say(m, "systemctl -q enable /opt/app.service")
     elect(m, "app")
-    eventually(m, "systemctl is-active other && systemctl is-enabled elapsed.timer")
+    eventually(m, "systemctl is-active app && systemctl cat other && systemctl is-enabled elapsed.timer")
     for name in jobs:
         m.put("/etc/keelfs/leader/%s.env" % name, "KIND=job\n")
         elect(m, name)
