@@ -21,7 +21,7 @@ FENCE = ("lock", "--fence", "--ttl=1h", "/l", "--")
 REGISTER = ("register", "--ttl=1h", "--drain=0s", "/r", "v", "--")
 
 # Logs its signals to $0, and ends when a line arrives on the FIFO $0.end.
-SERVER = """for s in HUP INT TERM USR1; do trap "echo $s >>$0" $s; done
+SERVER = """for s in HUP INT TERM USR1; do trap "echo $s >>$0" $s; done; trap : WINCH
 mkfifo $0.end; exec 3<>$0.end; echo $$ >$0.pid; until read _ <&3; do :; done; echo saved >>$0"""
 
 
@@ -39,8 +39,14 @@ class Server:
         self.pid, self.lines = pid_in(self.log + ".pid"), b""
 
     def logs(self, line):
+        def has_logged():
+            """If a signal arrives just before `read` blocks, dash runs its trap only after the next signal."""
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(self.pid, signal.SIGWINCH)
+            return len(read_or_none(self.log) or b"") >= len(self.lines)
+
         self.lines += line + b"\n"
-        tap.wait_until(lambda: len(read_or_none(self.log) or b"") >= len(self.lines), 40, str(self.lines))
+        tap.wait_until(has_logged, 40, str(self.lines))
         expect_equal(read(self.log), self.lines)
 
     def gets_no_more(self):
