@@ -39,11 +39,12 @@ def await_revocations(survivor, machines_count):
 
 
 def expect_removed(*members):
+    offsets = [len(m.log()) for m in members]
     for m in members:
         m.launch()
-    for m in members:
+    for m, offset in zip(members, offsets):
         expect_equal(tap.ended(m.process, 30), 0, "the exit status of " + m.name)
-        contains(m.log().splitlines()[-1] + m.log().splitlines()[-2], "was removed from the cluster")
+        contains(m.log()[offset:], "was removed from the cluster")
 
 
 @test(limit=180)
