@@ -144,6 +144,7 @@ def the_manual_keeps_a_linked_unit_and_a_declared_job_does_not_loop(base):
     say(m, "systemctl -q enable /opt/app.service")
     elect(m, "app")
     eventually(m, "systemctl is-active app && systemctl cat other && systemctl is-enabled elapsed.timer")
+    say(m, "systemctl is-active other || systemctl --version | grep '^systemd 252 '")  # 252 makes it a separate unit
     for name in jobs:
         m.put("/etc/keelfs/leader/%s.env" % name, "KIND=job\n")
         elect(m, name)
