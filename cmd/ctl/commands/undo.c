@@ -77,12 +77,15 @@ static void find_changesets(const struct args *a, const char *path)
                  undo.reader.compacted);
     }
     if (undo.count == 0) {
-        ctl_fail(CTL_ERROR, "%s has no change %s: see 'keelfs changes %s'",
+        scoped_buf words = {0};
+        revert_put_arguments(&words, a, a->words[0]);
+        ctl_fail(CTL_ERROR,
+                 "%s has no change %s. For a list, run: keelfs changes%.*s",
                  path,
                  has_number                  ? a->words[1]
                  : undo.reader.compacted > 0 ? "that is not compacted"
                                              : "to undo",
-                 path);
+                 (int)words.size, (const char *)words.data);
     }
     (void)snprintf(undo.number, sizeof undo.number,
                    undo.count > 1 ? "%" PRId64 "..%" PRId64 : "%" PRId64,

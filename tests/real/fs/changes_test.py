@@ -294,5 +294,15 @@ def the_hint_of_revert_names_the_cluster_from_the_environment(base: str) -> None
             expect_equal(shell("%s%s %s 2>&1 >/dev/null; cat f" % (setting, program, hint), root), "1\n")
 
 
+@test(limit=60)
+def the_hint_for_an_unknown_change_lists_the_same_cluster_and_path(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        program = shlex.quote(os.path.abspath(rig.keelfs()))
+        said = shell("echo 1 >'a b'; ! %s undo --endpoints %s '/a b' 99 2>&1" % (program, server.endpoint), root)
+        expect(server.endpoint in said, said)
+        listed = shell(program + said.split("run: keelfs")[1], root)
+        expect("a b" in listed, listed)
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda _: rig.NoNode())
