@@ -11,7 +11,7 @@ def main(output: str, paths: list[str]) -> None:
     for index, path in enumerate(map(Path, paths)):
         arrays += f"static const unsigned char text_{index}[] = {{{','.join(map(str, path.read_bytes()))},0}};\n"
         rows += f'    {{"{path.name.removesuffix(".in")}", (const char *)text_{index}}},\n'
-    Path(output).write_text(f'#include "cmd/ctl/setup/install.h"\n\n{arrays}\n'
+    Path(output).write_text(f'#include "cmd/local/install.h"\n\n{arrays}\n'
                             f"const struct packaged_file packaged_files[] = {{\n{rows}    {{NULL, NULL}}}};\n")
 
 

@@ -1,5 +1,5 @@
 // Groups the events of live.js into changesets, and describes them.  The rules and names are those of
-// cmd/ctl/commands/changeset.c and changeset_text.c.
+// cmd/history/changeset.c and changeset_text.c.
 import { INTERNAL } from "./bytes.js";
 import { CALL, fieldsOf, hasSameAttributes } from "./file.js";
 

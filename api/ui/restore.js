@@ -1,5 +1,5 @@
 // Restores keys with their modes, owners and kinds, and with any parent directories that were deleted, in one
-// transaction.  The rules are those of cmd/ctl/commands/revert_plan.c; the record's format is in lib/kv/attr_record.h.
+// transaction.  The rules are those of cmd/history/revert_plan.c; the record's format is in lib/kv/attr_record.h.
 import { DENIED, call, facts, unchanged, valueAt } from "./api.js";
 import { encode, endOf, nameOf } from "./bytes.js";
 import { CALL, CTIME, GID, MODE, NUMBER, TIMES, UID, XATTRS, directoriesOf, fieldsFor, fieldsOf, recordOf } from "./file.js";

@@ -8,7 +8,6 @@
 
 #include "cmd/csi/commands.h"
 #include "cmd/ctl/commands.h"
-#include "cmd/ctl/setup/status.h"
 #include "cmd/deploy/commands.h"
 #include "cmd/discovery/commands.h"
 #include "cmd/dispatch/help.h"
@@ -17,6 +16,7 @@
 #include "cmd/server/options/server_flags.h"
 #include "cmd/server/server.h"
 #include "cmd/server/snapshot.h"
+#include "cmd/status/status.h"
 
 #define ETCDCTL_FORMATS  (CTL_JSON | CTL_FIELDS | CTL_PROTOBUF | CTL_STRICT)
 #define ENDPOINT_FORMATS (CTL_JSON | CTL_FIELDS | CTL_TABLE | CTL_STRICT)

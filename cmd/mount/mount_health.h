@@ -3,7 +3,7 @@
 #define CMD_MOUNT_MOUNT_HEALTH_H
 
 #include "client/client.h"
-#include "cmd/ctl/setup/cert_renewal.h"
+#include "cmd/local/cert_renewal.h"
 #include "lib/base/buf.h"
 
 /* Appends one line if there is a problem. `renewal` may be NULL. */

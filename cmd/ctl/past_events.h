@@ -1,0 +1,42 @@
+/* Reads the past changes of a range of keys, through a watch. */
+#ifndef CMD_CTL_PAST_EVENTS_H
+#define CMD_CTL_PAST_EVENTS_H
+
+#include <stdbool.h>
+
+#include "lib/base/bytes.h"
+#include "lib/proto/rpc.pb-c.h"
+
+struct change {
+    const Mvccpb__Event *event;
+    const Etcdserverpb__Extra *extra; /* NULL if the server sent none */
+    uint64_t size;                    /* the size of the value, in bytes */
+    int64_t time_ns;                  /* 0 if unknown */
+    struct bytes author; /* an encoded author record; empty if unknown */
+};
+
+struct history {
+    /* The caller sets the fields up to `last`. */
+    /* Asks a keelfs member to send only the size of each value. */
+    bool no_values;
+    bool is_keelfs; /* progress notifications are known to follow the events */
+    bool authors;   /* request the author of each change */
+    int64_t since_ns; /* skip changes up to this Unix time; 0 skips none */
+    int64_t after;    /* skip changes up to this revision */
+    int64_t until; /* changes after this revision are not needed; 0: all are */
+    size_t enough; /* stop after at least this many changes; 0: read all */
+    size_t last;   /* only this many of the newest are needed; 0: all */
+
+    struct change *changes; /* oldest first; never freed */
+    size_t count, capacity;
+    int64_t from; /* earlier revisions are compacted; 0 if none are */
+};
+
+/* Returns the author record in a response, which may be malformed. */
+struct bytes author_in(const Etcdserverpb__Author *a);
+
+/* Reads the changes up to revision `now`. A failure ends the process. */
+void history_read(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t now,
+                  struct history *h);
+
+#endif

@@ -1,0 +1,45 @@
+/* An agent's settings file. The agent runs only shell commands from this file,
+ * never from the store. */
+#ifndef CMD_DEPLOY_AGENT_AGENT_SETTINGS_H
+#define CMD_DEPLOY_AGENT_AGENT_SETTINGS_H
+
+#include <limits.h>
+
+#include "cmd/flags/args.h"
+#include "lib/base/arena.h"
+#include "lib/base/buf.h"
+
+struct agent_settings {
+    const char *directory, *state; /* absolute, without a trailing slash */
+    const char *check, *reload, *health; /* shell commands; "" if not set */
+    const char *machine;
+    const char *ports; /* separated by commas */
+    const char **keep; /* patterns of files that no release changes */
+    size_t keep_count;
+    const char *warning; /* names the patterns that cannot match, or is "" */
+    int64_t timeout_ms;  /* time limit for each command */
+    int64_t grace_ms;    /* how long `health` may fail after a reload */
+    bool reports, installs_files;
+    struct arena arena;
+};
+
+/* Returns /etc/keelfs/agent/NAME + suffix, below $KEELFS_ROOT. */
+const char *agent_settings_path(const char *service, const char *suffix,
+                                char ret[PATH_MAX]);
+/* Reads and validates the settings. Fails if another user or a deployment could
+ * change the file. Call arena_fini() on ret->arena even after a failure. */
+enum status agent_settings_read(const char *path, const char *service,
+                                struct agent_settings *ret,
+                                struct fault *reterr) MUST_USE;
+/* Fails if this machine's agent for another service would change the same
+ * files. */
+enum status agent_settings_check_others(const struct agent_settings *s,
+                                        const char *service,
+                                        struct fault *reterr) MUST_USE;
+/* Appends the flags for the settings that the file has and `a` lacks. */
+void agent_settings_list_dropped(const char *path, const struct args *a,
+                                 struct buf *to);
+/* Appends a settings file with the flags that `keelfs agent add` was given. */
+void agent_settings_write(const struct args *a, struct buf *to);
+
+#endif

@@ -1,0 +1,46 @@
+#include "cmd/deploy/agent/elected.h"
+
+#include <stdio.h>
+#include <sys/stat.h>
+#include <time.h>
+
+#include "admin/deploy/leaders.h"
+#include "cmd/service/service.h"
+#include "lib/base/file.h"
+
+/* `name` ends at a slash or a NUL. */
+static enum status check(const char *name, int64_t since_ns,
+                         struct fault *reterr)
+{
+    const int size = (int)strcspn(name, "/");
+    char dir[PATH_MAX], path[PATH_MAX];
+    scoped_buf why = {0};
+    struct stat file;
+    struct timespec now;
+    enum status st = ST_OK;
+    (void)snprintf(dir, sizeof dir, LEADERS_STATE "%.*s", size, name);
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    if (stat(path_join(dir, LEADERS_ENDED, path), &file) == 0 &&
+        (now.tv_sec - file.st_mtim.tv_sec) * SECOND_NS + now.tv_nsec -
+                file.st_mtim.tv_nsec <
+            loop_now_ns() - since_ns) {
+        st = fault_set(reterr, ST_INVALID,
+                       "the elected service %.*s has ended: %s", size, name,
+                       file_read(dir, LEADERS_ENDED, &why, NULL) == ST_OK
+                           ? buf_text(&why)
+                           : "see its log");
+    }
+    return st;
+}
+
+enum status elected_check(const char *name, const char *health,
+                          int64_t since_ns, struct fault *reterr)
+{
+    enum status st = check(name, since_ns, reterr);
+    for (const char *at = health;
+         st == ST_OK && (at = strstr(at, LEADERS_STATE)) != NULL;) {
+        at += strlen(LEADERS_STATE);
+        st = check(at, since_ns, reterr);
+    }
+    return st;
+}

@@ -1,0 +1,215 @@
+#include "cmd/history/selection.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "cmd/ctl/binary_data.h"
+#include "cmd/ctl/commands/keys.h"
+#include "cmd/ctl/commands/mount_path.h"
+#include "cmd/ctl/past_events.h"
+#include "cmd/ctl/rpc.h"
+#include "lib/base/text.h"
+
+#define PROBE_MS 500
+
+struct selection select_keys(const char *argument, struct bytes key,
+                             enum selection_kind kind)
+{
+    struct selection s = {.argument = argument,
+                          .kind = kind,
+                          .key = key,
+                          .from = {key.size, (uint8_t *)key.data}};
+    if (kind != SELECT_KEY) {
+        s.end = keys_prefix_end(s.from);
+        s.from = key.size == 0 ? keys_open_end() : s.from;
+    }
+    return s;
+}
+
+const Etcdserverpb__RangeResponse *
+selection_read_first(const struct selection *s, int64_t revision)
+{
+    const char *why;
+    Etcdserverpb__RangeRequest request = {0};
+    request.key = s->from;
+    request.range_end = s->end;
+    request.revision = revision;
+    request.keys_only = true;
+    request.limit = 1;
+    request.count_bounded = true;
+    const Etcdserverpb__RangeResponse *r = rpc_try_range(request, &why);
+    const enum status st = session_error().status;
+    if (r == NULL && st != ST_DENIED && st != ST_COMPACTED &&
+        st != ST_FUTURE_REVISION) {
+        ctl_fail(CTL_ERROR, "%s", why);
+    }
+    return r;
+}
+
+static bool exists(const struct selection *s, int64_t revision)
+{
+    const Etcdserverpb__RangeResponse *r = selection_read_first(s, revision);
+    return r != NULL && r->n_kvs > 0;
+}
+
+static bool is_known(const struct selection *s)
+{
+    struct history h = {.no_values = true, .enough = 1};
+    const Etcdserverpb__RangeResponse *r = selection_read_first(s, 0);
+    if (r == NULL || r->n_kvs > 0) {
+        return r != NULL;
+    }
+    history_read(s->from, s->end, session_revision(r->header), &h);
+    return h.count > 0;
+}
+
+static bool is_our_cluster(const struct mount_path *p)
+{
+    return p->cluster_id == 0 ||
+           p->cluster_id == session_members(false)->header->cluster_id;
+}
+
+static struct selection select_path(const char *argument,
+                                    const struct mount_path *p,
+                                    enum selection_kind of_file)
+{
+    const struct selection file =
+        select_keys(argument, buf_bytes(&p->key), SELECT_KEY);
+    const struct selection directory =
+        select_keys(argument, buf_bytes(&p->prefix),
+                    p->may_be_file ? SELECT_DIRECTORY : SELECT_PREFIX);
+    if (p->may_be_directory && (p->is_directory || !p->may_be_file ||
+                                (!is_known(&file) && is_known(&directory)))) {
+        return directory;
+    }
+    struct selection s = select_keys(argument, file.key, of_file);
+    s.directory = p->may_be_directory ? directory.key : BYTES_NONE;
+    return s;
+}
+
+/* Returns `key`, and says so if its argument also names a file or directory. */
+static struct selection prefer_key(struct selection key,
+                                   const struct mount_path *p,
+                                   enum selection_kind of_file)
+{
+    static struct selection path;
+    if (!is_our_cluster(p)) {
+        return key;
+    }
+    path = select_path(key.argument, p, of_file);
+    if (!bytes_equal(path.key, key.key) && is_known(&path)) {
+        key.as_path = &path;
+        ctl_warn("'%s' is both a key and a path on the mount %s, and is taken "
+                 "as the key; for the path, give '%.*s'%s",
+                 key.argument, p->mount_point, (int)path.key.size,
+                 (const char *)path.key.data,
+                 path.kind != key.kind && key.kind == SELECT_KEY
+                     ? " with --prefix"
+                     : "");
+    }
+    return key;
+}
+
+struct selection selection_of(const char *argument,
+                              const struct selection_options *options)
+{
+    static struct mount_path p;
+    const struct selection key =
+        select_keys(argument, bytes_of(argument), options->of_key);
+    /* A key that exists must be usable while a mount hangs. */
+    if (exists(&key, 0)) {
+        return mount_path_probe(argument, PROBE_MS, &p)
+                   ? prefer_key(key, &p, options->of_file)
+                   : key;
+    }
+    const bool is_path = mount_path_find(argument, &p);
+    if ((!is_path && p.refusal.text[0] == '\0') || is_known(&key)) {
+        return is_path ? prefer_key(key, &p, options->of_file) : key;
+    }
+    if (!is_path) {
+        ctl_fail(CTL_ERROR, "%s", p.refusal.text);
+    }
+    if (!is_our_cluster(&p)) {
+        ctl_fail(CTL_ERROR,
+                 "'%s' is on the mount %s of cluster %" PRIx64
+                 ", but %s belongs to cluster %" PRIx64
+                 ": set --endpoints to a member of the mount's cluster",
+                 argument, p.mount_point, p.cluster_id,
+                 session_current_endpoint(),
+                 session_members(false)->header->cluster_id);
+    }
+    return select_path(argument, &p, options->of_file);
+}
+
+void selection_widen(struct selection *s, int64_t revision)
+{
+    if (s->directory.size > 0 && revision > 0) {
+        const struct selection all =
+            select_keys(s->argument, s->directory, SELECT_DIRECTORY);
+        *s = exists(&all, revision) ? all : *s;
+    }
+}
+
+int64_t selection_revision(struct selection *s,
+                           const struct revision_argument *r)
+{
+    const int64_t revision = revision_find(r, bytes_in(s->from));
+    selection_widen(s, revision);
+    return revision;
+}
+
+bool selection_file_key(const struct selection *s, ProtobufCBinaryData *ret)
+{
+    if (s->kind != SELECT_DIRECTORY) {
+        return false;
+    }
+    const struct selection file = select_keys(
+        s->argument, (struct bytes){s->key.data, s->key.size - 1}, SELECT_KEY);
+    *ret = file.from;
+    return selection_read_first(&file, 0) != NULL;
+}
+
+bool selection_below(const struct selection *s, struct selection *ret)
+{
+    if (s->kind != SELECT_KEY || s->key.size == 0 ||
+        s->key.data[s->key.size - 1] != '/') {
+        return false;
+    }
+    *ret = select_keys(s->argument, s->key, SELECT_PREFIX);
+    return selection_read_first(ret, 0) != NULL;
+}
+
+const char *selection_why_unknown(const struct selection *s)
+{
+    static struct buf text;
+    scoped_buf below = {0};
+    if (is_known(s)) {
+        return NULL;
+    }
+    buf_printf(&text, "'%s' has no history: ", s->argument);
+    buf_printf(&text,
+               s->kind == SELECT_KEY ? "the key %.*s does not exist"
+                                     : "no key starts with %.*s",
+               (int)s->key.size, (const char *)s->key.data);
+    buf_puts(&text, ", and no such key has existed since the last compaction");
+    buf_append(&below, s->key);
+    if (below.size > 0 && below.data[below.size - 1] != '/') {
+        buf_append_byte(&below, '/');
+    }
+    const struct selection directory =
+        select_keys(s->argument, buf_bytes(&below), SELECT_PREFIX);
+    if (s->kind == SELECT_KEY && exists(&directory, 0)) {
+        buf_printf(&text, "; for the keys in that directory, use --prefix %.*s",
+                   (int)below.size, (const char *)below.data);
+    }
+    buf_append_byte(&text, 0);
+    return (const char *)text.data;
+}
+
+void selection_warn_if_unknown(const struct selection *s)
+{
+    const char *why = selection_why_unknown(s);
+    if (why != NULL) {
+        ctl_note("%s", why);
+    }
+}

@@ -1,0 +1,268 @@
+/* Polls the members as `keelfs top` does, and translates each response into the
+ * fields of a report (admin/status/report.h) for the usual diagnosis. */
+
+#include "cmd/status/api_overview.h"
+
+#include <inttypes.h>
+#include <math.h>
+#include <stdio.h>
+
+#include "client/error.h"
+#include "client/message.h"
+#include "cmd/ctl/metrics_page.h"
+#include "cmd/ctl/rounds.h"
+#include "cmd/ctl/rpc.h"
+#include "lib/net/peer/peer_address.h"
+#include "lib/pki/fields.h"
+#include "lib/proto/extension.h"
+#include "lib/proto/wire.h"
+
+/* Returns NULL unless the member itself has responded. */
+static const struct round_result *response_of(const Etcdserverpb__Member *m)
+{
+    const struct round_result *p = round_result_of(m);
+    return p != NULL && p->status != NULL &&
+                   p->status->header->cluster_id ==
+                       round_members()->header->cluster_id
+               ? p
+               : NULL;
+}
+
+/* This machine may be unable to use a member's client URL, so only the other
+ * members' connections show whether it is down. */
+static enum machine_state state_of_silent(const char *id)
+{
+    const Etcdserverpb__MemberListResponse *all = round_members();
+    enum machine_state state = MACHINE_UNKNOWN;
+    char label[32];
+    (void)snprintf(label, sizeof label, "Remote=\"%s\"", id);
+    for (size_t i = 0; i < all->n_members; i++) {
+        const struct round_result *p = response_of(all->members[i]);
+        const double links =
+            p != NULL ? page_number(buf_bytes(&p->page),
+                                    "etcd_network_active_peers", label)
+                      : NAN;
+        if (links > 0) {
+            return MACHINE_UP;
+        }
+        state = isnan(links) ? state : MACHINE_DOWN;
+    }
+    return state;
+}
+
+/* A member's own text has the form "problem: fix" or "problem. Fix". */
+static void add_text(struct overview *o, enum severity severity,
+                     const char *name, struct bytes line)
+{
+    const char *text = overview_text(&o->arena, line);
+    const char *end = strstr(text, severity == SEVERITY_WARNING ? ": " : ". ");
+    overview_add_problem(o, severity, "member_unhealthy", "%s: %.*s\n%s", name,
+                         end != NULL ? (int)(end - text) : (int)line.size, text,
+                         end != NULL ? end + 2 : "journalctl -u keelfs");
+}
+
+static void read_response(struct overview *o, const struct round_result *p,
+                          struct machine_row *m)
+{
+    struct message_status s;
+    scoped_buf report = {0};
+    (void)!message_read_status(p->encoded, &s); /* it was decoded before */
+    const struct kv_status *kv = &s.facts;
+    const char *advice =
+        kv->history.near_quota ? kv_quota_warning(&kv->history) : "";
+    o->kind = kv->plain ? CLUSTER_ETCD : CLUSTER_MANUAL;
+    m->version =
+        overview_text(&o->arena, bytes_of(kv->plain ? p->status->version : ""));
+    m->contact_s = 0;
+    /* etcd's quota limits the size of its file. */
+    m->used_bytes = kv->plain ? p->status->dbsize : p->status->dbsizeinuse;
+    m->state = kv->leader != 0 ? MACHINE_UP : MACHINE_NO_LEADER;
+    m->role = kv->leader == p->member ? "leader" : m->role;
+    fields_set_number(&report, "has_leader", kv->leader != 0);
+    fields_set_number(&report, "no_space", s.no_space);
+    fields_set_number(&report, "quota",
+                      p->quota > 0 && p->quota < 1e18 ? (int64_t)p->quota
+                                                      : p->status->dbsizequota);
+    fields_set(&report, "quota_warning", advice);
+    m->report = (struct buf){
+        .data = (uint8_t *)overview_text(&o->arena, buf_bytes(&report)),
+        .size = report.size};
+    struct wire_reader r = wire_reader_of(p->encoded);
+    for (struct bytes line; wire_next_bytes(&r, EXTENSION_WARNING, &line);) {
+        if (!bytes_equal(line, bytes_of(advice))) {
+            add_text(o, SEVERITY_WARNING, m->name, line);
+        }
+    }
+    for (size_t i = 0; i < p->status->n_errors; i++) {
+        const struct bytes line = bytes_of(p->status->errors[i]);
+        const enum member_error kind = member_error_of(line);
+        m->state = kind == MEMBER_ERROR_DAMAGED   ? MACHINE_DAMAGED
+                   : kind == MEMBER_ERROR_STALLED ? MACHINE_STALLED
+                                                  : m->state;
+        if (kind == MEMBER_ERROR_NOT_JOINED) {
+            add_text(o, SEVERITY_CRITICAL, m->name, line);
+        }
+    }
+}
+
+/* Every member lists the alarms of all members. */
+static bool is_corrupt(uint64_t id)
+{
+    const Etcdserverpb__MemberListResponse *all = round_members();
+    char alarm[64];
+    (void)snprintf(alarm, sizeof alarm, "memberID:%" PRIu64 " alarm:CORRUPT",
+                   id);
+    for (size_t i = 0; i < all->n_members; i++) {
+        const struct round_result *p = response_of(all->members[i]);
+        if (p != NULL && memmem(p->encoded.data, p->encoded.size, alarm,
+                                strlen(alarm)) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_member(struct overview *o, const Etcdserverpb__Member *from)
+{
+    const struct round_result *p = round_result_of(from);
+    struct machine_row *m = overview_add_machine(o, &(struct buf){0});
+    char id[24];
+    (void)snprintf(id, sizeof id, "%" PRIx64, from->id);
+    m->id = overview_text(&o->arena, bytes_of(id));
+    m->name = overview_text(&o->arena,
+                            bytes_of(from->name[0] != '\0' ? from->name : id));
+    m->address = overview_text(
+        &o->arena, bytes_of(from->n_clienturls > 0 ? from->clienturls[0] : ""));
+    m->is_member = true;
+    m->is_self = false;
+    m->is_voter = !from->islearner;
+    m->role = m->is_voter ? "member" : "learner";
+    if (response_of(from) != NULL) {
+        read_response(o, p, m);
+    } else {
+        m->failure = p != NULL && p->why != NULL
+                         ? overview_text(&o->arena, bytes_of(p->why))
+                         : "it is not at its advertised client URL";
+        m->state =
+            from->name[0] != '\0' ? state_of_silent(id) : MACHINE_NOT_STARTED;
+    }
+    if (m->report.size == 0 && m->state <= MACHINE_UNKNOWN) {
+        overview_add_problem(
+            o, m->state == MACHINE_UP ? SEVERITY_NOTE : SEVERITY_WARNING,
+            "member_unchecked",
+            "%s %s, and was not checked at '%s': %s\nif it runs, add its "
+            "address to --endpoints, or correct its --advertise-client-urls",
+            m->name,
+            m->state == MACHINE_UP ? "is connected to other members"
+                                   : "may be down",
+            m->address, m->failure);
+    }
+    m->state = is_corrupt(from->id) ? MACHINE_CORRUPT : m->state;
+}
+
+static void explain_login(void)
+{
+    const int code = session_connection()->login.code;
+    if (code == GRPC_DEADLINE_EXCEEDED || code == GRPC_UNAVAILABLE) {
+        ctl_warn("the quorum may be lost: a login with a password needs one, "
+                 "but a client certificate does not");
+    }
+}
+
+/* Unlike a request, this does not wait for a server to start. */
+static void expect_server(int64_t timeout_ms)
+{
+    struct channel *ch = session_connection();
+    for (channel_connect(ch); ch->state == CHANNEL_OPENING;) {
+        session_wait_for_streams(NULL, timeout_ms);
+    }
+    if (!channel_is_ready(ch) && !session_lacks_tls()) {
+        ctl_fail(CTL_ERROR, "cannot connect to %s", session_endpoint(0));
+    }
+}
+
+/* `keelfs status || keelfs join` must join a client of other machines. */
+static void expect_local_endpoint(void)
+{
+    char text[CHANNEL_ADDRESS_SIZE];
+    struct peer_address address;
+    union peer_socket_address at;
+    struct fault unused;
+    for (size_t i = 0; i < session_endpoints(); i++) {
+        channel_address(session_endpoint(i), false, text);
+        if (peer_address_parse(text, &address, &unused) == ST_OK &&
+            peer_address_lookup(session_loop(), &address, &at, &unused) ==
+                ST_OK &&
+            !peer_address_is_missing(&at)) {
+            return;
+        }
+    }
+    ctl_fail(CTL_ERROR, "ETCDCTL_ENDPOINTS does not name this machine");
+}
+
+void api_overview_collect(const struct args *a, int64_t timeout_ms,
+                          struct overview *ret)
+{
+    const bool is_given = args_given(a, "endpoints");
+    const char *why;
+    bool is_over, has_leader = false;
+    *ret =
+        (struct overview){.kind = CLUSTER_MANUAL, .state = CLUSTER_UNREACHABLE};
+    session_begin(a);
+    ctl_on_failure(explain_login);
+    if (is_given && !args_typed(a, "endpoints")) {
+        expect_local_endpoint();
+    }
+    if (!is_given && !args_given(a, "dial-timeout")) {
+        expect_server(timeout_ms);
+    }
+    Etcdserverpb__MemberListResponse *list = RPC_TRY(&why, member_list, 0);
+    /* A member that hangs still accepts the connection. */
+    const bool hangs = session_error().code == GRPC_DEADLINE_EXCEEDED;
+    for (size_t i = session_connection()->endpoint, left = session_endpoints();
+         hangs && list == NULL && left > 1; left--) {
+        session_use(++i % session_endpoints());
+        list = RPC_TRY(&why, member_list, 0);
+    }
+    if (list == NULL && is_given && session_error().missed_deadline &&
+        !session_lacks_tls()) {
+        overview_clear_totals(ret);
+        overview_add_problem(
+            ret, SEVERITY_CRITICAL, "unreachable",
+            "no member responds at %s: %s\nstart the members, check the "
+            "network, or give other members in --endpoints",
+            args_text(a, "endpoints"), why);
+        return;
+    }
+    if (list == NULL) {
+        ctl_fail(CTL_ERROR, "%s", why);
+    }
+    rounds_begin(list);
+    round_start(&is_over);
+    session_wait(&is_over, timeout_ms);
+    round_end();
+    ret->machines =
+        arena_new(&ret->arena, list->n_members + 1, sizeof *ret->machines);
+    why = "the member list is empty";
+    for (size_t i = 0; i < list->n_members; i++) {
+        add_member(ret, list->members[i]);
+        has_leader |= fields_number(&ret->machines[i].report, "has_leader");
+        why = why != NULL && ret->machines[i].report.size == 0
+                  ? ret->machines[i].failure
+                  : NULL;
+    }
+    if (ret->kind == CLUSTER_ETCD && !args_typed(a, "endpoints")) {
+        why = "the server is etcd, which is checked only with --endpoints";
+    }
+    if (why != NULL) {
+        ctl_fail(CTL_ERROR, "%s", why);
+    }
+    ret->state = overview_count_voters(ret, has_leader);
+    overview_diagnose(ret);
+    overview_add_problem(ret, SEVERITY_NOTE, "partly_checked",
+                         "asked cluster %" PRIx64
+                         " at %s; not checked: free disk space, backups, "
+                         "clocks, mounts and deployments\nsee the members' "
+                         "metrics, and .keelfs/health in each mount",
+                         list->header->cluster_id, session_current_endpoint());
+}

@@ -1,0 +1,115 @@
+#include "cmd/status/elections.h"
+
+#include <fnmatch.h>
+#include <glob.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/stat.h>
+
+#include "admin/status/elected_services.h"
+
+/* Whether the unit is masked, or an edit may have chosen another lock or
+ * cluster. */
+static bool is_redirected(const struct machine *m, const char *name)
+{
+    static const char packaged_lines[] =
+        "@(#*|Environment=TTL=+([0-9]) LOCK=/leaders/%i|"
+        "EnvironmentFile=-/etc/keelfs/leader/%i.env|"
+        "*/keelfs leader elect -- %i)";
+    char pattern[2 * PATH_MAX];
+    scoped_buf text = {0};
+    glob_t found = {0};
+    bool is_found = false;
+    (void)snprintf(pattern, sizeof pattern,
+                   "%s/{etc,run,usr/lib}/systemd/system/"
+                   "keelfs-leader@{%s,}.service{,.d/*.conf}",
+                   m->root, name);
+    (void)glob(pattern, GLOB_BRACE | GLOB_NOESCAPE, NULL, &found);
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        is_found |= file_read("", found.gl_pathv[i], &text, NULL) != ST_OK ||
+                    text.size == 0;
+        for (char *rest = (char *)text.data; !is_found && rest != NULL;) {
+            const char *line = strsep(&rest, "\n");
+            is_found = fnmatch("*@(LOCK=|ETCDCTL_|EnvironmentFile|ExecStart=)*",
+                               line, FNM_EXTMATCH) == 0 &&
+                       fnmatch(packaged_lines, line, FNM_EXTMATCH) != 0;
+        }
+    }
+    globfree(&found);
+    return is_found;
+}
+
+static bool is_vacant(const struct machine *m, const struct overview *o,
+                      const char *name)
+{
+    scoped_buf settings = {0};
+    settings_read_election(m, name, &settings);
+    const char *lock = fields_get(&settings, "LOCK");
+    const size_t size = strlen(LEADERS_ROOT);
+    if ((lock[0] != '\0' && strncmp(lock, LEADERS_ROOT, size) != 0) ||
+        !fields_has(&settings, "ETCDCTL_ENDPOINTS", "") ||
+        !fields_has(&settings, "ETCDCTL_DISCOVERY_SRV", "") ||
+        is_redirected(m, name)) {
+        return false; /* the reports may not cover its lock */
+    }
+    for (size_t i = 0; i < o->machines_count; i++) {
+        if (o->machines[i].state == MACHINE_UP &&
+            leaders_is_vacant(&o->machines[i].report,
+                              lock[0] != '\0' ? lock + size : name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void elections_check(const struct machine *m, struct overview *o)
+{
+    char pattern[PATH_MAX];
+    glob_t found = {0};
+    (void)glob(path_join(m->root,
+                         "etc/systemd/system/multi-user.target.wants/"
+                         "keelfs-leader@*.service",
+                         pattern),
+               0, NULL, &found);
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        struct stat link;
+        const bool is_new = lstat(found.gl_pathv[i], &link) != 0 ||
+                            pki_now_s() - link.st_mtime < 60;
+        char *name = strchr(basename(found.gl_pathv[i]), '@') + 1;
+        name[strlen(name) - strlen(".service")] = '\0';
+        if (!is_new && is_vacant(m, o, name)) {
+            overview_add_problem(
+                o, SEVERITY_WARNING, "election_without_candidate",
+                "the elected service %s runs nowhere: it has had no candidate "
+                "for over a minute\n"
+                "systemctl restart keelfs-leader@%s; if the service is no "
+                "longer needed, disable that unit",
+                name, name);
+        }
+    }
+    globfree(&found);
+}
+
+void elections_print(const struct overview *o)
+{
+    struct leaders_lock lock;
+    for (size_t i = 0; elected_services_get(o, i, &lock); i++) {
+        (void)printf("%-14s%s on %s\n", i == 0 ? "Leaders:" : "", lock.name,
+                     lock.machine[0] != '\0' ? lock.machine : "-");
+        if (lock.standby_count >= 0) {
+            (void)printf("%16s%" PRId64 " standby%s", "", lock.standby_count,
+                         lock.standby_count == 1 ? "" : "s");
+            for (size_t k = 0; lock.standbys[k][0] != '\0'; k++) {
+                (void)printf("%c %s", k == 0 ? ':' : ',', lock.standbys[k]);
+            }
+            (void)puts(lock.standby_count > LEADERS_STANDBYS_MAX ? ", ..."
+                                                                 : "");
+        }
+        if (lock.waiting[0] != '\0') {
+            (void)printf("%16swaits for its timer%s\n", "",
+                         strcmp(lock.waiting, "job") == 0
+                             ? ""
+                             : "; a daemon needs KIND=daemon in its .env");
+        }
+    }
+}
