@@ -25,7 +25,8 @@ def since_the_third_release(**options):
         for word, version, soak in (("previous", releases.PREVIOUS, None), ("third", "0.3.0", releases.THIRD_IN_SOAK),
                                     ("fourth", "0.4.0", releases.FOURTH_IN_SOAK),
                                     ("fifth", "0.5.0", releases.FIFTH_IN_SOAK),
-                                    ("sixth", "0.6.0", releases.SIXTH_IN_SOAK)):
+                                    ("sixth", "0.6.0", releases.SIXTH_IN_SOAK),
+                                    ("seventh", "0.7.0", releases.SEVENTH_IN_SOAK)):
             bound = functools.partial(body, version=version)
             bound.__name__ = body.__name__.replace("an_earlier", "the_" + word)
             test(limit=600, soak=soak, **options)(bound)
@@ -34,7 +35,8 @@ def since_the_third_release(**options):
 
 @since_the_third_release(needs=NEEDS)
 def a_compact_snapshot_of_an_earlier_release_is_restored(base, version):
-    old, release = releases.build(version), RELEASES[list(releases.COMMITS).index(version)]
+    old = releases.build(version)
+    release = RELEASES[:list(releases.COMMITS).index(version) + 1][-1]  # a release without a new format has no folder
     file = os.path.join(base, "compact.db")
     own_network()
     unpack(os.path.join(release, "rich.tar.xz"), base)

@@ -179,7 +179,7 @@ def members_of_the_previous_release_stop_too(_):
     expect_removed(n2, n3)
 
 
-@test(limit=900, soak="builds the previous release")
+@test(limit=900, soak=release.SEVENTH_IN_SOAK)
 def a_survivor_that_does_not_report_its_log_causes_only_a_warning(base):
     with Group(base) as g:
         g.together(["n1", "n2", "n3", "n4"])
