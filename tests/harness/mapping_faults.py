@@ -50,9 +50,10 @@ SMALL_STORE = ("--quota-backend-bytes", str(4 << 20), "--history-budget=off")
 
 @contextlib.contextmanager
 def full_store(node):
+    """A refusal raises the alarm only if less than an eighth of the quota is free, so the filler is half that size."""
     with contextlib.suppress(OSError):
-        for _ in range(100):
-            put(node.mounts[0] + "/filler", os.urandom(1 << 19))
+        for _ in range(200):
+            put(node.mounts[0] + "/filler", os.urandom(1 << 18))
     subprocess.run([rig.keelfs(), "put", "/filler", "--endpoints", node.endpoint], input=bytes(1 << 20), capture_output=True)
     tap.wait_until(lambda: "NOSPACE" in ctl(node, "alarm", "list"), 20, "the alarm")
     yield
