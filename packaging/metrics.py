@@ -13,7 +13,7 @@ from pathlib import Path
 from reference import markdown
 
 INTRODUCTION = """\
-<!-- Do not edit: packaging/metrics.py build/cmd/keelfs >docs/reference/METRICS.md -->
+<!-- Do not edit: ./dev docs generates it with packaging/metrics.py -->
 # Metrics and alerts
 
 Look up every metric of a member, and every alert rule. The page on monitoring shows how to set them up.

@@ -11,7 +11,7 @@ from man import Program, blocks, items
 
 DIFFERENCES = "../guides/ETCD.md#differences-from-etcdctl"
 INTRODUCTION = f"""\
-<!-- Do not edit: packaging/reference.py build/cmd/keelfs >docs/reference/COMMANDS.md -->
+<!-- Do not edit: ./dev docs generates it with packaging/reference.py -->
 # Commands and server flags
 
 This page lists every command and flag. `keelfs help COMMAND` and `man keelfs` show them too. \

@@ -69,7 +69,7 @@ def the_table_of_mount_options_is_current(base):
     copy = shutil.copy(os.path.join(ROOT, page), base)
     subprocess.run([sys.executable, ROOT + "/packaging/mount_options.py", rig.keelfs(), copy], check=True)
     expect("| `prefix=" in text_of(copy), "the table lacks an option")
-    expect(text_of(copy) == text_of(page), "run: packaging/mount_options.py build/cmd/keelfs " + page)
+    expect(text_of(copy) == text_of(page), "run: ./dev docs")
 
 
 @test()

@@ -101,7 +101,7 @@ def formats_of(name):
 def the_reference_is_current(_):
     made = subprocess.check_output([sys.executable, ROOT + "/packaging/reference.py", rig.keelfs()], text=True)
     with open(ROOT + "/docs/reference/COMMANDS.md") as f:
-        expect(f.read() == made, "run: packaging/reference.py build/cmd/keelfs >docs/reference/COMMANDS.md")
+        expect(f.read() == made, "run: ./dev docs")
 
 
 @test(needs=("ip", "unshare", "curl"))
@@ -110,7 +110,7 @@ def the_page_of_metrics_and_alerts_is_current(_):
     rig.need_fuse()
     made = subprocess.check_output([sys.executable, ROOT + "/packaging/metrics.py", rig.keelfs()], text=True)
     with open(ROOT + "/docs/reference/METRICS.md") as f:
-        expect(f.read() == made, "run: packaging/metrics.py build/cmd/keelfs >docs/reference/METRICS.md")
+        expect(f.read() == made, "run: ./dev docs")
 
 
 @test()
