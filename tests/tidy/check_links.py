@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""check_links.py ROOT TABLE: every link in a page leads to a file and a heading that exist."""
+"""check_links.py ROOT TABLE: every link in a page leads to a file and a heading that exist.
+
+A page that the packages and archives install may link only to what they install too.
+"""
 
 import os
 import re
@@ -8,6 +11,7 @@ import sys
 import tidy
 
 LINK = re.compile(r"\]\((?!\w+:)([^)#\s]*)(?:#([^)\s]*))?\)|`(docs/[\w/-]+\.md)`")
+INSTALLED = "packaging/debian/keelfs.docs"
 
 
 def anchors(text: str) -> set[str]:
@@ -16,7 +20,12 @@ def anchors(text: str) -> set[str]:
     return {re.sub(r"[^\w -]", "", name.lower()).replace(" ", "-") for name in names}
 
 
+def within(path: str, places: list[str]) -> bool:
+    return any(path == place or path.startswith(place + "/") for place in places)
+
+
 def links(root: str, pages: list[str]) -> list[str]:
+    installed = tidy.text_of(root, INSTALLED).split()
     problems = []
     for page in pages:
         for number, line in enumerate(tidy.text_of(root, page).split("\n"), 1):
@@ -24,6 +33,8 @@ def links(root: str, pages: list[str]) -> list[str]:
                 to = os.path.normpath(named or os.path.join(os.path.dirname(page), path)) if named or path else page
                 if not os.path.exists(os.path.join(root, to)):
                     problems.append(f"{page}:{number}: {to} does not exist")
+                elif within(page, installed) and not within(to, installed):
+                    problems.append(f"{page}:{number}: {to} is not installed with this page")
                 elif heading and heading not in anchors(tidy.text_of(root, to)):
                     problems.append(f"{page}:{number}: {to} has no heading #{heading}")
     return problems

@@ -68,6 +68,8 @@ TREE = {
     "tests/raft/rig.h": header("tests/raft/rig.h", ""),
     "README.md": "# The tree\n\n[a page](docs/A.md#two-words-one), `docs/A.md`, [here](#the-tree)\n[far](https://a.b/c)\n",
     "docs/A.md": "# A\n\n## Two words, `one`\n\n[back](../README.md)\n",
+    "CONTRIBUTING.md": "# Contributing\n\n[a source file](wal/wal.c)\n",
+    "packaging/debian/keelfs.docs": "README.md\ndocs\n",
     "tests/real/whole.c": "#include <lmdb.h>\n#include <fuse3/fuse.h>\n",
 }
 
@@ -143,6 +145,8 @@ PLANTED = [
      "\n[x](C.md)\n", "docs/B.md:2: docs/C.md does not exist"),
     ("links", "a page that is only named", "base/README.md",
      "see `docs/C.md`\n", "base/README.md:1: docs/C.md does not exist"),
+    ("links", "a page that is not installed", "docs/B.md",
+     "[x](../CONTRIBUTING.md)\n", "docs/B.md:1: CONTRIBUTING.md is not installed"),
     ("links", "a heading that is not there", "docs/B.md",
      "[x](A.md#two)\n", "docs/B.md:1: docs/A.md has no heading #two"),
     ("headers", "a header that needs another one first", "raft/a.h",

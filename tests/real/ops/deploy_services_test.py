@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Good and bad releases for Debian's own services, on four machines under a real systemd. The agents get the flags in
-the table of examples/deploy/README.md, and every result is read from the service. The output is a transcript.
+the table of docs/guides/RECIPES.md, and every result is read from the service. The output is a transcript.
 
 It takes the same variables as package_test.py."""
 
@@ -55,7 +55,7 @@ Restart=always
 
 
 def add_agents(ms, name, row):
-    page = pathlib.Path(TOP, "examples/deploy/README.md").read_text()
+    page = pathlib.Path(TOP, "docs/guides/RECIPES.md").read_text()
     flags = re.search(r"^\| %s \| `([^`]*)`" % row, page, re.M)[1].replace(r"\|", "|")
     if not ms[0].run("cat /etc/debian_version").startswith("12."):
         flags = flags.replace("postfix@-", "postfix")
