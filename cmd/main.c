@@ -14,13 +14,12 @@
 #include "cmd/common/static_link.h"
 #include "cmd/dispatch/flag_contract.h"
 #include "cmd/dispatch/help.h"
+#include "cmd/dispatch/suggestion.h"
 #include "cmd/dispatch/table.h"
-#include "cmd/flags/nearest.h"
 #include "cmd/mount/mount_helper.h"
 #include "cmd/server/mounts.h"
 #include "cmd/server/options/help.h"
 #include "cmd/server/server.h"
-#include "lib/base/comma_list.h"
 #include "lib/base/log.h"
 #include "lib/base/stderr.h"
 #include "store/backend/page_guard.h"
@@ -51,43 +50,27 @@ static bool is_etcds(int argc, char **argv)
             ctl_is_server_line(argc - 1, argv + 1));
 }
 
-/* The names that other tools have for our commands. */
-static const struct {
-    const char *words, *command, *more;
-} synonyms[] = {
-    {"set,write", "put", ""},
-    {"cat,read", "get", ""},
-    {"rm,delete,remove", "del", ""},
-    {"ls,list", "get --prefix --keys-only PREFIX", " Or run ls on the mount."},
-    {"backup,dump", "snapshot save", ""},
-    {"rollback,undo", "revert", " For a deployment, use 'deploy --release'."},
-    {"umount,unmount", NULL, ": run 'umount DIR' or 'fusermount3 -u DIR'"}};
-
-static int unknown_command(const char *word)
+/* Returns the first argument after `word` that is no flag or value, or NULL. */
+static const char *word_after(const char *word, int argc, char **argv)
 {
-    const char *nearest = NULL, *more = "";
-    size_t least = nearest_distance_max(word) + 1;
-    for (size_t g = 0; g < ctl_groups_count; g++) {
-        for (size_t i = 0; i < ctl_groups[g].count; i++) {
-            const char *name = ctl_groups[g].commands[i].name;
-            const size_t distance = nearest_distance(word, name);
-            if (distance < least) {
-                least = distance;
-                nearest = name;
-            }
-        }
+    int at = 1;
+    while (argv[at - 1] != word) {
+        at++;
     }
-    for (size_t i = 0; i < count_of(synonyms); i++) {
-        if (comma_list_has(synonyms[i].words, word, strlen(word))) {
-            nearest = synonyms[i].command;
-            more = synonyms[i].more;
-        }
+    while (at < argc && argv[at][0] == '-') {
+        at += args_flag_size(NULL, argv[at]) == 2 ? 2 : 1;
     }
-    (void)fprintf(stderr, "keelfs: unknown command '%s'", word);
-    if (nearest != NULL) {
-        (void)fprintf(stderr, ": did you mean '%s'?", nearest);
+    return at < argc ? argv[at] : NULL;
+}
+
+static int unknown_command(const char *word, int argc, char **argv)
+{
+    const bool asks = strcmp(argv[argc - 1], "--help") == 0;
+    (void)suggest_command(word, word_after(word, argc, argv));
+    if (ctl_help_group(asks ? stdout : stderr, word)) {
+        return asks ? 0 : 2;
     }
-    (void)fprintf(stderr, "%s\nSee 'keelfs --help'.\n", more);
+    (void)fputs("See 'keelfs --help'.\n", stderr);
     return 2;
 }
 
@@ -157,10 +140,7 @@ static int pick(int argc, char **argv)
         return run(c, count, argv + 1);
     }
     if (word != NULL) {
-        const bool asks = count > 0 && strcmp(argv[argc - 1], "--help") == 0;
-        return ctl_help_group(asks ? stdout : stderr, word)
-                   ? asks ? 0 : 2
-                   : unknown_command(word);
+        return unknown_command(word, argc, argv);
     }
     (void)fputs("keelfs: a command is missing\nSee 'keelfs --help'.\n", stderr);
     return 2;
