@@ -42,7 +42,7 @@ def markdown(text: str) -> str:
 
 def table(lines: list[str]) -> str:
     """Converts a list of flags."""
-    rows = "".join(f"| `{name}` | {markdown(text)} |\n" for name, text in items(lines))
+    rows = "".join("| `" + name.replace("|", "\\|") + f"` | {markdown(text)} |\n" for name, text in items(lines))
     return "\n| flag | meaning |\n|---|---|\n" + rows
 
 

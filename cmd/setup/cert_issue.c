@@ -96,11 +96,11 @@ const struct ctl_flag ctl_cert_issue_flags[] = {
     {"lifetime", 0, CTL_TIME, "8760h",
      "Make the client certificate expire after this duration"},
     {"deploy", 0, CTL_LIST, "",
-     "Create the user, and allow it only to deploy this service; may be "
-     "repeated"},
+     "<SERVICE> Create the user, and allow it only to deploy this service; may "
+     "be repeated"},
     {"prefix", 0, CTL_LIST, "",
-     "Create the user, and allow it only the keys with this prefix; may be "
-     "repeated, and combined with --deploy"},
+     "<PREFIX> Create the user, and allow it only the keys with this prefix; "
+     "may be repeated, and combined with --deploy"},
     {"read-only", 0, CTL_BOOL, "false",
      "Allow the user to read the keys of --prefix but not to write them"},
     {0},

@@ -22,14 +22,14 @@
 
 const struct ctl_flag ctl_move_flags[] = {
     {"address", 0, CTL_TEXT, "",
-     "Listen on this IP address or host name; default: the present one if this "
-     "machine still has it, or else detected automatically"},
+     "<ADDRESS> Listen on this IP address or host name; default: the present "
+     "one if this machine still has it, or else detected automatically"},
     {"port", 0, CTL_COUNT, "0",
      "Serve clients on this port, other members on this port + 1, and 'keelfs "
      "join' on this port + 2; default: the present ports"},
     {"member", 0, CTL_TEXT, "",
-     "Find the cluster through the member at this address, if the other "
-     "members have moved too"},
+     "<ADDRESS> Find the cluster through the member at this address, if the "
+     "other members have moved too"},
     {"timeout", 0, CTL_TIME, "1m",
      "Wait at most this long for the cluster to record the new address"},
     {0},

@@ -7,21 +7,21 @@
 
 #define PROVISION_FLAGS                                                        \
     {"name", 0, CTL_TEXT, "",                                                  \
-     "Set this machine's name in the cluster; default: its host name"},        \
+     "<NAME> Set this machine's name in the cluster; default: its host name"}, \
         {"address", 0, CTL_TEXT, "",                                           \
-         "Listen on this IP address or host name; default: detected "          \
-         "automatically"},                                                     \
+         "<ADDRESS> Listen on this IP address or host name; default: "         \
+         "detected automatically"},                                            \
         {"port", 0, CTL_COUNT, "2379",                                         \
          "Serve clients on this port, other members on this port + 1, and "    \
          "'keelfs join' on this port + 2"},                                    \
         {"mount", 0, CTL_TEXT, "/cluster",                                     \
-         "Mount the cluster's keys on this directory; with an empty value, "   \
-         "mount nothing"},                                                     \
+         "<DIR> Mount the cluster's keys on this directory; with an empty "    \
+         "value, mount nothing"},                                              \
         {"mount-options", 0, CTL_TEXT, "",                                     \
-         "Set mount options, such as consistency=available"},                  \
+         "<OPTIONS> Set mount options, such as consistency=available"},        \
         {"backup-dir", 0, CTL_TEXT, "/var/backups/keelfs",                     \
-         "Save a member's hourly backups in this directory; with an empty "    \
-         "value, save none"},                                                  \
+         "<DIR> Save a member's hourly backups in this directory; with an "    \
+         "empty value, save none"},                                            \
     {                                                                          \
         "no-start", 0, CTL_BOOL, "false",                                      \
             "Write the settings and certificates, but do not start the "       \

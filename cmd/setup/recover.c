@@ -27,8 +27,9 @@ const struct ctl_flag ctl_recover_flags[] = {
      "Confirm that the other members are permanently lost, instead of being "
      "asked"},
     {"snapshot", 0, CTL_TEXT, "",
-     "Save the snapshot in this file, or none if the value is empty; default: "
-     "a new file in the backup directory, or else in the data directory"},
+     "<FILE> Save the snapshot in this file, or none if the value is empty; "
+     "default: a new file in the backup directory, or else in the data "
+     "directory"},
     {"tokens", 0, CTL_COUNT, "2",
      "Print this many tokens for 'keelfs join', if 'keelfs init' created the "
      "cluster"},

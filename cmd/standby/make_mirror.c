@@ -14,7 +14,7 @@
 
 const struct ctl_flag ctl_make_mirror_flags[] = {
     {"prefix", 0, CTL_TEXT, "",
-     "Copy only the keys that start with this prefix"},
+     "<PREFIX> Copy only the keys that start with this prefix"},
     {"standby", 0, CTL_BOOL, "false",
      "Keep an exact copy in an empty prefix of another keelfs cluster: resume "
      "after a restart, and delete the keys that the source no longer has"},
@@ -24,23 +24,25 @@ const struct ctl_flag ctl_make_mirror_flags[] = {
      "Send at most this many operations in each transaction to the destination "
      "cluster"},
     {"dest-prefix", 0, CTL_TEXT, "",
-     "Write the keys to the destination cluster under this prefix, in place of "
-     "the prefix given with --prefix"},
+     "<PREFIX> Write the keys to the destination cluster under this prefix, in "
+     "place of the prefix given with --prefix"},
     {"no-dest-prefix", 0, CTL_BOOL, "false",
      "Write the keys to the destination cluster without the prefix given with "
      "--prefix"},
     {"dest-user", 0, CTL_USER, "",
-     "Authenticate to the destination cluster as this user, given as "
+     "<USER> Authenticate to the destination cluster as this user, given as "
      "NAME[:PASSWORD]"},
-    {"dest-password", 0, CTL_SECRET, "", "Set the password of --dest-user"},
+    {"dest-password", 0, CTL_SECRET, "",
+     "<PASSWORD> Set the password of --dest-user"},
     {"dest-cacert", 0, CTL_TEXT, "",
-     "Verify the destination cluster's TLS certificates with the CA "
+     "<FILE> Verify the destination cluster's TLS certificates with the CA "
      "certificates in this file"},
     {"dest-cert", 0, CTL_TEXT, "",
-     "Present the TLS client certificate in this file to the destination "
-     "cluster"},
+     "<FILE> Present the TLS client certificate in this file to the "
+     "destination cluster"},
     {"dest-key", 0, CTL_TEXT, "",
-     "Read the private key for the --dest-cert certificate from this file"},
+     "<FILE> Read the private key for the --dest-cert certificate from this "
+     "file"},
     {"dest-insecure-transport", 0, CTL_BOOL, "true",
      "Connect to the destination cluster without TLS, unless its URL starts "
      "with https://"},

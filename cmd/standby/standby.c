@@ -5,7 +5,7 @@
 
 const struct ctl_flag ctl_standby_flags[] = {
     {"prefix", 0, CTL_TEXT, "",
-     "Select the standby whose keys have this prefix in this cluster"},
+     "<PREFIX> Select the standby whose keys have this prefix in this cluster"},
     {0},
 };
 

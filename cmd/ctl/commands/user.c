@@ -14,7 +14,8 @@ const struct ctl_flag ctl_user_add_flags[] = {
     {"interactive", 0, CTL_BOOL, "true",
      "Prompt for the new password; with --interactive=false, read the password "
      "from standard input instead"},
-    {"new-user-password", 0, CTL_SECRET, "", "Set the new user's password"},
+    {"new-user-password", 0, CTL_SECRET, "",
+     "<PASSWORD> Set the new user's password"},
     {"no-password", 0, CTL_BOOL, "false",
      "Create the user without a password, so that the user can authenticate "
      "only with a TLS client certificate"},

@@ -38,8 +38,8 @@ const struct flag server_flags[] = {
          "Mount the keystore as a filesystem on this directory; repeat the "
          "flag to mount it on several directories"),
     USED(TEXT, "mount-options", "", "",
-         "Apply these comma-separated options to every --mount directory; the "
-         "section \"Mount options\" lists them"),
+         "<OPTIONS> Apply these comma-separated options to every --mount "
+         "directory; the section \"Mount options\" lists them"),
     USED(SIZE, "max-value-bytes", "67108864", "",
          "Limit the size of a file written through a mount to this many bytes"),
     USED(BOOL, "legacy-auth", "false", "",
@@ -55,14 +55,14 @@ const struct flag server_flags[] = {
          "age, even if the store fills up as a result. The setting applies to "
          "the whole cluster"),
     USED(TEXT, "access-log", "", "",
-         "Append a line of JSON to this file for each API request, with its "
-         "user, address, keys and result, but without values"),
+         "<FILE> Append a line of JSON to this file for each API request, with "
+         "its user, address, keys and result, but without values"),
     USED(JOINED, "access-log-prefix", "", "",
-         "Limit the access log to requests that overlap these comma-separated "
-         "key prefixes; refusals, logins, snapshots and administrative changes "
-         "are always recorded"),
+         "<PREFIX> Limit the access log to requests that overlap these "
+         "comma-separated key prefixes; refusals, logins, snapshots and "
+         "administrative changes are always recorded"),
     USED(TEXT, "backup-dir", "", "",
-         "Save a backup of the store in this directory every "
+         "<DIR> Save a backup of the store in this directory every "
          "--backup-interval, and check each backup for damage"),
     USED(DURATION, "backup-interval", "1h", "",
          "Wait this long between the automatic backups to --backup-dir"),
@@ -82,9 +82,9 @@ const struct flag server_flags[] = {
          "sleeping, to lower latency; use 0 if CPU cores are scarce"),
     USED(
         TEXT, "pki-dir", "", "",
-        "Use the TLS certificates that 'keelfs init' or 'keelfs join' put in "
-        "this directory, and renew them automatically. The member also listens "
-        "for 'keelfs join' requests, on its peer port number plus one"),
+        "<DIR> Use the TLS certificates that 'keelfs init' or 'keelfs join' "
+        "put in this directory, and renew them automatically. The member also "
+        "listens for 'keelfs join' requests, on its peer port number plus one"),
     USED(DURATION, "cert-lifetime", "2160h", "",
          "Set the validity period of the TLS certificates that this member "
          "issues to the cluster's machines"),
@@ -92,16 +92,17 @@ const struct flag server_flags[] = {
 
 #define GROUP "Member"
     USED(TEXT, "config-file", "", "",
-         "Read the server's settings from this YAML file. Of the other flags "
-         "and environment variables, only those specific to keelfs (such as "
-         "--mount) then apply"),
-    USED(TEXT, "name", "default", "", "Set this member's name"),
-    USED(TEXT, "data-dir", "", "",
-         "Keep the member's data (the store and its write-ahead log) in this "
-         "directory; default NAME.etcd, where NAME is the value of --name"),
+         "<FILE> Read the server's settings from this YAML file. Of the other "
+         "flags and environment variables, only those specific to keelfs (such "
+         "as --mount) then apply"),
+    USED(TEXT, "name", "default", "", "<NAME> Set this member's name"),
+    USED(
+        TEXT, "data-dir", "", "",
+        "<DIR> Keep the member's data (the store and its write-ahead log) in "
+        "this directory; default NAME.etcd, where NAME is the value of --name"),
     USED(TEXT, "wal-dir", "", "",
-         "Keep the write-ahead log (WAL) in this directory instead of the data "
-         "directory"),
+         "<DIR> Keep the write-ahead log (WAL) in this directory instead of "
+         "the data directory"),
     MOOT(COUNT, "snapshot-count", "10000", "",
          "this flag has no effect: keelfs writes its store to disk "
          "continuously, so it needs no periodic Raft snapshots",
@@ -194,24 +195,24 @@ const struct flag server_flags[] = {
     USED(URLS, "initial-advertise-peer-urls", "http://localhost:2380", "",
          "Tell the other members to connect to this member at these URLs"),
     USED(WORDS, "initial-cluster", "default=http://localhost:2380", "",
-         "List the members of a new cluster as NAME=PEER_URL, separated by "
-         "commas"),
+         "<MEMBERS> List the members of a new cluster as NAME=PEER_URL, "
+         "separated by commas"),
     USED(CHOICE, "initial-cluster-state", "new", "new existing",
          "Choose whether the member's first start creates a new cluster or "
          "joins an existing one"),
     USED(TEXT, "initial-cluster-token", "etcd-cluster", "",
-         "Set a unique token that distinguishes this cluster from others with "
-         "the same member list"),
+         "<TOKEN> Set a unique token that distinguishes this cluster from "
+         "others with the same member list"),
     USED(URLS, "advertise-client-urls", "http://localhost:2379", "",
          "Tell clients to connect to this member at these URLs"),
     REFUSED(TEXT, "discovery", "", "", NO_DISCOVERY,
-            "Find the other members through this etcd v2 discovery URL"),
+            "<URL> Find the other members through this etcd v2 discovery URL"),
     REFUSED(TEXT, "discovery-token", "", "", NO_DISCOVERY,
-            "Set the token that identifies this cluster in etcd's discovery "
-            "service"),
+            "<TOKEN> Set the token that identifies this cluster in etcd's "
+            "discovery service"),
     REFUSED(TEXT, "discovery-endpoints", "", "", NO_DISCOVERY,
-            "Find the other members through the etcd discovery service at "
-            "these addresses"),
+            "<URLS> Find the other members through the etcd discovery service "
+            "at these addresses"),
     MOOT(DURATION, "discovery-dial-timeout", "2s", "", MOOT_DISCOVERY,
          "Wait at most this long for a connection to etcd's member discovery "
          "service"),
@@ -230,29 +231,31 @@ const struct flag server_flags[] = {
         BOOL, "discovery-insecure-skip-tls-verify", "false", "", MOOT_DISCOVERY,
         "Do not verify the TLS certificate of etcd's member discovery service"),
     MOOT(TEXT, "discovery-cert", "", "", MOOT_DISCOVERY,
-         "Present this TLS client certificate to etcd's member discovery "
-         "service"),
+         "<FILE> Present this TLS client certificate to etcd's member "
+         "discovery service"),
     MOOT(TEXT, "discovery-key", "", "", MOOT_DISCOVERY,
-         "Read the private key of the certificate in --discovery-cert from "
-         "this file"),
+         "<FILE> Read the private key of the certificate in --discovery-cert "
+         "from this file"),
     MOOT(TEXT, "discovery-cacert", "", "", MOOT_DISCOVERY,
-         "Verify the TLS certificate of etcd's member discovery service with "
-         "the CA certificates in this file"),
+         "<FILE> Verify the TLS certificate of etcd's member discovery service "
+         "with the CA certificates in this file"),
     MOOT(TEXT, "discovery-user", "", "", MOOT_DISCOVERY,
-         "Log in to etcd's member discovery service as USER or USER:PASSWORD"),
+         "<USER> Log in to etcd's member discovery service as USER or "
+         "USER:PASSWORD"),
     MOOT(TEXT, "discovery-password", "", "", MOOT_DISCOVERY,
-         "Set the password of --discovery-user"),
+         "<PASSWORD> Set the password of --discovery-user"),
     MOOT(CHOICE, "discovery-fallback", "exit", "exit proxy", MOOT_DISCOVERY,
          "Choose whether to exit or to run as a proxy if automatic discovery "
          "of the other members fails"),
     MOOT(TEXT, "discovery-proxy", "", "", MOOT_DISCOVERY,
-         "Connect to etcd's member discovery service through this HTTP proxy"),
-    REFUSED(
-        TEXT, "discovery-srv", "", "", NO_DISCOVERY,
-        "Find the other members through the DNS SRV records of this domain"),
+         "<URL> Connect to etcd's member discovery service through this HTTP "
+         "proxy"),
+    REFUSED(TEXT, "discovery-srv", "", "", NO_DISCOVERY,
+            "<DOMAIN> Find the other members through the DNS SRV records of "
+            "this domain"),
     MOOT(TEXT, "discovery-srv-name", "", "", MOOT_DISCOVERY,
-         "Append this suffix to the DNS SRV name that is looked up to find the "
-         "other members"),
+         "<NAME> Append this suffix to the DNS SRV name that is looked up to "
+         "find the other members"),
     USED(BOOL, "strict-reconfig-check", "true", "",
          "Refuse to add or remove a member if too few running members would "
          "remain to form a quorum"),
@@ -261,9 +264,9 @@ const struct flag server_flags[] = {
          "before an election",
          "Run Raft's pre-vote phase before an election"),
     USED(TEXT, "auto-compaction-retention", "0", "",
-         "Discard old revisions automatically, keeping this much history: a "
-         "duration or a number of revisions (see --auto-compaction-mode). 0 "
-         "turns this automatic compaction off"),
+         "<AMOUNT> Discard old revisions automatically, keeping this much "
+         "history: a duration or a number of revisions (see "
+         "--auto-compaction-mode). 0 turns this automatic compaction off"),
     USED(CHOICE, "auto-compaction-mode", "periodic", "periodic revision",
          "Interpret the value of --auto-compaction-retention as a duration "
          "('periodic') or as a number of revisions ('revision')"),
@@ -277,64 +280,64 @@ const struct flag server_flags[] = {
 
 #define GROUP "Security"
     USED(TEXT, "cert-file", "", "",
-         "Present this TLS certificate to clients that connect to https:// and "
-         "unixs:// URLs. The server rereads certificate and key files when "
-         "they change"),
+         "<FILE> Present this TLS certificate to clients that connect to "
+         "https:// and unixs:// URLs. The server rereads certificate and key "
+         "files when they change"),
     USED(TEXT, "key-file", "", "",
-         "Read the private key of the server certificate (--cert-file) from "
-         "this file"),
+         "<FILE> Read the private key of the server certificate (--cert-file) "
+         "from this file"),
     USED(BOOL, "client-cert-auth", "false", "",
          "Require a TLS certificate from every client. Unless the client logs "
          "in with a password, the certificate's common name (CN) is used as "
          "its user name"),
     USED(TEXT, "client-cert-file", "", "",
-         "Present this TLS client certificate when --initial-corrupt-check "
-         "connects to the other members' client ports; default: the "
-         "certificate in --cert-file"),
+         "<FILE> Present this TLS client certificate when "
+         "--initial-corrupt-check connects to the other members' client ports; "
+         "default: the certificate in --cert-file"),
     USED(TEXT, "client-key-file", "", "",
-         "Read the private key of the certificate in --client-cert-file from "
-         "this file"),
+         "<FILE> Read the private key of the certificate in --client-cert-file "
+         "from this file"),
     USED(TEXT, "client-crl-file", "", "",
-         "Reject client certificates that are listed in this certificate "
-         "revocation list (CRL) file"),
+         "<FILE> Reject client certificates that are listed in this "
+         "certificate revocation list (CRL) file"),
     USED(WORDS, "client-cert-allowed-cn", "", "",
-         "Accept a client certificate only if its common name (CN) is in this "
-         "list"),
+         "<NAMES> Accept a client certificate only if its common name (CN) is "
+         "in this list"),
     USED(WORDS, "client-cert-allowed-hostname", "", "",
-         "Accept a client certificate only if it is valid for one of these "
-         "host names or IP addresses"),
+         "<HOSTS> Accept a client certificate only if it is valid for one of "
+         "these host names or IP addresses"),
     USED(TEXT, "trusted-ca-file", "", "",
-         "Require a TLS certificate from every client, and verify it with the "
-         "CA certificates in this file. If you set --client-cert-auth without "
-         "this flag, the system's CA certificates are used"),
+         "<FILE> Require a TLS certificate from every client, and verify it "
+         "with the CA certificates in this file. If you set --client-cert-auth "
+         "without this flag, the system's CA certificates are used"),
     USED(BOOL, "auto-tls", "false", "",
          "Generate a self-signed certificate for client connections if "
          "--cert-file is not set"),
     USED(TEXT, "peer-cert-file", "", "",
-         "Present this certificate to other members on incoming and outgoing "
-         "TLS connections"),
+         "<FILE> Present this certificate to other members on incoming and "
+         "outgoing TLS connections"),
     USED(TEXT, "peer-key-file", "", "",
-         "Read the private key of the certificate in --peer-cert-file from "
-         "this file"),
+         "<FILE> Read the private key of the certificate in --peer-cert-file "
+         "from this file"),
     USED(BOOL, "peer-client-cert-auth", "false", "",
          "Require a TLS certificate from other members that connect to this "
          "member"),
     USED(TEXT, "peer-client-cert-file", "", "",
-         "Present this TLS certificate, instead of --peer-cert-file, on "
+         "<FILE> Present this TLS certificate, instead of --peer-cert-file, on "
          "outgoing connections to other members"),
     USED(TEXT, "peer-client-key-file", "", "",
-         "Read the private key of the certificate in --peer-client-cert-file "
-         "from this file"),
+         "<FILE> Read the private key of the certificate in "
+         "--peer-client-cert-file from this file"),
     USED(TEXT, "peer-trusted-ca-file", "", "",
-         "Require a TLS certificate from every other member, and verify it "
-         "with the CA certificates in this file. Without this flag, any "
+         "<FILE> Require a TLS certificate from every other member, and verify "
+         "it with the CA certificates in this file. Without this flag, any "
          "verification of members uses the system's CA certificates"),
     USED(WORDS, "peer-cert-allowed-cn", "", "",
-         "Accept another member's certificate only if its common name (CN) is "
-         "in this list"),
+         "<NAMES> Accept another member's certificate only if its common name "
+         "(CN) is in this list"),
     USED(WORDS, "peer-cert-allowed-hostname", "", "",
-         "Accept another member's certificate only if it is valid for one of "
-         "these host names or IP addresses"),
+         "<HOSTS> Accept another member's certificate only if it is valid for "
+         "one of these host names or IP addresses"),
     USED(BOOL, "peer-auto-tls", "false", "",
          "Generate a self-signed certificate for connections between members "
          "if --peer-cert-file is not set. Traffic is then encrypted, but the "
@@ -343,19 +346,20 @@ const struct flag server_flags[] = {
          "Make the self-signed certificates that --auto-tls and "
          "--peer-auto-tls generate valid for this many years"),
     USED(TEXT, "peer-crl-file", "", "",
-         "Reject other members' certificates that are listed in this "
+         "<FILE> Reject other members' certificates that are listed in this "
          "certificate revocation list (CRL) file"),
     USED(BOOL, "peer-skip-client-san-verification", "false", "",
          "Accept a connection from another member even if its IP address is "
          "not listed in its TLS certificate"),
     USED(WORDS, "cipher-suites", "", "",
-         "Allow only these TLS 1.2 cipher suites instead of the secure "
-         "defaults"),
+         "<CIPHERS> Allow only these TLS 1.2 cipher suites instead of the "
+         "secure defaults"),
     USED(WORDS, "cors", "*", "",
-         "Allow cross-origin (CORS) requests from these origins; * allows all"),
+         "<ORIGINS> Allow cross-origin (CORS) requests from these origins; * "
+         "allows all"),
     USED(WORDS, "host-whitelist", "*", "",
-         "Accept an HTTP request without TLS only if its Host header is one of "
-         "these names; * accepts every name"),
+         "<HOSTS> Accept an HTTP request without TLS only if its Host header "
+         "is one of these names; * accepts every name"),
     USED(CHOICE, "tls-min-version", "TLS1.2", "TLS1.2 TLS1.3",
          "Set the lowest TLS version allowed"),
     USED(CHOICE, "tls-max-version", "", "TLS1.2 TLS1.3",
@@ -364,8 +368,8 @@ const struct flag server_flags[] = {
 
 #define GROUP "Auth"
     USED(TEXT, "auth-token", "simple", "",
-         "Choose the type of token that clients receive when they log in: "
-         "'simple', or 'jwt' with options, as in "
+         "<OPTIONS> Choose the type of token that clients receive when they "
+         "log in: 'simple', or 'jwt' with options, as in "
          "jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m"),
     USED(COUNT, "bcrypt-cost", "10", "",
          "Set the bcrypt cost for hashing new passwords, from 4 to 31; adding "
@@ -387,14 +391,15 @@ const struct flag server_flags[] = {
          "Serve /metrics and /health on these additional URLs"),
     LATER(BOOL, "enable-distributed-tracing", "false", "", NO_TRACES,
           "Send OpenTelemetry traces of client requests"),
-    LATER(TEXT, "distributed-tracing-address", "localhost:4317", "", NO_TRACES,
-          "Send OpenTelemetry traces to the collector at this address"),
+    LATER(
+        TEXT, "distributed-tracing-address", "localhost:4317", "", NO_TRACES,
+        "<ADDRESS> Send OpenTelemetry traces to the collector at this address"),
     LATER(TEXT, "distributed-tracing-service-name", "etcd", "", NO_TRACES,
-          "Set the service name that identifies this cluster in OpenTelemetry "
-          "traces"),
+          "<NAME> Set the service name that identifies this cluster in "
+          "OpenTelemetry traces"),
     LATER(TEXT, "distributed-tracing-instance-id", "", "", NO_TRACES,
-          "Set the instance ID that identifies this member in OpenTelemetry "
-          "traces"),
+          "<ID> Set the instance ID that identifies this member in "
+          "OpenTelemetry traces"),
     LATER(COUNT, "distributed-tracing-sampling-rate", "0", "", NO_TRACES,
           "Record an OpenTelemetry trace for this many out of every million "
           "requests"),
@@ -404,8 +409,9 @@ const struct flag server_flags[] = {
     MOOT(CHOICE, "logger", "zap", "zap capnslog", "this flag has no effect",
          "Select the logging library"),
     USED(WORDS, "log-outputs", "default", "",
-         "Write the log to these destinations, separated by commas: 'default' "
-         "(standard error), 'stdout', 'systemd/journal', or file paths"),
+         "<OUTPUTS> Write the log to these destinations, separated by commas: "
+         "'default' (standard error), 'stdout', 'systemd/journal', or file "
+         "paths"),
     USED(CHOICE, "log-level", "info",
          "debug info warn error dpanic panic fatal",
          "Log only messages of this severity or higher"),
@@ -414,13 +420,14 @@ const struct flag server_flags[] = {
     USED(BOOL, "enable-log-rotation", "false", "",
          "Start a new log file when the current one reaches the size set in "
          "--log-rotation-config-json"),
-    USED(TEXT, "log-rotation-config-json",
-         "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": "
-         "false, \"compress\": false}",
-         "",
-         "Configure log rotation with a JSON object: maxsize is the size limit "
-         "of a log file in MB, maxage is the number of days to keep old log "
-         "files, and maxbackups is the number of old log files to keep"),
+    USED(
+        TEXT, "log-rotation-config-json",
+        "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": "
+        "false, \"compress\": false}",
+        "",
+        "<JSON> Configure log rotation with a JSON object: maxsize is the size "
+        "limit of a log file in MB, maxage is the number of days to keep old "
+        "log files, and maxbackups is the number of old log files to keep"),
     USED(DURATION, "warning-unary-request-duration", "300ms", "",
          "Log a warning for client requests that take longer than this time; "
          "at most one warning is logged per second"),
@@ -539,12 +546,13 @@ const struct flag server_flags[] = {
     "this flag has no effect: keelfs does not support etcd's old v2 API"
 #define NO_MORE "this flag has no effect"
     USED(BOOL, "debug", "false", "", "--log-level=debug of 3.4"),
-    USED(WORDS, "log-output", "", "", "--log-outputs of 3.4"),
+    USED(WORDS, "log-output", "", "", "<OUTPUTS> --log-outputs of 3.4"),
     MOOT(TEXT, "log-package-levels", "", "",
          "this flag has no effect: --log-level applies to all messages",
-         "levels by package"),
+         "<LEVELS> levels by package"),
     MOOT(BOOL, "enable-v2", "false", "", NO_V2, "serve version 2"),
-    MOOT(TEXT, "enable-v2v3", "", "", NO_V2, "serve version 2 from a prefix"),
+    MOOT(TEXT, "enable-v2v3", "", "", NO_V2,
+         "<PREFIX> serve version 2 from a prefix"),
     REFUSED(CHOICE, "proxy", "off", "off readonly on",
             "the v2 proxy is not supported", "be a proxy"),
     MOOT(COUNT, "proxy-failure-wait", "5000", "", NO_MORE, "of the proxy"),
