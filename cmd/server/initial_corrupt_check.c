@@ -12,6 +12,7 @@
 #include "lib/base/must.h"
 #include "lib/net/grpc/grpc_dial.h"
 #include "lib/proto/wire.h"
+#include "node/replica/members/member_label.h"
 
 #define OTHERS_MAX  64
 #define ADDRESS_MAX 300
@@ -19,7 +20,7 @@
 
 struct other {
     struct initial_check *check;
-    uint64_t id;
+    struct member_label label;
     char address[ADDRESS_MAX];
     struct grpc_conn *conn;
     struct grpc_client_call call;
@@ -70,9 +71,8 @@ static void finish_member(struct other *o, const char *why)
         if (why != NULL) {
             log_info(
                 "the initial corruption check, which compares this member's "
-                "data with the other members' data, skips member %" PRIx64
-                ": %s",
-                o->id, why);
+                "data with the other members' data, skips member %s: %s",
+                o->label.text, why);
         }
         if (--o->check->open_count == 0) {
             end(o->check);
@@ -92,12 +92,11 @@ static void on_response(struct grpc_client_call *call, struct bytes message)
                       "history at different revisions, so the hashes of their "
                       "data cannot be compared");
     } else if (hash != c->own.hash) {
-        c->status =
-            fault_set(&c->fault, ST_CORRUPT,
-                      "the data of member %" PRIx64
-                      " differs from this member's data: the hashes of their "
-                      "keys and values at revision %lld do not match",
-                      o->id, (long long)c->own.hash_revision);
+        c->status = fault_set(&c->fault, ST_CORRUPT,
+                              "the data of member %s differs from this "
+                              "member's data: the hashes of their "
+                              "keys and values at revision %lld do not match",
+                              o->label.text, (long long)c->own.hash_revision);
         finish_member(o, NULL);
     } else {
         finish_member(o, NULL);
@@ -145,7 +144,7 @@ static void request_hash(struct initial_check *c, const struct admin_member *m)
     static const char http[] = "http://", https[] = "https://";
     struct fault fault;
     struct other *o = &c->others[c->others_count];
-    *o = (struct other){.check = c, .id = m->id};
+    *o = (struct other){.check = c, .label = member_label(m->id, m->name)};
     for (size_t i = 0; i < m->client_urls_count && o->address[0] == '\0'; i++) {
         const struct bytes url = m->client_urls[i];
         if (bytes_starts_with(url, bytes_of(http))) {

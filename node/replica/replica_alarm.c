@@ -12,6 +12,7 @@
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "node/replica/members/member_label.h"
 #include "node/replica/replica_internal.h"
 
 static const char *name_of(enum admin_alarm_type type)
@@ -66,12 +67,12 @@ void replica_alarm_applied(struct replica *r,
 {
     const struct admin_alarm_member *a = &outcome->alarm;
     if (!store_has_alarm(r->store, a->member, a->type)) {
-        log_info("the %s alarm of member %llx was cleared", name_of(a->type),
-                 (unsigned long long)a->member);
+        log_info("the %s alarm of member %s was cleared", name_of(a->type),
+                 member_label_in(r->membership, a->member).text);
         return;
     }
-    log_warn("member %llx: alarm %s", (unsigned long long)a->member,
-             name_of(a->type));
+    log_warn("member %s: alarm %s",
+             member_label_in(r->membership, a->member).text, name_of(a->type));
     if (a->type == ADMIN_ALARM_CORRUPT && a->member == r->options.member_id) {
         log_error("this member's data differs from the other members', so it "
                   "has stopped serving requests; remove it from the cluster "
@@ -96,9 +97,9 @@ static void step_aside(struct replica *r, const struct raft_status *s)
         }
     }
     if (best.id != RAFT_NONE && s->transfer_to == RAFT_NONE) {
-        log_warn("transferring the leadership to member %llx, because this "
+        log_warn("transferring the leadership to member %s, because this "
                  "member's data is corrupt",
-                 (unsigned long long)best.id);
+                 member_label_in(r->membership, best.id).text);
         raft_transfer_leader(r->raft, best.id);
     }
 }

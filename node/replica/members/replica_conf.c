@@ -6,6 +6,7 @@
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "node/replica/members/member_label.h"
 #include "node/replica/replica_internal.h"
 
 /* --- which configuration was in force at an index --- */
@@ -270,7 +271,7 @@ void replica_membership_from_first(struct replica *r)
 
 /* --- applying --- */
 
-static void say(const struct membership_change *c)
+static void say(const struct membership *m, const struct membership_change *c)
 {
     static const char *const what[] = {
         [MEMBERSHIP_ADD] = "was added",
@@ -282,11 +283,11 @@ static void say(const struct membership_change *c)
                  c->is_learner ? " as a learner" : "", (int)c->peer_urls.size,
                  (const char *)c->peer_urls.data);
     } else if (c->op == MEMBERSHIP_PUBLISH) {
-        log_info("member %llx published its name and client URLs to the other "
-                 "members",
-                 (unsigned long long)c->id);
+        log_info(
+            "member %s published its name and client URLs to the other members",
+            member_label(c->id, c->name).text);
     } else {
-        log_info("member %llx %s", (unsigned long long)c->id, what[c->op]);
+        log_info("member %s %s", member_label_in(m, c->id).text, what[c->op]);
     }
 }
 
@@ -308,7 +309,6 @@ static enum status take_over(struct replica *r, uint64_t index,
                              struct fault *reterr)
 {
     for (size_t i = 0; i < count; i++) {
-        say(&changes[i]);
         if (changes[i].op != MEMBERSHIP_PUBLISH) {
             r->membership->changed_index = index;
         }
@@ -387,6 +387,9 @@ static enum status try_changes(struct replica *r, const struct raft_entry *e,
         if (st != ST_OK) {
             *r->membership = *before;
         }
+    }
+    for (size_t i = 0; st == ST_OK && i < count; i++) {
+        say(before, &changes[i]); /* which still names a removed member */
     }
     count_undone_adds(r, before);
     free(before);
@@ -472,6 +475,9 @@ enum status replica_apply_members(struct replica *r, const struct raft_entry *e,
     }
     enum status kept = ST_OK;
     if (st == ST_OK) {
+        for (size_t i = 0; i < count; i++) {
+            say(r->membership, &changes[i]);
+        }
         kept = take_over(r, e->index, changes, count, NULL, reterr);
     }
     if (kept == ST_OK) {
