@@ -42,6 +42,19 @@ def run(*words: str | Path, cwd: Path | None = None) -> str:
     return done.stdout
 
 
+def write_manual(tree: Path, program: Path) -> None:
+    """Writes the archive's documents. cmd/local/manual.c installs them from beside the program."""
+    for folder in "docs", "examples":
+        shutil.copytree(SOURCE / folder, tree / folder, ignore=shutil.ignore_patterns("__pycache__"))
+    for page in "README.md", "CHANGELOG.md":
+        shutil.copyfile(SOURCE / page, tree / page)
+    shutil.copyfile(SOURCE / "packaging/debian/copyright", tree / "COPYRIGHT")
+    for page in "keelfs.1", "keelfs-server.8":
+        section = tree / f"man/man{page[-1]}"
+        section.mkdir(parents=True)
+        (section / page).write_text(run(sys.executable, SOURCE / "packaging/man.py", program, page))
+
+
 class Target:
     """The build for one architecture."""
 
@@ -161,15 +174,8 @@ endian = 'little'
         name = f"keelfs-{run(launcher, 'version').split()[2]}-linux-{self.architecture}"
         tree = self.place / "archive" / name
         shutil.rmtree(tree.parent, ignore_errors=True)
-        shutil.copytree(SOURCE / "docs", tree / "docs")
-        for page in "README.md", "CHANGELOG.md":
-            shutil.copyfile(SOURCE / page, tree / page)
-        shutil.copyfile(SOURCE / "packaging/debian/copyright", tree / "COPYRIGHT")
+        write_manual(tree, launcher)
         run(f"{self.triplet}-strip", "-o", tree / "keelfs", built)
-        for page in "keelfs.1", "keelfs-server.8":
-            section = tree / f"man/man{page[-1]}"
-            section.mkdir(parents=True)
-            (section / page).write_text(run(sys.executable, SOURCE / "packaging/man.py", launcher, page))
         self.write_notices(tree / "notices")
         archive = self.place.parent / f"{name}.tar.gz"
         when = os.environ.get("SOURCE_DATE_EPOCH") or source_time()

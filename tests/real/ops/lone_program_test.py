@@ -4,11 +4,16 @@
 import json
 import os
 import pathlib
+import re
+import shutil
 import subprocess
+import sys
 
 from harness import rig, tap
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
+
+SOURCE = pathlib.Path(__file__).resolve().parents[3]
 
 # Knows the units that are installed, and records its other calls.
 SYSTEMCTL = """#!/bin/sh
@@ -41,7 +46,8 @@ def init_installs_the_units_that_meson_installs(_):
     for source, place in json.loads((build / "meson-info/intro-installed.json").read_text()).items():
         if "/systemd/" in place or "/lib/keelfs/" in place:
             installed = root / place.replace("/usr/local/lib/systemd", "/etc/systemd")[1:]
-            expect(installed.read_text().endswith(pathlib.Path(source).read_text()), "%s differs" % installed)
+            without_manual = re.sub(r"^Documentation=.*\n", "", pathlib.Path(source).read_text(), flags=re.M)
+            expect(installed.read_text().endswith(without_manual), "%s differs" % installed)
             compared += 1
     expect(compared >= 10, "meson installs only %d units and helpers" % compared)
     expect((root / "usr/local/bin/keelfs").read_bytes() == pathlib.Path(rig.keelfs()).read_bytes(), "the program differs")
@@ -75,6 +81,70 @@ def an_upgrade_replaces_only_what_keelfs_wrote(_):
     expect_equal(m.read("etc/systemd/system/keelfs-mount.service"), "[Service]\n", "the administrator's unit")
     expect_equal(m.read("etc/default/keelfs"), "KEELFS_MOUNT=\n", "the administrator's settings")
     expect(masked.is_symlink(), "a masked unit is unmasked")
+
+
+def unpack_archive(m):
+    """Makes the machine run the program from a tree like the release archive's."""
+    sys.path.insert(0, str(SOURCE / "packaging"))
+    import dist
+    tree = pathlib.Path(m.root, "archive")
+    dist.write_manual(tree, rig.keelfs())
+    m.binary = shutil.copy(rig.keelfs(), tree / "keelfs")
+    subprocess.run(["chmod", "-R", "u=rwX,go=rX", tree], check=True)
+    return tree
+
+
+@test(limit=120)
+def init_installs_the_manual_of_the_archive_and_uninstalling_removes_it(_):
+    m, root = machine_with_systemd()
+    tree = unpack_archive(m)
+    m.set_up("init", "--address", "127.0.0.1", "--mount=", "--no-start", umask=0o077)
+    share = root / "usr/local/share"
+    for name, place in ("docs", "doc/keelfs/docs"), ("examples", "doc/keelfs/examples"), ("man", "man"):
+        subprocess.run(["diff", "-r", tree / name, share / place], check=True)
+        for path in (tree / name).rglob("*"):
+            expect_equal((share / place / path.relative_to(tree / name)).stat().st_mode, path.stat().st_mode, str(path))
+
+    m.binary = root / "usr/local/bin/keelfs"
+    expect("up to date" in m.run("install"), "the installed program changes the units")
+    units = "".join(unit.read_text() for unit in root.glob("etc/systemd/system/keelfs*.*") if unit.is_file())
+    links = re.findall(r"^Documentation=(.*)", units, re.M)
+    expect_equal(len(links), units.count("\nDescription="), "units that name a page")
+    for link in links:
+        page = re.sub(r"man:(.*)\((.)\)", r"usr/local/share/man/man\2/\1.\2", link).removeprefix("file:/")
+        expect((root / page).is_file(), link + " is missing")
+    for name in set(re.findall(rb"[ /]([A-Z-]{4,}\.md)\b", m.binary.read_bytes())):
+        expect(list(share.rglob(name.decode())), "a message names %s, which is missing" % name)
+    expect(str(share / "doc/keelfs/docs/getting-started/TUTORIAL.md") in m.run(status=2), "the help lacks the tutorial")
+
+    steps = (SOURCE / "docs/getting-started/INSTALL.md").read_text().split("# Remove the static program")[1]
+    for step in re.findall(r"^    (rm .*)", steps, re.M):
+        subprocess.run(["bash", "-c", step.replace(" /", " ./")], cwd=root, check=True)
+    expect_equal([path for path in (root / "usr").rglob("*") if not path.is_dir()], [], "what remains")
+
+
+@test(limit=120)
+def an_upgrade_installs_only_the_pages_of_its_archive(_):
+    rig.need_root("files of another user")
+    m, root = machine_with_systemd()
+    docs, installed = unpack_archive(m) / "docs", root / "usr/local/share/doc/keelfs/docs"
+    os.chown(docs, 1234, 1234)
+    expect("without its manual" in m.attempt("install").stderr and not installed.exists(), "another user's manual is used")
+    os.chown(docs, 0, 0)
+
+    m.write("usr/local/share/doc", "not a directory")
+    done = m.attempt("install")
+    expect(done.returncode == 0 and "Warning: cannot install the manual" in done.stderr, done.stderr)
+    (root / "usr/local/share/doc").unlink()
+
+    installed.mkdir(parents=True)
+    for name in "README.md", "FORMER.md":
+        (installed / name).write_text("of an earlier release")
+    (docs / "private").touch(0o600)
+    (docs / "link").symlink_to(root / "systemctl")
+    m.run("install")
+    expect_equal(sorted(os.listdir(installed)), sorted(os.listdir(SOURCE / "docs")))
+    expect_equal((installed / "README.md").read_text(), (docs / "README.md").read_text())
 
 
 @test()
