@@ -142,7 +142,12 @@ static int pick(int argc, char **argv)
     if (word != NULL) {
         return unknown_command(word, argc, argv);
     }
-    (void)fputs("keelfs: a command is missing\nSee 'keelfs --help'.\n", stderr);
+    if (argc > 1) {
+        (void)fputs("keelfs: a command is missing\nSee 'keelfs --help'.\n",
+                    stderr);
+    } else {
+        ctl_help_overview(stderr);
+    }
     return 2;
 }
 

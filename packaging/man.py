@@ -13,7 +13,7 @@ SEE_ALSO = r"""
 .SH SEE ALSO
 .BR %s ,
 .BR etcdctl (1),
-and the manual in /usr/share/doc/keelfs/docs:
+and the manual in /usr/share/doc/keelfs/docs, or for the static program in /usr/local/share/doc/keelfs/docs:
 .I reference/FILESYSTEM.md
 (the behavior of files),
 .IR reference/MOUNT\-OPTIONS.md ,
@@ -104,6 +104,16 @@ ENVIRONMENT = r"""
 Each global flag has an environment variable, as in etcdctl:
 .BR \-\-endpoints " is " ETCDCTL_ENDPOINTS .
 A flag overrides its variable.
+.TP
+.B PAGER
+Shows the output of changes, log and diff if it exceeds the screen; the default is less, or else more.
+An empty value or cat turns paging off.
+Under sudo, the pager is always less in its secure mode.
+.TP
+.B NO_COLOR
+Turns colors off, unless it is empty.
+.B TERM=dumb
+turns off both colors and the pager.
 """
 
 
@@ -166,7 +176,7 @@ class Program:
     def commands(self) -> str:
         """keelfs.1"""
         first, _, *groups, _ = blocks(self.output("--help"))
-        text = page("keelfs", 1, self.version, first[0].partition(": ")[2])
+        text = page("keelfs", 1, self.version, first[0].removeprefix("keelfs is ").rstrip("."))
         text += ".B keelfs\n.I COMMAND\n[flags]" + DESCRIPTION
         text += ".SH EXAMPLES\n" + "".join(example(*one) for one in EXAMPLES) + ".SH COMMANDS\n"
         flags = ""

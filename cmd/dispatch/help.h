@@ -7,6 +7,8 @@
 #include "cmd/flags/args.h"
 
 void ctl_help_program(FILE *to);
+/* Prints only the everyday commands, which fit on one screen. */
+void ctl_help_overview(FILE *to);
 /* Lists the commands that begin with this word, such as "snapshot". Returns
  * false if there are none. */
 bool ctl_help_group(FILE *to, const char *word);

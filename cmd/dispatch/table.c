@@ -126,15 +126,13 @@ static const struct ctl_command everyday[] = {
      .is_exact = true},
     {.name = "snapshot save",
      .words = "FILE",
-     .help =
-         "Save a snapshot of the store to a file, or to standard output for -",
+     .help = "Save a snapshot of the store to a file; - is standard output",
      .example = "backup.db",
      .run = ctl_snapshot_save,
      .flags = ctl_snapshot_save_flags},
     {.name = "restore",
      .words = "FILE",
-     .help = "Restore a cluster from a backup, with this machine as its first "
-             "member",
+     .help = "Restore a cluster from a backup, starting with this machine",
      .example = "backup.db --recovery-key-file key.txt",
      .connection = CTL_NO_CLUSTER,
      .output = CTL_RESULT,

@@ -110,7 +110,7 @@ def the_man_page_has_the_usual_sections_and_examples_that_parse(base):
 
 @test()
 def an_unknown_command_or_none_is_refused(base):
-    refused(2, says=["a command is missing"])
+    refused(2, "--debug", says=["a command is missing"])
     refused(2, "sever", says=["unknown command 'sever'", "did you mean 'server'?"])
     refused(2, "zzz", says=["unknown command 'zzz'"])
 

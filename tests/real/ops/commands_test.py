@@ -20,7 +20,7 @@ FORMATS = ["json", "fields", "protobuf", "table"]
 
 
 def on_terminal(machine, *words):
-    return terminal.shown([machine.binary, *words], env=machine.environment)
+    return terminal.shown([machine.binary, *words], env=dict(machine.environment, NO_COLOR="1"))
 
 
 def revision(machine):
@@ -95,6 +95,24 @@ def all_commands():
 def formats_of(name):
     found = re.search(r"^Global flags: .*-w ([a-z|]+)", help_of(*name.split()), re.M)
     return found[1].split("|") if found else []
+
+
+@test()
+def the_first_help_fits_on_a_screen(_):
+    done = subprocess.run([rig.keelfs()], capture_output=True, text=True)
+    expect_equal((done.returncode, done.stdout), (2, ""))
+    lines = done.stderr.splitlines()
+    expect(len(lines) < 23 and max(map(len, lines)) <= 80 and "Example: keelfs init" in lines, done.stderr)
+    with open(ROOT + "/README.md") as f:
+        expect_equal(lines[0], re.search(r"^\w.*?\.", f.read(), re.M)[0], "the first sentence")
+    expect(help_of().startswith(done.stderr.rpartition("\n\n")[0]), "the full help begins differently")
+
+
+@test()
+def the_values_of_flags_have_names(_):
+    texts = [subprocess.check_output([rig.keelfs(), "options"], text=True), *(help_of(*c.split()) for c in all_commands())]
+    expect_equal(re.findall(r"--\S+ (?:TEXT|WORDS)\b|<[A-Z]+>", "".join(texts)), [], "see help_split()")
+    expect("--address ADDRESS " in help_of("init") and "--cert-file FILE\n" in help_of("server"), "a name is wrong")
 
 
 @test()
