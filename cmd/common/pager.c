@@ -13,6 +13,7 @@
 #include "cmd/common/progress.h"
 #include "cmd/common/terminal.h"
 #include "lib/base/buf.h"
+#include "lib/base/file.h"
 #include "lib/base/must.h"
 
 #define TAB_COLUMNS 8
@@ -35,18 +36,6 @@ static struct {
     size_t row, column; /* of the cursor after the held output */
     bool is_in_color;   /* within an escape sequence */
 } pager;
-
-static bool write_all(int fd, struct bytes rest)
-{
-    while (rest.size > 0) {
-        const ssize_t written = write(fd, rest.data, rest.size);
-        if (written < 0 && errno != EINTR) {
-            return false;
-        }
-        rest = bytes_after(rest, written > 0 ? (size_t)written : 0);
-    }
-    return true;
-}
 
 static void advance_cursor(uint8_t byte)
 {
@@ -105,9 +94,9 @@ static void finish(void)
         (void)close(pager.fd);
         (void)child_wait(pager.pid);
     } else {
-        (void)write_all(STDOUT_FILENO, buf_bytes(&pager.held));
+        (void)file_write_all(STDOUT_FILENO, buf_bytes(&pager.held));
     }
-    (void)write_all(STDERR_FILENO, buf_bytes(&pager.messages));
+    (void)file_write_all(STDERR_FILENO, buf_bytes(&pager.messages));
     pager.stage = STAGE_DIRECT;
     pager.fd = STDOUT_FILENO;
     buf_fini(&pager.held);
@@ -133,7 +122,8 @@ static ssize_t take_output(void *cookie, const char *data, size_t size)
         }
         start_pager();
     }
-    const bool is_written = write_all(pager.fd, buf_bytes(&pager.held));
+    const bool is_written =
+        file_write_all(pager.fd, buf_bytes(&pager.held)) == 0;
     pager.held.size = 0;
     if (!is_written && pager.stage == STAGE_PAGING) {
         finish();
@@ -147,7 +137,7 @@ static ssize_t take_message(void *cookie, const char *data, size_t size)
     const struct bytes text = {(const uint8_t *)data, size};
     (void)cookie;
     if (pager.stage == STAGE_DIRECT) {
-        (void)write_all(STDERR_FILENO, text);
+        (void)file_write_all(STDERR_FILENO, text);
     } else {
         buf_append(&pager.messages, text);
     }

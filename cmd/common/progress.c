@@ -27,7 +27,8 @@ static double now_s(void)
 
 bool progress_is_seen(void)
 {
-    return isatty(STDERR_FILENO) == 1;
+    /* The stream has no descriptor while pager.h holds its text back. */
+    return isatty(fileno(stderr)) == 1;
 }
 
 /* --- formatting --- */

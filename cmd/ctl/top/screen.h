@@ -28,8 +28,6 @@ void screen_print(const struct screen_text *t);
 /* The width of the terminal, or 80 if standard output is not one. */
 size_t screen_columns(void);
 
-/* Returns true if standard output is a terminal that supports drawing. */
-bool screen_is_available(void);
 /* Enters full-screen mode. key() is called for each key press; Ctrl-C is 3. The
  * text is redrawn when the window is resized. */
 void screen_begin(struct loop *l, void (*key)(char typed));
