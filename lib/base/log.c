@@ -15,6 +15,7 @@
 
 #include "lib/base/log_queue.h"
 #include "lib/base/must.h"
+#include "lib/base/plural.h"
 #include "lib/base/stderr.h"
 #include "lib/base/text.h"
 
@@ -239,9 +240,10 @@ static bool report_dropped(const struct log_output *output, uint64_t count)
     char line[LINE_SIZE_MAX];
     (void)clock_gettime(CLOCK_REALTIME, &e.now);
     (void)snprintf(e.text, sizeof e.text,
-                   "%llu log lines were dropped, because the log's reader or "
+                   "%llu %s dropped, because the log's reader or "
                    "disk did not keep up, or the disk was full",
-                   (unsigned long long)count);
+                   (unsigned long long)count,
+                   plural(count, "log line was", "log lines were"));
     return log_output_write(output, line,
                             write_as(output, &e, line, sizeof line));
 }

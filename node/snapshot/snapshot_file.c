@@ -11,6 +11,7 @@
 #include "lib/base/codec.h"
 #include "lib/base/file.h"
 #include "lib/base/must.h"
+#include "lib/base/plural.h"
 #include "node/snapshot/store_file.h"
 
 #define PIECE_BYTES ((size_t)1 << 20)
@@ -34,8 +35,9 @@ static enum status too_small(const struct snapshot_file *f,
                              struct fault *reterr)
 {
     return fault_set(reterr, ST_INVALID,
-                     "'%s' is too small to be a snapshot (%llu bytes)", f->path,
-                     (unsigned long long)f->info.size);
+                     "'%s' is too small to be a snapshot (%llu %s)", f->path,
+                     (unsigned long long)f->info.size,
+                     plural(f->info.size, "byte", "bytes"));
 }
 
 static enum status cannot_use(const struct snapshot_file *f, enum status st,

@@ -160,7 +160,7 @@ static const char *expect_all_lines_accounted_for(FILE *log)
         if (strstr(line, " info  line ") != NULL) {
             EXPECT_INT(strtol(text + strlen("line"), NULL, 10), next);
             next++;
-        } else if (strstr(line, " log lines were dropped") != NULL) {
+        } else if (strstr(line, " dropped, because the log") != NULL) {
             next += strtol(text, NULL, 10);
             reported += strtol(text, NULL, 10);
         } else if (strstr(line, " error dropped ") != NULL) {
