@@ -5,8 +5,10 @@
 #include <dirent.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <time.h>
 #include <unistd.h>
 
 /* The file's first bytes as a text; false: it cannot be read. */
@@ -22,18 +24,21 @@ static bool read_text(const char *path, char *ret, size_t size)
     return got > 0;
 }
 
+/* The same as btime in /proc/stat, a file that grows with the number of CPUs
+ * and interrupts. The result changes only if the clock is set, and not with the
+ * delay between the two readings, because alerts take a change for a restart.
+ */
 static double boot_time_s(void)
 {
-    char text[16384];
-    if (!read_text("/proc/stat", text, sizeof text)) {
-        return 0;
+    static time_t known_s;
+    struct timespec now, up;
+    (void)clock_gettime(CLOCK_BOOTTIME, &up);
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    const time_t boot_s = now.tv_sec - up.tv_sec - (now.tv_nsec < up.tv_nsec);
+    if (llabs(boot_s - known_s) > 1) {
+        known_s = boot_s;
     }
-    const char *line = strstr(text, "\nbtime ");
-    uint64_t seconds = 0;
-    if (line == NULL || sscanf(line, " btime %" SCNu64, &seconds) != 1) {
-        return 0;
-    }
-    return (double)seconds;
+    return (double)known_s;
 }
 
 /* Fields 14, 15, 22, 23 and 24 of /proc/self/stat. */
