@@ -27,6 +27,24 @@ static enum status add_cert(const struct agent *a, const struct pki_subject *s,
     return st;
 }
 
+/* Issues a certificate unless the request has a current one. The response says
+ * when the machine's certificate expires in either case. */
+static enum status add_cert_if_due(const struct agent *a,
+                                   const struct pki_subject *s,
+                                   struct operation *op)
+{
+    enum status st = ST_OK;
+    int64_t expiry_s = pki_current_expiry(
+        a->ca, s, bytes_of(fields_get(&op->request, PKI_CERT)));
+    if (expiry_s == 0) {
+        st = add_cert(a, s, op);
+        expiry_s =
+            pki_cert_expiry(bytes_of(fields_get(&op->response, PKI_CERT)));
+    }
+    fields_set_number(&op->response, "expires", expiry_s);
+    return st;
+}
+
 void issuance_describe(struct operation *op)
 {
     static const char *const copied[] = {"kind", "name", "url", "prefix",
@@ -59,11 +77,7 @@ enum status issuance_equip(struct agent *a, struct operation *op,
     add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
     fields_set_number(&op->response, "lifetime", subject.lifetime_s);
     issuance_describe(op);
-    return st != ST_OK ||
-                   pki_is_current(a->ca, &subject,
-                                  bytes_of(fields_get(&op->request, PKI_CERT)))
-               ? st
-               : add_cert(a, &subject, op);
+    return st == ST_OK ? add_cert_if_due(a, &subject, op) : st;
 }
 
 enum status operation_renew(struct agent *a, struct operation *op)

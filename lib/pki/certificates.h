@@ -84,6 +84,9 @@ enum status pki_issue(const struct pki_ca *ca, const struct pki_subject *s,
  * remaining validity is between half and all of s->lifetime_s. */
 bool pki_is_current(const struct pki_ca *ca, const struct pki_subject *s,
                     struct bytes cert);
+/* Returns pki_cert_expiry() if pki_is_current(), and otherwise 0. */
+int64_t pki_current_expiry(const struct pki_ca *ca, const struct pki_subject *s,
+                           struct bytes cert);
 bool pki_cert_name(struct bytes cert, char ret[PKI_NAME_SIZE]) MUST_USE;
 /* Returns the Unix time at which the first certificate expires, or 0. */
 int64_t pki_cert_expiry(struct bytes cert);
