@@ -2,6 +2,7 @@
 
 #include <time.h>
 
+#include "lib/net/loop_internal.h"
 #include "lib/net/loop_spin.h"
 #include "tests/lib/net/rig.h"
 
@@ -328,4 +329,34 @@ TEST(turn, of_a_hook_counts_for_it_when_that_was_wanted)
         loop_hook_remove(&last.hook);
         rig_end(&r);
     }
+}
+
+static void skip_spin(struct loop_post *p)
+{
+    loop_skip_spin(container_of(p, struct busy, post)->loop);
+    busy_stop(p);
+}
+
+/* Runs one turn. Returns true if the time of spinning has begun again. */
+static bool turn_renews_spin(struct loop *l)
+{
+    l->last_event_ns = 0;
+    loop_run(l);
+    return l->last_event_ns != 0;
+}
+
+TEST(turn, spinning_is_skipped_only_if_the_turn_has_no_other_event)
+{
+    struct rig r;
+    rig_begin(&r, 50);
+    struct busy poll = {.loop = r.loop, .post = {.run = skip_spin}};
+    struct busy request = {.loop = r.loop, .post = {.run = busy_stop}};
+    loop_post(r.loop, &poll.post);
+    EXPECT(!turn_renews_spin(r.loop));
+    loop_post(r.loop, &request.post);
+    EXPECT(turn_renews_spin(r.loop));
+    loop_post(r.loop, &request.post);
+    loop_post(r.loop, &poll.post);
+    EXPECT(turn_renews_spin(r.loop));
+    rig_end(&r);
 }
