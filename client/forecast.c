@@ -8,6 +8,8 @@
 
 /* How long one denied write puts the rights to all keys in doubt. */
 #define DENIED_NS (3600000 * NS_PER_MS)
+/* How long a store counts as full if no further status arrives. */
+#define FULL_NS (3600000 * NS_PER_MS)
 
 void forecast_request(const struct client *c, struct buf *request)
 {
@@ -32,14 +34,16 @@ void forecast_read_status(struct client *c, struct bytes response,
                           bool no_space)
 {
     buf_clear(&c->forecast.encoded); /* this may be another, older member */
-    c->forecast.is_full = no_space;
+    c->forecast.full_until_ns = no_space ? loop_now_ns() + FULL_NS : 0;
     forecast_read(c, response);
 }
 
 void forecast_note_write(struct client *c, enum status st)
 {
     c->forecast.has_written |= st == ST_OK;
-    c->forecast.is_full |= st == ST_NO_SPACE;
+    if (st == ST_NO_SPACE) {
+        c->forecast.full_until_ns = loop_now_ns() + FULL_NS;
+    }
     if (st == ST_DENIED) {
         c->forecast.denied_until_ns = loop_now_ns() + DENIED_NS;
     }
@@ -52,7 +56,7 @@ struct kv_forecast client_forecast(struct kv *kv, struct bytes key)
         client_is_native(c) ? buf_bytes(&c->forecast.encoded) : BYTES_NONE,
         key);
     const bool has_user = c->credentials.user != NULL || c->options.tls != NULL;
-    f.may_be_full |= c->forecast.is_full;
+    f.may_be_full |= loop_now_ns() < c->forecast.full_until_ns;
     if (!f.is_known) {
         f.may_be_denied = (has_user && !c->forecast.has_written) ||
                           loop_now_ns() < c->forecast.denied_until_ns;

@@ -72,9 +72,7 @@ static void probe_ended(struct channel_call *q)
     struct client *c = container_of(q, struct client, stall_probe);
     struct message_status status;
     const bool has_no_leader =
-        q->code == GRPC_OK &&
-        message_read_status(buf_bytes(&q->reply), &status) == ST_OK &&
-        status.facts.leader == 0;
+        status_read(c, q, &status) && status.facts.leader == 0;
     c->stall_strikes = has_no_leader ? c->stall_strikes + 1 : 0;
     if (c->stall_strikes >= STRIKES_MAX) {
         member_suspect(c);
@@ -100,8 +98,7 @@ void stall_check(void *client)
     } else {
         check_after(c, now_ns);
         c->stall_probe.done = probe_ended;
-        channel_ask(&c->channel, &c->stall_probe,
-                    "/etcdserverpb.Maintenance/Status", 0, BYTES_NONE);
+        status_request(c, &c->stall_probe, 0);
     }
 }
 

@@ -8,11 +8,12 @@
 static const struct kv_range_spec one = {
     .keys = {{(const uint8_t *)"k", 1}, {NULL, 0}}};
 
+/* As a proxy does. With etcd's text, only the status would be denied. */
 static void deny(struct fake *f, struct grpc_call *c, struct bytes message)
 {
     (void)f;
     (void)message;
-    grpc_finish(c, GRPC_PERMISSION_DENIED, status_text(ST_DENIED));
+    grpc_finish(c, GRPC_PERMISSION_DENIED, "proxy: permission denied");
 }
 
 static void no_leader(struct fake *f, struct grpc_call *c, struct bytes message)
