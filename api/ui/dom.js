@@ -54,17 +54,29 @@ export function time(ns, form = "short") {
   return el("time", { datetime: at.toISOString(), title: text }, today ? text.split(" ")[1] : text);
 }
 
+const machineNames = new Map();
+const machineName = id => machineNames.get(id) || `machine ${id}`;
+
+// Names these machines in all authors, including those that are already shown.
+export function nameMachines(machines) {
+  for (const { id, name } of machines.filter(one => one.id && machineNames.get(one.id) !== one.name)) {
+    machineNames.set(id, name);
+    document.querySelectorAll(`[data-machine="${CSS.escape(id)}"]`).forEach(element => fill(element, machineName(id)));
+  }
+}
+
 // The author of a revision, as `keelfs changes` shows it; null if it is not known.  A click shows the member's whole text.
 export function author(text) {
   if (!text) {
     return null;
   }
   const { member, user, cause, address, host, uid, login, program, person } = Object.fromEntries(text.split(" ").map(one => one.split("=")));
-  const machine = address || member === "default" ? host : member;
-  const verified = user ?? address ?? cause ?? "unknown";
-  const process = [el("strong", {}, person ?? login ?? (uid ? `uid ${uid}` : "unknown")), machine && ` on ${machine}`, program && `, ${program}`];
-  const short = !(host ?? uid ?? login ?? program ?? person) ? el("strong", {}, verified)
-    : address ? [verified, " (reported: ", ...process, ")"] : process;
+  const machine = member === "default" ? host : member;
+  const id = user?.match(/^keelfs\.machine\.(.+)/)?.[1];
+  const verified = id ? el("span", { "data-machine": id }, machineName(id)) : user ?? address ?? cause ?? "unknown";
+  const name = person ?? login ?? (uid && `uid ${uid}`);
+  const place = !name ? [] : address ? [" via ", verified] : [machine && ` on ${machine}`];
+  const short = [el("strong", {}, name ?? verified), ...place, program && `, ${program.startsWith("keelfs-undo-") ? "undo" : program}`];
   const whole = el("span", { hidden: true }, " ", text);
   const toggle = event => (event.currentTarget.ariaExpanded = !whole.toggleAttribute("hidden"));
   return el("span.author", {}, "by ", button(short, toggle, { title: "Show all fields", "aria-expanded": "false" }), whole);

@@ -1,5 +1,6 @@
 // The cluster's machines and problems, for the banner and the Members view.
 import { DENIED, call, session } from "./api.js";
+import { nameMachines } from "./dom.js";
 
 const TIMEOUT = 10000; // ms
 
@@ -58,6 +59,7 @@ export async function updateHealth() {
   const overview = await readOverview(options);
   health.problems = overview?.problems ?? await findDisconnected(options).catch(() => []);
   health.machines = overview?.machines ?? null;
+  nameMachines(health.machines ?? []);
   isBusy = false;
   dispatchEvent(new Event("health"));
 }

@@ -15,7 +15,5 @@ struct summary_item {
  * `directory`. */
 void summary_put(struct buf *to, struct summary_item *items, size_t count,
                  struct bytes directory);
-/* Appends "bob on n1, vim", or "10.0.0.7 (reported: bob on web, vim)". */
-void short_author_put(struct buf *to, struct bytes author);
 
 #endif

@@ -1,13 +1,16 @@
 #include "cmd/history/selection.h"
 
-#include <inttypes.h>
+#include <errno.h>
+#include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/commands/mount_path.h"
 #include "cmd/ctl/past_events.h"
 #include "cmd/ctl/rpc.h"
+#include "cmd/history/mount_cluster.h"
 #include "lib/base/text.h"
 
 #define PROBE_MS 500
@@ -63,10 +66,27 @@ static bool is_known(const struct selection *s)
     return h.count > 0;
 }
 
-static bool is_our_cluster(const struct mount_path *p)
+static void require_our_cluster(const char *argument,
+                                const struct mount_path *p)
 {
-    return p->cluster_id == 0 ||
-           p->cluster_id == session_members(false)->header->cluster_id;
+    scoped_buf why = {0};
+    if (mount_cluster_differs(p, &why)) {
+        ctl_fail(
+            CTL_ERROR,
+            "'%s' is %s: set --endpoints to a member of the mount's cluster",
+            argument, buf_text(&why));
+    }
+}
+
+static void require_working_directory(const char *argument)
+{
+    char here[PATH_MAX];
+    if (getcwd(here, sizeof here) == NULL && errno == ENOENT) {
+        ctl_fail(CTL_ERROR,
+                 "the working directory was removed: give the full path "
+                 "instead of '%s'",
+                 argument);
+    }
 }
 
 static struct selection select_path(const char *argument,
@@ -88,12 +108,22 @@ static struct selection select_path(const char *argument,
 }
 
 /* Returns `key`, and says so if its argument also names a file or directory. */
-static struct selection prefer_key(struct selection key,
+static struct selection prefer_key(const struct args *a, struct selection key,
                                    const struct mount_path *p,
                                    enum selection_kind of_file)
 {
     static struct selection path;
-    if (!is_our_cluster(p)) {
+    scoped_buf why = {0};
+    const bool has_endpoints =
+        args_typed(a, "endpoints") || getenv("ETCDCTL_ENDPOINTS") != NULL;
+    if (!has_endpoints && mount_path_looks_like_file(key.argument, p)) {
+        require_our_cluster(key.argument, p);
+    } else if (mount_cluster_differs(p, &why)) {
+        ctl_warn("'%s' is taken as a key. The path of that name is %s",
+                 key.argument, buf_text(&why));
+        return key;
+    }
+    if (mount_path_is_own_key(key.argument, p)) {
         return key;
     }
     path = select_path(key.argument, p, of_file);
@@ -110,7 +140,7 @@ static struct selection prefer_key(struct selection key,
     return key;
 }
 
-struct selection selection_of(const char *argument,
+struct selection selection_of(const struct args *a, const char *argument,
                               const struct selection_options *options)
 {
     static struct mount_path p;
@@ -119,25 +149,20 @@ struct selection selection_of(const char *argument,
     /* A key that exists must be usable while a mount hangs. */
     if (exists(&key, 0)) {
         return mount_path_probe(argument, PROBE_MS, &p)
-                   ? prefer_key(key, &p, options->of_file)
+                   ? prefer_key(a, key, &p, options->of_file)
                    : key;
     }
     const bool is_path = mount_path_find(argument, &p);
+    if (strcmp(argument, ".") == 0 || strncmp(argument, "./", 2) == 0) {
+        require_working_directory(argument);
+    }
     if ((!is_path && p.refusal.text[0] == '\0') || is_known(&key)) {
-        return is_path ? prefer_key(key, &p, options->of_file) : key;
+        return is_path ? prefer_key(a, key, &p, options->of_file) : key;
     }
     if (!is_path) {
         ctl_fail(CTL_ERROR, "%s", p.refusal.text);
     }
-    if (!is_our_cluster(&p)) {
-        ctl_fail(CTL_ERROR,
-                 "'%s' is on the mount %s of cluster %" PRIx64
-                 ", but %s belongs to cluster %" PRIx64
-                 ": set --endpoints to a member of the mount's cluster",
-                 argument, p.mount_point, p.cluster_id,
-                 session_current_endpoint(),
-                 session_members(false)->header->cluster_id);
-    }
+    require_our_cluster(argument, &p);
     return select_path(argument, &p, options->of_file);
 }
 

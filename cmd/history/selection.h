@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 
+#include "cmd/flags/args.h"
 #include "cmd/history/revision.h"
 #include "lib/base/buf.h"
 #include "lib/proto/rpc.pb-c.h"
@@ -46,9 +47,10 @@ const Etcdserverpb__RangeResponse *
 selection_read_first(const struct selection *s, int64_t revision);
 
 /* Resolves the argument. Call session_begin() first. If it is both a key and a
- * path, says that it is taken as the key. Ends the process if it is only a
- * path, on a mount of another cluster. */
-struct selection selection_of(const char *argument,
+ * path, says that it is taken as the key. Ends the process if it is a path on
+ * a mount of another cluster, unless it is also a key and the user has chosen
+ * the endpoints. */
+struct selection selection_of(const struct args *a, const char *argument,
                               const struct selection_options *options);
 
 /* If `s` is a path that was a directory at that revision, selects all keys in

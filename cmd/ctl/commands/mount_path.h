@@ -10,7 +10,11 @@
 
 struct mount_path {
     char mount_point[PATH_MAX];
-    uint64_t cluster_id; /* 0 if the mount point does not report it */
+    /* The directory that has .keelfs, and its key. It differs from the mount
+     * point for a bind mount, and is "" if it is not mounted here. */
+    char root[PATH_MAX];
+    struct buf root_key;
+    uint64_t cluster_id; /* 0 if the mount does not report it */
     /* `key` is the path's key if the path is a file. `prefix` starts the keys
      * inside the path if it is a directory. At least one of may_be_file and
      * may_be_directory is true. */
@@ -31,9 +35,17 @@ struct mount_path {
 bool mount_path_find(const char *path, struct mount_path *ret);
 
 /* Like mount_path_find(), but waits at most `limit_ms` for a mount that hangs.
- * Also returns false if the path is spelled like its own key, or is a bare name
- * such as "a/b" that no file has. */
+ * Also returns false for a bare name such as "a/b" that no file has. */
 bool mount_path_probe(const char *path, int limit_ms, struct mount_path *ret);
+/* Returns false for such a bare name. */
+bool mount_path_looks_like_file(const char *path, const struct mount_path *p);
+bool mount_path_is_own_key(const char *path, const struct mount_path *p);
+
+#define MOUNT_PATH_READ_MAX 4096
+/* Reads the beginning of a regular file below the mount's .keelfs. Returns 0 or
+ * an errno: EISDIR for a directory, and ETIMEDOUT if the mount hangs. */
+int mount_path_read_control(const struct mount_path *p, const char *name,
+                            struct buf *ret);
 
 /* Starts to check whether an argument that is used as a key is a path on a
  * mount, and returns at once. If it is, mount_path_warn() or exit() prints a

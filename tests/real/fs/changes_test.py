@@ -89,7 +89,7 @@ def the_list_has_local_times_short_authors_and_diffs(base: str) -> None:
         expect_equal(summaries(server, "/leader"), ["deleted /leader", "created /leader"])
         expect_equal(summaries(server, "/.f.swp"), ["created /.f.swp"])
         new, old = changes(server.endpoint, "/f")
-        expect(new["short_author"].startswith("127.0.0.1 (reported: ") and "reported" not in old["short_author"], str(new))
+        expect(new["short_author"].endswith(" via 127.0.0.1, bash") and " via " not in old["short_author"], str(new))
         text = remote.run("--endpoints", server.endpoint, "changes", "/f", "-p", "-n", "1",
                           env={**os.environ, "TZ": "CET-1"}).stdout
         local = shell("TZ=CET-1 date -d %s '+%%F %%T'" % new["time"], base).strip()

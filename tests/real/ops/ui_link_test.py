@@ -94,7 +94,7 @@ def the_link_signs_one_tab_in_through_a_tunnel(base):
         b.click("Save")
         b.sees("Saved as revision")
         expect_equal(n1.read("cluster/conf"), "two")
-        b.sees("(reported: ")
+        b.sees(" via n1, keelfs", limit=30)
         b.js("document.querySelector('.author button').click()")
         b.sees("reported: host=%s uid=%d" % (socket.gethostname(), os.getuid()), "program=keelfs", "Member n1")
         expect(re.match(r"[^@]+@" + re.escape(socket.gethostname()), b.js("return who.innerText")), "the header's person")

@@ -1,0 +1,19 @@
+/* An author (lib/kv/author.h) in a few words. author() in api/ui/dom.js follows
+ * the same rules. */
+#ifndef CMD_LOCAL_SHORT_AUTHOR_H
+#define CMD_LOCAL_SHORT_AUTHOR_H
+
+#include "lib/kv/author.h"
+
+/* Returns the field's value, which is empty if the record lacks it. */
+struct bytes author_field(struct bytes author, enum kv_author_tag tag);
+
+/* Appends "bob on n1" if a member saw the user itself, and "bob via web" if the
+ * client reported the user. The verified party follows "via": a machine, a user
+ * of the store, or an address. This needs no session, but may block once, for
+ * about a second, to ask the members for the machines' names. */
+void short_author_put_user(struct buf *to, struct bytes author);
+/* Also appends the program: "bob on n1, vim". */
+void short_author_put(struct buf *to, struct bytes author);
+
+#endif
