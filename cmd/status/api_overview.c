@@ -71,12 +71,19 @@ static void read_response(struct overview *o, const struct round_result *p,
     const char *advice =
         kv->history.near_quota ? kv_quota_warning(&kv->history) : "";
     o->kind = kv->plain ? CLUSTER_ETCD : CLUSTER_MANUAL;
-    m->version =
-        overview_text(&o->arena, bytes_of(kv->plain ? p->status->version : ""));
+    struct wire_reader r = wire_reader_of(p->encoded);
+    struct bytes version;
+    if (!wire_next_bytes(&r, EXTENSION_RELEASE, &version)) {
+        version = bytes_of(kv->plain ? p->status->version : "");
+    }
+    m->version = overview_text(&o->arena, version);
     m->contact_s = 0;
     /* etcd's quota limits the size of its file. */
     m->used_bytes = kv->plain ? p->status->dbsize : p->status->dbsizeinuse;
-    m->state = kv->leader != 0 ? MACHINE_UP : MACHINE_NO_LEADER;
+    const bool is_behind = wire_number(p->encoded, EXTENSION_CATCHING_UP) != 0;
+    m->state = kv->leader == 0 ? MACHINE_NO_LEADER
+               : is_behind     ? MACHINE_BEHIND
+                               : MACHINE_UP;
     m->role = kv->leader == p->member ? "leader" : m->role;
     fields_set_number(&report, "has_leader", kv->leader != 0);
     fields_set_number(&report, "no_space", s.no_space);
@@ -87,7 +94,7 @@ static void read_response(struct overview *o, const struct round_result *p,
     m->report = (struct buf){
         .data = (uint8_t *)overview_text(&o->arena, buf_bytes(&report)),
         .size = report.size};
-    struct wire_reader r = wire_reader_of(p->encoded);
+    r = wire_reader_of(p->encoded);
     for (struct bytes line; wire_next_bytes(&r, EXTENSION_WARNING, &line);) {
         if (!bytes_equal(line, bytes_of(advice))) {
             add_text(o, SEVERITY_WARNING, m->name, line);

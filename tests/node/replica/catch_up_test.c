@@ -169,3 +169,24 @@ TEST(catch_up, a_follower_that_needs_a_snapshot_is_behind_at_once)
     EXPECT(status_of(&r).behind);
     rig_end(&r);
 }
+
+static bool is_catching_up(struct rig *r)
+{
+    struct admin_status s;
+    replica_admin_status(r->replica, &s);
+    return s.is_catching_up;
+}
+
+TEST(catch_up, a_member_is_catching_up_from_its_start)
+{
+    struct rig r = {.of_three = true};
+    rig_start(&r);
+    EXPECT(is_catching_up(&r));
+    for (uint64_t index = 1; index < 20; index++) { /* writes continue */
+        receive_entry(&r, index, index + 10);
+        replica_tick(r.replica);
+        EXPECT_INT(is_catching_up(&r), index < 11);
+        EXPECT(!status_of(&r).behind); /* which would stop backups */
+    }
+    rig_end(&r);
+}
