@@ -7,10 +7,7 @@
 
 struct mount_options {
     char *cache_dir; /* NULL if not set */
-    uint64_t cache_max;
-    /* The mount options other than those of the cache. The strings in struct
-     * fs_options point into this buffer. */
-    struct buf others;
+    struct buf text; /* the strings of struct fs_options point into it */
 };
 
 /* Parses the text. *ret_fs must already hold the defaults. *ret needs

@@ -4,6 +4,7 @@ held against one rule: it says what was being done, what is wrong with which
 word, and what to do.  No test here needs a mount to succeed."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -88,13 +89,23 @@ def help_fits_80_columns(base):
 def help_and_man_pages_describe_every_mount_option(base):
     error = keelfs("mount", "-o", "colour=red", "127.0.0.1:1", base)[2]
     options = error.partition("the options are: ")[2].splitlines()[0].split(", ")
-    expect("noexec" in options, error)
+    expect({"noexec", "cache_dir", "cache_max"} <= set(options), error)
+    described = keelfs("help", "mount")[1].partition("Mount options:")[2].partition("\n\n")[0]
+    expect_equal(options, re.findall(r"^  (\w+)", described, re.M), "the options in the error")
     man = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "packaging", "man.py")
     texts = [("\n  ", keelfs("help", command)[1]) for command in ("server", "mount")]
     texts += [("\n.B ", subprocess.check_output([sys.executable, man, rig.keelfs(), page], text=True))
               for page in ("keelfs.1", "keelfs-server.8")]
     for start, text in texts:
         expect_equal([option for option in options if start + option not in text], [], "options without help")
+
+
+@test()
+def a_bad_mount_option_gets_the_values_that_it_takes(base):
+    for option, values in (("cache_max=0", "a size"), ("cache_dir", "the path of a directory"), ("ro=1", "no value"),
+                           ("events=of", "auto, write, rename or off"), ("events=auto|write", "auto, write")):
+        error = keelfs("mount", "-o", option, "127.0.0.1:1", base)[2]
+        expect("%s takes %s" % (option.partition("=")[0], values) in error, error)
 
 
 @test()

@@ -1,4 +1,4 @@
-/* The help for mount options, which fs/options.c parses. */
+/* The help for mount options, which fs/option_table.c declares. */
 #ifndef CMD_SERVER_OPTIONS_MOUNT_HELP_H
 #define CMD_SERVER_OPTIONS_MOUNT_HELP_H
 

@@ -491,8 +491,8 @@ def unusable_cache_options_are_refused(base):
         site.mount.start()
         os.mkdir(base + "/second")
         os.makedirs(base + "/shared/other")
-        for options, message in ((site.options, "in use by another mount"), ("cache_dir=", "give a directory"),
-                                 ("cache_dir=shared", "mode 0700"), ("cache_dir=c,cache_max=1X", "give a size"),
+        for options, message in ((site.options, "in use by another mount"), ("cache_dir=", "takes the path of a directory"),
+                                 ("cache_dir=shared", "mode 0700"), ("cache_dir=c,cache_max=1X", "takes a size"),
                                  ("cache_dir=c,consistency=linearizable", "use consistency=available")):
             done = remote.run("mount", "-o", options, site.server.endpoint, "second", cwd=base)
             expect(done.returncode != 0 and message in done.stderr, done.stderr)
