@@ -19,10 +19,11 @@
 static const uint8_t ping_alive[8] = "alive?";
 static const uint8_t ping_drain[8] = "drain";
 
-static void goaway(struct http2 *h, int32_t last, uint32_t code,
-                   const char *why)
+/* Names the last stream that the owner was given. nghttp2's own count includes
+ * those that were ignored after an earlier GOAWAY was queued. */
+static void goaway(struct http2 *h, uint32_t code, const char *why)
 {
-    must(nghttp2_submit_goaway(h->session, NGHTTP2_FLAG_NONE, last, code,
+    must(nghttp2_submit_goaway(h->session, NGHTTP2_FLAG_NONE, h->last_id, code,
                                (const uint8_t *)why, strlen(why)) == 0);
 }
 
@@ -35,7 +36,7 @@ void http2_fail(struct http2 *h, uint32_t code, const char *why)
     if (code == HTTP2_ENHANCE_YOUR_CALM) {
         h->ops->limited(h->owner, why);
     }
-    goaway(h, nghttp2_session_get_last_proc_stream_id(h->session), code, why);
+    goaway(h, code, why);
 }
 
 /* It is weak, because the library can be newer or older than its headers. */
@@ -56,8 +57,7 @@ void http2_last_goaway(struct http2 *h)
 {
     if (h->draining && !h->drained) {
         h->drained = true;
-        goaway(h, nghttp2_session_get_last_proc_stream_id(h->session),
-               HTTP2_NO_ERROR, "");
+        goaway(h, HTTP2_NO_ERROR, "");
     }
 }
 
