@@ -44,16 +44,16 @@
     X(write, of(req, NODE), EBADF, (fuse_req_t req, fuse_ino_t id, const char *data, size_t size, off_t offset, FS_FILE), (req, id, data, size, offset, file)) \
     X(fallocate, of(req, NODE), EBADF, (fuse_req_t req, fuse_ino_t id, int mode, off_t offset, off_t size, FS_FILE), (req, id, mode, offset, size, file)) \
     X(copy_file_range, of(req, NODE || fs_control_has(other)), EXDEV, (fuse_req_t req, fuse_ino_t other, off_t offset_in, struct fuse_file_info *in, fuse_ino_t id, off_t offset, FS_FILE, size_t size, int flags), (req, other, offset_in, in, id, offset, file, size, flags)) \
-    X(flush, of_file(req, NODE, file), 0, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
+    X(flush, of_flush(req, NODE, file), 0, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
     X(fsync, of(req, NODE), 0, (fuse_req_t req, fuse_ino_t id, int data_only, FS_FILE), (req, id, data_only, file)) \
-    X(release, of_file(req, NODE, file), 0, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
+    X(release, of_release(req, NODE, file), 0, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
     X(getlk, of(req, NODE), ENOLCK, (fuse_req_t req, fuse_ino_t id, FS_FILE, struct flock *lock), (req, id, file, lock)) \
     X(setlk, of(req, NODE), ENOLCK, (fuse_req_t req, fuse_ino_t id, FS_FILE, struct flock *lock, int sleep), (req, id, file, lock, sleep)) \
     X(flock, of(req, NODE), ENOLCK, (fuse_req_t req, fuse_ino_t id, FS_FILE, int operation), (req, id, file, operation)) \
     X(opendir, of(req, NODE), ENOTDIR, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
     X(readdir, of(req, NODE), ENOTDIR, (fuse_req_t req, fuse_ino_t id, size_t size, off_t offset, FS_FILE), (req, id, size, offset, file)) \
     X(readdirplus, of(req, NODE), ENOTDIR, (fuse_req_t req, fuse_ino_t id, size_t size, off_t offset, FS_FILE), (req, id, size, offset, file)) \
-    X(releasedir, of(req, NODE), 0, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
+    X(releasedir, of_programs(fuse_req_userdata(req), NODE), 0, (fuse_req_t req, fuse_ino_t id, FS_FILE), (req, id, file)) \
     X(fsyncdir, of(req, NODE), 0, (fuse_req_t req, fuse_ino_t id, int data_only, FS_FILE), (req, id, data_only, file))
 /* clang-format on */
 
@@ -85,15 +85,30 @@ static op_table of(fuse_req_t req, bool control)
                                                      : of_programs(fs, control);
 }
 
-/* Routes FLUSH and RELEASE. A file that a replay worker has opened may be
- * closed by another thread, so it is recognized by its file handle of 0. */
-static op_table of_file(fuse_req_t req, bool control,
-                        const struct fuse_file_info *file)
+/* A file that a worker has opened may be closed by another thread, so it is
+ * recognized by its file handle of 0. */
+static bool is_workers_file(const struct fs *fs, bool control,
+                            const struct fuse_file_info *file)
 {
-    const struct fs *fs = fuse_req_userdata(req);
-    return file->fh == 0 && !control && !fs->options.no_open
+    return file->fh == 0 && !control && !fs->options.no_open;
+}
+
+static op_table of_flush(fuse_req_t req, bool control,
+                         const struct fuse_file_info *file)
+{
+    return is_workers_file(fuse_req_userdata(req), control, file)
                ? &fs_replay_operations
                : of(req, control);
+}
+
+/* The handle alone decides. Linux 7.2 and early 7.3 put a thread's ID into a
+ * RELEASE, and that may be a worker's although the file is a program's. */
+static op_table of_release(fuse_req_t req, bool control,
+                           const struct fuse_file_info *file)
+{
+    const struct fs *fs = fuse_req_userdata(req);
+    return is_workers_file(fs, control, file) ? &fs_replay_operations
+                                              : of_programs(fs, control);
 }
 
 #define ROUTE(operation, table_of, error, parameters, arguments)               \

@@ -13,6 +13,7 @@
 #include "fs/file/handle.h"
 #include "fs/file/memory.h"
 #include "fs/file/reading_private.h"
+#include "fs/file/sparse.h"
 #include "lib/base/hash/crc32c.h"
 
 bool fs_value_is_large(const struct fs *fs, uint64_t size)
@@ -35,7 +36,7 @@ bool fs_starts_with(struct bytes value, const struct fs_before *before,
 void fs_writing_fill(struct fs_writing *w, const struct kv_item *item)
 {
     if (fs_writing_is_sparse(w)) {
-        fs_draft_rebase(&w->draft, item->value);
+        fs_sparse_fill(w, item->value);
     } else {
         fs_draft_put_before(&w->draft, item->value);
     }

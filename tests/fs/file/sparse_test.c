@@ -176,3 +176,31 @@ TEST(sparse, the_first_read_after_a_compaction_gets_the_newest_value)
     EXPECT_TEXT(rig_read_text(&r, node, handle), "ABCDEFGHIJKLM");
     end_with("ABCDEFGHIJKLM");
 }
+
+TEST(sparse, a_rewrite_of_equal_size_keeps_appends_but_no_other_tail)
+{
+    static const char *const rows[][2] = {{"ABCDEFGHIJKLM", "abcdefghij"},
+                                          {"AB", "abcdefghij"},
+                                          {"0123456789+", "abcdefghij+"}};
+    for (size_t i = 0; i < 2 * count_of(rows); i++) {
+        begin();
+        write_at(0, "abcdefghij");
+        EXPECT_INT(rig_truncate(&r, node, handle, 10), 0);
+        (void)fake_put(&r.kv, "/f", rows[i / 2][0]);
+        if (i % 2 == 1) {
+            EXPECT_INT(rig_fsync(&r, node, handle), 0);
+        }
+        end_with(rows[i / 2][1]);
+    }
+}
+
+TEST(sparse, a_truncation_to_the_old_size_fetches_nothing)
+{
+    begin();
+    write_at(2, "x");
+    EXPECT_INT(rig_truncate(&r, node, handle, 10), 0);
+    EXPECT_INT(rig_fsync(&r, node, handle), 0);
+    EXPECT_INT(r.kv.fetched, 0);
+    EXPECT_INT(r.kv.sent, 1);
+    end_with("01x3456789");
+}
