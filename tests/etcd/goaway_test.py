@@ -18,30 +18,29 @@ from harness.tap import expect, test
 
 WINDOW = 1 << 30
 ANY_STREAM = 2**31 - 1
-CLIENTS = 4
+FULL = 8  # so many downloads fill a socket
 
 
 class Client:
-    """Sends puts beside some downloads, and reads nothing for a random time."""
+    """Sends puts beside some downloads, and reads nothing until `reads_at` seconds after the signal."""
 
-    def __init__(self, member, number, chance):
+    def __init__(self, member, number, downloads=0, reads_at=0):
         self.link, self.number = member.connect(), number
         self.link.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 17)
         self.streams = itertools.count(self.link.next, 2)
         self.sent, self.answered, self.limits = set(), set(), [ANY_STREAM]
-        self.is_full = number == 0 or chance.random() < 0.6
-        self.reads_at = GRACE * chance.uniform(1.3 if number == 0 else 0, 2.5)
+        self.is_full, self.reads_at = downloads == FULL, reads_at
         self.link.send(h2.frame(h2.SETTINGS, 0, 0, struct.pack(">HI", 4, WINDOW))
                        + h2.frame(h2.WINDOW_UPDATE, 0, 0, struct.pack(">I", WINDOW)))
-        for _ in range(8 if self.is_full else chance.randrange(2)):
+        for _ in range(downloads):
             self.link.send(h2.call(next(self.streams), h2.RANGE, h2.bytes_field(1, b"large")))
         self.unsent, self.is_open = b"", True
 
-    def put(self, chance):
+    def put(self, chance=None):
         """The end of a request may be left for the next call, so that GOAWAY can come at any byte."""
         stream = next(self.streams)
         request = h2.call(stream, h2.PUT, h2.bytes_field(1, b"put/%d/%d/" % (self.number, stream)))
-        cut = chance.choice((len(request), chance.randrange(len(request))))
+        cut = chance.choice((len(request), chance.randrange(len(request)))) if chance else len(request)
         self.link.send(self.unsent + request[:cut])
         self.unsent = request[cut:]
         self.sent.add(stream)
@@ -85,7 +84,8 @@ def run(member, chance):
     """Checks one stop or reload. Returns the number of puts that were refused behind a full socket."""
     member.start()
     gateway.put(member, "large", bytes(1000000))
-    clients = [Client(member, number, chance) for number in range(CLIENTS)]
+    clients = [Client(member, 0, FULL, GRACE * chance.uniform(1.3, 2.5))]
+    clients += [Client(member, n, chance.choice((0, 1, FULL, FULL)), GRACE * chance.uniform(0, 2.5)) for n in (1, 2, 3)]
     unfinished = member.connect()  # makes the member wait as long as it may
     unfinished.send(h2.call(3, h2.PUT, h2.bytes_field(1, b"k"))[:-1])
     member.signal()
@@ -124,6 +124,34 @@ def a_put_that_a_goaway_refuses_has_no_effect(base):
             refused.append(run(member, random.Random("%d-%s" % (tap.SEED, name))))
     tap.note("puts that were refused behind full sockets: %s" % refused)
     tap.expect_timely(any(refused), "no put came after a last GOAWAY")
+
+
+@test(limit=120, soak="the client must read without a pause")
+def every_put_behind_a_slow_download_is_answered_or_refused(base):
+    keys = h2.bytes_field(1, b"v") + h2.bytes_field(2, b"w")
+    from_revision_1 = b"\x18\x01"
+    downloads = {"list": h2.call(3, h2.RANGE, keys), "watch": h2.call(3, h2.WATCH, h2.bytes_field(1, keys + from_revision_1))}
+    for (name, download), has_tls in zip(downloads.items(), (False, True)):
+        with contextlib.closing(Member(base + "/" + name, has_tls, signal.SIGTERM)) as member:
+            member.start()
+            for n in range(12):
+                gateway.put(member, "v%d" % n, bytes(1000000))
+            client, received = Client(member, 0), 0
+            next(client.streams)
+            client.link.send(download)
+            while client.link.read()[0] != h2.DATA:
+                pass
+            member.signal()
+            with contextlib.suppress(h2.Closed, OSError):
+                while data := client.link.socket.recv(1 << 14):
+                    if len(client.limits) == 1:
+                        client.put()
+                    client.link.buffer += data
+                    client.take_frames()
+                    received += len(data)
+                    time.sleep(max(0, member.began + received / 2e6 - time.monotonic()))  # 16 Mbit/s
+            unknown = {stream for stream in client.sent - client.answered if stream <= client.limits[-1]}
+            expect(client.sent and not unknown, "%d of %d puts behind a %s failed" % (len(unknown), len(client.sent), name))
 
 
 if __name__ == "__main__":

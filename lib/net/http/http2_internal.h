@@ -34,6 +34,7 @@ struct http2 {
     bool draining; /* the first GOAWAY was said */
     bool drained;  /* and the second */
     int64_t draining_ns;
+    struct http2_outcomes outcomes;
 
     /* pings of the client (lib/net/http/http2_guard.c) */
     int64_t pinged_ns;
