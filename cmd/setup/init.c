@@ -25,8 +25,10 @@ static bool has_default_route(const char *interface)
 {
     scoped_buf routes = {0}, line = {0};
     buf_printf(&line, "\n%s\t00000000\t", interface);
-    return file_read("/proc/net", "route", &routes, NULL) == ST_OK &&
-           strstr(buf_text(&routes), buf_text(&line)) != NULL;
+    /* Of a table that is too long, this keeps the start, which has the default
+     * routes. */
+    (void)!file_read("/proc/net", "route", &routes, NULL);
+    return strstr(buf_text(&routes), buf_text(&line)) != NULL;
 }
 
 /* Finds the IPv4 address of the default route's interface, or else the
