@@ -51,7 +51,7 @@ def help_and_versions_go_to_standard_output(base):
     for words in (["--help"], ["help"], ["-h"]):
         code, out, err = keelfs(*words)
         expect_equal((code, err), (0, ""), "status and errors of %s" % words)
-        expect("keelfs server" in out and "--mount" in out, out)
+        expect("Example: keelfs init" in out and "\n  server " in out, out)
     for words in (["version"], ["--version"], ["server", "--version"]):
         code, out, err = keelfs(*words)
         expect_equal((code, err), (0, ""), "status and errors of %s" % words)
