@@ -8,8 +8,9 @@
 /* Machines send these regularly. A renewal counts if it gets a certificate. */
 static bool is_poll(const struct operation *op)
 {
-    return comma_list_has("ca,status,report,locate,old-clients,renew", op->name,
-                          strlen(op->name)) &&
+    return comma_list_has(
+               "ca,status,report,locate,old-clients,renew,connect-back",
+               op->name, strlen(op->name)) &&
            fields_get(&op->response, PKI_CERT)[0] == '\0';
 }
 

@@ -19,7 +19,7 @@ enum machine_state {
      * have contacted a member whose report is missing or incomplete. */
     MACHINE_UNKNOWN,
     MACHINE_DOWN,
-    /* This machine cannot reach the member, but other members can. */
+    /* The member runs, but gives this machine no report. */
     MACHINE_UNREACHABLE,
     MACHINE_NOT_STARTED,
     MACHINE_NO_LEADER,
@@ -44,6 +44,13 @@ struct machine_row {
     struct buf report;
     const char *failure;
     enum tls_cause tls_cause; /* of that failure */
+    bool has_responded;       /* if only with an error */
+    bool is_new;              /* the member has not published its name yet */
+    const char *peer_address; /* "" if unknown */
+    /* The responding members that have no connection to it, or "". */
+    const char *unconnected;
+    uint64_t
+        heard_bytes; /* what the responding members have received from it */
 };
 
 struct client_row {
@@ -57,7 +64,8 @@ enum severity { SEVERITY_NOTE, SEVERITY_WARNING, SEVERITY_CRITICAL };
 
 struct problem {
     enum severity severity;
-    const char *code, *text, *fix;
+    const char *code, *text;
+    const char *fix; /* "" for a note that only says what was not checked */
 };
 
 enum cluster_state {
@@ -92,12 +100,19 @@ struct overview {
      * another machine. */
     int64_t oldest_backup_age_s, copy_age_s;
     const char *oldest_backup_holder, *copy_holder;
+    /* See recheck.h. */
+    size_t rechecks;
+    int64_t began_ns, first_applied;
 };
 
 /* Asks all members at once, with the credentials in the PKI directory. It
  * blocks. `peer_url` is this member's, or "" on a mount-only machine. */
 void overview_collect(const char *dir, const char *peer_url, int64_t timeout_ms,
                       struct overview *ret);
+/* Like overview_collect(), but asks again while a finding may pass by itself
+ * (recheck.h). */
+void overview_collect_settled(const char *dir, const char *peer_url,
+                              int64_t timeout_ms, struct overview *ret);
 void overview_fini(struct overview *o);
 
 /* --- building an overview from another source --- */
@@ -107,6 +122,9 @@ char *overview_text(struct arena *a, struct bytes text);
 /* Fills the next element of o->machines from a report's row. */
 struct machine_row *overview_add_machine(struct overview *o,
                                          const struct buf *row);
+/* Records that the member named `from` has no connection to `to`. */
+void overview_add_unconnected(struct overview *o, struct machine_row *to,
+                              const char *from);
 /* Sorts the machines, counts the voters, and says whether they are a quorum. */
 enum cluster_state overview_count_voters(struct overview *o, bool has_leader);
 

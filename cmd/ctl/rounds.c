@@ -399,6 +399,11 @@ const struct round_result *round_result_of(const Etcdserverpb__Member *m)
     return found;
 }
 
+const struct round_result *round_result_at(size_t i)
+{
+    return &target_at(session_endpoint(i))->seen;
+}
+
 struct channel *round_channel(void)
 {
     for (size_t i = 0; i < rounds.count; i++) {

@@ -53,6 +53,8 @@ const Etcdserverpb__MemberListResponse *round_members(void);
  * did not, of an endpoint that failed. Returns NULL if the member has no
  * endpoint. */
 const struct round_result *round_result_of(const Etcdserverpb__Member *m);
+/* Returns the result of session_endpoint(i). */
+const struct round_result *round_result_at(size_t i);
 /* Returns a channel to a member that responded in this round, or NULL. */
 struct channel *round_channel(void);
 

@@ -4,6 +4,7 @@
 #include "cmd/setup/init.h"
 
 #include <ifaddrs.h>
+#include <inttypes.h>
 #include <net/if.h>
 #include <netdb.h>
 #include <stdio.h>
@@ -104,6 +105,9 @@ static void create(const struct provision *i, int64_t lifetime_s)
     init_install(i, buf_bytes(&key), ca, lifetime_s);
     (void)printf("Created a cluster whose first member is '%s' at %s.\n",
                  i->name, i->host);
+    (void)printf("Before other machines join, open TCP ports %" PRId64
+                 " to %" PRId64 " on every member.\n",
+                 i->port, i->port + 2);
     recovery_key_print(&recovery);
     pki_ca_free(ca);
 }

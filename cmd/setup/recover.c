@@ -127,7 +127,10 @@ static void confirm(const struct args *a, struct buf *others)
         "TROUBLESHOOTING.md.\n"
         "If enough members for a quorum still have their data, start them "
         "instead.\nIf several members survive, start them all, so that their "
-        "data is compared.\n\n",
+        "data is compared.\n"
+        "Members that joined while this one was off are not compared. Read\n"
+        ".keelfs/status on each survivor, and recover the one with the highest "
+        "revision.\n\n",
         others->size > 0 ? ":" : ".", buf_text(others));
     if (!args_bool(a, "yes") && isatty(STDIN_FILENO)) {
         (void)fputs("Type 'yes' to continue: ", stdout);

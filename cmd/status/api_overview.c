@@ -7,11 +7,14 @@
 #include <math.h>
 #include <stdio.h>
 
+#include "admin/status/recheck.h"
 #include "client/error.h"
 #include "client/message.h"
 #include "cmd/ctl/metrics_page.h"
 #include "cmd/ctl/rounds.h"
 #include "cmd/ctl/rpc.h"
+#include "cmd/status/endpoints.h"
+#include "cmd/status/health_pages.h"
 #include "lib/net/peer/peer_address.h"
 #include "lib/pki/fields.h"
 #include "lib/proto/extension.h"
@@ -28,34 +31,51 @@ static const struct round_result *response_of(const Etcdserverpb__Member *m)
                : NULL;
 }
 
-/* This machine may be unable to use a member's client URL, so only the other
- * members' connections show whether it is down. */
-static enum machine_state state_of_silent(const char *id)
+/* Reads the other members' connections to `to` from their metrics. Returns the
+ * state that those suggest, for a member whose client URL this machine cannot
+ * use. */
+static enum machine_state read_links(struct overview *o, struct machine_row *to)
 {
     const Etcdserverpb__MemberListResponse *all = round_members();
     enum machine_state state = MACHINE_UNKNOWN;
-    char label[32];
-    (void)snprintf(label, sizeof label, "Remote=\"%s\"", id);
+    char remote[32], sender[32], both[64];
+    (void)snprintf(remote, sizeof remote, "Remote=\"%s\"", to->id);
+    (void)snprintf(sender, sizeof sender, "From=\"%s\"", to->id);
     for (size_t i = 0; i < all->n_members; i++) {
-        const struct round_result *p = response_of(all->members[i]);
+        const Etcdserverpb__Member *from = all->members[i];
+        const struct round_result *p = response_of(from);
+        const struct bytes page = p != NULL ? buf_bytes(&p->page) : BYTES_NONE;
         const double links =
-            p != NULL ? page_number(buf_bytes(&p->page),
-                                    "etcd_network_active_peers", label)
-                      : NAN;
-        if (links > 0) {
-            return MACHINE_UP;
+            page_number(page, "etcd_network_active_peers", remote);
+        if (!isnan(links) && state != MACHINE_UP) {
+            state = links > 0 ? MACHINE_UP : MACHINE_DOWN;
         }
-        state = isnan(links) ? state : MACHINE_DOWN;
+        /* Behind a load balancer, the page may be another member's. */
+        (void)snprintf(both, sizeof both, "Local=\"%" PRIx64 "\",%s", from->id,
+                       remote);
+        if (page_number(page, "etcd_network_active_peers", both) <= 0) {
+            const double bytes = page_number(
+                page, "etcd_network_peer_received_bytes_total", sender);
+            to->heard_bytes += bytes > 0 && bytes < 1e18 ? (uint64_t)bytes : 0;
+            overview_add_unconnected(
+                o, to, overview_text(&o->arena, bytes_of(from->name)));
+        }
     }
     return state;
 }
 
-/* A member's own text has the form "problem: fix" or "problem. Fix". */
+/* A member's warning has the form "warning: problem; fix" or "warning: problem:
+ * fix", and an error has the form "problem. Fix". */
 static void add_text(struct overview *o, enum severity severity,
                      const char *name, struct bytes line)
 {
+    const struct bytes prefix = bytes_of("warning: ");
+    if (bytes_starts_with(line, prefix)) {
+        line = bytes_after(line, prefix.size);
+    }
     const char *text = overview_text(&o->arena, line);
-    const char *end = strstr(text, severity == SEVERITY_WARNING ? ": " : ". ");
+    const char *end = strstr(text, severity == SEVERITY_WARNING ? "; " : ". ");
+    end = end != NULL ? end : strstr(text, ": ");
     overview_add_problem(o, severity, "member_unhealthy", "%s: %.*s\n%s", name,
                          end != NULL ? (int)(end - text) : (int)line.size, text,
                          end != NULL ? end + 2 : "journalctl -u keelfs");
@@ -87,6 +107,12 @@ static void read_response(struct overview *o, const struct round_result *p,
     m->role = kv->leader == p->member ? "leader" : m->role;
     fields_set_number(&report, "has_leader", kv->leader != 0);
     fields_set_number(&report, "no_space", s.no_space);
+    if (p->status->raftappliedindex > 0) { /* etcd has it from 3.4 on */
+        fields_set_number(&report, "applied",
+                          (int64_t)p->status->raftappliedindex);
+    }
+    fields_set(&report, "pages_at", p->endpoint);
+    fields_set_number(&report, "has_metrics", !isnan(p->quota));
     fields_set_number(&report, "quota",
                       p->quota > 0 && p->quota < 1e18 ? (int64_t)p->quota
                                                       : p->status->dbsizequota);
@@ -129,6 +155,44 @@ static bool is_corrupt(uint64_t id)
     return false;
 }
 
+static bool has_expired(const struct round_result *p)
+{
+    return p != NULL && p->lacks_tls && p->why != NULL &&
+           strstr(p->why, "expired") != NULL;
+}
+
+/* Explains a member that has not responded, but is not known to be down. `p` is
+ * its failed endpoint, or NULL. */
+static void add_unchecked(struct overview *o, const struct round_result *p,
+                          const struct machine_row *m)
+{
+    if (has_expired(p)) {
+        overview_add_problem(o, SEVERITY_WARNING, "certificate_refused",
+                             "no TLS connection to %s: %s\nrenew the "
+                             "certificate, or correct the clock",
+                             m->name, m->failure);
+    } else if (m->state == MACHINE_UNKNOWN) {
+        overview_add_problem(o, SEVERITY_WARNING, "member_unchecked",
+                             "%s may be down, and was not checked at '%s': "
+                             "%s\nif it runs, add its address to --endpoints, "
+                             "or correct its --advertise-client-urls",
+                             m->name, m->address, m->failure);
+    } else if (p != NULL && endpoints_include(p)) {
+        overview_add_problem(
+            o, SEVERITY_WARNING, "endpoint_failed",
+            "this machine cannot use %s at %s: %s\n%s", m->name, p->endpoint,
+            m->failure,
+            p->lacks_tls
+                ? "correct its certificate, or this command's TLS flags"
+                : "wait if it is starting, or restart it if it hangs; "
+                  "otherwise allow connections from this machine to that port");
+    } else {
+        overview_add_problem(o, SEVERITY_NOTE, "member_unchecked",
+                             "%s is up, but this machine cannot check it at %s",
+                             m->name, m->address);
+    }
+}
+
 static void add_member(struct overview *o, const Etcdserverpb__Member *from)
 {
     const struct round_result *p = round_result_of(from);
@@ -144,25 +208,22 @@ static void add_member(struct overview *o, const Etcdserverpb__Member *from)
     m->is_self = false;
     m->is_voter = !from->islearner;
     m->role = m->is_voter ? "member" : "learner";
+    m->peer_address = overview_text(
+        &o->arena, bytes_of(from->n_peerurls > 0 ? from->peerurls[0] : ""));
+    const enum machine_state heard = read_links(o, m);
     if (response_of(from) != NULL) {
         read_response(o, p, m);
     } else {
         m->failure = p != NULL && p->why != NULL
                          ? overview_text(&o->arena, bytes_of(p->why))
                          : "it is not at its advertised client URL";
-        m->state =
-            from->name[0] != '\0' ? state_of_silent(id) : MACHINE_NOT_STARTED;
+        m->state = from->name[0] != '\0' ? heard : MACHINE_NOT_STARTED;
+    }
+    if (m->state == MACHINE_DOWN && has_expired(p)) {
+        m->state = MACHINE_UNKNOWN; /* the members may refuse it too */
     }
     if (m->report.size == 0 && m->state <= MACHINE_UNKNOWN) {
-        overview_add_problem(
-            o, m->state == MACHINE_UP ? SEVERITY_NOTE : SEVERITY_WARNING,
-            "member_unchecked",
-            "%s %s, and was not checked at '%s': %s\nif it runs, add its "
-            "address to --endpoints, or correct its --advertise-client-urls",
-            m->name,
-            m->state == MACHINE_UP ? "is connected to other members"
-                                   : "may be down",
-            m->address, m->failure);
+        add_unchecked(o, p, m);
     }
     m->state = is_corrupt(from->id) ? MACHINE_CORRUPT : m->state;
 }
@@ -207,12 +268,47 @@ static void expect_local_endpoint(void)
     ctl_fail(CTL_ERROR, "ETCDCTL_ENDPOINTS does not name this machine");
 }
 
+/* Asks all members once. `before` is the look before this one, or NULL. */
+static void look(const struct args *a, int64_t timeout_ms,
+                 const struct overview *before, struct overview *ret)
+{
+    bool is_over, has_leader = false;
+    *ret = (struct overview){.kind = CLUSTER_MANUAL, .began_ns = loop_now_ns()};
+    round_start(&is_over);
+    session_wait(&is_over, timeout_ms);
+    round_end();
+    const Etcdserverpb__MemberListResponse *list = round_members();
+    ret->machines =
+        arena_new(&ret->arena, list->n_members + 1, sizeof *ret->machines);
+    const char *why = "the member list is empty";
+    for (size_t i = 0; i < list->n_members; i++) {
+        add_member(ret, list->members[i]);
+        has_leader |= fields_number(&ret->machines[i].report, "has_leader");
+        why = why != NULL && ret->machines[i].report.size == 0
+                  ? ret->machines[i].failure
+                  : NULL;
+    }
+    if (ret->kind == CLUSTER_ETCD && !args_typed(a, "endpoints")) {
+        why = "the server is etcd, which is checked only with --endpoints";
+    }
+    if (why != NULL) {
+        ctl_fail(CTL_ERROR, "%s", why);
+    }
+    recheck_compare(ret, before);
+    ret->state = overview_count_voters(ret, has_leader);
+    endpoints_diagnose(ret);
+    overview_diagnose(ret);
+    /* A lost quorum or an alarm fails every health check. */
+    if (overview_severity(ret) < SEVERITY_CRITICAL) {
+        health_pages_check(ret, timeout_ms);
+    }
+}
+
 void api_overview_collect(const struct args *a, int64_t timeout_ms,
                           struct overview *ret)
 {
     const bool is_given = args_given(a, "endpoints");
     const char *why;
-    bool is_over, has_leader = false;
     *ret =
         (struct overview){.kind = CLUSTER_MANUAL, .state = CLUSTER_UNREACHABLE};
     session_begin(a);
@@ -245,31 +341,16 @@ void api_overview_collect(const struct args *a, int64_t timeout_ms,
         ctl_fail(CTL_ERROR, "%s", why);
     }
     rounds_begin(list);
-    round_start(&is_over);
-    session_wait(&is_over, timeout_ms);
-    round_end();
-    ret->machines =
-        arena_new(&ret->arena, list->n_members + 1, sizeof *ret->machines);
-    why = "the member list is empty";
-    for (size_t i = 0; i < list->n_members; i++) {
-        add_member(ret, list->members[i]);
-        has_leader |= fields_number(&ret->machines[i].report, "has_leader");
-        why = why != NULL && ret->machines[i].report.size == 0
-                  ? ret->machines[i].failure
-                  : NULL;
+    look(a, timeout_ms, NULL, ret);
+    for (int64_t ms; (ms = recheck_pause_ms(ret)) > 0;) {
+        struct overview before = *ret;
+        session_wait(&(bool){false}, ms);
+        look(a, timeout_ms, &before, ret);
+        overview_fini(&before);
     }
-    if (ret->kind == CLUSTER_ETCD && !args_typed(a, "endpoints")) {
-        why = "the server is etcd, which is checked only with --endpoints";
-    }
-    if (why != NULL) {
-        ctl_fail(CTL_ERROR, "%s", why);
-    }
-    ret->state = overview_count_voters(ret, has_leader);
-    overview_diagnose(ret);
-    overview_add_problem(ret, SEVERITY_NOTE, "partly_checked",
-                         "asked cluster %" PRIx64
-                         " at %s; not checked: free disk space, backups, "
-                         "clocks, mounts and deployments\nsee the members' "
-                         "metrics, and .keelfs/health in each mount",
-                         list->header->cluster_id, session_current_endpoint());
+    overview_add_problem(
+        ret, SEVERITY_NOTE, "partly_checked",
+        "asked cluster %" PRIx64 " at %s; not checked: free disk space, "
+        "backups, clocks, mounts and deployments",
+        round_members()->header->cluster_id, session_current_endpoint());
 }

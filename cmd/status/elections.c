@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "admin/status/elected_services.h"
+#include "lib/base/plural.h"
 
 /* Whether the unit is masked, or an edit may have chosen another lock or
  * cluster. */
@@ -97,8 +98,9 @@ void elections_print(const struct overview *o)
         (void)printf("%-14s%s on %s\n", i == 0 ? "Leaders:" : "", lock.name,
                      lock.machine[0] != '\0' ? lock.machine : "-");
         if (lock.standby_count >= 0) {
-            (void)printf("%16s%" PRId64 " standby%s", "", lock.standby_count,
-                         lock.standby_count == 1 ? "" : "s");
+            (void)printf(
+                "%16s%" PRId64 " %s", "", lock.standby_count,
+                plural((uint64_t)lock.standby_count, "standby", "standbys"));
             for (size_t k = 0; lock.standbys[k][0] != '\0'; k++) {
                 (void)printf("%c %s", k == 0 ? ':' : ',', lock.standbys[k]);
             }

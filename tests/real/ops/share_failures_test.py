@@ -92,6 +92,7 @@ def a_service_that_is_shared_under_an_alias_waits_too(base):
     m.put("/opt/inotifywait", "#!/bin/sh\necho upper limit reached; exit 1\n")
     say(m, KEELFS + " init --tokens 0 >/dev/null && chmod +x /opt/inotifywait && systemctl -q enable app " + share)
     for settings, cause in (("DIRECTORY=", "DIRECTORY is empty"), ("DIRECTORY=/etc/app/conf", "correct DIRECTORY"),
+                            ("DIRECTORY=/etc/typo", "/etc/typo does not exist"),
                             ("DIRECTORY=/etc/app PATH=/opt:/usr/bin", "Cannot watch /etc/app: upper limit")):
         m.put("/etc/systemd/system/%s.service.d/override.conf" % share, "[Service]\nEnvironment=%s\n" % settings)
         say(m, "systemctl stop app %s && test ! -e /cluster/etc && systemctl daemon-reload" % share)
@@ -99,6 +100,27 @@ def a_service_that_is_shared_under_an_alias_waits_too(base):
         expect_waiting(m, cause, share)
     say(m, "echo shared >/cluster/etc/app/conf && rm /opt/inotifywait")
     expect_start(m, "shared")
+
+
+@test(limit=900, needs=("ip", "nsenter", "unshare"), soak="boots a machine")
+def status_warns_while_the_last_reload_has_failed(base):
+    rig.need_root("to boot a machine")
+    m, = make_machines(base, "n1")
+    install(m)
+    say(m, KEELFS + " init --tokens 0 >/dev/null")
+    m.put("/etc/app/conf", "local\n")
+    service = "[Service]\nExecStartPre=test ! -e /run/broken\nExecStart=sleep infinity\n"
+    reloads = service + "ExecReload=test ! -e /run/broken\n"
+    for unit, repair in ((reloads, "echo good >/etc/app/conf"), (reloads, "systemctl reload app"),
+                         (reloads, "systemctl restart app"), (service, "systemctl start app"),
+                         (reloads, "systemctl stop " + SHARE)):
+        m.put("/etc/systemd/system/app.service", unit)
+        say(m, "systemctl daemon-reload && systemctl reset-failed && systemctl start %s app" % SHARE)
+        say(m, "touch /run/broken && echo typo >/etc/app/conf")
+        eventually(m, "systemctl is-failed keelfs-reload@app")
+        say(m, KEELFS + " status; [ $? = 1 ]", "reload of the shared service app has failed")
+        say(m, "rm /run/broken && " + repair)
+        eventually(m, KEELFS + " status")
 
 
 if __name__ == "__main__":

@@ -98,7 +98,8 @@ def stock_etcd_is_checked_at_given_endpoints(base):
 def an_endpoint_that_hangs_hides_no_other(base):
     with Group(base) as g, socket.create_server(("127.0.0.1", 0)) as silent:
         urls = "http://127.0.0.1:%d,%s" % (silent.getsockname()[1], g.first().client_url)
-        tap.wait_until(lambda: run(base, urls, "status", "--command-timeout=1s").returncode == 0, 30, "a good status")
+        tap.wait_until(lambda: "WARNING: the cluster has a quorum" in run(base, urls, "status", "--command-timeout=1s").stdout,
+                       30, "the other endpoint's status")
 
 
 @test(limit=90)
@@ -127,7 +128,7 @@ def the_variable_counts_only_on_a_machine_that_it_names(base):
         done"""
     done = subprocess.run(["unshare", "--net", "sh", "-c", script, rig.keelfs(), TIMEOUT], cwd=base, check=False,
                           env=dict(os.environ, KEELFS_ROOT=base), capture_output=True, text=True)
-    expect_equal((done.stdout.split(), "was not set up" in done.stderr), (["0", "0", "0", "3"], True), done.stderr)
+    expect_equal((done.stdout.split(), "is in no cluster" in done.stderr), (["0", "0", "1", "3"], True), done.stderr)
 
 
 @test(limit=60)
