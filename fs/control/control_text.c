@@ -13,6 +13,7 @@
 #include "fs/core/quorum.h"
 #include "fs/lock/state.h"
 #include "lib/base/must.h"
+#include "lib/kv/hidden_leader.h"
 
 #define LINE_SIZE_MAX 2048 /* bytes; a member's name may have 1024 */
 
@@ -124,6 +125,8 @@ static void add_leader(const struct kv_status *s, const char *label,
     const char *name = name_of(s, s->leader);
     if (s->leader == 0) {
         add(to, "%snone", label);
+    } else if (s->leader == KV_LEADER_HIDDEN) {
+        add(to, "%sunknown", label);
     } else if (name[0] == '-' && name[1] == '\0') {
         add(to, "%s%" PRIx64, label, s->leader);
     } else {
@@ -157,7 +160,7 @@ static void add_status(const struct fs *fs, const struct kv_status *s,
     add(to, "cluster_id: %" PRIx64, s->header.cluster_id);
     add(to, "role: %s", role_of(s));
     add_leader(s, "leader: ", to);
-    add(to, "leader_id: %" PRIx64, s->leader);
+    add(to, "leader_id: %" PRIx64, kv_leader_id(s->leader));
     add(to, "term: %" PRIu64, s->header.raft_term);
     add(to, "revision: %" PRId64, s->header.revision);
     add(to, "compact_revision: %" PRId64, s->compact_revision);
