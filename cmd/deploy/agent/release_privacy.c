@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <grp.h>
 #include <libgen.h>
+#include <limits.h>
 #include <linux/posix_acl.h>
 #include <linux/posix_acl_xattr.h>
 #include <pwd.h>
@@ -18,7 +19,6 @@
 
 #define ACL_XATTR    "system.posix_acl_access"
 #define ENTRIES_MAX  128
-#define GROUPS_MAX   1024
 #define ENTRIES_BASE 4 /* owner, group, mask and others */
 
 struct acl {
@@ -57,8 +57,8 @@ static void add(struct admitted *a, struct principal p)
 
 static bool admits(const struct admitted *a, struct principal p)
 {
-    gid_t groups[GROUPS_MAX];
-    int count = GROUPS_MAX;
+    gid_t groups[NGROUPS_MAX];
+    int count = NGROUPS_MAX;
     const struct passwd *user = p.tag == ACL_USER ? getpwuid(p.id) : NULL;
     if (user == NULL ||
         getgrouplist(user->pw_name, user->pw_gid, groups, &count) < 0) {
