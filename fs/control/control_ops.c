@@ -307,7 +307,11 @@ static void sync_file(fuse_req_t req, fuse_ino_t id, int data_only,
 static void release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
 {
     (void)id;
-    fs_vfile_free(fuse_req_userdata(req), file_of(req, file));
+    struct fs_vfile *f = file_of(req, file);
+    if (f != NULL && f->txn != NULL) {
+        fs_txn_release(f->txn);
+    }
+    fs_vfile_free(fuse_req_userdata(req), f);
     (void)fs_send_err(req, 0);
 }
 

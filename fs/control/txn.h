@@ -36,5 +36,8 @@ void fs_txn_write(fuse_req_t req, struct fs_txn *t, struct bytes data);
 enum fs_txn_caller { FS_TXN_READS, FS_TXN_CLOSES, FS_TXN_SYNCS };
 void fs_txn_run(fuse_req_t req, struct fs_txn *t, enum fs_txn_caller caller,
                 size_t size, off_t offset);
+/* Logs a transaction that is still incomplete after the last close. A close
+ * cannot fail for that, because another descriptor may write the rest. */
+void fs_txn_release(const struct fs_txn *t);
 
 #endif
