@@ -12,6 +12,8 @@
 #include "cmd/common/child.h"
 #include "cmd/common/core_dump.h"
 #include "cmd/common/static_link.h"
+#include "cmd/ctl/commands/key_mistakes.h"
+#include "cmd/ctl/message.h"
 #include "cmd/dispatch/flag_contract.h"
 #include "cmd/dispatch/help.h"
 #include "cmd/dispatch/suggestion.h"
@@ -21,7 +23,6 @@
 #include "cmd/server/options/help.h"
 #include "cmd/server/server.h"
 #include "lib/base/log.h"
-#include "lib/base/stderr.h"
 #include "store/backend/page_guard.h"
 
 /* A descriptor below 3 that is closed would be given to the first file that is
@@ -90,14 +91,17 @@ static int run(const struct ctl_command *c, int argc, char **argv)
         return contract_run_main(c, argc, argv);
     }
     int exit_status;
+    ctl_set_command(c);
     if (args_read(&a, c, argc, argv, &fault) != ST_OK) {
-        (void)fprintf(stderr, "%sError: %s\nSee 'keelfs help %s'.\n",
-                      STDERR_ERROR, fault.text, c->name);
+        ctl_error("%s", fault.text);
+        suggest_flag(&a, fault.text);
+        ctl_note("See 'keelfs help %s'.", c->name);
         exit_status = 1;
     } else if (a.help) {
         ctl_help_command(stdout, c);
         exit_status = 0;
     } else {
+        mistakes_check_prefixes(&a);
         exit_status = contract_run(&a);
     }
     args_fini(&a);
@@ -132,7 +136,11 @@ static int pick(int argc, char **argv)
         return 0;
     }
     if (is_etcds(argc, argv)) {
-        return server_main(argc - 1, argv + 1, environ);
+        const int exit_status = server_main(argc - 1, argv + 1, environ);
+        if (exit_status == 2 && !is_called(argv[0], "etcd")) {
+            suggest_leading_flag(argc - 1, argv + 1);
+        }
+        return exit_status;
     }
     int count = argc - 1;
     const struct ctl_command *c = ctl_find(&count, argv + 1, &word);

@@ -7,7 +7,9 @@
 
 #include "lib/base/fault.h"
 
+struct advice;
 struct args;
+struct ctl_command;
 
 /* etcdctl's exit statuses. */
 enum {
@@ -20,7 +22,20 @@ enum {
     CTL_BAD_ARGS = 128
 };
 
-/* Prints "Error: …" to standard error, and exits. */
+/* Names the running command, which decides how its errors are explained. */
+void ctl_set_command(const struct ctl_command *c);
+
+/* Prints "Error: …" to standard error, with the cause and the fix if they are
+ * known (advice.h). */
+void ctl_error(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Prints the cause and the fix for a message that was printed in another way,
+ * unless they were the last ones printed. */
+void ctl_explain(const char *message);
+/* Has `explain` called if a later error quotes this text, which is copied. Only
+ * the last text counts, and "" is none. */
+void ctl_expect_error(const char *text, void (*explain)(struct advice *ret));
+
+/* Like ctl_error(), and exits. */
 _Noreturn void ctl_fail(int exit_status, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Ends the process with the fault's message unless the status is ST_OK. */

@@ -20,10 +20,6 @@
  * other functions. --user is authenticated at the first request. */
 void session_begin(const struct args *a);
 
-/* Sets a text to append to the error of a failed connection. It may precede
- * session_begin(). */
-void session_set_advice(const char *text);
-
 /* Sets the timeout of further requests, unless --command-timeout is given. */
 void session_default_timeout(int64_t ms);
 
@@ -84,6 +80,8 @@ struct session_error {
 };
 /* Returns why the last request failed. */
 struct session_error session_error(void);
+/* Ends the process as after a request that has timed out. */
+_Noreturn void session_fail_timeout(void);
 
 /* Returns the header's revision. Ends the process if the header has none. */
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header);

@@ -32,6 +32,10 @@ enum status inventory_fleet(struct service *c, struct fleet *f,
 const struct fleet_machine *inventory_find(const struct fleet *f,
                                            const char *name);
 
+/* Returns "; the services with agents are: …" for the end of a message, or ""
+ * if the user can see none. */
+const char *inventory_other_services(struct service *c, struct arena *arena);
+
 struct stored_release {
     char id[RELEASE_ID_SIZE];
     const struct kv_item *item; /* the release's key, without its value */

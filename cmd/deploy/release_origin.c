@@ -10,6 +10,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/deploy/tree.h"
 #include "lib/base/file.h"
+#include "lib/base/plural.h"
 
 #define OWNER_SIZE_MAX 31 /* of a name in a tar header */
 
@@ -65,8 +66,9 @@ void origin_print_owners(const struct release *old, const struct release *new)
     (void)snprintf(owner, sizeof owner, "%s%s%s", first->user,
                    first->group[0] != '\0' ? ":" : "", first->group);
     record_printable(bytes_of(owner), shown, sizeof shown);
-    (void)printf("%zu file%s a new owner, %s%s%s\n", count,
-                 count == 1 ? " has" : "s have", count == 1 ? "" : "such as ",
+    (void)printf("%zu %s a new owner, %s%s%s\n", count,
+                 plural(count, "file has", "files have"),
+                 plural(count, "", "such as "),
                  shown[0] != '\0' ? shown : "a user without a name",
                  new->has_owners ? ""
                                  : ", which only agents with 'install: link' "

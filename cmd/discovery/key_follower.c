@@ -86,6 +86,7 @@ void follower_fail(struct follower *f, const struct fault *why,
 {
     if (!f->service.is_stopping && strcmp(why->text, f->reported.text) != 0) {
         ctl_warn("%s", why->text);
+        ctl_explain(why->text);
     }
     f->reported = *why;
     f->retry_ns =

@@ -5,8 +5,10 @@
 #include <string.h>
 
 #include "cmd/ctl/message.h"
+#include "cmd/dispatch/flag_contract.h"
 #include "cmd/dispatch/table.h"
 #include "cmd/flags/nearest.h"
+#include "cmd/local/manual.h"
 #include "lib/base/comma_list.h"
 
 #define WORD_SIZE 64
@@ -32,15 +34,13 @@ static const struct {
     {"tail,follow", "did you mean 'watch'?"},
     {"push,apply,rollout,release", "did you mean 'deploy'?"},
     {"umount,unmount", "run 'umount DIR' or 'fusermount3 -u DIR'"},
-    {"uninstall,purge,destroy,cluster delete,cluster destroy",
-     "to remove keelfs, run 'keelfs leave', and see \"Removal\" in INSTALL.md"},
     {"upgrade,update", "did you mean 'install'? Run it from the new program, "
                        "or else upgrade the package."},
     {"setup,create,new,bootstrap,initialize,cluster init",
      "did you mean 'init'?"},
     {"connect,cluster join,member join,machine join", "did you mean 'join'?"},
     {"unjoin,disconnect,cluster leave", "did you mean 'leave'?"},
-    {"invite,machine add,node add,cluster add",
+    {"add,invite,machine add,node add,cluster add",
      "run 'keelfs token create' on a member, and 'keelfs join' on the new "
      "machine"},
     {"info,health,doctor,ping,ps,cluster-health,cluster status,cluster "
@@ -83,6 +83,17 @@ static bool lists(const char *list, const char *word)
 
 static const char *advice_for(const char *typed)
 {
+    static char removal[PATH_MAX + 80];
+    if (lists("uninstall,purge,destroy,cluster delete,cluster destroy",
+              typed)) {
+        char page[PATH_MAX];
+        (void)manual_find("getting-started/INSTALL.md", page);
+        (void)snprintf(
+            removal, sizeof removal,
+            "to remove keelfs, run 'keelfs leave', and see \"Uninstall\" in %s",
+            page);
+        return removal;
+    }
     for (size_t i = 0; i < count_of(known_attempts); i++) {
         if (lists(known_attempts[i].typed, typed)) {
             return known_attempts[i].advice;
@@ -201,4 +212,123 @@ bool suggest_command(const char *first, const char *second)
              uses_both ? " " : "", uses_both ? second : "",
              advice[0] != '\0' ? ": " : "", advice);
     return true;
+}
+
+/* --- flags --- */
+
+/* What other tools call our flags. The first that the command has is named. */
+static const struct {
+    const char *typed, *flag, *value;
+} flag_synonyms[] = {
+    {"r,R,rf,recursive,recurse,all,a,dir", "prefix", ""},
+    {"y,f,force,assume-yes,no-confirm", "yes", ""},
+    {"y,f,yes,overwrite", "force", ""},
+    {"json,o,output,format", "write-out", " json"},
+    {"table", "write-out", " table"},
+    {"ip,host,addr,bind,listen,advertise-address", "address", ""},
+    {"e,H,host,server,url,address,port,node,member", "endpoints", ""},
+    {"hostname,node", "name", ""},
+    {"n,count,max,last", "limit", ""},
+    {"n,dry,check,test,preview", "dry-run", ""},
+    {"o,output,out,file,dest,rev,revision,at,time", "to", ""},
+    {"template", "each", ""},
+    {"d,dir,path", "directory", ""},
+    {"expires,expiry,lifetime,valid", "ttl", ""},
+    {"expires,expiry,ttl,days", "lifetime", ""},
+    {"ttl,expires", "lease", " ID"},
+    {"raw,value,value-only", "print-value-only", ""},
+    {"rollback,to", "release", " ID"},
+    {"timeout", "command-timeout", ""},
+    {"u", "user", ""},
+    {"ca,ca-file", "cacert", ""},
+    {"v,verbose", "debug", ""}};
+
+static size_t flag_cost(const char *typed, const char *name)
+{
+    const size_t cost = spelling_cost(typed, name);
+    const bool is_part = strlen(typed) > 2 && strlen(name) > 2 &&
+                         (strstr(name, typed) != NULL ||
+                          strncmp(typed, name, strlen(name)) == 0);
+    return cost == UNLIKE && is_part ? 5 : cost;
+}
+
+static void compare_flag(const char *typed, const char *name,
+                         struct guess *best)
+{
+    char text[WORD_SIZE];
+    for (size_t i = 0; i < count_of(flag_synonyms); i++) {
+        if (strcmp(flag_synonyms[i].flag, name) == 0 &&
+            lists(flag_synonyms[i].typed, typed)) {
+            (void)snprintf(text, sizeof text, "%s%s", name,
+                           flag_synonyms[i].value);
+            consider(best, text, 1);
+        }
+    }
+    if (strlen(typed) > 1) {
+        consider(best, name, flag_cost(typed, name));
+    }
+}
+
+/* `flag` is the argument as it was typed. */
+static struct guess guess_flag(const struct ctl_command *c, const char *flag)
+{
+    char typed[WORD_SIZE];
+    flag += strspn(flag, "-");
+    (void)snprintf(typed, sizeof typed, "%.*s", (int)strcspn(flag, "="), flag);
+    struct guess best = {.cost = UNLIKE};
+    for (size_t i = 0; i < ctl_flags_count(c->flags); i++) {
+        compare_flag(typed, c->flags[i].name, &best);
+    }
+    for (const struct ctl_flag *f = ctl_global_flags; f->name != NULL; f++) {
+        if (contract_takes(c, f->name)) {
+            compare_flag(typed, f->name, &best);
+        }
+    }
+    compare_flag(typed, "help", &best);
+    return best;
+}
+
+void suggest_flag(const struct args *a, const char *error)
+{
+    /* etcdctl's two messages end with the flag. */
+    const char *flag = strstr(error, " -");
+    if (strncmp(error, "unknown ", 8) != 0 || flag == NULL) {
+        return;
+    }
+    const char *synopsis = ctl_synopsis(a->command);
+    const struct guess best = guess_flag(a->command, flag + 1);
+    const bool runs_command =
+        strstr(synopsis, "COMMAND]") != NULL && a->words_count > 1;
+    if (best.cost < UNLIKE) {
+        ctl_note("Did you mean '--%s'?", best.name);
+    }
+    if (runs_command) {
+        ctl_note("If the flag belongs to the command to run, put -- before "
+                 "that command.");
+    } else if (best.cost == UNLIKE && strstr(synopsis, "VALUE") != NULL) {
+        ctl_note("If this is the value, put -- before it.");
+    } else if (best.cost == UNLIKE && synopsis[0] != '\0') {
+        ctl_note("Usage: keelfs %s %s", a->command->name, synopsis);
+    }
+}
+
+void suggest_leading_flag(int argc, char *const *argv)
+{
+    for (int at = 1; at < argc; at++) {
+        char *words[] = {argv[at], argv[at + 1], NULL};
+        int count = at + 1 < argc ? 2 : 1;
+        const char *word;
+        const struct ctl_command *c = ctl_find(&count, words, &word);
+        const bool is_named =
+            c != NULL && strlen(word) == strcspn(c->name, " ");
+        if (!is_named || args_flag_size(c, argv[0]) > 0) {
+            continue;
+        }
+        const struct guess best = guess_flag(c, argv[0]);
+        if (best.cost < UNLIKE) {
+            ctl_note("For 'keelfs %s', did you mean '--%s'?", c->name,
+                     best.name);
+        }
+        return;
+    }
 }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "client/error.h"
+#include "cmd/ctl/advice.h"
 #include "cmd/ctl/json_result.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
@@ -27,8 +28,10 @@ const struct buf *admin_request(const char *operation,
         machine_sleep_ms(RETRY_MS);
     }
     if (st == ST_IO) {
-        ctl_fail(CTL_BAD_CONNECTION, "%s; is this member's server running?",
-                 why.text);
+        const struct advice_context own = {.endpoints = ENDPOINTS_FROM_MACHINE,
+                                           .has_systemd = m.has_systemd};
+        const struct advice a = advice_for_connection(&own, why.text);
+        ctl_fail(CTL_BAD_CONNECTION, "%s; %s", a.cause, a.fix);
     }
     if (st == ST_INVALID && strncmp(why.text, "unknown operation", 17) == 0) {
         ctl_fail(CTL_ERROR,
@@ -37,9 +40,8 @@ const struct buf *admin_request(const char *operation,
     }
     if (st == ST_BUSY &&
         status_of_text(bytes_of(why.text), st) == ST_NO_LEADER) {
-        ctl_fail(CTL_ERROR,
-                 "%s; this command needs a quorum: see 'keelfs status'",
-                 why.text);
+        const struct advice a = advice_for_status(ST_NO_LEADER);
+        ctl_fail(CTL_ERROR, "%s; %s", a.cause, a.fix);
     }
     ctl_check(st, &why);
     return &response;

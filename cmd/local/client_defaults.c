@@ -4,7 +4,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cmd/ctl/session.h"
+#include "cmd/ctl/advice.h"
+#include "cmd/ctl/message.h"
 #include "cmd/ctl/tls.h"
 #include "cmd/local/local_machine.h"
 
@@ -37,20 +38,27 @@ static void use_pki_dir(struct args *a, const char *dir)
     }
 }
 
-/* Returns advice for a connection error if no endpoints were given and the user
- * may not read client.env. */
-static const char *advice(const struct args *a)
+/* Call this before any default is applied. */
+static struct advice_context context_of(const struct args *a,
+                                        const struct machine *m)
 {
     char path[PATH_MAX];
-    struct machine m;
-    machine_open(&m);
-    if (args_given(a, "endpoints") ||
-        access(path_join(m.etc, CLIENT_SETTINGS, path), R_OK) == 0 ||
-        errno != EACCES) {
-        return "";
+    struct advice_context c = {.endpoints = ENDPOINTS_DEFAULT,
+                               .has_systemd = m->has_systemd};
+    if (access(path_join(m->etc, CLIENT_SETTINGS, path), R_OK) == 0) {
+        c.credentials = CREDENTIALS_READABLE;
+        c.endpoints = ENDPOINTS_FROM_MACHINE;
+    } else if (errno == EACCES) {
+        c.credentials = CREDENTIALS_UNREADABLE;
     }
-    return "; cannot read this machine's credentials: run the command as root, "
-           "or give --endpoints and your own credentials";
+    const bool is_typed =
+        args_typed(a, "endpoints") || a->command->connection == CTL_MOUNT;
+    if (is_typed || args_given(a, "endpoints")) {
+        c.endpoints = is_typed ? ENDPOINTS_TYPED : ENDPOINTS_FROM_VARIABLE;
+        c.credentials =
+            args_given(a, "cert") ? CREDENTIALS_NONE : c.credentials;
+    }
+    return c;
 }
 
 void defaults_apply(struct args *a)
@@ -58,7 +66,7 @@ void defaults_apply(struct args *a)
     scoped_buf settings = {0};
     struct machine m;
     machine_open(&m);
-    session_set_advice(advice(a));
+    advice_context = context_of(a, &m);
     const bool is_mount = a->command->connection == CTL_MOUNT;
     if (is_mount && args_given(a, "pki-dir")) {
         use_pki_dir(a, args_text(a, "pki-dir"));

@@ -11,6 +11,7 @@
 
 #include "cmd/common/child.h"
 #include "cmd/common/container.h"
+#include "cmd/ctl/advice.h"
 #include "cmd/ctl/message.h"
 #include "lib/base/file.h"
 #include "lib/base/text.h"
@@ -154,6 +155,15 @@ enum status machine_request(const struct machine *m, const char *operation,
                             struct fault *reterr)
 {
     scoped_buf settings = {0}, address = {0};
+    if (m->is_mount && !m->is_member) {
+        ctl_fail(CTL_ERROR, "this machine only mounts the cluster: run this "
+                            "command as root on a member");
+    }
+    if (!m->is_member && advice_context.credentials != CREDENTIALS_UNREADABLE) {
+        ctl_fail(CTL_ERROR,
+                 "this machine is in no cluster: run 'keelfs init' or 'keelfs "
+                 "join', or run this command as root on a member");
+    }
     if (!settings_read(m, SETTINGS_EFFECTIVE, &settings) ||
         !pki_write_enrollment(
             fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"),

@@ -1,11 +1,39 @@
 #include "cmd/ctl/commands/member_name.h"
 
+#include <stdio.h>
+
+#include "cmd/ctl/advice.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/session.h"
+#include "lib/base/text.h"
 
 /* Members choose their names, so a number with more digits than this is never
  * taken for a name. Docker's host names have 12. */
 #define NAME_DIGITS_MAX 12
+
+static struct advice unknown_name;
+
+static void explain_name(struct advice *ret)
+{
+    *ret = unknown_name;
+}
+
+static void expect_unknown(const char *word, const char *why,
+                           const Etcdserverpb__MemberListResponse *r)
+{
+    scoped_buf names = {0};
+    for (size_t i = 0; i < r->n_members; i++) {
+        const char *name = r->members[i]->name;
+        buf_printf(&names, "%s%s", i > 0 ? ", " : "",
+                   name[0] != '\0' ? name : "(not started)");
+    }
+    unknown_name = (struct advice){
+        .fix = "give one of these names, or an ID from 'keelfs member list'"};
+    (void)snprintf(unknown_name.cause, sizeof unknown_name.cause,
+                   "no member is named '%s'; the members are %.*s", word,
+                   (int)names.size, (const char *)names.data);
+    ctl_expect_error(why, explain_name);
+}
 
 bool member_name_resolve(const char *word, uint64_t *ret_id, char why[256])
 {
@@ -33,6 +61,8 @@ bool member_name_resolve(const char *word, uint64_t *ret_id, char why[256])
     }
     if (matches == 1) {
         *ret_id = named;
+    } else if (!is_number) {
+        expect_unknown(word, why, r);
     }
     return is_number || matches == 1;
 }

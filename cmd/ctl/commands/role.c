@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/commands/key_mistakes.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/commands/role.h"
 #include "cmd/ctl/print.h"
@@ -146,6 +147,7 @@ static void permission_keys(const struct args *a, size_t at,
         ctl_fail(CTL_BAD_ARGS, "unexpected endkey argument with --%s flag",
                  prefix ? "prefix" : "from-key");
     }
+    mistakes_check_key(a->words[at]);
     keys_range(a, at, key, end);
 }
 

@@ -242,6 +242,7 @@ static void canceled(const struct args *a, struct watcher *w,
     w->is_canceled = true;
     (void)fflush(stdout);
     (void)fprintf(stderr, "watch was canceled (%s)\n", why);
+    ctl_explain(why);
     if (!args_bool(a, "interactive")) {
         ctl_fail(CTL_INTERRUPTED, "watch is canceled by the server");
     }

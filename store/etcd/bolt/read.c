@@ -74,8 +74,8 @@ enum status bolt_open(struct bolt_file *ret, const struct bolt_source *source,
     }
     if (!has_first && !has_second) {
         return fault_set(reterr, ST_CORRUPT,
-                         "the database file is damaged: both of its meta pages "
-                         "(headers) are invalid; use another copy of the file");
+                         "it is not a snapshot or a database, or its beginning "
+                         "is damaged; check the name, or use another copy");
     }
     *ret =
         has_second && (!has_first || second.txn > first.txn) ? second : first;

@@ -122,7 +122,7 @@ def a_failed_connection_names_the_credentials_that_the_user_cannot_read(base):
     program = shutil.copy(rig.keelfs(), base + "/keelfs")
 
     def expect_advice(is_expected, *flags):
-        error = subprocess.run([program, "log", "/a", "--dial-timeout=100ms", *flags], user=65534, cwd="/",
+        error = subprocess.run([program, "get", "/a", "--dial-timeout=100ms", *flags], user=65534, cwd="/",
                                env=dict(os.environ, KEELFS_ROOT=base), capture_output=True, text=True).stderr
         expect("127.0.0.1:2379" in error, error)
         expect_equal("cannot read this machine's credentials" in error and "as root" in error, is_expected, error)
