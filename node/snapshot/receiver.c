@@ -97,8 +97,8 @@ static void give_up(struct receiver *r, const char *why)
     if (!r->taking || r->gave_up) {
         return;
     }
-    log_warn("failed to receive snapshot from member %llx: %s",
-             (unsigned long long)r->from, why);
+    log_warn("failed to receive snapshot from member %s: %s",
+             peers_label(r->options.peers, r->from).text, why);
     say(r, TOPIC_STATE_FAILED, r->from, r->id, 0);
     if (worker_is_busy(r->worker)) {
         r->gave_up = true;
@@ -279,9 +279,9 @@ static void begin(struct receiver *r, uint64_t from, uint64_t id,
         clear(r); /* the sender began again */
     }
     if (raft_codec_decode(encoded, &m, &fault) != ST_OK) {
-        log_warn("member %llx tried to start a snapshot transfer with an "
+        log_warn("member %s tried to start a snapshot transfer with an "
                  "invalid message: %s",
-                 (unsigned long long)from, fault.text);
+                 peers_label(r->options.peers, from).text, fault.text);
         return;
     }
     if (m.type != RAFT_MSG_SNAPSHOT || m.snapshot == NULL ||
@@ -298,9 +298,9 @@ static void begin(struct receiver *r, uint64_t from, uint64_t id,
     r->moved_ns = loop_now_ns();
     log_info(
         "downloading a Raft snapshot to catch up: this member is taking the "
-        "state of the store (a full copy, at log index %llu) from member %llx",
+        "state of the store (a full copy, at log index %llu) from member %s",
         (unsigned long long)r->message.snapshot->index,
-        (unsigned long long)from);
+        peers_label(r->options.peers, from).text);
     start(r, NULL);
 }
 

@@ -64,8 +64,8 @@ static void give_up(struct sender *s, const char *why)
     if (s->export == NULL || s->gave_up) {
         return;
     }
-    log_warn("failed to send snapshot to member %llx: %s",
-             (unsigned long long)s->member, why);
+    log_warn("failed to send snapshot to member %s: %s",
+             peers_label(s->options.peers, s->member).text, why);
     if (worker_is_busy(s->worker)) {
         s->gave_up = true;
     } else {
@@ -191,8 +191,9 @@ bool sender_begin(struct sender *s, struct store *store,
         return false;
     }
     log_info("sending the state of the store (a Raft snapshot at log index "
-             "%llu) to member %llx, so that the member can catch up",
-             (unsigned long long)info.index, (unsigned long long)s->member);
+             "%llu) to member %s, so that the member can catch up",
+             (unsigned long long)info.index,
+             peers_label(s->options.peers, s->member).text);
     go_on(s);
     return true;
 }
@@ -221,8 +222,8 @@ void sender_on_frame(struct sender *s, uint64_t from, enum topic what,
     s->taken = taken;
     s->moved_ns = loop_now_ns();
     if (s->ended && s->taken == s->sent) {
-        log_info("member %llx received the snapshot",
-                 (unsigned long long)s->member);
+        log_info("member %s received the snapshot",
+                 peers_label(s->options.peers, s->member).text);
         over(s, true);
     } else {
         go_on(s);
@@ -245,8 +246,9 @@ static void has_sought(struct worker_job *job)
     } else if (s->status != ST_OK) {
         give_up(s, s->fault.text);
     } else if (!s->broken) { /* else it was lost again meanwhile */
-        log_info("resuming snapshot transfer to member %llx at byte %llu",
-                 (unsigned long long)s->member, (unsigned long long)s->at);
+        log_info("resuming snapshot transfer to member %s at byte %llu",
+                 peers_label(s->options.peers, s->member).text,
+                 (unsigned long long)s->at);
         s->sent = s->at;
         go_on(s);
     }

@@ -74,6 +74,17 @@ def a_waiting_lock_names_the_holder_on_a_terminal(_):
             holder.terminate()
 
 
+@test(limit=120)
+def the_log_calls_a_member_by_its_name(_):
+    n1, n2 = machines("n1", "n2")
+    n2.join(n1, n1.init()[0])
+    member = tap.wait_until(lambda: re.search(r"^(\w+), started, n2,", n1.run("member", "list"), re.M), 30, "n2's name")[1]
+    tap.wait_until(lambda: n1.attempt("member", "remove", "n2") and "(n2) was removed" in n1.log(), 30, "the removal", pause=0.3)
+    for event in "published its name", "was removed":
+        expect("member %s (n2) %s" % (member, event) in n1.log(), n1.log())
+    expect(re.search(r"from member \w+ \(n1\)", n2.log()), n2.log())
+
+
 @test(limit=60)
 def usual_first_attempts_get_an_answer(_):
     def attempt(*words):
