@@ -176,6 +176,7 @@ def a_restore_without_the_key_makes_a_new_ca(_):
     contains(n1.run("recovery-key", "check", old_key, status=1), "not the cluster's current")
     n1.run("recovery-key", "check", keep_key(n1, output, "new-key"))
     contains(n1.set_up("restore", backup, status=1), "is not empty")
+    contains(n1.set_up("restore", backup + ".typo", status=1), "does not exist")
     contains(web.set_up("restore", backup, status=1), "mount-only machine")
     shutil.copy(n1.pki + "/ca.crt", web.pki)  # as the restore advises
     writes(web, n1, "1")
