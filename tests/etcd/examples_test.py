@@ -257,6 +257,12 @@ class Plain:
         pass
 
 
+@tap.test(needs=("shellcheck",))
+def the_reboot_script_passes_shellcheck(*_):
+    done = subprocess.run(["shellcheck", EXAMPLES + "/reboot/keelfs-reboot"], capture_output=True, text=True)
+    expect(done.returncode == 0, done.stdout + done.stderr)
+
+
 class Cluster(servers.Group):
     def arguments(self):
         return [s.address for s in self.servers], [s.mounts[0] for s in self.servers if s.mounts]

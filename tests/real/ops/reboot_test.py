@@ -1,0 +1,279 @@
+#!/usr/bin/env python3
+"""examples/reboot, on machines with systemd. The first run installs a minimal Debian in the build directory."""
+
+import os
+import pathlib
+import platform
+import re
+import subprocess
+import threading
+
+from harness import ROOT, machines, rig, tap
+from harness.tap import expect, expect_equal, test
+from package_test import wires
+from systemd_test import eventually, invitation, say
+
+tap.TESTS.clear()  # those of the imported files
+
+EXAMPLE = pathlib.Path(ROOT, "examples/reboot")
+SETTLE = 5
+REQUEST = "touch /run/reboot-required"
+with_machines = test(limit=600, needs=("ip", "nsenter", "tc"), soak="boots machines")
+
+# The machines share a kernel, so each boot needs an ID of its own.
+BOOT_ID = """[Service]
+ExecStartPre=sh -c 'test -e /run/id || { cd /proc/sys/kernel/random; cat uuid >/run/id; mount --bind /run/id boot_id; }'
+"""
+
+
+def debian():
+    rig.need_root("making machines")
+    return machines.debian(os.path.realpath(pathlib.Path(rig.keelfs()).parents[1] / "plain-reboot"),
+                           platform.freedesktop_os_release()["VERSION_CODENAME"], "systemd-sysv,dbus,jq,unattended-upgrades")
+
+
+class Site:
+    """A cluster whose machines run the example. A machine that reboots stays off until the test boots it."""
+
+    def __init__(self, base, members, others=0):
+        lower = debian()
+        self.net = wires.Wires(members + others)
+        self.machines = []
+        tap.AT_END.insert(0, self.close)
+        for number in range(1, members + others + 1):
+            self.machines.append(machines.Machine(base, lower, "n%d" % number, self.net.wrap(number)))
+            install(self.machines[-1])
+        output = self.machines[0].run("keelfs init")
+        self.recovery_key = re.search(r"keelfs-recovery-\w+", output)[0]
+        for m, command in zip(self.machines[1:members], re.findall(r"keelfs join .*", output)):
+            m.run(command)
+
+    def close(self):
+        for m in self.machines:
+            m.close()
+        self.net.close()
+
+    def off(self):
+        return [m for m in self.machines if m.process.poll() is not None]
+
+    def expect_off(self, *wanted):
+        """Waits for these machines to shut down, and then long enough for any other to follow."""
+        tap.wait_until(lambda: set(wanted) <= set(self.off()), 90, "the shutdown", pause=0.2)
+        tap.settle(2 * SETTLE)
+        expect_equal([m.name for m in self.off()], [m.name for m in wanted], "the machines that are off")
+
+
+def install(m):
+    for library in re.findall(r"=> (/\S+)", subprocess.check_output(["ldd", rig.keelfs()], text=True)):
+        if not os.path.lexists("/proc/%s/root%s" % (m.first, library)):
+            m.put(library, pathlib.Path(library).read_bytes())
+    m.put("/usr/local/bin/keelfs", pathlib.Path(rig.keelfs()).read_bytes())
+    m.put("/usr/local/sbin/keelfs-reboot", (EXAMPLE / "keelfs-reboot").read_text())
+    m.put("/etc/systemd/system/keelfs-reboot.service", (EXAMPLE / "keelfs-reboot.service").read_text())
+    m.put("/etc/systemd/system/keelfs-reboot.service.d/test.conf", BOOT_ID + "Environment=INTERVAL=1 SETTLE=%d\n" % SETTLE)
+    m.run("chmod +x /usr/local/*bin/keelfs* && ln -s /usr/local/bin/keelfs /usr/bin/ && "
+          "systemctl -q mask --now apt-daily.timer apt-daily-upgrade.timer && systemctl -q enable --now keelfs-reboot")
+
+
+def configure(m, *lines):
+    m.put("/etc/keelfs/reboot.env", "\n".join(lines) + "\n")
+
+
+def reports(m, text):
+    try:
+        eventually(m, "systemctl show -P StatusText keelfs-reboot | grep -E '%s'" % text)
+    except Exception:
+        tap.note(m.run("journalctl -o cat -n 20 -u keelfs-reboot", any_status=True))
+        raise
+
+
+def boot(m):
+    m.close()
+    m.boot()
+    tap.note("(%s boots)" % m.name)
+
+
+def turn_is_released(m):
+    eventually(m, "keelfs get /reboot/turn -w json | jq -en 'input | .kvs == null'")
+
+
+class Writer(threading.Thread):
+    """Writes through the API of all three members, from outside the machines."""
+
+    def __init__(self, base, member):
+        super().__init__(daemon=True)
+        member.run("keelfs cert issue root /root/certs")
+        self.command = [rig.keelfs(), "put", "/written", "1", "--dial-timeout=%gs" % (2 * tap.SLOW),
+                        "--endpoints=" + ",".join("https://%s:2379" % wires.Wires.address(n) for n in (1, 2, 3))]
+        for flag, name in ("cacert", "ca.crt"), ("cert", "client.crt"), ("key", "client.key"):
+            pathlib.Path(base, name).write_text(member.run("cat /root/certs/" + name))
+            self.command.append("--%s=%s/%s" % (flag, base, name))
+        self.results, self.stop = [], threading.Event()
+        self.start()
+
+    def run(self):
+        while not self.stop.wait(0.1):
+            self.results.append(subprocess.run(self.command, capture_output=True, text=True))
+
+    def expect_no_failure(self):
+        self.stop.set()
+        self.join()
+        tap.note("%d writes" % len(self.results))
+        expect(self.results, "nothing was written")
+        expect_equal([result.stderr for result in self.results if result.returncode != 0], [], "failed writes")
+
+
+@with_machines
+def four_machines_ask_at_once_and_no_write_fails(base):
+    site = Site(base, 3, 1)
+    n1, n2, n3, web = site.machines
+    n1.run("mkdir /cluster/app")
+    web.run(invitation(n1, " --mount-only --prefix /app/"))
+    reports(web, "add the prefix /reboot/")
+    say(n1, "keelfs machine set n4 --prefix /app/ --prefix /reboot/ && mkdir -p /cluster/reboot && touch /cluster/reboot/pause")
+    configure(web, "NOT_A_STANDBY=yes")
+    say(n1, "/etc/kernel/postinst.d/unattended-upgrades")
+    for m in n2, n3, web:
+        m.run(REQUEST)
+    for m in site.machines:
+        reports(m, "paused")
+    writer, rebooted = Writer(base, n1), []
+    say(n1, "rm /cluster/reboot/pause")
+    for _ in site.machines:
+        m = tap.wait_until(site.off, 120, "the next reboot", pause=0.2)[0]
+        site.expect_off(m)
+        say(n2 if m is n1 else n1, "cat /cluster/reboot/turn", m.name + " since")
+        rebooted.append(m.name)
+        boot(m)
+    turn_is_released(n1)
+    site.expect_off()
+    writer.expect_no_failure()
+    expect_equal(sorted(rebooted), ["n1", "n2", "n3", "n4"])
+
+
+@with_machines
+def a_machine_that_is_unhealthy_or_never_returns_keeps_the_turn(base):
+    site = Site(base, 3)
+    n1, n2, n3 = site.machines
+    before = n1.run("mkdir /cluster/reboot && cat /cluster/.keelfs/revision").strip()
+    configure(n3, "HEALTH=test -e /run/healthy")
+    eventually(n3, "grep -qz ^HEALTH= /proc/$(systemctl show -P MainPID keelfs-reboot)/environ")
+    n3.run(REQUEST)
+    reports(n3, "HEALTH fails")
+    n3.run("touch /run/healthy")
+    site.expect_off(n3)
+    n2.run(REQUEST)
+    boot(n3)
+    eventually(n1, "grep 'n3 since .*: back, but HEALTH fails' /cluster/reboot/turn")
+
+    tap.note("=== undo, revert and a power cut leave the turn alone")
+    for command in "undo /cluster $(cat /cluster/.keelfs/revision) --yes", "revert /cluster --to " + before:
+        say(n1, "touch /cluster/mistake && keelfs %s && test ! -e /cluster/mistake" % command)
+        say(n1, "cat /cluster/reboot/turn", "n3 since")
+    boot(n3)
+    reports(n3, "back, but HEALTH fails")
+    reports(n2, "the turn is taken: n3")
+    site.expect_off()
+
+    tap.note("=== n3 recovers, and n2 never returns")
+    n3.run("touch /run/healthy")
+    site.expect_off(n2)
+    n1.run(REQUEST)
+    reports(n1, "the turn is taken: n2")
+    say(n1, "rm /cluster/reboot/turn")
+    reports(n1, "not all members are up .n2")
+    say(n1, "keelfs machine remove n2")
+    reports(n1, "ALLOW_OUTAGE=yes")
+    site.expect_off(n2)
+
+    tap.note("=== two members that accept the outage")
+    configure(n1, "ALLOW_OUTAGE=yes")
+    site.expect_off(n1, n2)
+    boot(n1)
+    turn_is_released(n3)
+
+
+@with_machines
+def a_member_waits_for_a_quorum_and_for_a_member_on_a_slow_link(base):
+    site = Site(base, 3)
+    n1, n2, n3 = site.machines
+    n3.shut_down()
+    n1.run("head -c 20M /dev/urandom | split -b 500K - /cluster/data")
+    n2.shut_down()
+    n1.run(REQUEST)
+    reports(n1, "cannot read /reboot/turn")
+    boot(n2)
+    reports(n1, "not all members are up .n3")
+    wires.run("tc", "qdisc", "add", "dev", "to3", "root", "tbf", "rate", "1mbit", "burst", "16k", "latency", "100ms")
+    boot(n3)
+    reports(n1, "n3: behind")
+    site.expect_off()
+    wires.run("tc", "qdisc", "del", "dev", "to3", "root")
+    site.expect_off(n1)
+    say(n3, "echo 1 >/cluster/after")
+
+
+@with_machines
+def a_standby_is_not_promoted(base):
+    site = Site(base, 1, 2)
+    standby, web, source = site.machines
+    source.run("systemd-run -q keelfs server --data-dir /var/source --listen-client-urls {0} --advertise-client-urls {0}".format(
+        "http://%s:2379" % wires.Wires.address(3)))
+    endpoints = "--endpoints http://%s:2379" % wires.Wires.address(3)
+    eventually(source, "keelfs put /a 1 " + endpoints)
+    web.run(invitation(standby, " --mount-only"))
+    standby.run("keelfs cert issue root /root/certs")
+    for name in "ca.crt", "client.crt", "client.key":
+        source.put("/" + name, standby.run("cat /root/certs/" + name))
+    source.run("systemd-run -q keelfs make-mirror --standby --prefix / %s --dest-cacert /ca.crt --dest-cert /client.crt "
+               "--dest-key /client.key https://%s:2379" % (endpoints, wires.Wires.address(1)))
+    eventually(standby, "cat /cluster/a")
+    configure(standby, "ALLOW_OUTAGE=yes")
+    for m in standby, web:
+        m.run(REQUEST)
+        reports(m, "this cluster is a standby, which")
+    standby.run("keelfs machine set n2 --prefix /reboot/")
+    eventually(web, "grep prefix=/reboot/ /etc/keelfs/mount.env")
+    reports(web, "set NOT_A_STANDBY=yes")
+    web.run("echo KEELFS_MOUNT_OPTIONS=prefix=/reboot/,ro >>/etc/keelfs/mount.env")
+    configure(web, "NOT_A_STANDBY=yes")
+    reports(web, "has the option ro")
+    site.expect_off()
+    source.run("keelfs put /b 1 " + endpoints)
+    eventually(standby, "cat /cluster/b && keelfs standby status --prefix / | grep ^standby:")
+    say(standby, "keelfs standby promote --prefix /")
+    site.expect_off(standby)
+
+
+@with_machines
+def only_a_local_request_causes_a_reboot_and_only_in_the_window(base):
+    site = Site(base, 1)
+    n1, = site.machines
+    n1.run("ln -sf /usr/share/zoneinfo/Asia/Kolkata /etc/localtime")
+    configure(n1, "ALLOW_OUTAGE=yes", n1.run("date -d '6 hours ago' '+WINDOW=%H:*'"))
+    say(n1, r'printf "n1 since 2027-01-01 00:00:00 UTC: rebooting\nboot $(cat /run/id)\n" | keelfs put /reboot/turn')
+    turn_is_released(n1)
+    n1.run(REQUEST)
+    reports(n1, "outside the window")
+    n1.run("systemd-run -q -u dpkg flock /var/lib/dpkg/lock-frontend sleep infinity")
+    configure(n1, "ALLOW_OUTAGE=yes", n1.run("echo WINDOW=$(date +%H),$(date -d '1 hour' +%H):'*'"))
+    reports(n1, "packages are being installed")
+    configure(n1, "ALLOW_OUTAGE=yes", "WINDOW=never", "HEALTH=test ! -e /unhealthy -o -e /run/reboot-required")
+    reports(n1, "outside the window")
+    n1.run("systemctl stop dpkg && touch /unhealthy /run/keelfs-reboot-now")
+    site.expect_off(n1)
+    boot(n1)
+    eventually(n1, "grep 'HEALTH fails' /cluster/reboot/turn")
+
+    tap.note("=== a backup brings the turn back")
+    n1.put("/root/key", site.recovery_key)
+    say(n1, "keelfs snapshot save /root/backup && rm /unhealthy")
+    turn_is_released(n1)
+    say(n1, "touch /unhealthy && keelfs leave --force && keelfs restore /root/backup --recovery-key-file /root/key")
+    say(n1, "cat /cluster/reboot/turn && rm /unhealthy", "n1 since")
+    turn_is_released(n1)
+    site.expect_off()
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
