@@ -81,7 +81,13 @@ static _Noreturn void run(const struct child *c, pid_t parent)
         (void)sigprocmask(SIG_SETMASK, &blocked, NULL);
         (void)execvp(program, (char *const *)(uintptr_t)c->words);
     }
+    const bool is_command_line =
+        errno == ENOENT && strchr(program, ' ') != NULL;
     (void)dprintf(STDERR_FILENO, "Error: %s: %s\n", program, strerror(errno));
+    if (is_command_line) {
+        (void)dprintf(STDERR_FILENO,
+                      "Fix: omit the quotes, or write: -- sh -c 'COMMAND'\n");
+    }
     _exit(127);
 }
 

@@ -95,7 +95,7 @@ def output_of(m, words, pattern, **more):
                                    start_new_session=True, **more)
         try:
             tap.wait_until(lambda: process.poll() is not None or re.search(pattern, read(log.name).decode(), re.S),
-                           25, "a message", pause=0.1)
+                           25, "a message", pause=0.25)
         except tap.Failure:
             log.write(b"(still running)")
             log.flush()
@@ -232,7 +232,7 @@ OTHER_MISTAKES = {
     "get /a --endpoints 127.0.0.1": "with its port", "get /a --endpoints 127.0.0.1:PORT": "Fix: .*https://HOST:PORT",
     "watch /a --endpoints 127.0.0.1:PORT": "Fix: .*https://HOST:PORT", "lease grant ten": "number of seconds",
     "put /a 1 --lease 60": "no lease has this ID", "member change --remove n9": "the members are n1",
-    "snapshot status text": "not a snapshot"}
+    "snapshot status text": "not a snapshot", "lock job 'echo hi'": "omit the quotes"}
 
 
 @test(limit=120)
@@ -323,4 +323,6 @@ def an_incomplete_transaction_is_logged(_):
 
 
 if __name__ == "__main__":
-    raise SystemExit(1 if tap.run(tap.parse(__doc__), rig.NoNode()) else 0)
+    options = tap.parse(__doc__)
+    commands()  # once for all tests, which are forked
+    raise SystemExit(1 if tap.run(options, rig.NoNode()) else 0)
