@@ -55,9 +55,10 @@ static bool joins_soon(pthread_t thread)
     return pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, &until) == 0;
 }
 
-bool offload_run(struct offload *o, void (*work)(struct offload *o))
+/* Returns false if no thread could be started. The work is then done. */
+static bool start(struct offload *o, void (*work)(struct offload *o),
+                  pthread_t *ret)
 {
-    pthread_t thread;
     sigset_t all, before;
     must(o->state == IDLE);
     o->work = work;
@@ -65,10 +66,26 @@ bool offload_run(struct offload *o, void (*work)(struct offload *o))
     o->state = BUSY;
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    const int error = pthread_create(&thread, NULL, thread_main, o);
+    const int error = pthread_create(ret, NULL, thread_main, o);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (error != 0) {
         (void)thread_main(o);
+    }
+    return error == 0;
+}
+
+void offload_start(struct offload *o, void (*work)(struct offload *o))
+{
+    pthread_t thread;
+    if (start(o, work, &thread)) {
+        (void)pthread_detach(thread);
+    }
+}
+
+bool offload_run(struct offload *o, void (*work)(struct offload *o))
+{
+    pthread_t thread;
+    if (!start(o, work, &thread)) {
         return true;
     }
     for (int slept_ms = 0; !joins_soon(thread);) {

@@ -24,6 +24,8 @@ struct offload {
 /* Runs work(o), and returns true if it has finished. `o` must not be busy. If
  * no thread can be started, the caller's thread does the work. */
 bool offload_run(struct offload *o, void (*work)(struct offload *o));
+/* Like offload_run(), but does not wait for the thread. */
+void offload_start(struct offload *o, void (*work)(struct offload *o));
 bool offload_is_busy(const struct offload *o);
 /* Calls destroy(o) at once if `o` is idle, and otherwise on the worker thread
  * when the work has finished. */

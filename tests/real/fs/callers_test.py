@@ -376,7 +376,7 @@ def a_writer_in_a_crowd_publishes_no_part(base):
             expect_equal(published(node, [], "/usr/bin/python3", "-ISc", CROWD, crowd), ["new"], crowd)
 
 
-@test(limit=60, needs=("setpriv", "flock"), soak="waits for the lease of the locks")
+@test(limit=60, needs=("setpriv", "flock"))
 def a_holder_that_cannot_be_seen_is_killed_with_its_lock(base):
     with served(base, NO_PTRACE, "lost_locks=kill") as (node, mount):
         make(mount + "/lock", 0o666, 0, 0)
@@ -385,9 +385,8 @@ def a_holder_that_cannot_be_seen_is_killed_with_its_lock(base):
         stranger = subprocess.Popen([*PLAIN_USER, "cat"], stdin=subprocess.PIPE)
         with holder, stranger:
             holder.stdout.readline()
-            os.kill(node.pid, signal.SIGSTOP)
-            time.sleep(14)  # the lease of the locks
-            os.kill(node.pid, signal.SIGCONT)
+            lease, = filter(os.DirEntry.is_dir, os.scandir(mount + "/.keelfs/leases"))
+            os.rmdir(lease)
             expect_equal(holder.wait(20 * tap.SLOW), -signal.SIGKILL, "the holder's end")
         expect_equal(stranger.returncode, 0, "the end of another process")
 
