@@ -287,7 +287,7 @@ void fs_replay_done(struct fs *fs, struct fs_helper *h)
     h->op = NULL;
     op->running = false;
     if (op->order.looks) {
-        fs_pace_saw(fs, h->watched);
+        fs_pace_saw(fs, h->watched, h->look_cost);
     }
     const bool overtaken = fs_op_is_overtaken(op);
     struct fs_node *unmoved = NULL;

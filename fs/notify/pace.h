@@ -13,6 +13,9 @@
  * (fs/proc/watchers.h); then it is a tenth.  That look is taken again and again
  * while there is much to tell, so who begins to watch has the full rate soon.
  *
+ * A search holds for one period of up to a second, and may cost as much as the
+ * replays of such a period. Where that is not enough, watchers are assumed.
+ *
  * What this mount publishes its own calls have told of, all but that the value
  * is committed now.  Without watchers that waits for a look, and is left out
  * when it still shows none: for each file that is copied it would be four
@@ -42,7 +45,7 @@ bool fs_pace_take(struct fs *fs, struct fs_op *op);
 /* The operation is over, or its turn has come, before it was awoken. */
 void fs_pace_forget(struct fs_op *op);
 
-/* What an operation has seen that `looks`. */
-void fs_pace_saw(struct fs *fs, bool watched);
+/* What an operation has seen that `looks`, and how many files it read. */
+void fs_pace_saw(struct fs *fs, bool watched, size_t cost);
 
 #endif

@@ -79,6 +79,7 @@ struct fs_order {
     bool never_opens; /* an unseen exec could fail meanwhile */
     bool writes_old; /* REPLACE: also raises a write's events on the old file */
     bool looks; /* then says in `watched` whether anybody watches the mount */
+    size_t look_budget; /* for fs_watchers_exist() */
 };
 
 struct fs_op {
@@ -121,6 +122,7 @@ struct fs_helper {
     uint32_t thread_id; /* its requests come with this */
     struct fs_op *op;   /* what it is doing; NULL: nothing */
     bool watched;       /* the answer to order.looks */
+    size_t look_cost;   /* the files of /proc that were read for it */
     bool met_lease;     /* a file lease kept it from raising CLOSE_WRITE */
     struct buf path, other_path; /* which op->order borrows */
 };
@@ -141,14 +143,15 @@ struct fs_crew {
 struct fs_pace {
     int64_t used_ns;       /* the rate is used up to then */
     struct fs_timer alarm; /* the first that rests may go */
-    uint32_t told;         /* modifications since the last look, ... */
-    int64_t looked_ns;     /* ... which was then */
-    int64_t look_took_ns;  /* how long it was */
-    bool unwatched;        /* what it saw */
-    uint64_t rested;       /* counts those that had to, ... */
-    uint64_t looked_at;    /* ... so many before the last look */
-    int64_t commits_ns;    /* a leaky bucket of this mount's own commits */
-    int64_t batch_ns;      /* until then their replays are collected */
+    uint32_t told;         /* modifications in this period, ... */
+    int64_t looked_ns;     /* ... which began then, perhaps with a search */
+    size_t look_budget;    /* of the last search, in files of /proc */
+    size_t look_cost;      /* the budget that the next one needs */
+    bool unwatched;     /* this period relies on a search that saw no watcher */
+    uint64_t rested;    /* counts those that had to, ... */
+    uint64_t looked_at; /* ... so many before the last look */
+    int64_t commits_ns; /* a leaky bucket of this mount's own commits */
+    int64_t batch_ns;   /* until then their replays are collected */
 };
 
 struct fs_replay {

@@ -8,8 +8,9 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
-/* Looks at all processes: some milliseconds, so never on the loop.  True also
- * when there may be processes that cannot be seen. */
-bool fs_watchers_exist(dev_t device);
+/* Searches all processes, so it must not run on the event loop. *budget is the
+ * number of files that it may read, and is counted down. Also returns true if
+ * the budget runs out, or if processes may be hidden. */
+bool fs_watchers_exist(dev_t device, size_t *budget);
 
 #endif

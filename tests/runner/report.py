@@ -15,7 +15,7 @@ REASON = re.compile(r"# *skip: *(.*)$", re.I)
 
 # CI and a release accept these reasons. sshd and Postfix are installed only on the Debian machines.
 EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed"
-                           r"|^etcd does not keep it|^not all processes can be looked at"
+                           r"|^etcd does not keep it"
                            r"|^the published raft scripts are not here")
 # CI also accepts these. For a release, the program must run again.
 SKIP_UNDER_LOAD = re.compile(r"^the holder did not come to renew in time|^the machine is too busy")

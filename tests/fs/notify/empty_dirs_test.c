@@ -60,6 +60,73 @@ TEST(empty_dirs, a_search_is_ignored_if_the_directory_had_a_key_since)
     rig_end(&r);
 }
 
+static void begin_search(void)
+{
+    static struct fs_crew crew = {.perform = perform, .look = look};
+    rig_begin(&r, "");
+    (void)fake_put(&r.kv, "/d/f", "1");
+    (void)rig_walk(&r, "d");
+    fs_replay_begin(r.fs, &crew);
+    (void)fake_delete(&r.kv, "/d/f");
+    rig_run(&r);
+    rig_pass(&r, 1);
+    EXPECT(r.fs->linger->scanning);
+}
+
+/* Returns the reply to a lookup, as it is after FS_EMPTY_WAIT_MS. */
+static const struct rig_reply *look_up_and_wait(void)
+{
+    (void)rig_ask(&r, FUSE_LOOKUP, FUSE_ROOT_ID, "d", 2, NULL, 0);
+    rig_run(&r);
+    EXPECT(!rig_reply(&r)->there);
+    rig_pass(&r, FS_EMPTY_WAIT_MS);
+    rig_run(&r);
+    return rig_reply(&r);
+}
+
+static void expect_found(void)
+{
+    const struct rig_reply *reply = look_up_and_wait();
+    EXPECT(reply->there && reply->error == 0);
+}
+
+TEST(empty_dirs, lookups_neither_await_nor_multiply_slow_searches)
+{
+    begin_search();
+    expect_found();
+    r.fs->linger->look.cpu_ns = 1000000000;
+    fs_linger_looked(r.fs);
+    EXPECT(is_shown()); /* the caller may have entered it */
+    rig_pass(&r, 2000);
+    expect_found();
+    EXPECT(!r.fs->linger->scanning);
+    rig_pass(&r, 8000);
+    EXPECT(r.fs->linger->scanning);
+    expect_found();
+    fs_linger_looked(r.fs);
+    EXPECT(!is_shown());
+    fs_replay_end(r.fs);
+    rig_end(&r);
+}
+
+static int makes_name(uint32_t thread)
+{
+    (void)thread;
+    return FS_DOES_NAME;
+}
+
+TEST(empty_dirs, mkdir_awaits_a_slow_search)
+{
+    begin_search();
+    r.fs->system.doing = makes_name;
+    EXPECT(!look_up_and_wait()->there);
+    fs_linger_looked(r.fs);
+    rig_run(&r);
+    EXPECT_INT(rig_reply(&r)->error, ENOENT);
+    fs_replay_end(r.fs);
+    rig_end(&r);
+}
+
 static int by_id(const void *a, const void *b)
 {
     const struct fs_looked_at *x = a, *y = b;

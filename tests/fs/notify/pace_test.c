@@ -2,13 +2,8 @@
  * are all busy: what would run next is what the queue holds. */
 
 #include <stdlib.h>
-#include <sys/inotify.h>
-#include <sys/stat.h>
-#include <sys/sysmacros.h>
-#include <unistd.h>
 
 #include "fs/notify/pace.h"
-#include "fs/proc/watchers.h"
 #include "tests/fs/rig.h"
 
 static struct rig r;
@@ -212,11 +207,11 @@ TEST(pace, nothing_about_a_name_overtakes_its_modification)
 TEST(pace, the_rate_follows_what_a_look_saw)
 {
     begin();
-    fs_pace_saw(r.fs, false);
+    fs_pace_saw(r.fs, false, 0);
     exhaust();
     rig_pass(&r, 1);
     EXPECT_TEXT(text_of(&replay()->resting), "Ca");
-    fs_pace_saw(r.fs, true);
+    fs_pace_saw(r.fs, true, 0);
     rig_pass(&r, 1);
     EXPECT_TEXT(text_of(&replay()->resting), "");
     end();
@@ -228,12 +223,12 @@ TEST(pace, the_rate_follows_what_a_look_saw)
 TEST(pace, what_nobody_hears_is_left_out)
 {
     begin();
-    fs_pace_saw(r.fs, false);
+    fs_pace_saw(r.fs, false, 0);
     fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/a")); /* which looks */
     EXPECT_TEXT(text_of(queue()), "Ca");
     EXPECT(op_at(queue(), queue()->next)->looks);
     fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/b"));
-    fs_pace_saw(r.fs, false);
+    fs_pace_saw(r.fs, false, 0);
     EXPECT_TEXT(text_of(&replay()->resting), "Cb");
     rig_pass(&r, 1000);
     EXPECT_TEXT(text_of(queue()), "Ca Cb");
@@ -246,28 +241,72 @@ TEST(pace, what_nobody_hears_is_left_out)
     fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/a"));
     EXPECT_TEXT(text_of(queue()), "Ca Cb Ca Mc");
     EXPECT_TEXT(text_of(&replay()->resting), "Cb Ca");
-    fs_pace_saw(r.fs, false);
+    fs_pace_saw(r.fs, false, 0);
     EXPECT_TEXT(text_of(&replay()->resting), "Ca");
-    fs_pace_saw(r.fs, true);
+    fs_pace_saw(r.fs, true, 0);
     rig_pass(&r, 1);
     EXPECT_TEXT(text_of(&replay()->resting), "");
     end();
 }
 
-/* The guess has to be right where everything can be seen; where it cannot, it
- * has to be "somebody". */
-TEST(pace, a_watch_is_seen_and_none_is_not)
+/* Changes a file remotely at that interval, on a machine without watchers that
+ * has `files` descriptors. Returns how many of them the searches read. */
+static size_t files_read(int changes, int interval_ms, size_t files)
 {
-    struct stat st;
-    const char *directory = test_directory();
-    EXPECT_INT(stat(directory, &st), 0);
-    const int fd = inotify_init1(IN_CLOEXEC);
-    EXPECT(inotify_add_watch(fd, directory, IN_MODIFY) >= 0);
-    EXPECT(fs_watchers_exist(st.st_dev));
-    (void)close(fd);
-    if (fs_watchers_exist(makedev(0, 1048575))) {
-        SKIP("not all processes can be looked at");
+    size_t total = 0;
+    for (int i = 0; i < changes; i++) {
+        rig_pass(&r, interval_ms);
+        fs_replay_add(r.fs, op_on(FS_OP_MODIFY, "/a"));
+        while (!list_is_empty(queue())) {
+            struct fs_op *op = op_at(queue(), queue()->next);
+            if (op->looks) {
+                const size_t budget = replay()->pace.look_budget;
+                const size_t cost = files < budget ? files : budget;
+                total += cost;
+                fs_pace_saw(r.fs, cost < files, cost);
+            }
+            fs_op_finish(r.fs, op);
+        }
     }
+    return total;
+}
+
+TEST(pace, occasional_changes_cause_no_search)
+{
+    begin();
+    EXPECT(files_read(3000, 1, 500) > 0);
+    EXPECT(replay()->pace.unwatched);
+    (void)files_read(2, 1000, 500);
+    EXPECT_INT(files_read(500, 1000, 500), 0);
+    EXPECT(!replay()->pace.unwatched);
+    end();
+}
+
+TEST(pace, searches_are_rare_while_the_host_is_too_large)
+{
+    begin();
+    EXPECT(files_read(30000, 1, 120000) < 30000);
+    EXPECT(!replay()->pace.unwatched);
+    (void)files_read(30000, 1, 500);
+    EXPECT(replay()->pace.unwatched);
+    end();
+}
+
+TEST(pace, a_slow_search_does_not_drop_a_later_commit)
+{
+    begin();
+    fs_pace_saw(r.fs, false, 0);
+    fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/a"));
+    EXPECT(op_at(queue(), queue()->next)->looks);
+    busy->order.looks = true; /* the search runs, and then a watcher starts */
+    fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/b"));
+    fs_replay_add(r.fs, op_on(FS_OP_COMMIT, "/c"));
+    rig_pass(&r, 300);
+    busy->order.looks = false;
+    fs_pace_saw(r.fs, false, 0);
+    rig_pass(&r, 2000);
+    EXPECT_TEXT(text_of(queue()), "Ca Cb Cc");
+    end();
 }
 
 TEST(pace, a_delayed_modification_is_not_told_under_a_former_name)
