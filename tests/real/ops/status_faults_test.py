@@ -301,7 +301,7 @@ def closed_client_port(c):
 
 def all_ports_closed(c):
     c.net.filter(3, ["tcp dport 2379-2381 reject with tcp reset"])
-    c.expect(1, "n1, n2 cannot connect to n3 at .*10.77.0.3:2380 Fix: allow")
+    c.expect(1, "(n1, n2|n2, n1) cannot connect to n3 at .*10.77.0.3:2380 Fix: allow")
     c.net.heal()
 
 
@@ -324,16 +324,19 @@ def a_reload(c):
 
 
 def a_proxy(c):
-    """It passes on only gRPC, and is the only way to the members."""
+    """At first it passes on only gRPC. Later it is the only way to the members."""
+    passes_pages = threading.Event()
+
     def copy(source, target):
         with contextlib.suppress(OSError):
             while data := source.recv(65536):
                 target.sendall(data)
+            target.shutdown(socket.SHUT_WR)
 
     def serve(listener):
         while True:
             client = listener.accept()[0]
-            if client.recv(3, socket.MSG_PEEK) == b"GET":
+            if client.recv(3, socket.MSG_PEEK) == b"GET" and not passes_pages.is_set():
                 client.close()
                 continue
             server = socket.create_connection((c.n2.host, 2379))
@@ -345,6 +348,8 @@ def a_proxy(c):
     c.expect_no_alarm(at=at + c.endpoints)
     for m in c.members:
         c.net.filter(m.number, [c.net.from_node(1, "tcp dport 2379 reject with tcp reset")])
+    c.expect(1, "n3 may be down.* Fix: .*--endpoints", at=at)  # nothing shows that it runs
+    passes_pages.set()
     c.expect_no_alarm(at=at)
     c.net.heal()
 
@@ -358,15 +363,19 @@ def members_of_the_last_release(c):
 def rolling_restarts(c):
     """Goes on whenever the status is OK, while a client writes."""
     stops, results = threading.Event(), []
+    # etcd 3.4 drops the requests that are in flight when it stops, whatever the status was.
+    between_writes = threading.Lock() if c.kind == "etcd" else contextlib.nullcontext()
 
     def write():
         while not stops.wait(0.2):
-            results.append(c.run("put", "k", "v", at=[m.url for m in c.members]))
+            with between_writes:
+                results.append(c.run("put", "k", "v", at=[m.url for m in c.members]))
     writer = threading.Thread(target=write, daemon=True)
     writer.start()
     for i in range(20):
         m = c.members[i % 3]
-        m.stop(signal.SIGTERM)
+        with between_writes:
+            m.stop(signal.SIGTERM)
         m.start()
         tap.wait_until(lambda: c.status()[0] == 0, 60, "the return of " + m.name, pause=1)
     stops.set()

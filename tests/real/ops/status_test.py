@@ -196,6 +196,13 @@ def machines_that_failed_to_save_are_named_in_a_note(_):
         tap.wait_until(lambda: machine.name + " (" in notes(), 60, "a note about " + machine.name, pause=0.3)
 
 
+@test(limit=60)
+def leave_names_a_setup_that_never_ran(_):
+    n1, = machines("n1")
+    n1.set_up("init", "--address", "127.0.0.1")
+    contains(n1.run("leave", "--force"), "unfinished setup")
+
+
 def copy_settings(original, copy):
     shutil.copytree(original.root + "/etc", copy.root + "/etc")
     for name in os.listdir(copy.root + "/etc/keelfs"):
