@@ -93,6 +93,25 @@ TEST(forward, a_write_that_nobody_took_is_sent_again)
     rig_end(&r);
 }
 
+/* 37,500 bytes take 0.3 s at 1 Mbit/s. */
+TEST(forward, a_large_write_gets_time_to_cross_a_slow_link)
+{
+    static char value[37500 + 1];
+    struct rig r;
+    struct rig_put p;
+    memset(value, 'x', sizeof value - 1);
+    follow(&r);
+    rig_put(&r, &p, "/a", value);
+    rig_turn(&r);
+    for (int i = 0; i < 7; i++) {
+        pass(&r, 1);
+        EXPECT_TEXT(rig_sent(&r), HEARD);
+    }
+    pass(&r, 1);
+    EXPECT_TEXT(rig_sent(&r), SENT HEARD);
+    rig_end(&r);
+}
+
 static struct payload *command_of(struct rig *r, uint64_t member,
                                   uint64_t ticket, const char *key)
 {
