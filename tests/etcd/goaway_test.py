@@ -4,7 +4,6 @@
 import contextlib
 import ctypes
 import itertools
-import os
 import random
 import re
 import signal
@@ -103,7 +102,7 @@ def run(member, chance):
     for client in clients:
         stored = {int(stream) for stream in re.findall(rb"put/%d/(\d+)/" % client.number, listing)}
         unprocessed = {stream for stream in client.sent if stream > client.limits[-1]}
-        where = "SEED=%d, %s, client %d, GOAWAY %s: " % (tap.SEED, os.path.basename(member.base), client.number, client.limits[1:])
+        where = "SEED=%d, %s, client %d, GOAWAY %s: " % (tap.SEED, member.base, client.number, client.limits[1:])
         expect(not stored & unprocessed, where + "streams %s were committed" % sorted(stored & unprocessed))
         expect(client.answered <= stored, where + "streams %s were lost" % sorted(client.answered - stored))
         expect(client.limits == sorted(client.limits, reverse=True), where + "the last stream has increased")

@@ -264,6 +264,25 @@ class Torture:
         self.lasts(1.0, 4.0)
         self.wires.heal()
 
+    def slow_link(self):
+        """In half of the cases, the member is also stopped cleanly while its sockets are full."""
+        m = self.random.choice(self.members)
+        with self.wires.throttled(m.number, self.random.choice(("250kbit", "1mbit", "10mbit"))):
+            self.lasts(2.0, 8.0)
+            if self.random.random() < 0.5 and m.alive() and m.is_ready():
+                m.stop(60)
+        m.restart()
+
+    def slow_disk(self):
+        chosen = self.random.choice((self.leader(), self.some(), self.members))
+        delay = "inject=fdatasync,fsync:delay_enter=" + self.random.choice(("100ms", "1s", "7s"))
+        tracers = [subprocess.Popen(["strace", "-f", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", delay, "-p", str(pid)],
+                                    stderr=subprocess.DEVNULL) for m in chosen if (pid := m.server()) is not None]
+        self.lasts(2.0, 8.0)
+        for tracer in tracers:
+            tracer.terminate()
+            tracer.wait(10 * tap.SLOW)
+
     def fill_disk(self):
         m = self.random.choice(self.members)
         m.disk.fill(200 * 1024)
@@ -408,7 +427,7 @@ class Torture:
 
     FAULTS = [kill_one, kill_leader, kill_leader, kill_all, pause, pause, isolate, isolate, one_way, one_way,
               lose_packets, fill_disk, power_cut, failed_sync, replace_member, compact, compact, defragment,
-              flip_bits, flip_bits, step_clock, step_clock]
+              flip_bits, flip_bits, step_clock, step_clock, slow_link, slow_disk]
 
     # --- a run ---
 
@@ -576,7 +595,7 @@ def main():
     try:
         if os.geteuid() != 0:
             raise tap.Skip("namespaces and loop devices need root")
-        for program in ("ip", "nft", "nsenter", "strace", "mkfs.ext4"):
+        for program in ("ip", "tc", "nft", "nsenter", "strace", "mkfs.ext4"):
             rig.need_program(program)
         if not FAKETIME:
             raise tap.Skip("libfaketime is not installed")

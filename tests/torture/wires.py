@@ -1,10 +1,11 @@
 """Nodes in network namespaces of their own on one bridge, and the wires between
-them, which can be cut, cut one way, or made lossy (nftables).
+them, which can be cut, cut one way, made lossy (nftables), or throttled (tc).
 
 The process that builds the wires moves into a namespace on the bridge itself, so
 that it reaches every node; mounts stay where they are.
 """
 
+import contextlib
 import ctypes
 import secrets
 import subprocess
@@ -80,6 +81,15 @@ class Wires:
 
     def from_node(self, number, how="drop"):
         return "ip saddr %s %s" % (self.address(number), how)
+
+    @contextlib.contextmanager
+    def throttled(self, number, rate):
+        """Limits a node's link to a rate such as "5mbit", in each direction."""
+        with contextlib.ExitStack() as stack:
+            for space, device in (self.name(number), "eth"), (self.name(0), "to%d" % number):
+                run("tc", "-n", space, "qdisc", "add", "dev", device, "root", "tbf", "rate", rate, "burst", "32k", "latency", "50ms")
+                stack.callback(run, "tc", "-n", space, "qdisc", "del", "dev", device, "root")
+            yield
 
     def heal(self):
         for n in range(1, self.count + 1):

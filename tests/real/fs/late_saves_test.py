@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A save that outlasts a network cut never damages a file: it arrives whole, or it is logged and counted."""
+"""A save that meets a cut, a slow link or a slow disk never damages a file: it arrives whole, or it is logged and counted."""
 
 import concurrent.futures
 import contextlib
@@ -8,10 +8,13 @@ import os
 import re
 import subprocess
 import sys
+import tempfile
+import time
 
 from harness import ROOT, calls, remote, rig, tap, waits
 from harness.calls import errno_of, put, read, read_or_none
 from harness.cluster import retry
+from harness.delays import slow_disks
 from harness.hidden import append, started
 from harness.tap import expect, expect_equal, test
 
@@ -66,7 +69,7 @@ def expected(way, other):
 
 @contextlib.contextmanager
 def machines(base):
-    """Yields the network, the first member's mount, and the third machine's member and remote mount."""
+    """Yields the network, the members, and the third machine's member and remote mount."""
     rig.need_root("for network namespaces")
     options = "publish_idle=0,publish_max=1h"  # a `timeout` would turn the retries off
     with contextlib.ExitStack() as stack:
@@ -86,7 +89,12 @@ def machines(base):
         mount = remote.Remote(base, net.address(1) + ":2379", "remote", options)
         command = [*net.wrap(3), *mount.command()]
         mount.command = lambda: command
-        yield net, members[0].mounts[0], {"member": members[2], "remote": stack.enter_context(started(mount))}
+        yield net, members, {"member": members[2], "remote": stack.enter_context(started(mount))}
+
+
+def cut(net):
+    for n in 1, 2, 3:
+        net.filter(n, [net.from_node(m) for m in ((1, 2) if n == 3 else (3,))])
 
 
 def count(mount, name):
@@ -95,7 +103,8 @@ def count(mount, name):
 
 @test(limit=200, needs=("ip", "nft", "nsenter"))
 def a_late_save_arrives_whole_or_is_logged(base):
-    with machines(base) as (net, near, mounts):
+    with machines(base) as (net, members, mounts):
+        near = members[0].mounts[0]
         cells = {"/" + "-".join(cell): cell for cell in itertools.product(mounts, WAYS, OTHERS)}
         early, late, writers = os.pipe(), os.pipe(), {}
         for name, (kind, way, _) in cells.items():
@@ -104,8 +113,7 @@ def a_late_save_arrives_whole_or_is_logged(base):
             writers[name] = subprocess.Popen(["bash", "-c", WAYS[way][0], mounts[kind].mounts[0] + name, str(late[0])],
                                              stdin=early[0], stderr=subprocess.PIPE, pass_fds=[late[0]])
             expect_equal(writers[name].stderr.readline(), b"\n", name)
-        for n in 1, 2, 3:
-            net.filter(n, [net.from_node(m) for m in ((1, 2) if n == 3 else (3,))])
+        cut(net)
         os.close(early[1])
 
         def fail_to_read(mount):
@@ -133,6 +141,141 @@ def a_late_save_arrives_whole_or_is_logged(base):
                 expect("may or may not" not in mount.output(), mount.output())
         waits.eventually(check)
         expect_equal({os.stat(near + name).st_mode & 0o777 for name in cells if name.endswith("chmod")}, {0o600})
+
+
+def paused(script, *arguments):
+    """Runs a script up to EARLY. It continues when its standard input is closed."""
+    writer = subprocess.Popen(["bash", "-c", script, *arguments], stdin=subprocess.PIPE, stderr=subprocess.PIPE)
+    expect_equal(writer.stderr.readline(), b"\n", script)
+    return writer
+
+
+def await_saves(mounts):
+    for mount in mounts:
+        waits.eventually(lambda: put(mount.mounts[0] + "/probe", b"x"))
+        tap.wait_until(lambda: count(mount, "waiting_saves") == 0, 70, "the end of the retries")
+
+
+@test(limit=200, needs=("ip", "nft", "nsenter", "strace"), soak="a commit must take less than half a second")
+def the_next_command_waits_for_a_save_that_a_cut_has_delayed(base):
+    """The remote mount has one endpoint, so it keeps its connection through these cuts."""
+    with machines(base) as (net, members, mounts):
+        copied = set()
+        for seconds in 5.5, 6, 8:
+            names = {kind: "/%s-%s" % (kind, seconds) for kind in mounts}
+            for name in names.values():
+                put(members[0].mounts[0] + name, OLD)
+            scripts = {kind: paused(WAYS["replace"][0] + " && cp $0 $1", mounts[kind].mounts[0] + name, base + name)
+                       for kind, name in names.items()}
+            with slow_disks(members, "50ms"):  # so that a read is faster than the commit
+                cut(net)
+                for script in scripts.values():
+                    script.stdin.close()
+                time.sleep(seconds)
+                net.heal()
+                for kind, script in scripts.items():
+                    if script.wait() == 0:
+                        expect_equal(read(base + names[kind]), b"new\n", "the copy of " + names[kind])
+                        copied.add(kind)
+            await_saves(mounts.values())
+        expect_equal(copied, set(mounts), "the mounts on which cp succeeded")
+
+
+@test(limit=120, needs=("strace",))
+def readers_get_the_old_value_beside_a_stalled_disk(base):
+    with started(rig.Node(base)) as node:
+        path = node.mounts[0] + "/f"
+        retry(put, path, OLD)
+        with slow_disks([node], "100s"):
+            subprocess.run(["bash", "-c", "echo new >$0", path], check=True)
+            expect_equal(retry(read, path), OLD)
+            expect_equal(retry(os.stat, path).st_size, len(OLD))
+            expect_equal(count(node, "waiting_saves"), 1)
+        waits.for_value(lambda: retry(read, path), b"new\n", "the saved value")
+
+
+def values_at(path):
+    return read_or_none(path), read_or_none(path + ".1")
+
+
+def on_a_local_disk(base, *steps):
+    path = tempfile.mkdtemp(dir=base) + "/f"
+    put(path, OLD)
+    for step in steps:
+        step(path)
+    return values_at(path)
+
+
+def allowed(base, way, other, has_failed):
+    """Without a cut, the two machines may come in either order."""
+    def save(path):
+        paused(WAYS[way][0], path).communicate()
+    change = OTHERS[other][0]
+    orders = [(save, change), (change, save)]
+    may_fail = way == "rename" or other not in ("nothing", "chmod")
+    may_come_between = other == "sed" or (way, other) == ("rename", "rotate")  # these changes take two steps
+    if (has_failed and may_fail) or may_come_between:
+        orders.append((change,))
+    return [on_a_local_disk(base, *order) for order in orders]
+
+
+def check_slow_saves(base, slowly, kinds=("member", "remote")):
+    """Runs the table within slowly(net, members), beside a large save on each mount, while other programs read."""
+    with machines(base) as (net, members, mounts), concurrent.futures.ThreadPoolExecutor(100) as pool:
+        mounts = {kind: mounts[kind] for kind in kinds}
+        near, large = members[0].mounts[0], os.urandom(8000000)
+        ways = "replace", "append", "edit", "truncate", "rename"
+        # The kernel locks a directory during a rename, so each cell has its own.
+        cells = {"/%s/f" % "-".join(cell): cell for cell in itertools.product(mounts, ways, OTHERS)}
+        for name in cells:
+            os.mkdir(os.path.dirname(near + name))
+            put(near + name, OLD)
+        writers = {name: paused(WAYS[way][0], mounts[kind].mounts[0] + name) for name, (kind, way, _) in cells.items()}
+        watched = {mounts[kind].mounts[0] + name: WAYS[way][1] for name, (kind, way, other) in cells.items()
+                   if other == "nothing" and way != "rename"}
+        put(base + "/large", large)
+        for kind, mount in mounts.items():
+            put(near + "/" + kind, OLD)
+            writers[kind] = paused("{ cat $1; %s; } >$0" % EARLY, mount.mounts[0] + "/" + kind, base + "/large")
+            watched[mount.mounts[0] + "/" + kind] = large
+
+        def keep_reading(path):
+            """Returns the time of the last read of the old value."""
+            old_at = 0
+            while (elapsed := time.monotonic() - began) < 12 and (value := read(path)) != watched[path]:
+                expect(value == OLD, "%s has neither value" % path)
+                old_at = elapsed
+                time.sleep(0.3)
+            return old_at
+        with slowly(net, members):
+            began = time.monotonic()
+            for writer in writers.values():
+                writer.stdin.close()
+            changes = [pool.submit(OTHERS[other][0], near + name) for name, (_, _, other) in cells.items()]
+            expect(max(pool.map(keep_reading, watched)) > 6, "no save was slow")
+        for change in changes:
+            change.result()
+        for writer in writers.values():
+            writer.wait()
+        await_saves(mounts.values())
+        for name, (kind, way, other) in cells.items():
+            has_failed = writers[name].returncode != 0 or "failed to save '" + name[1:] in mounts[kind].output()
+            values = values_at(near + name)
+            expect(values in allowed(base, way, other, has_failed), "%s: %r" % (name, values))
+        for kind, mount in mounts.items():
+            expect(read(near + "/" + kind) == large, "the large save was lost:\n" + mount.output())
+
+
+@test(limit=200, needs=("ip", "tc", "nsenter"), soak="reads must not time out")
+def saves_over_a_slow_link_arrive_whole_and_fail_no_reader(base):
+    """The mounts take turns, so that each has the link to itself."""
+    for kind in "member", "remote":
+        check_slow_saves(tempfile.mkdtemp(dir=base), lambda net, _: net.throttled(3, "5mbit"), [kind])
+
+
+@test(limit=200, needs=("ip", "nsenter", "strace"), soak="reads must not time out")
+def saves_to_slow_disks_arrive_whole_and_fail_no_reader(base):
+    check_slow_saves(base, lambda _, members: slow_disks(members, "14s"))
 
 
 if __name__ == "__main__":

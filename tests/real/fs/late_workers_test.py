@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
 """Programs get the right results although strace delays the mount's worker threads, as an overloaded machine does."""
 
-import contextlib
 import os
 import subprocess
 
 from harness import inotify, rig, tap, waits
 from harness.calls import put
+from harness.delays import delayed
 from harness.hidden import started
 from harness.tap import expect, expect_equal, test
 
@@ -14,19 +14,6 @@ from harness.tap import expect, expect_equal, test
 def member(base):
     rig.need_root("for tracing a running process")
     return started(rig.Node(base, mount_options="publish_idle=0," + rig.PATIENT))
-
-
-@contextlib.contextmanager
-def delayed(node, call, how):
-    command = ["strace", "-f", "-o", node.base + "/trace", "-p", str(node.pid), "-e", "trace=" + call,
-               "-e", "inject=%s:delay_enter=%s" % (call, how)]
-    with subprocess.Popen(command, stderr=subprocess.PIPE) as tracer:
-        try:
-            expect(b"attached" in tracer.stderr.readline(), "strace did not attach")
-            yield
-        finally:
-            tracer.terminate()
-            tracer.communicate()
 
 
 @test(limit=60, needs=("strace",))
