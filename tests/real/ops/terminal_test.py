@@ -138,13 +138,23 @@ def the_pager_gives_a_user_of_sudo_no_shell(_):
 def lists_have_headings_on_a_terminal(_):
     n1 = member()
     n1.token("--mount-only", "--prefix", "/app/")
+    n1.run("quota", "set", "/app/", "1M")
     n1.run("snapshot", "save", n1.root + "/backup")
-    for words, heading, cell in ((["token", "list"], "PREFIXES", "/app/"),
+    for words, heading, cell in ((["token", "list"], "PREFIXES", "/app/"), (["machine", "list"], "NAME", "n1"),
+                                 (["quota", "list"], "PREFIX", "/app/"),
                                  (["snapshot", "status", n1.root + "/backup"], "REVISION", revision())):
         first, *rows = start(*words, NO_COLOR="1").end().splitlines()
         expect(any(row[first.index(heading):].startswith(cell + "  ") for row in rows), "\n".join([first, *rows]))
         piped = n1.run(*words)
         expect(heading not in piped and len(piped.splitlines()) == len(rows), piped)
+
+
+@test(limit=60)
+def counts_and_the_verdict_change_only_on_a_terminal(_):
+    shown = Session(["sh", "-c", '"$0" status; true', member().binary], member().environment).end()
+    expect(re.search(r"\x1b\[(32mOK|33mWARNING|31mCRITICAL)\x1b\[0m: .* 1 of 1 member running", shown), shown)
+    piped = member().attempt("status").stdout
+    expect("1 of 1 members running" in piped and "\x1b" not in piped, piped)
 
 
 if __name__ == "__main__":
