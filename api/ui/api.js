@@ -60,8 +60,14 @@ async function refusal(response) {
 
 const isNobody = e => e.code === 16 || (e.code === 3 && e.message === "etcdserver: user name is empty");
 
-// Returns the response.  local: the request needs no leader; quiet: do not ask the user to sign in.
-async function open(path, body, { signal, local = false, quiet = false }) {
+// An author record (lib/kv/author.h) with only the program, in hexadecimal.
+const PROGRAM_TAG = 8;
+const authorWith = program =>
+  [PROGRAM_TAG, program.length, ...new TextEncoder().encode(program)].map(byte => byte.toString(16).padStart(2, "0")).join("");
+
+// Returns the response.  local: the request needs no leader; quiet: do not ask the user to sign in;
+// program: the name to report for a write.
+async function open(path, body, { signal, local = false, quiet = false, program }) {
   for (;;) {
     const used = session.token;
     let response;
@@ -71,6 +77,7 @@ async function open(path, body, { signal, local = false, quiet = false }) {
         headers: {
           "Content-Type": "application/json",
           ...(used && { Authorization: used }),
+          ...(program && { "Grpc-Metadata-Keelfs-Author": authorWith(program) }),
           ...(!local && { "Grpc-Metadata-Hasleader": "true" }), // fail at once instead of waiting for a leader
         },
         body,

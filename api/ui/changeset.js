@@ -1,16 +1,20 @@
 // Groups the events of live.js into changesets, and describes them.  The rules and names are those of
 // cmd/history/changeset.c and changeset_text.c.
 import { INTERNAL } from "./bytes.js";
-import { CALL, fieldsOf, hasSameAttributes } from "./file.js";
+import { CALL, GID, UID, XATTRS, fieldsOf, fileOf, hasSameAttributes } from "./file.js";
 
 export const PAUSE = 1e9; // ns
-const OPEN_PAUSE = 60e9;
+export const STALL = 60e9;
+export const UNDO_PROGRAM = "keelfs-undo-";
+const ATTRIBUTES_VERB = "changed the attributes of";
 const NAMES_MAX = 3;
 const EDITORS_FILE = /(^|\/)(\.[^/]*\.sw([g-px]|px)|\.#[^/]*|#[^/]*#)$/;
 
 export const hasBursts = event => / program=(?!keelfs( |$))/.test(event.author);
 export const isDeletion = event => event.what === "deleted";
 export const creates = event => event.version === 1;
+// For an undo, the number of the change that it took back, or the two ends of a range.
+export const undoneNumbers = set => set.last.author.match(/ program=keelfs-undo-(\d+(\.\.\d+)?)( |$)/)?.[1].split("..").map(Number);
 // The bits are FS_RAISES_NOTHING and FS_RAISES_CLOSE_WRITE of lib/kv/attr_record.h.
 const leavesOpen = event => !event.otherName && (fieldsOf(event).find(one => one.tag === CALL)?.number >> 1 & 24) === 16;
 
@@ -19,7 +23,7 @@ function continuesBurst(last, event) {
   const isSaving = previous?.burst === last.burst && leavesOpen(previous) && !EDITORS_FILE.test(event.key) &&
     (previous.size === 0 || !leavesOpen(event));
   const pause = event.time - last.time;
-  return event.revision === last.revision || (hasBursts(event) && pause > -PAUSE && pause < (isSaving ? OPEN_PAUSE : PAUSE));
+  return event.revision === last.revision || (hasBursts(event) && pause > -PAUSE && pause < (isSaving ? STALL : PAUSE));
 }
 
 // Marks the events of files that a burst created, and had removed by its end.  `event` is the last one of its key.
@@ -51,6 +55,7 @@ function mayJoin(set, event, interruption = 0) {
 function addEvent(set, event) {
   const file = set.files.get(event.key) ?? { key: event.key, first: event, progress: "unwritten" };
   set.files.set(event.key, file);
+  event.set = set;
   set.events.push(event);
   set.last = file.last = event;
   if (!isDeletion(event) && event.what !== "attributes" && !(creates(event) && event.size === 0 && !event.otherName)) {
@@ -107,19 +112,22 @@ export const netFiles = (set, named) => [...set.files.values()].filter(file => {
       !old || old.size !== now.size || old.sum !== now.sum || !hasSameAttributes(old, now);
 }).sort((a, b) => (a.key < b.key ? -1 : 1));
 
-function itemOf({ key, first, last, progress }) {
+function itemOf({ key, first, last, progress }, keys) {
+  if (isDeletion(first) && keys.has(first.otherName) && !isDeletion(last) && keys.has(last.otherName)) {
+    return { key, verb: "renamed", target: first.otherName }; // and another file was renamed into its place
+  }
   if (isDeletion(last)) {
     return last.otherName && !last.otherName.startsWith(INTERNAL) ? { key, verb: "renamed", target: last.otherName } : { key, verb: "deleted" };
   }
   const keepsValue = progress === "unwritten" && last.created < first.revision;
-  return { key, verb: creates(first) ? "created" : keepsValue ? "changed the attributes of" : "changed" };
+  return { key, verb: creates(first) ? "created" : keepsValue ? ATTRIBUTES_VERB : "changed" };
 }
 
-// Returns the parts of a text such as "deleted sites/ (80 files); changed a".  show(key) renders a name.
-export function summary(files, show) {
-  const targets = new Map(files.map(file => [file.key, itemOf(file).target]));
+function summary(files, show) {
+  const keys = new Set(files.map(file => file.key));
+  const targets = new Map(files.map(file => [file.key, itemOf(file, keys).target]));
   const groups = new Map();
-  for (const item of files.filter(({ key, first }) => !creates(first) || targets.get(first.otherName) !== key).map(itemOf)) {
+  for (const item of files.filter(({ key, first }) => !creates(first) || targets.get(first.otherName) !== key).map(file => itemOf(file, keys))) {
     const names = groups.set(item.verb, groups.get(item.verb) ?? []).get(item.verb);
     const last = names.at(-1);
     if (names.length <= NAMES_MAX && last?.key.endsWith("/") && item.key.startsWith(last.key)) {
@@ -132,4 +140,19 @@ export function summary(files, show) {
     ...names.slice(0, NAMES_MAX).flatMap(({ key, target, below }, i) => [i > 0 ? ", " : " ", show(key),
       ...(target ? [" to ", show(target)] : []), below > 0 ? ` (${below} file${below > 1 ? "s" : ""})` : ""]),
     names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : ""]);
+}
+
+function modeChange(file, show) {
+  const versions = [versionBefore(file), file.last];
+  if (!versions[0] || itemOf(file, new Set()).verb !== ATTRIBUTES_VERB || !hasSameAttributes(...versions, [UID, GID, XATTRS])) {
+    return null;
+  }
+  const [old, now] = versions.map(version => fileOf(version).mode?.toString(8).padStart(3, "0"));
+  return old && now && ["changed the mode of ", show(file.key), ` (${old} to ${now})`];
+}
+
+// Returns the parts of a text such as "deleted sites/ (80 files); changed a".  show(key) renders a name.
+export function description({ set, files }, show) {
+  const undone = undoneNumbers(set);
+  return [undone ? `undid ${undone.join("..")}: ` : "", ...(files.length === 1 && modeChange(files[0], show)) || summary(files, show)];
 }

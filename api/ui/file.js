@@ -42,8 +42,8 @@ export function fieldsOf(item) {
 export const recordOf = fields => (fields.length > 0 ? FORMAT + fields.map(one => one.bytes).join("") : "");
 
 // Compares the kind, mode, owner and extended attributes, but not the times.
-export function hasSameAttributes(a, b) {
-  const [x, y] = [a, b].map(item => recordOf(fieldsOf(item).filter(one => [MODE, UID, GID, KIND, XATTRS].includes(one.tag))));
+export function hasSameAttributes(a, b, tags = [MODE, UID, GID, KIND, XATTRS]) {
+  const [x, y] = [a, b].map(item => recordOf(fieldsOf(item).filter(one => tags.includes(one.tag))));
   return x === y;
 }
 

@@ -1,11 +1,13 @@
 // Recent changes, followed by new ones as they happen.
 import { DENIED, stream } from "./api.js";
 import { INTERNAL, decode, encode } from "./bytes.js";
+import { hasBursts } from "./changeset.js";
 import { readableBelow } from "./session.js";
 
-const KEPT = 1000; // changes
-const LOOK_BACK = 500; // revisions
-const LOOK_BACK_SIZE = 2 << 20; // bytes: a watch always delivers the values
+const KEPT = 1000; // changes, at first
+const GROWTH = 5;
+const KEPT_MAX = 125000;
+const WIDER = new DOMException("More history is wanted.", "AbortError");
 
 const changeOf = (event, extra, author) => ({
   key: decode(event.kv.key),
@@ -28,11 +30,13 @@ const changeOf = (event, extra, author) => ({
 export const selectsReports = prefix => /^\/deploy\/[^/]+\/machines(\/|$)/.test(prefix);
 const isReport = key => /^\/deploy\/[^/]+\/machines\/./s.test(key);
 // A list of the changes below a prefix has reports only if the prefix asks for them.
-export const isListed = (change, prefix) => selectsReports(prefix) || !isReport(change.key);
+export const isListed = (change, prefix) => selectsReports(prefix) || !isReport(change.key) || hasBursts(change);
 
 // One watch on the readable keys with a prefix.  It retains the last changes that isWanted() accepts.
+// With a `limit` of 0, it reads no history, and only passes new changes to its listeners.
 export class ChangeLog {
-  constructor(prefix = "", isWanted = () => true, hasGaps = false) {
+  constructor(prefix = "", isWanted = () => true, hasGaps = false, limit = KEPT) {
+    this.limit = limit;
     this.prefix = prefix;
     this.isWanted = isWanted;
     this.hasGaps = hasGaps; // isWanted() accepts only some of a key's changes
@@ -40,8 +44,7 @@ export class ChangeLog {
     this.state = "connecting";
     this.start = 0; // the store's revision when the watch began
     this.from = 0; // the first revision covered
-    this.isComplete = false; // there is no older history
-    this.isCut = false; // older changes were dropped
+    this.isCut = false; // older changes were dropped or not read
     this.partial = 0; // the last revision of which changes were dropped
     this.listeners = new Set();
   }
@@ -58,37 +61,51 @@ export class ChangeLog {
     }
   }
 
-  rewind(from, isComplete = from === 1) {
+  rewind(from) {
     this.from = from;
-    this.isComplete = isComplete;
     this.changes = [];
     this.isCut = false;
     this.partial = 0;
-    this.ranges = readableBelow(this.prefix).map(range => ({ ...range, next: from }));
+    this.ranges = readableBelow(this.prefix).map(range => ({ ...range, next: from, count: 0 }));
   }
 
-  // Reports have a limit of their own, so that they do not displace other changes.
+  get canWiden() {
+    return this.isCut && this.limit < KEPT_MAX && this.state === "live";
+  }
+
+  // Reads the history again, and more of it.
+  widen() {
+    this.limit *= GROWTH;
+    this.notify("loading");
+    this.control.abort(WIDER);
+  }
+
   add(news) {
-    const byRevision = (a, b) => a.revision - b.revision;
-    const all = this.changes.concat(news).sort(byRevision);
-    const reports = all.filter(change => isReport(change.key));
-    const others = all.filter(change => !isReport(change.key));
-    this.isCut ||= others.length > KEPT || (reports.length > KEPT && selectsReports(this.prefix));
-    this.partial = others.at(-KEPT - 1)?.revision ?? this.partial;
-    this.changes = others.slice(-KEPT).concat(reports.slice(-KEPT)).sort(byRevision);
+    const all = this.changes.concat(news).sort((a, b) => a.revision - b.revision);
+    this.changes = all.slice(Math.max(0, all.length - 2 * this.limit));
+    if (this.changes.length < all.length) {
+      this.partial = all.at(-this.changes.length - 1).revision;
+      this.cutAt(this.partial);
+    }
+  }
+
+  cutAt(revision) {
+    this.isCut = true;
+    this.from = Math.max(this.from, revision);
   }
 
   // Returns true if the watch must restart at once, because its range of revisions changed.
-  async follow(budget, signal) {
+  async follow(signal) {
     const requests = this.ranges.map((r, i) => ({
       create_request: {
-        key: encode(r.from), range_end: encode(r.end), start_revision: r.next, watch_id: i + 1, extended: true, authors: true,
+        key: encode(r.from), range_end: encode(r.end), start_revision: r.next, last: r.count === 0 ? this.limit : 0,
+        watch_id: i + 1, extended: true, authors: true, no_values: true,
       },
     }));
     for await (const message of stream("watch", [...requests, { progress_request: {} }], signal)) {
       const events = message.events || [];
       if (message.compact_revision) {
-        this.rewind(Number(message.compact_revision), true);
+        this.rewind(Number(message.compact_revision));
         return true;
       }
       if (message.canceled) {
@@ -100,35 +117,39 @@ export class ChangeLog {
         this.notify(isCurrent ? "live" : "loading");
         continue;
       }
-      const last = Number(events.at(-1).kv.mod_revision);
-      this.ranges[message.watch_id - 1].next = last + 1;
+      const range = this.ranges[message.watch_id - 1];
+      range.first ??= Number(events[0].kv.mod_revision);
+      range.next = Number(events.at(-1).kv.mod_revision) + 1;
+      range.count += events.length;
+      if (range.count >= this.limit && this.state !== "live") {
+        this.cutAt(range.first);
+      }
       const news = events.map((event, i) => ({ ...changeOf(event, message.extras?.[i], message.authors?.[i]), mayFollowGap: this.hasGaps }))
         .filter(change => !change.key.startsWith(INTERNAL) && this.isWanted(change));
       this.add(news);
       this.notify(this.state, news);
-      budget -= last < this.start ? events.reduce((sum, { kv }) => sum + 200 + (kv.value || "").length, 0) : 0;
-      if (budget < 0) {
-        this.rewind(this.start + 1 - Math.floor((this.start - this.from) / 8));
-        return true;
-      }
     }
     return false;
   }
 
-  // start: the store's revision.  depth multiplies the limits on reading history.
-  async run(start, depth = 1) {
+  // start: the oldest revision of interest.
+  async run(start = 0) {
     const onHidden = () => document.hidden && this.control.abort();
     document.addEventListener("visibilitychange", onHidden);
     this.start = start;
-    this.rewind(Math.max(1, start - LOOK_BACK * depth));
+    this.rewind(Math.max(1, start));
     while (!this.isStopped) {
       let again = false;
       let isDenied = this.ranges.length === 0;
       this.control = new AbortController();
       try {
-        again = !isDenied && await this.follow(LOOK_BACK_SIZE * depth, this.control.signal);
+        again = !isDenied && await this.follow(this.control.signal);
       } catch (error) {
         isDenied = error.code === DENIED;
+      }
+      if (this.control.signal.reason === WIDER) {
+        this.rewind(1);
+        continue;
       }
       if (isDenied) {
         this.notify("denied");
@@ -153,5 +174,5 @@ export class ChangeLog {
 }
 
 // The log of all readable keys, which keeps the tree and the open key up to date.
-export const live = new ChangeLog();
+export const live = new ChangeLog("", () => true, false, 0);
 export const listen = listener => live.listen(listener);

@@ -3,7 +3,7 @@ import { call } from "./api.js";
 import { fromLink, nameOf } from "./bytes.js";
 import { DeploysView } from "./deploys.js";
 import { el, fill } from "./dom.js";
-import { ChangesView } from "./feed.js";
+import { ChangesView, stopFeed } from "./feed.js";
 import { KeysView } from "./keys.js";
 import { LeasesView } from "./leases.js";
 import { live } from "./live.js";
@@ -25,6 +25,7 @@ function route() {
     link.toggleAttribute("aria-current", link.dataset.view === name);
   }
   document.title = `${key ? nameOf(key) : name} – keelfs`;
+  stopFeed();
   current?.hide?.();
   current = views[name] ||= new (classes.get(name))();
   if (main.firstElementChild !== views[name].element) {

@@ -110,12 +110,13 @@ class Plan {
     for (const name of directoriesOf(key)) {
       const versions = await this.directory(name);
       if (!versions) {
-        if (name.length < key.length) {
+        if (name !== "/" && name.length < key.length) {
           this.warning = ` You have no permission to read ${nameOf(name)}: if that is a directory, its mode was not restored or checked.`;
         }
         continue;
       }
       const [was, is] = versions;
+      this.warning = is ? "" : this.warning; // the directories above this one still exist
       const returns = !this.selected.has(name) && !is && [MODE, UID, GID].some(tag => field(was, tag) !== undefined);
       const after = returns || this.selected.has(name) ? was : is;
       if (returns) {
@@ -138,9 +139,9 @@ class Plan {
   }
 
   // Returns { revision, warning }; the revision is 0 if another client changed a key first.
-  async commit(conditions = []) {
+  async commit(conditions = [], program = "") {
     const compare = [...conditions, ...[...this.seen].map(([key, seen]) => unchanged(key, seen))];
-    const response = await call("kv/txn", { compare, success: [...this.operations.values()] });
+    const response = await call("kv/txn", { compare, success: [...this.operations.values()] }, { program });
     return { revision: response.succeeded ? Number(response.header.revision) : 0, warning: this.warning };
   }
 }
@@ -171,7 +172,7 @@ export const tooLarge = revision => `These changes do not fit into one request (
 
 // Undoes the differences { key, old, now } between `revision` and `compared` in one revision, and returns
 // { revision, warning }.  Otherwise it throws.
-export async function restoreAll(differences, revision, compared, advice = tooLarge(revision)) {
+export async function restoreAll(differences, revision, compared, { advice = tooLarge(revision), program } = {}) {
   const changes = differences.map(change => ({ ...change, seen: change.now?.revision ?? 0 }));
   const plan = new Plan(changes, revision);
   if (changes.reduce((sum, { old }) => sum + (old?.size ?? 0), 0) > BYTES_MAX) {
@@ -182,7 +183,7 @@ export async function restoreAll(differences, revision, compared, advice = tooLa
   // A file that was written after the comparison may rely on the mode of a directory that this deletes or changes.
   const conditions = changes.filter(({ key, now }) => now && key.endsWith("/")).map(({ key }) =>
     ({ key: encode(key), range_end: encode(endOf(key)), result: "LESS", target: "MOD", mod_revision: compared + 1 }));
-  const done = await plan.commit(conditions).catch(error => {
+  const done = await plan.commit(conditions, program).catch(error => {
     throw error.isTooLarge ? new Error(advice) : error;
   });
   if (done.revision === 0) {

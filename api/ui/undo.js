@@ -114,5 +114,10 @@ export function undoSection(folder, from, end) {
     el(".actions", {}, SHORTCUTS.map(shortcut)),
     el("form.compare", { onsubmit: compare }, field("From time", when), field("From revision", before), field("To revision", after),
       el("button", { type: "submit" }, "Compare")), results);
-  return { element, suggest: revision => (before.value ||= when.value ? "" : revision) };
+  let isSuggested = false;
+  const suggest = revision => {
+    before.value ||= when.value || isSuggested ? "" : revision;
+    isSuggested = true;
+  };
+  return { element, suggest };
 }

@@ -12,7 +12,9 @@ struct bytes author_in(const Etcdserverpb__Author *a)
         KV_AUTHOR_TAGS_END);
 }
 
-static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
+/* Returns false if no further changes are needed. */
+static bool add_changes(struct history *h, const Etcdserverpb__WatchResponse *r,
+                        int64_t now)
 {
     if (h->since_ns != 0 && r->n_extras < r->n_events) {
         ctl_fail(CTL_ERROR,
@@ -31,19 +33,23 @@ static void add_changes(struct history *h, const Etcdserverpb__WatchResponse *r)
             c.author = author_in(r->authors[i]);
         }
         /* A server before 0.3.0 ignores since_ns, so filter here too. */
-        if (h->since_ns == 0 || c.time_ns > h->since_ns) {
+        if (h->since_ns != 0 && c.time_ns <= h->since_ns) {
+            continue;
+        }
+        if (h->visit == NULL) {
             array_grow(h->changes, h->count, h->capacity);
             h->changes[h->count++] = c;
+            continue;
+        }
+        const bool wants_more = h->visit(h, &c);
+        h->count++;
+        if (!wants_more) {
+            return false;
         }
     }
-}
-
-static bool has_enough(const struct history *h, int64_t now)
-{
-    const int64_t until = h->until != 0 && h->until < now ? h->until : now;
-    return h->count > 0 &&
-           ((h->enough != 0 && h->count >= h->enough) ||
-            h->changes[h->count - 1].event->kv->mod_revision > until);
+    const bool is_past_now =
+        r->n_events > 0 && r->events[r->n_events - 1]->kv->mod_revision > now;
+    return !is_past_now && (h->enough == 0 || h->count < h->enough);
 }
 
 /* Collects the watch's events up to revision `now`. It waits for a progress
@@ -54,7 +60,7 @@ static bool has_enough(const struct history *h, int64_t now)
 static bool read_all(struct stream *s, struct history *h, int64_t now)
 {
     bool caught_up = false;
-    while (!session_interrupted && !has_enough(h, now)) {
+    while (!session_interrupted) {
         session_wait(NULL, h->is_keelfs ? 1 : 50);
         if (list_is_empty(&s->messages) && caught_up) {
             return true;
@@ -63,7 +69,7 @@ static bool read_all(struct stream *s, struct history *h, int64_t now)
             stream_watch(s, NULL);
         }
         do {
-            const Etcdserverpb__WatchResponse *r =
+            Etcdserverpb__WatchResponse *r =
                 stream_next(s, &etcdserverpb__watch_response__descriptor, NULL);
             if (r == NULL && s->code != GRPC_UNAVAILABLE && stream_is_lost(s)) {
                 return false;
@@ -77,7 +83,13 @@ static bool read_all(struct stream *s, struct history *h, int64_t now)
             }
             caught_up |=
                 r->n_events == 0 && !r->created && r->header->revision >= now;
-            add_changes(h, r);
+            const bool wants_more = add_changes(h, r, now);
+            if (h->visit != NULL) {
+                protobuf_c_message_free_unpacked(&r->base, NULL);
+            }
+            if (!wants_more) {
+                return true;
+            }
         } while (!list_is_empty(&s->messages));
     }
     return true;

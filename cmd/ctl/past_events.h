@@ -16,16 +16,19 @@ struct change {
 };
 
 struct history {
-    /* The caller sets the fields up to `last`. */
+    /* The caller sets the fields up to `visit`. */
     /* Asks a keelfs member to send only the size of each value. */
     bool no_values;
     bool is_keelfs; /* progress notifications are known to follow the events */
     bool authors;   /* request the author of each change */
     int64_t since_ns; /* skip changes up to this Unix time; 0 skips none */
     int64_t after;    /* skip changes up to this revision */
-    int64_t until; /* changes after this revision are not needed; 0: all are */
-    size_t enough; /* stop after at least this many changes; 0: read all */
-    size_t last;   /* only this many of the newest are needed; 0: all */
+    size_t enough;    /* stop after at least this many changes; 0: read all */
+    size_t last;      /* only this many of the newest are needed; 0: all */
+    /* If set, the changes are passed to this function and counted, but not
+     * kept. It returns false to stop. `count` is 0 for the first change, and
+     * again if the reading has to start over. */
+    bool (*visit)(struct history *h, const struct change *c);
 
     struct change *changes; /* oldest first; never freed */
     size_t count, capacity;

@@ -11,8 +11,9 @@
 
 #define WINDOW_FIRST  2048 /* events */
 #define WINDOW_GROWTH 8
-#define SURROUNDING   10000 /* revisions on each side */
-#define PAGE          1000  /* keys */
+#define MARGIN        16384 /* events on each side of the revisions of interest */
+#define SURROUNDING   1000 /* revisions before them */
+#define PAGE          1000 /* keys */
 
 /* Returns the time of the oldest revision in whole seconds, or 0 on stock etcd.
  */
@@ -30,17 +31,19 @@ static void add_part(struct changeset_reader *r, struct bytes key,
     const Etcdserverpb__RangeResponse *first = selection_read_first(&s, 0);
     if (first != NULL) {
         r->now = session_revision(first->header);
-        r->histories[r->parts_count] =
-            (struct history){.no_values = true,
-                             .authors = true,
-                             .is_keelfs = history_since() > 0};
         r->parts[r->parts_count++] = s;
     }
 }
 
 struct changeset_reader changeset_reader_of(const struct selection *s)
 {
-    struct changeset_reader r = {.highest = INT64_MAX,
+    struct changeset_reader r = {.history = {.no_values = true,
+                                             .authors = true,
+                                             .is_keelfs = history_since() > 0},
+                                 .highest = INT64_MAX,
+                                 .focus_first = INT64_MAX,
+                                 .focus_last = INT64_MAX,
+                                 .after_max = MARGIN,
                                  .patience_events = SIZE_MAX,
                                  .all.older = OLDER_UNREAD};
     struct buf prefix = {0};
@@ -67,25 +70,14 @@ bool changeset_reader_covers(const struct changeset_reader *r, struct bytes key)
            bytes_starts_with(key, r->directory);
 }
 
-/* --- reading events --- */
-
-static struct key_event event_of(const struct change *c)
+void changeset_reader_focus(struct changeset_reader *r, int64_t lowest,
+                            int64_t highest)
 {
-    const bool is_put = c->event->type == MVCCPB__EVENT__EVENT_TYPE__PUT;
-    struct key_event e = {.key = bytes_in(c->event->kv->key),
-                          .author = c->author,
-                          .revision = c->event->kv->mod_revision,
-                          .time_ns = c->time_ns};
-    if (is_put) {
-        e.result = (struct key_version){c->event->kv, c->extra};
-    }
-    if (c->extra != NULL) {
-        e.other_name =
-            bytes_in(is_put ? c->extra->moved_from : c->extra->moved_to);
-        e.is_along = c->extra->along != 0;
-    }
-    return e;
+    r->lowest = r->focus_first = lowest;
+    r->highest = r->focus_last = highest;
 }
+
+/* --- reading events --- */
 
 static int by_revision(const void *a, const void *b)
 {
@@ -94,26 +86,40 @@ static int by_revision(const void *a, const void *b)
                                       : bytes_compare(x->key, y->key);
 }
 
-/* Folds the events that were read, from revision `start` on. */
-static void fold(struct changeset_reader *r, int64_t start)
+/* Folds the events of the revisions that all windows cover. */
+static void fold(struct changeset_reader *r)
 {
     struct changesets *all = &r->all;
-    *all = (struct changesets){.named = all->named,
-                               .older = start > 0          ? OLDER_UNREAD
-                                        : r->compacted > 0 ? OLDER_COMPACTED
-                                                           : OLDER_NONE};
+    *all = (struct changesets){.named = all->named};
+    r->start = 0;
+    r->end = r->now;
     for (size_t part = 0; part < r->parts_count; part++) {
-        for (size_t i = 0; i < r->histories[part].count; i++) {
-            const struct key_event e = event_of(&r->histories[part].changes[i]);
-            if (e.revision >= start && e.revision <= r->now && e.key.size > 0) {
+        const struct event_window *w = &r->windows[part];
+        if (w->start >= r->start) {
+            r->start = w->start;
+            all->older_ns = w->start_ns;
+        }
+        r->end = w->end < r->end ? w->end : r->end;
+        r->compacted =
+            w->compacted > r->compacted ? w->compacted : r->compacted;
+    }
+    all->older = r->start > 0       ? OLDER_UNREAD
+                 : r->compacted > 0 ? OLDER_COMPACTED
+                                    : OLDER_NONE;
+    for (size_t part = 0; part < r->parts_count; part++) {
+        for (size_t i = 0; i < r->windows[part].count; i++) {
+            const struct key_event *e = &r->windows[part].events[i];
+            if (e->revision >= r->start && e->revision <= r->end) {
                 array_grow(all->events, all->count, all->capacity);
-                all->events[all->count++] = e;
+                all->events[all->count++] = *e;
             }
         }
     }
     if (all->count > 0) {
         qsort(all->events, all->count, sizeof *all->events, by_revision);
-        all->older_ns = all->events[0].time_ns;
+        if (all->older_ns == 0 || all->events[0].time_ns < all->older_ns) {
+            all->older_ns = all->events[0].time_ns;
+        }
     }
     if (all->older == OLDER_COMPACTED) {
         const int64_t since = history_since();
@@ -122,27 +128,56 @@ static void fold(struct changeset_reader *r, int64_t start)
         }
     }
     changesets_fold(all);
+    changesets_link_parts(all);
     r->next = all->newest;
+}
+
+static void read_window(struct changeset_reader *r, size_t part)
+{
+    struct event_window *w = &r->windows[part];
+    struct window_request q = {
+        .history = r->history,
+        .now = r->now,
+        .named = r->all.named,
+        .first = w->start > 0 && w->start < r->focus_first ? w->start
+                                                           : r->focus_first,
+        .last = r->focus_last,
+        .before_max = MARGIN,
+        .after_max = r->after_max};
+    for (size_t i = 0; i < w->count && w->events[i].revision <= r->focus_last;
+         i++) {
+        q.before_max += WINDOW_GROWTH - 1;
+    }
+    if (r->focus_first == INT64_MAX) {
+        q.history.last = r->window;
+    } else {
+        const int64_t revisions = (int64_t)(r->window / WINDOW_GROWTH);
+        q.first = q.first < r->now ? q.first : r->now;
+        q.history.after = q.first > revisions ? q.first - revisions : 0;
+    }
+    if (!r->is_lent) {
+        event_window_fini(w);
+    }
+    *w = event_window_read(&r->parts[part], q);
 }
 
 static void read_more(struct changeset_reader *r)
 {
-    int64_t start = 0;
     (void)fflush(stdout);
-    r->window = r->window == 0 ? WINDOW_FIRST : r->window * WINDOW_GROWTH;
-    for (size_t i = 0; i < r->parts_count; i++) {
-        struct history *h = &r->histories[i];
-        if (h->count >= h->last) {
-            h->last = r->window;
-            history_read(r->parts[i].from, r->parts[i].end, r->now, h);
-        }
-        if (h->count >= h->last &&
-            h->changes[0].event->kv->mod_revision > start) {
-            start = h->changes[0].event->kv->mod_revision;
-        }
-        r->compacted = h->from > r->compacted ? h->from : r->compacted;
+    if (r->window < SIZE_MAX / WINDOW_GROWTH / WINDOW_GROWTH) {
+        r->window = r->window == 0 ? WINDOW_FIRST : r->window * WINDOW_GROWTH;
     }
-    fold(r, start);
+    if (!r->is_lent) {
+        free(r->all.events);
+        arena_fini(&r->all.arena);
+    }
+    for (size_t i = 0; i < r->parts_count; i++) {
+        if (r->window == WINDOW_FIRST || r->windows[i].start > 0) {
+            read_window(r, i);
+        }
+    }
+    r->writers_start = 0;
+    fold(r);
 }
 
 struct changeset_reader changeset_surroundings(const struct changeset_reader *r,
@@ -157,18 +192,23 @@ struct changeset_reader changeset_surroundings(const struct changeset_reader *r,
         }
     }
     if (wide.parts_count > 0) {
-        struct history *h = &wide.histories[0];
-        h->after = first > SURROUNDING ? first - SURROUNDING : 0;
-        h->until = last + SURROUNDING;
-        history_read(wide.parts[0].from, wide.parts[0].end, wide.now, h);
-        fold(&wide, 0);
+        struct window_request q = {.history = r->history,
+                                   .now = wide.now,
+                                   .named = r->all.named,
+                                   .first = first,
+                                   .last = last,
+                                   .before_max = MARGIN,
+                                   .after_max = MARGIN};
+        q.history.after = first > SURROUNDING ? first - SURROUNDING : 0;
+        wide.windows[0] = event_window_read(&wide.parts[0], q);
+        fold(&wide);
     }
     return wide;
 }
 
 /* --- the net effect --- */
 
-static struct fs_record record_of(struct key_version v)
+struct fs_record key_version_record(struct key_version v)
 {
     struct fs_record r = {0};
     if (v.extra != NULL) {
@@ -180,7 +220,7 @@ static struct fs_record record_of(struct key_version v)
 
 bool versions_have_same_attributes(struct key_version a, struct key_version b)
 {
-    const struct fs_record x = record_of(a), y = record_of(b);
+    const struct fs_record x = key_version_record(a), y = key_version_record(b);
     return x.given == y.given && x.mode == y.mode && x.uid == y.uid &&
            x.gid == y.gid && x.kind == y.kind && x.device == y.device &&
            bytes_equal(x.xattrs, y.xattrs);
@@ -202,8 +242,11 @@ static struct key_version version_before(const struct changeset_reader *r,
     if (event_creates(f->first)) {
         return (struct key_version){0};
     }
-    if (f->first->previous != NULL) {
-        return f->first->previous->result;
+    /* The window omits further writes to a key with a lease. */
+    const struct key_event *previous = f->first->previous;
+    if (previous != NULL && previous->result.kv != NULL &&
+        previous->result.kv->lease == 0) {
+        return previous->result;
     }
     while (p->keys != NULL && p->at < p->keys->n_kvs &&
            !bytes_equal(bytes_in(p->keys->kvs[p->at]->key), f->node.key)) {
@@ -263,31 +306,94 @@ static bool has_effect(const struct changeset_reader *r,
             !renames_own_file(f->last));
 }
 
-static void keep_net_effect(const struct changeset_reader *r,
+/* Returns false if no file is left. */
+static bool keep_net_effect(const struct changeset_reader *r,
                             struct changeset *set)
 {
     struct page page = {0};
-    for (struct omap_node *n = omap_first(&set->files); n != NULL;) {
+    for (struct omap_node *n = omap_first(&set->files);
+         !set->is_net && n != NULL;) {
         struct changed_file *f = changed_file_of(n);
         n = omap_next(n);
         /* A client's put counts even if it repeats the value. Otherwise the
          * list could stay empty for a million revisions. */
         const bool is_put = f->progress != FILE_UNWRITTEN &&
                             !author_has_bursts(f->last->author);
-        if (!is_put && !has_effect(r, f, version_before(r, set, f, &page))) {
+        if (is_put) {
+            continue;
+        }
+        f->before = version_before(r, set, f, &page);
+        if (!has_effect(r, f, f->before)) {
             omap_remove(&set->files, &f->node);
         }
     }
+    set->is_net = true;
+    return set->files.count > 0;
+}
+
+/* --- walking through the changesets --- */
+
+struct writer_search {
+    struct history history;
+    struct changeset_reader *reader;
+};
+
+static bool note_writer(struct history *h, const struct change *c)
+{
+    struct changeset_reader *r =
+        container_of(h, struct writer_search, history)->reader;
+    const struct bytes writer = author_writer(c->author);
+    if (c->event->kv->mod_revision >= r->start) {
+        return false;
+    }
+    if (c->event->kv->lease == 0 && omap_find(&r->writers, writer) == NULL) {
+        struct omap_node *node = xcalloc(1, sizeof *node + writer.size);
+        node->key = (struct bytes){(uint8_t *)(node + 1), writer.size};
+        if (writer.size > 0) {
+            memcpy(node + 1, writer.data, writer.size);
+        }
+        (void)omap_insert(&r->writers, node);
+    }
+    return true;
+}
+
+/* Returns true if the changeset may continue one that precedes the window. A
+ * minute of a busy path can be too much to keep, so only its writers are. */
+static bool may_continue_unread(struct changeset_reader *r,
+                                const struct changeset *set)
+{
+    const bool is_decided =
+        set->earlier_part != NULL ||
+        (set->previous != NULL && set->previous->previous != NULL);
+    if (is_decided || !author_has_bursts(set->first->author) ||
+        set->first->time_ns - r->all.older_ns >= CHANGESET_STALL_NS) {
+        return false;
+    }
+    if (r->writers_start != r->start) {
+        const struct selection *s = &r->parts[r->parts_count - 1];
+        struct writer_search search = {r->history, r};
+        search.history.since_ns = r->all.older_ns - CHANGESET_STALL_NS;
+        search.history.visit = note_writer;
+        r->writers = (struct omap){0};
+        r->writers_start = r->start;
+        history_read(s->from, s->end, r->start, &search.history);
+    }
+    return omap_find(&r->writers, author_writer(set->first->author)) != NULL;
+}
+
+static bool needs_wider_window(struct changeset_reader *r,
+                               const struct changeset *set)
+{
+    return r->all.older == OLDER_UNREAD && r->window < r->patience_events &&
+           (set->is_cut || may_continue_unread(r, set));
 }
 
 static bool needs_older_events(const struct changeset_reader *r)
 {
-    const struct key_event *oldest = r->all.count > 0 ? r->all.events : NULL;
-    return r->all.older == OLDER_UNREAD &&
-           (r->events_max == 0 || r->window < r->events_max) &&
-           (oldest == NULL ||
-            (oldest->revision > r->lowest &&
-             (oldest->time_ns == 0 || oldest->time_ns > r->since_ns)));
+    const bool may_search = r->events_max == 0 || r->window < r->events_max;
+    const bool is_recent =
+        r->all.older_ns == 0 || r->all.older_ns > r->since_ns;
+    return r->window == 0 || (r->start > r->lowest && may_search && is_recent);
 }
 
 struct changeset *changeset_next(struct changeset_reader *r)
@@ -299,18 +405,67 @@ struct changeset *changeset_next(struct changeset_reader *r)
         } else if (set == NULL ? !needs_older_events(r)
                                : set->last->revision < r->lowest) {
             break;
-        } else if (set == NULL ||
-                   (set->is_cut && r->all.older == OLDER_UNREAD &&
-                    r->window < r->patience_events)) {
+        } else if (set == NULL || needs_wider_window(r, set)) {
             read_more(r);
         } else {
             r->highest = set->last->revision - 1;
             set->is_cut |= set->first->revision <= r->compacted;
-            keep_net_effect(r, set);
-            if (set->files.count > 0) {
+            if (keep_net_effect(r, set)) {
+                r->is_lent = true;
                 return set;
             }
         }
     }
     return NULL;
+}
+
+const struct changeset *changeset_around(struct changeset_reader *r,
+                                         int64_t revision)
+{
+    changeset_reader_focus(r, revision, revision);
+    for (;; r->after_max *= WINDOW_GROWTH) {
+        const struct changeset *set = NULL;
+        r->window = 0;
+        read_more(r);
+        for (size_t i = 0; set == NULL && i < r->all.count; i++) {
+            set = r->all.events[i].revision == revision ? r->all.events[i].set
+                                                        : NULL;
+        }
+        if (set == NULL) {
+            return NULL;
+        }
+        /* It may go on if it reaches far into the events that follow. */
+        if (r->end == r->now ||
+            set->last->revision - revision <= (r->end - revision) / 2) {
+            r->lowest = r->highest = set->last->revision;
+            return changeset_next(r);
+        }
+    }
+}
+
+int64_t changeset_earlier_number(const struct changeset_reader *r,
+                                 const struct changeset *set)
+{
+    struct changeset *part = set->earlier_part;
+    while (part != NULL && !keep_net_effect(r, part)) {
+        part = part->earlier_part;
+    }
+    return part != NULL ? part->last->revision : 0;
+}
+
+const struct changeset *changeset_read_earlier_part(struct changeset_reader *r,
+                                                    const struct changeset *set)
+{
+    r->lowest = r->highest = changeset_earlier_number(r, set);
+    return r->lowest > 0 ? changeset_next(r) : NULL;
+}
+
+const struct changeset *changeset_later_part(const struct changeset_reader *r,
+                                             const struct changeset *set)
+{
+    struct changeset *part = set->later_part;
+    while (part != NULL && !keep_net_effect(r, part)) {
+        part = part->later_part;
+    }
+    return part;
 }

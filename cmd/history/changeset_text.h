@@ -2,7 +2,8 @@
 #ifndef CMD_HISTORY_CHANGESET_TEXT_H
 #define CMD_HISTORY_CHANGESET_TEXT_H
 
-#include "lib/base/buf.h"
+#include "cmd/history/changeset.h"
+#include "lib/base/moment.h"
 
 struct summary_item {
     const char *verb;
@@ -15,5 +16,16 @@ struct summary_item {
  * `directory`. */
 void summary_put(struct buf *to, struct summary_item *items, size_t count,
                  struct bytes directory);
+void summary_put_name(struct buf *to, struct bytes key, struct bytes directory);
+
+/* Appends the JSON field `summary`, whose wording scripts may rely on. */
+void changeset_put_summary(struct buf *to, const struct changeset *set,
+                           struct bytes directory);
+/* Appends the more exact text that people see. */
+void changeset_put_description(struct buf *to, const struct changeset *set,
+                               struct bytes directory);
+/* Appends nothing if the time is unknown. */
+void changeset_put_time(struct buf *to, const struct changeset *set,
+                        enum moment_zone zone);
 
 #endif

@@ -8,6 +8,7 @@
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/rpc.h"
 #include "lib/base/array.h"
+#include "lib/base/plural.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
 
@@ -359,7 +360,8 @@ struct revert_result revert_in_batches(struct revert_plan *plan,
             continue;
         }
         (void)snprintf(state, sizeof state,
-                       "the revert stopped after %zu keys. %s", keys, advice);
+                       "the revert stopped after %zu %s. %s", keys,
+                       plural(keys, "key", "keys"), advice);
         if (outcome == TOO_LARGE) {
             refuse_value(plan, next->entry, why, state);
         }

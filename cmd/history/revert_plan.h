@@ -82,6 +82,9 @@ struct revert_plan {
  * users who could not enter its directory at revision plan->to. */
 void revert_plan_make(struct revert_plan *plan);
 
+/* Returns NULL if the plan has no entry for the key. */
+struct revert_entry *revert_plan_find(const struct revert_plan *plan,
+                                      struct bytes key);
 /* Returns the entry of the key's next parent directory, outermost first, or
  * NULL after the last. *at must start at 0. */
 struct revert_entry *revert_plan_parent(const struct revert_plan *plan,

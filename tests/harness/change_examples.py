@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import subprocess
 import time
 from collections.abc import Iterator
 from typing import Any
 
 from harness import remote, rig
-from harness.tap import expect_equal
+from harness.tap import expect, expect_equal
 
 # The commands run in a copy of `old`. $DISK has these files.
 FILES = """
@@ -21,6 +22,7 @@ cd ../new; echo newer >f; echo three >sub/b; ln -s ../f sub/link; tar -cf ../new
 """
 LISTING = "find . -mindepth 1 ! -name busy -printf '%P %M %U:%G %l\\n' | sort; grep -r --exclude busy '' . | sort"
 VIM = "vim -N -u NONE -i NONE -es -c 'set backupskip= updatecount=200 swapfile' -c s/good/bad/ "
+SWAP = "mv f f.old; mv sub/a f"
 
 # The summaries are newest first.
 EXAMPLES = [
@@ -43,6 +45,17 @@ EXAMPLES = [
     ("mv drafts/* f", ["renamed drafts/#notes# to f; changed f"]),
     ("rm f; mkdir f; rm sub/a", ["deleted sub/a", "created f/", "deleted f"]),
     ("touch f a b c d e", ["created a, b, c and 2 more"]),
+    ("chmod 600 f", ["changed the attributes of f"]),
+    (SWAP, ["changed f; created f.old; renamed sub/a to f"]),
+]
+# Where people are shown a more exact text than the summary.
+DESCRIPTIONS = {"chmod 600 f": ["changed the mode of f (640 to 600)"], SWAP: ["renamed f to f.old, sub/a to f"]}
+
+# In each pair, the second command puts something in the way of the first one's undo. `app` has no key of its own.
+OBSTACLES = [
+    ("rm app/old", "mv app v2; ln -s v2 app"),
+    ("rm app/deep/old", "mv app v2; echo text >app"),
+    ("rm app/old", "$PUT/app/old/new 1"),
 ]
 
 
@@ -74,5 +87,31 @@ def each(endpoint: str, folder: str) -> Iterator[list[dict[str, Any]]]:
             if [one["summary"] for one in found] == summaries or not may_have_paused:
                 break
         expect_equal([one["summary"] for one in found], summaries, command)
+        expect_equal([one["description"] for one in found], DESCRIPTIONS.get(command, summaries), command)
         yield found
         expect_equal(shell(LISTING, folder), before, "the files after the undo of: " + command)
+
+
+def each_obstacle(endpoint: str, root: str) -> Iterator[tuple[str, int]]:
+    """Yields a folder's key and the number of a change whose undo must be refused."""
+    for n, (change, later) in enumerate(OBSTACLES):
+        key = "/obstacle%d" % n
+        put = "%s --endpoints %s put >/dev/null %s" % (shlex.quote(os.path.abspath(rig.keelfs())), endpoint, key)
+        shell("for name in old conf deep/old deep/conf; do %s/app/$name 1; done" % put, root)
+        number = int(shell(change + "; cat ../.keelfs/revision", root + key))
+        before = shell(later.replace("$PUT", put) + ";" + LISTING, root + key)
+        yield key + "/", number
+        expect_equal(shell(LISTING, root + key), before, later)
+
+
+def split_removal(folder: str, between: str) -> None:
+    """Creates sites/ with six files, and removes it. The command `between` runs after every second file."""
+    shell("mkdir -p sites; echo good | tee sites/{1..6}", folder)
+    shell("rm sites/[12]; %s; rm sites/[34]; %s; rm -r sites" % (between, between), folder)
+
+
+def printed_command(text: str, purpose: str) -> list[str]:
+    """Returns the arguments of the command in the first line that has `purpose`."""
+    lines = [line for line in text.splitlines() if purpose in line and "run: keelfs " in line]
+    expect(bool(lines), "no command for '%s' in: %s" % (purpose, text))
+    return shlex.split(lines[0].split("run: keelfs ")[1])

@@ -101,7 +101,7 @@ def an_undo_asks_and_can_be_undone(base: str) -> None:
     with served(base) as (server, (root, _)):
         shell("echo good >f; echo bad >f", root)
         revision = calls.revision(root)
-        expect("and restore /f? [y/N]" in undo(server, "/f", answer="\n", status=1), "no question")
+        expect("  restore /f\nUndo it? [y/N]" in undo(server, "/f", answer="\n", status=1), "no question")
         undo(server, "/f", answer="", status=1)
         expect("would restore /f" in undo(server, "/f", "--dry-run"), "no plan")
         for words in (["--yes"], ["x"], ["1.."], ["1.2"]):

@@ -28,12 +28,58 @@ def the_page_shows_and_undoes_the_changes_of_the_command(b: Browser, s: Server) 
         os.mkdir(own.mounts[0] + "/d")
         b.open(own.url + "/ui/#/folder//d/")
         for found in change_examples.each(own.url, own.mounts[0] + "/d"):
-            wanted = [text for one in found for text in (str(one["number"]), one["summary"], "by " + one["short_author"])]
+            wanted = [text for one in found for text in (str(one["number"]), one["description"], "by " + one["short_author"])]
             tap.wait_until(lambda: rows(b, ".change :is(.number, .summary, .author)")[:len(wanted)] == wanted, 10, str(wanted))
             for one in found:
                 b.click("Undo change %d" % one["number"])
                 b.click("Undo")
                 b.sees("Undid change %d " % one["number"])
+
+
+@test(limit=180)
+def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        folder = own.mounts[0] + "/d"
+        os.mkdir(folder)
+        change_examples.split_removal(folder, "mktemp -p .")
+        last = change_examples.changes(own.url, "/d")[0]
+        number = last["number"]
+        b.open(own.url + "/ui/#/folder//d/")
+        b.sees("(may continue %d)" % last["may_continue"], "keelfs undo --all-parts /d/ %d" % number)
+        b.click("Undo change %d" % number)
+        b.sees("may be only a part")
+        expect_equal(rows(b, "dialog .author"), ["by " + last["short_author"]])
+        b.click("Undo")
+        b.sees("undid %d: created sites/" % number, "(undone by %d)" % (number + 1))
+        expect_equal(change_examples.changes(own.url, "/d")[1]["undone_by"], number + 1)
+        b.click("Undo change %d" % (number + 1))
+        b.sees("so this redoes %d" % number)
+        b.click("Cancel")
+        for key, refused in change_examples.each_obstacle(own.url, own.mounts[0]):
+            b.js("location.hash = '#/folder/%s'" % key)
+            b.click("Undo change %d" % refused)
+            b.sees("has changed since")
+
+
+@test(limit=300, soak=SLOW_BROWSER)
+def a_quiet_folder_has_its_changes_and_a_long_change_is_one_row(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        shell("mkdir quiet long; echo good >quiet/conf; touch long/{1..2500}; rm -r long", own.mounts[0])
+        b.open(own.url + "/ui/#/folder//quiet/")
+        b.sees("created conf")
+        b.click("Changes")
+        wanted = [one["description"] for one in change_examples.changes(own.url, "-n", "1")]
+        tap.wait_until(lambda: rows(b, ".change .summary")[:1] == wanted, 30, str(wanted))
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def older_changes_are_read_on_request(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own:
+        own.put("/oldest", "")
+        put_many(own, ["/d/%04d" % n for n in range(1500)])
+        b.open(own.url + "/ui/#/changes")
+        b.click("Search older revisions")
+        b.sees("created /oldest", "since revision 1.")
 
 
 @test(limit=180, soak=SLOW_BROWSER)
@@ -106,15 +152,15 @@ def an_authors_list_has_a_write_that_reverses_another_authors(b: Browser, s: Ser
 
 
 @test(limit=120)
-def a_revision_with_more_keys_than_the_page_keeps_is_listed(b: Browser, s: Server) -> None:
+def a_revision_with_over_a_thousand_keys_is_one_row(b: Browser, s: Server) -> None:
     with contextlib.closing(Server(rig.directory())) as own:
         put_many(own, ["/d/%04d" % n for n in range(1100)])
         own.ask("kv/deleterange", key=coded("/d/"), range_end=coded("/d0"))
         before = own.put("/later", "1") - 2
         b.open(own.url + "/ui/#/changes")
-        b.sees("Live", "/later", "deleted", "/d/1099")
+        b.sees("Live", "/later", "deleted /d/0000, /d/0001, /d/0002 and 1097 more")
         b.js("location.hash = '#/folder//d/'")
-        b.sees(", at revision")
+        b.sees("Live", "and 1097 more")
         b.click("Compare")
         b.sees("keys that differ", "--to %d" % before)
 

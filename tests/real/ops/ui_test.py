@@ -535,8 +535,6 @@ def changes_are_filtered_by_prefix(b: Browser, s: Server) -> None:
         b.open(own.url + "/ui/#/changes")
         b.type("Key prefix", "/wanted/")
         b.click("Filter")
-        b.sees("/wanted/new", "1 change since")
-        b.click("Search older revisions")
         b.sees("/wanted/old", "2 changes since revision 1.")
         own.put("/noise", "")
         compacted = own.put("/wanted/live", "")

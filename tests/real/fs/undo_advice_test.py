@@ -1,0 +1,212 @@
+#!/usr/bin/env python3
+"""`keelfs undo` takes back a whole mistake in the right cluster, or says what is left and how to go on."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import re
+import subprocess
+import sys
+from typing import Any
+
+from changes_test import refused_after_its_question, span, undo
+from harness import calls, change_examples, joined, remote, rig, tap
+from harness.change_examples import LISTING, changes, printed_command, shell
+from harness.tap import expect, expect_equal, test
+from private_test import served
+from revert_test import run
+
+tap.TESTS.clear()  # those of the imported files
+
+
+def follow(text: str, purpose: str) -> str:
+    done = remote.run(*printed_command(text, purpose), input="y\n")
+    expect_equal(done.returncode, 0, text + done.stderr)
+    return str(done.stderr + done.stdout)
+
+
+def flood(server: Any, writes: int, lease: int = 0) -> None:
+    """Writes keys that begin with /zz."""
+    body = json.dumps({"success": [{"request_put": {"key": "L3p6%04d" % n, "lease": str(lease)}} for n in range(100)]})
+    with contextlib.closing(http.client.HTTPConnection(server.endpoint)) as connection:
+        for _ in range(writes // 100):
+            connection.request("POST", "/v3/kv/txn", body)
+            expect(json.load(connection.getresponse())["succeeded"], "a transaction failed")
+
+
+@test(limit=120)
+def the_parts_of_a_split_removal_are_undone_and_nothing_else(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        for name, between, others in (("neighbor", "mktemp -p .", 2), ("stall", "sleep 1.1", 0)):
+            folder = root + "/" + name
+            os.mkdir(folder)
+            shell("touch unwanted; rm unwanted; sleep 1.1", folder)
+            change_examples.split_removal(folder, between)
+            listed = run(server, "changes", folder)
+            expect("(may continue " in listed.stdout.splitlines()[0], listed.stdout)
+            last = changes(server.endpoint, folder)[0]
+            said = undo(server, folder, last["number"], "--yes")
+            expect(len(os.listdir(folder + "/sites")) <= 2, "more than the one change was undone")
+            for text in (said, undo(server, folder, last["may_continue"], "--dry-run")):
+                expect_equal(printed_command(text, "all parts"), printed_command(listed.stderr, "may continue"))
+            expect("only a part" not in follow(said, "all parts"), "a warning about a whole undo")
+            expect_equal(shell("cat sites/*", folder), "good\n" * 6)
+            expect_equal(len(os.listdir(folder)), 1 + others, "the neighbor's files, and sites")
+        shell("echo 1 >f; echo 2 >f", root)
+        expect_equal(changes(server.endpoint, root)[0]["may_continue"], 0, "for a second save")
+
+
+@test(limit=120)
+def an_earlier_part_is_found_behind_many_other_writes(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir d; echo good | tee d/{1..4}; rm d/[12]", root)
+        flood(server, 3000)
+        shell("sleep 1.1; rm -r d", root)
+        follow(undo(server, root, "--dry-run"), "all parts")
+        expect_equal(shell("cat d/*", root), "good\n" * 4)
+
+
+@test(limit=120)
+def the_commands_of_a_refusal_work_as_printed(base: str) -> None:
+    with served(base) as (server, (root, other)):
+        for n, (purpose, saves) in enumerate((("undo that first", 1), ("undo that first", 3), ("other 2 files", 1), ("revert", 1))):
+            key, folder = "/it's %d" % n, root + "/it's %d" % n
+            os.makedirs(folder + "/app", 0o755)
+            shell("echo good | tee app/{a,b,state}", folder)
+            numbers = span(root, "rm -r *%d/app" % n)
+            shell("mkdir app;" + "echo $RANDOM$RANDOM | tee app/state;" * saves, other + key)
+            state, later = shell("cat app/state", folder), changes(server.endpoint, key)[0]
+            said = undo(server, key, numbers, status=1)
+            expect("in %d (%s)" % (later["number"], later["short_author"]) in said, said)
+            result = follow(said, purpose)
+            if purpose == "undo that first":
+                undo(server, key, numbers)
+            elif purpose == "revert":
+                follow(said.replace(" --dry-run", ""), purpose)
+            else:
+                expect("app/state is skipped" in result, result)
+            expect_equal(shell("cat app/*", folder), "good\ngood\n" + (state if "other" in purpose else "good\n"), purpose)
+
+
+@test(limit=60)
+def skipping_one_name_of_a_renamed_file_keeps_the_other(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir d; echo good | tee a b", root)
+        numbers = span(root, "mv a b d")
+        created = span(root, "echo new >a")
+        expect("  rename d/b back to b\n" in undo(server, root, numbers, "--skip-changed"), "the question")
+        expect_equal(shell("grep -r . * | sort", root), "a:new\nb:good\nd/a:good\n")
+        shell("mv a c", root)
+        expect("/a was renamed to /c" in undo(server, root, created), "where the file is")
+
+
+@test(limit=60)
+def what_has_replaced_a_directory_stays(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        for key, number in change_examples.each_obstacle(server.endpoint, root):
+            expect("has changed since" in undo(server, key, number, status=1), key)
+            expect("is skipped" in undo(server, key, number, "--skip-changed"), key)
+        run(server, "put", "/late/f", "1")
+        run(server, "del", "/late/f")
+        with refused_after_its_question(server, "/late/f"):
+            os.symlink("elsewhere", root + "/late")
+
+
+@test(limit=60)
+def the_question_has_each_author_and_lists_deletions_first(base: str) -> None:
+    with served(base) as (server, (root, other)):
+        shell("echo 1 >a", root)
+        numbers = span(root, "echo 2 >a; echo 1 | tee %s/z" % other)
+        said = undo(server, root, numbers)
+        expect(" via 127.0.0.1, tee: created z\n" in said and ", bash: changed a\n" in said, said)
+        expect("  delete z\n  restore a\nUndo these 2 changes by 2 users?" in said, said)
+        listed = run(server, "changes", root).stdout
+        expect(bool(re.search(r", undo +undid \d+\.\.\d+: changed a; deleted z\n", listed)), listed)
+        expect_equal(listed.count("(undone by "), 2, listed)
+        said = undo(server, root, answer="n\n", status=1)
+        expect("so this redoes" in said and "Redo it?" in said, said)
+        follow(said, "further back")
+        expect_equal(os.listdir(root), [])
+        expect("give the path first" in undo(server, "4", status=1), "a number without a path")
+        expect("has no history" in run(server, "changes", root + "/typo").stderr, "a mistyped path")
+        said = shell("mkdir gone; cd gone; rmdir ../gone; ! '%s' --endpoints %s undo . 2>&1"
+                     % (os.path.abspath(rig.keelfs()), server.endpoint), root)
+        expect("working directory was removed" in said, said)
+
+
+@test(limit=60)
+def reports_and_the_keys_of_deployments_need_to_be_named(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        for key in ("/f", "/deploy/web/stable", "/deploy/web/machines/a1"):
+            run(server, "put", key, "1")
+        listed = run(server, "changes", root)
+        expect("machines" not in listed.stdout and "stable" in listed.stdout and "left out" in listed.stderr, str(listed))
+        expect("created a1" in run(server, "changes", "/deploy/web/machines").stdout, "named reports")
+        said = undo(server, root, "--dry-run")
+        expect("Skipped 2 changes" in said and "would delete /f\n" in said, said)
+        report = changes(server.endpoint, root)[0]["number"]
+        expect("would delete /deploy/web/machines/a1" in undo(server, root, report, "--dry-run"), "a report by its number")
+
+
+@test(limit=120)
+def a_path_on_another_server_with_the_same_id_is_refused(base: str) -> None:
+    rig.need_fuse()
+    with contextlib.ExitStack() as stack:
+        servers = []
+        for name in ("here", "there"):
+            os.makedirs("%s/%s/m" % (base, name))
+            server = stack.enter_context(contextlib.closing(remote.Server(base=base + "/" + name)))
+            server.arguments = server.arguments[:server.arguments.index("--initial-advertise-peer-urls")]
+            server.mounts = ["%s/%s/m" % (base, name)]
+            server.start()
+            shell("echo old | tee f gone; echo new >f; rm gone", server.mounts[0])
+            servers.append(server)
+        here, foreign = servers[0], servers[1].mounts[0]
+        before = shell(LISTING, here.mounts[0])
+        for words in (("undo", foreign + "/gone"), ("revert", foreign + "/f", "--to", 2), ("changes", foreign),
+                      ("log", foreign + "/f"), ("diff", 2, foreign)):
+            # A mount that is slow to answer proves nothing.
+            tap.wait_until(lambda: "with the same ID" in remote.run(
+                "--endpoints", here.endpoint, *map(str, words), *["--dry-run"] * (words[0] in ("undo", "revert"))).stderr, 20, words[0])
+        expect_equal(shell(LISTING, here.mounts[0]), before)
+        run(here, "log", here.mounts[0] + "/f")
+
+
+@test(limit=120)
+def machines_have_names_and_a_key_does_not_excuse_a_foreign_path(base: str) -> None:
+    here, web, there = joined.machines("here", "web", "there")
+    here.init()
+    there.init()
+    web.join(here, here.token("--mount-only"), "--mount-only")
+    path = there.mount + "/f"
+    here.run("put", path, "1")
+    web.run("put", "/g", "1")
+    tap.wait_until(lambda: re.search(" via web, .*\n.* via here, ", here.run("changes")), 20, "the machines' names")
+    tap.wait_until(lambda: "Error: '%s' is on the mount" % path in here.attempt("log", path).stderr, 20, "the refusal")
+    tap.wait_until(lambda: "is taken as a key" in here.attempt("log", path, "--endpoints", here.url).stderr, 20, "the warning")
+
+
+@test(limit=600, soak="it makes 900,000 writes")
+def memory_does_not_grow_with_unrelated_history(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        def check(*words: object) -> None:
+            script = ("import resource, subprocess, sys; subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True);"
+                      "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss >> 10)")
+            peak = subprocess.check_output([sys.executable, "-c", script, rig.keelfs(), "--endpoints", server.endpoint,
+                                            *map(str, words)], env={**os.environ, "ASAN_OPTIONS": "quarantine_size_mb=1:detect_leaks=0"})
+            expect(int(peak) <= 100, "%s took %d MB" % (words, int(peak)))
+
+        shell("echo good >f; echo bad >f", root)
+        number = calls.revision(root)
+        flood(server, 450000, int(run(server, "lease", "grant", 3600).stdout.split()[1], 16))
+        check("changes", "--since", "1h")
+        flood(server, 450000)
+        check("undo", root, number, "--yes")
+        expect_equal(calls.read(root + "/f"), b"good\n")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
