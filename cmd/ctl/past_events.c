@@ -49,7 +49,9 @@ static bool add_changes(struct history *h, const Etcdserverpb__WatchResponse *r,
     }
     const bool is_past_now =
         r->n_events > 0 && r->events[r->n_events - 1]->kv->mod_revision > now;
-    return !is_past_now && (h->enough == 0 || h->count < h->enough);
+    /* The server counts `last` from its own newest revision. */
+    const bool is_complete = is_past_now && h->count >= h->last;
+    return !is_complete && (h->enough == 0 || h->count < h->enough);
 }
 
 /* Collects the watch's events up to revision `now`. It waits for a progress

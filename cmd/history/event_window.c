@@ -159,7 +159,11 @@ static bool visit(struct history *h, const struct change *c)
         r->window.start_ns = e.time_ns;
     }
     const bool is_before = e.revision < r->request.first;
-    if (e.revision > r->window.end || (is_overfull(r) && !is_before)) {
+    if (e.revision > r->window.end) {
+        return h->count <
+               h->last; /* the count shows whether older events exist */
+    }
+    if (is_overfull(r) && !is_before) {
         return false;
     }
     if (e.revision > r->request.last &&

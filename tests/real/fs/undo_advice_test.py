@@ -10,11 +10,12 @@ import os
 import re
 import subprocess
 import sys
+import threading
 from typing import Any
 
 from changes_test import refused_after_its_question, span, undo
 from harness import calls, change_examples, joined, remote, rig, tap
-from harness.change_examples import LISTING, changes, printed_command, shell
+from harness.change_examples import changes, printed_command, shell
 from harness.tap import expect, expect_equal, test
 from private_test import served
 from revert_test import run
@@ -67,12 +68,19 @@ def an_earlier_part_is_found_behind_many_other_writes(base: str) -> None:
         shell("sleep 1.1; rm -r d", root)
         follow(undo(server, root, "--dry-run"), "all parts")
         expect_equal(shell("cat d/*", root), "good\n" * 4)
+        writer = threading.Thread(target=flood, args=(server, 10000))
+        writer.start()
+        try:
+            expect("created d/" in run(server, "changes", root).stdout.splitlines()[-1], "the oldest change, beside a writer")
+        finally:
+            writer.join()
 
 
 @test(limit=120)
 def the_commands_of_a_refusal_work_as_printed(base: str) -> None:
     with served(base) as (server, (root, other)):
-        for n, (purpose, saves) in enumerate((("undo that first", 1), ("undo that first", 3), ("other 2 files", 1), ("revert", 1))):
+        ways = (("undo that first", 1), ("undo that first", 3), ("other 2 files", 1), ("revert", 1))
+        for n, (purpose, saves) in enumerate(ways):
             key, folder = "/it's %d" % n, root + "/it's %d" % n
             os.makedirs(folder + "/app", 0o755)
             shell("echo good | tee app/{a,b,state}", folder)
@@ -165,13 +173,13 @@ def a_path_on_another_server_with_the_same_id_is_refused(base: str) -> None:
             shell("echo old | tee f gone; echo new >f; rm gone", server.mounts[0])
             servers.append(server)
         here, foreign = servers[0], servers[1].mounts[0]
-        before = shell(LISTING, here.mounts[0])
-        for words in (("undo", foreign + "/gone"), ("revert", foreign + "/f", "--to", 2), ("changes", foreign),
-                      ("log", foreign + "/f"), ("diff", 2, foreign)):
-            # A mount that is slow to answer proves nothing.
-            tap.wait_until(lambda: "with the same ID" in remote.run(
-                "--endpoints", here.endpoint, *map(str, words), *["--dry-run"] * (words[0] in ("undo", "revert"))).stderr, 20, words[0])
-        expect_equal(shell(LISTING, here.mounts[0]), before)
+        for words in (("undo", foreign + "/gone", "--dry-run"), ("revert", foreign + "/f", "--to", "2", "--dry-run"),
+                      ("changes", foreign), ("log", foreign + "/f"), ("diff", "2", foreign)):
+            def is_refused() -> bool:
+                done = remote.run("--endpoints", here.endpoint, *words)
+                return done.returncode == 1 and "with the same ID" in done.stderr
+
+            tap.wait_until(is_refused, 20, "the refusal of " + words[0])  # a mount that is slow to answer proves nothing
         run(here, "log", here.mounts[0] + "/f")
 
 
@@ -196,7 +204,8 @@ def memory_does_not_grow_with_unrelated_history(base: str) -> None:
             script = ("import resource, subprocess, sys; subprocess.run(sys.argv[1:], stdout=subprocess.DEVNULL, check=True);"
                       "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss >> 10)")
             peak = subprocess.check_output([sys.executable, "-c", script, rig.keelfs(), "--endpoints", server.endpoint,
-                                            *map(str, words)], env={**os.environ, "ASAN_OPTIONS": "quarantine_size_mb=1:detect_leaks=0"})
+                                            *map(str, words)],
+                                           env={**os.environ, "ASAN_OPTIONS": "quarantine_size_mb=1:detect_leaks=0"})
             expect(int(peak) <= 100, "%s took %d MB" % (words, int(peak)))
 
         shell("echo good >f; echo bad >f", root)

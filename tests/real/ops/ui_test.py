@@ -915,17 +915,20 @@ def bytes_and_large_values_are_no_burden(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def of_a_heavy_past_only_the_end_is_read(b: Browser, s: Server) -> None:
+def a_list_of_changes_reads_no_values(b: Browser, s: Server) -> None:
     with contextlib.closing(Server(rig.directory())) as own:
         for _ in range(60):
             own.put("/heavy", "x" * 100000)
         own.put("/light", "1")
         b.open("about:blank")
-        b.open(own.url + "/ui/#/changes")
-        b.sees("Live", "/light", "/heavy")
-        expect(b.text().count("/heavy") < 20, "more than 2 MiB of it are there")
+        b.open(own.url + "/ui/")
+        b.js("const parse = JSON.parse; window.parsed = 0; JSON.parse = text => (window.parsed += text.length, parse(text))")
+        b.click("Changes")
+        b.sees("Live", "/light", "/heavy", "61 changes")
+        expect(0 < b.js("return window.parsed") < 1 << 20, "the page has read the values")
         own.put("/after", "1")
         b.sees("/after")
+        b.click("Keys")
         streams = "etcd_debugging_mvcc_watch_stream_total 1\n"
         tap.wait_until(lambda: streams in own.http("GET", "/metrics")[2].decode(), 5, "an end of the other watches", 0.1)
 
