@@ -18,7 +18,7 @@ tap.TESTS.clear()  # those of the imported files
 EXAMPLE = pathlib.Path(ROOT, "examples/reboot")
 SETTLE = 5
 REQUEST = "touch /run/reboot-required"
-with_machines = test(limit=600, needs=("ip", "nsenter", "tc"), soak="boots machines")
+with_machines = test(limit=600, needs=("ip", "nft", "nsenter", "tc"), soak="boots machines")
 
 # The machines share a kernel, so each boot needs an ID of its own.
 BOOT_ID = """[Service]
@@ -211,6 +211,44 @@ def a_member_waits_for_a_quorum_and_for_a_member_on_a_slow_link(base):
     wires.run("tc", "qdisc", "del", "dev", "to3", "root")
     site.expect_off(n1)
     say(n3, "echo 1 >/cluster/after")
+
+
+@with_machines
+def the_leader_waits_while_the_other_two_cannot_reach_each_other(base):
+    site = Site(base, 3)
+    n1 = site.machines[0]
+    for one, other in (2, 3), (3, 2):
+        site.net.filter(one, [site.net.from_node(other)])
+    eventually(n1, "keelfs status -w json | grep -q link_blocked")
+    n1.run(REQUEST)
+    reports(n1, "cannot connect to n[23]")
+    site.expect_off()
+    reports(n1, "cannot connect to n[23]")
+    site.net.heal()
+    site.expect_off(n1)
+
+
+@with_machines
+def a_machine_of_the_same_name_leaves_the_turn_alone(base):
+    site = Site(base, 1, 2)
+    n1, first, second = site.machines
+    for m in first, second:
+        m.run(invitation(n1, " --mount-only").replace("keelfs join", "keelfs join --name web"))
+    configure(first, "TZ=GMT0", "WINDOW=*:*")  # in this zone, systemd prints no time in UTC
+    eventually(first, "grep -qz ^WINDOW= /proc/$(systemctl show -P MainPID keelfs-reboot)/environ")
+    first.run(REQUEST)
+    site.expect_off(first)
+    second.run(REQUEST)
+    reports(second, "the turn is taken: web")
+    site.expect_off(first)
+
+    tap.note("=== the recipe's alert counts from the start of the turn, not from its last write")
+    alert = re.search(r"keelfs get /reboot/turn .*", pathlib.Path(ROOT, "docs/guides/RECIPES.md").read_text())[0]
+    expect_equal(n1.run(alert), "")
+    n1.run("""sed -i "s/since .* UTC/since $(date -ud '-31 min' '+%F %T') UTC/" /cluster/reboot/turn""")
+    say(n1, alert, "web since")
+    boot(first)
+    site.expect_off(second)
 
 
 @with_machines
