@@ -71,6 +71,21 @@ def metric_names(program):
     yield from (f"route /{service}/{method}" for method, service in re.findall(r'method="(\w+)",grpc_service="(.*?)"', text))
 
 
+def sources(*folders):
+    return "".join(path.read_text() for folder in folders for path in Path(ROOT, folder).rglob("*.[ch]"))
+
+
+def embedded_names(program):
+    """Yields names that only a failure or systemd would bring out. They count if the program contains them."""
+    contents = Path(program.path).read_bytes()
+    # A problem's code precedes its text, in a call or in a table.
+    before = r'(?:note|warning|critical|_problem)\([^";]*|\[\w+\] = \{|\n +\{(?="deploy_)'
+    codes = re.findall(rf'(?:{before})"([a-z_]+)",\s*"', sources("admin/status", "cmd/status"))
+    variables = re.findall(r'(?:_setting\("|"(?=ETCD_ROOT_|KEELFS_CORE_))([A-Z_]+)"', sources("cmd", "lib"))
+    for kind, found in ("problem", codes), ("variable", set(variables) - {"SERVICE_RESULT"}):  # that one is systemd's
+        yield from (f"{kind} {name}" for name in found if name.encode() + b"\0" in contents)
+
+
 def fields(value, path=""):
     """Yields the path of every field, as jq writes it."""
     if isinstance(value, dict):
@@ -127,6 +142,12 @@ class Survey:
     def follow(self, command, arguments=""):
         self.add_json(command, self.spawn(f"{command} -w json {arguments}").stdout.readline())
 
+    def piped(self, *commands):
+        """Records each distinct line, with N for numbers and IDs, and without padding."""
+        for command in commands:
+            text = re.sub(r"\b([0-9a-f]{10,16}|\d+)\b", "N", self.member.run(*command.split()))
+            self.add(f"piped {command}:", (" ".join(line.split()) for line in text.splitlines() if line))
+
     def setup(self):
         m = self.member
         options = f"consistency=available,timeout={PATIENCE_S:.0f}s"
@@ -138,6 +159,7 @@ class Survey:
         self.ask("token list")
         self.ask("token revoke", token["id"])
         self.ask("machine list")
+        self.piped("machine list", "member list")
         self.ask("machine set", "web --prefix /e/")
         self.ask("machine remove", "web")
         self.ask("recovery-key check", "-", input=made["recovery_key"])
@@ -184,6 +206,7 @@ class Survey:
         self.ask("lease timetolive", lease + " --keys")
         self.ask("lease keep-alive", lease + " --once")
         self.ask("lease list")
+        self.piped("put /d/piped text", "get /d/piped", "get /d/piped -w fields", "del /d/piped", "lease list")
         self.control_files(first)
         self.attributes(lease)
         self.ask("lease revoke", lease)
@@ -230,6 +253,10 @@ class Survey:
         self.add("variable agent", given - set(self.member.environment))
 
     def administration(self):
+        self.member.run("quota", "set", "/empty/", "1MiB")
+        self.piped("quota list", "user get app", "role get root", "auth status")
+        self.ask("user add", "other:p")
+        self.ask("user passwd", "other --interactive=false", input="new\n")
         for command, arguments in (
                 ("user add", "u:p"), ("role add", "r"), ("role grant-permission", "r readwrite /a /b"),
                 ("user grant-role", "u r"), ("user get", "u"), ("role get", "r"), ("user revoke-role", "u r"),
@@ -237,7 +264,7 @@ class Survey:
                 ("quota set", "/d/ 1MiB"), ("quota list", ""), ("quota remove", "/d/")):
             self.ask(command, arguments)
         for command in ("user list", "role list", "auth status", "endpoint health", "endpoint status", "endpoint hashkv",
-                        "alarm list", "history-budget", "version"):
+                        "alarm list", "alarm disarm", "history-budget", "version"):
             self.ask(command)
         self.follow("ui")
         self.member.run("snapshot", "save", self.member.root + "/saved")
@@ -249,6 +276,8 @@ class Survey:
         self.ask("member list")
         self.ask("status")  # the missing learner is a problem
         self.ask("member remove", learner)
+        learner = "%x" % self.ask("member add", "n2 --learner --peer-urls " + url)["member"]["ID"]
+        self.ask("member change", "--remove " + learner)
         self.ask("erase-history", "--yes")
 
     def top_shows_writers(self):
@@ -261,7 +290,7 @@ class Survey:
     def exit_statuses(self):
         for command in ("get /none", "user get none", "no-such-command", "get", "get /k --no-such-flag", "get /k -w table",
                         "lock --timeout 100ms /leaders/app true", "lock job -- sh -c 'exit 7'", "watch /d/k --rev 1",
-                        "server --election-timeout 0"):
+                        "server --election-timeout 0", "server --no-such-flag", "mount", "lock job no-such-program"):
             done = self.member.attempt(*shlex.split(command), cwd=self.member.root)
             self.add("exit", [f"{done.returncode} {command}"])
 
@@ -277,8 +306,8 @@ class Survey:
         tap.wait_until(lambda: status_of(m.port, "/health") == 200, 60, "the second cluster", pause=0.05)
         rig.await_log(server.pid)
         self.add("variable", variables - set(re.findall(r"(\w+): unknown environment variable", m.log())))
-        sources = "".join(path.read_text() for path in Path(ROOT, "api/http").glob("*.c"))
-        paths = {prefix + path for path in re.findall(r'"(/[a-z][a-z/-]*)"', sources) for prefix in ("", "/v3", "/v3beta")}
+        found = re.findall(r'"(/[a-z][a-z/-]*)"', sources("api/http"))
+        paths = {prefix + path for path in found for prefix in ("", "/v3", "/v3beta")}
         self.add("route", (path for path in paths if status_of(m.port, path) != 404))
         return url
 
@@ -312,7 +341,7 @@ def names():
     """Returns the names of the program that $KEELFS selects."""
     program = man.Program(rig.keelfs())
     with contextlib.ExitStack() as cleanup:
-        return {*help_names(program), *metric_names(program), *Survey(program, cleanup).run()}
+        return {*help_names(program), *metric_names(program), *embedded_names(program), *Survey(program, cleanup).run()}
 
 
 if __name__ == "__main__":
