@@ -139,9 +139,10 @@ def lists_have_headings_on_a_terminal(_):
     n1 = member()
     n1.token("--mount-only", "--prefix", "/app/")
     n1.run("quota", "set", "/app/", "1M")
+    n1.run("put", "/one", "1")
     n1.run("snapshot", "save", n1.root + "/backup")
     for words, heading, cell in ((["token", "list"], "PREFIXES", "/app/"), (["machine", "list"], "NAME", "n1"),
-                                 (["quota", "list"], "PREFIX", "/app/"),
+                                 (["quota", "list"], "PREFIX", "/app/"), (["changes", "/one"], "CHANGE", revision()),
                                  (["snapshot", "status", n1.root + "/backup"], "REVISION", revision())):
         first, *rows = start(*words, NO_COLOR="1").end().splitlines()
         expect(any(row[first.index(heading):].startswith(cell + "  ") for row in rows), "\n".join([first, *rows]))
@@ -151,6 +152,11 @@ def lists_have_headings_on_a_terminal(_):
 
 @test(limit=60)
 def counts_and_the_verdict_change_only_on_a_terminal(_):
+    before = revision()
+    member().run("put", "/byte", "1")
+    for words, count in (["log", "/byte"], "1 byte"), (["revert", "/byte", "--to", before, "--dry-run"], "1 key"):
+        expect(re.search(count + r"\b", start(*words).end()), "%s does not say '%s'" % (words[0], count))
+        expect(count + "s" in member().run(*words), "the piped output of %s has changed" % words[0])
     shown = Session(["sh", "-c", '"$0" status; true', member().binary], member().environment).end()
     expect(re.search(r"\x1b\[(32mOK|33mWARNING|31mCRITICAL)\x1b\[0m: .* 1 of 1 member running", shown), shown)
     piped = member().attempt("status").stdout
