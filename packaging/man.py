@@ -85,13 +85,14 @@ FILES = [
 
 EXIT_STATUSES = [
     ("0", "Success."),
-    ("1", "The command failed, or the cluster refused the request."),
-    ("2", "The command is unknown, or the connection to the cluster failed."),
+    ("1", "The command failed, or the cluster refused the request or cannot be reached."),
+    ("2", "The command is unknown, or the arguments of server or mount are wrong. "
+          "Some commands also report a failed connection this way."),
     ("3", "The input is invalid, or the command cannot act on the cluster that --endpoints names."),
     ("4", "A flag has a value that is not supported, or the server lacks the feature."),
-    ("5", "The command was interrupted, or the server canceled its watch."),
+    ("5", "The server canceled a watch, or a signal ended keelfs lock --fence while it waited."),
     ("124", "keelfs lock gave up waiting after --timeout."),
-    ("128", "The arguments are wrong."),
+    ("128", "Arguments are missing, extra or in conflict."),
 ]
 
 STATUS_EXIT = r""".PP

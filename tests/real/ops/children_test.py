@@ -159,6 +159,19 @@ def a_key_without_a_lease_is_no_candidate(base):
         site.run("elect", "--timeout=100ms", "/l", "second", status=124)
 
 
+@test(limit=60)
+def an_interrupted_waiter_does_not_report_success_for_its_command(base):
+    with site_of(base) as site:
+        def candidates():
+            return len(site.run("get", "/l/", "--prefix", "--keys-only").stdout.split())
+
+        site.start("lock", "--ttl=600", "/l").says("/l/")
+        waiter = site.start("lock", "--ttl=600", "/l", "true")
+        tap.wait_until(lambda: candidates() == 2, 40, "the waiter's key")
+        waiter.terminate()
+        expect_equal(waiter.wait(), 1, "the status, which etcdctl gives too")
+
+
 @test(limit=120)
 def status_names_the_machine_that_leads(_):
     n1, = machines("n1")
