@@ -222,7 +222,7 @@ static const struct {
 } flag_synonyms[] = {
     {"r,R,rf,recursive,recurse,all,a,dir", "prefix", ""},
     {"y,f,force,assume-yes,no-confirm", "yes", ""},
-    {"y,f,yes,overwrite", "force", ""},
+    {"f,overwrite", "force", ""},
     {"json,o,output,format", "write-out", " json"},
     {"table", "write-out", " table"},
     {"ip,host,addr,bind,listen,advertise-address", "address", ""},

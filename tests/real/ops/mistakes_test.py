@@ -218,6 +218,7 @@ GUESSES = {
     "token --password secret xyz": "^keelfs: unknown command 'token xyz'\n",
     "help stauts": "unknown command 'stauts': did you mean 'status'",
     "del -r /a": "'--prefix'", "status --json": "'--write-out json'", "--endpoint a:1 get /a": "'--endpoints'",
+    "leave --yes": "--yes\nSee ", "ca rotate -y": "-y\nSee ",  # --force would do more than confirm
     "lock job ls -l": "put -- before", "put /a -5": "put -- before", "watch": "Example: keelfs watch"}
 
 # For each group of commands, the answer to a name that does not exist.
