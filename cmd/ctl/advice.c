@@ -50,8 +50,8 @@ static const char *fix_for_silence(const struct advice_context *context,
     case ENDPOINTS_DEFAULT:
         break;
     }
-    return "run 'keelfs init' or 'keelfs join', start your server, or give "
-           "--endpoints";
+    return "start your server, or give --endpoints; if this machine is in no "
+           "cluster yet, run 'keelfs init' or 'keelfs join'";
 }
 
 /* The reason of a TLS failure already names the flags to check. */
@@ -97,10 +97,7 @@ struct advice advice_for_connection(const struct advice_context *context,
                                         : fix_for_silence(context, is_refused));
     if (is_refused) {
         (void)snprintf(a.cause, sizeof a.cause,
-                       "%skeelfs is not running at %.*s (connection refused)",
-                       context->endpoints == ENDPOINTS_DEFAULT
-                           ? "this machine is in no cluster, and "
-                           : "",
+                       "keelfs is not running at %.*s (connection refused)",
                        (int)(strstr(why, ": ") - why), why);
     } else {
         (void)snprintf(a.cause, sizeof a.cause, "no connection to %s", why);

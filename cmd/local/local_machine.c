@@ -161,8 +161,8 @@ enum status machine_request(const struct machine *m, const char *operation,
     }
     if (!m->is_member && advice_context.credentials != CREDENTIALS_UNREADABLE) {
         ctl_fail(CTL_ERROR,
-                 "this machine is in no cluster: run 'keelfs init' or 'keelfs "
-                 "join', or run this command as root on a member");
+                 "this machine was not set up with 'keelfs init' or 'keelfs "
+                 "join': run this command as root on a member that was");
     }
     if (!settings_read(m, SETTINGS_EFFECTIVE, &settings) ||
         !pki_write_enrollment(

@@ -165,6 +165,9 @@ def every_command_says_that_the_service_is_stopped_or_that_there_is_no_cluster(_
                               {**refused, "status": "is down.*systemctl start keelfs", "leave": "the only member"})
         check_commands(fresh, "(in no cluster|not set up).*'keelfs init'", SETUP - {"move"}, refused)
         stopped.result()
+    # A member that was configured by hand has no settings either, so no message may claim that there is no cluster.
+    check_cells(fresh, [(["get", "/a"], "Cause: keelfs is not running.*Fix: start your server"),
+                        (["token", "create"], "^Error: this machine was not set up with")])
 
     with subprocess.Popen([n1.binary, "put", "/a", "1", "--dial-timeout=10m", "--command-timeout=10m"], env=n1.environment,
                           stdout=subprocess.PIPE) as early:
