@@ -37,6 +37,7 @@ static const char *fix_for_silence(const struct advice_context *context,
 {
     switch (context->endpoints) {
     case ENDPOINTS_TYPED:
+    case ENDPOINTS_OF_DESTINATION:
         return is_refused ? "start the server, or check the address and port"
                           : "check the address, and that no firewall blocks it";
     case ENDPOINTS_FROM_VARIABLE:
@@ -58,6 +59,11 @@ static const char *fix_for_silence(const struct advice_context *context,
 static const char *fix_for_tls(const struct advice_context *context,
                                const char *why)
 {
+    if (context->endpoints == ENDPOINTS_OF_DESTINATION) {
+        return "if 'keelfs init' created the destination, use https://, and "
+               "run 'keelfs cert issue' there to get the files for "
+               "--dest-cacert, --dest-cert and --dest-key";
+    }
     if (context->credentials == CREDENTIALS_UNREADABLE) {
         return "only root can use this machine's credentials: use sudo, or get "
                "your own with 'keelfs cert issue'";

@@ -16,6 +16,7 @@ struct advice {
 /* Where a command's endpoints come from. */
 enum endpoint_source {
     ENDPOINTS_TYPED,
+    ENDPOINTS_OF_DESTINATION, /* the argument of `make-mirror` */
     ENDPOINTS_FROM_VARIABLE,
     ENDPOINTS_FROM_MACHINE, /* the settings that `init` or `join` wrote */
     ENDPOINTS_DEFAULT

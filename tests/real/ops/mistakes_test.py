@@ -236,6 +236,7 @@ OTHER_MISTAKES = {
     "get /a --endpoints 127.0.0.1": "with its port", "get /a --endpoints 127.0.0.1:PORT": "Fix: .*https://HOST:PORT",
     "watch /a --endpoints 127.0.0.1:PORT": "Fix: .*https://HOST:PORT", "lease grant ten": "number of seconds",
     "put /a 1 --lease 60": "no lease has this ID", "member change --remove n9": "the members are n1",
+    "make-mirror --prefix /deploy/ 127.0.0.1:PORT": "Fix: .*--dest-cert",
     "snapshot status text": "not a snapshot", "lock job 'echo hi'": "omit the quotes"}
 
 
