@@ -261,6 +261,10 @@ static const struct {
 
 struct advice advice_for_message(const char *message)
 {
+    /* gRPC refuses a request far above the limit before etcd's own check. */
+    if (strstr(message, "grpc: received message larger than max") != NULL) {
+        return advice_for_status(ST_TOO_LARGE);
+    }
     /* In the table, a text precedes those with which it begins. */
     for (size_t i = 0; i < count_of(refusals); i++) {
         if (strstr(message, status_text(refusals[i].status)) != NULL) {

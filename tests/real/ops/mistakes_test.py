@@ -251,6 +251,7 @@ def every_command_says_that_a_name_is_unknown(_):
                      if re.match(r"(ID|NAME)\b", c.synopsis[0]) and c.name not in INTERNAL | creating] +
                 cells_of(n1, OTHER_MISTAKES))
     expect("Error: EOF\nCause: the transaction is incomplete" in n1.run("txn", input="\nput /a 1\n", status=3), "txn")
+    expect("Fix: write a large value as a file" in n1.run("put", "/a", input="x" * 3000000, status=1), "a large value")
 
 
 @test(limit=120)
