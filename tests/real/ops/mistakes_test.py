@@ -27,7 +27,7 @@ Command = collections.namedtuple("Command", "name example synopsis flags help")
 ARGUMENTS = {
     "txn": "", "user add": "alice:secret", "user passwd": "alice --interactive=false", "auth disable": "",
     "make-mirror": "{url} --dest-prefix /b/ --dest-cacert ca.crt --dest-cert machine.crt --dest-key machine.key",
-    "cert issue": "alice certs", "agent add": "app --directory {work}/conf",
+    "cert issue": "alice certs", "agent add": "app --directory {work}/conf", "restore": "conf/a",
     "move": "--address 127.0.0.2", "init": "--address 127.0.0.1", "join": "127.0.0.1:1 {token}",
     "lock": "job true", "mount": "{url} {work}/mnt --startup-timeout=1s", "top": "-w json", "leave": "--timeout=1s",
     "member add": "n4 --learner --peer-urls https://127.0.0.1:1", "member update": "n3 --peer-urls https://127.0.0.1:1"}
