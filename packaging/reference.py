@@ -34,7 +34,7 @@ On a terminal they also escape control characters in the contents of files.
 `token list` have headings. `NO_COLOR=1` or `TERM=dumb` turns colors off. Pipes and files get neither.
 - **Pager.** If input and output are a terminal, `changes`, `log` and `diff` show text that exceeds the screen in \
 `$PAGER`, by default `less` or else `more`. `--no-pager`, `PAGER=cat`, `TERM=dumb` and `-w json` turn that off. \
-Under `sudo` or `su`, the only pager is `less` in its secure mode, which cannot start a shell or open other files.
+Under `sudo`, the only pager is `less` in its secure mode, which cannot start a shell or open other files.
 """
 
 
