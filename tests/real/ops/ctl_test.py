@@ -618,7 +618,10 @@ def a_lock_outlives_its_connection_and_not_its_time(base):
     time.sleep(7)  # longer than a lease lasts without renewal
     expect_equal(remote.run("--endpoints", server.endpoint, "get", "--keys-only", key).stdout, key + "\n\n", "the lock")
     server.stop()
-    expect_equal((holder.process.wait(), without_outages(holder.text())), (1, key + "\n\nError: session expired\n"))
+    expect_equal(holder.process.wait(), 1, "the exit status")
+    error, _, advice = without_outages(holder.text()).partition("Cause: ")
+    expect_equal(error, key + "\n\nError: session expired\n")
+    expect("could not be renewed" in advice, advice)
     server.close()
 
 
