@@ -186,7 +186,7 @@ def deployments_show_releases_and_reports_as_text(b: Browser, s: Server) -> None
         own.put("/deploy/haproxy/machines/web1", "state: idle\nconfirmed: original\ndrift: changed file\n")
         b.sees("All services", "nginx" + MARKUP, "haproxy" + MARKUP, "1 behind, 1 drifted")
         b.click("nginx")
-        b.sees(release[:8] + " (stable)", ", keelfs)", "No machine has an agent", "keelfs deploy nginx --release")
+        b.sees(release[:8] + " (stable)", "via 127.0.0.1, keelfs", "No machine has an agent", "keelfs deploy nginx --release")
         for name, state, runs, error in (("web1", "idle", release, ""), ("web2", "failed", "original", MARKUP),
                                          ("web3", "idle", release, "x" * 5000), (MARKUP, MARKUP, MARKUP, "")):
             own.put("/deploy/nginx/machines/" + name, "state: %s\nrelease: %s\nerror: %s\n" % (state, runs, error))
