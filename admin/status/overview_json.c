@@ -80,7 +80,7 @@ void overview_write_json(const struct overview *o, struct buf *to)
         json_add_optional(w, "severity", severities[p->severity]);
         json_add_optional(w, "code", p->code);
         json_add_optional(w, "text", p->text);
-        json_add_optional(w, "fix", p->fix);
+        json_add_text(w, "fix", bytes_of(p->fix));
         json_close(w);
     }
     json_finish(w);
