@@ -6,6 +6,8 @@
 #include "admin/status/overview.h"
 #include "cmd/local/local_machine.h"
 
-void outgoing_check(const struct machine *m, struct overview *o);
+/* A closed client port is only a note, unless the list `endpoints` has it. */
+void outgoing_check(const struct machine *m, const char *endpoints,
+                    struct overview *o);
 
 #endif

@@ -294,7 +294,9 @@ def no_space(c):
 def closed_client_port(c):
     c.net.filter(3, ["tcp dport 2379 reject with tcp reset"])
     c.expect(0, "note .*this machine cannot .*10.77.0.3:2379 Fix: \n", at=c.endpoints[:1])
-    if c.kind != "init":
+    if c.kind == "init":
+        c.expect(1, "cannot connect to 10.77.0.3:2379.* Fix: allow", at=[m.url for m in c.members])
+    else:
         c.expect(1, "endpoint_failed: .*n3 at .*10.77.0.3:2379.* Fix: .*allow")
     c.net.heal()
 
