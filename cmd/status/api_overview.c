@@ -34,11 +34,12 @@ static const struct round_result *response_of(const Etcdserverpb__Member *m)
 /* Reads the other members' connections to `to` from their metrics. Returns the
  * state that those suggest, for a member whose client URL this machine cannot
  * use. */
-static enum machine_state read_links(struct overview *o, struct machine_row *to)
+static enum machine_state read_links(struct overview *o, uint64_t to_id,
+                                     struct machine_row *to)
 {
     const Etcdserverpb__MemberListResponse *all = round_members();
     enum machine_state state = MACHINE_UNKNOWN;
-    char remote[32], sender[32], both[64];
+    char remote[32], sender[32], local[32];
     (void)snprintf(remote, sizeof remote, "Remote=\"%s\"", to->id);
     (void)snprintf(sender, sizeof sender, "From=\"%s\"", to->id);
     for (size_t i = 0; i < all->n_members; i++) {
@@ -51,9 +52,12 @@ static enum machine_state read_links(struct overview *o, struct machine_row *to)
             state = links > 0 ? MACHINE_UP : MACHINE_DOWN;
         }
         /* Behind a load balancer, the page may be another member's. */
-        (void)snprintf(both, sizeof both, "Local=\"%" PRIx64 "\",%s", from->id,
-                       remote);
-        if (page_number(page, "etcd_network_active_peers", both) <= 0) {
+        (void)snprintf(local, sizeof local, "Local=\"%" PRIx64 "\"", from->id);
+        const bool is_own_page =
+            !isnan(page_number(page, "etcd_network_active_peers", local));
+        /* etcd lists a peer only once it has been connected. */
+        const bool is_connected = links > 0;
+        if (is_own_page && from->id != to_id && !is_connected) {
             const double bytes = page_number(
                 page, "etcd_network_peer_received_bytes_total", sender);
             to->heard_bytes += bytes > 0 && bytes < 1e18 ? (uint64_t)bytes : 0;
@@ -210,7 +214,7 @@ static void add_member(struct overview *o, const Etcdserverpb__Member *from)
     m->role = m->is_voter ? "member" : "learner";
     m->peer_address = overview_text(
         &o->arena, bytes_of(from->n_peerurls > 0 ? from->peerurls[0] : ""));
-    const enum machine_state heard = read_links(o, m);
+    const enum machine_state heard = read_links(o, from->id, m);
     if (response_of(from) != NULL) {
         read_response(o, p, m);
     } else {

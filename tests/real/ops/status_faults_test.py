@@ -217,6 +217,16 @@ def one_way_cut(c):
     c.net.heal()
 
 
+def a_cut_since_the_start(c):
+    for m, other in ((c.n2, c.n3), (c.n3, c.n2)):
+        m.stop()
+        c.net.filter(m.number, [c.net.from_node(other.number)])
+    for m in (c.n2, c.n3):
+        m.start()
+    c.expect(1, "n2 cannot connect to n3 at .* Fix: allow")
+    c.net.heal()
+
+
 def expired_certificate(c):
     if c.kind == "init":  # its members renew their own
         c.must("user", "add", "alice", "--no-password")
@@ -396,6 +406,7 @@ TABLE = [
     (large_packets_dropped, ALL, "plain"),
     (no_write_commits, ALL, ""),
     (one_way_cut, ALL, "init"),
+    (a_cut_since_the_start, ALL, ""),
     (expired_certificate, "init tls", ""),
     (second_cluster, ALL, "tls"),
     (second_leader, BY_HAND, ""),
