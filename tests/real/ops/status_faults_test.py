@@ -366,6 +366,22 @@ def a_proxy(c):
     c.net.heal()
 
 
+def grpc_proxy_and_a_login(c):
+    address = c.net.address(100) + ":2379"
+    proxy = rig.Process(["etcd", "grpc-proxy", "start", "--endpoints", ",".join(c.endpoints), "--listen-addr", address,
+                         "--advertise-client-url", "", "--data-dir", c.base + "/proxy"],
+                        stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
+    try:
+        c.must("get", "k", at=[address])
+        for command in ("user add root:secret", "user grant-role root root", "auth enable"):
+            c.must(*command.split())
+        c.flags = ["--user", "root:secret"]
+        c.expect_no_alarm(at=[address])
+    finally:
+        proxy.kill()
+        proxy.wait()
+
+
 def members_of_the_last_release(c):
     c.write(3, 100)
     c.expect_no_alarm()
@@ -418,6 +434,7 @@ TABLE = [
     (elections, ALL, ""),
     (a_reload, KEELFS, ""),
     (a_proxy, "plain etcd", "plain"),
+    (grpc_proxy_and_a_login, "etcd", ""),
     (members_of_the_last_release, KEELFS, ""),
     (rolling_restarts, ALL, ""),
 ]
