@@ -3,7 +3,7 @@
  * STATUS --response--> METRICS --page--> DONE
  *
  * An endpoint that refuses the request or loses its connection goes straight to
- * DONE. */
+ * DONE. After rounds_defer_metrics(), so does one that responds. */
 
 #include "cmd/ctl/rounds.h"
 
@@ -57,6 +57,7 @@ struct target {
     bool refused;
     int64_t requested_ns;
     struct http_fetch *page;
+    bool is_page_slow;         /* round_read_metrics() has given up on it */
     double counters[COUNTERS]; /* from the last page; NAN if absent */
     int64_t read_ns;
     char why[800];
@@ -68,6 +69,7 @@ static struct {
     Etcdserverpb__MemberListResponse *members;
     struct channel_call call; /* refreshes the member list */
     bool refused;             /* `call` was refused for a stale token */
+    bool defers_metrics;
     bool *over;
 } rounds;
 
@@ -143,6 +145,12 @@ static void on_metrics(void *arg, struct bytes page, const char *why)
     finish(p, NULL);
 }
 
+static void request_metrics(struct target *p, int64_t limit_ms)
+{
+    p->state = TARGET_METRICS;
+    p->page = session_page(p->endpoint, "/metrics", limit_ms, on_metrics, p);
+}
+
 /* --- requesting a member's status --- */
 
 static void status_ended(struct channel_call *call)
@@ -167,8 +175,11 @@ static void status_ended(struct channel_call *call)
     p->seen.encoded = buf_bytes(&call->reply);
     p->seen.member = p->seen.status->header->member_id;
     p->seen.took_s = (double)(loop_now_ns() - p->requested_ns) / 1e9;
-    p->state = TARGET_METRICS;
-    p->page = session_page(p->endpoint, "/metrics", LIMIT_MS, on_metrics, p);
+    if (rounds.defers_metrics) {
+        finish(p, NULL);
+    } else {
+        request_metrics(p, LIMIT_MS);
+    }
 }
 
 static void request_status(struct target *p)
@@ -372,6 +383,36 @@ void round_retry(bool *ret_over)
 void round_end(void)
 {
     rounds.over = NULL;
+}
+
+void rounds_defer_metrics(void)
+{
+    rounds.defers_metrics = true;
+}
+
+bool round_read_metrics(int64_t timeout_ms)
+{
+    bool is_over = false;
+    for (size_t i = 0; i < rounds.count; i++) {
+        struct target *p = rounds.targets[i];
+        p->state = TARGET_DONE;
+        if (p->seen.status != NULL && !p->is_page_slow) {
+            request_metrics(p, 2 * timeout_ms);
+        }
+    }
+    rounds.over = &is_over;
+    check_done();
+    session_wait(&is_over, timeout_ms);
+    rounds.over = NULL;
+    for (size_t i = 0; i < rounds.count; i++) {
+        struct target *p = rounds.targets[i];
+        if (p->page != NULL) {
+            http_fetch_cancel(p->page);
+            p->is_page_slow = true;
+            on_metrics(p, BYTES_NONE, NULL);
+        }
+    }
+    return is_over;
 }
 
 const Etcdserverpb__MemberListResponse *round_members(void)

@@ -47,6 +47,13 @@ void round_retry(bool *ret_over);
 /* Stops waiting for responses. */
 void round_end(void);
 
+/* Leaves /metrics out of the rounds. On a slow link, one member's page would
+ * delay the other members' responses. */
+void rounds_defer_metrics(void);
+/* Then reads the pages after round_end(). Returns false if it has abandoned a
+ * page, which it does not request again. */
+bool round_read_metrics(int64_t timeout_ms);
+
 /* Returns the cluster's member list, which is valid until the next round. */
 const Etcdserverpb__MemberListResponse *round_members(void);
 /* Returns the result of the endpoint at which the member responded or, if it

@@ -281,6 +281,9 @@ static void look(const struct args *a, int64_t timeout_ms,
     round_start(&is_over);
     session_wait(&is_over, timeout_ms);
     round_end();
+    /* The rest of an abandoned page may still fill a slow link. */
+    const int64_t health_ms =
+        round_read_metrics(timeout_ms) ? timeout_ms : 4 * timeout_ms;
     const Etcdserverpb__MemberListResponse *list = round_members();
     ret->machines =
         arena_new(&ret->arena, list->n_members + 1, sizeof *ret->machines);
@@ -304,7 +307,7 @@ static void look(const struct args *a, int64_t timeout_ms,
     overview_diagnose(ret);
     /* A lost quorum or an alarm fails every health check. */
     if (overview_severity(ret) < SEVERITY_CRITICAL) {
-        health_pages_check(ret, timeout_ms);
+        health_pages_check(ret, health_ms);
     }
 }
 
@@ -345,6 +348,7 @@ void api_overview_collect(const struct args *a, int64_t timeout_ms,
         ctl_fail(CTL_ERROR, "%s", why);
     }
     rounds_begin(list);
+    rounds_defer_metrics();
     look(a, timeout_ms, NULL, ret);
     for (int64_t ms; (ms = recheck_pause_ms(ret)) > 0;) {
         struct overview before = *ret;

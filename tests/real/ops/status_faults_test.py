@@ -4,6 +4,7 @@
 import concurrent.futures
 import contextlib
 import functools
+import http.client
 import json
 import os
 import re
@@ -166,13 +167,17 @@ def frozen(c):
     c.n3.start()
 
 
+def limit_rate(device, port, rate):
+    wires.run("tc", "qdisc", "add", "dev", device, "root", "handle", "1:", "htb")
+    wires.run("tc", "class", "add", "dev", device, "parent", "1:", "classid", "1:1", "htb", "rate", rate)
+    for side in ("sport", "dport"):
+        wires.run(*("tc filter add dev %s parent 1: u32 match ip %s %d 0xffff flowid 1:1" % (device, side, port)).split())
+
+
 def behind(c):
     c.n3.stop()
     c.write(60, 50000)
-    wires.run("tc", "qdisc", "add", "dev", "to3", "root", "handle", "1:", "htb")
-    wires.run("tc", "class", "add", "dev", "to3", "parent", "1:", "classid", "1:1", "htb", "rate", "400kbit")
-    for side in ("sport", "dport"):
-        wires.run(*("tc filter add dev to3 parent 1: u32 match ip %s 2380 0xffff flowid 1:1" % side).split())
+    limit_rate("to3", 2380, "400kbit")
     c.n3.start()
     for _ in range(3):
         expect(c.status()[0] != 0, "the status is OK while n3 lacks most writes")
@@ -335,6 +340,22 @@ def a_reload(c):
         c.expect_no_alarm()
 
 
+def a_monitor_behind_a_slow_link(c):
+    """The members' metrics take longer than the command's timeout, and writes make it look twice."""
+    def write():
+        connection = http.client.HTTPConnection(c.n2.host, 2379)
+        while not checks.done():
+            connection.request("POST", "/v3/kv/put", '{"key": "aw=="}')
+            connection.getresponse().read()
+            time.sleep(0.01)
+    limit_rate("to1", 2379, "256kbit")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        checks = pool.submit(c.expect_no_alarm)
+        write()
+        checks.result()
+    wires.run("tc", "qdisc", "del", "dev", "to1", "root")
+
+
 def a_proxy(c):
     """At first it passes on only gRPC. Later it is the only way to the members."""
     passes_pages = threading.Event()
@@ -433,6 +454,7 @@ TABLE = [
     (all_ports_closed, KEELFS, ""),
     (elections, ALL, ""),
     (a_reload, KEELFS, ""),
+    (a_monitor_behind_a_slow_link, "plain etcd", ""),
     (a_proxy, "plain etcd", "plain"),
     (grpc_proxy_and_a_login, "etcd", ""),
     (members_of_the_last_release, KEELFS, ""),
