@@ -72,6 +72,14 @@ static bool may_be_running(const struct overview *o,
            (m->contact_s != OVERVIEW_UNKNOWN && m->contact_s <= RECENT_S);
 }
 
+/* Only a second look shows whether the others still hear a silent member. */
+static bool is_unconfirmed(const struct overview *o,
+                           const struct machine_row *m)
+{
+    return o->kind != CLUSTER_ENROLLED && o->rechecks == 0 &&
+           m->state == MACHINE_UP && m->report.size == 0;
+}
+
 static bool may_change(const struct overview *o)
 {
     const bool is_electing =
@@ -79,7 +87,8 @@ static bool may_change(const struct overview *o)
     bool found = is_electing;
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];
-        found |= lags(o, m) || (is_absent(m) && may_be_running(o, m));
+        found |= lags(o, m) || is_unconfirmed(o, m) ||
+                 (is_absent(m) && may_be_running(o, m));
     }
     for (size_t i = 0; i < o->problems_count; i++) {
         const char *code = o->problems[i].code;

@@ -31,14 +31,27 @@ static const struct round_result *response_of(const Etcdserverpb__Member *m)
                : NULL;
 }
 
+static bool has_sent_nothing(const struct machine_row *m,
+                             const struct overview *before)
+{
+    for (size_t i = 0; before != NULL && i < before->machines_count; i++) {
+        if (strcmp(before->machines[i].id, m->id) == 0) {
+            return before->machines[i].heard_bytes == m->heard_bytes;
+        }
+    }
+    return false;
+}
+
 /* Reads the other members' connections to `to` from their metrics. Returns the
  * state that those suggest, for a member whose client URL this machine cannot
  * use. */
-static enum machine_state read_links(struct overview *o, uint64_t to_id,
-                                     struct machine_row *to)
+static enum machine_state read_links(struct overview *o,
+                                     const struct overview *before,
+                                     uint64_t to_id, struct machine_row *to)
 {
     const Etcdserverpb__MemberListResponse *all = round_members();
     enum machine_state state = MACHINE_UNKNOWN;
+    bool counts_heartbeats = false; /* two followers exchange none */
     char remote[32], sender[32], local[32];
     (void)snprintf(remote, sizeof remote, "Remote=\"%s\"", to->id);
     (void)snprintf(sender, sizeof sender, "From=\"%s\"", to->id);
@@ -57,15 +70,22 @@ static enum machine_state read_links(struct overview *o, uint64_t to_id,
             !isnan(page_number(page, "etcd_network_active_peers", local));
         /* etcd lists a peer only once it has been connected. */
         const bool is_connected = links > 0;
-        if (is_own_page && from->id != to_id && !is_connected) {
-            const double bytes = page_number(
-                page, "etcd_network_peer_received_bytes_total", sender);
-            to->heard_bytes += bytes > 0 && bytes < 1e18 ? (uint64_t)bytes : 0;
+        if (p == NULL || !is_own_page || from->id == to_id) {
+            continue;
+        }
+        const double bytes =
+            page_number(page, "etcd_network_peer_received_bytes_total", sender);
+        to->heard_bytes += bytes > 0 && bytes < 1e18 ? (uint64_t)bytes : 0;
+        counts_heartbeats |= bytes > 0 && (p->status->leader == from->id ||
+                                           p->status->leader == to_id);
+        if (!is_connected) {
             overview_add_unconnected(
                 o, to, overview_text(&o->arena, bytes_of(from->name)));
         }
     }
-    return state;
+    /* The connections of a frozen member stay open for a while. */
+    return counts_heartbeats && has_sent_nothing(to, before) ? MACHINE_DOWN
+                                                             : state;
 }
 
 /* A member's warning has the form "warning: problem; fix" or "warning: problem:
@@ -197,7 +217,8 @@ static void add_unchecked(struct overview *o, const struct round_result *p,
     }
 }
 
-static void add_member(struct overview *o, const Etcdserverpb__Member *from)
+static void add_member(struct overview *o, const struct overview *before,
+                       const Etcdserverpb__Member *from)
 {
     const struct round_result *p = round_result_of(from);
     struct machine_row *m = overview_add_machine(o, &(struct buf){0});
@@ -214,7 +235,7 @@ static void add_member(struct overview *o, const Etcdserverpb__Member *from)
     m->role = m->is_voter ? "member" : "learner";
     m->peer_address = overview_text(
         &o->arena, bytes_of(from->n_peerurls > 0 ? from->peerurls[0] : ""));
-    const enum machine_state heard = read_links(o, from->id, m);
+    const enum machine_state heard = read_links(o, before, from->id, m);
     if (response_of(from) != NULL) {
         read_response(o, p, m);
     } else {
@@ -289,7 +310,7 @@ static void look(const struct args *a, int64_t timeout_ms,
         arena_new(&ret->arena, list->n_members + 1, sizeof *ret->machines);
     const char *why = "the member list is empty";
     for (size_t i = 0; i < list->n_members; i++) {
-        add_member(ret, list->members[i]);
+        add_member(ret, before, list->members[i]);
         has_leader |= fields_number(&ret->machines[i].report, "has_leader");
         why = why != NULL && ret->machines[i].report.size == 0
                   ? ret->machines[i].failure

@@ -162,6 +162,7 @@ def down(c):
 
 def frozen(c):
     c.n3.process.send_signal(signal.SIGSTOP)
+    expect(c.status(at=c.endpoints[:1])[0] != 0, "the status is OK while the connections of n3 are still open")
     c.expect(1, "n3 is down.* Fix: on n3: .*restart it")
     c.n3.stop()
     c.n3.start()
@@ -308,6 +309,7 @@ def no_space(c):
 
 def closed_client_port(c):
     c.net.filter(3, ["tcp dport 2379 reject with tcp reset"])
+    c.expect_no_alarm(at=c.endpoints[:1])
     c.expect(0, "note .*this machine cannot .*10.77.0.3:2379 Fix: \n", at=c.endpoints[:1])
     if c.kind == "init":
         c.expect(1, "cannot connect to 10.77.0.3:2379.* Fix: allow", at=[m.url for m in c.members])
