@@ -119,6 +119,9 @@ def status_warns_while_the_last_reload_has_failed(base):
         say(m, "touch /run/broken && echo typo >/etc/app/conf")
         eventually(m, "systemctl is-failed keelfs-reload@app")
         say(m, KEELFS + " status; [ $? = 1 ]", "reload of the shared service app has failed")
+        if unit == service:  # corrected files do not start it
+            say(m, "systemctl start keelfs-reload@app")
+            say(m, KEELFS + " status; [ $? = 1 ]", "shared service app")
         say(m, "rm /run/broken && " + repair)
         eventually(m, KEELFS + " status")
 
