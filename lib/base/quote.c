@@ -23,16 +23,18 @@ static bool starts_safely(struct bytes text, size_t *ret_size)
            (c < 0x2066 || c > 0x2069);
 }
 
-static bool is_plain_name(struct bytes name)
+static bool is_safe(struct bytes text)
 {
     size_t size;
-    if (bytes_starts_with(name, bytes_of("\""))) {
-        return false;
+    while (text.size > 0 && starts_safely(text, &size)) {
+        text = bytes_after(text, size);
     }
-    while (name.size > 0 && starts_safely(name, &size)) {
-        name = bytes_after(name, size);
-    }
-    return name.size == 0;
+    return text.size == 0;
+}
+
+static bool is_plain_name(struct bytes name)
+{
+    return !bytes_starts_with(name, bytes_of("\"")) && is_safe(name);
 }
 
 static bool starts_with_layout(struct bytes text)
@@ -74,8 +76,27 @@ void quote_put(struct buf *to, struct bytes text, enum quote_style style)
     buf_puts(to, has_quotes ? "\"" : "");
 }
 
+/* Appends $'...', in which a shell expands C escapes. */
+static void put_escaped_word(struct buf *to, struct bytes text)
+{
+    buf_puts(to, "$'");
+    for (size_t size; text.size > 0; text = bytes_after(text, size)) {
+        /* An octal quote does not end the word in a shell that lacks $'...'. */
+        if (starts_safely(text, &size) && strchr("'\\", text.data[0]) == NULL) {
+            buf_append(to, (struct bytes){text.data, size});
+        } else {
+            put_escape(to, text.data, size, QUOTE_NAME);
+        }
+    }
+    buf_puts(to, "'");
+}
+
 void quote_shell_word(struct buf *to, const char *text)
 {
+    if (!is_safe(bytes_of(text))) {
+        put_escaped_word(to, bytes_of(text));
+        return;
+    }
     const bool is_plain =
         *text != '\0' && strpbrk(text, " \t\n!\"#$&'()*;<>?[\\]^`{|}~") == NULL;
     buf_puts(to, is_plain ? "" : "'");
