@@ -148,7 +148,10 @@ static void read_window(struct changeset_reader *r, size_t part)
          i++) {
         q.before_max += WINDOW_GROWTH - 1;
     }
-    if (r->focus_first == INT64_MAX) {
+    /* The borders of a burst can depend on older events, so look for a number
+     * in the window of a list first. */
+    const bool tries_newest = r->window == WINDOW_FIRST && r->history.is_keelfs;
+    if (r->focus_first == INT64_MAX || tries_newest) {
         q.history.last = r->window;
     } else {
         const int64_t revisions = (int64_t)(r->window / WINDOW_GROWTH);
@@ -426,7 +429,9 @@ const struct changeset *changeset_around(struct changeset_reader *r,
     for (;; r->after_max *= WINDOW_GROWTH) {
         const struct changeset *set = NULL;
         r->window = 0;
-        read_more(r);
+        do {
+            read_more(r);
+        } while (r->start > revision);
         for (size_t i = 0; set == NULL && i < r->all.count; i++) {
             set = r->all.events[i].revision == revision ? r->all.events[i].set
                                                         : NULL;
