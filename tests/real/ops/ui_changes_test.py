@@ -55,6 +55,10 @@ def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: Server) -> No
         b.click("Undo change %d" % (number + 1))
         b.sees("so this redoes %d" % number)
         b.click("Cancel")
+        again = int(change_examples.shell("rm -r sites; cat ../.keelfs/revision", folder))
+        b.click("Undo change %d" % again)
+        b.click("Cancel")
+        expect("(may continue %d)" % number not in rows(b, "body")[0], "a change continues one that was undone")
         for key, refused in change_examples.each_obstacle(own.url, own.mounts[0]):
             b.js("location.hash = '#/folder/%s'" % key)
             b.click("Undo change %d" % refused)
