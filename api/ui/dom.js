@@ -76,7 +76,9 @@ export function author(text) {
   const verified = id ? el("span", { "data-machine": id }, machineName(id)) : user ?? address ?? cause ?? "unknown";
   const name = person ?? login ?? (uid && `uid ${uid}`);
   const place = !name ? [] : address ? [" via ", verified] : [machine && ` on ${machine}`];
-  const short = [el("strong", {}, name ?? verified), ...place, program && `, ${program.startsWith("keelfs-undo-") ? "undo" : program}`];
+  // A machine chooses its name, which alone would look like a user's.
+  const who = id && !name ? [el("strong", {}, "unknown"), " via ", verified] : [el("strong", {}, name ?? verified), ...place];
+  const short = [...who, program && `, ${program.startsWith("keelfs-undo-") ? "undo" : program}`];
   const whole = el("span", { hidden: true }, " ", text);
   const toggle = event => (event.currentTarget.ariaExpanded = !whole.toggleAttribute("hidden"));
   return el("span.author", {}, "by ", button(short, toggle, { title: "Show all fields", "aria-expanded": "false" }), whole);

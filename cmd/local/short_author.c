@@ -56,12 +56,19 @@ static bool put_field(struct buf *to, const char *before, struct bytes author,
     return value.size > 0;
 }
 
-static void put_verified_party(struct buf *to, struct bytes author)
+/* Returns nothing unless the verified user is a machine. */
+static struct bytes machine_id_in(struct bytes author)
 {
     const struct bytes user = author_field(author, KV_AUTHOR_USER);
     const struct bytes prefix = bytes_of(PKI_MACHINE_USER);
-    if (user.size > prefix.size && bytes_starts_with(user, prefix)) {
-        const struct bytes id = bytes_after(user, prefix.size);
+    return bytes_starts_with(user, prefix) ? bytes_after(user, prefix.size)
+                                           : BYTES_NONE;
+}
+
+static void put_verified_party(struct buf *to, struct bytes author)
+{
+    const struct bytes id = machine_id_in(author);
+    if (id.size > 0) {
         const struct bytes name = bytes_of(machine_name(id));
         buf_puts(to, name.size > 0 ? "" : "machine ");
         kv_author_value_text(to, name.size > 0 ? name : id);
@@ -78,7 +85,9 @@ void short_author_put_user(struct buf *to, struct bytes author)
                           put_field(to, "", author, KV_AUTHOR_LOGIN) ||
                           put_field(to, "uid ", author, KV_AUTHOR_UID);
     if (!has_user || author_field(author, KV_AUTHOR_ADDRESS).size > 0) {
-        buf_puts(to, has_user ? " via " : "");
+        /* A machine chooses its name, which alone would look like a user's. */
+        const bool is_machine = machine_id_in(author).size > 0;
+        buf_puts(to, has_user ? " via " : is_machine ? "unknown via " : "");
         put_verified_party(to, author);
         return;
     }
