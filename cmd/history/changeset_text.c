@@ -142,17 +142,17 @@ static bool put_mode_change(struct buf *to, const struct changed_file *f,
                             struct bytes directory)
 {
     const struct fs_record old = key_version_record(f->before),
-                           new = key_version_record(f->last->result);
-    const bool has_modes = (old.given & new.given &FS_GIVEN_MODE) != 0;
-    const bool keeps_others = old.uid == new.uid &&old.gid ==
-                              new.gid &&bytes_equal(old.xattrs, new.xattrs);
+                           now = key_version_record(f->last->result);
+    const bool has_modes = (old.given & now.given & FS_GIVEN_MODE) != 0;
+    const bool keeps_others = old.uid == now.uid && old.gid == now.gid &&
+                              bytes_equal(old.xattrs, now.xattrs);
     if (!has_modes || !keeps_others ||
         strcmp(item_of(f).verb, ATTRIBUTES_VERB) != 0) {
         return false;
     }
     buf_puts(to, "changed the mode of ");
     summary_put_name(to, f->node.key, directory);
-    buf_printf(to, " (%03o to %03o)", old.mode, new.mode);
+    buf_printf(to, " (%03o to %03o)", old.mode, now.mode);
     return true;
 }
 
