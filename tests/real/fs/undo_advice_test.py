@@ -76,6 +76,38 @@ def an_earlier_part_is_found_behind_many_other_writes(base: str) -> None:
             writer.join()
 
 
+@test(limit=60)
+def a_change_does_not_continue_one_that_was_undone(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("touch a b c", root)
+        undo(server, root, span(root, "rm a b c"), "--yes")
+        shell("rm a", root)
+        expect_equal(changes(server.endpoint, root)[0]["may_continue"], 0)
+
+
+@test(limit=120)
+def a_listed_number_is_found_if_its_command_also_removed_an_old_leased_key(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        run(server, "put", "/a", "good")
+        run(server, "put", "/leased", "1", "--lease", run(server, "lease", "grant", 3600).stdout.split()[1])
+        shell("for n in {1..300}; do echo $n >busy; done; sleep 1.1; rm a leased", root)
+        undo(server, root, changes(server.endpoint, root)[0]["number"], "--yes")
+        expect_equal(calls.read(root + "/a"), b"good")
+
+
+@test(limit=60)
+def a_printed_command_escapes_control_characters(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        key = "/it's \\n\x1b[31m\n1"
+        for value in "abcd":
+            run(server, "put", key, value)
+        said = undo(server, "/", changes(server.endpoint, "/")[2]["number"], status=1)
+        expect("\x1b" not in said, repr(said))
+        words = said.split("that first, run: keelfs ")[1].splitlines()[0]
+        shell("'%s' %s --yes" % (os.path.abspath(rig.keelfs()), words), base)
+        expect_equal(run(server, "get", key, "--print-value-only").stdout, "b\n")
+
+
 @test(limit=120)
 def the_commands_of_a_refusal_work_as_printed(base: str) -> None:
     with served(base) as (server, (root, other)):
@@ -193,6 +225,9 @@ def machines_have_names_and_a_key_does_not_excuse_a_foreign_path(base: str) -> N
     here.run("put", path, "1")
     web.run("put", "/g", "1")
     tap.wait_until(lambda: re.search(" via web, .*\n.* via here, ", here.run("changes")), 20, "the machines' names")
+    rig.need_program("etcdctl")
+    subprocess.check_output(["etcdctl", "--endpoints", here.url, *here.credentials(), "put", "/h", "1"])
+    expect("  unknown via here  " in here.run("changes", "/h"), "a machine that reports no user looks like one")
     tap.wait_until(lambda: "Error: '%s' is on the mount" % path in here.attempt("log", path).stderr, 20, "the refusal")
     tap.wait_until(lambda: "is taken as a key" in here.attempt("log", path, "--endpoints", here.url).stderr, 20, "the warning")
 
