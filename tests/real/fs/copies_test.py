@@ -106,7 +106,8 @@ def attributes_are_set_and_read_as_on_a_disk(tree, local):
         echo v >f; mkdir d; ln -s f l
         setfattr -n user.a -v 1 f; setfattr -n user.b f; getfattr -d f
         getfattr -n user.a f; getfattr -n user.none f
-        setfattr -x user.a f; setfattr -x user.a f; getfattr -d f; attr -s c -V text f; attr -g c f; attr -l f; attr -r c f
+        setfattr -x user.a f; setfattr -x user.a f; getfattr -d f; attr -s c -V text f; attr -g c f; attr -l f | sort
+        attr -r c f
         setfattr -n user.d -v dir d; getfattr -d d; setfattr -h -n user.l -v 1 l; setfattr -n user.l -v 1 l; getfattr -d f
         mv f g; getfattr -d g; echo more >>g; getfattr -d g; cp --preserve=xattr g h; getfattr -d h; cp g i; getfattr -d i
         echo new >t; mv t g; getfattr -d g; chmod 600 h; %s setfattr -n user.x -v 1 h; %s getfattr -d h
