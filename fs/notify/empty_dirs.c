@@ -1,6 +1,7 @@
 #include "fs/notify/empty_dirs.h"
 
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "fs/core/local.h"
 #include "fs/notify/replay.h"
@@ -332,7 +333,14 @@ void fs_linger_looked(struct fs *fs)
     scan(fs);
 }
 
-/* Whether one of the directory's waiting calls creates a name. */
+static bool opens_for_writing(const struct fs *fs, uint32_t thread)
+{
+    const int opens =
+        fs->system.opens != NULL ? fs->system.opens(thread) : FS_OPENS_UNSEEN;
+    return opens != FS_OPENS_UNSEEN && (opens & W_OK) != 0;
+}
+
+/* Whether one of the directory's waiting calls may create a name. */
 static bool needs_result(const struct fs *fs, const struct fs_node *n)
 {
     list_each (at, &n->waiters) {
@@ -341,7 +349,8 @@ static bool needs_result(const struct fs *fs, const struct fs_node *n)
         const int does =
             fs->system.doing != NULL ? fs->system.doing(thread) : 0;
         /* FS_OPENS_UNSEEN means that the thread is not asleep yet. */
-        if (does == FS_OPENS_UNSEEN || (does & FS_DOES_NAME) != 0) {
+        if (does == FS_OPENS_UNSEEN || (does & FS_DOES_NAME) != 0 ||
+            opens_for_writing(fs, thread)) {
             return true;
         }
     }
