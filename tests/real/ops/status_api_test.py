@@ -128,7 +128,7 @@ def the_variable_counts_only_on_a_machine_that_it_names(base):
         done"""
     done = subprocess.run(["unshare", "--net", "sh", "-c", script, rig.keelfs(), TIMEOUT], cwd=base, check=False,
                           env=dict(os.environ, KEELFS_ROOT=base), capture_output=True, text=True)
-    expect_equal((done.stdout.split(), "is in no cluster" in done.stderr), (["0", "0", "1", "3"], True), done.stderr)
+    expect_equal((done.stdout.split(), "was not set up" in done.stderr), (["0", "0", "1", "3"], True), done.stderr)
 
 
 @test(limit=60)

@@ -136,7 +136,7 @@ def status_follows_a_cluster_from_health_to_the_loss_of_all_members(_):
 @test(limit=120)
 def a_mount_learns_nothing_about_others_and_its_text_is_not_trusted(_):
     n1, web, other, stranger = machines("n1", "web", "other", "stranger")
-    contains(stranger.run("status", status=3), "is in no cluster")
+    contains(stranger.run("status", status=3), "was not set up")
     n1.init()
     mount_only(web, n1, "--read-only", "--prefix", "/web/")
     mount_only(other, n1)
