@@ -79,6 +79,7 @@ class Cluster:
             words = ["init"] if m is self.n1 else ["join", self.n1.host, self.must("token", "create").strip()]
             done = m.run(*words, "--name", m.name, "--address", m.host, "--mount", "", program=self.program)
             expect(done.returncode == 0 and "Warning" not in done.stderr, done.stderr)
+            expect(m is self.n1 or "Joined as the learner" in done.stdout, done.stdout)
             m.command = ["sh", "-c", re.search(r"^  \((set -a.*)\)$", done.stdout, re.M)[1]]
             m.start()
             tap.wait_until(lambda m=m: not os.path.exists(m.root + "/etc/keelfs/pki/joining"), 60, "the join", pause=0.1)

@@ -200,7 +200,13 @@ def machines_that_failed_to_save_are_named_in_a_note(_):
 def leave_names_a_setup_that_never_ran(_):
     n1, = machines("n1")
     n1.set_up("init", "--address", "127.0.0.1")
-    contains(n1.run("leave", "--force"), "unfinished setup")
+    contains(n1.run("leave", "--force"), "This machine has left the cluster.")  # scripts may rely on it
+    n1.set_up("init", "--address", "127.0.0.1")
+    screen, terminal = os.openpty()
+    subprocess.run([n1.binary, "leave", "--force"], env=dict(n1.environment, TERM="xterm"), stdout=terminal, check=True)
+    contains(os.read(screen, 4096).decode(), "unfinished setup")
+    os.close(terminal)
+    os.close(screen)
 
 
 def copy_settings(original, copy):
