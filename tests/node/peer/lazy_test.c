@@ -130,3 +130,27 @@ TEST(lazy, a_later_term_ends_what_is_kept)
     EXPECT(!l.keeps);
     lazy_fini(&l);
 }
+
+TEST(lazy, a_burst_of_large_probes_is_sent_once)
+{
+    struct lazy l = {.keeps = false};
+    const struct raft_message empty = notice(1, 4);
+    struct raft_message m = append(1, 4);
+    EXPECT(!lazy_drops_repeat(&l, &m, 0));
+    EXPECT(!lazy_drops_repeat(&l, &m, 0)); /* it is small */
+    m.entries.list[0].payload = payload_new(LAZY_REPEAT_BYTES);
+    EXPECT(!lazy_drops_repeat(&l, &m, 0));
+    EXPECT(!lazy_drops_repeat(&l, &empty, 0));
+    EXPECT(lazy_drops_repeat(&l, &m, LAZY_REPEAT_NS - 1));
+    /* The follower may have discarded it. */
+    EXPECT(!lazy_drops_repeat(&l, &m, LAZY_REPEAT_NS));
+    lazy_on_loss(&l);
+    EXPECT(!lazy_drops_repeat(&l, &m, LAZY_REPEAT_NS));
+    m.index++;
+    EXPECT(!lazy_drops_repeat(&l, &m, LAZY_REPEAT_NS));
+    m.term++;
+    EXPECT(!lazy_drops_repeat(&l, &m, LAZY_REPEAT_NS));
+    EXPECT(lazy_drops_repeat(&l, &m, LAZY_REPEAT_NS));
+    raft_message_fini(&m);
+    lazy_fini(&l);
+}
