@@ -12,7 +12,7 @@ import struct
 import time
 
 from harness import gateway, h2, handover, rig, tap
-from harness.stopping import GRACE, Member
+from harness.stopping import GRACE, PATIENCE, Member
 from harness.tap import expect, test
 
 WINDOW = 1 << 30
@@ -151,6 +151,29 @@ def every_put_behind_a_slow_download_is_answered_or_refused(base):
                     time.sleep(max(0, member.began + received / 2e6 - time.monotonic()))  # 16 Mbit/s
             unknown = {stream for stream in client.sent - client.answered if stream <= client.limits[-1]}
             expect(client.sent and not unknown, "%d of %d puts behind a %s failed" % (len(unknown), len(client.sent), name))
+
+
+@test(limit=120, soak="it measures how long the port is closed")
+def a_slow_download_does_not_prolong_a_reload(base):
+    ctypes.CDLL(None).prctl(handover.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    with contextlib.closing(Member(base + "/member", False, signal.SIGUSR2)) as member:
+        member.start()
+        gateway.put(member, "large", bytes(1000000))
+        client = Client(member, 0)
+        client.link.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 15)
+        for _ in range(FULL):
+            client.link.send(h2.call(next(client.streams), h2.RANGE, h2.bytes_field(1, b"large")))
+        member.signal()
+        client.put()
+        received = 0
+        while not stored_puts(member):
+            with contextlib.suppress(OSError):
+                received += len(client.link.socket.recv(1 << 15))
+            time.sleep(max(0.005, member.began + received / 1e6 - time.monotonic()))  # 8 Mbit/s
+        closed = time.monotonic() - member.began
+        handover.adopt(member)
+        tap.note("the port was closed for %.1f s" % closed)
+        expect(closed < PATIENCE + 3, "the reload waited for the download")
 
 
 if __name__ == "__main__":
