@@ -1,7 +1,5 @@
 /* Decides how long a server that stops waits for its clients. */
 
-#include "lib/net/grpc/grpc_drain.h"
-
 #include <linux/sockios.h>
 #include <sys/ioctl.h>
 
