@@ -270,6 +270,11 @@ def who_waits_for_a_stopped_node_is_free_when_it_is_killed(base):
     stopped(base, "stopped and then killed", lambda node: node.kill())
 
 
+def sleeps_in_execve(pid):
+    """The new program has no arguments yet. On some kernels, reading wchan would wait for the end of the execve()."""
+    return calls.read("/proc/%d/cmdline" % pid) == b"" and b"State:\tR" not in calls.read("/proc/%d/status" % pid)
+
+
 @contextlib.contextmanager
 def somebody_in_execve(base, where="/"):
     """He closes a file there, of a mount whose node is stopped, under a lock that much of /proc waits for."""
@@ -287,7 +292,7 @@ def somebody_in_execve(base, where="/"):
         os.execv("/bin/true", ["true"])
     try:
         os.read(there, 1)
-        waits.for_sleep(child, "request|fuse")
+        tap.wait_until(lambda: sleeps_in_execve(child), 20, "the close in execve()")
         yield
     finally:
         os.kill(frozen.pid, signal.SIGCONT)

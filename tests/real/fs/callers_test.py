@@ -7,7 +7,6 @@ import os
 import signal
 import subprocess
 import threading
-import time
 
 from harness import calls, ports, remote, rig, tap
 from harness.hidden import HIDEPID, NO_PTRACE, PID_NAMESPACE, published, run, served
