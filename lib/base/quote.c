@@ -82,7 +82,8 @@ static void put_escaped_word(struct buf *to, struct bytes text)
     buf_puts(to, "$'");
     for (size_t size; text.size > 0; text = bytes_after(text, size)) {
         /* An octal quote does not end the word in a shell that lacks $'...'. */
-        if (starts_safely(text, &size) && strchr("'\\", text.data[0]) == NULL) {
+        const bool is_special = text.data[0] == '\'' || text.data[0] == '\\';
+        if (starts_safely(text, &size) && !is_special) {
             buf_append(to, (struct bytes){text.data, size});
         } else {
             put_escape(to, text.data, size, QUOTE_NAME);
