@@ -284,6 +284,19 @@ def a_standby_is_not_promoted(base):
 
 
 @with_machines
+def settings_that_are_written_during_the_start_apply(base):
+    site = Site(base, 1)
+    n1, = site.machines
+    configure(n1, "ALLOW_OUTAGE=yes")
+    n1.put("/root/new.env", "ALLOW_OUTAGE=yes\nWINDOW=never\n")
+    n1.put("/etc/systemd/system/keelfs-reboot.service.d/edit.conf",
+           "[Service]\nExecStart=\nExecStart=sh -c 'cp /root/new.env /etc/keelfs/reboot.env; exec keelfs-reboot'\n")
+    n1.run("systemctl daemon-reload && systemctl restart keelfs-reboot && " + REQUEST)
+    reports(n1, "outside the window")
+    site.expect_off()
+
+
+@with_machines
 def only_a_local_request_causes_a_reboot_and_only_in_the_window(base):
     site = Site(base, 1)
     n1, = site.machines
