@@ -112,6 +112,27 @@ TEST(forward, a_large_write_gets_time_to_cross_a_slow_link)
     rig_end(&r);
 }
 
+/* A mount's call times out after 5 s. */
+TEST(forward, a_large_write_that_nobody_took_is_resent_several_times)
+{
+    static char value[500000 + 1];
+    struct rig r;
+    struct rig_put p;
+    int copies = 0;
+    memset(value, 'x', sizeof value - 1);
+    follow(&r);
+    r.replica->options.request_bytes_max = 4 * sizeof value;
+    r.replica->options.entry_bytes_max = 4 * sizeof value;
+    rig_put(&r, &p, "/a", value);
+    rig_turn(&r);
+    for (int i = 0; i < 48; i++) {
+        pass(&r, 1);
+        copies += strstr(rig_sent(&r), SENT) != NULL;
+    }
+    EXPECT(copies >= 3);
+    rig_end(&r);
+}
+
 static struct payload *command_of(struct rig *r, uint64_t member,
                                   uint64_t ticket, const char *key)
 {
