@@ -4,6 +4,7 @@
 import contextlib
 import ctypes
 import itertools
+import os
 import random
 import re
 import signal
@@ -11,7 +12,7 @@ import socket
 import struct
 import time
 
-from harness import gateway, h2, handover, rig, tap
+from harness import gateway, h2, handover, remote, rig, tap
 from harness.stopping import GRACE, PATIENCE, Member
 from harness.tap import expect, test
 
@@ -125,14 +126,28 @@ def a_put_that_a_goaway_refuses_has_no_effect(base):
     tap.expect_timely(any(refused), "no put came after a last GOAWAY")
 
 
+@contextlib.contextmanager
+def one_of_two_members(base, has_tls):
+    os.mkdir(base)
+    with contextlib.closing(Member(base + "/first", has_tls, signal.SIGTERM)) as first, \
+            contextlib.closing(remote.Server(base)) as second:
+        members = {"s1": first, "s2": second}
+        cluster = ",".join("%s=http://127.0.0.1:%d" % (name, member.peer_port) for name, member in members.items())
+        for name, member in members.items():
+            member.arguments[member.arguments.index("--name") + 1] = name
+            member.arguments[member.arguments.index("--initial-cluster") + 1] = cluster
+            member.spawn()
+        first.wait_ready()
+        yield first
+
+
 @test(limit=120, soak="the client must read without a pause")
 def every_put_behind_a_slow_download_is_answered_or_refused(base):
     keys = h2.bytes_field(1, b"v") + h2.bytes_field(2, b"w")
     from_revision_1 = b"\x18\x01"
     downloads = {"list": h2.call(3, h2.RANGE, keys), "watch": h2.call(3, h2.WATCH, h2.bytes_field(1, keys + from_revision_1))}
     for (name, download), has_tls in zip(downloads.items(), (False, True)):
-        with contextlib.closing(Member(base + "/" + name, has_tls, signal.SIGTERM)) as member:
-            member.start()
+        with one_of_two_members(base + "/" + name, has_tls) as member:
             for n in range(12):
                 gateway.put(member, "v%d" % n, bytes(1000000))
             client, received = Client(member, 0), 0
@@ -153,27 +168,38 @@ def every_put_behind_a_slow_download_is_answered_or_refused(base):
             expect(client.sent and not unknown, "%d of %d puts behind a %s failed" % (len(unknown), len(client.sent), name))
 
 
+def expect_no_wait_for_download(member, is_done):
+    member.start()
+    gateway.put(member, "large", bytes(1000000))
+    client = Client(member, 0)
+    client.link.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 15)
+    for _ in range(FULL):
+        client.link.send(h2.call(next(client.streams), h2.RANGE, h2.bytes_field(1, b"large")))
+    member.signal()
+    client.put()
+    received = 0
+    while not is_done():
+        with contextlib.suppress(OSError):
+            received += len(client.link.socket.recv(1 << 15))
+        time.sleep(max(0.005, member.began + received / 1e6 - time.monotonic()))  # 8 Mbit/s
+    closed = time.monotonic() - member.began
+    if member.how == signal.SIGUSR2:
+        handover.adopt(member)
+    tap.note("the port was closed for %.1f s" % closed)
+    expect(closed < PATIENCE + 3, "the member waited for the download")
+
+
 @test(limit=120, soak="it measures how long the port is closed")
 def a_slow_download_does_not_prolong_a_reload(base):
     ctypes.CDLL(None).prctl(handover.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     with contextlib.closing(Member(base + "/member", False, signal.SIGUSR2)) as member:
-        member.start()
-        gateway.put(member, "large", bytes(1000000))
-        client = Client(member, 0)
-        client.link.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 15)
-        for _ in range(FULL):
-            client.link.send(h2.call(next(client.streams), h2.RANGE, h2.bytes_field(1, b"large")))
-        member.signal()
-        client.put()
-        received = 0
-        while not stored_puts(member):
-            with contextlib.suppress(OSError):
-                received += len(client.link.socket.recv(1 << 15))
-            time.sleep(max(0.005, member.began + received / 1e6 - time.monotonic()))  # 8 Mbit/s
-        closed = time.monotonic() - member.began
-        handover.adopt(member)
-        tap.note("the port was closed for %.1f s" % closed)
-        expect(closed < PATIENCE + 3, "the reload waited for the download")
+        expect_no_wait_for_download(member, lambda: stored_puts(member))
+
+
+@test(limit=120, soak="it measures how long the port is closed")
+def a_slow_download_does_not_prolong_the_stop_of_a_single_member(base):
+    with contextlib.closing(Member(base + "/member", False, signal.SIGTERM)) as member:
+        expect_no_wait_for_download(member, lambda: not member.alive())
 
 
 if __name__ == "__main__":
