@@ -70,6 +70,8 @@ struct revert_plan {
     int64_t now;
     struct revert_entry *entries; /* sorted by key */
     size_t count, capacity;
+    /* New keys that have the name of a directory above a key of `only`. */
+    struct omap rivals;
     size_t changes_count; /* the number of selected keys that change */
     size_t spared_count;  /* the number of registrations that differ but stay */
     /* Whether any response from the cluster included the keys' file attributes
@@ -81,6 +83,9 @@ struct revert_plan {
 /* Fills in the plan. Ends the process if a restored key would be exposed to
  * users who could not enter its directory at revision plan->to. */
 void revert_plan_make(struct revert_plan *plan);
+
+/* Adds the key to plan->rivals, if it has such a name. */
+void revert_plan_note_rival(struct revert_plan *plan, struct bytes key);
 
 /* Returns NULL if the plan has no entry for the key. */
 struct revert_entry *revert_plan_find(const struct revert_plan *plan,
