@@ -12,8 +12,8 @@
 #define WINDOW_FIRST  2048 /* events */
 #define WINDOW_GROWTH 8
 #define MARGIN        16384 /* events on each side of the revisions of interest */
-#define SURROUNDING   1000 /* revisions before them */
-#define PAGE          1000 /* keys */
+#define SURROUNDING   10000 /* revisions on each side of them */
+#define PAGE          1000  /* keys */
 
 /* Returns the time of the oldest revision in whole seconds, or 0 on stock etcd.
  */
@@ -149,8 +149,10 @@ static void read_window(struct changeset_reader *r, size_t part)
         q.before_max += WINDOW_GROWTH - 1;
     }
     /* The borders of a burst can depend on older events, so look for a number
-     * in the window of a list first. */
-    const bool tries_newest = r->window == WINDOW_FIRST && r->history.is_keelfs;
+     * in the first two windows of a list. */
+    const bool tries_newest =
+        r->window <= (size_t)WINDOW_FIRST * WINDOW_GROWTH &&
+        r->history.is_keelfs;
     if (r->focus_first == INT64_MAX || tries_newest) {
         q.history.last = r->window;
     } else {
@@ -195,6 +197,8 @@ struct changeset_reader changeset_surroundings(const struct changeset_reader *r,
         }
     }
     if (wide.parts_count > 0) {
+        wide.now =
+            wide.now < last + SURROUNDING ? wide.now : last + SURROUNDING;
         struct window_request q = {.history = r->history,
                                    .now = wide.now,
                                    .named = r->all.named,
