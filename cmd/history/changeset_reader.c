@@ -478,3 +478,38 @@ const struct changeset *changeset_later_part(const struct changeset_reader *r,
     }
     return part;
 }
+
+const struct changeset *changeset_read_first_part(struct changeset_reader *r,
+                                                  const struct changeset *set)
+{
+    while (set->earlier_part != NULL) {
+        struct changeset *part = set->first_part;
+        while (part != set && !keep_net_effect(r, part)) {
+            part = part->later_part;
+        }
+        /* A wider window may show that this part has earlier ones too. */
+        r->lowest = r->highest = part->last->revision;
+        const struct changeset *first = part != set ? changeset_next(r) : NULL;
+        if (first == NULL) {
+            break;
+        }
+        set = first;
+    }
+    return set;
+}
+
+const struct changeset *changeset_last_part(const struct changeset_reader *r,
+                                            const struct changeset *set)
+{
+    struct changeset *part = set->later_part;
+    if (part == NULL) {
+        return set;
+    }
+    while (part->later_part != NULL) {
+        part = part->later_part;
+    }
+    while (part != set && !keep_net_effect(r, part)) {
+        part = part->earlier_part;
+    }
+    return part;
+}
