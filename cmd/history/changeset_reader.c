@@ -1,6 +1,5 @@
 #include "cmd/history/changeset_reader.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "cmd/ctl/binary_data.h"
@@ -168,7 +167,9 @@ static void read_window(struct changeset_reader *r, size_t part)
 
 static void read_more(struct changeset_reader *r)
 {
-    (void)fflush(stdout);
+    if (r->before_reading != NULL) {
+        r->before_reading(r);
+    }
     if (r->window < SIZE_MAX / WINDOW_GROWTH / WINDOW_GROWTH) {
         r->window = r->window == 0 ? WINDOW_FIRST : r->window * WINDOW_GROWTH;
     }

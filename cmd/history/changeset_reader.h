@@ -20,13 +20,14 @@ struct changeset_reader {
     int64_t now;
     int64_t compacted; /* the oldest remaining revision, or 0 */
 
-    /* The caller may set these five. Numbers range from `lowest` to `highest`.
+    /* The caller may set these six. Numbers range from `lowest` to `highest`.
      * Once the window has patience_events, a cut changeset is returned as it
      * is. */
     int64_t lowest, highest;
     size_t patience_events;
     size_t events_max; /* the search ends at this window; 0: never */
     int64_t since_ns;  /* older changesets are not needed */
+    void (*before_reading)(struct changeset_reader *r); /* which can be slow */
 
     /* The window lies around these revisions, or at the end of the history. */
     int64_t focus_first, focus_last;
