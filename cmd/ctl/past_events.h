@@ -19,8 +19,7 @@ struct history {
     /* The caller sets the fields up to `visit`. */
     /* Asks a keelfs member to send only the size of each value. */
     bool no_values;
-    bool is_keelfs; /* progress notifications are known to follow the events */
-    bool authors;   /* request the author of each change */
+    bool authors;     /* request the author of each change */
     int64_t since_ns; /* skip changes up to this Unix time; 0 skips none */
     int64_t after;    /* skip changes up to this revision */
     size_t enough;    /* stop after at least this many changes; 0: read all */
@@ -37,6 +36,12 @@ struct history {
 
 /* Returns the author record in a response, which may be malformed. */
 struct bytes author_in(const Etcdserverpb__Author *a);
+
+/* Returns the time of the oldest revision in whole seconds, or 0 on stock etcd.
+ */
+int64_t history_since(void);
+/* Only the first call makes a request. */
+bool history_is_from_keelfs(void);
 
 /* Reads the changes up to revision `now`. A failure ends the process. */
 void history_read(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t now,

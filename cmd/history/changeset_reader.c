@@ -14,15 +14,6 @@
 #define SURROUNDING   10000 /* revisions on each side of them */
 #define PAGE          1000  /* keys */
 
-/* Returns the time of the oldest revision in whole seconds, or 0 on stock etcd.
- */
-static int64_t history_since(void)
-{
-    const char *why;
-    const Etcdserverpb__StatusResponse *s = RPC_TRY(&why, status, 0);
-    return s != NULL ? s->historysince : 0;
-}
-
 static void add_part(struct changeset_reader *r, struct bytes key,
                      enum selection_kind kind)
 {
@@ -36,15 +27,14 @@ static void add_part(struct changeset_reader *r, struct bytes key,
 
 struct changeset_reader changeset_reader_of(const struct selection *s)
 {
-    struct changeset_reader r = {.history = {.no_values = true,
-                                             .authors = true,
-                                             .is_keelfs = history_since() > 0},
-                                 .highest = INT64_MAX,
-                                 .focus_first = INT64_MAX,
-                                 .focus_last = INT64_MAX,
-                                 .after_max = MARGIN,
-                                 .patience_events = SIZE_MAX,
-                                 .all.older = OLDER_UNREAD};
+    struct changeset_reader r = {
+        .history = {.no_values = true, .authors = true},
+        .highest = INT64_MAX,
+        .focus_first = INT64_MAX,
+        .focus_last = INT64_MAX,
+        .after_max = MARGIN,
+        .patience_events = SIZE_MAX,
+        .all.older = OLDER_UNREAD};
     struct buf prefix = {0};
     buf_append(&prefix, s->key);
     if (prefix.size > 0 && prefix.data[prefix.size - 1] != '/') {
@@ -151,7 +141,7 @@ static void read_window(struct changeset_reader *r, size_t part)
      * in the first two windows of a list. */
     const bool tries_newest =
         r->window <= (size_t)WINDOW_FIRST * WINDOW_GROWTH &&
-        r->history.is_keelfs;
+        history_is_from_keelfs();
     if (r->focus_first == INT64_MAX || tries_newest) {
         q.history.last = r->window;
     } else {

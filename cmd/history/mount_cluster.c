@@ -71,11 +71,8 @@ static enum verdict compare_event(const struct mount_path *p,
                                   const struct selection *s, int64_t first,
                                   int64_t reached)
 {
-    struct history h = {.no_values = true,
-                        .authors = true,
-                        .is_keelfs = true,
-                        .after = first - 1,
-                        .enough = 1};
+    struct history h = {
+        .no_values = true, .authors = true, .after = first - 1, .enough = 1};
     if (selection_read_first(s, 0) == NULL) {
         return UNKNOWN;
     }
