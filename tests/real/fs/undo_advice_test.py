@@ -53,7 +53,9 @@ def the_parts_of_a_split_removal_are_undone_and_nothing_else(base: str) -> None:
             expect(len(os.listdir(folder + "/sites")) <= 2, "more than the one change was undone")
             for text in (said, undo(server, folder, last["may_continue"], "--dry-run")):
                 expect_equal(printed_command(text, "all parts"), printed_command(listed.stderr, "may continue"))
+            expect("--all-parts" in run(server, "changes", folder).stderr, "advice for the parts that are left")
             expect("only a part" not in follow(said, "all parts"), "a warning about a whole undo")
+            expect(" undo %d " % last["number"] not in run(server, "changes", folder).stderr, "advice for undone parts")
             expect_equal(shell("cat sites/*", folder), "good\n" * 6)
             expect_equal(len(os.listdir(folder)), 1 + others, "the neighbor's files, and sites")
         shell("echo 1 >f; echo 2 >f", root)
@@ -153,6 +155,13 @@ def what_has_replaced_a_directory_stays(base: str) -> None:
         run(server, "del", "/late/f")
         with refused_after_its_question(server, "/late/f"):
             os.symlink("elsewhere", root + "/late")
+        for key in ("/two/a/f", "/two/b/f"):
+            run(server, "put", key, "1")
+        run(server, "del", "--prefix", "/two/")
+        number = calls.revision(root)
+        with refused_after_its_question(server, "/two"):
+            run(server, "put", "/two/b", "1")
+        expect("/two/b has changed since" in undo(server, "/two", number, status=1), "a file among the restored directories")
 
 
 @test(limit=60)

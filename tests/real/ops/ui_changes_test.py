@@ -7,7 +7,7 @@ import contextlib
 import os
 import time
 
-from harness import change_examples, rig, tap
+from harness import change_examples, remote, rig, tap
 from harness.browser import Browser
 from harness.change_examples import shell
 from harness.tap import expect, expect_equal, test
@@ -74,6 +74,30 @@ def a_quiet_folder_has_its_changes_and_a_long_change_is_one_row(b: Browser, s: S
         b.click("Changes")
         wanted = [one["description"] for one in change_examples.changes(own.url, "-n", "1")]
         tap.wait_until(lambda: rows(b, ".change .summary")[:1] == wanted, 30, str(wanted))
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def the_newest_changes_are_shown_while_older_ones_load(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own:
+        put_many(own, ["/deploy/web/machines/%d" % n for n in range(1500)])
+        own.put("/newest", "")
+        b.open(own.url + "/ui/")
+        b.js("""const real = fetch;
+            window.fetch = (url, more) => (more?.body?.includes('"last":5000') ? new Promise(() => {}) : real(url, more))""")
+        b.click("Changes")
+        b.sees("created /newest")
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def undone_parts_get_no_advice(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        change_examples.split_removal(own.mounts[0], "mktemp -p .")
+        number = str(change_examples.changes(own.url, "/")[0]["number"])
+        b.open(own.url + "/ui/#/changes")
+        b.sees("--all-parts / " + number)
+        remote.run("--endpoints", own.url, "undo", "--all-parts", "/", number, "--yes", check=True)
+        b.sees("(undone by")
+        expect("--all-parts / " + number not in b.text(), b.text())
 
 
 @test(limit=180, soak=SLOW_BROWSER)

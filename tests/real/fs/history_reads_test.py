@@ -1,0 +1,97 @@
+#!/usr/bin/env python3
+"""The history commands read all the history that they need, with few requests."""
+
+import base64
+import contextlib
+import http.client
+import json
+
+from changes_test import undo
+from harness import calls, remote, rig, tap
+from harness.change_examples import changes, shell
+from harness.tap import expect, expect_equal, test
+from private_test import served
+from revert_test import run
+from swap_test import Relay
+from undo_advice_test import flood
+
+tap.TESTS.clear()  # those of the imported files
+PLENTY = 1000000
+
+
+def put_each(server, keys):
+    """Makes one revision for each key."""
+    with contextlib.closing(http.client.HTTPConnection(server.endpoint)) as connection:
+        for key in keys:
+            connection.request("POST", "/v3/kv/put", json.dumps({"key": base64.b64encode(key.encode()).decode()}))
+            expect("header" in json.load(connection.getresponse()), "a put failed")
+
+
+def new_lease(server):
+    return run(server, "lease", "grant", 3600).stdout.split()[1]
+
+
+def requests_of(server, *words):
+    relay = Relay(server.port)
+    relay.allowed = PLENTY
+    run(relay, *words)
+    return PLENTY - relay.allowed
+
+
+@test(limit=120)
+def a_directory_without_a_key_costs_no_request(base):
+    with served(base) as (server, (root, _)):
+        counts = []
+        for form in ("/flat/%d-conf", "/deep/%d/conf"):
+            put_each(server, [form % n for n in range(30)])
+            run(server, "del", "--prefix", form[:6])
+            counts.append(requests_of(server, "undo", form[:6], calls.revision(root), "--yes"))
+        expect_equal(counts[1], counts[0])
+
+
+@test(limit=120)
+def the_warning_about_parts_does_not_read_each_one(base):
+    with served(base) as (server, (root, _)):
+        put_each(server, ["/%d%s" % (n, letter) for n in range(50) for letter in "ab"])
+        flood(server, 3000)
+        shell("sleep 1.1; for n in {0..49}; do mktemp -p .; rm $n[ab]; done", root)
+        count = requests_of(server, "undo", "/", calls.revision(root), "--dry-run")
+        expect(count < 40, "%d requests" % count)
+
+
+@test(limit=120)
+def a_row_is_printed_before_older_history_is_read(base):
+    with served(base) as (server, _):
+        flood(server, 3000, int(new_lease(server), 16))
+        run(server, "put", "/newest", "1")
+        relay = Relay(server.port)
+        relay.allowed = requests_of(server, "changes", "-n", 1)
+        expect("created /newest" in run(relay, "changes", status=1).stdout, "the row, before the connection was cut")
+
+
+@test(limit=300, soak="it makes 2,200 revisions")
+def an_old_leased_key_does_not_prevent_an_undo(base):
+    with served(base) as (server, (root, _)):
+        run(server, "put", "/a", "good")
+        for key in ("/leased", "/lock"):
+            run(server, "put", key, "1", "--lease", new_lease(server))
+        put_each(server, ["/busy"] * 2200)
+        remote.run("--endpoints", server.endpoint, "txn", input="\nput /app/new 1\ndel /lock\n\n\n", check=True)
+        undo(server, "/app", calls.revision(root), "--yes")
+        shell("sleep 1.1; rm a leased", root)
+        flood(server, 3000)
+        undo(server, "/", next(one["number"] for one in changes(server.endpoint, "/") if one["summary"] == "deleted a"), "--yes")
+        expect_equal(calls.read(root + "/a"), b"good")
+
+
+@test(limit=300, soak="an overloaded etcd 3.4 can send its events too late")
+def all_batches_of_etcds_history_are_read(base):
+    rig.need_program("etcd")
+    with served(base, "etcd") as (server, _):
+        put_each(server, ["/d/f"] * 4100)
+        for words in (("log", "/d/f"), ("changes", "/d")):
+            expect_equal(len(run(server, *words).stdout.splitlines()), 4100, words[0])
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: rig.NoNode())
