@@ -5,6 +5,7 @@ import glob
 import json
 import os
 import signal
+import socket
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -121,6 +122,24 @@ def join_waits_for_one_of_several_addresses(_):
         n1.start()
         errors = join.stderr.read()
         expect_equal(join.wait(), 0, "the exit status, with " + errors)
+    expect_equal(mount_names(n1), ["web"])
+
+
+@test(limit=120, soak="it waits for several timeouts")
+def a_short_timeout_leaves_a_slow_member_its_five_seconds(_):
+    n1, web = machines("n1", "web")
+    n1.init()
+    token = n1.token("--mount-only")
+    with socket.create_server(("127.0.0.1", 0)) as silent, ThreadPoolExecutor() as pool:
+        addresses = "127.0.0.1:%d,%s" % (silent.getsockname()[1], n1.address)
+        n1.process.send_signal(signal.SIGSTOP)
+        join = pool.submit(web.set_up, "join", "--mount-only", addresses, token, "--timeout", "5s")
+        with silent.accept()[0] as first:
+            while first.recv(4096):  # until the command goes on to n1
+                pass
+        time.sleep(4)
+        n1.process.send_signal(signal.SIGCONT)
+        join.result()
     expect_equal(mount_names(n1), ["web"])
 
 
