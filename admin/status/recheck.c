@@ -72,11 +72,11 @@ static bool may_be_running(const struct overview *o,
            (m->contact_s != OVERVIEW_UNKNOWN && m->contact_s <= RECENT_S);
 }
 
-/* Only a second look shows whether the others still hear a silent member. */
+/* Only a second look shows whether etcd's members still hear a silent one. */
 static bool is_unconfirmed(const struct overview *o,
                            const struct machine_row *m)
 {
-    return o->kind != CLUSTER_ENROLLED && o->rechecks == 0 &&
+    return o->kind == CLUSTER_ETCD && o->rechecks == 0 &&
            m->state == MACHINE_UP && m->report.size == 0;
 }
 

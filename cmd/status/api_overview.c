@@ -31,10 +31,14 @@ static const struct round_result *response_of(const Etcdserverpb__Member *m)
                : NULL;
 }
 
-static bool has_sent_nothing(const struct machine_row *m,
-                             const struct overview *before)
+/* etcd lists a frozen peer as connected, but a running one has responded to the
+ * read behind the last look's /health. keelfs closes such connections itself,
+ * and its idle members can be silent for a whole heartbeat interval. */
+static bool is_frozen_etcd(const struct machine_row *m,
+                           const struct overview *before)
 {
-    for (size_t i = 0; before != NULL && i < before->machines_count; i++) {
+    const bool is_etcd = before != NULL && before->kind == CLUSTER_ETCD;
+    for (size_t i = 0; is_etcd && i < before->machines_count; i++) {
         if (strcmp(before->machines[i].id, m->id) == 0) {
             return before->machines[i].heard_bytes == m->heard_bytes;
         }
@@ -83,9 +87,8 @@ static enum machine_state read_links(struct overview *o,
                 o, to, overview_text(&o->arena, bytes_of(from->name)));
         }
     }
-    /* The connections of a frozen member stay open for a while. */
-    return counts_heartbeats && has_sent_nothing(to, before) ? MACHINE_DOWN
-                                                             : state;
+    return counts_heartbeats && is_frozen_etcd(to, before) ? MACHINE_DOWN
+                                                           : state;
 }
 
 /* A member's warning has the form "warning: problem; fix" or "warning: problem:

@@ -359,6 +359,26 @@ def a_monitor_behind_a_slow_link(c):
     wires.run("tc", "qdisc", "del", "dev", "to1", "root")
 
 
+def rare_heartbeats(c):
+    """Idle members send no Raft message for longer than the command runs, and it can ask only n1."""
+    for m in (c.n2, c.n3, c.n1):
+        if m is c.n1:
+            c.lead(c.n2)
+        m.stop()
+        m.start("--heartbeat-interval", "3000", "--election-timeout", "15000")
+        c.expect_ok()
+    c.lead(c.n1)
+    for m in (c.n2, c.n3):
+        c.net.filter(m.number, ["tcp dport 2379 reject with tcp reset"])
+    if c.kind != "etcd":
+        time.sleep(35)  # until the read behind /health needs no other member
+    for _ in range(10):
+        exit_status, text = c.status(at=[c.n1.url])
+        tap.expect_timely(exit_status == 0, text)
+    c.expect(0, "n3 is up", at=[c.n1.url])
+    c.net.heal()
+
+
 def a_proxy(c):
     """At first it passes on only gRPC. Later it is the only way to the members."""
     passes_pages = threading.Event()
@@ -458,6 +478,7 @@ TABLE = [
     (elections, ALL, ""),
     (a_reload, KEELFS, ""),
     (a_monitor_behind_a_slow_link, "plain etcd", ""),
+    (rare_heartbeats, "plain etcd", ""),
     (a_proxy, "plain etcd", "plain"),
     (grpc_proxy_and_a_login, "etcd", ""),
     (members_of_the_last_release, KEELFS, ""),
