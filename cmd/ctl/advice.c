@@ -39,7 +39,8 @@ static const char *fix_for_silence(const struct advice_context *context,
     case ENDPOINTS_TYPED:
     case ENDPOINTS_OF_DESTINATION:
         return is_refused ? "start the server, or check the address and port"
-                          : "check the address, and that no firewall blocks it";
+                          : "check the address, and that no firewall blocks "
+                            "it; on a slow link, raise --dial-timeout";
     case ENDPOINTS_FROM_VARIABLE:
         return "check that the server runs, and the address in the variable "
                "ETCDCTL_ENDPOINTS";

@@ -4,6 +4,7 @@
 
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/commands/mount_path.h"
+#include "cmd/ctl/print.h"
 #include "cmd/ctl/rpc.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/text.h"
@@ -32,25 +33,27 @@ void mistakes_check_prefixes(const struct args *a)
     }
 }
 
-void mistakes_check_lock(const char *name)
+void mistakes_check_lock(const char *name, int limit_ms)
 {
-    static struct mount_path p;
-    if (mount_path_probe(name, MOUNT_PATH_BRIEF_MS, &p)) {
+    char mount_point[PATH_MAX];
+    if (mount_path_find_mount(name, limit_ms, mount_point)) {
         ctl_warn("'%s' looks like a path on the mount %s, but is taken as the "
                  "name of a lock, which does not exclude locks on that file; "
                  "to lock the file, use flock",
-                 name, p.mount_point);
+                 name, mount_point);
     }
 }
 
-static bool is_seen(void)
+/* Under `ssh -t`, a script reads a hint as part of the output. */
+static bool is_seen(const struct args *a)
 {
-    return isatty(STDOUT_FILENO) && isatty(STDERR_FILENO);
+    return isatty(STDOUT_FILENO) && isatty(STDERR_FILENO) &&
+           print_form(a) == FORM_SIMPLE;
 }
 
-void mistakes_explain_new_key(const char *key)
+void mistakes_explain_new_key(const struct args *a)
 {
-    if (key[0] != '/' && is_seen() && mount_table_has_keelfs()) {
+    if (a->words[0][0] != '/' && is_seen(a) && mount_table_has_keelfs()) {
         ctl_note("The key does not begin with a slash, so a mount shows it in "
                  "its directory %%root.");
     }
@@ -74,7 +77,7 @@ static bool exists(const char *key, bool is_prefix)
 void mistakes_explain_no_key(const struct args *a)
 {
     const char *typed = a->words[0];
-    if (!is_seen() || a->words_count > 1 || typed[0] == '\0') {
+    if (!is_seen(a) || a->words_count > 1 || typed[0] == '\0') {
         return;
     }
     const bool has_prefix = args_bool(a, "prefix");

@@ -41,6 +41,11 @@ bool mount_path_probe(const char *path, int limit_ms, struct mount_path *ret);
 bool mount_path_looks_like_file(const char *path, const struct mount_path *p);
 bool mount_path_is_own_key(const char *path, const struct mount_path *p);
 
+/* Finds only the mount point, and never touches the mount in this process. A
+ * child that has asked a hung mount may outlive SIGKILL. With a limit of 0,
+ * there is no child, but links and bare names are not recognized. */
+bool mount_path_find_mount(const char *path, int limit_ms, char ret[PATH_MAX]);
+
 #define MOUNT_PATH_READ_MAX 4096
 /* Reads the beginning of a regular file below the mount's .keelfs. Returns 0 or
  * an errno: EISDIR for a directory, and ETIMEDOUT if the mount hangs. */

@@ -6,17 +6,22 @@ affect it, add it to that mistake's exceptions."""
 
 import collections
 import functools
+import json
 import os
 import re
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
+import time
+import types
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import joined, rig, tap, terminal
 from harness.calls import put, read
+from harness.delays import delayed
 from harness.ports import own_network
 from harness.tap import expect, expect_equal, test
 
@@ -287,6 +292,61 @@ def only_a_terminal_gets_hints_and_short_forms(_):
         expect(re.search(pattern, shown), "%s shows %r" % (words, shown))
         piped = n1.attempt(*words)
         expect_equal((piped.returncode, piped.stderr, re.search(pattern, piped.stdout)), (0, "", None), " ".join(words))
+
+
+@test(limit=120)
+def a_script_on_a_terminal_gets_no_hint_in_values_or_json(_):
+    n1, = machines("n1")
+    init(n1)
+    n1.run("put", "/app/a", "1")
+
+    def shown(line):
+        return terminal.shown([n1.binary, *line.split()], env=n1.environment).decode()
+
+    for flag, wanted in ("--print-value-only", ""), ("--keys-only", ""), ("--count-only", "0\n"):
+        expect_equal(shown("get /app " + flag), wanted, flag)
+    for line in "get /app", "del /app", "put a 1":
+        expect("header" in json.loads(shown(line + " -w json")), line)
+
+
+@test(limit=120)
+def advice_does_not_split_the_json_of_endpoint_health(_):
+    n1, = machines("n1")
+    hurry(n1)
+    shown = terminal.shown([n1.binary, "endpoint", "health", "-w", "json", "--endpoints", n1.url], env=n1.environment)
+    expect_equal([row["health"] for row in json.loads(shown.splitlines()[0])], [False])
+
+
+@test(limit=120, needs=("strace",))
+def a_lock_is_released_beside_a_mount_that_hangs(_):
+    n1, other = machines("n1", "other")
+    n1.init()
+    other.init()
+    # Once a mount has read a request, not even SIGKILL ends the wait for its reply.
+    with delayed(types.SimpleNamespace(base=other.root, pid=other.process.pid), "writev", "1000s"):
+        for flags in ["--fence"], []:
+            done = n1.attempt("lock", *flags, other.mount + "/job", "true", timeout=20 * tap.SLOW)
+            expect(done.returncode == 0 and "looks like a path" in done.stderr, done.stderr)
+
+
+@test(limit=120)
+def a_slow_handshake_is_not_only_blamed_on_a_firewall(_):
+    n1, = machines("n1")
+    hurry(n1)
+    with socket.create_server(("127.0.0.1", n1.port)):
+        said = n1.run("get", "/a", "--endpoints", n1.url, "--insecure-skip-tls-verify", status=1)
+    expect("raise --dial-timeout" in said, said)
+
+
+@test(limit=120, soak="measures a time")
+def a_diagnosis_adds_little_to_the_timeout(_):
+    n1, = machines("n1")
+    with socket.create_server(("127.0.0.1", n1.port)):  # like a frozen member, it never answers
+        began = time.monotonic()
+        said = n1.run("get", "/a", "--endpoints=127.0.0.1:%d" % n1.port, "--command-timeout=1s", status=1)
+        took = time.monotonic() - began
+    expect("did not answer in time" in said, said)
+    tap.expect_timely(took < 1.8, "a timeout of 1 s took %.1f s" % took)
 
 
 @test(limit=120)
