@@ -307,6 +307,7 @@ def a_script_on_a_terminal_gets_no_hint_in_values_or_json(_):
         expect_equal(shown("get /app " + flag), wanted, flag)
     for line in "get /app", "del /app", "put a 1":
         expect("header" in json.loads(shown(line + " -w json")), line)
+    expect_equal(json.loads(shown("deploy app --status -w json"))["machines"], [])
 
 
 @test(limit=120)
