@@ -24,8 +24,8 @@ struct fs_writing *fs_sparse_buffer(const struct fs_node *n);
 /* Fills the empty patch with the edits of a sparse buffer. */
 void fs_sparse_patch(const struct fs_writing *w, struct kv_patch *ret);
 
-/* Whether a sparse buffer was edited and truncated to its old size. It then
- * needs a newer value, to tell an append from a rewrite (fs-F73). */
+/* Whether a sparse buffer was wholly overwritten and truncated to its old size.
+ * It then needs a newer value, to tell an append from a rewrite (fs-F73). */
 bool fs_sparse_sets_length(const struct fs_writing *w);
 /* Lays the buffer's edits over that value, which may be newer than its base. */
 void fs_sparse_fill(struct fs_writing *w, struct bytes value);

@@ -194,6 +194,17 @@ TEST(sparse, a_rewrite_of_equal_size_keeps_appends_but_no_other_tail)
     }
 }
 
+TEST(sparse, a_partial_edit_of_equal_size_keeps_other_edits_and_appends)
+{
+    begin();
+    write_at(2, "x");
+    EXPECT_INT(rig_truncate(&r, node, handle, 10), 0);
+    (void)fake_put(&r.kv, "/f", "A123456789+");
+    EXPECT_INT(rig_fsync(&r, node, handle), 0);
+    EXPECT_INT(r.kv.fetched, 0);
+    end_with("A1x3456789+");
+}
+
 TEST(sparse, a_truncation_to_the_old_size_fetches_nothing)
 {
     begin();
