@@ -1,7 +1,6 @@
 #include "fs/notify/empty_dirs.h"
 
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "fs/core/local.h"
 #include "fs/notify/replay.h"
@@ -333,24 +332,14 @@ void fs_linger_looked(struct fs *fs)
     scan(fs);
 }
 
-static bool opens_for_writing(const struct fs *fs, uint32_t thread)
-{
-    const int opens =
-        fs->system.opens != NULL ? fs->system.opens(thread) : FS_OPENS_UNSEEN;
-    return opens != FS_OPENS_UNSEEN && (opens & W_OK) != 0;
-}
-
-/* Whether one of the directory's waiting calls may create a name. */
+/* Whether one of the directory's waiting calls is not known to be a stat. */
 static bool needs_result(const struct fs *fs, const struct fs_node *n)
 {
     list_each (at, &n->waiters) {
         const uint32_t thread =
             container_of(at, struct fs_call, waiting)->who.thread;
-        const int does =
-            fs->system.doing != NULL ? fs->system.doing(thread) : 0;
-        /* FS_OPENS_UNSEEN means that the thread is not asleep yet. */
-        if (does == FS_OPENS_UNSEEN || (does & FS_DOES_NAME) != 0 ||
-            opens_for_writing(fs, thread)) {
+        if (fs->system.doing == NULL ||
+            fs->system.doing(thread) != FS_DOES_STAT) {
             return true;
         }
     }

@@ -9,9 +9,9 @@
  *                        |  +-------+ held: checked again later
  *                        +-> it gets a key, or rmdir removes it
  *
- * A lookup waits FS_EMPTY_WAIT_MS for a due check, and then finds the
- * directory. Only a call that creates a name waits for the result, because
- * mkdir would otherwise fail with EEXIST.
+ * A lookup waits for a due check, because its caller may enter the directory or
+ * create its name. Only a stat gives up after FS_EMPTY_WAIT_MS. The directory
+ * then exists for a second, also for the calls that act on that answer.
  *
  * Once a hidden process has used the mount, the kernel is made to drop the name
  * instead, and the directory is removed when the kernel forgets it.

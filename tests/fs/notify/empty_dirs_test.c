@@ -2,8 +2,10 @@
  * the workers that search for processes which hold them. */
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/syscall.h>
 
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
@@ -60,6 +62,21 @@ TEST(empty_dirs, a_search_is_ignored_if_the_directory_had_a_key_since)
     rig_end(&r);
 }
 
+static char syscall_text[80]; /* the caller's /proc/THREAD/syscall */
+
+static void set_syscall(int number, unsigned flags)
+{
+    (void)snprintf(syscall_text, sizeof syscall_text,
+                   "%d 0x3 0x1000 0x%x 0x0 0x0 0x0 0x7ffc 0x7f00", number,
+                   flags);
+}
+
+static int doing(uint32_t thread)
+{
+    (void)thread;
+    return fs_syscall_does(syscall_text);
+}
+
 static void begin_search(void)
 {
     static struct fs_crew crew = {.perform = perform, .look = look};
@@ -71,6 +88,7 @@ static void begin_search(void)
     rig_run(&r);
     rig_pass(&r, 1);
     EXPECT(r.fs->linger->scanning);
+    r.fs->system.doing = doing;
 }
 
 /* Returns the reply to a lookup, as it is after FS_EMPTY_WAIT_MS. */
@@ -90,8 +108,9 @@ static void expect_found(void)
     EXPECT(reply->there && reply->error == 0);
 }
 
-TEST(empty_dirs, lookups_neither_await_nor_multiply_slow_searches)
+TEST(empty_dirs, stats_neither_await_nor_multiply_slow_searches)
 {
+    set_syscall(SYS_statx, 0);
     begin_search();
     expect_found();
     r.fs->linger->look.cpu_ns = 1000000000;
@@ -109,22 +128,35 @@ TEST(empty_dirs, lookups_neither_await_nor_multiply_slow_searches)
     rig_end(&r);
 }
 
-static int makes_name(uint32_t thread)
-{
-    (void)thread;
-    return FS_DOES_NAME;
-}
-
-TEST(empty_dirs, mkdir_awaits_a_slow_search)
+static void expect_exact_answer(void)
 {
     begin_search();
-    r.fs->system.doing = makes_name;
     EXPECT(!look_up_and_wait()->there);
     fs_linger_looked(r.fs);
     rig_run(&r);
     EXPECT_INT(rig_reply(&r)->error, ENOENT);
     fs_replay_end(r.fs);
     rig_end(&r);
+}
+
+TEST(empty_dirs, other_calls_await_a_slow_search)
+{
+    static const struct {
+        int number;
+        unsigned flags;
+    } calls[] = {{SYS_openat, O_PATH | O_DIRECTORY},
+                 {SYS_openat, O_RDONLY | O_NOFOLLOW},
+                 {SYS_openat, O_WRONLY | O_CREAT | O_EXCL},
+                 {SYS_mkdirat, 0},
+                 {SYS_chdir, 0},
+                 {SYS_faccessat, 0},
+                 {SYS_inotify_add_watch, 0}};
+    for (size_t i = 0; i < count_of(calls); i++) {
+        set_syscall(calls[i].number, calls[i].flags);
+        expect_exact_answer();
+    }
+    syscall_text[0] = '\0'; /* a hidden process */
+    expect_exact_answer();
 }
 
 static int by_id(const void *a, const void *b)
