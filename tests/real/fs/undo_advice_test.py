@@ -53,7 +53,9 @@ def the_parts_of_a_split_removal_are_undone_and_nothing_else(base: str) -> None:
             expect(len(os.listdir(folder + "/sites")) <= 2, "more than the one change was undone")
             for text in (said, undo(server, folder, last["may_continue"], "--dry-run")):
                 expect_equal(printed_command(text, "all parts"), printed_command(listed.stderr, "may continue"))
-            expect("--all-parts" in run(server, "changes", folder).stderr, "advice for the parts that are left")
+            for rows in (2, 20):
+                advice = run(server, "changes", folder, "-n", rows).stderr
+                expect(" undo %d " % last["number"] in advice, "advice for the parts that are left, in %d rows" % rows)
             expect("only a part" not in follow(said, "all parts"), "a warning about a whole undo")
             expect(" undo %d " % last["number"] not in run(server, "changes", folder).stderr, "advice for undone parts")
             expect_equal(shell("cat sites/*", folder), "good\n" * 6)
