@@ -474,13 +474,17 @@ const struct changeset *changeset_read_first_part(struct changeset_reader *r,
                                                   const struct changeset *set)
 {
     while (set->earlier_part != NULL) {
-        struct changeset *part = set->first_part;
-        while (part != set && !keep_net_effect(r, part)) {
-            part = part->later_part;
+        const struct changeset *first = NULL;
+        for (struct changeset *part = set->first_part;
+             first == NULL && part != set; part = part->later_part) {
+            if (keep_net_effect(r, part)) {
+                /* A wider window may show that this part has earlier ones too,
+                 * or that it has no effect after all. */
+                r->next = r->all.newest;
+                r->lowest = r->highest = part->last->revision;
+                first = changeset_next(r);
+            }
         }
-        /* A wider window may show that this part has earlier ones too. */
-        r->lowest = r->highest = part->last->revision;
-        const struct changeset *first = part != set ? changeset_next(r) : NULL;
         if (first == NULL) {
             break;
         }

@@ -5,6 +5,8 @@ import base64
 import contextlib
 import http.client
 import json
+import subprocess
+import sys
 
 from changes_test import undo
 from harness import calls, remote, rig, tap
@@ -57,6 +59,27 @@ def the_warning_about_parts_does_not_read_each_one(base):
         shell("sleep 1.1; for n in {0..49}; do mktemp -p .; rm $n[ab]; done", root)
         count = requests_of(server, "undo", "/", calls.revision(root), "--dry-run")
         expect(count < 40, "%d requests" % count)
+
+
+@test(limit=120)
+def the_warning_about_parts_survives_a_first_part_without_effect(base):
+    """The first window of 2,048 events has the removal of some scratch directories, but not their creation."""
+    script = """if True:
+        import os, time
+        for call in os.mkdir, os.rmdir:
+            for n in range(50):
+                call("scratch%d" % n)
+        for n in "01":
+            time.sleep(1.1)
+            os.remove(n + "a")
+            os.remove(n + "b")"""
+    with served(base) as (server, (root, _)):
+        put_each(server, ["/0a", "/0b", "/1a", "/1b"])
+        subprocess.check_call([sys.executable, "-c", script], cwd=root)
+        number = calls.revision(root)
+        flood(server, 2000)
+        said = undo(server, "/", number, "--dry-run")
+        expect("only a part" in said, said)
 
 
 @test(limit=120)
