@@ -70,7 +70,7 @@ def run_cells(port, action, base):
     say(member, KEELFS + " init --tokens 0", "open TCP ports 2379 to 2381")
     for closed in (member, new):
         join_through(member, new, closed, port, action)
-    say(member, KEELFS + " leave --force", "the last member")
+    say(member, "script -qec '%s leave --force' /dev/null" % KEELFS, "the last member")  # only a terminal shows that
 
 
 def register():
