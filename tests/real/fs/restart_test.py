@@ -535,7 +535,9 @@ def bind_mounts_and_several_mounts_survive(base):
     with Service(member(base, mounts=("a", "b"))) as service:
         service.node.start()
         a, b = service.node.mounts
+        parent = watch(b)
         os.mkdir(a + "/d")
+        expect(parent.until(lambda e: e.name == "d", 20), "no event")  # until then, binding can fail (P2)
         os.mkdir(base + "/bound")
         subprocess.run(["mount", "--bind", b + "/d", base + "/bound"], check=True)
         watcher = watch(base + "/bound")
