@@ -81,7 +81,7 @@ def machines(base):
             member = rig.Node("%s/n%d" % (base, n), mounts=("m",), wrap=net.wrap(n), arguments=[
                 "--name=n%d" % n, "--initial-cluster", peers, "--listen-client-urls", client, "--advertise-client-urls", client,
                 "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer],
-                mount_options=options if n == 3 else rig.PATIENT)
+                mount_options=options if n == 3 else "timeout=30s")  # it outlasts the slow disks
             members.append(stack.enter_context(contextlib.closing(member)))
             member.spawn()
         for member in members:
@@ -191,7 +191,8 @@ def readers_get_the_old_value_beside_a_stalled_disk(base):
             expect_equal(retry(read, path), OLD)
             expect_equal(retry(os.stat, path).st_size, len(OLD))
             expect_equal(count(node, "waiting_saves"), 1)
-        waits.for_value(lambda: retry(read, path), b"new\n", "the saved value")
+        await_saves([node])
+        expect_equal(retry(read, path), b"new\n", "the saved value")
 
 
 def values_at(path):
