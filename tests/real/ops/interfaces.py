@@ -276,6 +276,7 @@ class Survey:
         self.ask("member list")
         self.ask("status")  # the missing learner is a problem
         self.ask("member remove", learner)
+        url = "https://127.0.0.2:%d" % self.client.port  # within a second, the same URL would give the removed ID
         learner = "%x" % self.ask("member add", "n2 --learner --peer-urls " + url)["member"]["ID"]
         self.ask("member change", "--remove " + learner)
         self.ask("erase-history", "--yes")
