@@ -10,15 +10,11 @@
  * empty directory. The interval doubles after each scan. */
 #define LEAST_NS 1000000000LL
 #define MOST_NS  30000000000LL
-/* A scan costs as much as the machine has descriptors and watches. Each one
- * adds this many times its CPU time to the pause before the next. */
+/* A scan costs as much as the machine has descriptors and watches. Unless a
+ * call waits, the next one starts only after this many times its CPU time. */
 #define PAUSE_FACTOR 9
-/* A lookup may start a scan this long before the pause ends. So where scans are
- * cheap, a series of lookups gets exact answers. */
-#define ADVANCE_NS 250000000LL
 
 static void on_alarm(struct fs *fs, struct fs_timer *timer);
-static void on_wait_timer(struct fs *fs, struct fs_timer *timer);
 
 void fs_linger_init(struct fs *fs)
 {
@@ -27,7 +23,6 @@ void fs_linger_init(struct fs *fs)
     list_init(&fs->linger->kept);
     list_init(&fs->linger->scanned);
     fs->linger->alarm.fire = on_alarm;
-    fs->linger->wait_timer.fire = on_wait_timer;
 }
 
 void fs_linger_fini(struct fs *fs)
@@ -38,7 +33,6 @@ void fs_linger_fini(struct fs *fs)
            list_pop(&fs->linger->kept) != NULL) {
     }
     fs_timer_stop(fs, &fs->linger->alarm);
-    fs_timer_stop(fs, &fs->linger->wait_timer);
     free(fs->linger);
     fs->linger = NULL;
 }
@@ -258,10 +252,10 @@ static int64_t next_scan_ns(const struct fs *fs)
     list_each (at, &l->nodes) {
         const struct fs_node *n = container_of(at, struct fs_node, state_link);
         struct fs_name name;
-        const int64_t allowed_ns =
-            l->pause_end_ns - (list_is_empty(&n->waiters) ? 0 : ADVANCE_NS);
         const int64_t due_ns =
-            n->empty.until_ns < allowed_ns ? allowed_ns : n->empty.until_ns;
+            n->empty.until_ns < l->pause_end_ns && list_is_empty(&n->waiters)
+                ? l->pause_end_ns
+                : n->empty.until_ns;
         if (due_ns < next_ns && name_of(fs, n, &name)) {
             next_ns = due_ns;
         }
@@ -325,92 +319,13 @@ void fs_linger_looked(struct fs *fs)
 {
     struct fs_linger *l = fs->linger;
     l->scanning = false;
-    l->pause_end_ns =
-        (l->pause_end_ns > fs->now_ns ? l->pause_end_ns : fs->now_ns) +
-        PAUSE_FACTOR * l->look.cpu_ns;
+    l->pause_end_ns = fs->now_ns + PAUSE_FACTOR * l->look.cpu_ns;
     apply_scan(fs);
     scan(fs);
 }
 
-/* Whether one of the directory's waiting calls is not known to be a stat. */
-static bool needs_result(const struct fs *fs, const struct fs_node *n)
-{
-    list_each (at, &n->waiters) {
-        const uint32_t thread =
-            container_of(at, struct fs_call, waiting)->who.thread;
-        if (fs->system.doing == NULL ||
-            fs->system.doing(thread) != FS_DOES_STAT) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Shows the directories for which lookups wait, and moves those to `woken`. */
-static void end_waits(struct fs *fs, struct list *nodes, struct list *woken)
-{
-    list_each_safe (at, nodes) {
-        struct fs_node *n = container_of(at, struct fs_node, state_link);
-        if (list_is_empty(&n->waiters) || needs_result(fs, n)) {
-            continue;
-        }
-        list_splice(woken, &n->waiters);
-        if (n->empty.period_ns == 0) {
-            /* The caller may now enter the directory, so a running scan no
-             * longer applies. That holds only once, or a program that polls the
-             * directory would keep it forever. */
-            show(fs, n);
-        } else {
-            fs_node_set_empty(fs, n, true, fs->now_ns + LEAST_NS);
-        }
-    }
-}
-
-static bool has_waiters(const struct list *nodes)
-{
-    list_each (at, nodes) {
-        if (!list_is_empty(
-                &container_of(at, struct fs_node, state_link)->waiters)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool is_awaited(const struct fs_linger *l)
-{
-    return has_waiters(&l->nodes) || has_waiters(&l->scanned);
-}
-
-static void set_wait_timer(struct fs *fs)
-{
-    fs_timer_set(fs, &fs->linger->wait_timer,
-                 fs->now_ns + FS_EMPTY_WAIT_MS * 1000000LL);
-}
-
-static void on_wait_timer(struct fs *fs, struct fs_timer *timer)
-{
-    struct fs_linger *l = fs->linger;
-    struct list woken;
-    (void)timer;
-    list_init(&woken);
-    end_waits(fs, &l->nodes, &woken);
-    end_waits(fs, &l->scanned, &woken);
-    if (has_waiters(&l->nodes)) {
-        l->pause_end_ns = fs->now_ns; /* it could outlast the call's timeout */
-        scan(fs);
-    }
-    if (is_awaited(l)) {
-        set_wait_timer(fs);
-    }
-    fs_call_wake(&woken);
-}
-
 void fs_linger_hurry(struct fs *fs)
 {
-    if (!heap_has(&fs->linger->wait_timer.node) || !is_awaited(fs->linger)) {
-        set_wait_timer(fs);
-    }
     fs_timer_set(fs, &fs->linger->alarm, fs->now_ns);
 }
 

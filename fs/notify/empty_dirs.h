@@ -9,10 +9,6 @@
  *                        |  +-------+ held: checked again later
  *                        +-> it gets a key, or rmdir removes it
  *
- * A lookup waits for a due check, because its caller may enter the directory or
- * create its name. Only a stat gives up after FS_EMPTY_WAIT_MS. The directory
- * then exists for a second, also for the calls that act on that answer.
- *
  * Once a hidden process has used the mount, the kernel is made to drop the name
  * instead, and the directory is removed when the kernel forgets it.
  *
@@ -29,7 +25,6 @@
 #include "fs/proc/dir_holders.h"
 
 #define FS_EMPTY_KEPT_MAX 4096
-#define FS_EMPTY_WAIT_MS  10
 
 struct fs_linger {
     /* Empty directories that remain visible even if no process uses them,
@@ -41,7 +36,6 @@ struct fs_linger {
      * this list, so the scan's result does not apply to it. */
     struct list scanned;
     struct fs_timer alarm;
-    struct fs_timer wait_timer; /* ends the wait of lookups */
     int64_t pause_end_ns; /* before this, only a waiting call starts a scan */
     bool scanning;        /* a worker is scanning /proc for such processes */
     struct fs_look look;
@@ -84,7 +78,7 @@ bool fs_linger_is_sure(const struct fs *fs, const struct fs_node *n);
 /* Whether listings show it. One that was held at the last check stays listed
  * during the next. */
 bool fs_linger_is_listed(const struct fs *fs, const struct fs_node *n);
-/* Starts that check soon, because a call is about to wait for it. */
+/* Starts that check soon, because a call has begun to wait for it. */
 void fs_linger_hurry(struct fs *fs);
 /* Called when the worker has finished scanning /proc for processes that use
  * empty directories. */

@@ -181,15 +181,6 @@ int fs_syscall_does(const char *text)
         return holds_unless(c.arguments[2], O_NOFOLLOW | O_CREAT);
     case SYS_chdir:
         return FS_DOES_HOLD;
-#ifdef SYS_stat
-    case SYS_stat:
-    case SYS_lstat:
-#endif
-#ifdef SYS_newfstatat
-    case SYS_newfstatat:
-#endif
-    case SYS_statx:
-        return FS_DOES_STAT;
     case SYS_splice:
     case SYS_sendfile:
         return FS_DOES_SPLICE;

@@ -530,7 +530,6 @@ class Episode:
                     self.perform(call(mount, "rmdir", path))
                 self.emptied.append((inode.parent, os.path.basename(path)))
                 self.wait_for_removal(inode.parent, os.path.basename(path))
-                self.judge.subject.await_dropped(f"{self.name}/{path}")
 
     def wait_for_removal(self, parent, name):
         """Other mounts report an emptied directory only after they have searched for processes that hold it."""

@@ -57,9 +57,6 @@ class Directory:
     def drop_implicit(self, path):
         os.rmdir(f"{self.root}/{path}")
 
-    def await_dropped(self, path):
-        """rmdir takes effect at once."""
-
     def close(self):
         rig.clear(self.root)
 
@@ -176,10 +173,6 @@ class Cluster:
 
     def drop_implicit(self, path):
         """Removes an implicit directory whose last key was deleted."""
-
-    def await_dropped(self, path):
-        """A mount shows an emptied directory until it has searched for its users (guarantee N6)."""
-        tap.wait_until(lambda: not any(os.path.isdir(f"{root}/{path}") for root in self.roots.values()), 40, "the end of " + path)
 
     def close(self):
         for process in reversed(self.processes):

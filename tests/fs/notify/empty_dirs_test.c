@@ -2,10 +2,8 @@
  * the workers that search for processes which hold them. */
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/syscall.h>
 
 #include "fs/notify/empty_dirs.h"
 #include "fs/notify/replay.h"
@@ -62,101 +60,24 @@ TEST(empty_dirs, a_search_is_ignored_if_the_directory_had_a_key_since)
     rig_end(&r);
 }
 
-static char syscall_text[80]; /* the caller's /proc/THREAD/syscall */
-
-static void set_syscall(int number, unsigned flags)
+TEST(empty_dirs, a_lookup_awaits_a_slow_search)
 {
-    (void)snprintf(syscall_text, sizeof syscall_text,
-                   "%d 0x3 0x1000 0x%x 0x0 0x0 0x0 0x7ffc 0x7f00", number,
-                   flags);
-}
-
-static int doing(uint32_t thread)
-{
-    (void)thread;
-    return fs_syscall_does(syscall_text);
-}
-
-static void begin_search(void)
-{
-    static struct fs_crew crew = {.perform = perform, .look = look};
+    struct fs_crew crew = {.perform = perform, .look = look};
     rig_begin(&r, "");
     (void)fake_put(&r.kv, "/d/f", "1");
     (void)rig_walk(&r, "d");
     fs_replay_begin(r.fs, &crew);
     (void)fake_delete(&r.kv, "/d/f");
     rig_run(&r);
-    rig_pass(&r, 1);
-    EXPECT(r.fs->linger->scanning);
-    r.fs->system.doing = doing;
-}
-
-/* Returns the reply to a lookup, as it is after FS_EMPTY_WAIT_MS. */
-static const struct rig_reply *look_up_and_wait(void)
-{
     (void)rig_ask(&r, FUSE_LOOKUP, FUSE_ROOT_ID, "d", 2, NULL, 0);
     rig_run(&r);
-    EXPECT(!rig_reply(&r)->there);
-    rig_pass(&r, FS_EMPTY_WAIT_MS);
-    rig_run(&r);
-    return rig_reply(&r);
-}
-
-static void expect_found(void)
-{
-    const struct rig_reply *reply = look_up_and_wait();
-    EXPECT(reply->there && reply->error == 0);
-}
-
-TEST(empty_dirs, stats_neither_await_nor_multiply_slow_searches)
-{
-    set_syscall(SYS_statx, 0);
-    begin_search();
-    expect_found();
-    r.fs->linger->look.cpu_ns = 1000000000;
-    fs_linger_looked(r.fs);
-    EXPECT(is_shown()); /* the caller may have entered it */
-    rig_pass(&r, 2000);
-    expect_found();
-    EXPECT(!r.fs->linger->scanning);
-    rig_pass(&r, 8000);
-    EXPECT(r.fs->linger->scanning);
-    expect_found();
-    fs_linger_looked(r.fs);
-    EXPECT(!is_shown());
-    fs_replay_end(r.fs);
-    rig_end(&r);
-}
-
-static void expect_exact_answer(void)
-{
-    begin_search();
-    EXPECT(!look_up_and_wait()->there);
+    rig_pass(&r, 1000);
+    EXPECT(r.fs->linger->scanning && !rig_reply(&r)->there);
     fs_linger_looked(r.fs);
     rig_run(&r);
     EXPECT_INT(rig_reply(&r)->error, ENOENT);
     fs_replay_end(r.fs);
     rig_end(&r);
-}
-
-TEST(empty_dirs, other_calls_await_a_slow_search)
-{
-    static const struct {
-        int number;
-        unsigned flags;
-    } calls[] = {{SYS_openat, O_PATH | O_DIRECTORY},
-                 {SYS_openat, O_RDONLY | O_NOFOLLOW},
-                 {SYS_openat, O_WRONLY | O_CREAT | O_EXCL},
-                 {SYS_mkdirat, 0},
-                 {SYS_chdir, 0},
-                 {SYS_faccessat, 0},
-                 {SYS_inotify_add_watch, 0}};
-    for (size_t i = 0; i < count_of(calls); i++) {
-        set_syscall(calls[i].number, calls[i].flags);
-        expect_exact_answer();
-    }
-    syscall_text[0] = '\0'; /* a hidden process */
-    expect_exact_answer();
 }
 
 static int by_id(const void *a, const void *b)

@@ -198,8 +198,6 @@ class Stress:
             first = self.done[number]
             seen = outcome(call, f"{root}/{subject.at}/{name}")
             allowed = [subject.looks(v)[index][2] for v in range(first, self.begun[number] + 1)]
-            if isinstance(subject, Implicit) and name in ("d", "d/e"):
-                allowed.append(stat.S_IFDIR)  # it stays if the search for its users is slow (guarantee N6)
             expect(seen in allowed, f"stale or wrong: {root}/{subject.at}/{name} gave {tap.short(seen, 60)}; "
                    f"from version {first} on it is {tap.short(allowed, 200)}")
 

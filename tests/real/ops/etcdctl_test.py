@@ -487,7 +487,7 @@ def an_emptied_directory_stays_for_who_holds_it(base):
         os.stat(here + "/services/idle")
         try:
             run(endpoint, "del", "--prefix", "/services/")
-            tap.wait_until(lambda: not os.path.exists(here + "/services/idle"), 20, "the end of what nobody holds")
+            expect_equal(os.path.exists(here + "/services/idle"), False, "what nobody holds")
             for service in ("web", "db", "mail"):
                 expect_equal(os.listdir("%s/services/%s" % (here, service)), [], service)
             expect_equal(sorted(os.listdir(here + "/services")), ["db", "mail", "web"], "what is held")
