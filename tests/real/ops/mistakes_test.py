@@ -342,17 +342,19 @@ def a_slow_handshake_is_not_only_blamed_on_a_firewall(_):
 @test(limit=120)
 def a_server_that_stops_during_a_request_is_not_taken_for_a_missing_cluster(_):
     n1, = machines("n1")
-    settings_and_goaway = bytes.fromhex("000000 04 00 00000000" "000008 07 00 00000000 7fffffff 00000000")
-    with socket.create_server(("127.0.0.1", 2379)) as server, ThreadPoolExecutor() as pool:
-        get = pool.submit(n1.run, "get", "/wanted", status=1)
-        with server.accept()[0] as link:
-            received = b""
-            while b"/wanted" not in received and (more := link.recv(4096)):
-                received += more
-            link.sendall(settings_and_goaway)
-            link.shutdown(socket.SHUT_WR)
-            said = get.result()
-    expect("Cause: the connection ended" in said and "keelfs init" not in said, said)
+    settings, goaway = bytes.fromhex("000000 04 00 00000000"), bytes.fromhex("000008 07 00 00000000 7fffffff 00000000")
+    after_a_dead_one = ["--endpoints", "127.0.0.1:2378,127.0.0.1:2379"]
+    for flags, last_frames in (([], settings + goaway), ([], settings), (after_a_dead_one, settings + goaway)):
+        with socket.create_server(("127.0.0.1", 2379)) as server, ThreadPoolExecutor() as pool:
+            get = pool.submit(n1.run, "get", "/wanted", *flags, status=1)
+            with server.accept()[0] as link:
+                received = b""
+                while b"/wanted" not in received and (more := link.recv(4096)):
+                    received += more
+                link.sendall(last_frames)
+                link.shutdown(socket.SHUT_WR)
+                said = get.result()
+        expect("Cause: the connection ended" in said and "keelfs init" not in said, said)
 
 
 @test(limit=120, soak="measures a time")
