@@ -191,7 +191,7 @@ def readers_get_the_old_value_beside_a_stalled_disk(base):
             expect_equal(retry(read, path), OLD)
             expect_equal(retry(os.stat, path).st_size, len(OLD))
             expect_equal(count(node, "waiting_saves"), 1)
-        await_saves([node])
+        tap.wait_until(lambda: count(node, "waiting_saves") == 0, 70, "the end of the save")
         expect_equal(retry(read, path), b"new\n", "the saved value")
 
 
