@@ -136,6 +136,18 @@ def the_commands_of_a_refusal_work_as_printed(base: str) -> None:
 
 
 @test(limit=60)
+def a_refusal_says_if_its_revert_discards_earlier_parts(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir d; touch d/{1..4}; rm d/[12]; sleep 1.1; rm -r d", root)
+        last = changes(server.endpoint, root)[0]["number"]
+        run(server, "put", "/d/4", "new")
+        said = undo(server, root, last, status=1)
+        expect("also discards all earlier parts and later changes" in said, said)
+        follow(said.replace(" --dry-run", ""), "revert")
+        expect_equal(sorted(os.listdir(root + "/d")), ["1", "2", "3", "4"])
+
+
+@test(limit=60)
 def skipping_one_name_of_a_renamed_file_keeps_the_other(base: str) -> None:
     with served(base) as (server, (root, _)):
         shell("mkdir d; echo good | tee a b", root)
