@@ -32,6 +32,12 @@ bool advice_lacks_root(const struct advice_context *context)
            context->credentials == CREDENTIALS_UNREADABLE;
 }
 
+bool advice_is_peer_port(const struct advice_context *context, const char *why)
+{
+    return (has(why, ":2380: ") || has(why, ":2381: ")) &&
+           context->endpoints != ENDPOINTS_FROM_MACHINE;
+}
+
 static const char *fix_for_silence(const struct advice_context *context,
                                    bool is_refused)
 {
@@ -91,8 +97,7 @@ struct advice advice_for_connection(const struct advice_context *context,
                          "--key");
     }
     const bool is_refused = has(why, ": connection refused");
-    const bool is_peer_port = (has(why, ":2380: ") || has(why, ":2381: ")) &&
-                              context->endpoints != ENDPOINTS_FROM_MACHINE;
+    const bool is_peer_port = advice_is_peer_port(context, why);
     const bool is_plain_closed =
         has(why, ": closed by the server") && !has(why, "https://");
     const bool is_tls =

@@ -40,6 +40,10 @@ extern struct advice_context advice_context;
  * read this machine's settings. */
 bool advice_lacks_root(const struct advice_context *context);
 
+/* Whether the endpoint in `why` has a port that members use by default for
+ * something other than clients. */
+bool advice_is_peer_port(const struct advice_context *context, const char *why);
+
 /* Explains a connection that failed or was lost. `why` is "ENDPOINT: REASON".
  */
 struct advice advice_for_connection(const struct advice_context *context,

@@ -344,8 +344,11 @@ def a_server_that_stops_during_a_request_is_not_taken_for_a_missing_cluster(_):
     n1, = machines("n1")
     settings, goaway = bytes.fromhex("000000 04 00 00000000"), bytes.fromhex("000008 07 00 00000000 7fffffff 00000000")
     after_a_dead_one = ["--endpoints", "127.0.0.1:2378,127.0.0.1:2379"]
-    for flags, last_frames in (([], settings + goaway), ([], settings), (after_a_dead_one, settings + goaway)):
-        with socket.create_server(("127.0.0.1", 2379)) as server, ThreadPoolExecutor() as pool:
+    ended = "Cause: the connection ended"
+    for port, flags, last_frames, advice in ((2379, [], settings + goaway, ended), (2379, [], settings, ended),
+                                             (2379, after_a_dead_one, settings + goaway, ended),
+                                             (2380, ["--endpoints", "127.0.0.1:2380"], settings, "give the client port")):
+        with socket.create_server(("127.0.0.1", port)) as server, ThreadPoolExecutor() as pool:
             get = pool.submit(n1.run, "get", "/wanted", *flags, status=1)
             with server.accept()[0] as link:
                 received = b""
@@ -354,7 +357,7 @@ def a_server_that_stops_during_a_request_is_not_taken_for_a_missing_cluster(_):
                 link.sendall(last_frames)
                 link.shutdown(socket.SHUT_WR)
                 said = get.result()
-        expect("Cause: the connection ended" in said and "keelfs init" not in said, said)
+        expect(advice in said and "keelfs init" not in said, said)
 
 
 @test(limit=120, soak="measures a time")
