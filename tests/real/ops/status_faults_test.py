@@ -181,10 +181,11 @@ def behind(c):
     c.write(60, 50000)
     limit_rate("to3", 2380, "400kbit")
     c.n3.start()
-    for _ in range(3):
+    end = time.monotonic() + 25  # the first batch arrives by then, and the last after a minute
+    while time.monotonic() < end:
         expect(c.status()[0] != 0, "the status is OK while n3 lacks most writes")
-    # etcd serves no client until it has caught up.
-    c.expect(1, "cannot use n3.* Fix: wait" if c.kind == "etcd" else "n3 is behind.* Fix: wait")
+    # etcd serves no client until it has caught up. keelfs hears no heartbeat while a batch crosses this link.
+    c.expect(1, "cannot use n3.* Fix: wait" if c.kind == "etcd" else "n3 is (behind|cut off).* Fix: .*wait")
     wires.run("tc", "qdisc", "del", "dev", "to3", "root")
 
 
