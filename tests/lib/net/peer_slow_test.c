@@ -295,6 +295,7 @@ TEST(slow, a_frame_that_goes_on_is_waited_for)
     rig_begin(&r);
     struct peer_hub_options one = member_options(1);
     one.dead_ms = 400;
+    one.silent_ms = 200; /* less than the frame takes */
     one.heartbeat_ms = 5;
     struct member a;
     member_begin(&a, &r, &one, 0);
