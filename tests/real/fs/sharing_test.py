@@ -70,6 +70,18 @@ def writers_that_take_turns_lose_no_update(tree):
         expect_equal(read(other), b"012 and the rest")
 
 
+@test()
+def fstat_keeps_a_remote_change_of_the_size_after_a_local_save(tree):
+    for size in (50, 10000):
+        with siblings(tree, "resized-%d" % size, b"." * 9000) as (path, other, a, b):
+            editor = a(os.open, path, O_RDWR)
+            a(os.write, editor, b"edit")
+            os.truncate(other, size)
+            fds = [b(os.open, path, mode) for mode in (O_WRONLY, O_RDONLY)]
+            a(os.close, editor)
+            expect_equal([b(os.fstat, fd).st_size for fd in fds], [size, size])
+
+
 @test(plain=True)
 def emptying_through_a_read_write_descriptor_is_shared(tree):
     with siblings(tree, "emptied", b"old pages") as (path, other, a, b):
