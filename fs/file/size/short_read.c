@@ -9,7 +9,11 @@
  * file's attributes. The kernel adopts their size, and then blocks the worker
  * on the page that the READ has locked. The READ is answered once the worker is
  * blocked or has finished. A drop worker cannot do this job, because it blocks
- * on that page before it asks for the size. */
+ * on that page before it asks for the size.
+ *
+ * One race remains. On Linux 6.18, a write that has its reply waits for the
+ * READ's pages, and raises the size as soon as they are unlocked. If the write
+ * belongs to an unpublished rewrite, the READ does not have its bytes. */
 
 #include <errno.h>
 

@@ -180,14 +180,14 @@ def race(here, *writers, readers=(follow, serve, remap, send_tail)):
     expect(not wrong, "%d wrong (reader, offset, size, received, zeros, end): %r" % (len(wrong), wrong[:5]))
 
 
-def race_for_zeros(here, *writers, readers=(send_all, send_all, send_again)):
+def race_for_zeros(here, *writers, readers=(send_all, send_all, send_again), allowed_share=0):
     put(here + "/page", b".")
     jobs = [*writers, *((function, here) for function in (*readers, look_and_touch))]
     results = run(*((function, directory + "/page") for function, directory in jobs))
     wrong = [result for result in results if result[2] > 0]
-    print("# %d different reads" % len(results))
+    print("# %d different reads, %d with zeros" % (len(results), len(wrong)))
     expect(len(results) > 10, "the readers saw the file change")
-    expect(not wrong, "%d wrong (reader, size, zeros): %r" % (len(wrong), wrong[:5]))
+    expect(len(wrong) <= allowed_share * len(results), "%d wrong (reader, size, zeros): %r" % (len(wrong), wrong[:5]))
 
 
 @test(limit=600)
@@ -247,9 +247,16 @@ def rewrites_from_this_machine(tree):
 
 
 @test(limit=600)
-def rewrites_in_parts_from_both_machines(tree):
+def rewrites_in_parts_from_another_machine(tree):
+    a, b = tree.fresh("remote-parts")
+    race_for_zeros(a, (rewrite_in_parts, b))
+
+
+@test(limit=600)
+def rewrites_in_parts_from_both_machines_rarely_send_zeros(tree):
+    """A stated limit (MAPPINGS.md); fs/file/size/short_read.c has the cause. Without its delay, a tenth have zeros."""
     a, b = tree.fresh("both-rewrites")
-    race_for_zeros(a, (rewrite_in_parts, a), (rewrite_in_parts, b))
+    race_for_zeros(a, (rewrite_in_parts, a), (rewrite_in_parts, b), allowed_share=0.04)
 
 
 @test(limit=600)
