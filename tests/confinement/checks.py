@@ -53,6 +53,16 @@ def _is_same_directory(before, after):
                for key, item in before.inside.items())
 
 
+def without_deleted_marks(seen):
+    """A local user's denied lookup makes the kernel drop that name (GUARANTEES.md, "Weaknesses of mounts")."""
+    return {(key, what): value.removesuffix(b" (deleted)") if what == "path" and _is_in_private_directory(key) else value
+            for (key, what), value in seen.items()}
+
+
+def _is_in_private_directory(key):
+    return key.rstrip(b"/").rpartition(b"/")[0] + b"/" in layout.PRIVATE
+
+
 def view(mount, old_view, new_view, before, after):
     """As on a local disk, the parent's times change only when one of its entries does."""
     for (key, what), old, new in sorted(_differences(old_view, new_view), key=lambda change: change[0][1] == "times"):

@@ -121,7 +121,8 @@ class Episode(contextlib.ExitStack):
     def _check_mounts(self, before, after):
         for number, neighbour in enumerate(self.neighbours):
             neighbour.browse()
-            old, self.views[number] = self.views[number], neighbour.view()
+            seen = checks.without_deleted_marks(neighbour.view()) if self.name == "local" else neighbour.view()
+            old, self.views[number] = self.views[number], seen
             yield from checks.view(neighbour.name, old, self.views[number], before, after)
 
     def _check(self):
