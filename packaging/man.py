@@ -106,15 +106,10 @@ Each global flag has an environment variable, as in etcdctl:
 .BR \-\-endpoints " is " ETCDCTL_ENDPOINTS .
 A flag overrides its variable.
 .TP
-.B PAGER
-Shows the output of changes, log and diff if it exceeds the screen; the default is less, or else more.
-An empty value or cat turns paging off.
-Under sudo, the pager is always less in its secure mode.
-.TP
 .B NO_COLOR
 Turns colors off, unless it is empty.
 .B TERM=dumb
-turns off both colors and the pager.
+does so too.
 """
 
 

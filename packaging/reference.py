@@ -30,11 +30,8 @@ error. `log`, `top` and `deploy --follow` print one object on each line. Keys an
 that fails after a part of its work prints that part, with `"failed":true`.
 - **Names and contents.** The commands that etcdctl does not have quote a name with control characters, as git does. \
 On a terminal they also escape control characters in the contents of files.
-- **Colors and headings.** On a terminal, diffs and the verdict of `status` have colors, and lists such as \
+- **Colors and headings.** On a terminal, diffs have colors, and lists such as \
 `token list` have headings. `NO_COLOR=1` or `TERM=dumb` turns colors off. Pipes and files get neither.
-- **Pager.** If input and output are a terminal, `changes`, `log` and `diff` show text that exceeds the screen in \
-`$PAGER`, by default `less` or else `more`. `--no-pager`, `PAGER=cat`, `TERM=dumb` and `-w json` turn that off. \
-Under `sudo`, the only pager is `less` in its secure mode, which cannot start a shell or open other files.
 """
 
 

@@ -27,8 +27,7 @@ static double now_s(void)
 
 bool progress_is_seen(void)
 {
-    /* The stream has no descriptor while pager.h holds its text back. */
-    return isatty(fileno(stderr)) == 1;
+    return isatty(STDERR_FILENO) == 1;
 }
 
 /* --- formatting --- */
