@@ -271,8 +271,8 @@ def who_waits_for_a_stopped_node_is_free_when_it_is_killed(base):
 
 
 def sleeps_in_execve(pid):
-    """The new program has no arguments yet. On some kernels, reading wchan would wait for the end of the execve()."""
-    return calls.read("/proc/%d/cmdline" % pid) == b"" and b"State:\tR" not in calls.read("/proc/%d/status" % pid)
+    """For a process that is about to call it. On some kernels, reading wchan would wait for the end of the execve()."""
+    return b"State:\tR" not in calls.read("/proc/%d/status" % pid)
 
 
 @contextlib.contextmanager
