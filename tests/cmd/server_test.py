@@ -58,7 +58,7 @@ def it_says_where_it_is_mounted_and_then_that_it_is_ready(base):
 
 @test()
 def a_static_pod_of_kubeadm_starts(base):
-    """Its manifest for Kubernetes 1.29 to 1.33, and for 1.34, without TLS; with it: tests/real/ops/tls_test.py."""
+    """Its manifest for Kubernetes 1.29 to 1.33, and for 1.34, without TLS; with it: tests/real/ops/security/tls_test.py."""
     for own in (["--experimental-initial-corrupt-check=true", "--experimental-watch-progress-notify-interval=5s"],
                 ["--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"]):
         client, peer, metrics = ("127.0.0.1:%d" % port for port in free_ports(3))

@@ -15,7 +15,7 @@ from messages import Message
 from rpc import Client, Request
 from shares_test import MIB, expect_peak_below, member
 
-sys.path.append(os.path.join(ROOT, "tests", "real", "ops"))
+sys.path.append(os.path.join(ROOT, "tests", "real", "ops", "container"))
 from csi_test import node  # noqa: E402
 
 tap.TESTS.clear()  # those of the imported files

@@ -419,7 +419,7 @@ def cve_2020_15113_an_open_data_directory_is_told(at: list[str]) -> None:
 # Danger: connections that never finish their handshake pile up.
 @tap.test(limit=60)
 def ghsa_6vch_a_handshake_ends_by_itself(at: list[str]) -> None:
-    sys.path.append(os.path.join(HERE, os.pardir, "real", "ops"))
+    sys.path.append(os.path.join(HERE, os.pardir, "real", "ops", "security"))
     import tls_test
     base = servers.rig.directory()
     with tls_test.Server(base, pair=tls_test.authority(base).pair("server")) as s:

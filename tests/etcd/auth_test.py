@@ -2,7 +2,7 @@
 """Users, roles and tokens: keelfs beside stock etcd, by random requests and as
 operators type them.
 MemberList without a user (D44) is tested in access_test.py.
-Revoked tokens (D42) and hashedPassword (D43) are tested in ../real/ops/users_test.py.
+Revoked tokens (D42) and hashedPassword (D43) are tested in ../real/ops/security/users_test.py.
 
     KEELFS=build/cmd/keelfs SEED=7 tests/etcd/auth_test.py [NAME...]"""
 

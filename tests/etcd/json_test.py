@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """JSON under /v3/ side by side with stock etcd: the same curl-like requests to
 both, as etcd's documentation and its clients send them (but for D29, D30, D31 and
-D32); no client shows a certificate here (D40), and only `../real/ops/ui_test.py` a foreign origin (D41).
+D32); no client shows a certificate here (D40), and only `../real/ops/ui/ui_test.py` a foreign origin (D41).
 
     KEELFS=build/cmd/keelfs tests/etcd/json_test.py [NAME...]"""
 

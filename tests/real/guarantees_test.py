@@ -21,7 +21,7 @@ TABLE = os.path.join(ROOT, "tests", "guarantees.txt")
 def tests_here():
     """name of the file -> name of the test -> the test"""
     found = {}
-    for path in sorted(glob.glob(os.path.join(HERE, "*", "*_test.py"))):
+    for path in sorted(glob.glob(os.path.join(HERE, "*", "**", "*_test.py"), recursive=True)):
         folder, file = os.path.split(path)
         tap.TESTS.clear()
         sys.path.insert(0, folder)  # before what others have put there: they have an etcdctl_test too
@@ -59,7 +59,7 @@ def scripts_of_the_test_command(build):
 def runs_by_default(test, found, scripts):
     file, colon, name = test.partition(": ")
     if colon:
-        path, = glob.glob(os.path.join(HERE, "*", file + "_test.py"))
+        path, = glob.glob(os.path.join(HERE, "*", "**", file + "_test.py"), recursive=True)
         return not found[file][name].soak and os.path.realpath(path) in scripts
     return file.endswith(".c") or os.path.realpath(os.path.join(ROOT, file)) in scripts
 

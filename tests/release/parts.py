@@ -11,7 +11,7 @@ DEBIANS = {"debian-12": "bookworm", "debian-13": "trixie"}
 KERNELS = ("5.10", "6.1", "6.12", "newest")
 IN_GUESTS = {"promises": "tests/kernel/promises_test.py", "splice": "tests/real/fs/splice_test.py"}
 # The tutorial and the tests of ordinary tools, each with the names of its tests if not all of them run.
-WITH_UUTILS = (["ops/operations", "the tutorial and the readme work"], ["fs/session"], ["fs/tools"], ["fs/past"],
+WITH_UUTILS = (["ops/manual/operations", "the tutorial and the readme work"], ["fs/session"], ["fs/tools"], ["fs/past"],
                ["fs/manual"], ["fs/splice"])
 # These programs of the soak form parts of their own.
 SEPARATE = {"upgrade": ("real compat", "real mixed", "real stored_data"), "kubernetes": ("real chart", "real volumes"),

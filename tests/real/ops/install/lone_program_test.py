@@ -1,0 +1,179 @@
+#!/usr/bin/env python3
+"""A program without a package installs itself, and starts on a small machine. dist_test.py does so under systemd."""
+
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+
+from harness import rig, tap
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
+
+SOURCE = pathlib.Path(__file__).resolve().parents[4]
+
+# Knows the units that are installed, and records its other calls.
+SYSTEMCTL = """#!/bin/sh
+[ "$2" != cat ] || exec test -e "$KEELFS_ROOT/etc/systemd/system/$3"
+echo "$2" >>"$KEELFS_ROOT/calls"
+"""
+
+
+def machine_with_systemd():
+    m, = machines("n1")
+    for folder in "run/systemd/system", "sbin", "etc":
+        os.makedirs(os.path.join(m.root, folder))
+    m.write("systemctl", SYSTEMCTL)
+    os.chmod(m.root + "/systemctl", 0o755)
+    m.environment["PATH"] = m.root + ":" + os.environ["PATH"]
+    return m, pathlib.Path(m.root)
+
+
+def files_below(root):
+    return {path: (path.lstat().st_ino, path.lstat().st_mtime_ns) for path in root.rglob("*keelfs*") if not path.is_dir()}
+
+
+@test()
+def init_installs_the_units_that_meson_installs(_):
+    m, root = machine_with_systemd()
+    expect("Installed" in m.set_up("init", "--address", "127.0.0.1", "--mount=", "--no-start"), "init installs nothing")
+    expect_equal(m.read("calls"), "daemon-reload\n")
+    build = pathlib.Path(rig.keelfs()).parent.parent
+    compared = 0
+    for source, place in json.loads((build / "meson-info/intro-installed.json").read_text()).items():
+        if "/systemd/" in place or "/lib/keelfs/" in place:
+            installed = root / place.replace("/usr/local/lib/systemd", "/etc/systemd")[1:]
+            without_manual = re.sub(r"^Documentation=.*\n", "", pathlib.Path(source).read_text(), flags=re.M)
+            expect(installed.read_text().endswith(without_manual), "%s differs" % installed)
+            compared += 1
+    expect(compared >= 10, "meson installs only %d units and helpers" % compared)
+    expect((root / "usr/local/bin/keelfs").read_bytes() == pathlib.Path(rig.keelfs()).read_bytes(), "the program differs")
+    expect(os.access(root / "usr/local/lib/keelfs/share", os.X_OK), "the helper is not executable")
+    expect_equal(os.readlink(root / "sbin/mount.fuse.keelfs"), "/usr/local/bin/keelfs")
+    expect("u keelfs" in m.read("etc/sysusers.d/keelfs.conf"), "the user is not declared")
+
+
+@test()
+def an_upgrade_replaces_only_what_keelfs_wrote(_):
+    m, root = machine_with_systemd()
+    (root / "opt/bin").mkdir(parents=True)
+    m.write("opt/bin/keelfs", "an earlier release")
+    m.run("install")
+    expect(not (root / "usr/local").exists(), "there is a second copy of the program")
+    expect((root / "opt/bin/keelfs").stat().st_size > 1 << 20, "the program is not replaced")
+    unit = m.read("etc/systemd/system/keelfs.service")
+    expect("ExecStart=/opt/bin/keelfs server" in unit, unit)
+    before = files_below(root)
+    expect("up to date" in m.run("install"), "the second run reports a change")
+    expect_equal(files_below(root), before, "the files after a second run")
+
+    m.write("etc/systemd/system/keelfs.service", unit.replace("ExecStart=", "Outdated="))
+    m.write("etc/systemd/system/keelfs-mount.service", "[Service]\n")
+    m.write("etc/default/keelfs", "KEELFS_MOUNT=\n")
+    masked = root / "etc/systemd/system/keelfs-agent@.service"
+    masked.unlink()
+    masked.symlink_to("/dev/null")
+    m.run("install")
+    expect_equal(m.read("etc/systemd/system/keelfs.service"), unit)
+    expect_equal(m.read("etc/systemd/system/keelfs-mount.service"), "[Service]\n", "the administrator's unit")
+    expect_equal(m.read("etc/default/keelfs"), "KEELFS_MOUNT=\n", "the administrator's settings")
+    expect(masked.is_symlink(), "a masked unit is unmasked")
+
+
+def unpack_archive(m):
+    """Makes the machine run the program from a tree like the release archive's."""
+    sys.path.insert(0, str(SOURCE / "packaging"))
+    import dist
+    tree = pathlib.Path(m.root, "archive")
+    dist.write_manual(tree, rig.keelfs())
+    m.binary = shutil.copy(rig.keelfs(), tree / "keelfs")
+    subprocess.run(["chmod", "-R", "u=rwX,go=rX", tree], check=True)
+    return tree
+
+
+@test(limit=120)
+def init_installs_the_manual_of_the_archive_and_uninstalling_removes_it(_):
+    m, root = machine_with_systemd()
+    tree = unpack_archive(m)
+    m.set_up("init", "--address", "127.0.0.1", "--mount=", "--no-start", umask=0o077)
+    share = root / "usr/local/share"
+    for name, place in ("docs", "doc/keelfs/docs"), ("examples", "doc/keelfs/examples"), ("man", "man"):
+        subprocess.run(["diff", "-r", tree / name, share / place], check=True)
+        for path in (tree / name).rglob("*"):
+            expect_equal((share / place / path.relative_to(tree / name)).stat().st_mode, path.stat().st_mode, str(path))
+
+    m.binary = root / "usr/local/bin/keelfs"
+    expect("up to date" in m.run("install"), "the installed program changes the units")
+    units = "".join(unit.read_text() for unit in root.glob("etc/systemd/system/keelfs*.*") if unit.is_file())
+    links = re.findall(r"^Documentation=(.*)", units, re.M)
+    expect_equal(len(links), units.count("\nDescription="), "units that name a page")
+    for link in links:
+        page = re.sub(r"man:(.*)\((.)\)", r"usr/local/share/man/man\2/\1.\2", link).removeprefix("file:/")
+        expect((root / page).is_file(), link + " is missing")
+    for name in set(re.findall(rb"[ /]([A-Z-]{4,}\.md)\b", m.binary.read_bytes())):
+        expect(list(share.rglob(name.decode())), "a message names %s, which is missing" % name)
+    expect(str(share / "doc/keelfs/docs/getting-started/TUTORIAL.md") in m.run(status=2), "the help lacks the tutorial")
+
+    steps = (SOURCE / "docs/getting-started/INSTALL.md").read_text().split("# Remove the static program")[1]
+    for step in re.findall(r"^    (rm .*)", steps, re.M):
+        subprocess.run(["bash", "-c", step.replace(" /", " ./")], cwd=root, check=True)
+    expect_equal([path for path in (root / "usr").rglob("*") if not path.is_dir()], [], "what remains")
+
+
+@test(limit=120)
+def an_upgrade_installs_only_the_pages_of_its_archive(_):
+    rig.need_root("files of another user")
+    m, root = machine_with_systemd()
+    docs, installed = unpack_archive(m) / "docs", root / "usr/local/share/doc/keelfs/docs"
+    os.chown(docs, 1234, 1234)
+    expect("without its manual" in m.attempt("install").stderr and not installed.exists(), "another user's manual is used")
+    os.chown(docs, 0, 0)
+
+    m.write("usr/local/share/doc", "not a directory")
+    done = m.attempt("install")
+    expect(done.returncode == 0 and "Warning: cannot install the manual" in done.stderr, done.stderr)
+    (root / "usr/local/share/doc").unlink()
+
+    installed.mkdir(parents=True)
+    for name in "README.md", "FORMER.md":
+        (installed / name).write_text("of an earlier release")
+    (docs / "private").touch(0o600)
+    (docs / "link").symlink_to(root / "systemctl")
+    m.run("install")
+    expect_equal(sorted(os.listdir(installed)), sorted(os.listdir(SOURCE / "docs")))
+    expect_equal((installed / "README.md").read_text(), (docs / "README.md").read_text())
+
+
+@test()
+def a_machine_with_a_package_is_left_to_it(_):
+    m, root = machine_with_systemd()
+    (root / "usr/lib/systemd/system").mkdir(parents=True)
+    m.write("usr/lib/systemd/system/keelfs-mount.service", "")
+    expect("a package" in m.run("install", status=1), "the refusal does not name the package")
+    expect("keelfs-server" in m.set_up("init", "--address", "127.0.0.1", status=1), "the missing package is not named")
+    expect(not (root / "etc/systemd").exists(), "units hide those of the package")
+
+
+@test(limit=60, needs=("prlimit",))
+def a_member_fits_into_a_small_address_space(_):
+    rig.skip_with_asan("a limit on the address space")
+    m, = machines("n1")
+    m.set_up("init", "--address", "127.0.0.1")
+    m.command = m.command.replace("exec ", "exec prlimit --as=%d " % (8 << 30))
+    m.start()
+    m.run("put", "/a", "1")
+    m.run("defrag")
+    for line in pathlib.Path("/proc/%d/maps" % m.process.pid).read_text().splitlines():
+        start, end = (int(address, 16) for address in line.split()[0].split("-"))
+        expect("---p" not in line or end - start < 32 << 20, "unused address space is reserved: " + line)
+    m.stop()
+    os.truncate(m.root + "/var/lib/keelfs/store/data.mdb", 9 << 30)
+    done = subprocess.run(["sh", "-c", m.command], env=m.environment, capture_output=True, text=True)
+    expect(done.returncode != 0 and "out of address space" in done.stderr, done.stderr)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())

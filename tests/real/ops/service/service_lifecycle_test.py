@@ -1,0 +1,229 @@
+#!/usr/bin/env python3
+"""Shared and elected services under a real systemd: upgrades, boots, warnings, the change from the static program to
+the packages, and removal. The output is a transcript. It takes the same variables as package_test.py."""
+
+import pathlib
+import re
+
+from harness import tap
+from harness.tap import expect, expect_equal, test
+import package_test
+import units_test
+from leader_kinds_test import TIMER, await_leader, await_no_problem, await_problem, problem, put_unit, released
+from leader_test import KEELFS, NEEDS, install, lone_machine
+from systemd_test import booted, eventually, invitation, reboot, say, shut_down
+from units_test import current_packages, make_machines
+
+tap.TESTS.clear()  # those of the imported files
+
+DAEMON = "[Service]\nExecStart=sleep 1d\n[Install]\nWantedBy=multi-user.target\n"
+STATUS = "{ %s status; true; }" % KEELFS
+
+
+def commands(page: str, heading: str) -> str:
+    """Returns a section's first block of commands, as a script."""
+    section = pathlib.Path(package_test.TOP, "docs", page).read_text().split("# %s\n" % heading)[1]
+    return "set -e; PATH=/usr/local/bin:$PATH\n" + re.findall(r"(?:^    .*\n)+", section, re.M)[0]
+
+
+def elect(m, name):
+    say(m, commands("guides/LOCKS.md", "A systemd service").replace("redis-server", name))
+
+
+def share_for_a_job(m):
+    put_unit(m, "renew", "Type=oneshot\nExecStart=true")
+    say(m, "mkdir /etc/renew && systemctl -q enable --now keelfs-share@renew && echo new >/etc/renew/cert")
+
+
+def await_warning(m, text):
+    eventually(m, "journalctl -p warning -o cat | grep '%s'" % text)
+
+
+@test(limit=600, needs=NEEDS, soak="boots machines")
+def an_upgrade_hides_old_failures_and_starts_old_shares_at_boot(base):
+    static, packaged = ms = make_machines(base, "n1", "n2")
+    install(static, released("0.7.0"))
+    units_test.install(packaged, list(package_test.previous_packages(base, current_packages(), "0.7.0")))
+    for m in ms:
+        say(m, "PATH=/usr/local/bin:$PATH keelfs init --tokens 0 >/dev/null")
+        share_for_a_job(m)
+    put_unit(static, "app", "ExecStart=sleep 1d")
+    static.put("/etc/keelfs/leader/app.env", "HEALTH=echo hunter2; false\nFALL=1\nGRACE=0\n")
+    leaks = "runuser -u nobody -- grep -rs hunter2 /cluster/leaders /run/keelfs-leader | grep ."
+    say(static, "systemctl -q enable --now keelfs-leader@app")
+    await_problem(static, "hunter2")
+    say(static, leaks)
+    notice = "keelfs-share@renew.service now starts at every boot"
+    expect(notice in install(static) and notice not in install(static), "the upgrade names the share once")
+    say(static, "systemctl restart keelfs keelfs-leader@app")
+    eventually(static, "! " + leaks)
+    await_problem(static, "hunter2")
+    expect(notice in units_test.install(packaged, current_packages()), "the package names the share")
+    for m in ms:
+        reboot(m)
+        eventually(m, "grep new /etc/renew/cert")
+    eventually(static, "test -e /run/keelfs-leader/app/ended")
+    await_problem(static, "hunter2")
+    say(static, "! " + leaks)
+
+
+@test(limit=600, needs=NEEDS, soak="takes minutes")
+def status_warns_of_a_hanging_stop_and_of_an_election_without_candidates(base):
+    hanging = "[Service]\nExecStart=sleep 1d\nExecStop=sh -c 'until test -e /run/go; do sleep 1; done'\nTimeoutStopSec=1d\n"
+    units = {"checked": hanging, "unchecked": hanging,
+             **dict.fromkeys(("gone", "late", "renamed", "outside", "edited"), DAEMON)}
+    m = lone_machine(base, units)
+    for name, setting in ("checked", "HEALTH=true"), ("renamed", "LOCK=/leaders/a/b"), ("outside", "LOCK=/lock"):
+        m.put("/etc/keelfs/leader/%s.env" % name, setting + "\n")
+    m.put("/etc/systemd/system/keelfs-leader@edited.service.d/override.conf", "[Service]\nEnvironment=LOCK=/other\n")
+    for name in units:
+        say(m, "systemctl -q enable --now keelfs-leader@" + name)
+        await_leader([m], name)
+    say(m, "systemctl stop keelfs-leader@gone && systemctl restart --no-block unchecked checked && %s status" % KEELFS)
+    await_problem(m, "checked has failed on n1 (it has been stopping")
+    expect("unchecked" not in problem(m), "a service without a health check may stop slowly")
+    eventually(m, STATUS + " | grep 'gone runs nowhere'")
+    output = say(m, "systemctl stop keelfs-leader@late && sleep 2 && " + STATUS)
+    expect_equal(re.findall(r"(\w+) runs nowhere", output), ["gone"], "the elections without a candidate")
+    say(m, "systemctl is-active checked; touch /run/go && systemctl start keelfs-leader@{gone,late}", "deactivating")
+    await_no_problem(m)
+    say(m, KEELFS + " status")
+
+
+@test(limit=300, needs=NEEDS, soak="takes a minute")
+def status_accepts_a_masked_election_and_an_edited_template(base):
+    m = lone_machine(base, dict.fromkeys(("app", "masked"), DAEMON))
+    say(m, "systemctl -q enable keelfs-leader@{masked,app} && systemctl -q mask keelfs-leader@masked && sleep 60")
+    eventually(m, STATUS + " | grep 'app runs nowhere'")
+    say(m, "sed -i s,/leaders/,/leaders/site/, /etc/systemd/system/keelfs-leader@.service && "
+           "systemctl daemon-reload && systemctl start keelfs-leader@app")
+    await_leader([m], "app")
+    say(m, KEELFS + " status")
+    install(m)  # restores the template
+    expect_equal(re.findall(r"(\w+) runs nowhere", say(m, STATUS)), ["app"], "the elections without a candidate")
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def a_service_does_not_wait_for_the_comparison_of_owners(base):
+    m = lone_machine(base, {"app": DAEMON})
+    m.put("/usr/local/bin/stat", '#!/bin/sh\nuntil test -e /run/go; do sleep 1; done\nexec /usr/bin/stat "$@"\n')
+    say(m, "install -D -m 640 -g 101 /dev/null /etc/app/key && install -D -m 640 -g 102 /dev/null /cluster/etc/app/key && "
+           "chmod +x /usr/local/bin/stat && systemctl -q enable keelfs-share@app && systemctl start --no-block app")
+    eventually(m, "systemctl is-active app")
+    say(m, "touch /run/go")
+    await_warning(m, "^/etc/app/key .* 0:102 .* 0:101")
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def traps_are_warnings_in_the_journal(base):
+    m = lone_machine(base, {"app": DAEMON})
+    m.put("/etc/systemd/system/app.timer", TIMER % "2199-01-01\nRandomizedDelaySec=1h")
+    m.put("/etc/keelfs/leader/app.env", "KIND=Daemon\n")
+    say(m, "install -D -m 640 -g 101 /dev/null /etc/app/key && install -D -m 640 -g 102 /dev/null /cluster/etc/app/key && "
+           "systemctl -q enable --now app.timer keelfs-share@app && systemctl -q enable --now keelfs-leader@app")
+    for text in "^/etc/app/key .* 0:102 .* 0:101", "^Warning: app.timer has a random delay", "KIND=daemon", "KIND is .Daemon":
+        await_warning(m, text)
+    eventually(m, "set -o pipefail; %s status | grep 'waits for its timer.*KIND=daemon'" % KEELFS)
+    say(m, "systemctl start app")
+    eventually(m, "! %s | grep timer" % STATUS)
+    say(m, "echo KEELFS_MOUNT=/cluster:/usr/share/doc >/etc/default/keelfs && systemctl restart keelfs")
+    await_warning(m, "^20.* warn .*immutable")
+    say(m, "echo KEELFS_MOUNT_OPTIONS=wrong >/etc/default/keelfs && ! systemctl restart keelfs")
+    await_warning(m, "^keelfs server: .*wrong")
+    say(m, "! journalctl -p warning | grep 'ready to serve' && systemd-run -q --wait sh -c '! %s get 2>/run/error' && "
+           "grep ^Error /run/error" % KEELFS)
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def the_manual_keeps_a_linked_unit_and_a_declared_job_does_not_loop(base):
+    jobs = "disabled", "elapsed", "once"
+    m = lone_machine(base, dict.fromkeys(jobs, "[Service]\nExecStart=sh -c 'echo %N >>/run/runs'\n"))
+    m.put("/opt/app.service", DAEMON + "Alias=other.service\nAlso=elapsed.timer\n")
+    m.put("/etc/systemd/system/disabled.timer", TIMER % "2199-01-01")
+    m.put("/etc/systemd/system/elapsed.timer", TIMER % "2000-01-01")
+    say(m, "systemctl -q enable /opt/app.service")
+    elect(m, "app")
+    eventually(m, "systemctl is-active app && systemctl cat other && systemctl is-enabled elapsed.timer")
+    say(m, "systemctl is-active other || systemctl --version | grep '^systemd 252 '")  # 252 makes it a separate unit
+    for name in jobs:
+        m.put("/etc/keelfs/leader/%s.env" % name, "KIND=job\n")
+        elect(m, name)
+    eventually(m, "test -e /run/runs && test $(%s | grep -c 'waits for its timer') = 2" % STATUS)
+    expect_equal((say(m, "sleep 5; cat /run/runs").split(), problem(m)), (["once"], ""), "the runs, and the problem")
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def a_planned_stop_is_no_failure(base):
+    """As at a shutdown, another unit delays the election's stop after the service has ended."""
+    m = lone_machine(base, {
+        "app": "[Service]\nExecStart=sleep 1d\nExecStop=false\n",
+        "slow": "[Unit]\nAfter=keelfs-leader@app.service\nPartOf=keelfs-leader@app.service\n"
+                "[Service]\nExecStart=sleep 1d\nExecStop=sleep 5\n"})
+    elect(m, "app")
+    await_leader([m], "app")
+    say(m, "systemctl start slow && systemctl stop keelfs-leader@app")
+    expect_equal(problem(m), "", "the problem")
+
+
+@test(limit=600, needs=NEEDS, soak="boots machines")
+def a_boot_has_no_cycle_and_no_unrelated_service_waits(base):
+    """The units are ordered like those of FRR, dnsmasq and a web server."""
+    n1, n2 = ms = make_machines(base, "n1", "n2")
+    for m in ms:
+        units_test.install(m, current_packages())
+    say(n1, "keelfs init --tokens 0 >/dev/null")
+    say(n2, invitation(n1))
+    for name, order in ("router", "Before=network"), ("dns", "Before=nss-lookup"), ("web", "After=nss-lookup"):
+        n1.put("/etc/systemd/system/%s.service" % name,
+               "[Unit]\nWants=nss-lookup.target network.target\n%s.target\n%s" % (order, DAEMON))
+        say(n1, "systemctl -q enable --now " + name)
+    for name in "router", "dns":
+        elect(n1, name)
+        await_leader([n1], name)
+    await_warning(n1, "edit --full router")
+    say(n1, "sed -i /^Before=/d /etc/systemd/system/router.service && systemctl daemon-reload")
+    share_for_a_job(n1)
+    for m in ms:
+        shut_down(m)
+    n1.boot()
+    await_leader([n1], "web")
+    n2.boot()
+    booted(n1)
+    for name in "router", "dns":
+        await_leader([n1], name)
+    say(n1, "grep new /etc/renew/cert && ! journalctl | grep -i 'found ordering cycle'")
+
+
+@test(limit=600, needs=NEEDS, soak="boots machines")
+def the_manual_changes_to_the_packages_and_removes_keelfs(base):
+    page = "getting-started/INSTALL.md"
+    n1, n2, n3 = ms = make_machines(base, "n1", "n2", "n3")
+    for m in ms:
+        install(m)
+    for m, words in zip(ms[1:], re.findall(r"keelfs( join .*)", say(n1, KEELFS + " init"))):
+        say(m, KEELFS + words)
+    for m in ms:
+        m.put("/etc/systemd/system/app.service", DAEMON)
+        elect(m, "app")
+        share_for_a_job(m)
+        say(m, KEELFS + " agent add conf --directory /etc/conf --install files")
+    package_test.copy_packages(n2, "keelfs_*", "keelfs-server_*")
+    say(n2, "cd /tmp/new; " + commands(page, "Change from the static program to the packages"))
+    for _ in range(2):
+        eventually(n2, "grep new /etc/renew/cert && keelfs status | grep '2 standbys'")
+        say(n2, "systemctl is-active keelfs-agent@conf && readlink /proc/$(systemctl show -P MainPID keelfs)/exe", "/usr/bin/")
+        expect_equal(say(n2, "find /etc/systemd -name 'keelfs*' -xtype l"), "", "the dangling links")
+        reboot(n2)
+    booted(n2)
+    for m, removal in (n1, commands(page, "Remove the static program")), (n2, "apt-get remove -y keelfs-server keelfs"):
+        expect("Warning" not in say(m, commands(page, "Leave the cluster").replace("NAME", "conf")), "a step has warned")
+        say(m, removal)
+        say(m, "systemctl start app && systemctl is-active app && ! journalctl | grep 'could not be renewed'")
+        reboot(m)
+        say(m, "systemctl start app && systemctl is-active app")
+    await_leader([n3], "app")
+    expect_equal(say(n1, "find /etc/systemd /usr/local /usr/sbin -name '*keelfs*'"), "", "what remains")
+
+
+if __name__ == "__main__":
+    package_test.main(__doc__)

@@ -1,0 +1,579 @@
+#!/usr/bin/env python3
+"""The packaged units under a real systemd: docs/operations/OUTAGES.md and docs/guides/SERVICES.md. The output is a
+transcript.
+
+It takes the same variables as package_test.py."""
+
+import glob
+import os
+import pathlib
+import re
+import subprocess
+import time
+
+from harness import machines, tap
+from harness.tap import expect, expect_equal, test
+import operations_test
+import package_test
+from package_test import TOP, previous_packages, wires
+from systemd_test import boot, booted, eventually, invitation, main_pid, reboot, say, shut_down
+
+tap.TESTS.clear()  # those of the imported files
+
+NEEDS = ("ip", "nsenter", "unshare", "dpkg-deb")
+ROUNDS = 20
+
+# Changes files until it is told to stop. Most are written once, so that no later event can make up for a lost one.
+WRITER = r"""cd /cluster/data
+retry() { until "$@" 2>>/run/writer.errors; do sleep 0.2; done; }
+put() { cp /run/value "$1"; }
+replace() { put "$1.new" && mv "$1.new" "$1"; }
+n=0
+until [ -e /run/stop ]; do
+    n=$((n + 1)) dir=$HOSTNAME/$((n / 10))
+    echo $n >/run/value
+    retry mkdir -p $dir
+    retry put $dir/$n
+    retry replace $HOSTNAME/newest
+    ((n % 3)) || retry rm -f $HOSTNAME/$(((n - 2) / 10))/$((n - 2))
+    sleep 0.8
+done
+echo $n >/run/written
+"""
+
+# Keeps a copy up to date by copying only what each event names. The exception is a new directory for which inotifywait
+# reports a call that a kill has aborted. It does not retry, so that directory gets its own inotifywait and is copied again.
+WATCHER = r"""mkdir /run/copy && cd /cluster/data
+copy() {
+    if said=$(cp -rT "$1" "/run/copy/$1" 2>&1); then return; fi
+    [[ $said != *"cannot stat '$1': No such file"* ]] || { rm -rf "/run/copy/$1"; return; }
+    echo "$said" | grep -vE 'No such file|replaced while being copied' >>/run/watcher.errors
+    return 1
+}
+watch() {
+    inotifywait -mr -e close_write,create,delete,move --format '%e %w%f' "$1" 2>&1 | while read -r line; do
+        case $line in
+        "Setting up watches."*) ;;
+        "Watches established.") echo "WATCHED $1" ;;
+        *": "*) echo "$line" >>/run/watcher.errors ;;
+        *) echo "$line" ;;
+        esac
+        if [[ $line =~ (\./[^/]+/[0-9]+)/?": Software caused connection abort" ]]; then watch "${BASH_REMATCH[1]}/" & fi
+    done
+}
+watch . | tee /run/events | while read -r events path; do
+    case $events in
+    CREATE) continue ;;
+    WATCHED) rm -f "/run/copy/$path"/* ;;
+    esac
+    until copy "$path"; do sleep 0.2; done
+done
+"""
+
+# As in a container, the bind mount is private, and it is the only way to the files.
+CONTAINER = r"""mount --bind /cluster/data /srv && umount -l /cluster || exit
+while :; do
+    cat /srv/n1/newest >/run/container.new 2>>/run/container.errors && mv /run/container.new /run/container.read
+    sleep 0.2
+done
+"""
+
+# A network that comes up only after the mount.
+NETWORK = """[Unit]
+Before=network.target
+Wants=network.target
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=sh -c 'until test -e /cluster/conf; do sleep 0.2; done'
+ExecStop=-sh -c 'systemctl is-active keelfs keelfs-mount | sort -u >/root/at-stop'
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+# --- machines and packages ---
+
+def current_packages():
+    """Returns the paths of keelfs and keelfs-server."""
+    return [glob.glob(os.path.join(package_test.PACKAGES, name + "_*.deb"))[0] for name in ("keelfs", "keelfs-server")]
+
+
+def unit_of(m):
+    return "keelfs-mount" if m.name == "web" else "keelfs"
+
+
+def install(m, packages):
+    for package in packages[:1] if m.name == "web" else packages:
+        m.put("/tmp/new/" + os.path.basename(package), pathlib.Path(package).read_bytes())
+    return say(m, "dpkg --force-unsafe-io -i /tmp/new/*.deb && rm -r /tmp/new")
+
+
+def close(ms):
+    """Ends the transcript with the warnings and errors of keelfs, which explain a failure."""
+    for m in ms:
+        if m.process.poll() is None:
+            m.run("journalctl -o cat -u 'keelfs*' | grep -E ' (warn|error) |^cannot' | grep -v 'lost the conn' | tail",
+                  any_status=True, say=True)
+        m.close()
+
+
+def make_machines(base, *names):
+    net = wires.Wires(len(names))
+    tap.AT_END.insert(0, net.close)
+    ms = []
+    tap.AT_END.insert(0, lambda: close(ms))
+    for n, name in enumerate(names, 1):
+        ms.append(machines.Machine(base, package_test.LOWER, name, net.wrap(n)))
+    say(ms[0], "systemctl --version | head -n 1; uname -r")
+    return ms
+
+
+def join_to_mount(web, member):
+    say(web, invitation(member, " --mount-only --prefix /") + " --mount-options cache_dir=/var/cache/keelfs")
+
+
+def mount_id(m, path="/cluster"):
+    return m.run("findmnt -Cno ID,MAJ:MIN -M " + path)
+
+
+def section(title):
+    tap.note("=== " + title)
+
+
+def serves(m, text):
+    eventually(m, "curl -s localhost:8080 | grep -x %s" % text)
+
+
+def set_page(m, text, file="conf.d/hello.conf"):
+    say(m, r"""echo 'server { listen 8080; return 200 "%s\n"; }' >/etc/nginx/%s""" % (text, file))
+
+
+# --- restarts ---
+
+def start_load(ms):
+    """The writers start last, because inotifywait can miss a directory that is created while it starts."""
+    for m in ms:
+        for name, script in (("writer", WRITER), ("watcher", WATCHER), ("container", CONTAINER)):
+            m.put("/root/" + name, script)
+        say(m, "systemd-run -q -u watcher bash /root/watcher && "
+               "systemd-run -q -u container unshare --mount --propagation private --pid --fork bash /root/container")
+        eventually(m, "test -e /run/copy/n1/newest -a -e /run/container.read")
+    for m in ms:
+        say(m, "systemd-run -q -u writer bash /root/writer")
+
+
+def errors(m):
+    return say(m, "cd /run && grep . writer.errors watcher.errors container.errors; true")
+
+
+def container_reads(m):
+    m.run("rm /run/container.read")
+    eventually(m, "test -e /run/container.read")
+
+
+def interrupt(ms, command):
+    """Runs the command on each machine in turn, and changes nginx's page on another machine meanwhile."""
+    for n in range(ROUNDS):
+        m, other = ms[n % len(ms)], ms[(n + 1) % len(ms)]
+        old, page = main_pid(m, unit_of(m)), "%s%d" % (command.split()[1], n)
+        other.put("/run/page", 'server { listen 8080; return 200 "%s\\n"; }\n' % page)
+        other.run("systemd-run -q sh -c 'until cp /run/page /etc/nginx/conf.d/hello.conf; do sleep 0.2; done'")
+        say(m, "%s %s" % (command, unit_of(m)))
+        tap.wait_until(lambda: main_pid(m, unit_of(m)) not in (old, "0"), 60, "a new process", pause=0.2)
+        eventually(m, "systemctl is-active " + unit_of(m))
+        container_reads(m)
+        for each in ms:
+            serves(each, page)
+
+
+@test(limit=2400, needs=NEEDS, soak="takes minutes")
+def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
+    packages = current_packages()
+    previous = list(previous_packages(base, packages, "0.3.0"))
+    n1, n2, n3, web = ms = make_machines(base, "n1", "n2", "n3", "web")
+    members = ms[:3]
+
+    section("a cluster of 0.3.0, under load")
+    for m in ms:
+        install(m, previous)
+    for m, command in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init"))):
+        say(m, command)
+    join_to_mount(web, n1)
+    for version in (packages, previous):  # a member can go back until all have been upgraded
+        expect("keelfs: " not in install(n1, version), "the installation reported a problem")
+    eventually(n1, "mkdir -p /cluster/data/{n1,n2,n3,web} && echo 0 >/cluster/data/n1/newest")
+    start_load(members)
+    mounts = [mount_id(m) for m in members]
+
+    section("the upgrade keeps the members' mounts, and the remote mount needs one last remount")
+    old = main_pid(web, "keelfs-mount")
+    expect("systemctl restart keelfs-mount" in install(web, packages), "the upgrade did not mention the mount")
+    for m in members:
+        expect("keelfs: " not in install(m, packages), "the upgrade reported a problem")
+        say(m, "cmp /usr/bin/keelfs /proc/$(systemctl show -P MainPID keelfs)/exe")
+        container_reads(m)
+    time.sleep(35)  # the new unit has a watchdog, which the old process does not feed
+    expect_equal(main_pid(web, "keelfs-mount"), old, "the process of the remote mount")
+    say(web, "systemctl restart keelfs-mount")
+    for m in members:
+        m.run("systemctl kill -s STOP writer")
+    start_load([web])
+    for m in members:
+        m.run("systemctl kill -s CONT writer")
+    mounts.append(mount_id(web))
+    for m in ms:
+        say(m, "systemctl -q enable --now keelfs-share@nginx")
+    binds = [mount_id(m, "/etc/nginx") for m in ms]
+
+    section("%d restarts" % ROUNDS)
+    interrupt(ms, "systemctl restart")
+    section("a package upgrade")
+    for m in ms:
+        old = main_pid(m, unit_of(m))
+        expect("keelfs: " not in install(m, packages), "the upgrade reported a problem")
+        expect(main_pid(m, unit_of(m)) != old, "the upgrade did not restart the service")
+        container_reads(m)
+    for m in ms:
+        expect_equal(errors(m), "", "errors on " + m.name)
+    section("%d kills" % ROUNDS)
+    interrupt(ms, "systemctl kill -s KILL --kill-whom=main")
+
+    section("every watcher's copy is complete, and no program saw ENOTCONN")
+    for m in ms:
+        m.run("touch /run/stop")
+    written = [int(eventually(m, "grep . /run/written")) for m in ms]
+    expect(min(written) > ROUNDS, "the writers made only %s rounds" % written)
+    for m, mount, bind in zip(ms, mounts, binds):
+        try:
+            eventually(m, "diff -r /cluster/data /run/copy && find /run/copy -type f | wc -l", 180)
+        except tap.Failure:
+            m.run("diff -r /cluster/data /run/copy; tail /run/*.errors /run/events; systemctl status watcher",
+                  any_status=True, say=True)
+            raise
+        eventually(m, "grep -x %d /run/container.read" % written[0])
+        expect("not connected" not in errors(m), "a program on %s saw ENOTCONN" % m.name)
+        expect_equal((mount_id(m), mount_id(m, "/etc/nginx")), (mount, bind), "the mounts of " + m.name)
+
+
+# --- stops and failures ---
+
+def is_bare(m, path="/cluster"):
+    eventually(m, "! findmnt -C -M " + path)
+    say(m, "! touch %s/file" % path, "Operation not permitted")
+
+
+def is_ordinary(m, path="/cluster"):
+    say(m, "touch {0}/file && rm {0}/file && ! findmnt {0}".format(path))
+
+
+def break_start(m):
+    """Restarts the service with a program that fails, and starts a call that then waits."""
+    unit = unit_of(m)
+    m.put("/run/systemd/system/%s.service.d/broken.conf" % unit, "[Service]\nExecStart=\nExecStart=/bin/false\n")
+    say(m, "systemctl daemon-reload && ! systemctl restart %s" % unit)
+    say(m, "rm -f /root/call; systemd-run -q -p DefaultDependencies=no sh -c 'cat /cluster/.keelfs/health >/root/call 2>&1'")
+    eventually(m, "test $(systemctl show -P NRestarts %s) -ge 3" % unit)
+    expect_equal(m.run("cat /root/call"), "", "the output of the waiting call")
+
+
+def repair_start(m):
+    say(m, "rm -r /run/systemd/system/%s.service.d && systemctl daemon-reload" % unit_of(m))
+
+
+def is_released(m, limit=30):
+    eventually(m, "grep -E 'not connected|connection abort' /root/call", limit)
+
+
+def is_mounted(m):
+    eventually(m, "systemctl is-active %s && grep -x one /cluster/conf" % unit_of(m))
+
+
+@test(limit=1500, needs=NEEDS, soak="takes minutes")
+def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
+    packages = current_packages()
+    n1, web = ms = make_machines(base, "n1", "web")
+    for m in ms:
+        install(m, packages)
+    say(n1, "keelfs init --tokens 0 && echo one >/cluster/conf")
+    join_to_mount(web, n1)
+
+    for m in ms:
+        unit = unit_of(m)
+        section(unit + ": a stop has unmounted when it returns")
+        say(m, "cd /cluster && systemctl stop %s && ! findmnt -C -M /cluster" % unit)
+        is_bare(m)
+        eventually(m, "! systemctl is-active keelfs-guard@" + unit)
+        say(m, "systemctl start " + unit)
+
+        section(unit + ": a call waits until a failing start is repaired")
+        mount = mount_id(m)
+        break_start(m)
+        repair_start(m)
+        eventually(m, "grep . /root/call")
+        is_mounted(m)
+        say(m, "! grep cat: /root/call")
+        expect_equal(mount_id(m), mount, "the mount")
+
+        section(unit + ": a stop releases a waiting call")
+        break_start(m)
+        say(m, "systemctl stop " + unit)
+        is_released(m)
+        is_bare(m)
+        repair_start(m)
+        say(m, "systemctl start " + unit)
+
+    section("a start that fails for a minute releases a waiting call, and the service keeps trying")
+    began = time.monotonic()
+    for m in ms:
+        break_start(m)
+    say(n1, "! timeout 5 systemd-run --path-property=PathChanged=/cluster/conf true")  # now systemd waits too
+    say(n1, "timeout 3 systemctl is-system-running; test $? = 124")
+    for m in ms:
+        is_released(m, 90)
+        expect(time.monotonic() - began > 55, "the call was released early")
+        is_bare(m)
+    tap.expect_timely(time.monotonic() - began < 90, "the calls were released late")
+    for m in ms:
+        repair_start(m)
+        is_mounted(m)
+
+    section("a shutdown releases a call that would delay it")
+    for m in reversed(ms):
+        m.put("/root/wait", "until grep . /root/call >/root/stop; do sleep 0.2; done\n")
+        say(m, "systemd-run -q -p After=%s.service -p RemainAfterExit=yes -p ExecStop='sh /root/wait' true" % unit_of(m))
+        break_start(m)
+        shut_down(m)
+        boot(m)
+        say(m, "cat /root/stop && grep -qE 'not connected|connection abort' /root/stop")
+        is_mounted(m)
+
+    section("the mount comes before the network, and goes before it")
+    for m in reversed(ms):
+        m.put("/etc/systemd/system/late-network.service", NETWORK)
+        say(m, "systemctl -q enable late-network")
+        reboot(m)
+        booted(m)
+        say(m, "systemd-run -q -p After=%s.service -p RemainAfterExit=yes -p ExecStop='sleep 3' true" % unit_of(m))
+        reboot(m)
+        is_mounted(m)
+        expect_equal(say(m, "cat /root/at-stop"), "inactive\n", "the service when the network stopped")
+
+    section("invalid settings unmount, and a former mount point is an ordinary directory")
+    for before in ("true", "systemctl stop keelfs-guard@keelfs"):  # the guard may still be starting, as after a boot
+        say(n1, ": >/etc/default/keelfs && systemctl start keelfs keelfs-guard@keelfs")
+        n1.put("/run/systemd/system/keelfs-guard@keelfs.service.d/slow.conf",
+               "[Service]\nExecStart=\nExecStart=sh -c 'sleep 5; exec keelfs guard run keelfs.service'\n")
+        say(n1, "systemctl daemon-reload && " + before)
+        say(n1, "echo KEELFS_MOUNT_OPTIONS=wrong >/etc/default/keelfs && ! systemctl restart keelfs")
+        is_bare(n1)
+        say(n1, "rm -r /run/systemd/system/keelfs-guard@keelfs.service.d && systemctl daemon-reload")
+    say(n1, "mkdir /full && touch /full/file && echo KEELFS_MOUNT=/cluster:/srv/new/:/full >/etc/default/keelfs && "
+            "systemctl start keelfs && cat /srv/new/conf", "one")
+    say(n1, "journalctl -o cat -u keelfs | grep \"'/full' immutable\"", "not empty")
+    say(n1, ": >/etc/default/keelfs && systemctl restart keelfs")
+    is_ordinary(n1, "/srv/new")
+    is_ordinary(n1, "/full")
+
+    section("leaving, going back to 0.3.0 and purging undo the protection")
+    say(web, "systemctl -q enable --now keelfs-share@nginx && keelfs leave && ! findmnt /etc/nginx")
+    is_ordinary(web)
+    expect_equal(say(web, "find /etc/systemd /var/lib -maxdepth 3 -name 'keelfs-[gs]*'"), "", "what remains")
+    install(n1, list(previous_packages(base, packages, "0.3.0")))
+    say(n1, "systemctl stop keelfs")  # that release cannot open this cluster's data
+    is_ordinary(n1)
+    install(n1, packages)
+    say(n1, "systemctl reset-failed && systemctl start keelfs && systemctl -q enable --now keelfs-share@nginx")
+    say(n1, "dpkg -P keelfs-server keelfs && test ! -e /cluster && systemctl restart nginx")
+    expect_equal(say(n1, "findmnt -t fuse.keelfs; find /etc /var/lib -name 'keelfs[-.]*'; "
+                         "systemctl -q list-units 'keelfs*'"), "", "what remains")
+
+
+# --- the manual ---
+
+def follow(steps, ms, tokens):
+    for step in steps:
+        m, = (m for m in ms if m.name == step.where)
+        command = operations_test.TOKEN.sub(lambda _: tokens.pop(0), step.command).replace("10.0.0.", "10.77.0.")
+
+        def prints_what_the_page_shows():
+            printed = m.run(command, any_status=command.startswith("curl"), say=True)
+            tokens.extend(dict.fromkeys(operations_test.TOKEN.findall(printed)))
+            lines = printed.replace("10.77.0.", "10.0.0.").splitlines()
+            return step.hidden or operations_test.is_so(step.printed, lines)
+
+        if command.startswith("curl"):
+            tap.wait_until(prints_what_the_page_shows, 30, command, pause=0.5)
+        else:
+            expect(prints_what_the_page_shows(), "'%s' printed something else than %s" % (command, step.printed))
+
+
+def in_network(m, command):
+    tap.note("(%s: %s)" % (m.name, command))
+    subprocess.run([*m.wrap, *command.split()], check=True)
+
+
+@test(limit=1500, needs=NEEDS, soak="takes minutes")
+def a_shared_configuration_reloads_and_boots_in_any_order(base):
+    packages = current_packages()
+    n1, n2, n3, web = ms = make_machines(base, "n1", "n2", "n3", "web")
+    for m in ms:
+        install(m, packages)
+    steps = operations_test.steps_between(pathlib.Path(TOP, "docs/guides/SERVICES.md").read_text(), stop="Recipes")
+    follow(steps[:-2], ms, [])
+
+    section("a mount-only machine with its own prefix")
+    say(web, invitation(n1, " --mount-only --prefix /etc/nginx/") + " --mount-options cache_dir=/var/cache/keelfs")
+    web.put("/etc/systemd/system/keelfs-share@nginx.service.d/override.conf", "[Service]\nEnvironment=SOURCE=/cluster\n")
+    say(web, "systemctl -q enable --now keelfs-share@nginx")
+    serves(web, "hello")
+
+    section("a new subdirectory, a burst of saves, and a mistake")
+    say(n1, "mkdir -p /etc/nginx/a/b && mv /etc/nginx/conf.d/hello.conf /etc/nginx/a/b && "
+            "ln -s ../a/b/hello.conf /etc/nginx/conf.d")
+    set_page(n2, "deep", "a/b/hello.conf")
+    for m in ms:
+        serves(m, "deep")
+    say(n3, "for n in $(seq 40); do sed -i \"s/200 .*;/200 burst$n;/\" /etc/nginx/a/b/hello.conf; sleep 0.05; done")
+    for m in ms:
+        serves(m, "burst40")
+    say(n1, "echo mistake >/etc/nginx/conf.d/hello.conf")
+    eventually(n2, "systemctl is-failed keelfs-reload@nginx.service")
+    serves(n2, "burst40")
+    set_page(n1, "repaired")
+    for m in ms:
+        serves(m, "repaired")
+
+    section("a hard link")
+    say(n1, "echo 'server { listen 8081; return 200 linked; }' >/etc/nginx/a/linked.conf && sleep 5 && "
+            "ln /etc/nginx/a/linked.conf /etc/nginx/conf.d")
+    for m in ms:
+        eventually(m, "curl -s localhost:8081 | grep -x linked")
+
+    section("keelfs stops and starts")
+    say(n2, "systemctl stop keelfs && ! touch /etc/nginx/file", "not connected")
+    eventually(n1, "touch /cluster/writable")
+    set_page(n1, "missed")
+    serves(n2, "repaired")
+    say(n2, "systemctl start keelfs")
+    for m in ms:
+        serves(m, "missed")
+
+    section("each machine boots alone, and n3 without its address")
+    for m in ms:
+        shut_down(m)
+    in_network(n3, "ip address flush dev eth")
+    for m in (web, n1, n3):
+        boot(m)
+        booted(m)
+        serves(m, "missed")
+        say(m, "! journalctl -b | grep -i 'ordering cycle'")
+        shut_down(m)
+
+    section("machines that started with an old configuration reload when the cluster returns")
+    for m in (n1, n2):
+        boot(m)
+    eventually(n1, "mountpoint /etc/nginx && touch /cluster/writable")
+    set_page(n1, "newer")
+    in_network(web, "ip link set eth down")
+    for m in (n3, web):
+        boot(m)
+        serves(m, "missed")
+    in_network(n3, "ip address add %s/24 dev eth" % wires.Wires.address(3))
+    in_network(web, "ip link set eth up")
+    for m in ms:
+        serves(m, "newer")
+    follow(steps[-2:], ms, [])
+
+
+# It has to start before keelfs.
+EARLY = """[Unit]
+DefaultDependencies=no
+Before=sysinit.target
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=cp /etc/early/conf /run/early
+ExecReload=cp /etc/early/conf /run/early
+[Install]
+WantedBy=sysinit.target
+"""
+
+# It reads its configuration while it stops.
+LATE = """[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=cp /etc/late/conf /run/late
+ExecStop=sh -c 'sleep 5; cat /etc/late/conf >/root/at-stop 2>&1'
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+@test(limit=900, needs=NEEDS, soak="takes minutes")
+def sharing_and_discovery_start_and_stop_in_order(base):
+    packages = current_packages()
+    n1, web = ms = make_machines(base, "n1", "web")
+    for m in ms:
+        install(m, packages)
+    say(n1, "keelfs init --tokens 0")
+    join_to_mount(web, n1)
+
+    section("the sandbox allows the private mount, which has the path that fanotify reports")
+    for m in ms:
+        eventually(m, "for pid in $(</sys/fs/cgroup/system.slice/%s.service/cgroup.procs); do "
+                      "readlink /proc/$pid/task/*/fd/*; done | grep -x /cluster" % unit_of(m))
+
+    section("shared services boot without a cycle, and stop before the mount")
+    for m in ms:
+        for name, unit in (("early", EARLY), ("late", LATE)):
+            m.put("/etc/systemd/system/%s.service" % name, unit)
+            m.put("/etc/%s/conf" % name, "local\n")
+            say(m, "systemctl -q enable --now {0} keelfs-share@{0}".format(name))
+    say(n1, "echo shared | tee /etc/early/conf /etc/late/conf")
+    for m in (web, web, n1, n1):
+        reboot(m)
+        booted(m)
+        say(m, "! journalctl -b | grep -i 'ordering cycle'")
+        expect_equal(say(m, "cat /root/at-stop /run/late && rm /root/at-stop"), "shared\n" * 2, "what the service read")
+        eventually(m, "grep -x shared /run/early")
+    say(n1, "systemctl restart keelfs-share@late keelfs")
+    eventually(n1, "systemctl is-active keelfs-order@late")
+    say(n1, "systemctl -q disable --now keelfs-share@late")
+    eventually(n1, "! systemctl is-active keelfs-order@late")
+
+    section("a registration follows its service, and a rendered file follows the registrations")
+    for n, m in enumerate(ms, 1):
+        m.put("/etc/keelfs/register/nginx.env", "KEY=/services/web/%s\nVALUE=%s:80\n%s" % (
+            m.name, wires.Wires.address(n), "HEALTH=curl -fs http://localhost/\n" * (m is web)))
+        say(m, "systemctl -q enable --now keelfs-register@nginx")
+    web.put("/etc/keelfs/render/web.env", "PREFIX=/services/web/\nTO=/etc/nginx/servers\nEACH=server {value};\n"
+                                          "CHECK=nginx -t\nRELOAD=systemctl reload nginx\n")
+    web.put("/etc/nginx/conf.d/proxy.conf", "upstream all { include servers; }\n"
+            "server { listen 8080; location / { proxy_pass http://all; add_header Backend $upstream_addr always; } }\n")
+    say(web, "systemctl -q enable --now keelfs-render@web")
+
+    def balances(*numbers):
+        wanted = " ".join("%s:80" % wires.Wires.address(n) for n in numbers)
+        eventually(web, "test \"$(curl -sI localhost:8080/{,,,} | grep -oP 'Backend: \\K[^\\r]*' | sort -u | xargs)\" = '%s'"
+                   % wanted)
+    balances(1, 2)
+    say(n1, "systemctl stop nginx && ! test -e /cluster/services/web/n1 && ! systemctl is-failed keelfs-register@nginx")
+    balances(2)
+    say(n1, "systemctl start nginx")
+    balances(1, 2)
+    say(n1, "systemctl restart nginx keelfs")
+    eventually(n1, "systemctl is-active keelfs-register@nginx && cat /cluster/services/web/n1")
+    web.put("/etc/systemd/system/keelfs-register@nginx.service.d/long.conf", "[Service]\nEnvironment=TTL=10m\n")
+    say(web, "systemctl daemon-reload && systemctl restart keelfs-register@nginx")
+    eventually(n1, "cat /cluster/services/web/web")
+    shut_down(web)
+    say(n1, "! test -e /cluster/services/web/web")
+    boot(web)
+    booted(web)
+    eventually(n1, "cat /cluster/services/web/web")
+    balances(1, 2)
+
+
+if __name__ == "__main__":
+    package_test.main(__doc__)
