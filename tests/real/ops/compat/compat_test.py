@@ -26,7 +26,8 @@ def since_the_third_release(**options):
                                     ("fourth", "0.4.0", releases.FOURTH_IN_SOAK),
                                     ("fifth", "0.5.0", releases.FIFTH_IN_SOAK),
                                     ("sixth", "0.6.0", releases.SIXTH_IN_SOAK),
-                                    ("seventh", "0.7.0", releases.SEVENTH_IN_SOAK)):
+                                    ("seventh", "0.7.0", releases.SEVENTH_IN_SOAK),
+                                    ("eighth", "0.8.0", releases.EIGHTH_IN_SOAK)):
             bound = functools.partial(body, version=version)
             bound.__name__ = body.__name__.replace("an_earlier", "the_" + word)
             test(limit=600, soak=soak, **options)(bound)
