@@ -152,14 +152,15 @@ def hunt_client(simulator, environment, first_seed, seeds):
 
 
 def hunt_mounts(simulator, environment, first_seed):
-    """The stress test and the differential test both have to find it, on real mounts."""
+    """Each of its programs has to find it, on real mounts. The torture needs Debian's Python."""
     environment = dict(environment, SEED=str(first_seed),
                        KEELFS=os.path.join(os.path.dirname(simulator), "../../cmd/keelfs"))
     found = []
-    for pattern, program, *arguments in (
-            (r"(stale or wrong): ", "real/fs/kernel_cache_stress_test.py", "single"),
-            (r"(?m)^# +1  (.*)", "differential/differential.py", "--kernel-cache", "--shrink-seconds", "0")):
-        done = subprocess.run([sys.executable, os.path.join(ROOT, "tests", program), *arguments],
+    cache = [(r"(stale or wrong): ", "real/fs/kernel_cache_stress_test.py", "single"),
+             (r"(?m)^# +1  (.*)", "differential/differential.py", "--kernel-cache", "--shrink-seconds", "0")]
+    torture = [(r"(an empty read)", "torture/torture.py", "--seconds", "20")]
+    for pattern, program, *arguments in cache if environment["KEELFS_PLANTED"].startswith("kernel-") else torture:
+        done = subprocess.run(["unshare", "--mount", "/usr/bin/python3", os.path.join(ROOT, "tests", program), *arguments],
                               env=environment, capture_output=True, text=True)
         found.append(re.search(pattern, done.stdout + done.stderr))
         if not found[-1]:

@@ -27,6 +27,8 @@ class Call:
     where: str = ""
     serializable: bool = False
     last_read: float = FOREVER  # of a read by file, whose `end` is that of its open
+    returned: float = FOREVER  # of a call by file, even if it failed
+    since: int = 0  # the highest revision that was acknowledged before it began; set by judge()
     by_file: bool = field(init=False)
 
     def __post_init__(self):
@@ -146,6 +148,15 @@ def _shared_removed_file(model, c, since, until, replacements, calls):
         model.was_absent(c.key, since, until) and any(u.state == "ok" and u.took_place for u in beside("unlink", c.last_read)))
 
 
+def _may_be_empty(model, c, until, replacements, calls):
+    """Whether the reader's mount was writing the file while it had no stored value, because it was new or had been
+    removed. Any other empty read breaks guarantee W3."""
+    writes = [w for w in calls if w.begin < c.last_read and w.end > c.begin
+              and (w.kind, w.key, w.where) == ("write", c.key, c.where)]
+    since = min([c.since] + [w.since for w in writes if w.begin < c.begin < w.returned])
+    return bool(writes) and (model.was_absent(c.key, since, until) or _was_removed(model, c, c.since, until, replacements))
+
+
 def _by_file(model, c, since, revision_by, replacements, calls):
     """revision_by(time) is the highest revision that can have existed then."""
     until = revision_by(c.end)
@@ -157,6 +168,10 @@ def _by_file(model, c, since, revision_by, replacements, calls):
     if c.kind in ("read", "unlink") and c.value is None:
         if not model.was_absent(c.key, since, until):
             raise Wrong("a file was not found, which was there from %s to %s: %s" % (since, until, c))
+        return
+    if c.kind == "read" and c.value == "":
+        if not _may_be_empty(model, c, revision_by(c.last_read), replacements, calls):
+            raise Wrong("an empty read of a file that had a value: %s" % c)
         return
     if c.value not in model.of_value:
         # Written to a file that somebody unlinked meanwhile, or renamed another over.
@@ -197,6 +212,7 @@ def judge(calls, changes):
         while at < len(ended) and ended[at].end < c.begin:
             since = max(since, ended[at].revision)
             at += 1
+        c.since = since
         if c.state != "ok":
             continue
         if c.by_file:

@@ -54,6 +54,16 @@ def each_kind_of_lie_is_found(*_):
 
 
 @test(plain=True)
+def a_read_is_empty_only_while_its_mount_creates_the_file(*_):
+    def reading(key, where):
+        return verdict(call("put", "a", "3", 0, 1, 4), call("write", key, "9", 2, 6, where="m1", state="unknown"),
+                       call("read", key, "", 3, 4, where=where))
+    expect(reading("new", "m1") is None, "a new file may be empty")
+    expect(reading("new", "m2") is not None, "another mount saw an empty file")
+    expect(reading("b", "m1") is not None, "a file was empty while it was overwritten")
+
+
+@test(plain=True)
 def a_write_to_a_removed_file_is_seen_only_on_its_mount_and_in_its_time(*_):
     def reading(key, where, begin):
         return verdict(call("put", "a", "3", 0, 1, 4), call("write", key, "9", 2, 6, where="m1", state="unknown"),
