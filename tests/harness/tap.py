@@ -8,6 +8,7 @@ that does not help (a request that nobody will ever answer) the caller's
 """
 
 import argparse
+import atexit
 import collections
 import ctypes
 import json
@@ -18,6 +19,7 @@ import shutil
 import signal
 import sys
 import tempfile
+import threading
 import time
 import traceback
 
@@ -119,12 +121,12 @@ def expect(condition, text):
 
 
 def expect_timely(condition, text):
-    """A check of elapsed time. A busy machine can fail it, so only the soak and a release apply it."""
+    """A check of a time bound in the manual. A busy machine can fail it, so only the soak and a release apply it."""
     expect(condition or not SOAK, text)
 
 
 def expect_rate(condition, text):
-    """A check of speed or cost, which depends on the machine. Only the soak applies it."""
+    """Any other check that depends on the machine's speed. Only the soak applies it."""
     expect(condition or not RATES, text)
 
 
@@ -188,6 +190,26 @@ def readable(file, end):
 
 PR_SET_PDEATHSIG = 1
 AT_END = []  # called in a body's process: atexit is not heard there
+_thread_failures = []
+
+
+def _record_thread_failure(hook):
+    """It is printed too, because the test may hang without its thread."""
+    if hook.exc_type is not SystemExit:
+        text = "".join(traceback.format_exception(hook.exc_type, hook.exc_value, hook.exc_traceback))
+        _thread_failures.append("in a thread: " + text[-5000:])
+        threading.__excepthook__(hook)
+
+
+@atexit.register
+def _fail_for_threads():
+    """For the threads of a program's main process."""
+    if _thread_failures:
+        note(_thread_failures[0])
+        os._exit(1)
+
+
+threading.excepthook = _record_thread_failure
 
 
 def _child(write_fd, body, arguments):
@@ -196,6 +218,7 @@ def _child(write_fd, body, arguments):
     for ignored in (signal.SIGINT, signal.SIGHUP):  # who was started in the background hands that on
         signal.signal(ignored, signal.SIG_DFL)
     result = {"outcome": "ok", "text": ""}
+    _thread_failures.clear()
     try:
         body(*arguments)
     except Skip as reason:
@@ -208,6 +231,8 @@ def _child(write_fd, body, arguments):
         result = {"outcome": "fail", "text": "%s\nat %s" % (failure, where)}
     except BaseException:
         result = {"outcome": "fail", "text": traceback.format_exc()}
+    if _thread_failures:
+        result = {"outcome": "fail", "text": "\n".join([result["text"], *_thread_failures[:3]]).strip()}
     for call in AT_END:
         call()
     sys.stdout.flush()

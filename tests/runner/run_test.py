@@ -21,6 +21,9 @@ test('hidden', find_program('sh'), suite: 'real',
 foreach how : ['ignored', 'intended', 'indirect']
   test(how, find_program('crash.py'), args: how, suite: 'real')
 endforeach
+foreach where : ['body', 'main']
+  test('thread in ' + where, find_program('thread.py'), args: where, suite: 'slow')
+endforeach
 test('hang', find_program('sleep'), args: '1000', suite: 'slow', timeout: 1)
 test('unbuilt', script, args: 'unbuilt', suite: 'fast',
   depends: custom_target(output: 'nothing', command: find_program('false')))
@@ -46,6 +49,17 @@ else:
     process = rig.Process(["../keelfs", "-c", "read line"], stdin=os.pipe()[0])
     (rig.crash if sys.argv[1] == "intended" else os.kill)(process.pid, signal.SIGSEGV)
     process.wait()
+""" % (sys.executable, os.path.dirname(os.path.dirname(RUN)))
+
+THREAD = """#!%s
+import sys, threading
+sys.path.insert(0, %r)
+from harness import tap
+def body():
+    reader = threading.Thread(target=tap.expect, args=(False, "a wrong value"))
+    reader.start()
+    reader.join()
+tap.run_limited(body) if sys.argv[1] == "body" else body()
 """ % (sys.executable, os.path.dirname(os.path.dirname(RUN)))
 
 # Its second test fails in the first run only. It records each run in a file.
@@ -95,6 +109,8 @@ def checks(build):
         status, output, runs = run(build, how)
         yield "an %s crash fails a test that passes, without a second run" % how, \
             status == 1 and "keelfs crashed" in output and "second run" not in output, output
+    status, output, runs = run(build, "thread in")
+    yield "a failure in a thread fails its test", output.endswith("0 passed, 2 failed\n") and "a wrong value" in output, output
     status, output, runs = run(build, "intended")
     yield "an intended crash is no failure", status == 0, output
     status, output, runs = run(build, "server", "sevrer")
@@ -120,7 +136,7 @@ def tier_checks(build, sanitized):
 
 def configure(source, project, build):
     os.makedirs(source, exist_ok=True)
-    for name, text in (("meson.build", project), ("fails_once", SCRIPT), ("crash.py", CRASH)):
+    for name, text in (("meson.build", project), ("fails_once", SCRIPT), ("crash.py", CRASH), ("thread.py", THREAD)):
         with open(os.path.join(source, name), "w") as file:
             file.write(text)
         os.chmod(file.name, 0o755)
