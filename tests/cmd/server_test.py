@@ -582,7 +582,7 @@ def a_watchdog_is_fed_by_the_loop(base):
     while len(said) < 5 or b"READY=1" not in said:
         said.append(heard.recv(4096))
     expect_equal(set(said), {b"READY=1", b"WATCHDOG=1"})
-    tap.expect_timely(len(said) == 5, "it was ready after %d messages" % len(said))
+    tap.expect_rate(len(said) == 5, "it was ready after %d messages" % len(said))
     node.process.send_signal(signal.SIGSTOP)
     heard.settimeout(0.2)
     try:

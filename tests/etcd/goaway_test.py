@@ -123,7 +123,7 @@ def a_put_that_a_goaway_refuses_has_no_effect(base):
         with contextlib.closing(Member(base + "/" + name, has_tls, how)) as member:
             refused.append(run(member, random.Random("%d-%s" % (tap.SEED, name))))
     tap.note("puts that were refused behind full sockets: %s" % refused)
-    tap.expect_timely(any(refused), "no put came after a last GOAWAY")
+    tap.expect_rate(any(refused), "no put came after a last GOAWAY")
 
 
 @contextlib.contextmanager

@@ -97,7 +97,7 @@ def leases_and_locks(at):
     expect_equal((lease.granted_ttl, list(lease.keys)), (60, [b"pl/1"]))
     remaining = lease.remaining_ttl
     expect(0 < remaining <= 60, "remaining: %s" % remaining)
-    tap.expect_timely(remaining >= 30, "remaining: %s" % remaining)
+    tap.expect_rate(remaining >= 30, "remaining: %s" % remaining)
     expect_equal([r.TTL for r in lease.refresh()], [60])
     lease.revoke()
     expect_equal(other.get("pl/1"), (None, None))

@@ -11,66 +11,130 @@ import tempfile
 
 import gate
 import jobs
+import known
+import mentions
 
 SKIP = "echo '1..0 # SKIP no root'"
+RACE = "echo '1..2\nnot ok 1 - swap\n# a placeholder stayed\nok 2 - move'"
+KNOWN = "[race]\ntest = y: swap\ntext = placeholder\ncause = A stale list.\nmanual = none\n"
+EVERYTHING = "build files run x y z"
+# Each job has the program with its name as an argument.
+SOURCES = {
+    "tests/x_test.py": '"""See docs/UNREAD.md."""\nopen("docs/X.md")\n@test()\ndef own(): open("docs/OWN.md")\n',
+    "tests/y_test.py": "import x_test\n",
+    "tests/z_test.py": 'run("child_test.py")\n',
+    "tests/child_test.py": '@test()\ndef own(): open("docs/PART-%s.md" % name)\n',
+    **dict.fromkeys(["docs/X.md", "docs/OWN.md", "docs/UNREAD.md", "docs/PART-1.md", "tests/z_test.c", "tests/rig.py"], ""),
+}
 
 
 def release(*arguments, **scripts):
     """Returns the exit status, the jobs that ran, and the output. A job succeeds unless it is given a script."""
-    def job(name, **more):
-        return jobs.Job(name, ["sh", "-c", "echo %s >>ran; %s" % (name, scripts.get(name, ""))], ".", 60, **more)
+    def job(name, *words, **more):
+        return jobs.Job(name, ["sh", "-c", 'echo %s >>ran; eval "$SCRIPT"' % name, "tests/%s_test.py" % name, *words], ".", 60,
+                        {"SCRIPT": scripts.get(name, "")}, **more)
     ran = pathlib.Path("ran")
     ran.write_text("")
     sys.argv[1:] = arguments
+    mentions.parse.cache_clear()
     with contextlib.redirect_stdout(io.StringIO()) as output:
         try:
-            status = gate.main(lambda: {"run": [job("run")], "one": [job("x"), job("y")], "two": [job("z", after=job("build"))],
+            status = gate.main(lambda: {"run": [job("run")], "one": [job("x"), job("y")],
+                                        "two": [job("z", after=job("build"), reads=("tests/z_test.c",))],
                                         "moving": [job("m", optional=True)]},
-                               lambda directory: job("files"))
+                               lambda directory: job("files", directory))
         except SystemExit as reason:
             status = str(reason)
     return status, " ".join(sorted(ran.read_text().split())), output.getvalue()
 
 
-def commit():
-    subprocess.run("git init -q && echo >>source && git add source && git -c user.name=t -c user.email=t commit -qm t",
+def commit(path="source", text=None, command="true"):
+    """Replaces a file's text, or appends a line."""
+    file = pathlib.Path(path)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.touch()
+    file.write_text(file.read_text() + "\n" if text is None else text)
+    subprocess.run("git init -q && git add %s && %s && git -c user.name=t -c user.email=t commit -qam t" % (path, command),
                    shell=True, check=True)
 
 
-def checks():
+def checks_of_parts():
     """Yields a name, the result, and the wanted status, jobs and text."""
     commit()
-    yield "the first part ends before the others begin", release(run="sleep 0.3; touch left", x="rm left", y="false", z=SKIP), \
-        1, "build run x y z", "one         FAILED     1 of   2"
-    yield "a failure prevents the files", release(y="false", z=SKIP), 1, "build y z", "release: one, two, files"
-    yield "a skipped part is named and does not pass", release(z=SKIP), 1, "build y z", "two         skipped"
+    yield "the first part ends before the others begin", release(run="sleep 0.3; touch left", x="rm left", z=SKIP), \
+        1, "build run x y z", "one         passed     2 of   2"
+    yield "a skipped part is named and does not pass", release(z=SKIP), 1, "build z", "two         skipped"
     yield "a skipped test does not pass", release(z="echo '1..2\nok 1\nok 2 # SKIP no git'"), 1, "build z", "two         skipped"
     yield "nor does one that load has prevented", release(z="echo '1..2\nok 1\nok 2 # SKIP the machine is too busy'"), \
         1, "build z", "two         skipped"
-    yield "a pass after a failure is reported", release("--status"), 1, "", "FLAKY one/y"
-    yield "a failed build fails its tests", release(build="false"), 1, "build", "two         FAILED"
     yield "the files follow the last part", release(), 0, "build files z", "\nready for a release"
     yield "an untracked file is named", release("--status"), 0, "", "warning: ran is untracked"
     yield "nothing is repeated", release(), 0, "", "\nready for a release"
-    yield "an optional part runs by name, and is no obstacle", release("moving", m="false"), 1, "m", "\nready for a release"
-    yield "its failure is still shown", release(), 0, "", "moving      FAILED"
-    commit()
-    release(x="ulimit -c 0; kill -SEGV $$")
-    yield "a crash is never run again", release(), 1, "", "release: one, files"
-    commit()
-    yield "an earlier commit's results do not count", release("one"), 0, "x y", "release: run, two, files"
+    yield "an optional part runs by name", release("moving", m="false"), 1, "m", "moving      FAILED"
+    yield "its failure needs an explanation too", release(), 1, "", "not ready for a release: moving"
     commit()
     yield "one program does not pass its part", release("--only", "x"), 0, "x", "release: run, one, two, files"
     yield "an edit ends the run", release("one", y="echo >>source"), \
         "release: the sources have changed during the run; start it again", "y", ""
-    yield "uncommitted changes are tested, and never ready", release(), 1, "build files run x y z", "release: uncommitted"
+    yield "uncommitted changes are tested, and never ready", release(), 1, EVERYTHING, "release: uncommitted"
+
+
+def checks_of_failures():
+    commit()
+    yield "a failure prevents the files", release(y=RACE), 1, "build run x y z", "release: one, files"
+    yield "an unexplained failure is not repeated", release(), 1, "", "UNEXPLAINED one/y: swap"
+    yield "a pass does not clear it", release("--only", "y"), 1, "y", "one         FAILED"
+    commit("docs/UNREAD.md")
+    yield "nor does a changed page", release(), 1, "", "UNEXPLAINED"
+    for what, text in (("another test", KNOWN.replace("swap", "move")), ("another text", KNOWN.replace("placeholder", "EIO")),
+                       ("an allowance", KNOWN + "checker = " + known.PATH)):
+        commit(known.PATH, text)
+        yield "nor an entry for " + what, release(), 1, "", "UNEXPLAINED"
+    yield "an allowance is printed", release(), 1, "", "allowance [race]"
+    commit(known.PATH, KNOWN.replace("none", "source: a limit"))
+    yield "the manual must have its line", release(), "release: %s: [race]: source does not contain 'a limit'" % known.PATH, "", ""
+    commit(known.PATH, KNOWN)
+    yield "its entry clears it, and is printed", release(), 0, "files", "known failure [race] in one/y: swap: A stale list."
+    commit()
+    yield "a known failure is no pass", release(y=RACE), 1, "build run x y z", "one         FAILED"
+    yield "a repeat clears it", release(), 0, "files y", "known failure [race]"
+    for what, script in (("a second failure", RACE.replace("\nok", "\nnot ok")), ("a crash", RACE + "; kill -SEGV $$"),
+                         ("its text in another test", "echo '1..2\nnot ok 1 - swap\nok 2 - move\n# placeholder'")):
+        commit()
+        release(y="ulimit -c 0; " + script)
+        yield "an entry does not cover " + what, release(), 1, "", "release: one, files"
+    commit()
+    yield "a failed build fails its tests", release(build="echo no network; false"), 1, "build run x y", "two         FAILED"
+    yield "that failure stands too", release(), 1, "", "UNEXPLAINED builds/build"
+    commit(known.PATH, KNOWN.replace("y: swap", "build").replace("placeholder", "no space\n  no network"))
+    yield "a failure of the environment is repeated", release(), 0, "build files z", "known failure [race] in builds/build"
+    yield "failures with other inputs are named", release(), 0, "", "note: one/y failed on"
+
+
+def checks_of_inputs():
+    for path, text in SOURCES.items():
+        commit(path, text)
+    release()
+    for path, repeated in (("docs/UNREAD.md", "files"), (known.PATH, "files"), ("docs/X.md", "files x y"),
+                           ("docs/OWN.md", "files x"), ("docs/PART-1.md", "build files z"), ("docs/PART-2.md", "build files z"),
+                           ("tests/y_test.py", "files y"), ("tests/x_test.py", "files x y"),
+                           ("tests/child_test.py", "build files z"), ("tests/z_test.c", "build files z"),
+                           ("tests/rig.py", EVERYTHING), ("docs/picture.png", EVERYTHING), ("source", EVERYTHING)):
+        commit(path)
+        yield "a change of %s repeats: %s" % (path, repeated), release(), 0, repeated, "\nready for a release"
+    for command, repeated in (("git rm -q docs/X.md", "files x y"), ("chmod +x source", EVERYTHING),
+                              ("git mv source moved", EVERYTHING)):
+        commit("docs/UNREAD.md", command=command)
+        yield "%s repeats: %s" % (command, repeated), release(), 0, repeated, "\nready for a release"
 
 
 def main():
-    with tempfile.TemporaryDirectory() as checkout:
-        os.chdir(checkout)
-        results = [(name, result[:2] == (status, ran) and text in result[2], result)
-                   for name, result, status, ran, text in checks()]
+    results = []
+    for checks in checks_of_parts, checks_of_failures, checks_of_inputs:
+        with tempfile.TemporaryDirectory() as checkout:
+            os.chdir(checkout)
+            results += [(name, result[:2] == (status, ran) and text in result[2], result)
+                        for name, result, status, ran, text in checks()]
     print("1..%d" % len(results))
     for number, (name, is_right, result) in enumerate(results, 1):
         print("ok %d - %s" % (number, name) if is_right else "not ok %d - %s\n# %r" % (number, name, result))

@@ -44,6 +44,7 @@ class Job:
     sanitized: bool = False  # a report of a sanitizer in any of its processes fails it
     in_memory: bool = False  # its temporary files need no disk
     optional: bool = False  # ./dev release runs it only if its part is named
+    reads: tuple = ()  # patterns of the pages and test programs that it reads, besides those that its sources name
 
 
 @functools.lru_cache(maxsize=None)

@@ -10,15 +10,20 @@ FILES = list(TESTS.rglob("*.py"))
 WORD = re.compile(r"[\w-]+")
 
 
+def is_test(statement):
+    return any(re.match(r"(tap\.)?test\(", ast.unparse(call)) for call in getattr(statement, "decorator_list", []))
+
+
 @functools.cache
-def parse(path):
-    """Returns the modules that a file imports, and the words of its strings other than docstrings."""
-    nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
+def parse(path, with_tests=True):
+    """Returns the modules that a file imports, and the text of its strings other than docstrings."""
+    statements = ast.parse(path.read_text(encoding="utf-8")).body
+    nodes = [node for statement in statements if with_tests or not is_test(statement) for node in ast.walk(statement)]
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     modules = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
     modules += [node.module + "." + alias.name for node in nodes if isinstance(node, ast.ImportFrom) for alias in node.names]
     strings = [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
-    return {module.removeprefix("harness.").split(".")[0] for module in modules}, set(WORD.findall(" ".join(strings)))
+    return {module.removeprefix("harness.").split(".")[0] for module in modules}, " ".join(strings)
 
 
 @functools.cache
@@ -40,4 +45,4 @@ def sources(arguments):
 
 
 def words(arguments):
-    return {word for modules, strings in map(parse, sources(arguments)) for word in modules | strings}
+    return {word for modules, strings in map(parse, sources(arguments)) for word in [*modules, *WORD.findall(strings)]}

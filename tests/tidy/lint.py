@@ -4,7 +4,7 @@ and no merge-conflict markers in any file.
 
 The files of that release are exempt, wherever they have been moved since. clang-tidy takes minutes, so it leaves
 out the files that are as they were in the last release, unless KEELFS_LINT is "all". With "deep", its analyzer also
-runs at its default depth, which takes more than a quarter of an hour."""
+runs at its default depth, which takes more than a quarter of an hour. With "markers", no linter runs."""
 
 import os
 import re
@@ -113,6 +113,8 @@ def main() -> None:
     tap = tidy.Tap()
     files = all_files(root)
     tap.rule("no file has a merge-conflict marker", conflict_markers(root, files))
+    if SCOPE == "markers":
+        tap.end()
     new = sorted(set(files) - exempt_files(root, first) - unchanged_c_files(root, last))
     with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
         for tool, calls in tool_calls(root, build, new).items():

@@ -53,7 +53,7 @@ def after(seconds):
 def expect_line(lines, at, form, exact):
     """With `exact`, also checks the times and rates of an idle machine."""
     expect(re.fullmatch(form, lines[at]), repr(lines))
-    tap.expect_timely(re.fullmatch(exact, lines[at]), repr(lines))
+    tap.expect_rate(re.fullmatch(exact, lines[at]), repr(lines))
 
 
 def slowly(pieces, pause=0.3):

@@ -87,13 +87,13 @@ def rates_are_between_two_looks(base):
                                 ("fsync", one["fsync_seconds"], 0.002)):
         text = "%s: %s, not %s" % (name, value, wanted)
         expect(value is not None and (value > 0) == (wanted > 0), text)
-        check = expect if wanted < 1 else tap.expect_timely  # means do not depend on the clock
+        check = expect if wanted < 1 else tap.expect_rate  # means do not depend on the clock
         check(wanted * 0.8 <= value <= wanted * 1.2, text)
     expect_equal((one["name"], one["state"], one["lag"], one["db_size"], one["db_size_in_use"], one["db_size_quota"]),
                  ("m1", "leader", 0, 12000000, 7000000, 2147483648))
     folders = {entry["prefix"]: entry["changes"] for entry in told["prefixes"]}
     expect_equal(list(folders)[0], "L2Ev", "the busiest, /a/")
-    tap.expect_timely(3 <= folders["L2Ev"] <= 40, "%s changes a second, not 30" % folders["L2Ev"])
+    tap.expect_rate(3 <= folders["L2Ev"] <= 40, "%s changes a second, not 30" % folders["L2Ev"])
 
 
 @test()
@@ -106,7 +106,7 @@ def who_is_down_holds_up_nobody(base):
         began = tap.clock()
         done = cluster.top("--interval=1s")
         took = tap.clock() - began
-    tap.expect_timely(took < 5 * tap.SLOW, "%.1f s" % took)
+    tap.expect_rate(took < 5 * tap.SLOW, "%.1f s" % took)
     lines = [line.split() for line in done.stdout.splitlines()]
     expect_equal([line[:2] for line in lines if line and re.match(r"m\d$", line[0]) and line[1] != "is"],
                  [["m1", "leader"], ["m2", "down"], ["m3", "down"],

@@ -464,7 +464,7 @@ def a_store_of_a_gigabyte_is_checked_cheaply_and_repaired_while_the_others_write
         await_repair(m)
         tap.note("%d MB: %.1f s from the read to the repaired member; the slowest write meanwhile took %.0f ms"
                  % (os.path.getsize(store_of(m)) / 1e6, time.monotonic() - began, 1000 * slowest))
-        tap.expect_timely(0 < share < 0.0075, "the cost of the background check")
+        tap.expect_rate(0 < share < 0.0075, "the cost of the background check")
 
 
 if __name__ == "__main__":

@@ -198,7 +198,7 @@ def a_directorys_time_moves_with_a_file_that_is_written_slowly(tree, _local):
             said = run("touch -d @5 .; mkdir -p d; cd d; sleep 0.01; touch -d @7 ../mark; for i in 1 2 3; do "
                        "{ echo v; %s >&2; } >f$i; done 2>/dev/null; sleep 0.5; stat -c %%y ." % look, mount)
             what = "the same time on both mounts, after " + look
-            tap.expect_timely(said == run("stat -c %y d", other), "not yet " + what)
+            tap.expect_rate(said == run("stat -c %y d", other), "not yet " + what)
             tap.wait_until(lambda: run("cat d/f1 d/f2 d/f3", other) == "v\n" * 3, 10, "the files on the other mount")
             tap.wait_until(lambda: run("stat -c %y d", mount) == run("stat -c %y d", other), 5, what)
         node.stop()

@@ -10,7 +10,7 @@ import random
 from harness import calls, h2, release, remote, rig, tap
 from harness.h2 import bytes_field as field
 from harness.inotify import Watcher
-from harness.tap import expect, expect_equal, expect_timely, test
+from harness.tap import expect, expect_equal, expect_rate, test
 
 NAMES = (b"a", b"ab", b"b")
 PREFIX, KEEP_TARGET, EXCHANGE, WHOLE, ALONG = 3, 4, 5, 6, 7
@@ -177,7 +177,7 @@ def a_large_move_of_files_costs_no_more_than_their_number(base):
         for_move = seconds() - began
         expect_equal([calls.read(root + b"y7") for root, _ in site.views[:2]], [b"v"] * 2)
         tap.note("the member's processor time: %.2f s for the puts, %.2f s for the move" % (for_puts, for_move))
-        expect_timely(for_move < 10 * for_puts, "the move took %.2f s" % for_move)
+        expect_rate(for_move < 10 * for_puts, "the move took %.2f s" % for_move)
 
 
 if __name__ == "__main__":

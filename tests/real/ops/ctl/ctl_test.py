@@ -401,7 +401,7 @@ def watches_tell_what_etcdctls_tell(base):
         except tap.Failure:
             expect_equal(same(ours.text()), same(theirs.text()), "watch " + " ".join(words))
         wanted, got = same(theirs.end()), same(ours.end())
-        tap.expect_timely(got == wanted, "watch %s: %r, not %r" % (" ".join(words), got, wanted))
+        tap.expect_rate(got == wanted, "watch %s: %r, not %r" % (" ".join(words), got, wanted))
     pair.close()
 
 

@@ -248,7 +248,7 @@ def leases_keep_and_end_keys(base):
         expect("requested lease not found" in run(one, "put", "k", "v", "--lease=" + lease, status=1), "using it")
         short = re.search("lease ([0-9a-f]+) granted", run(one, "lease", "grant", "10")).group(1)
         run(two, "put", "/svc/b", "2", "--lease=" + short)
-        tap.expect_timely(os.path.exists(c.members[0].root + "/svc/b"), "the file of a key with a lease")
+        tap.expect_rate(os.path.exists(c.members[0].root + "/svc/b"), "the file of a key with a lease")
         watch.wait_lines(["PUT", "/svc/a", "1", "DELETE", "/svc/a", "", "PUT", "/svc/b", "2", "DELETE", "/svc/b", ""],
                          "lives and deaths")
         expect(not os.path.exists(c.members[2].root + "/svc/b"), "the file of a key whose lease has ended")

@@ -55,12 +55,12 @@ def build_packages(base):
     return glob.glob(os.path.join(base, "build-package", "*.deb"))
 
 
-def check_manual(base, packages):
+def check_manual(base, packages, pages):
     """The pages are installed as they are in the tree, and still have the paths that 0.3.0 installed."""
     for package in packages:
         subprocess.run(["dpkg-deb", "-x", package, os.path.join(base, "unpacked")], check=True)
     installed = pathlib.Path(base, "unpacked/usr/share/doc/keelfs")
-    for page in pathlib.Path(TOP, "docs").rglob("*.md"):
+    for page in pages:
         expect_equal((installed / page.relative_to(TOP)).read_bytes(), page.read_bytes(), page.name)
     expect_equal((installed / "LOCKS.md").read_bytes(), (installed / "docs/guides/LOCKS.md").read_bytes(), "LOCKS.md")
     expect_equal((installed / "docs/guides/RESTARTS.md").resolve().name, "OUTAGES.md", "the target of a merged page")
@@ -92,7 +92,7 @@ def install(base, machine, packages, command):
 def installed_packages_make_a_member_and_a_cluster(base):
     rig.need_root("making machines")
     packages = build_packages(base)
-    check_manual(base, packages)
+    check_manual(base, packages, pathlib.Path(TOP, "docs").rglob("*.md"))
     ports.own_network()
     operations_test.ip("link", "add", "hub", "up", "type", "bridge")
     machines = [operations_test.Machine(base, number) for number in (1, 2, 3, 4)]

@@ -121,9 +121,9 @@ def mounted_for_all(m):
     expect_equal(m.run("stat -c '%a %U' /var/lib/keelfs").strip(), "700 root", "who has the data")
 
 
-def only_mounts(m):
-    """Mounts with the /etc/fstab line from docs/guides/REMOTE.md."""
-    with open(os.path.join(TOP, "docs/guides/REMOTE.md")) as f:
+def only_mounts(m, page):
+    """Mounts with the /etc/fstab line from that page."""
+    with open(os.path.join(TOP, page)) as f:
         line = re.search(r"^    (.* fuse\.keelfs .*\n)", f.read(), re.M).group(1)
     m.put("/etc/fstab", line.replace("10.0.0.", "10.77.0."))
     m.run("mkdir /cluster && mount /cluster", say=True)
@@ -195,7 +195,7 @@ def removed(m):
     m.run("test -e /var/lib/keelfs/store -a -e /etc/default/keelfs -a ! -e /usr/bin/keelfs -a ! -e /cluster")
 
 
-def story(base, ms):
+def story(base, ms, fstab_page):
     old = ms[2]
     for m in (ms[0], ms[1], ms[3]):
         one_alone(m)
@@ -212,7 +212,7 @@ def story(base, ms):
     install(old, "keelfs_*", "keelfs-server_*")
     wait_ready(old)
     mounted_for_all(old)
-    only_mounts(ms[3])
+    only_mounts(ms[3], fstab_page)
     reloaded(ms[1])
     to_tls(certs.Authority(os.path.join(base, "certs")), ms)
     replaced(ms[0], ms[1], ms[3])
@@ -230,7 +230,7 @@ def packages_make_a_cluster(base):
     tap.AT_END.insert(0, lambda: [m.close() for m in ms])
     for n in range(1, MEMBERS + 2):
         ms.append(machines.Machine(base, LOWER, "n%d" % n, net.wrap(n)))
-    story(base, ms)
+    story(base, ms, "docs/guides/REMOTE.md")
 
 
 def main(description):

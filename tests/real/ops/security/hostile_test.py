@@ -110,7 +110,7 @@ def attacked(base, attack, steps):
         p99 = quantile(took, 0.99)
         note("p99 %.1f ms (p50 %.2f ms) of %d calls beside it; %.1f ms before; memory %.0f -> %.0f MiB"
              % (p99, quantile(took, 0.5), len(took), quantile(quiet, 0.99), before_mib, most_mib))
-        tap.expect_timely(p99 < P99_MAX_MS * tap.SLOW + 1000 * late, "a normal client's p99 is %.1f ms" % p99)
+        tap.expect_rate(p99 < P99_MAX_MS * tap.SLOW + 1000 * late, "a normal client's p99 is %.1f ms" % p99)
         expect(most_mib - before_mib < server.growth_max_mib(), "memory grew from %.0f to %.0f MiB" % (before_mib, most_mib))
         tap.wait_until(lambda: server.files() <= before_files, 10, "closing the attacker's connections")
         normal_client(server.port)

@@ -458,7 +458,7 @@ def refused_member(base, ca, pair, there, here):
         expect(not third.is_ready(), "who is refused is ready")
         calls.put(trio.members[0].root + "/a", b"b")
         lines = trio.members[0].output().count("(serial %s)" % pair.serial)
-        tap.expect_timely(lines < 8, "%d lines for one reason" % lines)
+        tap.expect_rate(lines < 8, "%d lines for one reason" % lines)
     except tap.Failure:
         for m in (trio.members[0], third):
             tap.note("%s:\n%s" % (m.name, m.output()[-2000:]))
