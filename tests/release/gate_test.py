@@ -92,7 +92,8 @@ def checks_of_failures():
         yield "nor an entry for " + what, release(), 1, "", "UNEXPLAINED"
     yield "an allowance is printed", release(), 1, "", "allowance [race]"
     commit(known.PATH, KNOWN.replace("none", "source: a limit"))
-    yield "the manual must have its line", release(), "release: %s: [race]: source does not contain 'a limit'" % known.PATH, "", ""
+    yield "the manual must have its line", release(), \
+        "release: %s: [race]: source does not contain 'a limit'" % known.PATH, "", ""
     commit(known.PATH, KNOWN)
     yield "its entry clears it, and is printed", release(), 0, "files", "known failure [race] in one/y: swap: A stale list."
     commit()
