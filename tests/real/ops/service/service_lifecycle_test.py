@@ -207,10 +207,13 @@ def the_manual_changes_to_the_packages_and_removes_keelfs(base):
         elect(m, "app")
         share_for_a_job(m)
         say(m, KEELFS + " agent add conf --directory /etc/conf --install files")
+    n2.put("/etc/systemd/system/keelfs-reboot.service", DAEMON)  # a unit that no package replaces
+    say(n2, "systemctl -q enable --now keelfs-reboot")
     package_test.copy_packages(n2, "keelfs_*", "keelfs-server_*")
     say(n2, "cd /tmp/new; " + commands(page, "Change from the static program to the packages"))
     for _ in range(2):
         eventually(n2, "grep new /etc/renew/cert && keelfs status | grep '2 standbys'")
+        say(n2, "systemctl is-enabled keelfs && systemctl is-active keelfs-reboot")
         say(n2, "systemctl is-active keelfs-agent@conf && readlink /proc/$(systemctl show -P MainPID keelfs)/exe", "/usr/bin/")
         expect_equal(say(n2, "find /etc/systemd -name 'keelfs*' -xtype l"), "", "the dangling links")
         reboot(n2)
