@@ -8,6 +8,7 @@
 #include "cmd/dispatch/flag_contract.h"
 #include "cmd/dispatch/table.h"
 #include "cmd/flags/nearest.h"
+#include "cmd/local/local_machine.h"
 #include "cmd/local/manual.h"
 #include "lib/base/comma_list.h"
 
@@ -46,12 +47,6 @@ static const struct {
     {"info,health,doctor,ping,ps,cluster-health,cluster status,cluster "
      "health,cluster info,member status,machine status,agent status,agent list",
      "did you mean 'status'?"},
-    {"stop,restart,reload,enable,disable,shutdown",
-     "systemctl controls the service, as in 'systemctl restart keelfs'"},
-    {"logs", "did you mean 'log'? For the service's log, run 'journalctl -u "
-             "keelfs'."},
-    {"config,configure,settings",
-     "the service's settings are in /etc/default/keelfs"},
     {"share", "to share /etc/NAME, run 'systemctl enable --now "
               "keelfs-share@NAME'"},
     {"web,gui,dashboard", "did you mean 'ui'?"},
@@ -61,6 +56,21 @@ static const struct {
      "a key is removed when the 'keelfs register' that keeps it ends"},
     {"undeploy", "did you mean 'agent remove'? To return to an earlier "
                  "release, use 'deploy --release'."}};
+
+/* Likewise, where a mount-only machine needs other advice than a member. */
+static const struct {
+    const char *typed, *for_member, *for_mount;
+} service_attempts[] = {
+    {"stop,restart,reload,enable,disable,shutdown",
+     "systemctl controls the service, as in 'systemctl restart keelfs'",
+     "systemctl controls the service, as in 'systemctl restart keelfs-mount'"},
+    {"logs",
+     "did you mean 'log'? For the service's log, run 'journalctl -u keelfs'.",
+     "did you mean 'log'? For the service's log, run 'journalctl -u "
+     "keelfs-mount'."},
+    {"config,configure,settings",
+     "the service's settings are in /etc/default/keelfs",
+     "the service's settings are in /etc/keelfs/mount.env"}};
 
 /* Words that can stand for each other in a command of two words. */
 static const char *const synonyms[] = {
@@ -93,6 +103,14 @@ static const char *advice_for(const char *typed)
             "to remove keelfs, run 'keelfs leave', and see \"Uninstall\" in %s",
             page);
         return removal;
+    }
+    for (size_t i = 0; i < count_of(service_attempts); i++) {
+        if (lists(service_attempts[i].typed, typed)) {
+            struct machine m;
+            machine_open(&m);
+            return m.is_mount ? service_attempts[i].for_mount
+                              : service_attempts[i].for_member;
+        }
     }
     for (size_t i = 0; i < count_of(known_attempts); i++) {
         if (lists(known_attempts[i].typed, typed)) {

@@ -8,9 +8,11 @@
 
 #include "cmd/csi/commands.h"
 #include "cmd/ctl/commands.h"
+#include "cmd/ctl/message.h"
 #include "cmd/deploy/commands.h"
 #include "cmd/discovery/commands.h"
 #include "cmd/dispatch/help.h"
+#include "cmd/local/departure.h"
 #include "cmd/mount/commands.h"
 #include "cmd/server/options/help.h"
 #include "cmd/server/options/server_flags.h"
@@ -23,6 +25,15 @@
 
 static int run_server(int argc, char *const *argv)
 {
+    bool names_cluster = false;
+    for (int i = 0; i < argc; i++) {
+        names_cluster |= strstr(argv[i], "-initial-cluster") != NULL;
+    }
+    const char *obstacle = names_cluster ? NULL : departure_start_obstacle();
+    if (obstacle != NULL) {
+        ctl_error("not starting an empty cluster, because %s", obstacle);
+        return 2; /* systemd does not retry after this status */
+    }
     return server_main(argc, argv, environ);
 }
 

@@ -7,6 +7,9 @@
 
 /* Appends the mount options "prefix=PREFIX[,ro]" that a member has granted. */
 void mount_access_write(const struct buf *grant, struct buf *to);
+/* Reads those from the beginning of `options`, and returns the rest. */
+const char *mount_access_read(const char *options, struct buf *ret_prefix,
+                              bool *ret_read_only);
 
 /* Takes a member's response to "renew". If this process was started from
  * mount.env, and the machine's prefix or kind has been set since that file was

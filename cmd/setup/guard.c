@@ -22,6 +22,7 @@
 #include "cmd/common/systemd.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/message.h"
+#include "cmd/local/departure.h"
 #include "cmd/local/mount_points.h"
 #include "cmd/server/options/server_flags.h"
 #include "lib/base/log.h"
@@ -195,6 +196,9 @@ static void prepare(const struct machine *m, const char *unit)
     const char *file = getenv("ETCD_CONFIG_FILE");
     struct flags f;
     struct fault why;
+    if (departure_start_obstacle() != NULL) {
+        return; /* the service will not mount */
+    }
     flags_init(&f, server_flags, server_flags_count);
     if ((file == NULL || file[0] == '\0' ||
          flags_read_file(&f, file, &why) == ST_OK) &&

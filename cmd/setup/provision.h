@@ -28,6 +28,12 @@
             "service"                                                          \
     }
 
+/* The size limit for backups: twice the default quota, so that two backups of a
+ * full store fit. */
+#define BACKUPS_BYTES  "4294967296"
+#define BACKUPS_DAILY  "7"
+#define BACKUPS_WEEKLY "6"
+
 struct provision {
     struct machine machine;
     bool is_member, starts;

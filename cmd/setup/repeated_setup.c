@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cmd/ctl/message.h"
+#include "cmd/local/mount_access.h"
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
 
@@ -46,17 +47,13 @@ static void compare_member(const struct provision *i, const struct args *a,
 static void compare_mount(const struct provision *i, const struct args *a,
                           const struct buf *settings)
 {
-    const char *rest = fields_get(settings, "KEELFS_MOUNT_OPTIONS");
-    scoped_buf prefix = {0};
-    if (strncmp(rest, "prefix=", 7) == 0) {
-        const size_t size = strcspn(rest, ",");
-        buf_printf(&prefix, "%.*s", (int)size - 7, rest + 7);
-        rest += size + (rest[size] == ',');
-    }
-    const bool is_read_only =
-        strcspn(rest, ",") == 2 && strncmp(rest, "ro", 2) == 0;
-    if (is_read_only && strcmp(rest, i->mount_options) != 0) {
-        rest += 2 + (rest[2] == ',');
+    scoped_buf prefix = {0}, with_ro = {0};
+    bool is_read_only;
+    const char *rest = mount_access_read(
+        fields_get(settings, "KEELFS_MOUNT_OPTIONS"), &prefix, &is_read_only);
+    buf_printf(&with_ro, "ro%s%s", rest[0] != '\0' ? "," : "", rest);
+    if (is_read_only && strcmp(buf_text(&with_ro), i->mount_options) == 0) {
+        rest = i->mount_options;
     }
     compare(a, "name", i->name, fields_get(settings, "KEELFS_MACHINE"), REJOIN);
     compare(a, "mount-options", i->mount_options, rest, EDIT);

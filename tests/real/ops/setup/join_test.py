@@ -140,7 +140,7 @@ def a_token_admits_one_member_and_leave_undoes_the_join(_):
         expect_equal(refusal_at(n1.port + 1, n1, kept), None, "the peer port's response to a member")
     contains(n2.run("leave"), "keelfs ca rotate")
     expect_equal(tap.ended(n2.process), 0, "the server's exit status")
-    expect_equal((os.listdir(n2.root + "/etc/keelfs"), len(glob.glob(n2.root + "/var/lib/keelfs.left-*/wal"))), ([], 1))
+    expect_equal((os.listdir(n2.root + "/etc/keelfs"), len(glob.glob(n2.root + "/var/lib/keelfs.left-*/wal"))), (["left"], 1))
     expect_equal(member_names(n1), ["n1"])
     contains(refusal_at(n1.port, n1, kept) or "", "CERTIFICATE_REVOKED")
     contains(first_reply_to_a_peer(n1, kept), "it was revoked")

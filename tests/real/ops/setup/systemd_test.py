@@ -281,8 +281,9 @@ def boot_without_a_quorum(n1, n2, n3, web, n4):
 def leaving(n1, n2, n3, web, n4):
     for m, unit in ((web, "keelfs-mount"), (n4, "keelfs")):
         say(m, "keelfs leave", "has left")
-        expect_equal(say(m, "systemctl is-enabled %s; systemctl is-active %s; findmnt /cluster; find /etc/keelfs -type f" %
-                         (unit, unit)), "disabled\ninactive\n", "what remains on " + m.name)
+        expect_equal(say(m, "systemctl is-enabled %s; systemctl is-active %s; findmnt /cluster; "
+                         "find /etc/keelfs -type f ! -path '*/left/*'" % (unit, unit)),
+                     "disabled\ninactive\n", "what remains on " + m.name)
     expect_equal(say(web, "find /var/cache -name cache.mdb"), "", "the cache")
     expect(not re.search("web|n4", say(n2, "keelfs machine list")), "a machine that left is listed")
     say(n4, invitation(n2), "enabled and running")
