@@ -196,7 +196,7 @@ def a_name_that_is_too_long_for_bbolt_is_refused() -> None:
 
 @tap.test(limit=1200, soak="builds two earlier releases")
 def a_defragmentation_repairs_the_snapshots_of_earlier_releases() -> None:
-    """As docs/operations/UPGRADE.md says: before etcd's first start, or after its panic."""
+    """As CHANGELOG.md says: before etcd's first start, or after its panic."""
     for version in ("0.2.0", "0.3.0"):
         binary = release.build(version)
         etcd = restored(FEW_LEASES, binary)
