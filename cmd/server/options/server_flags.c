@@ -121,8 +121,8 @@ const struct flag server_flags[] = {
          "without waiting for the full --election-timeout"),
     USED(URLS, "listen-peer-urls", "http://localhost:2380", "",
          "Listen on these URLs for connections from other members. A "
-         "single-node cluster does not listen on them until a second member is "
-         "added"),
+         "single-node cluster listens only if this flag or "
+         "--initial-advertise-peer-urls is given"),
     USED(URLS, "listen-client-urls", "http://localhost:2379", "",
          "Listen for clients on these URLs"),
     USED(URLS, "listen-client-http-urls", "", "",
