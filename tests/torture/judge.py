@@ -70,6 +70,7 @@ class Model:
         self.revisions = {}
         self.values = {}
         self.of_value = {}
+        self.created_empty = []  # (revision, key) of new files that were published before their first write
         last = 0
         for revision, key, value in changes:
             if revision < last:
@@ -77,7 +78,9 @@ class Model:
             last = revision
             self.revisions.setdefault(key, []).append(revision)
             self.values.setdefault(key, []).append(value)
-            if value is not None:
+            if value == "" and self.at(key, revision - 1)[0] is None:
+                self.created_empty.append((revision, key))
+            elif value is not None:
                 if value in self.of_value:
                     raise Wrong("value %s was written twice: at revisions %d and %d"
                                 % (value, self.of_value[value][0], revision))
@@ -99,6 +102,10 @@ class Model:
 
     def was_absent(self, key, since, until):
         return self.at(key, since)[0] is None or self.was_one_of((None,), key, since, until)
+
+    def was_new_and_empty(self, key, since, until):
+        return any(revision <= until and (self.after(key, revision) or FOREVER) > since
+                   for revision, created in self.created_empty if created == key)
 
     def was_one_of(self, values, key, since, until):
         """Whether a change in (since, until] made it one of the values."""
@@ -149,8 +156,10 @@ def _shared_removed_file(model, c, since, until, replacements, calls):
 
 
 def _may_be_empty(model, c, until, replacements, calls):
-    """Whether the reader's mount was writing the file while it had no stored value, because it was new or had been
-    removed. Any other empty read breaks guarantee W3."""
+    """Whether the file was created empty, or the reader's mount was writing it while it had no stored value, because it
+    was new or had been removed. Any other empty read breaks guarantee W3."""
+    if model.was_new_and_empty(c.key, c.since, until):
+        return True
     writes = [w for w in calls if w.begin < c.last_read and w.end > c.begin
               and (w.kind, w.key, w.where) == ("write", c.key, c.where)]
     since = min([c.since] + [w.since for w in writes if w.begin < c.begin < w.returned])

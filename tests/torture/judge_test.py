@@ -64,6 +64,16 @@ def a_read_is_empty_only_while_its_mount_creates_the_file(*_):
 
 
 @test(plain=True)
+def a_new_file_may_be_stored_empty_if_its_first_write_is_late(*_):
+    def reading(key, value, revision):
+        return verdict(call("get", key, value, 0, 1, revision), call("read", key, "", 2, 3, where="m2"),
+                       changes=CHANGES + [(6, "a", ""), (7, "new", ""), (8, "b", ""), (9, "a", "4")])
+    expect(reading("a", "", 8) is None, "a stored empty file may be read")
+    expect(reading("a", "4", 9) is not None, "it was still empty after a write")
+    expect(reading("b", "", 8) is not None, "an empty value has replaced another")
+
+
+@test(plain=True)
 def a_write_to_a_removed_file_is_seen_only_on_its_mount_and_in_its_time(*_):
     def reading(key, where, begin):
         return verdict(call("put", "a", "3", 0, 1, 4), call("write", key, "9", 2, 6, where="m1", state="unknown"),
