@@ -22,7 +22,8 @@ EVERYTHING = "build files run x y z"
 SOURCES = {
     "tests/x_test.py": '"""See docs/UNREAD.md."""\nopen("docs/X.md")\n@test()\ndef own(): open("docs/OWN.md")\n',
     "tests/y_test.py": "import x_test\n",
-    "tests/z_test.py": 'run("child_test.py")\n',
+    "tests/z_test.py": 'run("child_test.py")\nrun("dist.py")\n',
+    "packaging/dist.py": 'copy("docs/UNREAD.md")\n',
     "tests/child_test.py": '@test()\ndef own(): open("docs/PART-%s.md" % name)\n',
     **dict.fromkeys(["docs/X.md", "docs/OWN.md", "docs/UNREAD.md", "docs/PART-1.md", "tests/z_test.c", "tests/rig.py"], ""),
 }
@@ -127,6 +128,10 @@ def checks_of_inputs():
                               ("git mv source moved", EVERYTHING)):
         commit("docs/UNREAD.md", command=command)
         yield "%s repeats: %s" % (command, repeated), release(), 0, repeated, "\nready for a release"
+    commit("docs/OWN.md")
+    release(x="ulimit -c 0; kill -SEGV $$")
+    commit("docs/OWN.md")
+    yield "a crash outlasts a change of its program's page", release(), 1, "", "UNEXPLAINED one/x"
 
 
 def main():

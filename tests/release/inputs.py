@@ -12,6 +12,8 @@ PAGES = ("*.md",)
 TEST_PROGRAMS = ("tests/*_test.py", "tests/*_test.c", "tests/differential/differential.py", "tests/torture/torture.py")
 # These count only for the programs that read them. Every other file counts for all programs.
 SEPARABLE = (*PAGES, *TEST_PROGRAMS, "tests/release/known-failures.ini")
+# These only install the pages that they name, or refer to them.
+INSTALLERS = ("packaging/dist.py", "packaging/man.py")
 FILE_NAME = re.compile(r"[\w%*{}-]*\.(?:md|py|ini)\b")
 PLACEHOLDER = re.compile(r"%\w|\{\w*\}|^(?=[._])")
 
@@ -61,6 +63,7 @@ class Tree:
             seen.add((path, is_program))
             if path.endswith(".py"):
                 imported, quoted = named_in(path, is_program)
+                quoted = {name for name in quoted if not (path in INSTALLERS and matches(name, PAGES))}
                 found |= self.named(quoted)
                 started = self.named(quoted - {"*.py"})  # a walk over all Python files only reads them
                 waiting |= ({(other, False) for other in self.named(imported)} | {(other, True) for other in started}) - seen
@@ -70,6 +73,8 @@ class Tree:
         named = self.named_by(job)
         return [path for path in self.separable if path in named or matches(path, job.reads)]
 
-    def key(self, job):
-        """Results with the same key are results for the same inputs."""
-        return digest(self.common, job.command, [(path, self.files[path]) for path in self.read_by(job)])
+    def keys(self, job):
+        """Returns a key for all inputs of a job, and one for those that are not pages."""
+        read = [(path, self.files[path]) for path in self.read_by(job)]
+        code = digest(self.common, job.command, [item for item in read if not matches(item[0], PAGES)])
+        return {"inputs": digest(code, read), "code": code}

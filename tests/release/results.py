@@ -20,7 +20,7 @@ def state_of(run):
 class Results:
     def __init__(self, revision, tree, entries, all_jobs):
         self.revision, self.entries = revision, entries
-        self.keys = {job.name: tree.key(job) for job in all_jobs}
+        self.keys = {job.name: tree.keys(job) for job in all_jobs}
         self.history = {job.name: json.loads(self.path(job).read_text()) if self.path(job).exists() else []
                         for job in all_jobs}
 
@@ -30,15 +30,17 @@ class Results:
 
     def add(self, job, run):
         self.history[job.name].append(
-            {**run, "seed": job.env.get("SEED", "none"), "revision": self.revision, "inputs": self.keys[job.name]})
+            {**run, "seed": job.env.get("SEED", "none"), "revision": self.revision, **self.keys[job.name]})
         draft = self.path(job).with_suffix(".new")
         draft.parent.mkdir(parents=True, exist_ok=True)
         draft.write_text(json.dumps(self.history[job.name]))
         draft.rename(self.path(job))
 
     def runs(self, job):
-        """Returns the runs with the current inputs."""
-        return [run for run in self.history[job.name] if run["inputs"] == self.keys[job.name]]
+        """Returns the runs with the current inputs, and the crashes with the current code, which no page can fix."""
+        keys = self.keys[job.name]
+        return [run for run in self.history[job.name]
+                if run["inputs"] == keys["inputs"] or (report.has_crashed(run) and run.get("code") == keys["code"])]
 
     def failed_runs(self, job):
         """Returns the failed runs with any inputs."""
