@@ -23,7 +23,7 @@ TIMING = ["real " + name for name in (
     "maint", "members", "mistakes", "quorum", "remote", "remote_cache", "restart", "space", "stall", "start", "status",
     "status_faults", "stuck")] + ["etcd clean stop", "etcd rules of 3.6", "etcd slow watchers", "etcd vanished clients"]
 # The part "soak" checks no times, so only the programs that would starve others run alone there.
-ALONE = ("real confinement slow clients", "torture")
+ALONE = ("real confinement slow clients", "real hostile", "torture")
 # With the same seed, the first program's work is the beginning of the second's.
 CONTAINED = {"real differential": "real differential long",
              "real differential cached": "real differential with the kernel cache",
