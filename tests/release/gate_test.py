@@ -20,7 +20,7 @@ KNOWN = "[race]\ntest = y: swap\ntext = placeholder\ncause = A stale list.\nmanu
 EVERYTHING = "build files run x y z"
 # Each job has the program with its name as an argument.
 SOURCES = {
-    "tests/x_test.py": '"""See docs/UNREAD.md."""\nopen("docs/X.md")\n@test()\ndef own(): open("docs/OWN.md")\n',
+    "tests/x_test.py": '"See docs/UNREAD.md."\nopen("docs/X.md")\n@test()\ndef own(): open("docs/OWN.md")\n',
     "tests/y_test.py": "import x_test\n",
     "tests/z_test.py": 'run("child_test.py")\nrun("dist.py")\n',
     "packaging/dist.py": 'copy("docs/UNREAD.md")\n',

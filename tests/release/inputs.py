@@ -33,7 +33,7 @@ def fingerprint(path):
 
 def named_in(path, is_program):
     """Returns patterns for the base names of the files that a Python file imports or has in a string.
-    A name that is put together, such as "%s.md", stands for all that fit. An imported file's tests do not run."""
+    A name that is put together from parts stands for all that fit. An imported file's tests do not run."""
     modules, strings = mentions.parse(pathlib.Path(path).resolve(), with_tests=is_program)
     return {module + ".py" for module in modules}, {PLACEHOLDER.sub("*", name) for name in FILE_NAME.findall(strings)}
 
