@@ -59,6 +59,11 @@ struct client_row {
     int64_t lifetime_s; /* 0 if a release before 0.6.0 issued it */
 };
 
+/* One of keelfs's units on this machine, such as keelfs-share@nginx. */
+struct service_row {
+    const char *unit, *kind, *name, *state;
+};
+
 /* The values are the exit statuses of `keelfs status`. */
 enum severity { SEVERITY_NOTE, SEVERITY_WARNING, SEVERITY_CRITICAL };
 
@@ -89,6 +94,8 @@ struct overview {
     struct client_row *clients;
     struct problem *problems; /* the most severe first */
     size_t machines_count, clients_count, problems_count, problems_capacity;
+    struct service_row *services; /* only `keelfs status` has them */
+    size_t services_count;
     size_t voters, voters_up;
     /* The store's size and quota on the member whose store is fullest. */
     int64_t used_bytes, quota_bytes;

@@ -34,6 +34,21 @@ static void put_machine(struct json_writer *w, const struct machine_row *m)
     json_close(w);
 }
 
+static void put_services(struct json_writer *w, const struct overview *o)
+{
+    json_open_array(w, "services");
+    for (size_t i = 0; i < o->services_count; i++) {
+        const struct service_row *s = &o->services[i];
+        json_open_object(w, NULL);
+        json_add_optional(w, "unit", s->unit);
+        json_add_optional(w, "kind", s->kind);
+        json_add_optional(w, "name", s->name);
+        json_add_optional(w, "state", s->state);
+        json_close(w);
+    }
+    json_close(w);
+}
+
 void overview_write_json(const struct overview *o, struct buf *to)
 {
     const enum severity worst = overview_severity(o);
@@ -73,6 +88,7 @@ void overview_write_json(const struct overview *o, struct buf *to)
         json_close(w);
     }
     json_close(w);
+    put_services(w, o);
     json_open_array(w, "problems");
     for (size_t i = 0; i < o->problems_count; i++) {
         const struct problem *p = &o->problems[i];

@@ -8,6 +8,16 @@
 
 #include "lib/net/loop.h"
 
+/* The status texts that `keelfs status` understands. A cause follows the first
+ * three, and the others are those of an election. */
+#define UNIT_WAITING     "Waiting: "
+#define UNIT_FAILING     "Failing: "
+#define UNIT_UNREACHABLE UNIT_FAILING "the cluster cannot be reached: "
+#define UNIT_CONNECTING  "Connecting"
+#define UNIT_QUEUED      "Waiting for the lock"
+#define UNIT_LEADING     "Leading"
+#define UNIT_PAUSING     "Pausing after a failure"
+
 struct notify;
 
 /* Reads NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID. Returns NULL if there is

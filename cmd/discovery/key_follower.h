@@ -12,14 +12,14 @@ struct follower {
     /* When the first and the last change since the last read arrived. The first
      * is NEVER_NS if there was none. */
     int64_t first_ns, last_ns;
-    int64_t retry_ns; /* no request is made before this time */
+    int64_t retry_ns;      /* no request is made before this time */
+    struct fault reported; /* the last failure, until a success */
 
     /* The fields below are private to key_follower.c. */
     struct kv_watch watch;
     bool is_watching;
     bool has_gap; /* the watch may follow a history that no longer exists */
     struct backoff backoff;
-    struct fault reported; /* the last failure, until a success */
 };
 
 /* Connects to the cluster. The keys are borrowed. The first read is due.

@@ -63,6 +63,8 @@ bool settings_read(const struct machine *m, enum settings_view view,
 /* Reads the settings file of keelfs-leader@NAME, if there is one. */
 void settings_read_election(const struct machine *m, const char *name,
                             struct buf *ret);
+/* Adds the settings of a unit's EnvironmentFile, if it can be read. */
+void settings_read_file(const char *path, struct buf *all);
 /* Replaces the defaults in m->data and m->wal with the effective directories.
  */
 void settings_find_directories(struct machine *m);

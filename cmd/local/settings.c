@@ -125,6 +125,13 @@ void settings_read_election(const struct machine *m, const char *name,
     (void)read_file(m->etc, file, ret);
 }
 
+void settings_read_file(const char *path, struct buf *all)
+{
+    scoped_buf more = {0};
+    (void)read_file("", path, &more);
+    add_fields(all, &more);
+}
+
 bool settings_read(const struct machine *m, enum settings_view view,
                    struct buf *ret)
 {

@@ -8,7 +8,7 @@
 extern const struct ctl_flag ctl_status_flags[];
 int ctl_status(const struct args *a);
 
-/* Asks the members, and checks this machine. The caller frees *ret. */
+/* Asks the members, and checks the local mount. The caller frees *ret. */
 void status_collect(const struct args *a, struct overview *ret);
 /* Returns the state of the machine whose ID begins the line. */
 enum machine_state status_of_machine(const struct overview *o,

@@ -244,6 +244,12 @@ bool contact_has_reported(const struct contact *c)
     return !c->is_unsent && !c->is_writing;
 }
 
+const char *contact_error(const struct contact *c)
+{
+    const enum status st = c->logged[0] != ST_OK ? c->logged[0] : c->logged[1];
+    return st != ST_OK ? status_text(st) : "";
+}
+
 /* --- connecting and reconnecting --- */
 
 static void retry(void *arg)

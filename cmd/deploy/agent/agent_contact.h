@@ -66,6 +66,8 @@ void contact_close(struct contact *c);
  * succeeds. */
 void contact_report(struct contact *c, const struct report *report);
 bool contact_has_reported(const struct contact *c);
+/* Returns the error of a read or write that is being retried, or "". */
+const char *contact_error(const struct contact *c);
 
 /* Tests that the cluster is reachable, by reading over a new connection: once
  * now, and then every few seconds. */

@@ -225,6 +225,24 @@ def one_way_cut(c):
     c.net.heal()
 
 
+def new_peer_connections_refused(c):
+    """The open connections live on, as behind a new stateful firewall."""
+    for closed, source, text in ((c.n3, c.n1, "this machine cannot connect to"), (c.n1, c.n3, "n3 cannot open a new")):
+        wires.run(*closed.wrap, "nft", "table ip new { chain in { type filter hook input priority 0; "
+                  "ip saddr %s tcp dport 2380 tcp flags == syn reject with tcp reset; }; }" % source.host)
+        # On an overloaded machine, the old connection may break too.
+        c.expect(1, "link_blocked: (%s|%s cannot connect).* %s:2380" % (text, source.name, closed.host))
+        wires.run(*closed.wrap, "nft", "delete table ip new")
+        c.expect_ok()
+
+
+def a_peer_port_that_refuses_once(c):
+    """As during a reload. The limit lets the rule match only one packet."""
+    wires.run(*c.n1.wrap, "nft", "table ip new { chain in { type filter hook input priority 0; "
+              "tcp dport 2380 tcp flags == syn limit rate 1/hour burst 1 packets reject with tcp reset; }; }")
+    c.expect_no_alarm()
+
+
 def a_cut_since_the_start(c):
     for m, other in ((c.n2, c.n3), (c.n3, c.n2)):
         m.stop()
@@ -467,6 +485,8 @@ TABLE = [
     (large_packets_dropped, ALL, "plain"),
     (no_write_commits, ALL, ""),
     (one_way_cut, ALL, "init"),
+    (new_peer_connections_refused, "init", "init"),
+    (a_peer_port_that_refuses_once, "init", ""),
     (a_cut_since_the_start, ALL, ""),
     (expired_certificate, "init tls", ""),
     (second_cluster, ALL, "tls"),

@@ -1,0 +1,30 @@
+/* What systemd knows about a unit, as the fields of `systemctl show`. */
+#ifndef CMD_STATUS_UNITS_H
+#define CMD_STATUS_UNITS_H
+
+#include "lib/base/arena.h"
+#include "lib/base/buf.h"
+
+struct units {
+    struct buf *all; /* they belong to the arena */
+    size_t count;
+};
+
+/* Reads the units with these names or patterns, each ended by a NUL. Those that
+ * are named keep their order. Returns false if systemd does not respond. */
+bool units_read(struct arena *arena, const struct buf *names,
+                struct units *ret);
+
+enum unit_state {
+    UNIT_RUNNING,
+    UNIT_STARTING,
+    UNIT_STOPPED,
+    UNIT_FAILED,    /* it may be waiting for its automatic restart */
+    UNIT_RESTARTING /* it has just started, after several failures */
+};
+enum unit_state unit_state_of(const struct buf *unit);
+/* Whether its settings name a cluster, which need not be this machine's. Those
+ * that this user cannot read may do so. */
+bool unit_has_endpoints(const struct buf *unit);
+
+#endif

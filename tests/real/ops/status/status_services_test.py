@@ -1,0 +1,266 @@
+#!/usr/bin/env python3
+"""`keelfs status` accounts for this machine's units, under a real systemd. Each fault is followed by the remedy as it
+is printed. The output is a transcript. It takes the same variables as package_test.py."""
+
+import collections
+import json
+import re
+import shlex
+
+from harness import rig, tap
+from harness.tap import expect, expect_equal, test
+import package_test
+from leader_test import install
+from package_test import wires
+from systemd_test import eventually, invitation, reboot, say
+from units_test import make_machines
+
+tap.TESTS.clear()  # those of the imported files
+
+with_machines = test(limit=600, needs=("ip", "nft", "nsenter", "unshare"), soak="boots machines")
+
+APP = "ExecStartPre=grep -qx good /etc/app/conf\nExecStart=sleep infinity\nExecReload=grep -qx good /etc/app/conf"
+CLIENTS = AGENT, LEADER, REGISTER, RENDER = ("keelfs-agent@site", "keelfs-leader@one", "keelfs-register@app",
+                                             "keelfs-render@pool")
+DEPLOY = "keelfs deploy site /root/site --wait 1s"
+
+
+def add_service(m, name, lines):
+    m.put("/etc/systemd/system/%s.service" % name, "[Install]\nWantedBy=multi-user.target\n[Service]\n%s\n" % lines)
+    m.run("systemctl daemon-reload")
+
+
+def add_share(m):
+    m.put("/etc/app/conf", "good\n")
+    add_service(m, "app", APP)
+    m.run("systemctl -q enable --now keelfs-share@app app")
+
+
+def add_units(m):
+    add_share(m)
+    add_service(m, "one", "ExecStartPre=test ! -e /broken\nExecStart=sleep infinity")
+    m.put("/etc/keelfs/register/app.env", "KEY=/app/%s\nVALUE=80\nDRAIN=0s\nHEALTH=test ! -e /sick\n" % m.name)
+    m.put("/etc/keelfs/render/pool.env", "PREFIX=/app/\nTO=/etc/pool/list\nEACH={name}\nCHECK=test ! -e /refused\n")
+    m.run("mkdir /etc/pool && keelfs agent add site --directory /etc/site && systemctl -q enable --now " + " ".join(CLIENTS))
+
+
+def start(base, *names):
+    """Returns the machines. The first one is a cluster."""
+    rig.need_root("to boot a machine")
+    ms = make_machines(base, *names)
+    for m in ms:
+        install(m)
+        m.run("ln -s /usr/local/bin/keelfs /usr/bin/")
+    ms[0].run("keelfs init --tokens 0 && mkdir /root/site && echo 1 >/root/site/page")
+    return ms
+
+
+def start_with_mount(base):
+    n1, web = start(base, "n1", "web")
+    web.run(invitation(n1, " --mount-only --prefix /"))
+    add_units(web)
+    n1.run(DEPLOY)
+    is_ok(web, share="running", agent="running", leader="leading", register="running", render="running")
+    return n1, web
+
+
+def status(m):
+    return json.loads(m.run("keelfs status -w json", any_status=True))
+
+
+def await_status(m, what, find):
+    try:
+        return tap.wait_until(lambda: find(status(m)), 45, what, pause=0.5)
+    except Exception:
+        tap.note(m.run("keelfs status; journalctl -n 30", any_status=True))
+        raise
+
+
+def is_ok(m, **states):
+    await_status(m, "OK with %s" % states, lambda s: s["status"] == "ok" and
+                 set(states.items()) <= {(row["kind"], row["state"]) for row in s["services"]})
+    tap.note("OK %s" % (states or ""))
+
+
+def reports(m, code, pattern, severity="warning"):
+    """Waits for a problem, and returns its fix."""
+    problem = await_status(m, "%s: %s" % (code, pattern), lambda s: [
+        p for p in s["problems"] if (p["severity"], p["code"]) == (severity, code) and re.search(pattern, p["text"])])[0]
+    tap.note("{severity} {code}: {text}\n  Fix: {fix}".format(**problem))
+    return problem["fix"]
+
+
+def follow(m, fix, *beginnings):
+    """Runs the fix's commands that begin with these words. `undo` asks, and so gets a terminal."""
+    for beginning in beginnings:
+        command = re.search(re.escape(beginning) + "[^;]*", fix)[0]
+        say(m, "echo y | script -qec %s /dev/null" % shlex.quote(command) if " undo " in command else command)
+
+
+def break_and_repair(m, unit, fault, pattern, repair):
+    say(m, fault)
+    fix = reports(m, "unit_failed", unit + ".*" + pattern)
+    say(m, repair)
+    follow(m, fix, "systemctl restart")
+    is_ok(m)
+
+
+@with_machines
+def a_broken_share_is_a_warning_until_its_remedy_is_run(base):
+    m, = start(base, "n1")
+    add_share(m)
+    is_ok(m, share="running")
+    say(m, "keelfs status", "Services:     keelfs-share@app: running")
+
+    say(m, "echo typo >/etc/app/conf")
+    follow(m, reports(m, "reload_failed", "app"), "keelfs undo", "systemctl reload-or-restart")
+    is_ok(m, share="running")
+
+    say(m, "echo typo >/etc/app/conf")
+    reboot(m)
+    eventually(m, "systemctl is-failed app")
+    fix = reports(m, "shared_service_failed", "app has failed")
+    follow(m, fix, "systemctl reset-failed")
+    is_ok(m, share="idle")
+    say(m, "echo good >/etc/app/conf")
+    follow(m, fix, "systemctl restart")
+    is_ok(m, share="running")
+
+    for fault in "rm -r /cluster/etc/app", "mv /cluster/etc/app /cluster/etc/old", "rm -r /cluster/etc":
+        for way_out in ["keelfs undo"], ["systemctl reenable", "systemctl restart"]:
+            say(m, "rm -rf /cluster/etc/old; " + fault)
+            follow(m, reports(m, "share_waiting", "/cluster/etc/app"), *way_out)
+            eventually(m, "test /etc/app/conf -ef /cluster/etc/app/conf")
+            is_ok(m, share="running")
+
+    say(m, "mv /usr/bin/inotifywait /root/ && ! systemctl restart keelfs-share@app")
+    fix = reports(m, "share_not_started", "keelfs-share@app")
+    say(m, "mv /root/inotifywait /usr/bin/")
+    follow(m, fix, "systemctl restart")
+    is_ok(m, share="running")
+
+    add_service(m, "app", "ExecStart=sh -c 'sleep 3; exit 1'\nRestart=always")
+    say(m, "systemctl restart app")
+    follow(m, reports(m, "shared_service_failed", "keeps restarting"), "systemctl stop")
+    is_ok(m, share="idle")
+
+
+@with_machines
+def deliberate_stops_and_jobs_are_no_warning(base):
+    m, = start(base, "n1")
+    add_share(m)
+    for action in "exit 143", "exit 1", "":
+        add_service(m, "app", "ExecStart=sh -c 'trap \"%s\" TERM; touch /run/up; sleep 1d & wait'\nTimeoutStopSec=1" % action)
+        say(m, "rm -f /run/up; systemctl restart app; until [ -e /run/up ]; do sleep 0.1; done; systemctl stop app")
+        say(m, "systemctl is-failed app && systemctl start keelfs-reload@app && keelfs status >/dev/null")
+    say(m, "systemctl start app && systemctl kill -s KILL app")
+    reports(m, "shared_service_failed", "has failed")
+    add_service(m, "app", "Type=oneshot\nExecStart=false")
+    say(m, "! systemctl start app && systemctl start keelfs-reload@app && keelfs status", "app has failed")
+    add_service(m, "app", "ExecStart=sleep 3\nRestart=always")
+    say(m, "systemctl reset-failed app; systemctl start app")
+    eventually(m, "[ $(systemctl show -P NRestarts app) -ge 2 ]")
+    say(m, "keelfs status >/dev/null && systemctl stop keelfs-share@app && keelfs status >/dev/null")
+    follow(m, reports(m, "unit_stopped", "share@app", "note"), "systemctl start")
+    is_ok(m, share="running")
+
+
+@with_machines
+def a_broken_unit_is_a_warning_until_its_remedy_is_run(base):
+    n1, m = start_with_mount(base)
+    m.run("mkdir -p /etc/keelfs/leader")
+    for unit, file, line in ((AGENT, "agent/site.yaml", "typo: 1"), (LEADER, "leader/one.env", "TTL=1"),
+                             (REGISTER, "register/app.env", "FALL=0"), (RENDER, "render/pool.env", "EACH=")):
+        path = "/etc/keelfs/" + file
+        break_and_repair(m, unit, "echo %s >>%s; systemctl restart --no-block %s" % (line, path, unit),
+                         "has failed", "sed -i '$d' " + path)
+    break_and_repair(m, RENDER, "rm -r /etc/pool", "/etc/pool", "mkdir /etc/pool")
+    break_and_repair(m, RENDER, "touch /refused; keelfs put /app/new 1", "check", "rm /refused; keelfs del /app/new")
+
+    say(m, "rm -r /etc/site")
+    reports(m, "unit_failed", "/etc/site is missing; deploy it again")
+    say(n1, DEPLOY)
+    is_ok(m)
+
+    say(m, "touch /broken; systemctl kill -s KILL one")
+    reports(m, "elected_service_failed", "one")
+    say(m, "rm /broken")
+    is_ok(m, leader="leading")
+
+    tap.note("=== the client port is closed")
+    wires.run(*n1.wrap, "nft", "table ip f { chain in { type filter hook input priority 0; iif eth tcp dport 2379 drop; }; }")
+    for unit in CLIENTS:
+        reports(m, "unit_failed", unit + ".*cannot be reached")
+    wires.run(*n1.wrap, "nft", "flush ruleset")
+    is_ok(m, leader="leading")
+
+    tap.note("=== the machine loses its rights")
+    say(n1, "keelfs machine set web --prefix /etc/")
+    say(m, "systemctl restart " + " ".join(CLIENTS))
+    for unit in CLIENTS:
+        reports(m, "unit_failed", unit)
+    say(n1, "keelfs machine set web --prefix /")
+    is_ok(m, leader="leading")
+
+
+@with_machines
+def units_that_wait_or_use_another_cluster_are_no_warning(base):
+    _, m = start_with_mount(base)
+    say(m, "touch /sick")
+    is_ok(m, register="waiting", render="waiting")
+    say(m, "systemctl stop app " + LEADER)
+    is_ok(m, register="stopped", leader="stopped")
+    say(m, "echo ETCDCTL_ENDPOINTS=http://127.0.0.1:9 >>/etc/keelfs/render/pool.env && systemctl restart " + RENDER)
+    reports(m, "unit_failed", RENDER, "note")
+    say(m, "keelfs status")
+
+
+@with_machines
+def units_pick_up_a_new_setup(base):
+    n1, m = start_with_mount(base)
+    say(m, "keelfs leave")
+    reboot(m)
+    eventually(m, "systemctl is-active " + REGISTER)
+    m.run(invitation(n1, " --mount-only --prefix /") + " --name again")
+    is_ok(m, agent="running", leader="leading", register="running", render="running")
+    eventually(n1, "ls /cluster/app/web /cluster/deploy/site/machines/again")
+    follow(m, reports(m, "share_off", "app", "note"), "systemctl enable")
+    is_ok(m, share="running")
+    say(m, "! keelfs status -w json | grep share_off")
+
+
+def collect_warnings(ms, phase):
+    """Returns the codes of the warnings that the machines' monitors have seen since the last call."""
+    runs = [json.loads(line) for m in ms for line in m.run("cat /root/seen; : >/root/seen").splitlines()]
+    expect(runs, "no monitor has run")
+    found = collections.Counter((p["code"], p["text"]) for s in runs for p in s["problems"] if p["severity"] != "note")
+    tap.note("%s: %d runs\n%s" % (phase, len(runs), "".join("%d x %s: %s\n" % (n, *p) for p, n in sorted(found.items()))))
+    return {code for code, _ in found}
+
+
+@with_machines
+def routine_work_raises_no_false_alarm(base):
+    ms = n1, *others = start(base, "n1", "n2", "n3")
+    for m in others:
+        m.run(invitation(n1))
+    for m in ms:
+        add_units(m)
+        add_service(m, "monitor", "ExecStart=sh -c 'while sleep 1; do keelfs status -w json >>/root/seen; done'")
+    n1.run(DEPLOY)
+    for m in ms:
+        is_ok(m)
+        m.run("touch /root/seen && systemctl -q enable --now monitor")
+    for phase, command in (("a deployment", "echo 2 >/root/site/page && " + DEPLOY + " && sleep 3"),
+                           ("20 changes of a share", "for i in {1..20}; do echo $i >/etc/app/other; sleep 1; done"),
+                           ("20 reloads", "for i in {1..20}; do systemctl reload keelfs || exit; sleep 1; done")):
+        n1.run(command)
+        tap.expect_timely(not collect_warnings(ms, phase), "a warning during " + phase)
+    for m in ms:
+        reboot(m)
+        is_ok(m, share="running", register="running")
+    codes = collect_warnings(ms, "a rolling reboot")
+    expect_equal(codes & {"reload_failed", "shared_service_failed", "elected_service_failed"}, set())
+
+
+if __name__ == "__main__":
+    package_test.main(__doc__)

@@ -1,0 +1,112 @@
+#!/usr/bin/env python3
+"""How `keelfs status` judges what systemd says, with a stand-in for systemctl. status_services_test.py uses a real
+systemd."""
+
+import json
+import os
+import pathlib
+import socket
+import subprocess
+
+from harness import rig, tap
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
+
+SYSTEMCTL = """#!/bin/sh
+cd "$KEELFS_ROOT/units" || exit
+while [ "$1" != -- ]; do shift; done
+for unit in $*; do
+    if [ -e "$unit" ]; then cat "$unit"; fi
+done
+"""
+
+ACTIVE = {"ActiveState": "active", "Result": "success", "ReloadResult": "success", "RemainAfterExit": "no"}
+INACTIVE = {"ActiveState": "inactive"}
+CRASHED = {"ActiveState": "failed", "Result": "exit-code", "ExecMainStatus": 1, "InactiveExitTimestampMonotonic": 10,
+           "ActiveEnterTimestampMonotonic": 20, "ExecMainExitTimestampMonotonic": 30, "ActiveExitTimestampMonotonic": 40}
+RETRYING = {**CRASHED, "ActiveState": "activating", "SubState": "auto-restart"}
+SHARING = {"StatusText": "Sharing /cluster/my app as /etc/app"}
+
+# The unit, its properties, those of a share's service, its expected state, and the code of its warning.
+TABLE = [
+    ("agent@silent", {}, None, "running", None),
+    ("agent@retrying", RETRYING, None, "failing", "unit_failed"),
+    ("agent@looping", {"ActiveState": "activating", "NRestarts": 5}, None, "failing", "unit_failed"),
+    ("agent@invalid", {**INACTIVE, "LoadState": "bad-setting"}, None, "failing", "unit_failed"),
+    ("agent@recovered", {"NRestarts": 5}, None, "running", None),
+    ("agent@foreign", {**RETRYING, "Environment": "ETCDCTL_ENDPOINTS=other"}, None, "failing", None),
+    ("leader@queued", {"StatusText": "Waiting for the lock"}, None, "standby", None),
+    ("leader@handover", {**RETRYING, "Result": "success"}, None, "starting", None),
+    ("register@unused", INACTIVE, None, "stopped", None),
+    ("register@denied", {"StatusText": "Failing: permission denied"}, None, "failing", "unit_failed"),
+    ("render@older", {"StatusText": "Failing: /a is left as it is: /b/ has 0 usable keys, and --min is 1"}, None,
+     "waiting", None),
+    ("share@halted", INACTIVE, CRASHED, "stopped", None),
+    ("share@broken", RETRYING, {}, "failing", "share_not_started"),
+    ("share@removed", {"StatusText": "Waiting for /cluster/etc/app"}, {}, "failing", "share_waiting"),
+    ("share@typo", SHARING, {"ReloadResult": "exit-code"}, "failing", "reload_failed"),
+    ("share@elected", SHARING, {**CRASHED, "ReloadResult": "exit-code"}, "standby", None),
+    ("share@crashed", SHARING, CRASHED, "failing", "shared_service_failed"),
+    ("share@java", SHARING, {**CRASHED, "ExecMainStatus": 143}, "idle", None),
+    ("share@restarted", SHARING, {**CRASHED, "ExecMainStatus": 143, "InactiveExitTimestampMonotonic": 50}, "failing",
+     "shared_service_failed"),
+    ("share@cron", SHARING, {**CRASHED, "Type": "oneshot", "ActiveEnterTimestampMonotonic": 0}, "idle", None),
+]
+
+
+def started_machine():
+    m, = machines("n1")
+    m.init()
+    return m, pathlib.Path(m.root)
+
+
+@test(limit=60)
+def each_unit_is_listed_and_only_faults_are_warnings(_):
+    m, root = started_machine()
+    wants = root / "etc/systemd/system/multi-user.target.wants"
+    for folder in wants, "units", "run/systemd/system", "run/keelfs-leader/elected/standby":
+        (root / folder).mkdir(parents=True)
+    for program, text in ("systemctl", SYSTEMCTL), ("journalctl", "#!/bin/sh\n"):
+        (root / program).write_text(text)
+        (root / program).chmod(0o755)
+    m.environment["PATH"] = m.root + ":" + os.environ["PATH"]
+
+    def describe(unit, properties):
+        (root / "units" / unit).write_text("".join("%s=%s\n" % p for p in {"Id": unit, **ACTIVE, **properties}.items()) + "\n")
+    describe("keelfs-render@disabled.service", CRASHED)
+    for unit, properties, service, _, _ in TABLE:
+        name = unit.split("@")[1]
+        describe("keelfs-%s.service" % unit, properties)
+        if properties:  # the first runs without being enabled
+            (wants / ("keelfs-%s.service" % unit)).touch()
+        if service is not None:
+            describe(name + ".service", service)
+            describe("keelfs-reload@%s.service" % name, INACTIVE)
+            describe("keelfs-reload@%s.path" % name, {})
+    status = json.loads(m.run("status", "-w", "json", status=1))
+    for unit, _, _, _, code in TABLE:
+        found = [p["code"] for p in status["problems"] if p["severity"] != "note" and unit.split("@")[1] in p["text"]]
+        expect_equal(found, [code] if code else [], "the warnings for " + unit)
+    expect_equal([(s["unit"], s["state"]) for s in status["services"]], sorted(("keelfs-" + row[0], row[3]) for row in TABLE))
+    expect("keelfs undo '/cluster/my app';" in m.run("status", status=1), "the fix lacks its directory")
+
+    (root / "units").rename(root / "gone")
+    expect("cannot ask systemd" in m.run("status"), "a failure of systemctl is not noted")
+
+
+@test(limit=90)
+def a_registration_tells_systemd_its_state_but_not_the_output_of_its_check(_):
+    m, root = started_machine()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(m.root + "/notify")
+        manager.settimeout(30 * tap.SLOW)
+        process = subprocess.Popen([rig.keelfs(), "register", "/a", "1", "--health", "echo secret; test -e %s/well" % root],
+                                   env=dict(m.environment, NOTIFY_SOCKET=m.root + "/notify"), stderr=subprocess.DEVNULL)
+        tap.AT_END.insert(0, lambda: (process.kill(), process.wait()))
+        tap.wait_until(lambda: manager.recv(999) == b"STATUS=Waiting: its health check has not passed", 30, "the wait")
+        (root / "well").touch()
+        tap.wait_until(lambda: manager.recv(999) == b"STATUS=", 30, "the end of the wait")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
