@@ -29,7 +29,8 @@ ExecStartPre=sh -c 'test -e /run/id || { cd /proc/sys/kernel/random; cat uuid >/
 def debian():
     rig.need_root("making machines")
     return machines.debian(os.path.realpath(pathlib.Path(rig.keelfs()).parents[1] / "plain-reboot"),
-                           platform.freedesktop_os_release()["VERSION_CODENAME"], "systemd-sysv,dbus,jq,unattended-upgrades")
+                           platform.freedesktop_os_release()["VERSION_CODENAME"],
+                           "systemd-sysv,dbus,inotify-tools,jq,unattended-upgrades")
 
 
 class Site:
@@ -294,6 +295,39 @@ def settings_that_are_written_during_the_start_apply(base):
     n1.run("systemctl daemon-reload && systemctl restart keelfs-reboot && " + REQUEST)
     reports(n1, "outside the window")
     site.expect_off()
+
+
+@with_machines
+def a_window_that_has_passed_or_was_skipped_stays_closed(base):
+    site = Site(base, 1)
+    n1, = site.machines
+    for line, reason in (("export WINDOW=never", "skipped WINDOW"), ("WINDOW=2020-01-01 02:*", "has passed"),
+                         ("export HEALTH=false", "skipped HEALTH"), ("\ufeffWINDOW=never", "skipped WINDOW")):
+        configure(n1, line, "ALLOW_OUTAGE=yes")
+        n1.run("systemctl restart keelfs-reboot && " + REQUEST)
+        reports(n1, reason)
+    n1.run("touch /run/keelfs-reboot-now")
+    site.expect_off(n1)
+
+
+@with_machines
+def a_failed_shared_service_stops_the_reboot_and_keeps_the_turn(base):
+    site = Site(base, 1)
+    n1, = site.machines
+    configure(n1, "ALLOW_OUTAGE=yes")
+    n1.put("/etc/app/conf", "good\n")
+    n1.put("/etc/systemd/system/app.service", "[Install]\nWantedBy=multi-user.target\n[Service]\n"
+           "ExecStartPre=grep good /etc/app/conf\nExecStart=sleep infinity\nExecReload=grep -v typo /etc/app/conf\n")
+    n1.run("systemctl -q enable --now keelfs-share@app app && echo typo >/etc/app/conf")
+    eventually(n1, "systemctl is-failed keelfs-reload@app")
+    n1.run(REQUEST)
+    reports(n1, "waiting: a shared service does not work")
+    n1.run("echo only a start fails >/etc/app/conf")
+    site.expect_off(n1)
+    boot(n1)
+    eventually(n1, "systemctl is-failed app && grep 'back, but a shared service' /cluster/reboot/turn")
+    n1.run("echo good >/etc/app/conf && systemctl restart app")
+    turn_is_released(n1)
 
 
 @with_machines
