@@ -23,6 +23,11 @@ APP = "ExecStartPre=grep -qx good /etc/app/conf\nExecStart=sleep infinity\nExecR
 CLIENTS = AGENT, LEADER, REGISTER, RENDER = ("keelfs-agent@site", "keelfs-leader@one", "keelfs-register@app",
                                              "keelfs-render@pool")
 DEPLOY = "keelfs deploy site /root/site --wait 1s"
+# systemctl returns before the new process has taken over.
+RELOADS = """for i in {1..20}; do
+    old=$(systemctl show -P MainPID keelfs) && systemctl reload keelfs || exit
+    while sleep 1 && test -e /proc/$old; do :; done
+done"""
 
 
 def add_service(m, name, lines):
@@ -252,9 +257,9 @@ def routine_work_raises_no_false_alarm(base):
         m.run("touch /root/seen && systemctl -q enable --now monitor")
     for phase, command in (("a deployment", "echo 2 >/root/site/page && " + DEPLOY + " && sleep 3"),
                            ("20 changes of a share", "for i in {1..20}; do echo $i >/etc/app/other; sleep 1; done"),
-                           ("20 reloads", "for i in {1..20}; do systemctl reload keelfs || exit; sleep 1; done")):
+                           ("20 reloads", RELOADS)):
         n1.run(command)
-        tap.expect_timely(not collect_warnings(ms, phase), "a warning during " + phase)
+        tap.expect_rate(not collect_warnings(ms, phase), "a warning during " + phase)
     for m in ms:
         reboot(m)
         is_ok(m, share="running", register="running")
