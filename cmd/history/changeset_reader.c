@@ -95,6 +95,7 @@ static void fold(struct changeset_reader *r)
     all->older = r->start > 0       ? OLDER_UNREAD
                  : r->compacted > 0 ? OLDER_COMPACTED
                                     : OLDER_NONE;
+    all->start = r->start > 0 ? r->start : r->compacted + 1;
     for (size_t part = 0; part < r->parts_count; part++) {
         for (size_t i = 0; i < r->windows[part].count; i++) {
             const struct key_event *e = &r->windows[part].events[i];
@@ -468,29 +469,6 @@ const struct changeset *changeset_later_part(const struct changeset_reader *r,
         part = part->later_part;
     }
     return part;
-}
-
-const struct changeset *changeset_read_first_part(struct changeset_reader *r,
-                                                  const struct changeset *set)
-{
-    while (set->earlier_part != NULL) {
-        const struct changeset *first = NULL;
-        for (struct changeset *part = set->first_part;
-             first == NULL && part != set; part = part->later_part) {
-            if (keep_net_effect(r, part)) {
-                /* A wider window may show that this part has earlier ones too,
-                 * or that it has no effect after all. */
-                r->next = r->all.newest;
-                r->lowest = r->highest = part->last->revision;
-                first = changeset_next(r);
-            }
-        }
-        if (first == NULL) {
-            break;
-        }
-        set = first;
-    }
-    return set;
 }
 
 const struct changeset *changeset_last_part(const struct changeset_reader *r,

@@ -67,10 +67,7 @@ changeset_read_earlier_part(struct changeset_reader *r,
                             const struct changeset *set);
 const struct changeset *changeset_later_part(const struct changeset_reader *r,
                                              const struct changeset *set);
-/* These go to the ends of the action without examining the parts in between,
- * each of which can cost a request. The first moves the reader. */
-const struct changeset *changeset_read_first_part(struct changeset_reader *r,
-                                                  const struct changeset *set);
+/* Does not examine the parts in between, each of which can cost a request. */
 const struct changeset *changeset_last_part(const struct changeset_reader *r,
                                             const struct changeset *set);
 

@@ -74,6 +74,7 @@ struct revert_plan {
     struct omap rivals;
     size_t changes_count; /* the number of selected keys that change */
     size_t spared_count;  /* the number of registrations that differ but stay */
+    size_t reports_count; /* the same for agents' reports */
     /* Whether any response from the cluster included the keys' file attributes
      * (mode and owner), and whether any lacked them. */
     bool has_records, lacks_records;

@@ -100,9 +100,11 @@ void short_author_put_user(struct buf *to, struct bytes author)
 void short_author_put(struct buf *to, struct bytes author)
 {
     short_author_put_user(to, author);
-    if (bytes_starts_with(author_field(author, KV_AUTHOR_PROGRAM),
-                          bytes_of(UNDO_PROGRAM))) {
+    const struct bytes program = author_field(author, KV_AUTHOR_PROGRAM);
+    if (bytes_starts_with(program, bytes_of(UNDO_PROGRAM))) {
         buf_puts(to, ", undo");
+    } else if (bytes_starts_with(program, bytes_of(REVERT_PROGRAM))) {
+        buf_puts(to, ", revert");
     } else {
         (void)put_field(to, ", ", author, KV_AUTHOR_PROGRAM);
     }

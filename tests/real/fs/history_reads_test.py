@@ -7,6 +7,7 @@ import http.client
 import json
 import subprocess
 import sys
+import time
 
 from changes_test import undo
 from harness import calls, remote, rig, tap
@@ -80,6 +81,31 @@ def the_warning_about_parts_survives_a_first_part_without_effect(base):
         flood(server, 2000)
         said = undo(server, "/", number, "--dry-run")
         expect("only a part" in said, said)
+
+
+@test(limit=120)
+def a_revert_stays_one_change_across_a_stall_and_many_other_writes(base):
+    with served(base) as (server, (root, _)):
+        put_each(server, ["/d/%d" % n for n in range(70)])
+        first_batch = calls.revision(root) + 1
+
+        class StallingRelay(Relay):
+            @staticmethod
+            def pass_responses(far, near):
+                with contextlib.suppress(OSError):
+                    while data := far.recv(65536):
+                        if calls.revision(root) == first_batch:
+                            flood(server, 3000)
+                            run(server, "put", "/stamp", "1")
+                            time.sleep(1.1)
+                        near.sendall(data)
+
+        run(StallingRelay(server.port), "revert", "--prefix", "/d/", "--to", 1, "--non-atomic")
+        revert, stamp = changes(server.endpoint, "/", "-n", "2")
+        expect_equal((len(revert["files"]), revert["first_revision"], stamp["summary"]), (70, first_batch, "created stamp"))
+        expect("and restore d/0, d/1, d/10 and 67 more" in undo(server, "/", revert["number"], "--dry-run"), "a part of it")
+        run(server, "compaction", first_batch + 1)
+        expect("may have been compacted" in undo(server, "/", status=1), "a revert without its first batch")
 
 
 @test(limit=120)

@@ -324,5 +324,22 @@ def no_revision_of_a_non_atomic_revert_exposes_a_private_file(base):
         expect_equal(seen, {"opens-new", "closes-old", "given-new", "taken-old"})
 
 
+@test(limit=60)
+def a_revert_spares_reports_and_warns_of_a_release(base):
+    with served(base) as (server, (root, _)):
+        service = root + "/deploy/web"
+        shell("mkdir -p deploy/web/machines; cd deploy/web; echo old | tee stable machines/{a,b}", root)
+        to = calls.revision(root)
+        shell("echo new | tee stable machines/{a,c}; rm machines/b", service)
+        for flags in (["--dry-run"], []):
+            said = run(server, "revert", root, "--to", to, *flags).stderr
+            expect("2 reports of agents are left alone" in said and "stable release of web," in said, said)
+        expect_equal(shell("cat stable machines/*", service), "old\nnew\nold\nnew\n")
+        expect("nothing else differs" in run(server, "revert", service, "--to", to).stdout, "only reports differ")
+        expect_equal(run(server, "revert", "/deploy/web/machines/a", "--to", to).stderr, "")
+        run(server, "revert", service + "/machines", "--to", to)
+        expect_equal(shell("cat machines/*", service), "old\nold\n", "reports that were named")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda _: rig.NoNode())

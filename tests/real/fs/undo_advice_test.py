@@ -15,7 +15,7 @@ from typing import Any
 
 from changes_test import refused_after_its_question, span, undo
 from harness import calls, change_examples, joined, remote, rig, tap
-from harness.change_examples import changes, printed_command, shell
+from harness.change_examples import LISTING, changes, printed_command, shell
 from harness.tap import expect, expect_equal, test
 from private_test import served
 from revert_test import run
@@ -78,6 +78,101 @@ def an_earlier_part_is_found_behind_many_other_writes(base: str) -> None:
             expect("created d/" in run(server, "changes", root).stdout.splitlines()[-1], "the oldest change, beside a writer")
         finally:
             writer.join()
+
+
+def write_in_one_burst(root: str, script: str) -> str:
+    """Runs the script in a new folder that has the files 0 to 5, and returns the folder.
+    On an overloaded machine, it tries again until there was no pause."""
+    for _ in range(10):
+        folder = shell("d=$(mktemp -dp $PWD); echo old | tee $d/{0..5} >/dev/null; echo $d", root).strip()
+        times = shell("save() { for f; do echo $((++n)) >$f; echo $EPOCHREALTIME; done; }; echo $EPOCHREALTIME;" + script,
+                      folder).split()
+        if all(float(later) - float(earlier) < 1 for earlier, later in zip(times, times[2:])):
+            return folder
+    raise tap.Skip("the machine is too busy to write without a pause")
+
+
+@test(limit=120)
+def a_command_that_rewrites_its_files_does_not_look_whole(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        for is_bounded in (True, False):
+            folder = write_in_one_burst(root, "save 0 1 2 0 1")
+            last = changes(server.endpoint, folder)[0]["number"]
+            said = undo(server, folder, last)
+            expect("only a part" in said and "changed 0, 1, 2\n" in said, said)
+            if is_bounded:
+                follow(said, "all parts")
+            else:
+                undo(server, folder, last, "--all-parts")
+            expect_equal(shell("cat *", folder), "old\n" * 6)
+
+
+@test(limit=120)
+def no_command_takes_back_all_saves_of_a_daemon(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        folder = write_in_one_burst(root, "for i in {1..12}; do save 0 1 0 2; done")
+        expect("run: keelfs undo" not in run(server, "changes", folder).stderr, "a command for 24 parts")
+        said = undo(server, folder, "--all-parts")
+        expect_equal(shell("cat 0 1 2", folder), "45\n46\n44\n")
+        expect("only a part" in said and "run: keelfs undo" not in said, said)
+        expect_equal(follow(said, "too many parts").count(", bash "), 24)
+
+
+@test(limit=60)
+def the_warning_shows_what_its_command_takes_back(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir old sites; touch {old,sites}/{1,2}; rm -r old; sleep 1.1", root)
+        first = calls.revision(root)
+        numbers = span(root, "rm sites/1; touch stamp; rm -r sites")
+        said = undo(server, root, "--dry-run")
+        expect(bool(re.search(r"pause of \d+ s follows %d,.*\n  %d  [-\d]+ [:\d]+  deleted old/" % (first, first), said)), said)
+        shown = re.findall(r"^  (\d+)  ", said, re.M)
+        expect_equal(printed_command(said, "all parts")[-1], shown[-1] + ".." + shown[0])
+        expect("run: keelfs undo" not in run(server, "changes", root, "-n", 3).stderr, "a command for unlisted parts")
+        expect("must end with" in undo(server, root, "--all-parts", numbers + "0", status=1), "a range without an author")
+        expect("/sites/1" not in undo(server, root, "--all-parts", "--dry-run", shown[0] + ".." + shown[0]), "a range of one")
+        undo(server, root, "--all-parts", numbers)
+        expect_equal(shell("echo * */*", root), "sites stamp sites/1 sites/2\n")
+
+
+@test(limit=60)
+def only_the_undo_of_a_later_part_is_overwritten(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("echo good | tee f g", root)
+        numbers = span(root, "rm f; echo 1 >f")
+        undo(server, root)
+        undo(server, root, numbers)
+        expect_equal(calls.read(root + "/f"), b"good\n", "a file that the first undo had deleted")
+        numbers = span(root, "echo 1 >f; echo theirs | tee f; cp g f; echo 1 >g")
+        undo(server, "/f")
+        expect("/f has changed since" in undo(server, root, numbers, "--all-parts", status=1), "another author's undone change")
+        numbers = span(root, "echo 2 >g; echo 3 >g")
+        undo(server, root)
+        shell("echo theirs | tee g", root)
+        expect("/g has changed since" in undo(server, root, numbers, status=1), "a write after the first undo")
+
+
+@test(limit=120)
+def a_revert_in_batches_is_one_change(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir a b; echo old | tee {a,b}/{1..70}; mkdir a/d; touch a/d/f", root)
+        to = calls.revision(root)
+        wanted = shell("echo new | tee {a,b}/{1..70} b/added >/dev/null; rm a/1; mv b/2 b/moved; mv a/2 a/d b;" + LISTING, root)
+        run(server, "revert", root, "--to", to, "--non-atomic")
+        number = calls.revision(root)
+        expect(changes(server.endpoint, root)[0]["short_author"].endswith(", revert"), "the author")
+        said = undo(server, root + "/a", "--dry-run")
+        expect("Warning: /" not in said, said)
+        expect_equal(re.findall(r"^would \w+ (/b/.*)", said, re.M), ["/b/2", "/b/d/", "/b/d/f", "/b/moved"], "the renamed files")
+        expect_equal(re.findall(r"^would \w+ (/.*)", undo(server, "/b/added", "--dry-run"), re.M), ["/b/added"])
+        shell("echo theirs >b/moved", root)
+        said = undo(server, root, number, "--skip-changed", "--dry-run")
+        expect_equal(re.findall(r"(\S+) is skipped", said), ["/a/2", "/b/2", "/b/moved"])
+        os.remove(root + "/b/moved")
+        run(server, "compaction", to + 1)
+        expect("now compacted" in undo(server, root + "/a", "--dry-run"), "no warning that renames are unknown")
+        undo(server, root, number)
+        expect_equal(shell(LISTING, root), wanted)
 
 
 @test(limit=60)
