@@ -15,6 +15,10 @@ export const isDeletion = event => event.what === "deleted";
 export const creates = event => event.version === 1;
 // For an undo, the number of the change that it took back, or the two ends of a range.
 export const undoneNumbers = set => set.last.author.match(/ program=keelfs-undo-(\d+(\.\.\d+)?)( |$)/)?.[1].split("..").map(Number);
+// For a revert in batches, the revision at which it began.  Otherwise 0.
+export const revertStart = ({ author }) => Number(author.match(/ program=keelfs-revert-\d+\.\.(\d+)( |$)/)?.[1] ?? 0);
+// A client stays the same writer when it turns to another member.
+export const writerOf = ({ author = "" }) => (author.includes(" address=") ? author.replace(/^member=\S* /, "") : author);
 // The bits are FS_RAISES_NOTHING and FS_RAISES_CLOSE_WRITE of lib/kv/attr_record.h.
 const leavesOpen = event => !event.otherName && (fieldsOf(event).find(one => one.tag === CALL)?.number >> 1 & 24) === 16;
 
@@ -23,7 +27,13 @@ function continuesBurst(last, event) {
   const isSaving = previous?.burst === last.burst && leavesOpen(previous) && !EDITORS_FILE.test(event.key) &&
     (previous.size === 0 || !leavesOpen(event));
   const pause = event.time - last.time;
-  return event.revision === last.revision || (hasBursts(event) && pause > -PAUSE && pause < (isSaving ? STALL : PAUSE));
+  return event.revision === last.revision || last.burst.isRevert || (hasBursts(event) && pause > -PAUSE && pause < (isSaving ? STALL : PAUSE));
+}
+
+function beginBurst(first, horizon) {
+  const start = revertStart(first);
+  const mayBeginEarlier = !!horizon && (start ? start + 1 < horizon.revision : first.time - horizon.time < PAUSE);
+  return { first, isRevert: start > 0, isCut: hasBursts(first) && mayBeginEarlier };
 }
 
 // Marks the events of files that a burst created, and had removed by its end.  `event` is the last one of its key.
@@ -49,7 +59,7 @@ function mayJoin(set, event, interruption = 0) {
   const { previous } = event;
   const file = set.files.get(event.key);
   return !(previous && previous.burst !== event.burst && previous.revision >= set.first.revision) &&
-    (file ? file.progress !== "saved" || event.what === "attributes" : interruption <= set.last.revision);
+    (event.burst.isRevert || (file ? file.progress !== "saved" || event.what === "attributes" : interruption <= set.last.revision));
 }
 
 function addEvent(set, event) {
@@ -73,13 +83,13 @@ export function fold(sources, named, horizon) {
   const [byKey, byAuthor, revisions, interruptions] = [new Map(), new Map(), new Map(), new Map()];
   const sets = [];
   for (const event of events) {
-    const last = byAuthor.get(event.author);
+    const author = revertStart(event) ? writerOf(event) : event.author;
+    const last = byAuthor.get(author);
     event.previous = byKey.get(event.key);
-    event.burst = last && continuesBurst(last, event) ? last.burst
-      : { first: event, isCut: !!horizon && hasBursts(event) && event.time - horizon.time < PAUSE };
+    event.burst = last && continuesBurst(last, event) ? last.burst : beginBurst(event, horizon);
     event.burst.removesDirectory ||= isDeletion(event) && event.key.endsWith("/");
     byKey.set(event.key, event);
-    byAuthor.set(event.author, event);
+    byAuthor.set(author, event);
   }
   byKey.forEach(markTemporary);
   for (const event of events.filter(one => one.key === named || !isLeftOut(one))) {

@@ -78,7 +78,7 @@ export function author(text) {
   const place = !name ? [] : address ? [" via ", verified] : [machine && ` on ${machine}`];
   // A machine chooses its name, which alone would look like a user's.
   const who = id && !name ? [el("strong", {}, "unknown"), " via ", verified] : [el("strong", {}, name ?? verified), ...place];
-  const short = [...who, program && `, ${program.startsWith("keelfs-undo-") ? "undo" : program}`];
+  const short = [...who, program && `, ${program.match(/^keelfs-(undo|revert)-/)?.[1] ?? program}`];
   const whole = el("span", { hidden: true }, " ", text);
   const toggle = event => (event.currentTarget.ariaExpanded = !whole.toggleAttribute("hidden"));
   return el("span.author", {}, "by ", button(short, toggle, { title: "Show all fields", "aria-expanded": "false" }), whole);

@@ -5,7 +5,7 @@ import { encode, endOf, nameOf } from "./bytes.js";
 import { CALL, CTIME, GID, MODE, NUMBER, TIMES, UID, XATTRS, directoriesOf, fieldsFor, fieldsOf, recordOf } from "./file.js";
 
 export const KEYS_MAX = 64; // in one transaction
-const BYTES_MAX = 16 << 20; // of values that are read for one; the member's limit on a request is usually lower
+export const BYTES_MAX = 16 << 20; // of values that are read for one; the member's limit on a request is usually lower
 const LINK = 11; // the field that marks a hard link
 const VERSIONS_MAX = 100;
 
@@ -77,6 +77,10 @@ async function needsNewInode({ key, old, now }, closed) {
   return !isPublic && (await Promise.all([[old, now], ...needed].map(pair => isUnchanged(...pair, needed.length > 0)))).includes(false);
 }
 
+// Returns a warning for each of these changes that switches the release of a service (cmd/deploy/README.md).
+export const releaseWarnings = changes => changes.filter(({ key, old, now }) => /^\/deploy\/[^/]+\/stable$/.test(key) && old && old.sum !== now?.sum)
+  .map(({ key }) => `This changes the stable release of ${nameOf(key.split("/")[2])}, so its machines switch to the restored release at once, without stages.`);
+
 // The transaction that takes some keys back to a revision.  A change is { key, old, now, seen }.
 class Plan {
   constructor(changes, revision) {
@@ -86,6 +90,7 @@ class Plan {
     this.operations = new Map();
     this.directories = new Map();
     this.warning = "";
+    this.releaseWarnings = releaseWarnings(changes);
   }
 
   // Resolves to a directory's old and current versions, or to null if the user may not read it.
@@ -142,7 +147,7 @@ class Plan {
   async commit(conditions = [], program = "") {
     const compare = [...conditions, ...[...this.seen].map(([key, seen]) => unchanged(key, seen))];
     const response = await call("kv/txn", { compare, success: [...this.operations.values()] }, { program });
-    return { revision: response.succeeded ? Number(response.header.revision) : 0, warning: this.warning };
+    return { revision: response.succeeded ? Number(response.header.revision) : 0, warning: [this.warning, ...this.releaseWarnings].join(" ") };
   }
 }
 
@@ -159,11 +164,11 @@ export async function restore(key, revision, value, seen) {
 export const hasLinks = item => field(item, LINK) !== undefined;
 export const isRegistration = ({ old, now }) => (now ?? old).lease !== "0";
 
-// A key with a lease belongs to a running program, so the restore of a folder spares it, and the directories that it needs.
-export function withoutRegistrations(changes) {
+// Leaves out the keys that the restore of a folder spares, and the directories that they need.
+export function withoutSpared(changes, isSpared) {
   const hasTTL = item => fieldsOf(item).some(one => one.tag === XATTRS && one.bytes.includes("user.keelfs.default_ttl"));
-  const needed = new Set(changes.filter(change => change.now && isRegistration(change)).flatMap(change => directoriesOf(change.key)));
-  return changes.filter(change => !isRegistration(change) &&
+  const needed = new Set(changes.filter(change => change.now && isSpared(change)).flatMap(change => directoriesOf(change.key)));
+  return changes.filter(change => !isSpared(change) &&
     !(needed.has(change.key) && (!change.old || (hasTTL(change.now) && !hasTTL(change.old)))));
 }
 

@@ -4,8 +4,9 @@ import { nameOf } from "./bytes.js";
 import { difference } from "./diff.js";
 import { ask, author, button, count, el, field, fill, notice, time, timeText } from "./dom.js";
 import { fileAt } from "./file.js";
+import { isReport, selectsReports } from "./live.js";
 import { authorsBetween, differences, revisionAt } from "./past.js";
-import { KEYS_MAX, isRegistration, restoreAll, tooLarge, withoutRegistrations } from "./restore.js";
+import { KEYS_MAX, isRegistration, releaseWarnings, restoreAll, tooLarge, withoutSpared } from "./restore.js";
 import { mayWrite } from "./session.js";
 import { revert } from "./value.js";
 
@@ -44,7 +45,8 @@ function row(change, past, authors = new Map()) {
 async function confirmRestore(folder, changes, past, result) {
   const deleted = changes.filter(change => !change.old).length;
   const done = await ask("Restore this folder?", [el("p.key", {}, nameOf(folder) || "All keys"),
-    el("p", {}, `This restores ${count(changes.length - deleted, "key")} and deletes ${count(deleted, "key")}, in one revision.`)],
+    el("p", {}, `This restores ${count(changes.length - deleted, "key")} and deletes ${count(deleted, "key")}, in one revision.`),
+    ...releaseWarnings(changes).map(text => el("p.wrong", {}, text))],
   "Restore", () => restoreAll(changes, past.before, past.after));
   if (done) {
     fill(result, el("p", {}, `Restored ${count(changes.length, "key")} as revision ${done.revision}. ` +
@@ -54,12 +56,15 @@ async function confirmRestore(folder, changes, past, result) {
 
 // The button that restores all the differences, or the reason why there is none.
 function restoreControl(folder, found, past, result) {
-  const changes = withoutRegistrations(found);
+  const isSparedReport = ({ key, now }) => now && isReport(key) && !selectsReports(folder);
+  const changes = withoutSpared(found, change => isRegistration(change) || isSparedReport(change));
+  const reports = found.filter(isSparedReport).length;
   const spared = found.filter(isRegistration).length;
   const why = found.length > SHOWN || changes.length > KEYS_MAX ? tooLarge(past.before)
     : changes.every(change => mayWrite(change.key)) ? null : "You cannot write all of these keys.";
   return [
     spared > 0 ? el("p.state", {}, `A restore leaves ${count(spared, "key")} with a lease alone, because running programs own such keys.`) : null,
+    reports > 0 ? el("p.state", {}, `A restore leaves ${count(reports, "report of an agent", "reports of agents")} alone.`) : null,
     why ? el("p.state", {}, why) : changes.length === 0 ? null : el(".actions", {},
       button(`Restore ${count(changes.length, "key")}`, () => confirmRestore(folder, changes, past, result), { class: "main" })),
   ];

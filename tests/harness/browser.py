@@ -112,6 +112,23 @@ class Browser:
         found: dict[str, str] = tap.wait_until(lambda: self.js(FIND, tags, name), 8, "a control %r" % name, 0.05)
         return found
 
+    def mouse(self, *steps: dict[str, Any]) -> None:
+        self._ask("POST", "/actions", {"actions": [{"type": "pointer", "id": "mouse", "actions": steps}]})
+
+    def point(self, name: str) -> None:
+        """Moves the mouse onto the control, and follows it if the page has moved meanwhile."""
+        script = "const e = (() => {%s})();" % FIND
+
+        def is_reached() -> bool:
+            place = self.js(script + """e?.scrollIntoView({ block: 'center' }); const r = e?.getBoundingClientRect();
+                return r && { x: Math.round(r.x + r.width / 2), y: Math.round(r.y + r.height / 2) }""", CONTROLS, name)
+            self.mouse({"type": "pointerMove", "duration": 0, **(place or {"x": 0, "y": 0})})
+            return bool(self.js(script + "return e?.matches(':hover')", CONTROLS, name))
+        tap.wait_until(is_reached, 8, "the mouse on %r" % name, 0.05)
+
+    def click_in_place(self) -> None:
+        self.mouse({"type": "pointerDown", "button": 0}, {"type": "pointerUp", "button": 0})
+
     def click(self, name: str) -> None:
         """Retries if the page has redrawn the control between the search and the click."""
         def is_clicked() -> bool:

@@ -22,6 +22,15 @@ def mounted() -> contextlib.closing[Server]:
     return contextlib.closing(Server(rig.directory(), mounts=("m",)))
 
 
+def advised_range(server: Server, key: str) -> str:
+    return change_examples.printed_command(remote.run("--endpoints", server.url, "changes", key).stderr, "may continue")[-1]
+
+
+def click_undo(b: Browser, number: int | str) -> None:
+    b.point("Undo change %s" % number)
+    b.click_in_place()
+
+
 @test(limit=300)
 def the_page_shows_and_undoes_the_changes_of_the_command(b: Browser, s: Server) -> None:
     with mounted() as own:
@@ -31,7 +40,7 @@ def the_page_shows_and_undoes_the_changes_of_the_command(b: Browser, s: Server) 
             wanted = [text for one in found for text in (str(one["number"]), one["description"], "by " + one["short_author"])]
             tap.wait_until(lambda: rows(b, ".change :is(.number, .summary, .author)")[:len(wanted)] == wanted, 10, str(wanted))
             for one in found:
-                b.click("Undo change %d" % one["number"])
+                click_undo(b, one["number"])
                 b.click("Undo")
                 b.sees("Undid change %d " % one["number"])
 
@@ -45,24 +54,76 @@ def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: Server) -> No
         last = change_examples.changes(own.url, "/d")[0]
         number = last["number"]
         b.open(own.url + "/ui/#/folder//d/")
-        b.sees("(may continue %d)" % last["may_continue"], "keelfs undo --all-parts /d/ %d" % number)
-        b.click("Undo change %d" % number)
+        b.sees("(may continue %d)" % last["may_continue"], "keelfs undo --all-parts /d/ " + advised_range(own, "/d"))
+        click_undo(b, number)
         b.sees("may be only a part")
+        expect("deleted /d/sites/1" in rows(b, "dialog .parts li")[-1], "the first part")
         expect_equal(rows(b, "dialog .author"), ["by " + last["short_author"]])
         b.click("Undo")
         b.sees("undid %d: created sites/" % number, "(undone by %d)" % (number + 1))
         expect_equal(change_examples.changes(own.url, "/d")[1]["undone_by"], number + 1)
-        b.click("Undo change %d" % (number + 1))
+        click_undo(b, number + 1)
         b.sees("so this redoes %d" % number)
         b.click("Cancel")
         again = int(change_examples.shell("rm -r sites; cat ../.keelfs/revision", folder))
-        b.click("Undo change %d" % again)
+        click_undo(b, again)
         b.click("Cancel")
         expect("(may continue %d)" % number not in rows(b, "body")[0], "a change continues one that was undone")
         for key, refused in change_examples.each_obstacle(own.url, own.mounts[0]):
             b.js("location.hash = '#/folder/%s'" % key)
-            b.click("Undo change %d" % refused)
+            click_undo(b, refused)
             b.sees("has changed since")
+
+
+@test(limit=120)
+def the_page_holds_still_under_the_pointer(b: Browser, s: Server) -> None:
+    number = [s.put("/still/" + name, "1") for name in "abc"][1]
+    b.open(s.url + "/ui/#/folder//still/")
+    b.sees("3 keys", "Owner")
+    b.point("Undo change %d" % number)
+    s.put("/still/later", "1")
+    b.sees("New changes are waiting")
+    time.sleep(1.5)  # the table of entries would have grown by now
+    b.click_in_place()
+    b.sees("Undo change %d?" % number)
+    b.click("Cancel")
+    tap.wait_until(lambda: "created later" in b.text() and "later" in rows(b, ".entries th"), 8, "the new rows")
+    b.point("Diff of change %d" % number)  # this scrolls, which ends any aim
+    b.point("Undo change %d" % number)
+    b.js("const list = document.querySelector('.changes'); list.style.translate = `0 ${list.firstChild.offsetHeight}px`")
+    b.click_in_place()
+    b.sees("the click was ignored")
+
+
+@test(limit=120)
+def a_large_revert_is_one_row_with_its_command(b: Browser, s: Server) -> None:
+    put_many(s, ["/large/%03d" % n for n in range(150)])
+    remote.run("--endpoints", s.url, "revert", "--prefix", "/large/", "--to", "1", "--non-atomic", check=True)
+    b.open(s.url + "/ui/#/changes//large/")
+    b.sees("deleted /large/000, /large/001, /large/002 and 147 more")
+    expect_equal(rows(b, ".change:first-child > .actions button"), ["Diff"])
+    remote.run("--endpoints", s.url, *rows(b, ".change .command")[0].split()[1:], "--yes", check=True)
+    b.sees("(undone by")
+
+
+@test(limit=120)
+def a_restore_spares_reports_and_warns_of_a_release(b: Browser, s: Server) -> None:
+    keys = ["/deploy/web/" + name for name in ("machines/a", "machines/b", "stable")]
+    to = max(s.put(key, "old") for key in keys)
+    for key in keys:
+        s.put(key, "new")
+    s.ask("kv/deleterange", key=coded(keys[1]))
+    b.open(s.url + "/ui/#/folder//deploy/web/")
+    b.sees("changed stable", "Owner")
+    b.type("From revision", str(to))
+    b.click("Compare")
+    b.sees("leaves 1 report of an agent alone")
+    b.click("Restore 2 keys")
+    b.sees("stable release of web,")
+    b.click("Restore")
+    b.sees("Restored 2 keys")
+    values = remote.run("--endpoints", s.url, "get", "--prefix", "/deploy/web/", "--print-value-only").stdout
+    expect_equal(values, "new\nold\nold\n")
 
 
 @test(limit=300, soak=SLOW_BROWSER)
@@ -92,7 +153,7 @@ def the_newest_changes_are_shown_while_older_ones_load(b: Browser, s: Server) ->
 def undone_parts_get_no_advice(b: Browser, s: Server) -> None:
     with mounted() as own:
         change_examples.split_removal(own.mounts[0], "mktemp -p .")
-        number = str(change_examples.changes(own.url, "/")[0]["number"])
+        number = advised_range(own, "/")
         b.open(own.url + "/ui/#/changes")
         b.sees("--all-parts / " + number)
         remote.run("--endpoints", own.url, "undo", "--all-parts", "/", number, "--yes", check=True)
@@ -124,9 +185,9 @@ def the_pages_undo_destroys_nothing_else(b: Browser, s: Server) -> None:
         b.click("Diff of change %d" % edit)
         b.sees("-good", "+bad")
         for number, why in ((edit, "/d/f has changed since"), (moved, "into or out of this folder"), (made, "/d/new/ stays")):
-            b.click("Undo change %d" % number)
+            click_undo(b, number)
             b.sees(why)
-        b.click("Undo change %d" % last)
+        click_undo(b, last)
         b.sees("delete /d/new/theirs")
         run("echo 2 >d/new/theirs")
         b.click("Undo")
@@ -135,7 +196,7 @@ def the_pages_undo_destroys_nothing_else(b: Browser, s: Server) -> None:
         removed = run("rm -r d/*")
         own.ask("kv/compaction", revision=removed)
         b.js("location.reload()")
-        b.click("Undo change %d" % removed)
+        click_undo(b, removed)
         b.sees("may have been compacted")
 
 
@@ -149,10 +210,10 @@ def the_page_hides_no_link_and_warns_of_a_move_by_copying(b: Browser, s: Server)
         os.unlink(root + "/only")
         may_have_paused = time.monotonic() - start >= 1
         b.open(own.url + "/ui/#/folder//d/")
-        b.click("Undo change " + removed.strip())
+        click_undo(b, removed.strip())
         b.sees("/d/e has changed since")
         if not may_have_paused:
-            b.click("Undo change %d" % change_examples.changes(own.url, "/d")[0]["number"])
+            click_undo(b, change_examples.changes(own.url, "/d")[0]["number"])
             b.sees("/only was removed by the same program")
             b.click("Cancel")
 
@@ -166,7 +227,7 @@ def the_page_refuses_a_rename_whose_target_was_renamed_again(b: Browser, s: Serv
             number = shell("%s; mv a %s; cat .keelfs/revision" % (script, name), root)
             os.rename(root + "/" + name, root + "/again-" + name)
             b.sees("/again-" + name)
-            b.click("Undo change " + number.strip())
+            click_undo(b, number.strip())
             b.sees("/%s has changed since" % name)
 
 
