@@ -198,6 +198,15 @@ def _by_file(model, c, since, revision_by, replacements, calls):
         raise Wrong("a stale read: revision %d had replaced it: %s" % (replaced, c))
 
 
+def _check_empty_creations(model, calls, revision_by, replacements):
+    """Only a write that is in progress stores a new file empty. If it succeeds, its value or a removal follows."""
+    for revision, key in model.created_empty:
+        writes = [w for w in calls if (w.kind, w.key) == ("write", key) and w.since < revision <= revision_by(w.end)]
+        if not any(w.state != "ok" or model.was_one_of({w.value, None, *replacements}, key, revision, revision_by(w.end))
+                   for w in writes):
+            raise Wrong("revision %d stored %s empty, and no write explains that" % (revision, key))
+
+
 def judge(calls, changes):
     """Raises Wrong at the first thing that cannot be."""
     model = Model(changes)
@@ -215,6 +224,10 @@ def judge(calls, changes):
         if c.state == "ok" and not c.by_file and not c.serializable:
             until = min(until, c.revision)
         lowest[i] = until
+
+    def revision_by(time):
+        return lowest[bisect.bisect_right(begins, time)]
+
     ended = sorted((c for c in calls if c.state == "ok"), key=lambda c: c.end)
     at, since = 0, 0
     for c in calls:
@@ -225,10 +238,11 @@ def judge(calls, changes):
         if c.state != "ok":
             continue
         if c.by_file:
-            _by_file(model, c, since, lambda time: lowest[bisect.bisect_right(begins, time)], replacements, calls)
+            _by_file(model, c, since, revision_by, replacements, calls)
         elif not c.serializable and (c.revision < since or (
                 c.revision == since and c.kind in ("put", "swap") and c.took_place)):
             raise Wrong("it began after revision %d was acknowledged: %s" % (since, c))
+    _check_empty_creations(model, calls, revision_by, replacements)
 
 
 def judge_appends(appends, files):

@@ -67,10 +67,13 @@ def a_read_is_empty_only_while_its_mount_creates_the_file(*_):
 def a_new_file_may_be_stored_empty_if_its_first_write_is_late(*_):
     def reading(key, value, revision):
         return verdict(call("get", key, value, 0, 1, revision), call("read", key, "", 2, 3, where="m2"),
+                       call("write", "a", "4", 0, 4), call("write", "new", "5", 0, 4, state="unknown"),
                        changes=CHANGES + [(6, "a", ""), (7, "new", ""), (8, "b", ""), (9, "a", "4")])
     expect(reading("a", "", 8) is None, "a stored empty file may be read")
     expect(reading("a", "4", 9) is not None, "it was still empty after a write")
     expect(reading("b", "", 8) is not None, "an empty value has replaced another")
+    expect(verdict(call("write", "a", "1", 0, 1), changes=[(2, "a", "")]) is not None, "a saved file stayed empty")
+    expect(verdict(changes=[(2, "a", "")]) is not None, "no call made the empty file")
 
 
 @test(plain=True)
