@@ -75,13 +75,14 @@ def show_failures(results, planned):
             print("allowance [%s]: %s" % (entry.name, entry.cause))
     for job in builds_of(planned) + planned:
         for run in results.failed_runs(job):
-            if run not in results.runs(job):
-                print("note: %s failed on %s, with other inputs; make sure that it was fixed" % (job.name, run["revision"]))
+            for failure, entry in known.explain(results.entries, run):
+                if not entry and not results.has_current_code(job, run):
+                    print("note: %s failed on %s; make sure that it was fixed" % (failure.title, run["revision"]))
         for failure, entry in results.failures(job):
             if entry:
                 print("known failure [%s] in %s: %s" % (entry.name, failure.title, entry.cause))
             else:
-                print("UNEXPLAINED %s; see %s" % (failure.title, results.path(job)))
+                print("UNEXPLAINED %s; see %s" % (failure.title, results.path(job)), *failure.why, sep="\n    ")
     if any(map(results.is_unexplained, planned)):
         print("A repeat does not clear an unexplained failure. Fix it or, unless it is a crash, add it to %s." % known.PATH)
 

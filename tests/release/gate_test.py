@@ -110,7 +110,7 @@ def checks_of_failures():
     yield "that failure stands too", release(), 1, "", "UNEXPLAINED builds/build"
     commit(known.PATH, KNOWN.replace("y: swap", "build").replace("placeholder", "no space\n  no network"))
     yield "a failure of the environment is repeated", release(), 0, "build files z", "known failure [race] in builds/build"
-    yield "failures with other inputs are named", release(), 0, "", "note: one/y failed on"
+    yield "failures with other inputs are named", release(), 0, "", "note: one/y: swap failed on"
 
 
 def checks_of_inputs():
@@ -129,9 +129,9 @@ def checks_of_inputs():
         commit("docs/UNREAD.md", command=command)
         yield "%s repeats: %s" % (command, repeated), release(), 0, repeated, "\nready for a release"
     commit("docs/OWN.md")
-    release(x="ulimit -c 0; kill -SEGV $$")
+    release(x="false")
     commit("docs/OWN.md")
-    yield "a crash outlasts a change of its program's page", release(), 1, "", "UNEXPLAINED one/x"
+    yield "a failure outlasts a change of its program's page", release(), 1, "", "UNEXPLAINED one/x"
 
 
 def main():

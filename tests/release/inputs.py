@@ -74,7 +74,8 @@ class Tree:
         return [path for path in self.separable if path in named or matches(path, job.reads)]
 
     def keys(self, job):
-        """Returns a key for all inputs of a job, and one for those that are not pages."""
+        """Returns a key for all inputs of a job, and one for its code. For a check of all pages, the pages are its code."""
         read = [(path, self.files[path]) for path in self.read_by(job)]
-        code = digest(self.common, job.command, [item for item in read if not matches(item[0], PAGES)])
+        code = digest(self.common, job.command,
+                      [(path, state) for path, state in read if matches(path, job.reads) or not matches(path, PAGES)])
         return {"inputs": digest(code, read), "code": code}

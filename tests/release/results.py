@@ -37,18 +37,21 @@ class Results:
         draft.rename(self.path(job))
 
     def runs(self, job):
-        """Returns the runs with the current inputs, and the crashes with the current code, which no page can fix."""
-        keys = self.keys[job.name]
-        return [run for run in self.history[job.name]
-                if run["inputs"] == keys["inputs"] or (report.has_crashed(run) and run.get("code") == keys["code"])]
+        """Returns the runs with the current inputs."""
+        return [run for run in self.history[job.name] if run["inputs"] == self.keys[job.name]["inputs"]]
+
+    def has_current_code(self, job, run):
+        return run["code"] == self.keys[job.name]["code"]
 
     def failed_runs(self, job):
         """Returns the failed runs with any inputs."""
         return [run for run in self.history[job.name] if state_of(run) == FAILED]
 
     def failures(self, job):
-        """Returns each failure with the current inputs, and the known failure that it is, or None."""
-        return [pair for run in self.runs(job) for pair in known.explain(self.entries, run)]
+        """Returns each failure with the current code, and the known failure that it is, or None.
+        A changed page clears none, because describing a bug does not fix it."""
+        runs = [run for run in self.history[job.name] if self.has_current_code(job, run)]
+        return [pair for run in runs for pair in known.explain(self.entries, run)]
 
     def is_unexplained(self, job):
         """Whether it or its build has a failure that no repeat can clear."""
