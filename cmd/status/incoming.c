@@ -7,6 +7,9 @@
 
 /* The member itself waits 1.5 s for a port that drops packets. */
 #define REQUEST_MS 4000
+/* Each request costs a TLS handshake. A rule against only a further member
+ * shows in that member's status. */
+#define ASKED_MAX 2
 
 struct incoming {
     struct incoming *next;
@@ -51,7 +54,8 @@ struct incoming *incoming_start(const struct machine *m, struct overview *o)
         self->unconnected[0] != '\0') { /* that has a warning already */
         return NULL;
     }
-    for (size_t n = o->machines_count; n-- > 0;) {
+    for (size_t n = o->machines_count, asked = 0;
+         n-- > 0 && asked < ASKED_MAX;) {
         const struct machine_row *row = &o->machines[n];
         if (row == self || !is_running_member(row)) {
             continue;
@@ -64,6 +68,7 @@ struct incoming *incoming_start(const struct machine *m, struct overview *o)
                                .port =
                                    ports_of(self->address, "").of[PORT_PEER]};
         first = pthread_create(&i->thread, NULL, ask, i) == 0 ? i : first;
+        asked++;
     }
     return first;
 }

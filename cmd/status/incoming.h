@@ -1,4 +1,4 @@
-/* A machine cannot see its own firewall, so the other members try to open a new
+/* A machine cannot see its own firewall, so other members try to open a new
  * connection to this member's peer port. */
 #ifndef CMD_STATUS_INCOMING_H
 #define CMD_STATUS_INCOMING_H
