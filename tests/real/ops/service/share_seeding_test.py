@@ -18,6 +18,11 @@ tap.TESTS.clear()  # those of the imported files
 LINK = "ln -s /usr/local/bin/keelfs /usr/bin/"
 
 
+def confirm(m, command):
+    """Runs a command on a terminal, and answers its questions with yes."""
+    say(m, "while sleep 1; do echo y; done | script -qec '%s' /dev/null" % command)
+
+
 def share(m):
     """A single node needs no /etc/keelfs."""
     m.put("/etc/systemd/system/app.service", APP)
@@ -45,7 +50,7 @@ def a_share_waits_for_its_missing_directory(base):
     share(m)
     say(m, "systemctl -q enable --now " + SHARE)  # as a provisioning script repeats it
     undo, _ = remove_and_boot(m)
-    say(m, "while sleep 1; do echo y; done | script -qec '%s' /dev/null" % undo)
+    confirm(m, undo)
     expect_start(m, "tuned")
     for _ in range(2):
         _, copy = remove_and_boot(m)
