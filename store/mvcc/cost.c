@@ -11,7 +11,7 @@
 
 static uint64_t ops_bytes(const struct kv_op *ops, size_t count);
 
-uint64_t cost_txn_bytes(const struct kv_txn_spec *txn)
+uint64_t store_txn_bytes(const struct kv_txn_spec *txn)
 {
     uint64_t size = 0;
     for (size_t i = 0; i < txn->compares_count; i++) {
@@ -33,7 +33,7 @@ static uint64_t op_bytes(const struct kv_op *op)
     case KV_OP_DELETE_RANGE:
         return op->delete_range.keys.key.size + op->delete_range.keys.end.size;
     case KV_OP_TXN:
-        return cost_txn_bytes(op->txn);
+        return store_txn_bytes(op->txn);
     case KV_OP_MOVE:
         return op->move.from.size + op->move.to.size;
     }

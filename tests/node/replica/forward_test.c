@@ -1,6 +1,8 @@
 /* A forwarded write becomes exactly one entry, even if it is lost, refused or
  * duplicated. The test simulates the other members. */
 
+#include <stdlib.h>
+
 #include "node/replica/replica_internal.h"
 #include "tests/node/rig.h"
 
@@ -170,6 +172,70 @@ TEST(forward, a_write_that_is_in_the_log_is_not_sent_again)
     EXPECT_TEXT(rig_sent(&r), HEARD);
     EXPECT_TEXT(rig_trace(&r), "");
     EXPECT_INT(p.calls, 0);
+    rig_end(&r);
+}
+
+/* --- bursts --- */
+
+static void put_burst(struct rig *r, struct rig_put *puts, size_t count,
+                      size_t size)
+{
+    static char value[1000000 + 1];
+    memset(value, 'x', size);
+    value[size] = '\0';
+    r->replica->options.request_bytes_max = 2 * sizeof value;
+    r->replica->options.entry_bytes_max = 2 * sizeof value;
+    r->replica->options.large_bytes_min = 2 * sizeof value;
+    r->replica->pending.count_max = 1000;
+    for (size_t i = 0; i < count; i++) {
+        rig_put(r, &puts[i], "/burst", value);
+    }
+    rig_turn(r);
+}
+
+TEST(forward, a_burst_waits_and_a_small_write_passes_it)
+{
+    struct rig r;
+    struct rig_put burst[40], small;
+    follow(&r);
+    put_burst(&r, burst, count_of(burst), 1000000);
+    EXPECT_TEXT(rig_sent(&r), "to 8: MsgProp index 0 commit 0 +5\n");
+    rig_put(&r, &small, "/a", "1");
+    rig_turn(&r);
+    EXPECT_TEXT(rig_sent(&r), SENT);
+    EXPECT_TEXT(rig_trace(&r), "");
+    kv_cancel(r.kv, &burst[0].txn.call); /* which makes room for one */
+    rig_turn(&r);
+    EXPECT_TEXT(rig_sent(&r), SENT);
+    rig_end(&r);
+}
+
+TEST(forward, a_burst_of_small_writes_waits_too)
+{
+    static struct rig_put burst[400];
+    struct rig r;
+    follow(&r);
+    put_burst(&r, burst, count_of(burst), 16000);
+    const long sent = strtol(strchr(rig_sent(&r), '+'), NULL, 10);
+    EXPECT_INT(sent * 16000 / 1000000, 4);
+    EXPECT_TEXT(rig_trace(&r), "");
+    rig_end(&r);
+}
+
+/* No time passes, so applying one window must be enough to send the next. */
+TEST(forward, every_write_of_a_burst_is_applied_once_and_in_order)
+{
+    struct rig r = {.memtable_bytes_max = 256 << 20};
+    struct rig_put burst[20];
+    rig_start(&r);
+    rig_settle(&r);
+    put_burst(&r, burst, count_of(burst), 1000000);
+    rig_settle(&r);
+    for (size_t i = 0; i < count_of(burst); i++) {
+        EXPECT_INT(burst[i].calls, 1);
+        EXPECT_INT(burst[i].txn.call.status, ST_OK);
+        EXPECT_INT(burst[i].txn.call.header.revision, 2 + i);
+    }
     rig_end(&r);
 }
 
