@@ -177,7 +177,7 @@ static void act(struct sim *s, struct event *e)
         return;
     }
     struct member *m = sim_pick(s, prng);
-    if (m->up && !m->paused && !m->broken) {
+    if (m->up && !m->paused && !m->broken && !sites_keep_idle(m)) {
         for (int i = 0; i < 3; i++) {
             take_lease(s, m, (uint32_t)prng_below(prng, FACTS));
         }

@@ -21,6 +21,8 @@
     ROW(PARTITION_ALONE, "one member cut off")                                 \
     ROW(PARTITION_ONE_WAY, "one member heard by nobody")                       \
     ROW(PARTITION_BRIDGE, "two sides with one member between them")            \
+    ROW(SITE_CUT, "distant site cut off, in one direction first")              \
+    ROW(SITE_IDLE, "distant site that returns its read leases")                \
     ROW(DROP, "message lost")                                                  \
     ROW(DUPLICATE, "message doubled")                                          \
     ROW(PROPOSAL_DOUBLED, "of these, a write on its way to the leader")        \

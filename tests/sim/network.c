@@ -111,6 +111,7 @@ static int64_t arrival(struct sim *s, const struct member *from,
                        const struct member *to)
 {
     int64_t at = s->now_ns + 100000 + (int64_t)prng_below(&s->prng, 2 * MS);
+    at += sites_delay_ns(from, to);
     if (has_faults(s) && prng_chance(&s->prng, 1, 50)) {
         sim_count(s, SIM_FAULT_REORDER);
         return at + (int64_t)prng_below(&s->prng, 300 * MS);

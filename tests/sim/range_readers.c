@@ -211,7 +211,7 @@ static void request(struct sim *s, struct event *e)
     struct range_reader *r = container_of(e, struct range_reader, next);
     struct range_readers *all = s->range_readers;
     struct member *m = sim_pick(s, &all->prng);
-    if (!m->up || m->paused || m->broken) {
+    if (!m->up || m->paused || m->broken || sites_keep_idle(m)) {
         pause_reader(r);
         return;
     }
@@ -266,7 +266,7 @@ static void send_write(struct sim *s, struct event *e)
     struct range_reader *r = container_of(e, struct range_reader, next_write);
     struct prng *prng = &s->range_readers->prng;
     struct member *m = sim_pick(s, prng);
-    if (!m->up || m->paused || m->broken) {
+    if (!m->up || m->paused || m->broken || sites_forbid_writes(m)) {
         pause_writer(r);
         return;
     }

@@ -269,6 +269,7 @@ static void tear_down(struct sim *s)
     heap_remove(&s->events, &s->officer.next.at);
     disk_fini(s);
     lockers_fini(s);
+    sites_fini(s);
     squalls_fini(s);
     caches_fini(s);
     range_readers_fini(s);
@@ -330,6 +331,14 @@ static void draw_profile(struct sim *s)
         squalls_draw_profile(s);
     }
     draw_extra_faults(s);
+    if (sites_are_used(s)) { /* other faults would prevent most leases */
+        *p = (struct profile){.timeout_ms = 200,
+                              .calm_ns = p->calm_ns,
+                              .lasts_ns = p->lasts_ns,
+                              .think_ns = p->think_ns,
+                              .message_bytes_max = p->message_bytes_max,
+                              .sound_disks = true};
+    }
     /* Nothing else may excuse an expiry, or a lost save. */
     if (s->options.lasting_stall || s->options.cut_ms > 0) {
         *p = (struct profile){.timeout_ms = p->timeout_ms,
