@@ -131,6 +131,31 @@ def five_members_find_each_other_through_one_and_can_swap_addresses(_):
     expect_equal(len(n1.run("machine", "list").splitlines()), 5, "machines")
 
 
+@test(limit=120)
+def a_running_member_replaces_its_placeholder(_):
+    """When members swap addresses, one with an outdated list can write the placeholder late."""
+    n1, = machines("n1")
+    cluster(n1)
+    member = n1.run("member", "list").split(",")[0]
+    for _ in range(2):  # the check at startup can account for one
+        n1.run("member", "update", member, "--peer-urls", "https://moved-%s.invalid:2380" % member)
+        expect_recorded(n1)
+
+
+@test(limit=240, soak=SLOW)
+def a_member_that_missed_a_move_makes_a_quorum_with_the_moved_one(_):
+    n1, n2, n3 = machines("n1", "n2", "n3")
+    cluster(n1, n2, n3)
+    n3.stop()
+    n1.stop()
+    move(n1, "127.0.0.2")
+    n1.launch()
+    tap.wait_until(lambda: "127.0.0.2:%d" % (n1.port + 1) in n1.attempt("member", "list").stdout, 60, "the new URL", pause=0.1)
+    n2.stop()
+    n3.launch()
+    tap.wait_until(lambda: n3.attempt("put", "/a", "1").returncode == 0, 60, "a write on n3", pause=0.1)
+
+
 @test(limit=240, soak=SLOW)
 def a_member_moves_beside_the_third_release(_):
     n1, n2, n3 = machines("n1", "n2", "n3")
