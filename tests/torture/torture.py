@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""torture.py [--minutes M | --seconds S] [--members N] [--seed N] [--tap]
+"""torture.py [--minutes M | --seconds S] [--members N] [--seed N] [--round-trip MS] [--old PROGRAM] [--tap]
 
 A cluster of real processes, each in a network namespace of its own and on a disk
 of its own, is killed, stopped, cut off, starved of space and robbed of power,
@@ -162,13 +162,15 @@ class Torture:
         self.o = options
         self.random = random.Random(options.seed)
         self.base = rig.directory()
-        self.wires = Wires(options.members)
+        self.wires = Wires(options.members, options.round_trip)
         self.members, self.faults, self.hung, self.pids = [], {}, [], []
         self.chosen = [f for f in self.FAULTS if not options.only or f.__name__ in options.only]
         for n in range(1, options.members + 1):
             base = os.path.join(self.base, str(n))
             os.makedirs(base)
             self.members.append(Member(base, n, options.members, self.wires))
+        for m in self.members[1::2]:
+            m.binary = options.old
 
     def close(self):
         for pid in self.pids:
@@ -581,6 +583,8 @@ def main():
     flags.add_argument("--seconds", type=float, default=60)
     flags.add_argument("--members", type=int, default=3, choices=(3, 5))
     flags.add_argument("--seed", type=int, default=tap.SEED)
+    flags.add_argument("--round-trip", type=int, default=0, metavar="MS", help="delay the packets between members")
+    flags.add_argument("--old", type=os.path.abspath, metavar="PROGRAM", help="run this keelfs on every second member")
     flags.add_argument("--tap", action="store_true")
     flags.add_argument("--keep", metavar="DIR", help="the histories and the members' logs go there")
     flags.add_argument("--only", action="append", choices=sorted({f.__name__ for f in Torture.FAULTS}),
@@ -592,6 +596,8 @@ def main():
     if o.tap:
         print("TAP version 13\n1..1", flush=True)
     replay = "./dev torture --seed %d --seconds %g --members %d" % (o.seed, o.seconds, o.members)
+    replay += " --round-trip %d" % o.round_trip if o.round_trip else ""
+    replay += " --old " + o.old if o.old else ""
     try:
         if os.geteuid() != 0:
             raise tap.Skip("namespaces and loop devices need root")

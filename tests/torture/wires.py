@@ -1,5 +1,5 @@
 """Nodes in network namespaces of their own on one bridge, and the wires between
-them, which can be cut, cut one way, made lossy (nftables), or throttled (tc).
+them, which can be cut, cut one way, made lossy (nftables), throttled (tc), or delayed.
 
 The process that builds the wires moves into a namespace on the bridge itself, so
 that it reaches every node; mounts stay where they are.
@@ -7,8 +7,10 @@ that it reaches every node; mounts stay where they are.
 
 import contextlib
 import ctypes
+import os
 import secrets
 import subprocess
+import sys
 
 from harness import tap
 
@@ -23,13 +25,16 @@ def run(*command, text=None):
 
 
 class Wires:
-    def __init__(self, count):
+    def __init__(self, count, round_trip_ms=0):
         self.prefix = "kt" + secrets.token_hex(4)  # tests in different PID namespaces have the same PIDs
         self.count = count
         self.own = open("/proc/self/ns/net")
         self.made = []
+        self.delay_line = None
         try:
             self._build()
+            if round_trip_ms:
+                self._delay(round_trip_ms)
         except OSError as error:
             self.close()
             raise tap.Skip("network namespaces are not possible here: %s" % error)
@@ -55,6 +60,20 @@ class Wires:
             run("ip", "-n", node, "address", "add", self.address(n) + "/24", "dev", "eth")
             run("ip", "-n", node, "link", "set", "eth", "up")
         self._enter("/run/netns/" + hub)
+
+    def _delay(self, round_trip_ms):
+        """Routes the packets between nodes through a delay line. This process still reaches them over the bridge."""
+        devices = {n: "far%d" % n for n in range(1, self.count + 1)}
+        self.delay_line = subprocess.Popen(
+            [sys.executable, os.path.join(os.path.dirname(__file__), "delay_line.py"), str(round_trip_ms / 2), *devices.values()],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        if not self.delay_line.stdout.readline():
+            raise OSError("cannot create TUN devices")
+        for n, device in devices.items():
+            run("ip", "link", "set", device, "netns", self.name(n))
+            run("ip", "-n", self.name(n), "link", "set", device, "mtu", "9000", "txqueuelen", "10000", "up")
+            for other in devices.keys() - {n}:
+                run("ip", "-n", self.name(n), "route", "add", self.address(other), "dev", device, "src", self.address(n))
 
     def _add(self, name):
         run("ip", "netns", "add", name)
@@ -84,9 +103,12 @@ class Wires:
 
     @contextlib.contextmanager
     def throttled(self, number, rate):
-        """Limits a node's link to a rate such as "5mbit", in each direction."""
+        """Limits a node's link to a rate such as "5mbit", in each direction. Of delayed packets, only those that it sends."""
+        ends = [(self.name(number), "eth"), (self.name(0), "to%d" % number)]
+        if self.delay_line:
+            ends.append((self.name(number), "far%d" % number))
         with contextlib.ExitStack() as stack:
-            for space, device in (self.name(number), "eth"), (self.name(0), "to%d" % number):
+            for space, device in ends:
                 run("tc", "-n", space, "qdisc", "add", "dev", device, "root", "tbf", "rate", rate, "burst", "32k", "latency", "50ms")
                 stack.callback(run, "tc", "-n", space, "qdisc", "del", "dev", device, "root")
             yield
@@ -96,6 +118,9 @@ class Wires:
             self.filter(n, [])
 
     def close(self):
+        if self.delay_line:
+            self.delay_line.kill()
+            self.delay_line.communicate()
         libc.setns(self.own.fileno(), CLONE_NEWNET)
         self.own.close()
         for name in reversed(self.made):

@@ -1,0 +1,84 @@
+#!/usr/bin/env python3
+"""Members that are far apart, behind a thin link, or at a new address."""
+
+import contextlib
+import os
+import subprocess
+import sys
+
+from harness import ROOT, calls, cluster, remote, rig, tap
+from harness.hidden import started
+from harness.tap import expect, test
+
+sys.path.insert(0, os.path.join(ROOT, "tests/torture"))
+from wires import Wires, run  # noqa: E402
+
+TIMED = "a busy machine would add delays of its own"
+
+
+@contextlib.contextmanager
+def sites(base, round_trip_ms=0):
+    """Yields the network, and a cluster on three of its four machines."""
+    rig.need_root("for network namespaces")
+    with contextlib.closing(Wires(4, round_trip_ms)) as net:
+        group = cluster.Cluster(base, options=cluster.PATIENT, wrap={n: net.wrap(n) for n in (1, 2, 3)})
+        peers = ",".join("n%d=http://%s:2380" % (n, net.address(n)) for n in (1, 2, 3))
+        for n, m in enumerate(group.members, 1):
+            m.url = "http://%s:2379" % net.address(n)
+            m.arguments += ["--initial-cluster", peers, "--listen-client-urls", m.url, "--advertise-client-urls", m.url,
+                            "--listen-peer-urls=http://%s:2380" % net.address(n),
+                            "--initial-advertise-peer-urls=http://%s:2380" % net.address(n)]
+        with group:
+            yield net, group
+
+
+@test(limit=120)
+def a_member_that_missed_a_new_peer_url_makes_a_quorum_with_its_owner(base):
+    with sites(base) as (net, group):
+        moved, witness, absent = group.members
+        url = "http://%s:2390" % net.address(1)
+        absent.stop()
+        calls.put(moved.root + "/f", b"1")
+        command = [rig.keelfs(), "--endpoints", moved.url, "member", "update", calls.attribute(moved.root, "member_id"),
+                   "--peer-urls", url]
+        tap.wait_until(lambda: subprocess.run(command, stdout=subprocess.DEVNULL).returncode == 0, 30, "the update", pause=0.1)
+        moved.stop()
+        witness.stop()
+        moved.arguments += ["--listen-peer-urls", url]
+        group.start([moved, absent])
+        calls.put(absent.root + "/f", b"2")
+        expect(calls.read(moved.root + "/f") == b"2", "the write is missing")
+
+
+@test(limit=120, soak=TIMED)
+def a_follower_80_ms_away_gets_a_read_lease(base):
+    with sites(base, 80) as (_, group):
+        leader, (follower, _) = group.followers()
+        calls.put(leader.root + "/f", b"1")
+
+        def has_lease():
+            calls.read(follower.root + "/f")
+            return b"\nkeelfs_read_lease_held 1\n" in calls.read(follower.root + "/.keelfs/metrics")
+        tap.wait_until(has_lease, 15, "the follower's read lease")
+
+
+@test(limit=120, soak=TIMED)
+def a_remote_mount_keeps_its_member_during_a_slow_upload(base):
+    with sites(base) as (net, group):
+        # BBR, if the kernel has it, lets the socket's buffer grow fastest.
+        with contextlib.suppress(OSError):
+            run("ip", "-n", net.name(4), "route", "replace", net.address(0) + "/24", "dev", "eth", "congctl", "bbr")
+        mount = remote.Remote(base, ",".join(m.url for m in group.members), "remote", "publish_max=1h")
+        command = [*net.wrap(4), *mount.command()]
+        mount.command = lambda: command
+        with started(mount), net.throttled(4, "5mbit"):
+            for name in "/a", "/b", "/c":
+                value = os.urandom(1400000)
+                calls.put(mount.mounts[0] + name, value)
+                expect(calls.read(group.members[0].root + name) == value, "the value differs")
+            expect(mount.output().count("connected to") == 1, "the mount changed its member:\n" + mount.output())
+
+
+if __name__ == "__main__":
+    OPTIONS = tap.parse(__doc__)
+    raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
