@@ -5,7 +5,7 @@ import os
 import subprocess
 
 from harness import inotify, rig, tap, waits
-from harness.calls import put
+from harness.calls import put, read
 from harness.delays import delayed
 from harness.hidden import started
 from harness.tap import expect, expect_equal, test
@@ -49,6 +49,31 @@ def a_swapped_directory_keeps_its_name_and_its_watch(base):
             expect(watcher.until(lambda event: event.name == "new", 20), "the watch is deaf")
         waits.for_value(lambda: os.readlink("/proc/self/cwd"), here + "/live", "the working directory")
         os.chdir("/")
+
+
+def is_renaming(node):
+    return b"rename" in read(node.base + "/trace")
+
+
+@test(limit=60, needs=("strace",))
+def a_new_directory_survives_the_late_replay_of_a_rename(base):
+    """Linux 7.3 keeps a name whose lookup has failed, so run this with tests/kernel/run 6.12, too."""
+    with member(base) as node:
+        there, here = node.mounts
+        watcher = inotify.Watcher()
+        watcher.add(here)
+        os.mkdir(there + "/work")
+        expect(watcher.until(lambda event: event.name == "work", 20), "no event for the directory")
+        os.listdir(here + "/work")
+        with delayed(node, "/^rename", "600s"):
+            os.rename(there + "/work", there + "/old")
+            tap.wait_until(lambda: is_renaming(node), 20, "the replay")
+            os.mkdir(here + "/work")
+            os.chdir(here + "/work")
+        expect(watcher.until(lambda event: event.name == "old", 20), "no event for the rename")
+        name = os.readlink("/proc/self/cwd")
+        os.chdir("/")
+        expect_equal(name, here + "/work", "the working directory")
 
 
 if __name__ == "__main__":
