@@ -10,6 +10,7 @@
 #include "fs/core/path.h"
 
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 #include "lib/kv/prefix.h"
 
 /* All names that mean something else than themselves. */
@@ -373,4 +374,18 @@ void fs_path_end(struct bytes beginning, struct buf *ret)
     buf_clear(ret);
     ret->size =
         prefix_end_write(buf_reserve(ret, beginning.size + 1), beginning);
+}
+
+void fs_path_for_log(struct bytes prefix, struct bytes key, struct buf *to)
+{
+    scoped_buf path = {.size = 0};
+    const struct bytes shown =
+        fs_path_of(prefix, key, true, &path) ? buf_bytes(&path) : key;
+    const size_t end = to->size + FS_PATH_LOGGED_MAX;
+    for (size_t i = 0; i < shown.size && to->size < end; i++) {
+        const uint8_t byte = shown.data[i];
+        const bool is_plain =
+            byte >= ' ' && byte != 0x7f && byte != '\\' && byte != '\'';
+        buf_printf(to, is_plain ? "%c" : "\\x%02x", byte);
+    }
 }

@@ -82,6 +82,11 @@ bool fs_path_name(struct bytes prefix, struct bytes directory, struct bytes key,
 bool fs_path_of(struct bytes prefix, struct bytes key, bool file,
                 struct buf *to);
 
+#define FS_PATH_LOGGED_MAX 400
+/* Appends about that many bytes of a file's path at most, or of its key if it
+ * has no path. Control characters and single quotes are escaped. */
+void fs_path_for_log(struct bytes prefix, struct bytes key, struct buf *to);
+
 /* Where a key that is a file, or a directory, is shown: the
  * last name of its path, and the size of the beginning of the directory that
  * the name is in.  False for the mount's root and what the mount does not show.

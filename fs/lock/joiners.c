@@ -64,9 +64,10 @@ void fs_joiners_note_result(const struct fs_lock_request *a)
     } else if (a->error == 0 || !a->lock.exclusive || a->sleeps) {
         h->refusal = FS_REFUSAL_NONE;
     } else if (a->error == EAGAIN) {
-        const bool is_mapped =
-            l != NULL && fs_mapping_blocker(l, &l->own, &a->lock) != NULL;
-        h->refusal = is_mapped ? FS_REFUSAL_OTHER : FS_REFUSAL_LOCKED;
+        const bool has_other_cause =
+            l != NULL && (fs_mapping_blocker(l, &l->own, &a->lock) != NULL ||
+                          fs_killer_is_pending(l));
+        h->refusal = has_other_cause ? FS_REFUSAL_OTHER : FS_REFUSAL_LOCKED;
         h->refused_thread = a->thread;
     }
 }

@@ -362,6 +362,32 @@ TEST(lock, a_holder_that_lost_its_lock_changes_nothing)
     end();
 }
 
+static void lose_lock_of(size_t who)
+{
+    const uint64_t unique = ask(who, F_WRLCK, 0, 5, FLOCK);
+    rig_pass(&r, 10);
+    answer(unique, 0);
+    EXPECT_INT(fake_revoke(&r.kv, (int64_t)r.fs->locks->session), ST_OK);
+    rig_run(&r);
+}
+
+TEST(lock, losses_are_logged_at_a_bounded_rate)
+{
+    scoped_buf files = {.size = 0};
+    begin();
+    EXPECT(!fs_take_lost_locks(r.fs, true, &files));
+    lose_lock_of(0);
+    EXPECT(fs_take_lost_locks(r.fs, false, &files));
+    lose_lock_of(1);
+    EXPECT(!fs_take_lost_locks(r.fs, false, &files));
+    rig_pass(&r, 2000);
+    EXPECT(fs_take_lost_locks(r.fs, false, &files));
+    lose_lock_of(2);
+    EXPECT(fs_take_lost_locks(r.fs, true, &files));
+    EXPECT(bytes_equal(buf_bytes(&files), bytes_of("'k''k''k'")));
+    end();
+}
+
 /* A write that failed under the lock must not be published later, over the next
  * holder's data. */
 TEST(lock, unpublishable_writes_are_discarded_at_the_unlock)
