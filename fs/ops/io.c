@@ -63,7 +63,8 @@ void fs_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t offset,
     }
     fs_handle_use(h, fs_asker_of(req).thread, false);
     const bool moves = size > 0 && offset >= 0 &&
-                       fs_handle_moves(h, FS_USE_READ, (uint64_t)offset);
+                       (fs_handle_moves(h, FS_USE_READ, (uint64_t)offset) ||
+                        fs_handle_follows_end(h, (uint64_t)offset, size));
     if (!moves && fs_handle_before(h)->size == 0) {
         const struct bytes b =
             fs_slice(fs_handle_content(h), (uint64_t)offset, size);

@@ -153,3 +153,46 @@ TEST(slow_saves, a_reader_waits_for_one_sync_and_not_for_what_follows)
         end_with(closes ? "new" : "two");
     }
 }
+
+/* Commits the written bytes in 400 ms. Returns whether a reader has waited. */
+static bool reader_awaits(uint32_t opcode)
+{
+    ask_slowly(opcode);
+    ask_open();
+    pass_ms(400);
+    const struct rig_reply *reply = rig_reply(&r);
+    const bool waits = !reply->there;
+    if (!waits) {
+        const struct fuse_open_out *out = (const void *)reply->body;
+        EXPECT_INT(reply->error, 0);
+        EXPECT_INT(rig_release(&r, node, out->fh), 0);
+    }
+    commit();
+    (void)expect_reply(0);
+    pass_ms(100);
+    if (waits) {
+        expect_opened(rig_value(&r, "/k"));
+    }
+    return waits;
+}
+
+TEST(slow_saves, readers_do_not_wait_for_constant_syncs)
+{
+    static const struct {
+        int pause_ms;
+        uint32_t opcode;
+        bool waits;
+    } saves[] = {{0, FUSE_FSYNC, true},    {0, FUSE_FSYNC, true},
+                 {0, FUSE_FSYNC, false},   {500, FUSE_FSYNC, false},
+                 {1000, FUSE_FSYNC, true}, {0, FUSE_FSYNC, true},
+                 {0, FUSE_FLUSH, true}};
+    begin(PID_A, O_RDWR);
+    for (size_t i = 0; i < count_of(saves); i++) {
+        const char text[] = {(char)('0' + i), 0};
+        pass_ms(saves[i].pause_ms);
+        r.pid = PID_A;
+        EXPECT_INT(rig_write(&r, node, handle, 0, text, O_RDWR), 0);
+        EXPECT_INT(reader_awaits(saves[i].opcode), saves[i].waits);
+    }
+    end_with("6ew");
+}

@@ -70,6 +70,50 @@ def a_reader_at_the_end_goes_on_to_a_revision_that_adds_to_its_own(tree):
         os.close(fd)
 
 
+def change_elsewhere(a, b, mode, value):
+    """Returns when the mount `b` knows of the change."""
+    with open(a + "/f", mode) as file:
+        file.write(value)
+    os.listdir(b)
+
+
+def reread(fd, end):
+    """As rsyslog with reopenOnTruncate, and glibc's fseek: the last block, and then what follows it."""
+    return os.pread(fd, 64, end - 64) + os.pread(fd, 4096, end)
+
+
+@test()
+def a_follower_that_rereads_its_last_block_sees_appends_and_truncations(tree):
+    a, b = tree.fresh("reread")
+    for poll in reread, lambda fd, end: os.pread(fd, 4096, end - 64):
+        for regrown in b"", b"short", value_of(2, 7000):
+            log = value_of(1, 6400)
+            calls.put(a + "/f", log)
+            with open(b + "/f", "rb", 0) as file:
+                for line in b"", b"one\n", b"two\n", b"":
+                    change_elsewhere(a, b, "ab", line)
+                    expect_equal(poll(file.fileno(), len(log)), log[-64:] + line, "after an append")
+                    log += line
+                change_elsewhere(a, b, "wb", b"")
+                change_elsewhere(a, b, "ab", regrown)
+                expect_equal(poll(file.fileno(), len(log)), regrown[len(log) - 64:], "after the truncation")
+
+
+@test()
+def a_reader_of_the_last_record_keeps_its_version_after_a_rewrite(tree):
+    a, b = tree.fresh("records")
+    old = value_of(1, 6400)
+    for size in 640, 6400, 12800:
+        calls.put(a + "/f", old)
+        with open(b + "/f", "rb", 0) as file:
+            reread(file.fileno(), len(old))
+            change_elsewhere(a, b, "wb", value_of(2, size))
+            for _ in range(2):
+                tap.settle(0.06)  # a follower would have paused
+                expect_equal(reread(file.fileno(), len(old)), old[-64:], "the last record")
+            expect_equal(os.pread(file.fileno(), 64, 64), old[64:128], "the second record")
+
+
 @test(plain=True)
 def a_new_open_sees_every_write_acknowledged_before_it(tree):
     """The default is linearizable: through whichever mount, at once."""
