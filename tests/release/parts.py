@@ -11,6 +11,10 @@ TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))
 DEBIANS = {"debian-12": "bookworm", "debian-13": "trixie"}
 KERNELS = ("5.10", "6.1", "6.12", "newest")
 IN_GUESTS = {"promises": "tests/kernel/promises_test.py", "splice": "tests/real/fs/splice_test.py"}
+# Linux 6.12 drops a name whose lookup has failed, and 7.3 does not.
+ON_LINUX_6_12 = {
+    "late replay": ["tests/real/fs/late_workers_test.py", "a new directory survives the late replay of a rename"],
+    "differential": ["tests/differential/differential.py", "--tap", "--calls", "500"]}
 # The tutorial and the tests of ordinary tools, each with the names of its tests if not all of them run.
 WITH_UUTILS = (["ops/manual/operations", "the tutorial and the readme work"], ["fs/session"], ["fs/tools"], ["fs/past"],
                ["fs/manual"], ["fs/splice"])
@@ -103,9 +107,11 @@ def checks(directory_of=lambda build: os.path.join(TOP, build)):
     parts["sanitize"] = suite("build-asan", "sanitize", "real")
     parts["threads"] = suite("build-tsan", "sanitize", "real", names=run.UNDER_LOAD)
     for series in KERNELS:
+        programs = {name: [program] for name, program in IN_GUESTS.items()}
+        programs.update(ON_LINUX_6_12 if series == "6.12" else {})
         parts["linux-" + series] = [command("guest " + name, "tests/kernel/run", series, "env", "KEELFS=build/cmd/keelfs",
-                                            "KEELFS_SLOW=8", "/usr/bin/python3", program, after=builds["build"])
-                                    for name, program in IN_GUESTS.items()]
+                                            "KEELFS_SLOW=8", "/usr/bin/python3", *words, after=builds["build"])
+                                    for name, words in programs.items()]
     testing = command("build on Debian testing", "tests/release/testing")
     parts["testing"] = [command("unit tests", *testing.command, "./dev", "test", "--unit", after=testing,
                                 reads=inputs.TEST_PROGRAMS)]
