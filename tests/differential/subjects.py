@@ -16,6 +16,10 @@ from operations import Side
 from sequence import MOUNTS
 
 OPTIONS = "timeout=60s,xattrs=hidden"
+# On the emulated processor of tests/kernel/run, the default timeouts are too short for four servers.
+IN_GUEST = "KEELFS_GUEST" in os.environ
+MEMBER_TIMES = ("--heartbeat-interval", "1000", "--election-timeout", "10000") if IN_GUEST else ()
+REMOTE_TIMES = ("--dial-timeout", "60s") if IN_GUEST else ()
 CACHING = ("leader", "follower")
 
 
@@ -104,7 +108,7 @@ class Cluster:
                 f"{self.base}/{name}", mounts=("m",) if name in MOUNTS else (), arguments=[
                     "--name", name, "--loop-spin", "0", *more, *(("--mount-options", self.options) if name in MOUNTS else ()),
                     "--listen-client-urls", url(clients[i]), "--advertise-client-urls", url(clients[i]),
-                    "--listen-peer-urls", url(peers[i]), "--initial-advertise-peer-urls", url(advertised[i]),
+                    "--listen-peer-urls", url(peers[i]), "--initial-advertise-peer-urls", url(advertised[i]), *MEMBER_TIMES,
                     "--initial-cluster", ",".join(f"{n}={url(p)}" for n, p in zip(names, advertised))]))
             self.processes[-1].spawn()
         for member in self.processes:
@@ -112,7 +116,8 @@ class Cluster:
         self.roots = {name: f"{self.base}/{name}/m" for name in MOUNTS}
         self.endpoints = ",".join(map(url, clients))
         tap.wait_until(self._leads, 60, "the move of the leader", pause=0.1)
-        self.processes.append(remote.Remote(f"{self.base}/remote", f"127.0.0.1:{endpoint}", mount_options=self.options))
+        self.processes.append(remote.Remote(f"{self.base}/remote", f"127.0.0.1:{endpoint}", mount_options=self.options,
+                                            arguments=REMOTE_TIMES))
         self.processes[-1].start(60)
         self.client = http.client.HTTPConnection("127.0.0.1", clients[0], timeout=120)
 
