@@ -94,6 +94,13 @@ uint64_t data_dir_undone_adds(const struct data_dir *d);
 enum status data_dir_set_undone_adds(const struct data_dir *d, uint64_t count,
                                      struct fault *reterr) MUST_USE;
 
+/* This file in DIR/store/ has a restored store's applied index, until the first
+ * start removes it with data_dir_set_flag(). */
+#define DATA_DIR_RESTORED "restored"
+enum status data_dir_set_restored(const struct data_dir *d, uint64_t index,
+                                  struct fault *reterr) MUST_USE;
+bool data_dir_is_restored_at(const struct data_dir *d, uint64_t index);
+
 /* ST_NOT_FOUND, ST_CORRUPT, ST_IO */
 enum status data_dir_directories(const struct data_dir *d,
                                  struct directories *ret,

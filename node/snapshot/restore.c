@@ -361,6 +361,9 @@ static enum status build(struct restore *r, struct restore_result *ret,
         st = building_make_log(&r->building, &log, reterr);
     }
     if (st == ST_OK) {
+        st = data_dir_set_restored(&r->building.dir, at.index, reterr);
+    }
+    if (st == ST_OK) {
         struct directories unused;
         st = data_dir_begin_history(&r->building.dir, r->identity.cluster_id,
                                     r->identity.member_id, &unused, reterr);
