@@ -96,7 +96,7 @@ static bool turn(void *arg)
     const struct replica_clock clock = clock_now(n);
     struct fault fault;
     bool more;
-    fetcher_turn(n->fetcher, clock.now_ns);
+    fetcher_turn(n->fetcher, n->store, clock.now_ns);
     loop_does_since(n->loop, LOOP_CONSENSUS, clock.now_ns);
     const enum status st = replica_turn(n->replica, &clock, &more, &fault);
     if (st != ST_OK) {

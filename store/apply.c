@@ -298,7 +298,7 @@ enum status store_apply(struct store *s, uint64_t index, uint64_t term,
  * error either: a comparison may have led to it. */
 static enum status in_memory(const struct store *s, enum status st)
 {
-    const struct store_memory *m = s->view.map.memory;
+    const struct store_memory *m = s->view.map.reader;
     return m != NULL && m->lacked ? ST_BUSY : st;
 }
 

@@ -2,6 +2,7 @@
  * runs of rows straight from them. */
 
 #include "store/backend/page_walk.h"
+#include "store/backend/stalls.h"
 
 #define CACHE_LINE   64u
 #define LEAVES_AHEAD 3u
@@ -68,7 +69,7 @@ uint32_t glance_warm(struct glance *g, const struct file_map *m, uint64_t root,
 }
 
 /* Returns the start of the data of the leaf's node, or NULL if its first 8
- * bytes are out of bounds or not resident. */
+ * bytes are out of bounds or not resident, or after a stall. */
 static const uint8_t *data_of(const struct file_map *m, const uint8_t *leaf,
                               const uint8_t *node)
 {
@@ -80,7 +81,7 @@ static const uint8_t *data_of(const struct file_map *m, const uint8_t *leaf,
         return at;
     }
     const uint8_t *page = page_at(m, get_u64(at));
-    return page != NULL &&
+    return page != NULL && !stalls_peek(m, 1) &&
                    (m->memory == NULL || file_map_is_resident(m, page, 1))
                ? page + PAGE_HEAD
                : NULL;
@@ -109,7 +110,7 @@ uint32_t glance_rows(const struct file_map *m, uint64_t root, struct bytes key,
         const struct glance_level leaf = g.levels[g.depth - 1];
         const uint8_t *last = node_at(m, leaf.page, leaf.count - 1);
         g.levels[g.depth - 1].at = leaf.count;
-        if (last == NULL ||
+        if (last == NULL || stalls_peek(m, 1) ||
             (end.size > 0 && bytes_compare(key_of(last), end) >= 0) ||
             !glance_move(&g, g.depth, true) || g.depth < 2) {
             return rows;

@@ -8,8 +8,6 @@
 #include "store/quota/quota.h"
 #include "store/watch/prepared_events.h"
 
-static bool txn_is_large(const struct kv_txn_spec *txn);
-
 static bool any_is_large(const struct kv_op *ops, size_t count)
 {
     bool any = false;
@@ -24,7 +22,7 @@ static bool any_is_large(const struct kv_op *ops, size_t count)
             any = !keys_single(&ops[i].delete_range.keys);
             break;
         case KV_OP_TXN:
-            any = txn_is_large(ops[i].txn);
+            any = store_txn_is_large(ops[i].txn);
             break;
         case KV_OP_MOVE:
             any = ops[i].move.prefix;
@@ -34,7 +32,7 @@ static bool any_is_large(const struct kv_op *ops, size_t count)
     return any;
 }
 
-static bool txn_is_large(const struct kv_txn_spec *txn)
+bool store_txn_is_large(const struct kv_txn_spec *txn)
 {
     for (size_t i = 0; i < txn->compares_count; i++) {
         if (!keys_single(&txn->compares[i].keys)) {
@@ -48,7 +46,7 @@ static bool txn_is_large(const struct kv_txn_spec *txn)
 bool steps_are_for(const struct command *c)
 {
     return c->type == COMMAND_LEASE_REVOKE || c->type == COMMAND_QUOTA ||
-           (c->type == COMMAND_TXN && txn_is_large(&c->txn));
+           (c->type == COMMAND_TXN && store_txn_is_large(&c->txn));
 }
 
 static void run(void *arg)
@@ -117,6 +115,7 @@ void steps_free(struct store *s)
     /* Resume the aborted command, so that it frees its memory and cursors. */
     if (t->command != NULL) {
         t->aborted = true;
+        s->view.map.stalls = NULL; /* the host may be gone */
         must(steps_go_on(s));
     }
     fiber_free(t->fiber);

@@ -12,6 +12,7 @@
 #ifndef STORE_MVCC_STEPS_H
 #define STORE_MVCC_STEPS_H
 
+#include "store/backend/stalls.h"
 #include "store/command.h"
 #include "store/internal.h"
 
@@ -49,15 +50,21 @@ void steps_free(struct store *s);
 
 enum status steps_wait(struct steps *t) MUST_USE;
 /* Records that the command has processed `keys` more keys, and yields to the
- * event loop once steps.keys_left is used up. Does nothing unless it is called
- * on the command's fiber. Returns ST_STOPPED if the command was aborted. */
+ * event loop once steps.keys_left is used up, or at a stall. Returns ST_STOPPED
+ * if the command was aborted. Outside the command's fiber, a stall ends a read
+ * that does not probe its pages, with ST_BUSY. */
 static inline enum status steps_pass(const struct store *s, uint64_t keys)
 {
     struct steps *t = s->steps;
+    const struct file_map *map = &s->view.map;
+    if (map->reader != NULL && map->memory == NULL && stalls_peek(map, 1)) {
+        map->reader->lacked = true;
+        return ST_BUSY;
+    }
     if (t == NULL || !t->runs) {
         return ST_OK;
     }
-    if (keys < t->keys_left) {
+    if (keys < t->keys_left && !stalls_take(map, 1)) {
         t->keys_left -= (uint32_t)keys;
         return ST_OK;
     }

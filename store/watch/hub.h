@@ -18,6 +18,7 @@
 #include "lib/base/hmap.h"
 #include "lib/base/list.h"
 #include "lib/base/omap.h"
+#include "store/watch/quiet.h"
 
 #define HUB_STEM_MAX 128u
 #define HUB_HEAD_MAX 16u
@@ -37,12 +38,14 @@ struct hub {
     struct list ended;    /* watchers whose end has to be told */
     struct list dead;     /* unwatched during a delivery; freed after it */
     int64_t delivered;    /* revisions up to here have been handed out */
+    int64_t advance;      /* of `delivered`, in the present delivery */
     bool delivering;
     bool closed; /* another state is about to take this one's place: who begins
                     in the past now, begins in that one's */
     /* What those that are first are told next, instead of history; NULL: none.
      */
     struct difference *difference;
+    struct quiet quiet;
     struct arena arena; /* of the delivery under way */
     struct omap values; /* in `arena`, for event_item_of() */
 };

@@ -6,6 +6,7 @@
 
 #include "store/backend/deletion_scan.h"
 #include "store/backend/deletion_summary.h"
+#include "store/backend/stalls.h"
 #include "store/budget.h"
 #include "store/internal.h"
 
@@ -110,6 +111,9 @@ static enum status check_range(struct store *s, struct watcher *w,
         st = merge_next(&m, &found, &key, &v, NULL);
         if (st == ST_OK && found) {
             st = check_live(w, horizon, key, &v);
+        }
+        if (stalls_peek(&s->view.map, 1)) {
+            m.keys_left = 0;
         }
     }
     buf_clear(next_key);

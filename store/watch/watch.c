@@ -67,6 +67,7 @@ void hub_fini(struct hub *h)
     free_list(&h->ended);
     free_list(&h->dead);
     difference_free(h->difference);
+    quiet_clear(&h->quiet);
     arena_fini(&h->arena);
 }
 
@@ -220,12 +221,13 @@ void store_watch(struct store *s, struct kv_watch *watch)
 enum status watcher_read(struct store *s, const struct watcher *w, int64_t last,
                          struct changes *ret, int64_t *ret_next)
 {
-    const struct changes_bounds bounds = {.keys = &w->keys,
-                                          .with_locks = w->with_locks,
-                                          .lists = w->no_values,
-                                          .seen_max =
-                                              s->options.watch_changes_max,
-                                          .bytes_max = HUB_CATCH_UP_BYTES};
+    const struct changes_bounds bounds = {
+        .keys = &w->keys,
+        .with_locks = w->with_locks,
+        .lists = w->no_values,
+        .yields_from = watcher_yields_from(&s->hub, w),
+        .seen_max = s->options.watch_changes_max,
+        .bytes_max = HUB_CATCH_UP_BYTES};
     return changes_read(s, w->next_revision, last, bounds, &s->hub.arena, ret,
                         ret_next, NULL);
 }
@@ -236,6 +238,7 @@ enum status watcher_find_tail(struct store *s, struct watcher *w,
     struct tail *t = &w->tail;
     const struct changes_bounds bounds = {.keys = &w->keys,
                                           .lists = true,
+                                          .yields_from = t->until - t->span + 1,
                                           .seen_max =
                                               s->options.watch_changes_max,
                                           .bytes_max = HUB_SLICE_BYTES};

@@ -39,6 +39,7 @@ struct run {
     struct store_flush *flush;
     bool flush_ran;
     struct observer observers[WATCHES];
+    struct store_memory memory;
 
     /* Bytes of the operations under construction. */
     uint8_t text[96][1024];
@@ -553,8 +554,15 @@ static void change_watches(struct run *r)
     }
 }
 
+static bool has_stalled(struct store_memory *m)
+{
+    return container_of(m, struct run, memory)->rig.index % 2 == 0;
+}
+
 static void deliver_all(struct run *r)
 {
+    r->memory.has_stalled = has_stalled;
+    store_yield_at_stalls(r->rig.store, &r->memory);
     rig_deliver(&r->rig);
     for (unsigned i = 0; i < WATCHES; i++) {
         AGREE(r,
@@ -860,6 +868,7 @@ void model_run(const struct model_run_options *options)
     rig_begin(&r->mirror);
     r->rig.options.apply_keys_max = 1 + below(r, 4);
     r->rig.options.watch_changes_max = 1 + below(r, 4);
+    r->rig.options.watch_quiet_slices = 1;
     rig_restart(&r->rig);
     r->rig.between = between;
     model_init(&r->model);

@@ -100,6 +100,26 @@ TEST(memory, who_gives_up_or_waits_too_long_is_answered_once)
     rig_end(&r);
 }
 
+TEST(memory, a_scan_waits_for_a_slow_disk_without_timing_out)
+{
+    struct rig r;
+    struct rig_get scan;
+    begin(&r);
+    lacks = true;
+    rig_get(&r, &scan, "/a", false);
+    scan.range.spec.keys.end = bytes_of("/b");
+    rig_turn(&r);
+    r.clock.now_ns += 5001 * INT64_C(1000000);
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "");
+    EXPECT(scan.range.call.progress > 0); /* extends a mount's deadline */
+    lacks = false;
+    (void)rig_fetched(&r);
+    rig_turn(&r);
+    EXPECT_TEXT(rig_trace(&r), "get /a OK '1'\n");
+    rig_end(&r);
+}
+
 /* Danger: pages are evicted as fast as they are loaded, and a read never
  * finishes. */
 TEST(memory, what_memory_cannot_hold_is_read_all_the_same)

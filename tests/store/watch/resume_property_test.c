@@ -258,6 +258,7 @@ static void run_seed(uint64_t seed, unsigned names, unsigned steps)
                ST_OK);
     t.store.program = t.reference.program = "test";
     t.store.options.watch_changes_max = 1 + pick(&t, 4);
+    t.store.options.watch_quiet_slices = 1;
     t.store.options.sweep_rows_max = 1 + pick(&t, 8);
     rig_restart(&t.store);
     for (size_t i = 0; i < WATCHES; i++) {

@@ -7,6 +7,7 @@ import json
 import os
 import random
 import threading
+import time
 import urllib.request
 
 from harness import calls, rig, tap
@@ -45,13 +46,16 @@ class Cold:
         for first in range(0, KEYS, 100):
             self.ask("kv/txn", {"success": [{"requestPut": {"key": text(name(n)), "value": text(value(n))}}
                                          for n in range(first, first + 100)]})
+        self.restart_cold()
+        return self
+
+    def restart_cold(self):
         self.node.stop()
         with open(os.path.join(self.node.data, "store", "data.mdb"), "rb") as f:
             os.fsync(f.fileno())
             os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         self.node.start()
         self.faults = self.faults_now()
-        return self
 
     def __exit__(self, *why):
         self.node.close()
@@ -107,6 +111,22 @@ def files_that_are_not_in_memory_leave_the_loop_free(base):
             expect(calls.read(c.root + name(n)) == value(n).encode(), "the content of %s" % name(n))
         expect(len(os.listdir(c.root + "/d5")) == len(range(5, KEYS, 7)), "the names in a directory")
         c.expect_free("300 files", 150)
+
+
+@test(limit=120)
+def the_first_scan_after_a_reboot_leaves_the_loop_free(base):
+    """No earlier read has shown that the store is cold."""
+    count = {"key": text("/"), "range_end": text("0"), "count_only": True}
+    with Cold(base) as c:
+        def in_txn():
+            return c.ask("kv/txn", {"success": [{"requestRange": count}]})["responses"][0]["response_range"]["count"]
+
+        for what, scan in (("a count", lambda: c.ask("kv/range", count)["count"]), ("a transaction", in_txn),
+                           ("listings", lambda: sum(len(os.listdir("%s/d%d" % (c.root, n))) for n in range(7)))):
+            c.restart_cold()
+            time.sleep(1.2)  # the faults of the start turn the checks on for a second
+            tap.expect_equal(int(scan()), KEYS, what)
+            c.expect_free(what, 2000)
 
 
 class Reader(threading.Thread):
