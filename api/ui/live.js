@@ -28,7 +28,7 @@ const changeOf = (event, extra, author) => ({
 
 // Agents rewrite their reports at every step of a deployment (cmd/deploy/README.md).
 export const selectsReports = prefix => /^\/deploy\/[^/]+\/machines(\/|$)/.test(prefix);
-export const isReport = key => /^\/deploy\/[^/]+\/machines\/./s.test(key);
+const isReport = key => /^\/deploy\/[^/]+\/machines\/./s.test(key);
 // A list of the changes below a prefix has reports only if the prefix asks for them.
 export const isListed = (change, prefix) => selectsReports(prefix) || !isReport(change.key) || hasBursts(change);
 

@@ -4,7 +4,7 @@ import { nameOf } from "./bytes.js";
 import { difference } from "./diff.js";
 import { ask, author, button, count, el, field, fill, notice, time, timeText } from "./dom.js";
 import { fileAt } from "./file.js";
-import { isReport, selectsReports } from "./live.js";
+import { selectsReports } from "./live.js";
 import { authorsBetween, differences, revisionAt } from "./past.js";
 import { KEYS_MAX, isRegistration, releaseWarnings, restoreAll, tooLarge, withoutSpared } from "./restore.js";
 import { mayWrite } from "./session.js";
@@ -56,7 +56,7 @@ async function confirmRestore(folder, changes, past, result) {
 
 // The button that restores all the differences, or the reason why there is none.
 function restoreControl(folder, found, past, result) {
-  const isSparedReport = ({ key, now }) => now && isReport(key) && !selectsReports(folder);
+  const isSparedReport = ({ key, now }) => now && /^\/deploy\/[^/]+\/machines\/[^/]+$/.test(key) && !selectsReports(folder);
   const changes = withoutSpared(found, change => isRegistration(change) || isSparedReport(change));
   const reports = found.filter(isSparedReport).length;
   const spared = found.filter(isRegistration).length;

@@ -17,12 +17,17 @@ static bool matches(struct bytes key, const char *pattern, int flags)
 
 bool key_is_report(struct bytes key)
 {
+    return matches(key, ROOT "*/machines/?*", 0);
+}
+
+bool key_is_among_reports(struct bytes key)
+{
     return matches(key, ROOT "*/machines", FNM_LEADING_DIR);
 }
 
 bool key_is_of_deployment(struct bytes key)
 {
-    return key_is_report(key) ||
+    return key_is_among_reports(key) ||
            matches(key, ROOT "*/releases", FNM_LEADING_DIR) ||
            matches(key, ROOT "*/messages", FNM_LEADING_DIR) ||
            matches(key, ROOT "*/stable", FNM_LEADING_DIR) ||

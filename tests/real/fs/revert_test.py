@@ -339,6 +339,12 @@ def a_revert_spares_reports_and_warns_of_a_release(base):
         expect_equal(run(server, "revert", "/deploy/web/machines/a", "--to", to).stderr, "")
         run(server, "revert", service + "/machines", "--to", to)
         expect_equal(shell("cat machines/*", service), "old\nold\n", "reports that were named")
+        files = "inventory/machines web/machines/n1/conf"
+        shell("mkdir inventory web/machines/n1; echo old | tee " + files, root + "/deploy")
+        to = calls.revision(root)
+        shell("echo new | tee " + files, root + "/deploy")
+        run(server, "revert", root, "--to", to)
+        expect_equal(shell("cat " + files, root + "/deploy"), "old\nold\n", "files that cannot be reports")
 
 
 if __name__ == "__main__":

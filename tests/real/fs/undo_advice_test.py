@@ -11,6 +11,7 @@ import re
 import subprocess
 import sys
 import threading
+from pathlib import Path
 from typing import Any
 
 from changes_test import refused_after_its_question, span, undo
@@ -150,6 +151,17 @@ def only_the_undo_of_a_later_part_is_overwritten(base: str) -> None:
         undo(server, root)
         shell("echo theirs | tee g", root)
         expect("/g has changed since" in undo(server, root, numbers, status=1), "a write after the first undo")
+        first = calls.revision(root) + 1
+        for value in (b"1", b"2"):
+            Path(root, "zz").write_bytes(value)
+        for value in ("b25l", "dHdv"):
+            with contextlib.closing(http.client.HTTPConnection(server.endpoint)) as connection:
+                connection.request("POST", "/v3/kv/put", json.dumps({"key": "L3p6", "value": value}))
+                expect_equal(connection.getresponse().status, 200)
+        Path(root, "last").write_bytes(b"1")
+        numbers = "%d..%d" % (first, calls.revision(root))
+        undo(server, "/zz")
+        expect("/zz has changed since" in undo(server, root, numbers, "--all-parts", status=1), "a write during the last part")
 
 
 @test(limit=120)
@@ -162,7 +174,8 @@ def a_revert_in_batches_is_one_change(base: str) -> None:
         number = calls.revision(root)
         expect(changes(server.endpoint, root)[0]["short_author"].endswith(", revert"), "the author")
         said = undo(server, root + "/a", "--dry-run")
-        expect("Warning: /" not in said, said)
+        expect_equal(re.findall(r"Warning: (/\S*)", said), ["/b/added"], "what a/1 may have been moved to and saved as")
+        expect("Warning" not in undo(server, "/a/3", "--dry-run"), "a warning for a file that was only edited")
         expect_equal(re.findall(r"^would \w+ (/b/.*)", said, re.M), ["/b/2", "/b/d/", "/b/d/f", "/b/moved"], "the renamed files")
         expect_equal(re.findall(r"^would \w+ (/.*)", undo(server, "/b/added", "--dry-run"), re.M), ["/b/added"])
         shell("echo theirs >b/moved", root)
@@ -171,7 +184,7 @@ def a_revert_in_batches_is_one_change(base: str) -> None:
         os.remove(root + "/b/moved")
         run(server, "compaction", to + 1)
         expect("now compacted" in undo(server, root + "/a", "--dry-run"), "no warning that renames are unknown")
-        undo(server, root, number)
+        expect("compacted" not in undo(server, root, number), "a warning of renames that leave the root")
         expect_equal(shell(LISTING, root), wanted)
 
 

@@ -108,7 +108,7 @@ def a_large_revert_is_one_row_with_its_command(b: Browser, s: Server) -> None:
 
 @test(limit=120)
 def a_restore_spares_reports_and_warns_of_a_release(b: Browser, s: Server) -> None:
-    keys = ["/deploy/web/" + name for name in ("machines/a", "machines/b", "stable")]
+    keys = ["/deploy/web/" + name for name in ("machines/a", "machines/b", "machines/c/conf", "stable")]
     to = max(s.put(key, "old") for key in keys)
     for key in keys:
         s.put(key, "new")
@@ -118,12 +118,12 @@ def a_restore_spares_reports_and_warns_of_a_release(b: Browser, s: Server) -> No
     b.type("From revision", str(to))
     b.click("Compare")
     b.sees("leaves 1 report of an agent alone")
-    b.click("Restore 2 keys")
+    b.click("Restore 3 keys")
     b.sees("stable release of web,")
     b.click("Restore")
-    b.sees("Restored 2 keys")
+    b.sees("Restored 3 keys")
     values = remote.run("--endpoints", s.url, "get", "--prefix", "/deploy/web/", "--print-value-only").stdout
-    expect_equal(values, "new\nold\nold\n")
+    expect_equal(values, "new\nold\nold\nold\n")
 
 
 @test(limit=300, soak=SLOW_BROWSER)
