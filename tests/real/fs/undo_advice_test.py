@@ -129,6 +129,10 @@ def the_warning_shows_what_its_command_takes_back(base: str) -> None:
         expect(bool(re.search(r"pause of \d+ s follows %d,.*\n  %d  [-\d]+ [:\d]+  deleted old/" % (first, first), said)), said)
         shown = re.findall(r"^  (\d+)  ", said, re.M)
         expect_equal(printed_command(said, "all parts")[-1], shown[-1] + ".." + shown[0])
+        expect("but a pause of " in run(server, "changes", root).stderr, "the list's command hides the pause")
+        if said.count("A pause") == 1:  # an overloaded machine adds more
+            burst = shown[shown.index(str(first)) - 1] + ".." + shown[0]
+            expect_equal(printed_command(said, "nearest pause")[-1], burst)
         expect("run: keelfs undo" not in run(server, "changes", root, "-n", 3).stderr, "a command for unlisted parts")
         expect("must end with" in undo(server, root, "--all-parts", numbers + "0", status=1), "a range without an author")
         expect("/sites/1" not in undo(server, root, "--all-parts", "--dry-run", shown[0] + ".." + shown[0]), "a range of one")

@@ -73,6 +73,9 @@ def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: Server) -> No
             b.js("location.hash = '#/folder/%s'" % key)
             click_undo(b, refused)
             b.sees("has changed since")
+        shell("mkdir slow; cd slow; touch {1..4}; rm 1 2; sleep 1.1; rm 3 4", own.mounts[0])
+        b.js("location.hash = '#/folder//slow/'")
+        b.sees("which may be another command", "--all-parts /slow/")
 
 
 @test(limit=120)
