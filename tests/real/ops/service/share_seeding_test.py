@@ -57,6 +57,9 @@ def a_share_waits_for_its_missing_directory(base):
         say(m, copy + " && rm -r /cluster/etc/renamed")
         expect_start(m, "local")
     say(m, "systemctl -q disable --now %s && ! find /etc/systemd | grep -E 'seeded|share@app'" % SHARE)
+    say(m, "systemctl start {0} && systemctl -q enable {0}".format(SHARE))  # tried first, and then kept
+    eventually(m, "ls /etc/systemd/system/keelfs-seeded/*")
+    remove_and_boot(m)
 
 
 @test(limit=400, needs=NEEDS, soak="boots machines")
