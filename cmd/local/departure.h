@@ -5,9 +5,10 @@
 
 #include "cmd/local/local_machine.h"
 
-/* It has an empty file for each share that was disabled, with the unit's name.
- * packaging/share deletes that file once the share works again. */
-#define DEPARTURE_DIR "left"
+/* Returns the directory. It has an empty file for each share that was disabled,
+ * with the unit's name. packaging/share deletes that file once the share works
+ * again. */
+const char *departure_dir(const struct machine *m, char ret[PATH_MAX]);
 
 /* Appends the shares that `leave` has disabled and that are still off, such as
  * "keelfs-share@nginx", each followed by a NUL. */

@@ -198,7 +198,7 @@ void dropped_record(void)
     struct machine m;
     machine_open(&m);
     /* Any user's `keelfs status` lists it. save() reports a failure. */
-    if (mkdir(path_join(m.etc, DEPARTURE_DIR, dir), 0755) == 0) {
+    if (mkdir(departure_dir(&m, dir), 0755) == 0) {
         (void)chmod(dir, 0755);
     }
     if (!m.is_member && !m.is_mount) {
@@ -269,8 +269,7 @@ void dropped_recall(void)
     scoped_buf former = {0}, current = {0}, shares = {0};
     struct machine m;
     machine_open(&m);
-    if (file_read(path_join(m.etc, DEPARTURE_DIR, dir), CHOICES, &former,
-                  NULL) != ST_OK) {
+    if (file_read(departure_dir(&m, dir), CHOICES, &former, NULL) != ST_OK) {
         buf_clear(&former);
     }
     find_choices(&m, &current);

@@ -105,7 +105,12 @@ def may_start(m, **variables):
     name = re.search(r"Environment=(\w+)=%n", (SOURCE / "packaging/keelfs.service.in").read_text())[1]
     before = m.environment
     m.environment = {**before, name: "keelfs.service", **variables}
-    said = m.run("server", "--no-such-flag", status=2)
+    m.environment["KEELFS_MOUNT"] = m.mount
+    m.run("guard", "prepare", "keelfs.service")
+    try:
+        said = m.run("server", "--no-such-flag", status=2)
+    finally:
+        m.run("guard", "remove", "keelfs.service")
     m.environment = before
     expect(("no-such-flag" in said) != ("not starting an empty cluster" in said), said)
     return "no-such-flag" in said
@@ -133,7 +138,7 @@ def the_unit_starts_no_empty_cluster_by_mistake(_):
             ("a mount-only machine that left under 0.9.0", [agent, "cluster"], False),
             ("a member that left under 0.9.0", [certificate, "var/lib/keelfs.left-1/store"], False)):
         shutil.rmtree(m.root)
-        os.mkdir(m.root)
+        os.makedirs(m.root + "/var/lib")
         for name in files:
             touch(m, name)
         expect_equal(may_start(m), is_allowed, what)
