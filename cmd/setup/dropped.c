@@ -130,6 +130,8 @@ static void print_enabling(const char *share, const char *when)
              "sees its local files. To turn it on %s, run:",
              strchr(share, '@') + 1, when);
     ctl_note("  systemctl enable --now %s", buf_text(&word));
+    ctl_note("If the cluster lacks the directory, that gives all machines this "
+             "one's files.");
 }
 
 /* --- leaving --- */

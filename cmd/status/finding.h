@@ -6,6 +6,7 @@
 
 struct finding {
     struct arena *arena;
+    const struct overview *cluster;
     struct service_row row;
     const struct buf *unit; /* see units.h */
     const char *word;       /* the row's name, quoted for a shell */

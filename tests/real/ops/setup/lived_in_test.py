@@ -72,6 +72,7 @@ def remove_boot_and_undo(c):
     boot(c.n3)
     eventually(c.n3, "journalctl -u keelfs-share@app | grep 'is missing'")
     for m in c.all:
+        eventually(m, "keelfs status | grep undo")  # only offered once the machine is up
         undo = re.search(r"keelfs undo [\w/]+", problem(m, "share_waiting"))[0]
         say(m, "test ! -e /cluster/etc/app && ! grep -s packaged /run/app.loaded")
     change = re.search(r"^ *(\d+) .*, rm ", say(c.n1, "keelfs changes /cluster --limit 50"), re.M)[1]

@@ -213,6 +213,13 @@ def units_that_wait_or_use_another_cluster_are_no_warning(base):
     _, m = start_with_mount(base)
     say(m, "touch /sick")
     is_ok(m, register="waiting", render="waiting")
+    say(m, "systemctl stop keelfs-reload@app.path " + REGISTER)
+    for pattern in "do not reload", REGISTER:
+        follow(m, reports(m, "unit_stopped", pattern, "note"), "systemctl start")
+    say(m, "! keelfs status -w json | grep unit_stopped")
+    say(m, "systemctl stop keelfs-mount")
+    expect("undo" not in reports(m, "share_waiting", "app"), "an intact directory is to be undone")
+    say(m, "systemctl start keelfs-mount")
     say(m, "systemctl stop app " + LEADER)
     is_ok(m, register="stopped", leader="stopped")
     say(m, "echo ETCDCTL_ENDPOINTS=http://127.0.0.1:9 >>/etc/keelfs/render/pool.env && systemctl restart " + RENDER)

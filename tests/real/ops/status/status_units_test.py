@@ -27,7 +27,7 @@ CRASHED = {"ActiveState": "failed", "Result": "exit-code", "ExecMainStatus": 1, 
 RETRYING = {**CRASHED, "ActiveState": "activating", "SubState": "auto-restart"}
 SHARING = {"StatusText": "Sharing /cluster/my app as /etc/app"}
 
-# The unit, its properties, those of a share's service, its expected state, and the code of its warning.
+# The unit, its properties, those of its service, its expected state, and the code of its warning.
 TABLE = [
     ("agent@silent", {}, None, "running", None),
     ("agent@retrying", RETRYING, None, "failing", "unit_failed"),
@@ -37,10 +37,14 @@ TABLE = [
     ("agent@foreign", {**RETRYING, "Environment": "ETCDCTL_ENDPOINTS=other"}, None, "failing", None),
     ("leader@queued", {"StatusText": "Waiting for the lock"}, None, "standby", None),
     ("leader@handover", {**RETRYING, "Result": "success"}, None, "starting", None),
-    ("register@unused", INACTIVE, None, "stopped", None),
+    ("register@unused", INACTIVE, INACTIVE, "stopped", None),
+    ("register@forgotten", INACTIVE, {}, "stopped", None),
+    ("register@misspelled", INACTIVE, {**INACTIVE, "LoadState": "not-found"}, "stopped", None),
+    ("register@isolated", {"StatusText": "Failing: the cluster cannot be reached: refused"}, None, "failing", "unit_failed"),
     ("register@denied", {"StatusText": "Failing: permission denied"}, None, "failing", "unit_failed"),
     ("render@older", {"StatusText": "Failing: /a is left as it is: /b/ has 0 usable keys, and --min is 1"}, None,
      "waiting", None),
+    ("share@deaf", SHARING, {}, "running", None),
     ("share@halted", INACTIVE, CRASHED, "stopped", None),
     ("share@broken", RETRYING, {}, "failing", "share_not_started"),
     ("share@removed", {"StatusText": "Waiting for /cluster/etc/app"}, {}, "failing", "share_waiting"),
@@ -83,15 +87,24 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
             describe(name + ".service", service)
             describe("keelfs-reload@%s.service" % name, INACTIVE)
             describe("keelfs-reload@%s.path" % name, {})
+    describe("keelfs-reload@deaf.path", INACTIVE)
     status = json.loads(m.run("status", "-w", "json", status=1))
     for unit, _, _, _, code in TABLE:
         found = [p["code"] for p in status["problems"] if p["severity"] != "note" and unit.split("@")[1] in p["text"]]
         expect_equal(found, [code] if code else [], "the warnings for " + unit)
     expect_equal([(s["unit"], s["state"]) for s in status["services"]], sorted(("keelfs-" + row[0], row[3]) for row in TABLE))
     expect("keelfs undo '/cluster/my app';" in m.run("status", status=1), "the fix lacks its directory")
+    notes = " ".join(p["text"] for p in status["problems"] if p["severity"] == "note")
+    expect_equal([name in notes for name in ("unused", "forgotten", "misspelled", "deaf")], [False, True, True, True], notes)
 
     (root / "units").rename(root / "gone")
     expect("cannot ask systemd" in m.run("status"), "a failure of systemctl is not noted")
+
+    (root / "gone").rename(root / "units")
+    m.stop()
+    outage = m.run("status", "-w", "json", status=2)
+    for advice in "keelfs undo /cluster/etc/app", "reenable", "check its credentials":
+        expect(advice in json.dumps(status) and advice not in outage, "%s: %s" % (advice, outage))
 
 
 @test(limit=90)
