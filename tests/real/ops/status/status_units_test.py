@@ -33,6 +33,7 @@ TABLE = [
     ("agent@retrying", RETRYING, None, "failing", "unit_failed"),
     ("agent@looping", {"ActiveState": "activating", "NRestarts": 5}, None, "failing", "unit_failed"),
     ("agent@invalid", {**INACTIVE, "LoadState": "bad-setting"}, None, "failing", "unit_failed"),
+    ("agent@erased", {"StatusText": "Failing: /a is missing; deploy it again"}, None, "failing", "unit_failed"),
     ("agent@recovered", {"NRestarts": 5}, None, "running", None),
     ("agent@foreign", {**RETRYING, "Environment": "ETCDCTL_ENDPOINTS=other"}, None, "failing", None),
     ("leader@queued", {"StatusText": "Waiting for the lock"}, None, "standby", None),
@@ -94,6 +95,7 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
         expect_equal(found, [code] if code else [], "the warnings for " + unit)
     expect_equal([(s["unit"], s["state"]) for s in status["services"]], sorted(("keelfs-" + row[0], row[3]) for row in TABLE))
     expect("keelfs undo '/cluster/my app';" in m.run("status", status=1), "the fix lacks its directory")
+    expect("keelfs deploy erased DIR" in json.dumps(status), "the fix of an agent without its directory")
     notes = " ".join(p["text"] for p in status["problems"] if p["severity"] == "note")
     expect_equal([name in notes for name in ("unused", "forgotten", "misspelled", "deaf")], [False, True, True, True], notes)
 
