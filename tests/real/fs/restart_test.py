@@ -277,6 +277,10 @@ def a_crash_kills_lock_holders_on_request_and_fails_waiters(base):
         service.restart(SIGKILL)
         expect_equal(holder.wait(), -SIGKILL, "the holder's status")
         expect(waiter.wait() != 0, "the waiting flock has succeeded")
+        tap.wait_until(lambda: "lost_locks=kill)" in service.node.output(), 10, "the log's line")
+        service.restart(SIGTERM)
+        put(lock, b"the new process serves")
+        expect("lost_locks=kill)" not in service.node.output(), "the next process has logged the kill again")
 
 
 @test(limit=60)
