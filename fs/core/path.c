@@ -382,10 +382,17 @@ void fs_path_for_log(struct bytes prefix, struct bytes key, struct buf *to)
     const struct bytes shown =
         fs_path_of(prefix, key, true, &path) ? buf_bytes(&path) : key;
     const size_t end = to->size + FS_PATH_LOGGED_MAX;
-    for (size_t i = 0; i < shown.size && to->size < end; i++) {
+    for (size_t i = 0; i < shown.size && to->size < end;) {
         const uint8_t byte = shown.data[i];
-        const bool is_plain =
-            byte >= ' ' && byte != 0x7f && byte != '\\' && byte != '\'';
-        buf_printf(to, is_plain ? "%c" : "\\x%02x", byte);
+        const size_t size = text_character(shown.data + i, shown.size - i);
+        const bool is_plain = size > 0 && byte >= ' ' && byte != 0x7f &&
+                              byte != '\\' && byte != '\'';
+        if (is_plain) {
+            buf_append(to, (struct bytes){shown.data + i, size});
+            i += size;
+        } else {
+            buf_printf(to, "\\x%02x", byte);
+            i++;
+        }
     }
 }

@@ -84,7 +84,8 @@ bool fs_path_of(struct bytes prefix, struct bytes key, bool file,
 
 #define FS_PATH_LOGGED_MAX 400
 /* Appends about that many bytes of a file's path at most, or of its key if it
- * has no path. Control characters and single quotes are escaped. */
+ * has no path. Control characters, single quotes and invalid UTF-8 are escaped.
+ */
 void fs_path_for_log(struct bytes prefix, struct bytes key, struct buf *to);
 
 /* Where a key that is a file, or a directory, is shown: the

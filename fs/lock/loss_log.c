@@ -16,10 +16,14 @@ static void wake_owner(struct fs *fs, struct fs_timer *timer)
     (void)timer;
 }
 
-void fs_loss_log_add(const struct fs_locked *l)
+void fs_loss_log_add(struct fs_locked *l)
 {
     struct fs *fs = l->fs;
     struct fs_loss_log *log = &fs->locks->loss_log;
+    if (l->own.count == 0 || l->is_loss_logged) {
+        return;
+    }
+    l->is_loss_logged = true;
     if (log->names.size >= NAMES_SIZE) {
         log->omitted++;
         return;
