@@ -110,6 +110,8 @@ def a_follower_sees_the_truncation_of_a_busy_log(tree):
             with open(mount + "/f", "rb", 0) as file:
                 reread(file.fileno(), len(log))
                 change_elsewhere(a, b, "ab", b"one\n")
+                if mode == "wb":
+                    os.fstat(file.fileno())  # another way to follow the append
                 expect_equal(reread(file.fileno(), len(log)), log[-64:] + b"one\n", "after an append")
                 with open(a + "/f", "ab", 0) as logger, open(a + "/f", mode, 0) as rotated:
                     rotated.truncate(0)
