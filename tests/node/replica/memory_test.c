@@ -6,6 +6,7 @@
 
 static bool lacks;
 static unsigned questions;
+static unsigned resident; /* the first questions, which `lacks` spares */
 
 static bool has(struct store_memory *m, const void *at, uint64_t offset,
                 size_t size)
@@ -15,7 +16,7 @@ static bool has(struct store_memory *m, const void *at, uint64_t offset,
     (void)offset;
     (void)size;
     questions++;
-    return !lacks;
+    return !lacks || questions <= resident;
 }
 
 static struct store_memory memory = {.has = has};
@@ -26,7 +27,7 @@ static void begin(struct rig *r)
     struct rig_put a;
     *r = (struct rig){.memory = &memory};
     lacks = false;
-    questions = 0;
+    questions = resident = 0;
     rig_start(r);
     rig_settle(r);
     rig_put(r, &a, "/a", "1");
@@ -117,6 +118,41 @@ TEST(memory, a_scan_waits_for_a_slow_disk_without_timing_out)
     (void)rig_fetched(&r);
     rig_turn(&r);
     EXPECT_TEXT(rig_trace(&r), "get /a OK '1'\n");
+    rig_end(&r);
+}
+
+static unsigned answers;
+
+static void count_answer(struct kv_call *call)
+{
+    (void)call;
+    answers++;
+}
+
+TEST(memory, a_transaction_of_many_gets_waits_for_a_slow_disk_too)
+{
+    enum { GETS = 100 };
+    struct rig r;
+    struct kv_op ops[GETS];
+    for (size_t i = 0; i < GETS; i++) {
+        ops[i] = (struct kv_op){.type = KV_OP_RANGE,
+                                .range.keys.key = bytes_of("/a")};
+    }
+    struct kv_txn txn = {.call.done = count_answer,
+                         .spec = {.success = ops, .success_count = GETS}};
+    begin(&r);
+    lacks = true;
+    answers = 0;
+    kv_txn(r.kv, &txn);
+    rig_turn(&r);
+    while (answers == 0) { /* each attempt gets one page further */
+        questions = 0;
+        resident++;
+        r.clock.now_ns += 100 * INT64_C(1000000);
+        (void)rig_fetched(&r);
+        rig_turn(&r);
+    }
+    EXPECT_INT(txn.call.status, ST_OK);
     rig_end(&r);
 }
 
