@@ -279,3 +279,34 @@ TEST(memory, an_error_of_the_wrong_branch_is_no_answer)
                                                  .failure_count = 1}) > 1);
     end(&r);
 }
+
+/* Danger: a long read starts over for each key that it seeks, which takes
+ * quadratic time. */
+TEST(memory, a_long_read_reads_ahead_of_its_seeks)
+{
+    enum { SCANNED = 1200, SOUGHT = 80 };
+    static uint8_t value[2100]; /* needs its own page */
+    static char keys[SCANNED + SOUGHT][16];
+    struct kv_op reads[1 + SOUGHT] = {
+        {.type = KV_OP_RANGE, .range.keys = {bytes_of("/a"), bytes_of("/b")}}};
+    struct rig r;
+    begin(&r);
+    for (unsigned i = 0; i < count_of(keys); i++) {
+        (void)snprintf(keys[i], sizeof keys[i], "/%c%04u",
+                       i < SOUGHT ? '0' : 'a', i);
+        const struct kv_op put = {
+            .type = KV_OP_PUT,
+            .put = {.key = bytes_of(keys[i]), .value = {value, sizeof value}}};
+        EXPECT_INT(rig_op(&r, &put), ST_OK);
+        if (i < SOUGHT) {
+            reads[1 + i] = (struct kv_op){.type = KV_OP_RANGE,
+                                          .range.keys.key = put.put.key};
+        }
+    }
+    rig_flush(&r);
+    open_trees(&r);
+    const struct kv_txn_spec txn = {.success = reads,
+                                    .success_count = count_of(reads)};
+    EXPECT(expect_same(&r, &txn) < SOUGHT / 2);
+    end(&r);
+}
