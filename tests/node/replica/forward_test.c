@@ -210,6 +210,27 @@ TEST(forward, a_burst_waits_and_a_small_write_passes_it)
     rig_end(&r);
 }
 
+/* At 20 Mbit/s, 5 MB take 4 s to reach the leader and return. */
+TEST(forward, a_burst_is_not_resent_while_it_crosses_a_slow_link)
+{
+    struct rig r;
+    struct rig_put burst[5], small;
+    int ticks;
+    follow(&r);
+    put_burst(&r, burst, count_of(burst), 1000000);
+    rig_put(&r, &small, "/a", "1");
+    rig_turn(&r);
+    pass(&r, 5);
+    EXPECT_TEXT(rig_sent(&r), SENT HEARD); /* only the small one */
+    kv_cancel(r.kv, &small.txn.call);
+    for (ticks = 5; ticks < 50 && !strstr(rig_sent(&r), "MsgProp"); ticks++) {
+        pass(&r, 1);
+    }
+    EXPECT(ticks > 40);
+    EXPECT(ticks < 50); /* before a mount's call times out */
+    rig_end(&r);
+}
+
 TEST(forward, a_burst_of_small_writes_waits_too)
 {
     static struct rig_put burst[400];
