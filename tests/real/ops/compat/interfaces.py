@@ -79,7 +79,7 @@ def embedded_names(program):
     """Yields names that only a failure or systemd would bring out. They count if the program contains them."""
     contents = Path(program.path).read_bytes()
     # A problem's code precedes its text, in a call or in a table.
-    before = r'(?:note|warning|critical|_problem)\([^";]*|\[\w+\] = \{|\n +\{(?="deploy_)'
+    before = r'(?:note|warning|critical|_problem|finding_set)\([^";]*|\[\w+\] = \{|\n +\{(?="deploy_)'
     codes = re.findall(rf'(?:{before})"([a-z_]+)",\s*"', sources("admin/status", "cmd/status"))
     variables = re.findall(r'(?:_setting\("|"(?=ETCD_ROOT_|KEELFS_CORE_))([A-Z_]+)"', sources("cmd", "lib"))
     for kind, found in ("problem", codes), ("variable", set(variables) - {"SERVICE_RESULT"}):  # that one is systemd's
