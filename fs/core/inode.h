@@ -117,7 +117,6 @@ struct fs_node {
     int64_t create_revision, mod_revision;
     int64_t ended_in;   /* the revision that removed it; 0: not known */
     int64_t emptied_in; /* the last revision that was seen without bytes */
-    int64_t shrunk_in;  /* the last one that was seen to shorten it */
     int64_t version;    /* 0: not known, as after a handover */
     int64_t mtime_ns, written_ns; /* as in kv_item */
     uint64_t size;

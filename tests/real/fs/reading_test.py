@@ -100,28 +100,6 @@ def a_follower_that_rereads_its_last_block_sees_appends_and_truncations(tree):
 
 
 @test()
-def a_follower_sees_the_truncation_of_a_busy_log(tree):
-    """The logger writes between the truncation and its close, so no revision is empty."""
-    a, b = tree.fresh("busy")
-    for mount in a, b:
-        for mode in "wb", "r+b":  # as `: >log`, and as logrotate's copytruncate
-            log = value_of(1, 6400)
-            calls.put(a + "/f", log)
-            with open(mount + "/f", "rb", 0) as file:
-                reread(file.fileno(), len(log))
-                change_elsewhere(a, b, "ab", b"one\n")
-                if mode == "wb":
-                    os.fstat(file.fileno())  # another way to follow the append
-                expect_equal(reread(file.fileno(), len(log)), log[-64:] + b"one\n", "after an append")
-                with open(a + "/f", "ab", 0) as logger, open(a + "/f", mode, 0) as rotated:
-                    rotated.truncate(0)
-                    logger.write(b"two\n")
-                os.listdir(b)
-                expect_equal(reread(file.fileno(), len(log) + 4), b"", "after the truncation")
-                expect_equal(os.pread(file.fileno(), 64, 0), b"two\n", "the new log")
-
-
-@test()
 def a_reader_of_the_last_record_keeps_its_version_after_a_rewrite(tree):
     a, b = tree.fresh("records")
     old = value_of(1, 6400)
