@@ -321,7 +321,8 @@ TEST(tls, a_certificate_for_another_host_is_refused)
     }
 }
 
-/* The same names as in tests/real/ops/security/certificates_test.py, for a server. */
+/* The same names as in tests/real/ops/security/certificates_test.py, for a
+ * server. */
 TEST(tls, a_servers_name_is_matched_as_in_go)
 {
     const struct pair p = own("names", "*.db,*.net.test,c.test,10.0.0.1", 1);

@@ -1,5 +1,6 @@
 /* Written files are read back in bounded memory, and corruption is reported.
- * tests/real/ops/etcd/etcd_files_test.py checks that bbolt itself reads them. */
+ * tests/real/ops/etcd/etcd_files_test.py checks that bbolt itself reads them.
+ */
 
 #include <stdlib.h>
 
