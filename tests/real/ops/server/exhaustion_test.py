@@ -133,8 +133,9 @@ def tokens_and_renewals_say_what_they_grant(_):
 
 @test(limit=240)
 def members_and_the_ca_can_be_replaced_when_users_and_roles_are_full(base):
-    n1, n2 = joined.machines("n1", "n2")
+    n1, n2, web = joined.machines("n1", "n2", "web")
     n1.init("--tokens=0")
+    tokens = [n1.token("--mount-only"), n1.token("--mount-only", "--count=2")]
     n1.run("role", "add", "large")
     n1.run("user", "add", "alice:secret")
     count = 0
@@ -142,6 +143,9 @@ def members_and_the_ca_can_be_replaced_when_users_and_roles_are_full(base):
         while n1.attempt("role", "grant-permission", "large", "read", "/%0*d" % (size, count)).returncode == 0:
             count += 1
     shown(n1, "users_nearly_full")
+    for token in tokens:
+        contains(web.set_up("join", n1.address, token, "--mount-only", status=1), "limit of 1 MiB")
+    expect_equal(len(json.loads(n1.run("machine", "list", "-w", "json"))["machines"]), 1, "machines after refused joins")
     n2.join(n1, n1.token())
     n2.run("ca", "rotate")
     contains(n2.run("token", "create", "--mount-only", status=1), "limit of 1 MiB")
@@ -156,7 +160,7 @@ def members_and_the_ca_can_be_replaced_when_users_and_roles_are_full(base):
     n1.stop()
     n1.start()
     n1.run("role", "delete", "large")
-    n1.token("--mount-only")
+    web.join(n1, n1.token("--mount-only"), "--mount-only")
     shown(n1)
 
 

@@ -2,6 +2,7 @@
 """Machines that join and leave without a person, and credentials for jobs (docs/operations/CLUSTER.md)."""
 
 import glob
+import http.client
 import json
 import os
 import signal
@@ -51,7 +52,7 @@ def join_at_once(fleet, members, token):
                                "--timeout", "%ds" % (120 * tap.SLOW))
         machine.note_command(done.stdout)
         return done
-    with ThreadPoolExecutor(len(fleet)) as pool:
+    with ThreadPoolExecutor(60) as pool:
         results = list(pool.map(join, range(len(fleet))))
     return ([machine for machine, done in zip(fleet, results) if done.returncode == 0],
             [done.stderr for done in results if done.returncode != 0])
@@ -102,6 +103,55 @@ def a_token_admits_its_count_of_racing_machines(_):
     for refused in (expired, revoked):
         contains(late.set_up("join", "--mount-only", n1.address, refused, status=1), "unknown, expired, revoked")
     expect(not is_denied(web, "get", "/a"), "a revocation removed a machine")
+
+
+@test(limit=120)
+def a_machines_status_shows_the_current_members_and_no_other_machine(_):
+    def rows():
+        return [(m["name"], m["id"]) for m in json.loads(web.attempt("status", "-w", "json").stdout)["machines"]]
+
+    n1, n2, web, other = machines("n1", "n2", "web", "other")
+    form(n1)
+    join_at_once([web, other], [n1], n1.token("--mount-only", "--count=2"))
+    expect_equal(rows(), [("n1", n1.id()), ("web", web.id())])
+    n2.join(n1, n1.token())
+    n2.stop(signal.SIGKILL)  # so that the report comes from n1
+    expect_equal(rows(), [("n1", n1.id()), ("n2", n2.id()), ("web", web.id())])
+
+
+@test(limit=400, soak="it runs 400 joins")
+def a_call_costs_no_more_beside_many_machines(_):
+    def loop_ns():
+        with open("/proc/%d/schedstat" % n1.process.pid) as f:
+            return int(f.read().split()[0])
+
+    def cost(machine, operation, machine_id):
+        """Returns the event loop's CPU time for a call, without its handshake."""
+        connection = http.client.HTTPSConnection(n1.address, context=joined.context(n1, machine))
+        connection.connect()
+        time.sleep(0.02)
+        before = loop_ns()
+        connection.request("POST", "/" + operation, "id=%s\0" % machine_id)
+        expect_equal(connection.getresponse().status, 200)
+        time.sleep(0.002)
+        used = loop_ns() - before
+        connection.close()
+        return used
+
+    def costs_with(size):
+        expect_equal(join_at_once(fleet[len(mount_names(n1)):size], [n1], token)[1], [])
+        ids = {m["name"]: m["id"] for m in listed(n1, "machine")}
+        n1.stop()
+        n1.start()
+        first_calls = [cost(m, "heartbeat", ids[m.name]) for m in fleet[:size]]
+        return min(first_calls[-20:]), min(cost(m, "report", ids[m.name]) for m in fleet[:20])
+
+    n1, *fleet = machines("n1", *("web%d" % n for n in range(400)))
+    form(n1)
+    token = n1.token("--mount-only", "--count=400")
+    for call, few, many in zip(("first call", "report"), costs_with(20), costs_with(400)):
+        print("# a %s: %d ns beside 20 machines, %d beside 400" % (call, few, many))
+        tap.expect_rate(many < 2 * few, "a %s costs more in a large fleet" % call)
 
 
 @test(limit=120)
