@@ -54,8 +54,8 @@ def mounted(base, member, name, options="", delay_ms=0, binary=None):
         yield mount.root
 
 
-def put(member, key):
-    done = remote.run("--endpoints", member.url, "--command-timeout", "60s", "put", key, "v")
+def put(member, key, value="v"):
+    done = remote.run("--endpoints", member.url, "--command-timeout", "60s", "put", key, value)
     expect(done.returncode == 0, done.stderr)
 
 
@@ -74,6 +74,25 @@ def a_mount_of_any_member_rarely_asks(base):
                                          ("/etc/app/file", "/etc/app/file", "/file")):
             with mounted(base, member, "m" + member.name, options) as root:
                 tap.wait_until(lambda: requests_for_stats(members, root + path) < 25, 60, "reads under a lease")
+
+
+@test(limit=180, soak="on a busy machine, the lease ends during the read")
+def reading_a_changed_file_takes_three_requests_at_any_depth(base):
+    def is_cheap():
+        time.sleep(2.2)  # until the leader has forgotten the last read
+        before, began = total(members, *words), time.monotonic()
+        value = b"%f" % began
+        put(members[0], path, value.decode())
+        time.sleep(0.02)  # until the reader has the event
+        expect_equal(calls.read(r + path), value)
+        is_recent = time.monotonic() - began < 0.25
+        return is_recent and total(members, *words) - before <= 1 + 3  # the put, and the read
+
+    path, words = "/a/b/c/d/e/f/g/file", ("grpc_server_started_total", '"etcdserverpb.KV"')
+    with served.Running(served.members_of(base, 1)) as members, mounted(base, members[0], "r", "", 5) as r:
+        put(members[0], path)
+        calls.read(r + path)
+        tap.wait_until(is_cheap, 60, "a read with at most three requests")
 
 
 @test(limit=180)
