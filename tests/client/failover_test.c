@@ -1,5 +1,8 @@
 /* How soon the client leaves a member, and how often it retries. */
 
+#include <sys/syscall.h>
+#include <unistd.h>
+
 #include "fake.h"
 #include "lib/base/must.h"
 #include "rig.h"
@@ -8,6 +11,16 @@ static struct rig rig;
 static struct fake fakes[2];
 static const struct kv_range_spec one = {
     .keys = {{(const uint8_t *)"k", 1}, {NULL, 0}}};
+
+static unsigned dials;
+
+/* Replaces the C library's function, to count the client's connections. */
+int counted_connect(int fd, const void *to, unsigned size) __asm__("connect");
+int counted_connect(int fd, const void *to, unsigned size)
+{
+    dials++;
+    return (int)syscall(SYS_connect, fd, to, size);
+}
 
 /* Returns the member that the client uses. The timeout is a mount's. */
 static struct fake *begin(size_t count)
@@ -69,6 +82,26 @@ TEST(failover, a_read_leaves_a_frozen_member_within_a_second)
 {
     freeze(begin(2), true);
     EXPECT(read_ms() < 1000);
+    end();
+}
+
+TEST(failover, the_connection_that_found_a_member_is_kept)
+{
+    freeze(begin(2), true);
+    dials = 0;
+    (void)read_ms();
+    EXPECT_INT(dials, 1);
+    end();
+}
+
+TEST(failover, a_slow_member_that_responds_gets_one_connection)
+{
+    struct fake *old = begin(2);
+    fakes[0].on_members = fakes[1].on_members = fake_hold;
+    dials = 0;
+    fake_break(old);
+    rig_for_ms(&rig, 2000);
+    EXPECT_INT(dials, 1);
     end();
 }
 
