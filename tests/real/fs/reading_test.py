@@ -94,9 +94,23 @@ def a_follower_that_rereads_its_last_block_sees_appends_and_truncations(tree):
                     change_elsewhere(a, b, "ab", line)
                     expect_equal(poll(file.fileno(), len(log)), log[-64:] + line, "after an append")
                     log += line
+                expect_equal(os.pread(file.fileno(), 4096, len(log)), b"", "the end of file")
                 change_elsewhere(a, b, "wb", b"")
                 change_elsewhere(a, b, "ab", regrown)
                 expect_equal(poll(file.fileno(), len(log)), regrown[len(log) - 64:], "after the truncation")
+
+
+@test()
+def a_script_keeps_its_version_when_its_file_is_emptied_and_refilled(tree):
+    """bash reads ahead to the end, and seeks back to the next line before it runs a command."""
+    a, b = tree.fresh("script")
+    calls.put(a + "/f", b"first\nsecond\n")
+    with open(b + "/f", "rb", 0) as file:
+        file.read(4096)
+        file.seek(len(b"first\n"))
+        change_elsewhere(a, b, "wb", b"")
+        change_elsewhere(a, b, "ab", b"another, longer script\n")
+        expect_equal(file.read(4096), b"second\n", "the next line")
 
 
 @test()
