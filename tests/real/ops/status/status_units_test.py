@@ -50,11 +50,15 @@ TABLE = [
     ("share@broken", RETRYING, {}, "failing", "share_not_started"),
     ("share@removed", {"StatusText": "Waiting for /cluster/etc/app"}, {}, "failing", "share_waiting"),
     ("share@typo", SHARING, {"ReloadResult": "exit-code"}, "failing", "reload_failed"),
+    ("share@script", SHARING, {"ExecStart": "{ path=sh ; argv[]=sh -c a\n\nType=oneshot\n ; ignore_errors=no }", **CRASHED},
+     "failing", "shared_service_failed"),
     ("share@elected", SHARING, {**CRASHED, "ReloadResult": "exit-code"}, "standby", None),
     ("share@crashed", SHARING, CRASHED, "failing", "shared_service_failed"),
     ("share@java", SHARING, {**CRASHED, "ExecMainStatus": 143}, "idle", None),
     ("share@restarted", SHARING, {**CRASHED, "ExecMainStatus": 143, "InactiveExitTimestampMonotonic": 50}, "failing",
      "shared_service_failed"),
+    ("share@nightly", SHARING, {**CRASHED, "TriggeredBy": "nightly.timer"}, "idle", None),
+    ("share@delayed", SHARING, {**CRASHED, "TriggeredBy": "delayed.timer"}, "failing", "reload_failed"),
     ("share@cron", SHARING, {**CRASHED, "Type": "oneshot", "ActiveEnterTimestampMonotonic": 0}, "idle", None),
 ]
 
@@ -89,6 +93,7 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
             describe("keelfs-reload@%s.service" % name, INACTIVE)
             describe("keelfs-reload@%s.path" % name, {})
     describe("keelfs-reload@deaf.path", INACTIVE)
+    describe("keelfs-reload@delayed.service", {**CRASHED, "StateChangeTimestampMonotonic": 50})
     status = json.loads(m.run("status", "-w", "json", status=1))
     for unit, _, _, _, code in TABLE:
         found = [p["code"] for p in status["problems"] if p["severity"] != "note" and unit.split("@")[1] in p["text"]]
@@ -107,6 +112,9 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
     outage = m.run("status", "-w", "json", status=2)
     for advice in "keelfs undo /cluster/etc/app", "reenable", "check its credentials":
         expect(advice in json.dumps(status) and advice not in outage, "%s: %s" % (advice, outage))
+    # This machine cannot tell an outage from its own firewall.
+    fixes = [p["fix"] for p in json.loads(outage)["problems"] if "isolated" in p["text"]]
+    expect_equal(fixes, ["solve the critical problem first"])
 
 
 @test(limit=90)
