@@ -59,7 +59,13 @@ def a_share_waits_for_its_missing_directory(base):
     say(m, "systemctl -q disable --now %s && ! find /etc/systemd | grep -E 'seeded|share@app'" % SHARE)
     say(m, "systemctl start {0} && systemctl -q enable {0}".format(SHARE))  # tried first, and then kept
     eventually(m, "ls /etc/systemd/system/keelfs-seeded/*")
-    remove_and_boot(m)
+    say(m, "systemctl -q reenable " + SHARE)
+    eventually(m, "ls /etc/systemd/system/keelfs-seeded/*")
+    _, copy = remove_and_boot(m)
+    say(m, copy)
+    expect_start(m, "local")
+    say(m, "rm -r /cluster/etc/app && " + copy.replace("&&", "&& sleep 3 &&"))  # the share is running this time
+    say(m, "grep -x local /cluster/etc/app/conf")
 
 
 @test(limit=400, needs=NEEDS, soak="boots machines")
