@@ -302,7 +302,8 @@ def a_window_that_has_passed_or_was_skipped_stays_closed(base):
     site = Site(base, 1)
     n1, = site.machines
     for line, reason in (("export WINDOW=never", "skipped WINDOW"), ("WINDOW=2020-01-01 02:*", "has passed"),
-                         ("export HEALTH=false", "skipped HEALTH"), ("\ufeffWINDOW=never", "skipped WINDOW")):
+                         ("WINDOW=never\nexport WINDOW", "outside the window"),
+                         ("export TZ=UTC\nexport HEALTH=false", "skipped HEALTH"), ("\ufeffWINDOW=never", "skipped WINDOW")):
         configure(n1, line, "ALLOW_OUTAGE=yes")
         n1.run("systemctl restart keelfs-reboot && " + REQUEST)
         reports(n1, reason)
