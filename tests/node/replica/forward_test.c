@@ -180,7 +180,7 @@ TEST(forward, a_write_that_is_in_the_log_is_not_sent_again)
 static void put_burst(struct rig *r, struct rig_put *puts, size_t count,
                       size_t size)
 {
-    static char value[1000000 + 1];
+    static char value[1500000 + 1];
     memset(value, 'x', size);
     value[size] = '\0';
     r->replica->options.request_bytes_max = 2 * sizeof value;
@@ -204,9 +204,57 @@ TEST(forward, a_burst_waits_and_a_small_write_passes_it)
     rig_turn(&r);
     EXPECT_TEXT(rig_sent(&r), SENT);
     EXPECT_TEXT(rig_trace(&r), "");
-    kv_cancel(r.kv, &burst[0].txn.call); /* which makes room for one */
+    rig_end(&r);
+}
+
+/* Otherwise each timeout would send the next write, which is about to time out
+ * too, and the whole burst would fill the link. */
+TEST(forward, an_abandoned_write_keeps_its_part_of_the_window_for_a_while)
+{
+    struct rig r;
+    struct rig_put burst[10];
+    follow(&r);
+    put_burst(&r, burst, count_of(burst), 1000000);
+    (void)rig_sent(&r);
+    kv_cancel(r.kv, &burst[0].txn.call);
     rig_turn(&r);
-    EXPECT_TEXT(rig_sent(&r), SENT);
+    EXPECT_TEXT(rig_sent(&r), "");
+    pass(&r, 7);
+    EXPECT_TEXT(rig_sent(&r), SENT HEARD);
+    rig_end(&r);
+}
+
+TEST(forward, an_abandoned_write_leaves_the_window_when_it_is_applied)
+{
+    struct rig r = {.memtable_bytes_max = 256 << 20};
+    struct rig_put burst[10];
+    rig_start(&r);
+    rig_settle(&r);
+    put_burst(&r, burst, count_of(burst), 1000000);
+    for (size_t i = 0; i < 9; i++) { /* the whole window */
+        kv_cancel(r.kv, &burst[i].txn.call);
+    }
+    rig_settle(&r);
+    EXPECT_INT(burst[0].txn.call.status, ST_CANCELED);
+    EXPECT_INT(burst[9].calls, 1);
+    EXPECT_INT(burst[9].txn.call.header.revision, 11);
+    rig_end(&r);
+}
+
+/* The last write exceeds the window by nearly its whole size. */
+TEST(forward, the_fullest_window_is_resent_before_a_mount_times_out)
+{
+    struct rig r;
+    struct rig_put burst[4];
+    int ticks;
+    follow(&r);
+    put_burst(&r, burst, 3, 1390000);
+    put_burst(&r, &burst[3], 1, 1500000);
+    (void)rig_sent(&r);
+    for (ticks = 0; ticks < 50 && !strstr(rig_sent(&r), "MsgProp"); ticks++) {
+        pass(&r, 1);
+    }
+    EXPECT(ticks <= 45); /* which leaves half a second for the write */
     rig_end(&r);
 }
 
