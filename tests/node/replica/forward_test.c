@@ -279,6 +279,26 @@ TEST(forward, a_burst_is_not_resent_while_it_crosses_a_slow_link)
     rig_end(&r);
 }
 
+static int64_t lan_round_trip_ns(void *host, uint64_t member)
+{
+    (void)host;
+    (void)member;
+    return MS;
+}
+
+/* A leader drops proposals while its disk is behind. */
+TEST(forward, a_burst_is_resent_soon_on_an_idle_link)
+{
+    struct rig r;
+    struct rig_put burst[4];
+    follow(&r);
+    r.replica->options.round_trip_ns = lan_round_trip_ns;
+    put_burst(&r, burst, count_of(burst), 1000000);
+    pass(&r, 15);
+    EXPECT_TEXT(rig_sent(&r), "to 8: MsgProp index 0 commit 0 +4\n" HEARD);
+    rig_end(&r);
+}
+
 TEST(forward, a_burst_of_small_writes_waits_too)
 {
     static struct rig_put burst[400];
