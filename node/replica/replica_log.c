@@ -153,6 +153,7 @@ static enum status check_against_store(const struct replica *r,
             reterr, ST_CORRUPT,
             "the WAL and the store do not match: the store has applied log "
             "entry %llu of term %llu, but the WAL has entry %llu of term %llu; "
+            "after a restore, use the WAL that came with the store; otherwise "
             "replace this member, or restore a backup if no member is intact",
             (unsigned long long)applied,
             (unsigned long long)store_applied_term(r->store),

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 import urllib.error
 import urllib.request
 
@@ -97,6 +98,43 @@ def a_restored_store_refuses_the_old_wal(base):
         os.rename(base + "/restored-wal", wal)
         m.run("good", value)
         m.run(value)
+
+
+@test(limit=120, needs=NEEDS)
+def a_restored_member_directory_refuses_the_wal_of_an_earlier_restore(base):
+    wal = base + "/wal"
+    m, moved = Machine(base), Machine(base, "--wal-dir", wal)
+    m.run("", "good")
+
+    def restore(wal_to):
+        m.remove("store", "wal", "proxy")
+        m.move_in("good")
+        with Running([Taken(m.etcd)]) as (node,):
+            expect_equal(gateway.get(node, "k"), b"good", "the value")
+            node.stop()
+        os.rename(m.data + "/wal", wal_to)
+
+    moved.etcd = m.etcd
+    restore(wal)
+    moved.run("good", "damaged")
+    time.sleep(1)  # the term counts seconds
+    restore(base + "/restored-wal")
+    moved.refusal("after a restore, use the WAL that came with the store")
+    shutil.rmtree(wal)
+    os.rename(base + "/restored-wal", wal)
+    moved.run("good")
+
+
+@test(limit=120, needs=NEEDS)
+def an_etcd_that_started_empty_is_not_called_newer(base):
+    m = Machine(base)
+    m.run("", "good")
+    shutil.rmtree(m.data)
+    expect_equal(keelfs(*m.restore_words("good", m.data))[0], 0, "the restore")
+    with m.etcd:
+        m.etcd.ready()
+    output = m.run("good")
+    expect("etcd has started empty here" in output and "migrate again" not in output, output)
 
 
 @test(limit=120, needs=NEEDS, soak="starts etcd twice")
