@@ -39,6 +39,7 @@ static inline bool file_map_is_resident(const struct file_map *m,
     const bool all =
         m->memory->has(m->memory, at, (uint64_t)(at - m->base), size);
     m->memory->lacked |= !all;
+    m->memory->misses += !all;
     m->memory->progress += !m->memory->lacked;
     return all;
 }

@@ -226,6 +226,15 @@ static enum status reach_group(struct ranging *r, struct bytes name)
     return st == ST_OK ? found_group(r, name, &g) : st;
 }
 
+/* Keeps a cold scan from prefetching values that it does not return. */
+static void limit_prefetch(const struct ranging *r)
+{
+    struct store_memory *m = r->store->view.map.memory;
+    if (m != NULL) {
+        m->skips_values = r->spec->keys_only || !wants_items(r);
+    }
+}
+
 static enum status walk(struct ranging *r, struct merge *m)
 {
     const struct kv_keys *keys = &r->spec->keys;
@@ -237,6 +246,7 @@ static enum status walk(struct ranging *r, struct merge *m)
         if (r->spec->grouped) {
             st = pass_group(r, m, &passed);
         } else if (r->spec->count_only || r->more) {
+            limit_prefetch(r);
             return count_rest(m, &r->count, r->reterr);
         }
         if (st != ST_OK || passed) {
@@ -334,6 +344,7 @@ enum status range_run(const struct store *s, const struct kv_range_spec *spec,
     };
     r.ordered =
         r.sorted && (spec->sort_order != KV_SORT_NONE || has_filters(spec));
+    limit_prefetch(&r);
     const enum status st =
         keys_single(&spec->keys) ? run_single(&r) : run_many(&r);
     if (st != ST_OK) {

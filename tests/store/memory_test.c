@@ -310,3 +310,36 @@ TEST(memory, a_long_read_reads_ahead_of_its_seeks)
     EXPECT(expect_same(&r, &txn) < SOUGHT / 2);
     end(&r);
 }
+
+/* Danger: a cold count or listing reads every value from the disk. */
+TEST(memory, a_scan_does_not_fetch_the_values_that_it_skips)
+{
+    enum { KEYS = 200 };
+    static uint8_t value[60000];
+    const struct kv_range_spec specs[] = {
+        {.count_only = true}, {.keys_only = true}, {.limit = 1}};
+    struct rig r;
+    begin(&r);
+    for (unsigned i = 0; i < KEYS; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "/%04u", i);
+        const struct kv_op put = {
+            .type = KV_OP_PUT,
+            .put = {.key = bytes_of(key), .value = {value, sizeof value}}};
+        EXPECT_INT(rig_op(&r, &put), ST_OK);
+    }
+    rig_flush(&r);
+    open_trees(&r);
+    for (size_t i = 0; i < count_of(specs); i++) {
+        struct kv_op op = {.type = KV_OP_RANGE, .range = specs[i]};
+        op.range.keys = (struct kv_keys){bytes_of("/"), bytes_of("0")};
+        (void)expect_same(
+            &r, &(struct kv_txn_spec){.success = &op, .success_count = 1});
+        unsigned fetched = 0;
+        for (size_t page = 0; page < pages.count; page++) {
+            fetched += pages.there[page];
+        }
+        EXPECT(fetched < 3 * KEYS);
+    }
+    end(&r);
+}

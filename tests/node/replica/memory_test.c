@@ -7,16 +7,18 @@
 static bool lacks;
 static unsigned questions;
 static unsigned resident; /* the first questions, which `lacks` spares */
+static unsigned wasted;   /* pages that are read ahead of each missing one */
 
 static bool has(struct store_memory *m, const void *at, uint64_t offset,
                 size_t size)
 {
-    (void)m;
     (void)at;
     (void)offset;
     (void)size;
     questions++;
-    return !lacks || questions <= resident;
+    const bool is_resident = !lacks || questions <= resident;
+    m->misses += is_resident ? 0 : wasted;
+    return is_resident;
 }
 
 static struct store_memory memory = {.has = has};
@@ -27,7 +29,7 @@ static void begin(struct rig *r)
     struct rig_put a;
     *r = (struct rig){.memory = &memory};
     lacks = false;
-    questions = resident = 0;
+    questions = resident = wasted = 0;
     rig_start(r);
     rig_settle(r);
     rig_put(r, &a, "/a", "1");
@@ -129,7 +131,8 @@ static void count_answer(struct kv_call *call)
     answers++;
 }
 
-TEST(memory, a_transaction_of_many_gets_waits_for_a_slow_disk_too)
+/* Returns the number of fetches. */
+static unsigned run_many_gets(unsigned wasted_pages)
 {
     enum { GETS = 100 };
     struct rig r;
@@ -142,6 +145,7 @@ TEST(memory, a_transaction_of_many_gets_waits_for_a_slow_disk_too)
                          .spec = {.success = ops, .success_count = GETS}};
     begin(&r);
     lacks = true;
+    wasted = wasted_pages;
     answers = 0;
     kv_txn(r.kv, &txn);
     rig_turn(&r);
@@ -154,6 +158,18 @@ TEST(memory, a_transaction_of_many_gets_waits_for_a_slow_disk_too)
     }
     EXPECT_INT(txn.call.status, ST_OK);
     rig_end(&r);
+    return resident;
+}
+
+TEST(memory, a_transaction_of_many_gets_waits_for_a_slow_disk_too)
+{
+    EXPECT(run_many_gets(0) >= 100);
+}
+
+/* Danger: a list at an old revision reads the whole history from the disk. */
+TEST(memory, a_read_that_wastes_its_read_ahead_stops_prefetching)
+{
+    EXPECT(run_many_gets(255) < 10);
 }
 
 /* Danger: pages are evicted as fast as they are loaded, and a read never
