@@ -14,6 +14,9 @@
 #include "store/etcd/member.h"
 #include "store/store.h"
 
+/* The term of the entries with which etcd begins a new or restored cluster. */
+#define ETCD_TERM_BEFORE_ELECTION 1u
+
 struct etcd_log;
 
 struct etcd_position {

@@ -148,6 +148,18 @@ def a_mount_and_an_expiry_are_not_writes(base):
 
 
 @test(limit=120)
+def three_members_start_on_a_restore_that_etcd_has_not_served(base):
+    group = members(base, 3)
+    with Running([Taken(members(base + "/old", 1)[0])]) as (node,):
+        ctl(node, "put", "k", "saved")
+        ctl(node, "snapshot", "save", base + "/db")
+    for number, m in enumerate(group, 1):
+        m.tool("snapshot", "restore", base + "/db", "--data-dir", m.data, "--name", "n%d" % number,
+               "--initial-cluster", m.initial, "--initial-advertise-peer-urls", m.own)
+    in_keelfs(group, "saved", "new")
+
+
+@test(limit=120)
 def a_directory_without_a_record_of_its_migration_keeps_starting(base):
     one, = group = members(base, 1)
     in_etcd(group, "put", "k", "first")
