@@ -257,6 +257,20 @@ def a_confined_user_is_told_of_renames_across_its_boundary(base: str) -> None:
 
 
 @test(limit=60)
+def a_confined_user_is_told_of_each_file_that_a_revert_may_have_moved_in(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        shell("mkdir app secret; echo good | tee app/deleted app/moved", root)
+        before = json.loads(run(server, "get", "/app/", "-w", "json").stdout)["header"]["revision"]
+        shell("rm app/deleted; mv app/moved secret; mkdir secret/{1..70}", root)
+        run(server, "revert", "--prefix", "/", "--to", str(before), "--non-atomic")
+        for line in ("user add root:pw", "user grant-role root root", "user add al:pw", "role add al", "user grant-role al al",
+                     "role grant-permission al readwrite /app/ --prefix", "auth enable"):
+            run(server, *line.split())
+        said = undo(server, "/app", "--user=al:pw", "--dry-run")
+        expect("/app/moved may have been moved in" in said, said)
+
+
+@test(limit=60)
 def revisions_without_an_author_never_merge(base: str) -> None:
     with served(base, "etcd") as (server, (root,)):
         shell("echo 1 >a; echo 2 >b; mv b c", root)
