@@ -36,8 +36,8 @@ def previous_packages(base, packages, version=release.PREVIOUS):
     def released(name):
         return subprocess.check_output([*release.GIT, "show", "%s:packaging/%s" % (commit, name)], text=True)
 
-    listed = subprocess.check_output([*release.GIT, "ls-tree", "--name-only", commit + ":packaging"], text=True).split()
-    sources = {name.removesuffix(".in"): name for name in listed}
+    listed = subprocess.check_output([*release.GIT, "ls-tree", "-r", "--name-only", commit + ":packaging"], text=True).split()
+    sources = {os.path.basename(name).removesuffix(".in"): name for name in listed}
     for package, name in zip(packages, ("keelfs", "keelfs-server")):
         tree = pathlib.Path(base, "previous-" + name)
         subprocess.run(["dpkg-deb", "-R", package, tree], check=True)

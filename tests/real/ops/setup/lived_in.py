@@ -58,14 +58,18 @@ def furnish(m):
     say(m, "keelfs agent add site --directory /etc/site --install files --reload 'cat /etc/site/* >/etc/site.loaded || :'")
 
 
+def install_program(m, program=None):
+    install(m, program)
+    m.run("ln -sf /usr/local/bin/keelfs /usr/bin/")
+
+
 class Cluster:
-    def __init__(self, base):
+    def __init__(self, base, install_on=install_program):
         *self.all, self.standby = make_machines(base, "n1", "n2", "n3", "web", "standby")
         n1, n2, n3, web = self.n1, self.n2, self.n3, self.web = self.all
         self.members, self.rounds, self.word = [n1, n2, n3], 0, ""
         for m in *self.all, self.standby:
-            install(m)
-            m.run("ln -s /usr/local/bin/keelfs /usr/bin/")
+            install_on(m)
         for m in self.members:
             m.put("/etc/default/keelfs", "KEELFS_BACKUP_INTERVAL=10s\nKEELFS_BACKUP_KEEP=3\n")
         for m, join in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init" + AVAILABLE)), strict=True):

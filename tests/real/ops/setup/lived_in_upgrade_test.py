@@ -1,0 +1,153 @@
+#!/usr/bin/env python3
+"""Upgrades the cluster of lived_in.py from the previous release and takes it back, as UPGRADE.md says, while every machine
+writes. The output is a transcript. It takes the same variables as package_test.py."""
+
+import functools
+import json
+
+from harness import release, tap
+from harness.tap import expect, expect_equal, test
+import lived_in
+import package_test
+from leader_kinds_test import released
+from leader_test import NEEDS
+from share_seeding_test import confirm
+from systemd_test import boot, eventually, say
+from units_test import current_packages
+
+tap.TESTS.clear()  # those of the imported files
+
+# Each kind of write stores its number in the working directory, which must survive the restarts, like the open log.
+WRITER = """mkdir -p /cluster/writes/$HOSTNAME/$1 && cd $_ && exec 3>>log || exit
+save() { echo $1 | dd of=$1 conv=fsync status=none; }
+append() { echo $1 | dd conv=fsync status=none >&3; }
+put() { echo $1 | keelfs put ${PWD#/cluster}/$1 >/dev/null; }
+for ((n = 1; ; n++)); do
+    if $1 $n; then echo $n >>/root/$1.acknowledged; else echo $n >>/root/$1.failed; fi
+    sleep 1
+done
+"""
+KINDS = "save", "append", "put"
+WRITERS = " ".join("write-" + kind for kind in KINDS)
+
+
+def install_packages(paths, m):
+    package_test.copy_packages(m, *paths)
+    say(m, "apt-get install -qy --allow-downgrades /tmp/new/*.deb && rm -r /tmp/new")
+
+
+def install_program(path, m):
+    lived_in.install_program(m, path)
+    say(m, "systemctl try-restart keelfs keelfs-mount && systemctl try-restart 'keelfs-agent@*'")
+
+
+def start_writers(m):
+    m.put("/root/writer", WRITER)
+    for kind in KINDS:
+        m.run("touch /root/{0}.{{acknowledged,failed}} && systemd-run -u write-{0} bash /root/writer {0}".format(kind))
+
+
+def acknowledged(m, kind):
+    return m.run("cat /root/%s.acknowledged" % kind).split()
+
+
+def await_writes(c):
+    counts = [(m, kind, len(acknowledged(m, kind))) for m in c.all for kind in KINDS]
+    tap.wait_until(lambda: all(len(acknowledged(m, kind)) > count for m, kind, count in counts), 60,
+                   "a further write of every writer", pause=0.5)
+
+
+def expect_all_writes(c):
+    for m in c.all:
+        for kind in KINDS:
+            wanted, failed = set(acknowledged(m, kind)), m.run("cat /root/%s.failed" % kind).split()
+            what = "%s on %s" % (kind, m.name)
+            tap.note("%s: %d acknowledged, %d failed" % (what, len(wanted), len(failed)))
+            if failed:  # a mount waits for its member, but a command may fail
+                expect(kind == "put", "%s failed: %s" % (what, m.run("journalctl -u write-" + kind)))
+            for reader in c.members:
+                stored = reader.run("keelfs get --print-value-only --prefix /writes/%s/%s/" % (m.name, kind)).split()
+                expect_equal(wanted - set(stored), set(), "%s: writes that %s lacks" % (what, reader.name))
+                expect_equal(len(stored), len(set(stored)), what + ": writes, including repeated ones")
+
+
+def problems(m):
+    return {problem["code"] for problem in json.loads(m.run("keelfs status -w json", any_status=True))["problems"]}
+
+
+def version(m):
+    return m.run("keelfs version").split()[2]
+
+
+def expect_all_well(c, known):
+    c.probe()
+    for m, codes in known.items():
+        m.run("keelfs status", any_status=True, say=True)
+        tap.wait_until(lambda: problems(m) <= codes, 60, "a status without new problems on " + m.name, pause=3)
+        say(m, "! systemctl --failed | grep keelfs")
+    expect_all_writes(c)
+
+
+def hand_over(c):
+    """No step restarts the elections, so a candidate of one release starts its service with the other."""
+    leader, = [m for m in c.all if m.run("systemctl is-active scheduler", any_status=True) == "active\n"]
+    say(leader, "systemctl stop keelfs-leader@scheduler && systemctl start keelfs-leader@scheduler")
+    c.wait_for(lived_in.election)
+    say(leader, "! systemctl is-active scheduler")
+
+
+def roll(c, install):
+    """Also undoes a deletion that the other release has recorded."""
+    before = version(c.n1)
+    say(c.n1, "keelfs snapshot save /var/backups/%s.db" % before)
+    say(c.n1, "mkdir -p /cluster/notes && keelfs put /notes/file %s && rm /cluster/notes/file" % before)
+    for m in *c.all, c.standby:
+        await_writes(c)
+        install(m)
+        eventually(m, "keelfs status", 120)
+        if m is c.n2:
+            c.probe()  # with members of both releases
+    for m in c.all:  # the changelog's step
+        say(m, "systemctl restart 'keelfs-agent@*' 'keelfs-register@*'")
+    for m in c.n1, c.standby:
+        eventually(m, "keelfs status | grep -wF %s && ! keelfs status | grep -wF %s" % (version(m), before))
+    await_writes(c)
+    confirm(c.n1, "keelfs undo /cluster/notes")
+    say(c.n1, "grep -x %s /cluster/notes/file" % before)
+
+
+def upgrade_and_go_back(base, install, previous, current):
+    c = lived_in.Cluster(base, functools.partial(install, previous))
+    expect_equal(version(c.n1), release.PREVIOUS)
+    for m in c.all:
+        start_writers(m)
+    c.probe()
+    for m in *c.all, c.standby:
+        eventually(m, "keelfs status", 120)
+    known = {m: problems(m) for m in (*c.all, c.standby)}
+    for step, files in ("upgrade", current), ("go back", previous):
+        tap.note("=== " + step)
+        roll(c, functools.partial(install, files))
+        expect_all_well(c, known)
+        hand_over(c)
+    tap.note("=== boot with what the newer release has left")
+    for m in c.n3, c.web:
+        m.run("systemctl stop " + WRITERS)
+        m.close()
+        boot(m)
+    expect_all_well(c, known)
+
+
+@test(limit=600, needs=NEEDS, soak="boots machines")
+def packages_upgrade_and_go_back_without_a_loss(base):
+    current = current_packages()
+    upgrade_and_go_back(base, install_packages, list(package_test.previous_packages(base, current)), current)
+
+
+@test(limit=600, needs=NEEDS, soak="boots machines")
+def the_program_upgrades_and_goes_back_without_a_loss(base):
+    upgrade_and_go_back(base, install_program, released(release.PREVIOUS), None)
+
+
+if __name__ == "__main__":
+    package_test.main(__doc__)
