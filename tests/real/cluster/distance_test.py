@@ -63,6 +63,17 @@ def a_follower_80_ms_away_gets_a_read_lease(base):
 
 
 @test(limit=120, soak=TIMED)
+def a_remote_mount_prefers_a_near_member_to_one_200_ms_away(base):
+    with sites(base, 200) as (net, group):
+        for _ in range(8):  # each begins at a random member
+            mount = remote.Remote(rig.directory(), ",".join(m.url for m in group.members), "remote", rig.PATIENT)
+            command = [*net.wrap(1), *mount.command()]
+            mount.command = command.copy
+            with started(mount):
+                expect("connected to " + net.address(1) in mount.output(), mount.output())
+
+
+@test(limit=120, soak=TIMED)
 def a_remote_mount_keeps_its_member_during_a_slow_upload(base):
     with sites(base) as (net, group):
         # BBR, if the kernel has it, lets the socket's buffer grow fastest.
