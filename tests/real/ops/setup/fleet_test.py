@@ -52,7 +52,7 @@ def join_at_once(fleet, members, token):
                                "--timeout", "%ds" % (120 * tap.SLOW))
         machine.note_command(done.stdout)
         return done
-    with ThreadPoolExecutor(60) as pool:
+    with ThreadPoolExecutor(len(fleet)) as pool:
         results = list(pool.map(join, range(len(fleet))))
     return ([machine for machine, done in zip(fleet, results) if done.returncode == 0],
             [done.stderr for done in results if done.returncode != 0])
@@ -139,7 +139,8 @@ def a_call_costs_no_more_beside_many_machines(_):
         return used
 
     def costs_with(size):
-        expect_equal(join_at_once(fleet[len(mount_names(n1)):size], [n1], token)[1], [])
+        for machine in fleet[len(mount_names(n1)):size]:
+            machine.set_up("join", "--mount-only", n1.address, token)
         ids = {m["name"]: m["id"] for m in listed(n1, "machine")}
         n1.stop()
         n1.start()
