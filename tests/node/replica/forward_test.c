@@ -258,6 +258,16 @@ TEST(forward, the_fullest_window_is_resent_before_a_mount_times_out)
     rig_end(&r);
 }
 
+static int64_t queueing_ns;
+
+static int64_t round_trip_ns(void *host, uint64_t member, int64_t *ret_least_ns)
+{
+    (void)host;
+    (void)member;
+    *ret_least_ns = 80 * MS;
+    return *ret_least_ns + queueing_ns;
+}
+
 /* At 20 Mbit/s, 5 MB take 4 s to reach the leader and return. */
 TEST(forward, a_burst_is_not_resent_while_it_crosses_a_slow_link)
 {
@@ -265,6 +275,8 @@ TEST(forward, a_burst_is_not_resent_while_it_crosses_a_slow_link)
     struct rig_put burst[5], small;
     int ticks;
     follow(&r);
+    r.replica->options.round_trip_ns = round_trip_ns;
+    queueing_ns = 20 * MS;
     put_burst(&r, burst, count_of(burst), 1000000);
     rig_put(&r, &small, "/a", "1");
     rig_turn(&r);
@@ -279,20 +291,14 @@ TEST(forward, a_burst_is_not_resent_while_it_crosses_a_slow_link)
     rig_end(&r);
 }
 
-static int64_t lan_round_trip_ns(void *host, uint64_t member)
-{
-    (void)host;
-    (void)member;
-    return MS;
-}
-
 /* A leader drops proposals while its disk is behind. */
 TEST(forward, a_burst_is_resent_soon_on_an_idle_link)
 {
     struct rig r;
     struct rig_put burst[4];
     follow(&r);
-    r.replica->options.round_trip_ns = lan_round_trip_ns;
+    r.replica->options.round_trip_ns = round_trip_ns;
+    queueing_ns = MS;
     put_burst(&r, burst, count_of(burst), 1000000);
     pass(&r, 15);
     EXPECT_TEXT(rig_sent(&r), "to 8: MsgProp index 0 commit 0 +4\n" HEARD);
