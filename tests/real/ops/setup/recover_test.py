@@ -113,6 +113,8 @@ def only_the_newest_running_survivor_is_recovered(base):
         n1.kill()
         n2.kill()
         expect_end(recover(lagging), 1, "n3 is running and has newer data")
+        # As long as it leads, n3 would send its write to n4.
+        tap.wait_until(lambda: calls.read(newest.root + "/.keelfs/leader") == b"none\n", 30, "n3 to have no leader")
         start_without_quorum(lagging)
         expect_end(recover(lagging), 1, "n3 is running and has newer data")
         expect(lagging.alive(), "a refused recovery stopped the server")
