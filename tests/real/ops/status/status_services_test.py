@@ -154,6 +154,8 @@ def a_broken_share_is_a_warning_until_its_remedy_is_run(base):
 def deliberate_stops_and_jobs_are_no_warning(base):
     m, = start(base, "n1")
     add_share(m)
+    # systemd refuses the sixth start within ten seconds, and then keeps the previous result.
+    m.put("/etc/systemd/system/app.service.d/starts.conf", "[Unit]\nStartLimitIntervalSec=0\n")
     for action in "exit 143", "exit 1", "":
         add_service(m, "app", "ExecStart=sh -c 'trap \"%s\" TERM; touch /run/up; sleep 1d & wait'\nTimeoutStopSec=1" % action)
         say(m, "rm -f /run/up; systemctl restart app; until [ -e /run/up ]; do sleep 0.1; done; systemctl stop app")
