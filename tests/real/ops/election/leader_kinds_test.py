@@ -128,6 +128,7 @@ def each_kind_of_unit_runs_on_one_machine(base):
         site.cut(old)
         for name in KINDS:
             await_leader([m for m in site.ms if m is not old], name)
+        say(old, "journalctl -o short-precise -n 20 -u registered -u 'keelfs-*@registered'")
         say(old, "rm /run/sigterm && ! journalctl | grep outlasted")
         site.net.heal()
 
@@ -153,8 +154,9 @@ def each_kind_of_unit_runs_on_one_machine(base):
             m.put("/etc/systemd/system/socket.socket", "[Socket]\nListenStream=7000\n[Install]\nWantedBy=sockets.target\n")
             # These have only a small part of the TTL for their stops, so systemd must not be stopping all others then.
             m.put("/etc/keelfs/leader/oneshot.env", "TTL=30\n")
-            m.put("/etc/keelfs/leader/registered.env", "TTL=20\n")
-            m.put("/etc/keelfs/register/registered.env", "KEY=/registered\nVALUE=%s\n" % m.name)
+            m.put("/etc/keelfs/leader/registered.env", "TTL=60\n")
+            # The drain outlasts the tenth of the TTL that is left when the leader is cut off.
+            m.put("/etc/keelfs/register/registered.env", "KEY=/registered\nVALUE=%s\nDRAIN=7s\n" % m.name)
             say(m, "mkdir /jail && systemd-run -q socat TCP-LISTEN:7001,fork EXEC:hostname && "
                    "systemctl -q enable keelfs-register@registered && systemctl -q enable --now %s && "
                    "systemctl -q enable --now socket.socket timer.timer && systemctl restart %s" % (units, units))
