@@ -421,13 +421,22 @@ static int by_value(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
+/* A close notice is a revision that keeps the key's value. */
+static bool writes_value(const struct changes *all, const struct change *c)
+{
+    int64_t mod;
+    return c->value != 0 &&
+           !(c->is_close &&
+             c->value == value_at(all, c->key, c->revision - 1, &mod));
+}
+
 static void check_inventions(struct sim *s)
 {
     const struct changes *all = full_history(s);
     uint64_t *values = xcalloc(all->count, sizeof *values);
     size_t count = 0;
     for (size_t i = 0; i < all->count; i++) {
-        if (all->list[i].value != 0 && all->list[i].key < KEYS) {
+        if (all->list[i].key < KEYS && writes_value(all, &all->list[i])) {
             values[count++] = all->list[i].value;
         }
     }

@@ -20,6 +20,7 @@ struct change {
     uint64_t ino;   /* the identity of the key */
     uint64_t prev;  /* the value before, where it was asked for */
     bool is_last;   /* of its call: a revision is never split */
+    bool is_close;  /* a close notice (fs/file/close_notice.h) */
 };
 struct changes {
     struct change *list;

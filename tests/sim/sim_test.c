@@ -153,6 +153,15 @@ TEST(sim, an_emptied_disk_gets_no_heartbeat_of_an_earlier_connection)
     run_options(&o, &r);
 }
 
+TEST(sim, a_late_close_notice_keeps_the_value_of_another_writer)
+{
+    struct sim_options o = options_of(100623538506, 3);
+    struct sim_report r;
+    o.lessees = 2;
+    o.read_leases = o.bad_machines = true;
+    run_options(&o, &r);
+}
+
 /* ./dev test runs a quarter of the soak's seeds, from the SEED in meson.build.
  */
 static uint64_t share_of(uint64_t count)
