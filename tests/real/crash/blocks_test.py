@@ -17,6 +17,7 @@ from harness.tap import expect, expect_equal, test
 
 BLOCK = 4096
 FICLONERANGE = 0x4020940D
+P_BRANCH, P_LEAF, P_LEAF2 = 0x01, 0x02, 0x20  # LMDB's page flags
 OLD = b"." * 9000 + b"only-in-the-history" + b"." * 9000
 VALUES = {"/d%d/key%02d" % (n % 3, n): b"value %02d " % n * (1000 if n == 7 else 60) for n in range(20)}
 
@@ -32,6 +33,15 @@ def garbage(path, block):
 
 def zeros(path, block):
     overwrite(path, block, bytes(BLOCK))
+
+
+def endless_leaf(path, block, kind=P_LEAF):
+    """The node table ends before it begins, so LMDB counts 2^31 keys. With P_LEAF2 it reads no memory for them."""
+    overwrite(path, block, struct.pack("<QHHH", block, 0, kind | P_LEAF2, 2))
+
+
+def endless_branch(path, block):
+    endless_leaf(path, block, P_BRANCH)
 
 
 @contextlib.contextmanager
@@ -102,12 +112,12 @@ def starts(m):
     return m.alive()
 
 
-def each_block(m, damages, reset, outcome):
-    """Outside the soak, this takes every eleventh block."""
+def each_block(m, damages, reset, outcome, step=11):
+    """The soak takes every block, whatever the step."""
     count = os.path.getsize(store_of(m)) // BLOCK
     for damage in damages:
         counts = collections.Counter()
-        for block in range(0, count, 1 if tap.SOAK else 11):
+        for block in range(0, count, 1 if tap.SOAK else step):
             reset()
             damage(store_of(m), block)
             try:
@@ -141,7 +151,7 @@ def each_bad_block_of_a_store_is_repaired_or_harmless_in_a_cluster(base):
             populate(m)
             m.stop()
             intact = calls.read(store_of(m))
-            each_block(m, (garbage, eio), reset, outcome)
+            each_block(m, (garbage, eio, endless_leaf), reset, outcome)
 
 
 @contextlib.contextmanager
@@ -157,7 +167,10 @@ def single_node(base):
 
 
 @test(limit=900)
-def no_bad_block_of_a_store_crashes_a_single_node(base):
+def no_bad_block_of_a_store_crashes_or_hangs_a_single_node(base):
+    def reset():
+        copy(m.data + ".intact", m.data)
+
     def outcome():
         if not starts(m):
             expect_equal(m.reap(), 1, "the exit status")
@@ -172,7 +185,8 @@ def no_bad_block_of_a_store_crashes_a_single_node(base):
 
     with single_node(base) as (m, eio):
         copy(m.data, m.data + ".intact")
-        each_block(m, (garbage, eio), lambda: copy(m.data + ".intact", m.data), outcome)
+        each_block(m, (endless_leaf, endless_branch), reset, outcome, step=1)
+        each_block(m, (garbage, eio), reset, outcome)
 
 
 @test(limit=120)
