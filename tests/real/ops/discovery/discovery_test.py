@@ -349,10 +349,15 @@ def haproxy_follows_its_backends(base):
                                "curl -fs http://127.0.0.1:%d/main.cfg" % p, "--", sys.executable, "-m", "http.server",
                                "-b", "127.0.0.1", "-d", base, str(p)) for p in ports]
         lines = {p: " server %d 127.0.0.1:%d" % (p, p) for p in sorted(ports, key=str)}
-        reload = "cat main.cfg list >all.cfg; haproxy -D -f all.cfg -p pid -sf $(cat pid 2>/dev/null); echo >>reloads"
+        reload = "cat main.cfg list >all.cfg; haproxy -D -f all.cfg -p pid -sf $(cat pid 2>/dev/null); "
+        reload += "echo >>reloads; cp all.cfg loaded"
         site.start("render", "/web/", "--to", site.file, "--each", " " + LINE, "--reload", "cd %s; %s" % (base, reload))
-        site.lists(*lines.values())
-        time.sleep(1)
+
+        def await_backends(without=None):
+            site.lists(*(line for p, line in lines.items() if p != without))
+            wanted = read(base + "/main.cfg") + read(site.file)
+            tap.wait_until(lambda: read_or_none(base + "/loaded") == wanted, 40, "the reload of haproxy")
+        await_backends()
         results, done = [], threading.Event()
 
         def load():
@@ -374,9 +379,8 @@ def haproxy_follows_its_backends(base):
             del lines[ports[0]]
             supervisor = int(read("/proc/{0}/task/{0}/children".format(backends[1].pid)).split()[0])
             with stopped(*map(int, read("/proc/{0}/task/{0}/children".format(supervisor)).split())):
-                site.lists(*(line for p, line in lines.items() if p != ports[1]))
-            site.lists(*lines.values())
-            time.sleep(1)
+                await_backends(without=ports[1])
+            await_backends()
             before = read(site.reloads)
             with stopped(*(m.pid for m in site.members[1:])):
                 time.sleep(30)
