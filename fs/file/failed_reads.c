@@ -54,9 +54,19 @@ void fs_input_note_failure(struct fs *fs, uint32_t thread)
     }
 }
 
+/* A read can time out long before a remote mount gives up its connection. */
+static bool outage_lasts(const struct fs *fs)
+{
+    const struct kv_status status = fs_status(fs);
+    const bool is_silent_since_failure =
+        status.responded_ns != 0 &&
+        status.responded_ns < fs->saves.read_failed_ns;
+    return !status.writable || is_silent_since_failure;
+}
+
 void fs_input_note_write(struct fs_writing *w)
 {
-    if (w->input.failed_ns != 0 && fs_status(w->fs).writable) {
+    if (w->input.failed_ns != 0 && !outage_lasts(w->fs)) {
         w->input.failed_ns = 0;
     }
 }
@@ -75,7 +85,7 @@ void fs_input_note_close(const struct fs_handle *h)
                              (fs_writing_size(w) == 0 || h->users[0] == 0));
     w->input.is_cut_short =
         (failed && h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS) ||
-        (is_suspect && !fs_status(h->fs).writable);
+        (is_suspect && outage_lasts(h->fs));
 }
 
 void fs_input_note_check(struct fs_writing *w)

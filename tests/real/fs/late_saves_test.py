@@ -37,6 +37,8 @@ WAYS = {  # the script, and the value that it saves; None if the cut fails its i
     "thread": ('exec /usr/bin/python3 -ISc "%s" >$0' % THREAD, b"new"),
     "rename": ("{ echo new; %s; } >$0.new && mv -T $0.new $0" % EARLY, b"new\n"),
     "generate": ("{ echo head; %s; cat $0.in; } >$0" % LATE, None),
+    "linger": ("{ echo head; %s; cat $0.in; sleep 2; } >$0" % LATE, None),
+    "footer": ("{ echo head; %s; cat $0.in; echo tail || :; } >$0" % LATE, None),
     "pipe": ("{ read x <&$1; cat $0.in; } | cat | { echo head; echo >&2; cat; } >$0", None),
 }
 
@@ -122,7 +124,7 @@ def a_late_save_arrives_whole_or_is_logged(base):
             list(pool.map(fail_to_read, mounts.values()))
         os.close(late[1])
         for name, (_, way, other) in cells.items():
-            # If the readers took turns, 14 of them would need 70 s, and the retries would end.
+            # If the readers took turns, 28 of them would need 140 s, and the retries would end.
             expect_equal(writers[name].wait() != 0, way in ("rename", "generate"), "the failure of " + name)
             OTHERS[other][0](near + name)
         net.heal()
@@ -154,6 +156,27 @@ def await_saves(mounts):
     for mount in mounts:
         waits.eventually(lambda: put(mount.mounts[0] + "/probe", b"x"))
         tap.wait_until(lambda: count(mount, "waiting_saves") == 0, 70, "the end of the retries")
+
+
+@test(limit=200, needs=("ip", "nft", "nsenter"))
+def a_job_that_goes_on_after_a_cut_is_saved(base):
+    with machines(base) as (net, members, mounts):
+        near, jobs = members[0].mounts[0], {}
+        for kind, mount in mounts.items():
+            put(near + "/" + kind, OLD)
+            put(near + "/%s.in" % kind, b"input\n")
+            script = "{ echo head; %s; while cat $0.in &>/dev/null; do :; done; %s; echo tail; } >$0" % (EARLY, EARLY)
+            jobs[kind] = paused(script, mount.mounts[0] + "/" + kind)
+        cut(net)
+        for job in jobs.values():
+            os.write(job.stdin.fileno(), b"\n")
+        for job in jobs.values():
+            expect_equal(job.stderr.readline(), b"\n", "the pause after the failed read")
+        net.heal()
+        for kind, job in jobs.items():
+            tap.wait_until(lambda: os.path.exists(mounts[kind].mounts[0] + "/%s.in" % kind), 60, "the end of the cut")
+            job.communicate()
+            expect_equal(retry(read, near + "/" + kind), b"head\ntail\n", "the output on the " + kind + " mount")
 
 
 @test(limit=200, needs=("ip", "nft", "nsenter", "strace"), soak="a commit must take less than half a second")
