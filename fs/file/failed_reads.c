@@ -72,7 +72,8 @@ void fs_input_note_write(struct fs_writing *w)
 }
 
 /* /proc does not show every reader's connection to a writer. So during the
- * outage, any failed read counts against an empty value or a hidden writer. */
+ * outage, any failed read counts against an empty value or a hidden writer.
+ * That guess can discard a complete value, so silence alone is not enough. */
 void fs_input_note_close(const struct fs_handle *h)
 {
     if (!is_open_replacement(h)) {
@@ -80,12 +81,12 @@ void fs_input_note_close(const struct fs_handle *h)
     }
     struct fs_writing *w = h->writing;
     const bool failed = w->input.failed_ns != 0;
-    const bool is_suspect = failed || fs_is_outage(w->refused) ||
+    const bool is_suspect = fs_is_outage(w->refused) ||
                             (h->fs->saves.read_failed_ns > h->opened_ns &&
                              (fs_writing_size(w) == 0 || h->users[0] == 0));
-    w->input.is_cut_short =
-        (failed && h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS) ||
-        (is_suspect && outage_lasts(h->fs));
+    const bool gave_up = h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS;
+    w->input.is_cut_short = (failed && (gave_up || outage_lasts(h->fs))) ||
+                            (is_suspect && !fs_status(h->fs).writable);
 }
 
 void fs_input_note_check(struct fs_writing *w)
