@@ -55,18 +55,17 @@ void fs_input_note_failure(struct fs *fs, uint32_t thread)
 }
 
 /* A read can time out long before a remote mount gives up its connection. */
-static bool outage_lasts(const struct fs *fs)
+static bool outage_lasts(const struct fs_writing *w)
 {
-    const struct kv_status status = fs_status(fs);
+    const struct kv_status status = fs_status(w->fs);
     const bool is_silent_since_failure =
-        status.responded_ns != 0 &&
-        status.responded_ns < fs->saves.read_failed_ns;
+        status.responded_ns != 0 && status.responded_ns < w->input.failed_ns;
     return !status.writable || is_silent_since_failure;
 }
 
 void fs_input_note_write(struct fs_writing *w)
 {
-    if (w->input.failed_ns != 0 && !outage_lasts(w->fs)) {
+    if (w->input.failed_ns != 0 && !outage_lasts(w)) {
         w->input.failed_ns = 0;
     }
 }
@@ -85,7 +84,7 @@ void fs_input_note_close(const struct fs_handle *h)
                             (h->fs->saves.read_failed_ns > h->opened_ns &&
                              (fs_writing_size(w) == 0 || h->users[0] == 0));
     const bool gave_up = h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS;
-    w->input.is_cut_short = (failed && (gave_up || outage_lasts(h->fs))) ||
+    w->input.is_cut_short = (failed && (gave_up || outage_lasts(w))) ||
                             (is_suspect && !fs_status(h->fs).writable);
 }
 
