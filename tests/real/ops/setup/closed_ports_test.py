@@ -70,6 +70,8 @@ def run_cells(port, action, base):
     say(member, KEELFS + " init --tokens 0", "open TCP ports 2379 to 2381")
     for closed in (member, new):
         join_through(member, new, closed, port, action)
+    # `leave --force` asks no server. It reads this file, which the member updates in the background.
+    tap.wait_until(lambda: "," not in member.run("cat /etc/keelfs/pki/members"), 10, "a list with one member")
     say(member, "script -qec '%s leave --force' /dev/null" % KEELFS, "the last member")  # only a terminal shows that
 
 
