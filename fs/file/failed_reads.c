@@ -54,25 +54,15 @@ void fs_input_note_failure(struct fs *fs, uint32_t thread)
     }
 }
 
-/* A read can time out long before a remote mount gives up its connection. */
-static bool outage_lasts(const struct fs_writing *w)
-{
-    const struct kv_status status = fs_status(w->fs);
-    const bool is_silent_since_failure =
-        status.responded_ns != 0 && status.responded_ns < w->input.failed_ns;
-    return !status.writable || is_silent_since_failure;
-}
-
 void fs_input_note_write(struct fs_writing *w)
 {
-    if (w->input.failed_ns != 0 && !outage_lasts(w)) {
+    if (w->input.failed_ns != 0 && fs_status(w->fs).writable) {
         w->input.failed_ns = 0;
     }
 }
 
 /* /proc does not show every reader's connection to a writer. So during the
- * outage, any failed read counts against an empty value or a hidden writer.
- * That guess can discard a complete value, so silence alone is not enough. */
+ * outage, any failed read counts against an empty value or a hidden writer. */
 void fs_input_note_close(const struct fs_handle *h)
 {
     if (!is_open_replacement(h)) {
@@ -80,12 +70,12 @@ void fs_input_note_close(const struct fs_handle *h)
     }
     struct fs_writing *w = h->writing;
     const bool failed = w->input.failed_ns != 0;
-    const bool is_suspect = fs_is_outage(w->refused) ||
+    const bool is_suspect = failed || fs_is_outage(w->refused) ||
                             (h->fs->saves.read_failed_ns > h->opened_ns &&
                              (fs_writing_size(w) == 0 || h->users[0] == 0));
-    const bool gave_up = h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS;
-    w->input.is_cut_short = (failed && (gave_up || outage_lasts(w))) ||
-                            (is_suspect && !fs_status(h->fs).writable);
+    w->input.is_cut_short =
+        (failed && h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS) ||
+        (is_suspect && !fs_status(h->fs).writable);
 }
 
 void fs_input_note_check(struct fs_writing *w)

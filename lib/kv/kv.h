@@ -304,9 +304,6 @@ struct kv_status {
 
     int64_t leaderless_ms; /* while not writable: time since the last contact
                               with a leader; 0: not known */
-    /* Monotonic time of a remote store's last response; 0: not known. A dead
-     * connection leaves `writable` set until its keepalive fails. */
-    int64_t responded_ns;
     int64_t unreachable_since_ns; /* Unix time of the last contact with a
                                      quorum, or of the start; 0: reachable */
     int64_t detection_ms;  /* the longest time from a loss until that is set */

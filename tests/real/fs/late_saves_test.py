@@ -37,8 +37,6 @@ WAYS = {  # the script, and the value that it saves; None if the cut fails its i
     "thread": ('exec /usr/bin/python3 -ISc "%s" >$0' % THREAD, b"new"),
     "rename": ("{ echo new; %s; } >$0.new && mv -T $0.new $0" % EARLY, b"new\n"),
     "generate": ("{ echo head; %s; cat $0.in; } >$0" % LATE, None),
-    "linger": ("{ echo head; %s; cat $0.in; sleep 2; } >$0" % LATE, None),
-    "footer": ("{ echo head; %s; cat $0.in; echo tail || :; } >$0" % LATE, None),
     "pipe": ("{ read x <&$1; cat $0.in; } | cat | { echo head; echo >&2; cat; } >$0", None),
 }
 
@@ -124,7 +122,7 @@ def a_late_save_arrives_whole_or_is_logged(base):
             list(pool.map(fail_to_read, mounts.values()))
         os.close(late[1])
         for name, (_, way, other) in cells.items():
-            # If the readers took turns, 28 of them would need 140 s, and the retries would end.
+            # If the readers took turns, 14 of them would need 70 s, and the retries would end.
             expect_equal(writers[name].wait() != 0, way in ("rename", "generate"), "the failure of " + name)
             OTHERS[other][0](near + name)
         net.heal()
@@ -177,6 +175,21 @@ def a_job_that_goes_on_after_a_cut_is_saved(base):
             tap.wait_until(lambda: os.path.exists(mounts[kind].mounts[0] + "/%s.in" % kind), 60, "the end of the cut")
             job.communicate()
             expect_equal(retry(read, near + "/" + kind), b"head\ntail\n", "the output on the " + kind + " mount")
+
+
+@test(limit=200, needs=("ip", "nft", "nsenter"))
+def a_failed_stat_does_not_discard_a_complete_value_on_a_silent_connection(base):
+    """Bash calls stat(".") whenever it searches the PATH, and ignores the failure."""
+    with machines(base) as (net, members, mounts):
+        near = members[0].mounts[0]
+        os.mkdir(near + "/d")
+        put(near + "/d/f", OLD)
+        job = paused("cd $0; { echo head; %s; [ -d . ] || echo tail; } >f" % EARLY, mounts["remote"].mounts[0] + "/d")
+        cut(net)
+        job.communicate()
+        net.heal()
+        await_saves([mounts["remote"]])
+        expect_equal(retry(read, near + "/d/f"), b"head\ntail\n")
 
 
 @test(limit=200, needs=("ip", "nft", "nsenter", "strace"), soak="a commit must take less than half a second")
