@@ -230,7 +230,8 @@ static const struct {
      "keep both while authentication is enabled"},
     {ST_AUTH_TOKEN, "the login token is wrong or has expired",
      "get a new token, or give --user"},
-    {ST_CORRUPT, "the members' data differ", "see 'keelfs status'"}};
+    {ST_CORRUPT, "a member's store is damaged, or differs from the others'",
+     "see 'keelfs status'"}};
 
 struct advice advice_for_status(enum status st)
 {
