@@ -130,6 +130,24 @@ bool fs_replay_displaces(const struct fs *fs, const struct fs_target *t)
     return p != NULL;
 }
 
+bool fs_replay_moves_away(const struct fs *fs, const struct fs_target *t,
+                          const struct fs_node *n)
+{
+    const struct fs_place *p = fs_name_index_first(fs, t);
+    for (size_t i = 0; p != NULL && i < FS_SEARCH_MAX; i++) {
+        const struct fs_op *op = p->op;
+        const bool is_first = p == &op->place;
+        const bool leaves = op->type == FS_OP_EXCHANGE ||
+                            (op->type == FS_OP_RENAME && is_first);
+        if (leaves && !op->told &&
+            (is_first ? op->node : op->other_node) == n) {
+            return true;
+        }
+        p = fs_name_index_next(p);
+    }
+    return false;
+}
+
 void fs_replay_renew(struct fs *fs, const struct fs_target *t)
 {
     struct fs_node *n = fs_target_file(fs, t);

@@ -205,6 +205,9 @@ bool fs_replay_moved_back(const struct fs *fs, const struct fs_node *n,
  * too many replays to search. */
 struct fs_node *fs_replay_leaving(const struct fs *fs,
                                   const struct fs_target *t);
+/* Whether any queued replay moves this inode away from this name. */
+bool fs_replay_moves_away(const struct fs *fs, const struct fs_target *t,
+                          const struct fs_node *n);
 /* Whether a replay may yet drop the file's name in order to create it. */
 bool fs_replay_will_name(const struct fs *fs, const struct fs_node *in,
                          const struct fs_node *n);

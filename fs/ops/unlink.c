@@ -33,12 +33,15 @@ static int may_change(struct fs_call *c, const struct fs_target *t)
 struct fs_call *fs_names_resolve(fuse_req_t req, fuse_ino_t parent,
                                  const char *name)
 {
-    struct fs_call *c =
-        fs_call_begin(fuse_req_userdata(req), req, FS_CALL_WRITES);
-    return c == NULL || fs_call_fails(
-                            c, fs_target_resolve(c, &c->target, parent, name))
-               ? NULL
-               : c;
+    struct fs *fs = fuse_req_userdata(req);
+    const uint64_t found = fs_last_lookup_of(fs, fs_asker_of(req).thread)->node;
+    struct fs_call *c = fs_call_begin(fs, req, FS_CALL_WRITES);
+    if (c == NULL ||
+        fs_call_fails(c, fs_target_resolve(c, &c->target, parent, name))) {
+        return NULL;
+    }
+    c->found_last = found;
+    return c;
 }
 
 bool fs_names_refused(struct fs_call *c)
@@ -75,8 +78,25 @@ static bool name_done(struct fs_call *c, const struct fs_target *t)
     return displaced;
 }
 
+/* The kernel marks the directory that it found under a removed or replaced name
+ * as dead, and lists it as empty from then on. If another mount has moved that
+ * directory away since the lookup, it needs a new inode. */
+static void lose_moved_directory(struct fs_call *c, const struct fs_target *t)
+{
+    struct fs_node *n = fs_node_numbered(c->fs, c->found_last);
+    if (n != NULL && n->directory && n->state == FS_NODE_STORED &&
+        fs_replay_moves_away(c->fs, t, n)) {
+        fs_node_lose(c->fs, n); /* the replay still holds it */
+    }
+}
+
 void fs_names_done(struct fs_call *c)
 {
+    if (c->other.parent == NULL) {
+        lose_moved_directory(c, &c->target);
+    } else if ((c->flags & RENAME_EXCHANGE) == 0) {
+        lose_moved_directory(c, &c->other);
+    }
     const bool displaced = name_done(c, &c->target);
     fs_unlinking_end(c);
     if (c->other.parent != NULL) {

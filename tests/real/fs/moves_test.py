@@ -4,6 +4,7 @@ mount and a remote one. Keys that are put over the API make directories without 
 
 import contextlib
 import os
+import time
 
 from harness import calls, remote, rig, tap
 from harness.tap import expect_equal, test
@@ -47,6 +48,28 @@ def moving_the_only_subdirectory_does_not_move_its_parent(base):
             os.rename(there + "p/d", there + "q/d")
             os.stat(here + "q/d")
         expect_equal(files(there), {"q/d/k": b"1", "p/new": b"2"})
+
+
+@test(limit=120)
+def a_directory_that_moves_away_while_it_is_replaced_still_shows_its_files(base):
+    """Either rename may come first. The open descriptor keeps the directory's inode in the kernel."""
+    def move_away(top, moment):
+        calls.sleep_until(moment)
+        os.rename(top + "t", top + "u")
+
+    for here, there, _ in directions(base):
+        for number in range(40):
+            top, moment = "%d/" % number, time.monotonic() + 0.03
+            for name in "", "s", "t":
+                os.mkdir(here + top + name)
+            held = os.open(here + top + "t", os.O_RDONLY)
+            other = calls.in_child(move_away, there + top, moment)
+            calls.sleep_until(moment + (number - 10) / 10000)
+            os.rename(here + top + "s", here + top + "t")
+            expect_equal(calls.join(other), 0, "failures of the other rename")
+            calls.put(there + top + "u/f", b"1")
+            expect_equal(os.listdir(here + top + "u"), ["f"], "the files in " + top + "u")
+            os.close(held)
 
 
 @test(limit=60)
