@@ -40,7 +40,8 @@ struct fs_call *fs_names_resolve(fuse_req_t req, fuse_ino_t parent,
         fs_call_fails(c, fs_target_resolve(c, &c->target, parent, name))) {
         return NULL;
     }
-    c->found_last = found;
+    /* All hidden processes have thread 0, so the lookup may be another's. */
+    c->found_last = c->who.thread != 0 ? found : 0;
     return c;
 }
 
