@@ -260,6 +260,11 @@ def the_previous_release_opens_the_data_of_a_fully_upgraded_cluster(base):
         c.stop()
 
 
+@test(limit=1200, needs=NEEDS, soak=release.NINTH_IN_SOAK)
+def a_cluster_of_the_ninth_release_is_upgraded_member_by_member_under_writes(base):
+    upgrade(base, release.build("0.9.0"))
+
+
 @test(limit=1200, needs=NEEDS, soak=release.EIGHTH_IN_SOAK)
 def a_cluster_of_the_eighth_release_is_upgraded_member_by_member_under_writes(base):
     upgrade(base, release.build("0.8.0"))

@@ -27,7 +27,8 @@ def since_the_third_release(**options):
                                     ("fifth", "0.5.0", releases.FIFTH_IN_SOAK),
                                     ("sixth", "0.6.0", releases.SIXTH_IN_SOAK),
                                     ("seventh", "0.7.0", releases.SEVENTH_IN_SOAK),
-                                    ("eighth", "0.8.0", releases.EIGHTH_IN_SOAK)):
+                                    ("eighth", "0.8.0", releases.EIGHTH_IN_SOAK),
+                                    ("ninth", "0.9.0", releases.NINTH_IN_SOAK)):
             bound = functools.partial(body, version=version)
             bound.__name__ = body.__name__.replace("an_earlier", "the_" + word)
             test(limit=600, soak=soak, **options)(bound)
