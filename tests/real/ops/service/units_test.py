@@ -548,7 +548,7 @@ def sharing_and_discovery_start_and_stop_in_order(base):
             m.name, wires.Wires.address(n), "HEALTH=curl -fs http://localhost/\n" * (m is web)))
         say(m, "systemctl -q enable --now keelfs-register@nginx")
     web.put("/etc/keelfs/render/web.env", "PREFIX=/services/web/\nTO=/etc/nginx/servers\nEACH=server {value};\n"
-                                          "CHECK=nginx -t\nRELOAD=systemctl reload nginx\n")
+                                          "CHECK=nginx -t\nRELOAD=systemctl try-reload-or-restart nginx\n")
     web.put("/etc/nginx/conf.d/proxy.conf", "upstream all { include servers; }\n"
             "server { listen 8080; location / { proxy_pass http://all; add_header Backend $upstream_addr always; } }\n")
     say(web, "systemctl -q enable --now keelfs-render@web")

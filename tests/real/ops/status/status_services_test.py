@@ -173,6 +173,23 @@ def deliberate_stops_and_jobs_are_no_warning(base):
 
 
 @with_machines
+def a_stop_counts_as_deliberate_only_if_it_was_requested(base):
+    m, = start(base, "n1")
+    add_share(m)
+    m.put("/etc/systemd/system/app.service.d/starts.conf", "[Unit]\nStartLimitIntervalSec=0\n")
+    m.put("/root/daemon", "trap 'exit 1' TERM; trap 'systemd-notify STOPPING=1; exit 1' USR1\n"
+                          "systemd-notify --ready; sleep 1d & wait\n")
+    for unit, failure in (
+            ("Type=notify\nNotifyAccess=all\nExecStart=bash /root/daemon", "kill -USR1 $(systemctl show -P MainPID app)"),
+            ("Type=forking\nGuessMainPID=no\nExecStart=sh -c 'sleep 1d &'\nExecStop=false", "systemctl kill app")):
+        add_service(m, "app", unit)
+        say(m, "systemctl restart app && systemctl stop app && systemctl is-failed app")
+        reports(m, "shared_service_failed", "did not stop cleanly", "note")
+        say(m, "systemctl start app && " + failure)
+        reports(m, "shared_service_failed", "has failed")
+
+
+@with_machines
 def a_broken_unit_is_a_warning_until_its_remedy_is_run(base):
     n1, m = start_with_mount(base)
     m.run("mkdir -p /etc/keelfs/leader")

@@ -20,11 +20,26 @@ for unit in $*; do
 done
 """
 
+# Prints the journal's last message about the unit, if the caller asks for that kind.
+JOURNALCTL = """#!/bin/sh
+for word; do
+    case $word in
+    UNIT=*) unit=${word#UNIT=} ;;
+    MESSAGE_ID=*) grep -sx "$word" "$KEELFS_ROOT/units/$unit" ;;
+    esac
+done
+true
+"""
+# From systemd's catalog of messages.
+STARTED, STOPPING = {"MESSAGE_ID": "39f53479d3a045ac8e11786248231fbf"}, {"MESSAGE_ID": "de5b426a63be47a7b6ac3eaac82e2f6f"}
+
 ACTIVE = {"ActiveState": "active", "Result": "success", "ReloadResult": "success", "RemainAfterExit": "no"}
 INACTIVE = {"ActiveState": "inactive"}
 CRASHED = {"ActiveState": "failed", "Result": "exit-code", "ExecMainStatus": 1, "InactiveExitTimestampMonotonic": 10,
            "ActiveEnterTimestampMonotonic": 20, "ExecMainExitTimestampMonotonic": 30, "ActiveExitTimestampMonotonic": 40}
 RETRYING = {**CRASHED, "ActiveState": "activating", "SubState": "auto-restart"}
+FAILED_IN_STOP = {**CRASHED, "ExecMainExitTimestampMonotonic": 50}
+NO_MAIN_PROCESS = {**CRASHED, "Type": "forking", "ExecMainStatus": 0, "ExecMainExitTimestampMonotonic": 0}
 SHARING = {"StatusText": "Sharing /cluster/my app as /etc/app"}
 
 # The unit, its properties, those of its service, its expected state, and the code of its warning.
@@ -45,6 +60,7 @@ TABLE = [
     ("register@denied", {"StatusText": "Failing: permission denied"}, None, "failing", "unit_failed"),
     ("render@older", {"StatusText": "Failing: /a is left as it is: /b/ has 0 usable keys, and --min is 1"}, None,
      "waiting", None),
+    ("render@unheard", {"StatusText": "Failing: --reload failed with status 1"}, None, "failing", "unit_failed"),
     ("share@deaf", SHARING, {}, "running", None),
     ("share@halted", INACTIVE, CRASHED, "stopped", None),
     ("share@broken", RETRYING, {}, "failing", "share_not_started"),
@@ -55,6 +71,14 @@ TABLE = [
     ("share@elected", SHARING, {**CRASHED, "ReloadResult": "exit-code"}, "standby", None),
     ("share@crashed", SHARING, CRASHED, "failing", "shared_service_failed"),
     ("share@java", SHARING, {**CRASHED, "ExecMainStatus": 143}, "idle", None),
+    ("share@resigned", SHARING, {**FAILED_IN_STOP, "Type": "notify", **STARTED}, "failing", "shared_service_failed"),
+    ("share@aborted", SHARING, {**FAILED_IN_STOP, "Result": "signal", **STARTED}, "failing", "shared_service_failed"),
+    ("share@unlogged", SHARING, {**FAILED_IN_STOP, "Type": "notify"}, "failing", "shared_service_failed"),
+    ("share@dismissed", SHARING, {**FAILED_IN_STOP, "Type": "notify", **STOPPING}, "idle", None),
+    ("share@plain", SHARING, FAILED_IN_STOP, "idle", None),
+    ("share@sysv", SHARING, {**NO_MAIN_PROCESS, "RemainAfterExit": "yes"}, "idle", None),
+    ("share@forked", SHARING, {**NO_MAIN_PROCESS, **STOPPING}, "idle", None),
+    ("share@vanished", SHARING, {**NO_MAIN_PROCESS, **STARTED}, "failing", "shared_service_failed"),
     ("share@restarted", SHARING, {**CRASHED, "ExecMainStatus": 143, "InactiveExitTimestampMonotonic": 50}, "failing",
      "shared_service_failed"),
     ("share@nightly", SHARING, {**CRASHED, "TriggeredBy": "nightly.timer"}, "idle", None),
@@ -75,7 +99,7 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
     wants = root / "etc/systemd/system/multi-user.target.wants"
     for folder in wants, "units", "run/systemd/system", "run/keelfs-leader/elected/standby":
         (root / folder).mkdir(parents=True)
-    for program, text in ("systemctl", SYSTEMCTL), ("journalctl", "#!/bin/sh\n"):
+    for program, text in ("systemctl", SYSTEMCTL), ("journalctl", JOURNALCTL):
         (root / program).write_text(text)
         (root / program).chmod(0o755)
     m.environment["PATH"] = m.root + ":" + os.environ["PATH"]
@@ -101,6 +125,7 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
     expect_equal([(s["unit"], s["state"]) for s in status["services"]], sorted(("keelfs-" + row[0], row[3]) for row in TABLE))
     expect("keelfs undo '/cluster/my app';" in m.run("status", status=1), "the fix lacks its directory")
     expect("keelfs deploy erased DIR" in json.dumps(status), "the fix of an agent without its directory")
+    expect_equal(["unheard" in p["text"] for p in status["problems"] if "try-reload-or-restart" in p["fix"]], [True])
     notes = " ".join(p["text"] for p in status["problems"] if p["severity"] == "note")
     expect_equal([name in notes for name in ("unused", "forgotten", "misspelled", "deaf")], [False, True, True, True], notes)
 
