@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "fs/cache/cache.h"
+#include "fs/core/access/owners.h"
 #include "fs/core/access/users.h"
 #include "fs/core/quorum.h"
 #include "fs/noopen/noopen.h"
@@ -109,6 +110,7 @@ enum status fs_mount(struct kv *kv, const char *path,
     fs->wall_offset_ns = clock_ns(CLOCK_REALTIME) - clock_ns(CLOCK_MONOTONIC);
     fs->now_ns = clock_ns(CLOCK_MONOTONIC);
     fs->started_wall_ns = fs_wall_ns(fs);
+    fs_owners_start(fs);
     st = fs_users_begin(fs, reterr);
     if (st == ST_OK) {
         st = fs_session_open(fs, reterr);

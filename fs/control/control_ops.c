@@ -13,6 +13,7 @@
 #include "fs/control/past_values.h"
 #include "fs/control/present.h"
 #include "fs/control/txn.h"
+#include "fs/core/access/owners.h"
 #include "fs/core/fh_table.h"
 #include "fs/core/path.h"
 #include "fs/ops/lease.h"
@@ -108,7 +109,8 @@ static void getattr(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *file)
     if (file == NULL && fs_vkind_is_stream(v.kind)) {
         keep_stream_size(fuse_req_userdata(req), id);
     }
-    (void)fs_send_attr(req, &v.attr, past ? FS_CACHE_S : 0);
+    const bool has_name_id = fs_owners_show(fuse_req_userdata(req), &v.attr);
+    (void)fs_send_attr(req, &v.attr, past && !has_name_id ? FS_CACHE_S : 0);
 }
 
 static bool takes_writes(const struct fs_vnode *v)

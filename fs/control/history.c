@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "fs/control/line_filter.h"
+#include "fs/core/access/owners.h"
 #include "fs/core/path.h"
 #include "fs/core/target.h"
 #include "lib/base/moment.h"
@@ -56,9 +57,11 @@ bool fs_past_is_closed(const struct fs *fs, bool sees_all)
 int fs_past_may(fuse_req_t req, const struct fs_vnode *v, int mask)
 {
     const struct fs_asker who = fs_asker_of(req);
+    struct stat attr = v->attr;
+    (void)fs_owners_show(who.fs, &attr);
     return (mask & W_OK) != 0 ? EROFS
            : fs_past_is_closed(fuse_req_userdata(req), fs_sees_all(&who)) ||
-                   !fs_attr_allows(&v->attr, &who, mask)
+                   !fs_attr_allows(&attr, &who, mask)
                ? EACCES
                : 0;
 }
@@ -95,7 +98,7 @@ static void root_found(struct fs_call *c)
         return;
     }
     if (r->items_count > 0 && r->items[0].group) {
-        fs_attr_of_item(c->fs, &r->items[0], &v.attr);
+        fs_attr_stored_of_item(c->fs, &r->items[0], &v.attr);
     }
     /* The entry is not cached, because a name such as "@-1m" refers to another
      * revision as time passes. */
@@ -160,7 +163,7 @@ static void reply_found(struct fs_call *c, const struct kv_item *item,
         .number = c->offset,
         .key = buf_bytes(directory ? &c->target.below : &c->target.key)};
     if (item != NULL) {
-        fs_attr_of_item(c->fs, item, &v.attr);
+        fs_attr_stored_of_item(c->fs, item, &v.attr);
     }
     if (item != NULL && v.kind == FS_V_LOG_FILE) {
         const struct stat file = v.attr;

@@ -187,7 +187,7 @@ static void describe(struct fs_call *c, const struct fs_listing *l,
     }
     ret->attr.st_ino = fs_vnode_ino(&v);
     if (item != NULL) {
-        fs_attr_of_item(c->fs, item, &v.attr);
+        fs_attr_stored_of_item(c->fs, item, &v.attr);
         fs_vnode_entry(c->fs, &v, fs_past_cache_s(c->fs), ret);
     }
 }

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "fs/control/renames.h"
+#include "fs/core/access/owners.h"
 #include "fs/core/path.h"
 
 #define DIRECTORY (S_IFDIR | 0555)
@@ -221,6 +222,9 @@ void fs_vnode_entry(struct fs *fs, const struct fs_vnode *v, double cache_s,
         ret->attr.st_ino = is_of_lease(v->kind) ? ret->ino : fs_vnode_ino(v);
         s->v.attr = ret->attr;
         s->lookups++;
+    }
+    if (fs_owners_show(fs, &ret->attr)) {
+        ret->attr_timeout = 0;
     }
     fs_vfile_set_size(fs, v->kind, &ret->attr);
     if (fs_vkind_is_stream(v->kind)) {

@@ -50,8 +50,10 @@ struct fs_vnode {
     enum fs_vkind kind;
     int64_t number;   /* lease ID, or revision in at/ and log/ */
     struct bytes key; /* for a directory, its key prefix */
-    struct stat attr; /* if st_mode is 0, the kind's defaults apply */
-    fuse_ino_t id;    /* assigned by the table */
+    /* If st_mode is 0, the kind's defaults apply. Name IDs are not resolved,
+     * because the accounts may change while the kernel holds the inode. */
+    struct stat attr;
+    fuse_ino_t id; /* assigned by the table */
 };
 
 /* The operations of one kind of inode. Each replies to the request, except

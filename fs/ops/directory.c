@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <sys/stat.h>
 
+#include "fs/core/access/owners.h"
 #include "fs/core/access/sticky.h"
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
@@ -35,25 +36,25 @@ static void made(struct fs_call *c)
     reply_made(c, fs_node_of_directory(fs, below, &r->items[0]));
 }
 
-void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
+static void make(struct fs_call *c);
+
+static void resume(struct fs_call *c)
 {
-    struct fs_call *c = fs_names_begin(req, parent, name);
-    if (c == NULL) {
-        return;
+    if (!fs_call_fails(c,
+                       fs_target_is_current(c->fs, &c->target) ? 0 : ESTALE)) {
+        make(c);
     }
-    if (c->target.kind == FS_TARGET_DIRECTORY && c->target.below.size > 0) {
-        fs_continued_mkdir(c);
-        return;
-    }
-    if (c->target.kind != FS_TARGET_KEY ||
-        fs_target_is_pending(c->fs, &c->target)) {
-        /* %root is always there; %value is a file's name. */
-        fs_reply_errno(c, c->target.kind == FS_TARGET_VALUE ? EINVAL : EEXIST);
+}
+
+static void make(struct fs_call *c)
+{
+    if (fs_owners_wait_to_create(c, resume)) {
         return;
     }
     const struct bytes below = buf_bytes(&c->target.below);
     struct fs_record record;
-    fs_attr_begin(c->fs, c->target.parent, &c->who, S_IFDIR | mode, &record);
+    fs_attr_begin(c->fs, c->target.parent, &c->who, S_IFDIR | c->op.create.mode,
+                  &record);
     if (c->fs->options.plain_keys) {
         struct fs_node *n = fs_local_create(c, true, BYTES_NONE, &record);
         if (n != NULL) {
@@ -70,6 +71,26 @@ void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
     fs_call_then(c, fs_op_group(below, buf_bytes(&c->target.end)));
     fs_call_within(c, c->target.parent);
     fs_call_ask_or_fail(c, made);
+}
+
+void fs_mkdir(fuse_req_t req, fuse_ino_t parent, const char *name, mode_t mode)
+{
+    struct fs_call *c = fs_names_begin(req, parent, name);
+    if (c == NULL) {
+        return;
+    }
+    if (c->target.kind == FS_TARGET_DIRECTORY && c->target.below.size > 0) {
+        fs_continued_mkdir(c);
+        return;
+    }
+    if (c->target.kind != FS_TARGET_KEY ||
+        fs_target_is_pending(c->fs, &c->target)) {
+        /* %root is always there; %value is a file's name. */
+        fs_reply_errno(c, c->target.kind == FS_TARGET_VALUE ? EINVAL : EEXIST);
+        return;
+    }
+    c->op.create.mode = mode;
+    make(c);
 }
 
 /* --- RMDIR --- */

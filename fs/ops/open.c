@@ -12,6 +12,7 @@
 #include <unistd.h>
 
 #include "fs/cache/cache.h"
+#include "fs/core/access/owners.h"
 #include "fs/core/access/users.h"
 #include "fs/core/attr.h"
 #include "fs/core/path.h"
@@ -371,6 +372,14 @@ static struct fs_inheritance *left_here(const struct fs_call *c)
 
 static void create_exclusively(struct fs_call *c);
 
+static void resume_exclusively(struct fs_call *c)
+{
+    if (!fs_call_fails(c,
+                       fs_target_is_current(c->fs, &c->target) ? 0 : ESTALE)) {
+        create_exclusively(c);
+    }
+}
+
 static void reply_created(struct fs_call *c, struct fs_node *n,
                           const struct kv_item *item)
 {
@@ -412,6 +421,9 @@ static void created_exclusively(struct fs_call *c)
  * target is in c->other.key. */
 static void create_exclusively(struct fs_call *c)
 {
+    if (fs_owners_wait_to_create(c, resume_exclusively)) {
+        return;
+    }
     const struct kv_keys key = fs_target_key(&c->target);
     const struct bytes target =
         S_ISLNK(c->op.create.mode) ? buf_bytes(&c->other.key) : BYTES_NONE;
@@ -517,7 +529,8 @@ static void create_looked(struct fs_call *c)
 static void create_look(struct fs_call *c)
 {
     struct fs_node *n = fs_target_file(c->fs, &c->target);
-    if (n != NULL && waits(c, n, create_look)) {
+    if ((n != NULL && waits(c, n, create_look)) ||
+        fs_owners_wait_to_create(c, create_look)) {
         return;
     }
     struct kv_txn_spec *txn = fs_call_txn(c);

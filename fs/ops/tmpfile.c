@@ -10,6 +10,7 @@
 #include <linux/fuse.h>
 #include <stdlib.h>
 
+#include "fs/core/access/owners.h"
 #include "fs/core/target.h"
 #include "fs/core/times.h"
 #include "fs/file/default_lease.h"
@@ -43,6 +44,18 @@ static void create(struct fs_call *c)
     fs_reply_create(c, h);
 }
 
+/* No LOOKUP precedes this request, so a read must bring the directory's
+ * permissions up to date. */
+static void read_directory(struct fs_call *c)
+{
+    if (fs_owners_wait_to_create(c, read_directory)) {
+        return;
+    }
+    *fs_call_range(c) = fs_op_key(fs_target_key(&c->target)).range;
+    c->range.spec.serializable = c->fs->options.consistency == FS_SERIALIZABLE;
+    fs_call_ask_or_fail(c, create);
+}
+
 void fs_tmpfile_open(fuse_req_t req, fuse_ino_t parent, mode_t mode,
                      const struct fuse_file_info *file)
 {
@@ -54,11 +67,7 @@ void fs_tmpfile_open(fuse_req_t req, fuse_ino_t parent, mode_t mode,
     c->op.create.mode = mode;
     c->file = *file;
     c->flags = file->flags;
-    /* No LOOKUP precedes this request, so a read must bring the directory's
-     * permissions up to date. */
-    *fs_call_range(c) = fs_op_key(fs_target_key(&c->target)).range;
-    c->range.spec.serializable = c->fs->options.consistency == FS_SERIALIZABLE;
-    fs_call_ask_or_fail(c, create);
+    read_directory(c);
 }
 
 /* The state of a LINK that is giving an O_TMPFILE file its first name. */
@@ -186,6 +195,9 @@ static int obstacle(const struct fs_call *c)
     }
     if (fs_target_is_pending(c->fs, &c->target)) {
         return EEXIST;
+    }
+    if (fs_owners_bar_move(c->fs, c->node, fs_node_key(c->node), key)) {
+        return EXDEV;
     }
     return c->node->size > fs_value_size_max(c->fs, key) ? EFBIG : 0;
 }
