@@ -1,6 +1,6 @@
 // A key as a mount shows it: kind, mode and owner.  The record's format is in docs/internals/FORMATS.md.
-import { DENIED, facts, valueAt } from "./api.js";
-import { nameOf } from "./bytes.js";
+import { DENIED, call, facts, valueAt } from "./api.js";
+import { decode, nameOf } from "./bytes.js";
 import { mayRead } from "./session.js";
 
 const FORMAT = "\x01";
@@ -117,8 +117,27 @@ export function modeText({ letter, mode }) {
   }).join("");
 }
 
-export const ownerText = ({ uid, gid }) =>
-  (uid === undefined && gid === undefined ? "default" : `${uid ?? "default"}:${gid ?? "default"}`);
+// The member's accounts by name ID (store/FORMAT.md).  Names that share an ID identify nobody.
+const names = { users: new Map(), groups: new Map() };
+const [NAME_ID_FIRST, NAME_ID_COUNT] = [2010000000, 130000000];
+
+// Only the role root may ask.  Without an answer, owners are shown as numbers.
+export async function learnAccounts(attempts = 10) {
+  const found = await call("maintenance/overview", { accounts: true }, { local: true, quiet: true }).catch(() => ({}));
+  if (found.pending && attempts > 1) {
+    await new Promise(resolve => setTimeout(resolve, 20));
+    return learnAccounts(attempts - 1);
+  }
+  for (const [kind, byId] of Object.entries(names)) {
+    for (const name of new Set((found[kind] ?? []).map(decode))) {
+      const id = NAME_ID_FIRST + crc32c(name) % NAME_ID_COUNT;
+      byId.set(id, byId.has(id) ? undefined : nameOf(name));
+    }
+  }
+}
+
+export const ownerText = ({ uid, gid }) => (uid === undefined && gid === undefined ? "default"
+  : `${names.users.get(uid) ?? uid ?? "default"}:${names.groups.get(gid) ?? gid ?? "default"}`);
 
 // For example "file, mode 0640 (-rw-r-----), owner 33:33".
 export function describe(item) {

@@ -4,11 +4,12 @@ import { fromLink, nameOf } from "./bytes.js";
 import { DeploysView } from "./deploys.js";
 import { el, fill } from "./dom.js";
 import { ChangesView, stopFeed } from "./feed.js";
+import { learnAccounts } from "./file.js";
 import { KeysView } from "./keys.js";
 import { LeasesView } from "./leases.js";
 import { live } from "./live.js";
 import { MembersView } from "./members.js";
-import { begin, hasLink } from "./session.js";
+import { begin, hasLink, user } from "./session.js";
 import { checkStatus, watchStatus } from "./status.js";
 
 const main = document.getElementById("main");
@@ -37,7 +38,7 @@ function route() {
 async function start() {
   try {
     await begin();
-    const status = await checkStatus();
+    const [status] = await Promise.all([checkStatus(), user.isRoot && learnAccounts()]);
     const { members = [] } = await call("cluster/member/list", {}, { local: true });
     const self = members.find(member => member.ID === status.header.member_id);
     document.getElementById("node").textContent = self?.name ? `Member ${self.name}` : "";

@@ -160,7 +160,8 @@ void history_read(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t now,
     create.key = key;
     create.range_end = end;
     create.no_values = h->no_values;
-    create.extended = h->no_values || h->authors || h->since_ns != 0;
+    create.extended =
+        h->no_values || h->attributes || h->authors || h->since_ns != 0;
     create.authors = h->authors;
     create.since_ns = h->since_ns;
     create.last = h->last;

@@ -19,6 +19,7 @@ struct history {
     /* The caller sets the fields up to `visit`. */
     /* Asks a keelfs member to send only the size of each value. */
     bool no_values;
+    bool attributes;  /* request the attribute record of each change */
     bool authors;     /* request the author of each change */
     int64_t since_ns; /* skip changes up to this Unix time; 0 skips none */
     int64_t after;    /* skip changes up to this revision */

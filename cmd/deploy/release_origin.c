@@ -11,6 +11,7 @@
 #include "cmd/deploy/tree.h"
 #include "lib/base/file.h"
 #include "lib/base/plural.h"
+#include "lib/kv/accounts.h"
 
 #define OWNER_SIZE_MAX 31 /* of a name in a tar header */
 
@@ -27,7 +28,26 @@ void origin_check_owner(const struct args *a)
     }
 }
 
-void origin_set_owner(const struct args *a, struct release *r)
+/* A release carries names. Without one, the file would go to another account on
+ * every machine. */
+static enum status require_names(const struct release *r, struct fault *reterr)
+{
+    for (size_t i = 0; i < r->count; i++) {
+        const struct release_file *f = &r->files[i];
+        if ((is_name_id(f->uid) && f->user[0] == '\0') ||
+            (is_name_id(f->gid) && f->group[0] == '\0')) {
+            return fault_set(reterr, ST_INVALID,
+                             "'%.200s' belongs to a user or group that this "
+                             "machine lacks: create it, deploy from another "
+                             "machine, or give --owner",
+                             f->path[0] != '\0' ? f->path : ".");
+        }
+    }
+    return ST_OK;
+}
+
+enum status origin_set_owner(const struct args *a, struct release *r,
+                             struct fault *reterr)
 {
     char *group = arena_text(&r->arena, bytes_of(args_text(a, "owner")));
     const bool keeps = strcmp(group, "source") == 0;
@@ -37,6 +57,7 @@ void origin_set_owner(const struct args *a, struct release *r)
         r->files[i].user = user;
         r->files[i].group = group != NULL ? group : "";
     }
+    return r->has_owners && !keeps ? ST_OK : require_names(r, reterr);
 }
 
 static bool has_owner(const struct release_file *f,

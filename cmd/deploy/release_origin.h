@@ -10,7 +10,8 @@
 /* Ends the process if --owner is invalid. */
 void origin_check_owner(const struct args *a);
 /* Applies --owner, if it was given. */
-void origin_set_owner(const struct args *a, struct release *r);
+enum status origin_set_owner(const struct args *a, struct release *r,
+                             struct fault *reterr) MUST_USE;
 /* Names the owners that `new` has and `old` lacks, other than root. */
 void origin_print_owners(const struct release *old, const struct release *new);
 /* Warns if the source is a directory that an agent's link points to. */
