@@ -1,0 +1,395 @@
+/* Compares the owners in a share with those of the local files that it hides.
+ *
+ * The record of the local files has lines of two kinds, with escaped texts:
+ *
+ *   user<TAB>NAME, group<TAB>NAME       an account that owns some local file
+ *   file<TAB>PATH<TAB>USER<TAB>GROUP    a private file
+ *
+ * An ID without a name is written as its number. */
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "cmd/share/owners_walk.h"
+#include "lib/base/array.h"
+#include "lib/base/quote.h"
+#include "lib/base/text.h"
+
+#define RECORDED_FILES_MAX 20000
+#define RECORD_SIZE_MAX    ((size_t)1 << 20)
+
+static const char *const kinds[] = {
+    [ACCOUNT_USER] = "user", [ACCOUNT_GROUP] = "group"};
+
+/* Whether the file's owner or group may read it, or enter it, and others may
+ * not. Whoever owns a private file can give itself that access. */
+static bool is_private_to(const struct owned_file *f, enum account_kind kind)
+{
+    const mode_t mode = f->attr.st_mode;
+    const mode_t closed = ~mode & (S_ISDIR(mode) ? 05 : 04);
+    return !S_ISLNK(mode) &&
+           (kind == ACCOUNT_USER ? closed : closed & mode >> 3) != 0;
+}
+
+/* The names of a file's owner and group. Neighbors mostly have the same ones,
+ * and a lookup may ask a directory service. */
+struct names {
+    uint32_t ids[ACCOUNT_KINDS];
+    struct buf of[ACCOUNT_KINDS];
+};
+
+static const char *name_of(struct names *n, const struct owned_file *f,
+                           enum account_kind kind)
+{
+    if (n->of[kind].size == 0 || n->ids[kind] != f->shown[kind]) {
+        n->ids[kind] = f->shown[kind];
+        buf_clear(&n->of[kind]);
+        owners_put_account(&n->of[kind], kind, f->shown[kind]);
+    }
+    return buf_text(&n->of[kind]);
+}
+
+static void names_fini(struct names *n)
+{
+    buf_fini(&n->of[ACCOUNT_USER]);
+    buf_fini(&n->of[ACCOUNT_GROUP]);
+}
+
+/* --- the record --- */
+
+struct recorder {
+    struct owners_walk walk;
+    struct names names;
+    struct buf accounts, files; /* `accounts` begins with a newline */
+    size_t count;
+};
+
+static int record_file(struct owners_walk *w, const struct owned_file *f)
+{
+    struct recorder *r = container_of(w, struct recorder, walk);
+    const size_t accounts_size = r->accounts.size, files_size = r->files.size;
+    for (enum account_kind kind = 0; kind < ACCOUNT_KINDS; kind++) {
+        scoped_buf line = {0};
+        buf_printf(&line, "\n%s\t%s\n", kinds[kind],
+                   name_of(&r->names, f, kind));
+        if (strstr(buf_text(&r->accounts), buf_text(&line)) == NULL) {
+            buf_append(&r->accounts, bytes_after(buf_bytes(&line), 1));
+        }
+    }
+    if (is_private_to(f, ACCOUNT_USER)) {
+        buf_puts(&r->files, "file\t");
+        quote_put(&r->files, bytes_of(f->path), QUOTE_GO);
+        buf_printf(&r->files, "\t%s\t%s\n", name_of(&r->names, f, ACCOUNT_USER),
+                   name_of(&r->names, f, ACCOUNT_GROUP));
+    }
+    if (r->accounts.size + r->files.size > RECORD_SIZE_MAX) {
+        r->accounts.size = accounts_size;
+        r->files.size = files_size;
+        return EFBIG;
+    }
+    return ++r->count < RECORDED_FILES_MAX ? 0 : EFBIG;
+}
+
+void owners_record_local(const char *directory, struct buf *record)
+{
+    struct recorder r = {.walk = {.top = directory, .visit = record_file}};
+    buf_append_byte(&r.accounts, '\n');
+    (void)owners_walk(&r.walk); /* a part is better than nothing */
+    buf_append(record, bytes_after(buf_bytes(&r.accounts), 1));
+    buf_append(record, buf_bytes(&r.files));
+    buf_fini(&r.accounts);
+    buf_fini(&r.files);
+    buf_fini(&r.walk.path);
+    names_fini(&r.names);
+}
+
+/* A line of a record. The texts that it lacks are "". */
+struct entry {
+    const char *type, *key, *owner[ACCOUNT_KINDS];
+};
+
+struct record {
+    struct buf text;
+    struct entry *entries; /* sorted */
+    size_t count, capacity;
+};
+
+static int compare_entries(const void *left, const void *right)
+{
+    const struct entry *a = left, *b = right;
+    const int by_type = strcmp(a->type, b->type);
+    return by_type != 0 ? by_type : strcmp(a->key, b->key);
+}
+
+static const char *take_column(char **line)
+{
+    const char *column = strsep(line, "\t");
+    return column != NULL ? column : "";
+}
+
+static void record_parse(struct bytes text, struct record *ret)
+{
+    buf_append(&ret->text, text);
+    (void)buf_text(&ret->text);
+    char *rest = (char *)ret->text.data;
+    /* A line without a newline is incomplete. */
+    for (char *line = strsep(&rest, "\n"); rest != NULL;
+         line = strsep(&rest, "\n")) {
+        array_grow(ret->entries, ret->count, ret->capacity);
+        struct entry *e = &ret->entries[ret->count++];
+        e->type = take_column(&line);
+        e->key = take_column(&line);
+        e->owner[ACCOUNT_USER] = take_column(&line);
+        e->owner[ACCOUNT_GROUP] = take_column(&line);
+    }
+    if (ret->count > 0) {
+        qsort(ret->entries, ret->count, sizeof *ret->entries, compare_entries);
+    }
+}
+
+static const struct entry *record_find(const struct record *r, const char *type,
+                                       const char *key)
+{
+    const struct entry wanted = {.type = type, .key = key};
+    return r->count > 0 ? bsearch(&wanted, r->entries, r->count,
+                                  sizeof *r->entries, compare_entries)
+                        : NULL;
+}
+
+/* --- the check --- */
+
+enum finding_kind { DIFFERS, MISSING, MARK_LOST, NUMBER, FINDING_KINDS };
+
+/* It describes the first file, and counts all. */
+struct finding {
+    struct buf problem, remedy;
+    size_t files;
+    size_t last_file; /* its position in the walk */
+};
+
+struct check {
+    struct owners_walk walk;
+    struct buf command; /* "keelfs share NAME" */
+    enum share_owners uses;
+    struct record local;
+    struct accounts accounts;
+    struct names names;
+    size_t position;
+    struct finding found[FINDING_KINDS];
+};
+
+/* Counts the file. If it is the first, returns the finding, whose problem then
+ * begins with the file's path. */
+static struct finding *count(struct check *c, enum finding_kind kind,
+                             const struct owned_file *f)
+{
+    struct finding *found = &c->found[kind];
+    found->files += found->last_file != c->position;
+    found->last_file = c->position;
+    if (found->problem.size > 0) {
+        return NULL;
+    }
+    owners_put_path(&found->problem, c->walk.top, f->path);
+    return found;
+}
+
+static void advise_conversion(struct check *c, struct finding *to)
+{
+    buf_printf(&to->remedy,
+               "on a machine that shows the right owners, run: %s --owners "
+               "names",
+               buf_text(&c->command));
+}
+
+/* `wanted` is the account of the local file, or NULL if there is none. */
+static void add_difference(struct check *c, const struct owned_file *f,
+                           enum account_kind kind, const char *wanted)
+{
+    struct finding *to = count(c, DIFFERS, f);
+    if (to == NULL) {
+        return;
+    }
+    buf_printf(&to->problem, " is private, and belongs to the %s %s here",
+               kinds[kind], name_of(&c->names, f, kind));
+    if (wanted != NULL) {
+        buf_printf(&to->problem, ", but the local file belonged to %s", wanted);
+    } else {
+        buf_puts(&to->problem, ", which owned none of the local files");
+    }
+    if (c->uses == OWNERS_NUMBERS || wanted == NULL) {
+        advise_conversion(c, to);
+        return;
+    }
+    buf_puts(&to->remedy, kind == ACCOUNT_USER ? "chown -h " : "chgrp -h ");
+    quote_shell_word(&to->remedy, wanted);
+    buf_append_byte(&to->remedy, ' ');
+    owners_put_path(&to->remedy, c->walk.top, f->path);
+    buf_puts(&to->remedy, " (or stop sharing, give the local file the new "
+                          "owner too, and share again)");
+}
+
+static void add_missing(struct check *c, const struct owned_file *f,
+                        enum account_kind kind)
+{
+    struct finding *to = count(c, MISSING, f);
+    if (to == NULL) {
+        return;
+    }
+    buf_printf(&to->problem,
+               " is private, and its %s (%" PRIu32
+               ") does not exist on this machine",
+               kinds[kind], f->shown[kind]);
+    if (!is_name_id(f->shown[kind])) {
+        advise_conversion(c, to);
+        return;
+    }
+    buf_printf(&to->remedy,
+               "run '%s -r NAME' here, with the name that another machine "
+               "prints for: stat -c %s ",
+               kind == ACCOUNT_USER ? "useradd" : "groupadd",
+               kind == ACCOUNT_USER ? "%U" : "%G");
+    owners_put_path(&to->remedy, c->walk.top, f->path);
+}
+
+static void check_private(struct check *c, const struct owned_file *f,
+                          enum account_kind kind)
+{
+    scoped_buf key = {0};
+    quote_put(&key, bytes_of(f->path), QUOTE_GO);
+    const struct entry *local = record_find(&c->local, "file", buf_text(&key));
+    const uint32_t id = f->shown[kind];
+    const char *name = name_of(&c->names, f, kind);
+    const bool is_known = record_find(&c->local, kinds[kind], name) != NULL;
+    const bool has_no_account = name[strspn(name, "0123456789")] == '\0';
+    const bool has_changed =
+        local != NULL && strcmp(local->owner[kind], name) != 0;
+    const bool is_numeric = c->uses == OWNERS_NUMBERS;
+    /* A name is never mistaken, so a change among the service's own accounts
+     * was somebody's decision. */
+    const bool is_decided = !is_numeric && (is_known || id == 0);
+    const bool is_stranger = is_numeric && local == NULL && !is_known &&
+                             c->local.count > 0 && may_store_by_name(id);
+    if (has_no_account && (!is_known || has_changed)) {
+        add_missing(c, f, kind);
+    } else if (has_changed && !is_decided) {
+        add_difference(c, f, kind, local->owner[kind]);
+    } else if (is_stranger) {
+        add_difference(c, f, kind, NULL);
+    }
+}
+
+static void add_lost_mark(struct check *c, const struct owned_file *f)
+{
+    struct finding *to = &c->found[MARK_LOST];
+    if (to->problem.size > 0) {
+        return;
+    }
+    owners_put_path(&to->problem, c->walk.top, "");
+    buf_puts(&to->problem,
+             f == NULL ? " no longer stores owners by name"
+                       : " is not marked to store owners by name, but some of "
+                         "its files have such owners");
+    advise_conversion(c, to);
+    buf_puts(&to->remedy, " (or --owners numbers here, if that is intended)");
+}
+
+static void check_stored(struct check *c, const struct owned_file *f,
+                         enum account_kind kind, uint32_t stored)
+{
+    if (c->uses == OWNERS_NUMBERS) {
+        if (is_name_id(stored)) {
+            add_lost_mark(c, f);
+        }
+        return;
+    }
+    struct finding *to = accounts_find_local(&c->accounts, kind, stored) != NULL
+                             ? count(c, NUMBER, f)
+                             : NULL;
+    if (to != NULL) {
+        buf_printf(&to->problem,
+                   " has its %s stored as the number %" PRIu32
+                   ", which is %s here but may be another account elsewhere",
+                   kinds[kind], stored, name_of(&c->names, f, kind));
+        advise_conversion(c, to);
+    }
+}
+
+static int check_file(struct owners_walk *w, const struct owned_file *f)
+{
+    struct check *c = container_of(w, struct check, walk);
+    uint32_t stored[ACCOUNT_KINDS] = {0};
+    const bool is_roots = f->attr.st_uid == 0 && f->attr.st_gid == 0;
+    const int error = is_roots ? 0 : owned_file_stored(f, stored);
+    if (error != 0 && error != ENODATA && error != EOPNOTSUPP) {
+        return error;
+    }
+    c->position++;
+    for (enum account_kind kind = 0; kind < ACCOUNT_KINDS; kind++) {
+        check_stored(c, f, kind, stored[kind]);
+        if (is_private_to(f, kind)) {
+            check_private(c, f, kind);
+        }
+    }
+    return 0;
+}
+
+/* Unlike owners_of(), it does not take an outage for a lost mark. */
+static bool read_form(const char *source, enum share_owners *ret)
+{
+    const int fd = owners_open(source);
+    if (fd < 0) {
+        return false;
+    }
+    const bool is_read =
+        owners_read_mark(fd, ret) == 0 &&
+        (*ret == OWNERS_NAMES || owners_read_inherited(fd, ret) == 0);
+    (void)close(fd);
+    return is_read;
+}
+
+static void put_findings(struct check *c, struct buf *to)
+{
+    static const char *const codes[] = {[DIFFERS] = OWNERS_DIFFERS,
+                                        [MISSING] = OWNERS_MISSING,
+                                        [MARK_LOST] = OWNERS_MARK_LOST,
+                                        [NUMBER] = OWNERS_NUMBER};
+    for (enum finding_kind kind = 0; kind < FINDING_KINDS; kind++) {
+        struct finding *f = &c->found[kind];
+        if (f->files > 1) {
+            buf_printf(&f->problem, " (%zu such files)", f->files);
+        }
+        if (f->problem.size > 0) {
+            buf_printf(to, "%s\t%s\t%s\n", codes[kind], buf_text(&f->problem),
+                       buf_text(&f->remedy));
+        }
+        buf_fini(&f->problem);
+        buf_fini(&f->remedy);
+    }
+}
+
+bool owners_check(const char *name, const char *source, struct bytes record,
+                  enum share_owners expected, struct buf *findings)
+{
+    struct check c = {.walk = {.top = source, .visit = check_file}};
+    if (!read_form(source, &c.uses)) {
+        return false;
+    }
+    buf_puts(&c.command, "keelfs share ");
+    owners_put_path(&c.command, name, "");
+    record_parse(record, &c.local);
+    if (expected == OWNERS_NAMES && c.uses == OWNERS_NUMBERS) {
+        add_lost_mark(&c, NULL);
+    }
+    const bool has_accounts = accounts_read(&c.accounts) == 0;
+    const bool is_walked = owners_walk(&c.walk) == 0;
+    put_findings(&c, findings);
+    accounts_fini(&c.accounts);
+    names_fini(&c.names);
+    free(c.local.entries);
+    buf_fini(&c.local.text);
+    buf_fini(&c.command);
+    buf_fini(&c.walk.path);
+    return has_accounts && is_walked;
+}
