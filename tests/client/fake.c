@@ -73,6 +73,12 @@ static void keepalive_came(struct grpc_call *c, struct bytes message)
     (void)message;
 }
 
+static void login_came(struct grpc_call *c, struct bytes message)
+{
+    struct fake *f = grpc_call_state(c);
+    answer(f, f->on_login, c, message);
+}
+
 static void status_came(struct grpc_call *c, struct bytes message)
 {
     struct fake *fake = grpc_call_state(c);
@@ -184,16 +190,15 @@ static const struct grpc_handler handlers[] = {
     {.on_message = revoke_came, .on_cancel = gone},
     {.on_message = status_came, .on_cancel = gone},
     {.on_message = members_came, .on_cancel = gone},
+    {.on_message = login_came, .on_cancel = gone},
     {.on_message = watch_came, .on_cancel = gone},
     {.on_message = keepalive_came, .on_cancel = gone}};
 
-static const char *const paths[] = {"/etcdserverpb.KV/Range",
-                                    "/etcdserverpb.KV/Txn",
-                                    "/etcdserverpb.Lease/LeaseRevoke",
-                                    "/etcdserverpb.Maintenance/Status",
-                                    "/etcdserverpb.Cluster/MemberList",
-                                    "/etcdserverpb.Watch/Watch",
-                                    "/etcdserverpb.Lease/LeaseKeepAlive"};
+static const char *const paths[] = {
+    "/etcdserverpb.KV/Range",           "/etcdserverpb.KV/Txn",
+    "/etcdserverpb.Lease/LeaseRevoke",  "/etcdserverpb.Maintenance/Status",
+    "/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Auth/Authenticate",
+    "/etcdserverpb.Watch/Watch",        "/etcdserverpb.Lease/LeaseKeepAlive"};
 
 static const struct grpc_handler *begin_call(void *arg, struct grpc_call *c)
 {

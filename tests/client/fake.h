@@ -20,6 +20,7 @@ struct fake {
     unsigned ranges, txns, revokes;             /* requests that came */
     fake_answer *on_range, *on_txn, *on_revoke; /* NULL: an empty answer */
     fake_answer *on_status, *on_members;        /* NULL: a healthy member's */
+    fake_answer *on_login;                      /* NULL: an empty answer */
     struct grpc_call *held;                     /* the last that was held */
     struct grpc_call *watch;                    /* the stream */
     int64_t watch_ids;                          /* created on it so far */

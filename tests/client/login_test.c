@@ -1,0 +1,92 @@
+/* Logging in to a member that is slow to check a password. */
+
+#include "fake.h"
+#include "rig.h"
+
+static struct rig rig;
+static struct fake fake;
+static struct loop_timer *check;
+static int64_t check_ms;
+static unsigned logins;
+static const struct client_options as_user = {.user = "u", .password = "p"};
+
+static void end_check(void *arg)
+{
+    struct fake *f = arg;
+    struct grpc_call *c = f->held;
+    f->held = NULL;
+    if (c != NULL) {
+        fake_reply(f, c, BYTES_NONE);
+    }
+}
+
+static void check_slowly(struct fake *f, struct grpc_call *c,
+                         struct bytes message)
+{
+    logins++;
+    fake_hold(f, c, message);
+    loop_timer_at(check, loop_now_ns() + check_ms * 1000000);
+}
+
+static void begin(int64_t ms)
+{
+    const char *endpoint = fake.address;
+    rig_begin(&rig);
+    fake_begin(&fake, rig.loop);
+    fake.on_login = check_slowly;
+    check = loop_timer_new(rig.loop, end_check, &fake);
+    check_ms = ms;
+    logins = 0;
+    rig_connect(&rig, &endpoint, 1, &as_user);
+}
+
+static void end(void)
+{
+    rig_disconnect(&rig);
+    loop_timer_free(check);
+    fake_end(&fake);
+    rig_end(&rig);
+}
+
+static void wait_for_connection(unsigned number)
+{
+    for (int i = 0; i < 60 && rig.ups < number; i++) {
+        rig_for_ms(&rig, 1000);
+    }
+    EXPECT_INT(rig.ups, number);
+}
+
+TEST(login, each_attempt_gets_twice_the_time)
+{
+    begin(8000);
+    wait_for_connection(1);
+    EXPECT_INT(logins, 3);
+    end();
+}
+
+/* A client logs in again whenever its token expires. */
+TEST(login, a_slow_check_costs_no_further_attempt_the_next_time)
+{
+    begin(3500);
+    wait_for_connection(1);
+    logins = 0;
+    EXPECT(client_reconnect(rig.client));
+    wait_for_connection(2);
+    EXPECT_INT(logins, 1);
+    end();
+}
+
+TEST(login, a_quick_check_restores_the_short_limit)
+{
+    begin(8000);
+    wait_for_connection(1);
+    check_ms = 0;
+    EXPECT(client_reconnect(rig.client));
+    wait_for_connection(2);
+    check_ms = 3600 * 1000;
+    logins = 0;
+    EXPECT(client_reconnect(rig.client));
+    rig_for_ms(&rig, 5500);
+    EXPECT_INT(logins, 2);
+    end();
+}
