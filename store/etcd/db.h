@@ -57,11 +57,6 @@ enum status etcd_db_load(const struct etcd_db *db, struct store *s,
                          const struct etcd_db_how *how,
                          struct fault *reterr) MUST_USE;
 
-/* Fills in the empty name and URL fields of member m->id from the database.
- * Fails with ST_CORRUPT or an error of the source. */
-enum status etcd_db_member(const struct etcd_db *db, struct etcd_member *m,
-                           struct fault *reterr) MUST_USE;
-
 /* Calls on_member for each member. */
 struct etcd_db_members {
     void (*on_member)(void *arg, const struct etcd_member *m);

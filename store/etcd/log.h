@@ -11,6 +11,7 @@
 #ifndef STORE_ETCD_LOG_H
 #define STORE_ETCD_LOG_H
 
+#include "store/etcd/entry.h"
 #include "store/etcd/member.h"
 #include "store/store.h"
 
@@ -53,10 +54,21 @@ void etcd_log_free(struct etcd_log *l); /* accepts NULL */
  * Returns 0 if they cannot be opened. */
 uint64_t etcd_log_stamp(const char *member);
 
-/* Returns the members as of the last entry; the array is borrowed. Where a name
- * or URL is empty, read it from etcd's database. */
-const struct etcd_member *etcd_log_members(const struct etcd_log *l,
-                                           size_t *ret_count);
+/* A membership change in the WAL. etcd may have refused it. */
+struct etcd_logged_change {
+    struct etcd_position at;
+    struct etcd_conf_change conf;
+};
+
+/* The members of etcd's last Raft snapshot, which has only their IDs and roles,
+ * and the changes that follow it. The arrays are borrowed. */
+struct etcd_log_members {
+    const struct etcd_member *first;
+    size_t first_count;
+    const struct etcd_logged_change *changes;
+    size_t changes_count;
+};
+struct etcd_log_members etcd_log_members(const struct etcd_log *l);
 
 /* Applies all entries after `index` to the store. Set `auth` if authentication
  * is enabled: an entry that writes is then an error, because keelfs cannot

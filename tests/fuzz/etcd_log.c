@@ -6,11 +6,13 @@
 #include "store/etcd/log.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 
 #include "lib/base/codec.h"
 #include "lib/base/hash/crc32c.h"
 #include "lib/proto/wire.h"
+#include "node/bootstrap/etcd_members.h"
 #include "tests/fuzz/directory.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -53,6 +55,18 @@ static void write_log(const char *directory, struct fuzz_input *in)
     buf_fini(&log);
 }
 
+static void replay_members(const struct etcd_log *log)
+{
+    const struct etcd_stored_members none = {0};
+    size_t count;
+    struct etcd_member *members =
+        etcd_members_replay(etcd_log_members(log), &none, 1, &count);
+    for (size_t i = 0; i < count; i++) {
+        etcd_member_fini(&members[i]);
+    }
+    free(members);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct fuzz_input in = {{data, size}};
@@ -67,6 +81,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (etcd_log_open(directory, 0, &log, &fault) != ST_OK) {
         return 0;
     }
+    replay_members(log);
     store_options_default(&so);
     so.map_size = UINT64_C(64) << 20;
     (void)snprintf(path, sizeof path, "%s/store", directory);

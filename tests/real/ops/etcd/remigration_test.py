@@ -7,7 +7,7 @@ import shutil
 
 from harness import release, rig, tap
 from harness.ports import free_ports
-from harness.served import Running, ctl
+from harness.served import Running, ctl, status
 from harness.stock_etcd import Etcd, Taken, sums, versions
 from harness.tap import expect, expect_equal, test
 
@@ -157,6 +157,48 @@ def three_members_start_on_a_restore_that_etcd_has_not_served(base):
         m.tool("snapshot", "restore", base + "/db", "--data-dir", m.data, "--name", "n%d" % number,
                "--initial-cluster", m.initial, "--initial-advertise-peer-urls", m.own)
     in_keelfs(group, "saved", "new")
+
+
+def expect_refused_change(m, why, *words):
+    said = ctl(m, "member", *words, check=False)
+    expect(why in said, said)
+
+
+@test(limit=120)
+def membership_changes_that_etcd_refused_are_ignored(base):
+    """etcd 3.4 records the index of its database only with a write, so the changes are tried with and without one."""
+    for has_write in (False, True):
+        (m,) = members("%s/%s" % (base, has_write), 1)
+        m.flags += ["--strict-reconfig-check=false"]
+        other = "http://127.0.0.1:%d" % free_ports(1)[0]
+        with m:
+            m.ready()
+            learner = ctl(m, "member", "add", "n2", "--learner", "--peer-urls", other).split()[1]
+            expect_refused_change(m, "already exists", "add", "voter", "--peer-urls", other + "," + m.own)
+            expect_refused_change(m, "already exists", "update", "%x" % status(m)["header"]["member_id"],
+                                  "--peer-urls", other)
+            ctl(m, "member", "remove", learner)
+            expect_refused_change(m, "not found", "promote", "abc")
+            if has_write:
+                ctl(m, "put", "k", "kept")
+            listed = ctl(m, "member", "list")
+        with Running([Taken(m)]) as (node,):
+            expect_equal(ctl(node, "member", "list"), listed, "the members")
+            expect_equal(value(node), "kept" if has_write else "", "the value")
+
+
+@test(limit=120)
+def a_member_at_the_url_of_another_does_not_count_twice(base):
+    group = members(base, 3)
+    in_etcd(group, "put", "k", "kept")
+    first, absent, both = group
+    with contextlib.closing(Taken(first)) as one, \
+            contextlib.closing(Taken(both, "--listen-peer-urls", both.own + "," + absent.own)) as two:
+        one.spawn()
+        two.spawn()
+        tap.wait_until(lambda: "responds at " + absent.own in one.output(), 40, "the warning")
+        expect("migrated from etcd" not in one.output() + two.output(), "a member converted without the third log")
+    in_keelfs(group, "kept")
 
 
 @test(limit=120)
