@@ -35,9 +35,9 @@ enum status replay_corrupt(struct fault *reterr, uint32_t segment,
     return fault_set(
         reterr, ST_CORRUPT,
         "the WAL is damaged: segment %08x at offset %ju, %s. keelfs has not "
-        "modified the WAL. Check the disk; then replace this member (remove "
+        "modified the WAL; check the disk, and replace this member (remove "
         "it, move its data directory away, add it again), or restore a "
-        "snapshot or its store/data.mdb if there are no other members",
+        "snapshot if no member is intact",
         segment, (uintmax_t)offset, what);
 }
 

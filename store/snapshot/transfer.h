@@ -53,6 +53,8 @@ struct store_export;
 enum status store_export_begin(struct store *s, size_t block_bytes,
                                struct store_export **ret,
                                struct fault *reterr) MUST_USE;
+/* Returns true while an export, a scan or a hash holds a view of the file. */
+bool store_has_open_views(const struct store *s);
 void store_export_info(const struct store_export *e,
                        struct store_transfer_info *ret);
 

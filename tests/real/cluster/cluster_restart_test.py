@@ -352,8 +352,14 @@ def the_only_member_refuses_a_damaged_log_and_says_what_to_do(base):
     chance = seeded()
     with cluster.Cluster(base, size=1, options=cluster.patient()) as c:
         only = c.members[0]
+        store = only.data + "/store/data.mdb"
+        only.stop()
+        unflushed = calls.read(store)
+        only.start(30)
         logs = cluster.Writers(folders(c, "before")).wait(count=60, soak_seconds=0.7).stop()
         only.kill()
+        latest = calls.read(store)
+        calls.put(store, unflushed)  # a flush by age may have stored the damaged entry
         path, used = newest(only)
         with open(path, "rb") as f:
             whole = f.read()
@@ -362,10 +368,11 @@ def the_only_member_refuses_a_damaged_log_and_says_what_to_do(base):
         tap.wait_until(lambda: not only.alive(), 20, "the refusal")
         code, text = only.process.wait(), only.output()
         expect(code > 0, "it died with signal %d:\n%s" % (-code, text[-1500:]))
-        for words in ("the WAL is damaged: segment", "at offset", "has not modified the WAL", "restore a snapshot"):
+        for words in ("the WAL is damaged: segment", "at offset", "has not modified the WAL", "Heal a single node"):
             expect(words in text, "the message does not say %r:\n%s" % (words, text[-1500:]))
         with open(path, "wb") as f:
             f.write(whole)
+        calls.put(store, latest)
         only.reap()
         only.start(30)
         cluster.expect_kept(only.root, logs)

@@ -6,12 +6,14 @@ or serves right values and errors: never a wrong value, never a silent loss.
 The stated limit is the last batch of the log: its loss cannot be told from a
 write that never finished.  The writer here is one, so that batch is one key."""
 
+import glob
 import os
 import random
+import re
 import shutil
 import subprocess
 
-from harness import calls, rig, served, tap
+from harness import calls, gateway, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
 KEYS = 60
@@ -224,6 +226,50 @@ def a_lost_file_of_the_data_directory_is_not_taken_for_an_empty_store(base):
         finally:
             node.close()
             shutil.rmtree(where, ignore_errors=True)
+
+
+def is_in_store(node, value):
+    with open(os.path.join(node.data, "store", "data.mdb"), "rb") as f:
+        return value in f.read()
+
+
+def heal(node, old):
+    """Follows "Heal a single node" in TROUBLESHOOTING.md. Returns false if its move is refused."""
+    with open(os.path.join(os.path.dirname(__file__), "../../../docs/operations/TROUBLESHOOTING.md")) as page:
+        move = re.search(r"`(mv [^`]*)/var/lib/keelfs /var/lib/keelfs.old`", page.read())[1].split()
+    if subprocess.run([*move, node.data, old], capture_output=True).returncode != 0:
+        return False
+    code, _, said = served.keelfs("snapshot", "restore", old + "/store/data.mdb", "--data-dir", node.data)
+    expect_equal(code, 0, "the restore (%s)" % said)
+    return True
+
+
+@test(limit=120)
+def a_quiet_single_node_keeps_its_writes_when_the_wal_loses_its_end(base):
+    """The node is healed twice. The long path must not cut off the advice."""
+    node = served.members_of(os.path.join(base, "long" * 60), 1)[0]
+    old = node.data + ".old"
+    with served.Running([node]):
+        for key in ("first", "second"):
+            value = key.encode() * 20
+            expect(gateway.put(node, key, value), "the put failed")
+            tap.wait_until(lambda: is_in_store(node, value), 40, "a flush")
+            expect_equal(served.keelfs("--endpoints", node.url, "endpoint", "hashkv")[0], 0, "the end of the flush")
+            node.kill()
+            with open(min(glob.glob(node.data + "/wal/*.wal")), "r+b") as wal:
+                wal.seek(wal.read(1 << 20).index(value) // 512 * 512)
+                wal.write(bytes(8192))
+            node.spawn()
+            expect_equal(node.reap(20), 1, "the exit status")
+            error = node.output().strip().split("\n")[-1]
+            expect(error.endswith("'Heal a single node' in TROUBLESHOOTING.md describes"), error)
+            expect("replace this member" not in error, error)
+            if key == "second":
+                expect(not heal(node, old), "the data directory was moved into the older one")
+                old += "2"
+            expect(heal(node, old), "the move failed")
+            node.start(30)
+            expect_equal(gateway.get(node, key), value, "the value")
 
 
 @test(limit=60)
