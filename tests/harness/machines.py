@@ -74,9 +74,9 @@ def copy_disk(machine, to):
 
 class Machine:
     """`lower` lists folders with a Debian, separated by ':'. `wrap` makes a command run in the test network.
-    `disk` is a result of copy_disk()."""
+    `disk` is a result of copy_disk(). With `hosts=None`, the machine keeps its /etc/hosts."""
 
-    def __init__(self, base, lower, name, wrap, disk=None):
+    def __init__(self, base, lower, name, wrap, disk=None, hosts=HOSTS):
         self.name, self.lower, self.wrap = name, lower, wrap
         self.place = os.path.join(base, name)
         for part in ("upper", "work", "root"):
@@ -85,7 +85,8 @@ class Machine:
             os.rename(disk, os.path.join(self.place, "upper"))
         self.group = os.path.join(cgroups(), "keelfs-%s-%s" % (secrets.token_hex(4), name))
         self.boot()
-        self.put("/etc/hosts", HOSTS)
+        if hosts is not None:
+            self.put("/etc/hosts", hosts)
 
     def boot(self):
         """Returns before the enabled services have started."""
