@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import re
+import signal
 import socket
 import textwrap
 import threading
@@ -210,6 +211,38 @@ def a_service_that_does_not_stop_is_killed_in_time(base):
             expect(not site.is_active(leader) and not site.overlaps, "two machines ran the service")
 
 
+@contextlib.contextmanager
+def stuck_systemd(m):
+    os.kill(int(m.first), signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(int(m.first), signal.SIGCONT)
+
+
+@test(limit=600, needs=NEEDS, soak="takes minutes")
+def a_service_is_killed_in_time_while_systemd_is_stuck(base):
+    with contextlib.ExitStack() as stack:
+        site = Site(base, stack, "app")
+        for m in site.ms:
+            m.put("/etc/systemd/system/app.service",
+                  "[Service]\nExecStart=sleep 1d\nExecStopPost=touch /run/cleaned\nRestart=always\nRestartSec=0\n")
+        site.enable()
+        for fault in None, "kill -KILL {fence}", "kill -STOP {fence} {term}", "kill -KILL {term}":
+            leader = site.settle()
+            pids = {"fence": main_pid(leader, site.unit), "term": leader.run("pgrep -nf 'keelfs leader ru[n]'").strip()}
+            leader.run("rm -f /run/cleaned")
+            with stuck_systemd(leader):
+                if fault:
+                    say(leader, fault.format(**pids))
+                else:
+                    site.cut(leader)
+                site.leader(other_than=leader)
+                expect(not site.is_active(leader), "two machines run the service")
+            eventually(leader, "test -e /run/cleaned")
+        site.settle()
+
+
 def lone_machine(base, units):
     m, = make_machines(base, "n1")
     install(m)
@@ -220,14 +253,52 @@ def lone_machine(base, units):
 
 
 @test(limit=300, needs=NEEDS, soak="boots a machine")
+def stop_commands_finish_while_systemd_is_stuck(base):
+    """The last service is an instance, whose cgroup is in a slice of its own."""
+    unit = "[Service]\nExecStart=sh -c 'sleep 1d & exec sleep 1d'\nKillMode=process\n%s=sh /root/clean %%p\n"
+    m = lone_machine(base, {"before": unit % "ExecStop", "after@": unit % "ExecStopPost"})
+    m.put("/root/clean", "touch /run/$1.began\n"
+                         "env -i setsid -w sh -c 'until test -e /run/go; do sleep 0.1 || exit; done' && touch /run/$1.ended\n")
+    say(m, "systemctl -q enable --now keelfs-leader@{before,after@1}")
+    eventually(m, "test $(pgrep -cfx 'sleep 1d') = 4")
+    say(m, "systemctl stop --no-block before after@1")
+    eventually(m, "ls /run/{before,after}.began")
+    server = main_pid(m, "keelfs")
+    with stuck_systemd(m):
+        say(m, "kill -STOP " + server)
+        eventually(m, "! pgrep -fx 'sleep 1d'")
+        say(m, "touch /run/go")
+        eventually(m, "ls /run/{before,after}.ended", 20)
+        say(m, "kill -CONT " + server)
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def a_refused_election_stops_nothing(base):
+    m = lone_machine(base, {"app": "[Service]\nExecStart=sleep 1d\n"})
+    for _ in range(2):  # the second time, the service has the guard of an earlier election
+        m.put("/etc/keelfs/leader/app.env", "TTL=5\n")
+        pid = say(m, "systemctl start app && systemctl show -P MainPID app")
+        say(m, "! systemctl enable --now keelfs-leader@app")
+        eventually(m, "test $(systemctl show -P NRestarts keelfs-leader@app) -ge 2")
+        say(m, "systemctl -q disable --now keelfs-leader@app && systemctl is-active app")
+        expect_equal(m.run("systemctl show -P MainPID app"), pid, "the service's process")
+
+        say(m, "rm /etc/keelfs/leader/app.env && systemctl -q enable --now keelfs-leader@app")
+        eventually(m, "systemctl is-active app")
+        say(m, "systemctl show -P PropagatesStopTo keelfs-leader@app", "app.service")
+        say(m, "systemctl -q disable --now keelfs-leader@app && ! systemctl is-active app")
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
 def a_unit_that_only_groups_others_is_refused(base):
     """The units have the structure of Debian's PostgreSQL."""
     m = lone_machine(base, {
         "db": "[Unit]\nWants=db@17-main.service\n[Service]\nType=oneshot\nRemainAfterExit=on\nExecStart=/bin/true\n",
         "db@": "[Unit]\nPartOf=db.service\nBefore=db.service\n[Service]\nExecStart=sleep 1d\n"})
-    say(m, "! systemctl enable --now keelfs-leader@db")
+    say(m, "systemctl start db && ! systemctl enable --now keelfs-leader@db")
     eventually(m, "journalctl | grep 'enable keelfs-leader@db@17-main.service'")
-    say(m, "systemctl -q disable --now keelfs-leader@db && systemctl -q enable --now keelfs-leader@db@17-main")
+    say(m, "systemctl -q disable --now keelfs-leader@db && systemctl is-active db@17-main")
+    say(m, "systemctl -q enable --now keelfs-leader@db@17-main")
     eventually(m, "systemctl is-active db@17-main")
     say(m, "systemctl stop keelfs-leader@db@17-main && systemctl restart db && ! systemctl is-active db@17-main")
 
