@@ -1,0 +1,270 @@
+#!/usr/bin/env python3
+"""Below a marked directory, a file has the same owner by name on machines whose IDs differ."""
+
+import contextlib
+import json
+import os
+import subprocess
+
+from harness import accounts, handover, remote, rig, tap
+from harness.accounts import MARK, make, name_id, owner, shell, stored
+from harness.browser import Browser
+from harness.calls import errno_of, in_child, join, put, read, revision
+from harness.tap import expect, expect_equal, test
+
+SVC = name_id("svc")
+
+
+@contextlib.contextmanager
+def share(base, options=""):
+    """Yields the two machines, with the marked directory /app that all may write to."""
+    with accounts.two_machines(base, options) as (one, two):
+        os.mkdir(one.root + "/app")
+        os.chmod(one.root + "/app", 0o777)
+        os.setxattr(one.root + "/app", MARK, b"names")
+        one.app, two.app = one.root + "/app", two.root + "/app"
+        yield one, two
+
+
+@contextlib.contextmanager
+def third(base, source, name, options="", ids=accounts.TWO):
+    with contextlib.closing(accounts.Mount(base, source, name, ids, options)) as mount:
+        mount.start()
+        yield mount
+
+
+def keelfs(machine, one, *words, status=0):
+    done = machine.etc.run(rig.keelfs(), *words, "--endpoints", one.endpoint, "--command-timeout=60s")
+    expect_equal(done.returncode, status, "exit status of %s\n%s" % (words[0], done.stderr))
+    return done.stdout + done.stderr
+
+
+def link_unnamed(directory, path, uid=None):
+    fd = os.open(directory, os.O_TMPFILE | os.O_WRONLY)
+    try:
+        if uid is not None:
+            os.fchown(fd, uid, uid)
+        os.link("/proc/self/fd/%d" % fd, path, src_dir_fd=fd, follow_symlinks=True)
+    finally:
+        os.close(fd)
+
+
+@test(limit=60)
+def every_way_to_get_an_owner_follows_the_name(base):
+    def create_unnamed(uid, directory):
+        os.setgid(uid)
+        os.setuid(uid)
+        link_unnamed(directory, directory + "/unnamed")
+
+    with share(base) as (one, two):
+        for name, here, there in (("a", one, two), ("b", two, one)):
+            uid, directory = here.etc.ids["svc"], here.app + "/" + name
+            expect(shell(uid, "mkdir %s; cd %s; echo 1 >plain; set -C; echo 1 >exclusive; ln -s plain link; "
+                              "mkfifo fifo; mkdir sub" % (directory, directory)), "svc cannot create files")
+            expect_equal(join(in_child(create_unnamed, uid, directory)), 0, "failures of O_TMPFILE")
+            make(directory + "/given", uid)
+            os.mkdir(directory + "/given directory")
+            os.chown(directory + "/given directory", uid, uid)
+            os.chmod(directory, 0o2755)
+            put(directory + "/inherits", b"")
+            seen, wanted = there.app + "/" + name, there.etc.ids["svc"]
+            expect_equal({entry: owner(seen + "/" + entry) for entry in os.listdir(seen)},
+                         {entry: (0 if entry == "inherits" else wanted, wanted) for entry in os.listdir(directory)})
+            expect_equal(len(os.listdir(seen)), 9, "files")
+            expect_equal(stored(seen + "/given"), (SVC, SVC), "the stored owner")
+            expect(shell(wanted, "cat %s/given" % seen), "svc cannot read its file")
+            expect(not shell(uid, "cat %s/given" % seen), "the account with the other machine's ID reads it")
+
+
+@test(limit=60)
+def other_directories_and_ids_keep_their_numbers(base):
+    with share(base) as (one, two):
+        make(one.root + "/outside", 961)
+        make(one.app + "/nameless", 4242)
+        make(one.app + "/nobodys", 65534, 0)
+        expect_equal([owner(two.root + path) for path in ("/outside", "/app/nameless", "/app/nobodys")],
+                     [(961, 961), (4242, 4242), (65534, 0)])
+
+
+@test(limit=60)
+def only_root_sets_the_mark_and_copies_do_not_spread_it(base):
+    def try_marking(path):
+        os.setuid(961)
+        expect_equal(errno_of(os.setxattr, path, MARK, b"names"), "EPERM")
+
+    with share(base) as (one, _):
+        os.mkdir(one.root + "/own")
+        os.chown(one.root + "/own", 961, 961)
+        put(one.root + "/file", b"")
+        expect_equal(join(in_child(try_marking, one.root + "/own")), 0, "failed checks of the owner's attempt")
+        expect_equal(errno_of(os.setxattr, one.root + "/own", MARK, b"other"), "EINVAL")
+        expect_equal(errno_of(os.setxattr, one.root + "/file", MARK, b"names"), "ENOTDIR")
+        expect(not {MARK, accounts.STORED} & set(os.listxattr(one.app)), "the attributes are listed")
+
+
+@test(limit=60)
+def a_file_crosses_the_boundary_only_as_a_copy(base):
+    with share(base) as (one, two):
+        make(one.root + "/in", 961)
+        make(one.app + "/out", 961)
+        put(one.root + "/roots", b"")
+        for call in (os.rename, os.link):
+            expect_equal(errno_of(call, one.root + "/in", one.app + "/in"), "EXDEV")
+            expect_equal(errno_of(call, one.app + "/out", one.root + "/out"), "EXDEV")
+        expect_equal(errno_of(link_unnamed, one.root, one.app + "/unnamed", 961), "EXDEV")
+        os.rename(one.root + "/roots", one.app + "/roots")
+        subprocess.run("mv in app/; mv app/out .", shell=True, cwd=one.root, check=True)
+        expect_equal((owner(two.app + "/in"), owner(two.root + "/out")), ((962, 962), (961, 961)))
+
+
+@test(limit=90)
+def a_missing_account_gets_its_file_once_it_exists(base):
+    with share(base) as (one, _), contextlib.ExitStack() as stack:
+        one.etc.add(late=963)
+        make(one.app + "/key", 963, mode=0o660)
+        past = "/.keelfs/at/%d/app/key" % revision(one.root)
+        places = [(one, one.root + past)]
+        one.etc.ids.pop("late")
+        one.etc.add(stranger=963)
+        tap.wait_until(lambda: owner(one.app + "/key")[0] != 963, 10, "the removal of the account")
+        for name, options in (("strict", ""), ("cached", ",consistency=serializable"), ("noopen", ",noopen")):
+            mount = stack.enter_context(third(base, one.endpoint, name, options, {"stranger": 963}))
+            places.append((mount, mount.root + "/app/key"))
+        for machine, path in places:
+            expect_equal(owner(path), (name_id("late"),) * 2, "the owner of " + path)
+            expect(not shell(963, "cat " + path) and not shell(65534, "cat " + path), "a stranger reads " + path)
+        subprocess.run(["sed", "-i", "s/secret/edited/", places[1][1]], check=True)
+        for machine, path in places:
+            machine.etc.add(late=964)
+            tap.wait_until(lambda: owner(path) == (964, 964), 10, "the new owner of " + path)
+            expect(shell(964, "cat " + path), "the account cannot read " + path)
+
+
+@test(limit=90)
+def a_reload_keeps_the_names(base):
+    with share(base) as (one, two):
+        make(two.app + "/key", 962)
+        past = os.open("%s/.keelfs/at/%d/app/key" % (one.root, revision(one.root)), os.O_PATH)
+        handover.hand_over(one)
+        expect_equal((owner(one.app + "/key"), os.fstat(past).st_uid), ((961, 961), 961))
+        os.close(past)
+        make(one.app + "/later", 961)
+        expect_equal(owner(two.app + "/later"), (962, 962))
+
+
+@test(limit=60)
+def a_mount_with_a_prefix_below_the_mark_stores_names(base):
+    with share(base) as (one, _):
+        os.mkdir(one.app + "/sub")
+        with third(base, one.endpoint, "confined", ",prefix=/app/sub/") as confined:
+            make(confined.root + "/key", 962)
+        expect_equal(owner(one.app + "/sub/key"), (961, 961))
+
+
+@test(limit=90)
+def history_undo_and_backups_follow_the_name(base):
+    with share(base) as (one, two):
+        os.mkdir(one.app + "/sub")
+        make(one.app + "/sub/key", 961)
+        before = revision(one.root)
+        keelfs(one, one, "snapshot", "save", base + "/backup")
+        subprocess.run(["rm", "-r", one.app + "/sub"], check=True)
+        expect_equal(owner("%s/.keelfs/at/%d/app/sub/key" % (two.root, before)), (962, 962), "the past owner")
+        keelfs(two, one, "undo", two.app, "%d..%d" % (before + 1, revision(one.root)), "--yes")
+        expect_equal(owner(two.app + "/sub/key"), (962, 962), "the owner after the undo")
+        expect_equal(os.getxattr(two.app + "/sub", MARK), b"names", "the mark after the undo")
+        with third(base, base + "/backup", "restored") as backup:
+            expect_equal(owner(backup.root + "/app/sub/key"), (962, 962), "the owner in the backup")
+
+
+@test(limit=90)
+def a_mirror_keeps_the_names_and_the_mark(base):
+    with share(base) as (one, _):
+        make(one.app + "/key", 961)
+        os.mkdir(base + "/site")
+        with contextlib.closing(remote.Server(base + "/site")) as site:
+            site.start()
+            mirror = rig.Process([rig.keelfs(), "make-mirror", "--endpoints", one.endpoint, site.endpoint],
+                                 stdout=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
+            with third(base, site.endpoint, "mirrored") as mount:
+                tap.wait_until(lambda: os.path.exists(mount.root + "/app/key"), 30, "the copy")
+                expect_equal((owner(mount.root + "/app/key"), os.getxattr(mount.root + "/app", MARK)),
+                             ((962, 962), b"names"))
+            mirror.kill()
+            mirror.wait()
+
+
+@test(limit=60)
+def diff_and_log_print_the_names_that_this_machine_knows(base):
+    with share(base) as (one, two):
+        one.etc.add(late=963)
+        before = str(revision(one.root))
+        make(one.app + "/key", 961, 963)
+        make(one.root + "/outside", 961)
+        for machine, wanted in ((one, "svc:late"), (two, "svc:%d" % name_id("late"))):
+            for words in (["diff", before, "/app/key"], ["log", "/app/key"], ["log", "-p", "/app/key"]):
+                output = keelfs(machine, one, *words)
+                expect("owner " + wanted in output, output)
+        expect("owner 961:961" in keelfs(one, one, "diff", before, "/outside"), "a number is printed as a name")
+        expect("owner" not in keelfs(one, one, "log", "/outside"), "the line of another key has changed")
+        json.loads(keelfs(one, one, "diff", before, "/app/key", "-w", "json"))
+
+
+@test(limit=120, needs=("chromium", "chromedriver"))
+def the_web_page_shows_names(base):
+    with share(base) as (one, _), contextlib.closing(Browser(base)) as browser:
+        make(one.app + "/key", 961, name_id("missing"))
+        make(one.app + "/other", 962, 4242)
+        for name, wanted in (("key", "svc:%d" % name_id("missing")), ("other", "other:4242")):
+            browser.open("http://%s/ui/#/keys//app/%s" % (one.endpoint, name))
+            browser.sees("owner " + wanted)
+
+
+@test(limit=60)
+def a_draft_whose_account_is_missing_is_not_deployed(base):
+    with share(base) as (one, two):
+        one.etc.add(late=963)
+        make(one.app + "/key", 0, 963, 0o640)
+        output = keelfs(two, one, "deploy", "web", two.app, "--dry-run", "--skip-offline", status=1)
+        expect("'key' belongs to a user or group that this machine lacks" in output, output)
+        keelfs(two, one, "deploy", "web", two.app, "--dry-run", "--skip-offline", "--owner", "svc")
+        keelfs(one, one, "deploy", "web", one.app, "--dry-run", "--skip-offline")
+
+
+@test(limit=60)
+def without_the_accounts_a_call_fails_and_stores_no_number(base):
+    with share(base) as (one, _):
+        put(one.app + "/key", b"")
+        os.rename(one.etc.path + "/group", one.etc.path + "/saved")
+        os.symlink("saved", one.etc.path + "/group")
+        expect_equal(errno_of(os.chown, one.app + "/key", 961, 961), "EIO")
+        expect(not shell(961, "mkdir %s/sub" % one.app) and not shell(961, ": >%s/new" % one.app), "a file was made")
+        expect_equal((stored(one.app + "/key"), os.listdir(one.app)), ((0, 0), ["key"]))
+        make(one.root + "/outside", 961)
+
+
+@test(limit=60)
+def a_stalled_passwd_delays_only_the_calls_that_store_a_name(base):
+    with share(base) as (one, two):
+        make(two.app + "/old", 962)
+        put(two.app + "/key", b"")
+        passwd = two.etc.path + "/passwd"
+        os.remove(passwd)
+        os.mkfifo(passwd)  # its open blocks until there is a writer
+        waiting = subprocess.Popen(["chown", "963:963", two.app + "/key"])
+        tap.wait_until(lambda: b"request_wait_answer" in read("/proc/%d/wchan" % waiting.pid), 20, "the call")
+        make(two.root + "/outside", 962)
+        expect_equal(owner(two.app + "/old")[1], 962, "the group during the stall")
+        expect_equal((waiting.poll(), stored(one.app + "/key")), (None, (0, 0)), "the status and the stored owner")
+        os.link(passwd, base + "/fifo")
+        two.etc.add(late=963)
+        writer = os.open(base + "/fifo", os.O_RDWR)
+        tap.ended(waiting)
+        os.close(writer)
+        expect(stored(one.app + "/key")[0] != 963, "a number was stored")
+        os.chown(two.app + "/key", 963, 963)
+        expect_equal(stored(one.app + "/key"), (name_id("late"),) * 2, "the stored owner")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
